@@ -61,16 +61,16 @@ async fn main() -> Result<(), Box<dyn Error>> {
     );
 
     // Ann revokes the file. Ben is notified without polling.
-    let shared = ann.restore(offer.token).await?;
+    let shared = ann.refs().restore(offer.token).await?;
     shared
         .revoke_soft(Reason::FIRST_FREE, "the notes are out of date")
         .await?;
-    let file = ben.restore(token).await?;
+    let file = ben.refs().restore(token).await?;
     if let RefState::Revoked(why) = file.lost().await {
         println!("the file was revoked: {why}");
     }
-    ann.forget(offer.token).await?;
-    ben.forget(token).await?;
+    ann.refs().forget(offer.token).await?;
+    ben.refs().forget(token).await?;
 
     ann.shutdown().await;
     ben.shutdown().await;

@@ -68,7 +68,8 @@
 //! # Stop
 //!
 //! A node runs until [`Node::shutdown`], or until its last clone is dropped. Workers and receivers do not keep it
-//! alive, but the handles of groups, subscriptions, members and applications each hold a clone.
+//! alive, but the handles of groups, subscriptions, members, applications, objects, references, mail and
+//! delegatees each hold a clone.
 //! `shutdown` lets running handlers finish, for [5 seconds](NodeBuilder::shutdown_grace) by default; one that
 //! takes longer runs again after a restart. For long jobs, await [`Worker::run_until`](delivery::Worker::run_until)
 //! with the stop signal before `shutdown`: it waits for every running handler.
@@ -112,8 +113,12 @@
 //! | [`ReceiveQueue`](delivery::ReceiveQueue) | [`Node::queue`] | Waiting and parked messages |
 //! | [`Apps`](delivery::Apps), [`AppHandle`](delivery::AppHandle) | [`Node::apps`], [`Node::app`] | Keeping several programs apart |
 //! | [`Contacts`](contacts::Contacts) | [`Node::contacts`] | Naming and blocking accounts |
+//! | [`Members`](membership::Members) | [`Node::members`] | A private overlay's members, invitations and administrators |
+//! | [`Objects`](objects::Objects), [`Refs`](refs::Refs) | [`Node::objects`], [`Node::refs`] | Remote objects and stored references |
+//! | [`Mailbox`] | [`Node::mailbox`] | Inspecting the mail that other nodes hold |
+//! | [`Delegatees`] | [`Node::delegatees`] | Replacing the signing key |
 //!
-//! [`Node::send`], [`Node::post`] and [`Node::messages`] bypass the queues' guarantees, and can lose messages.
+//! The [at-most-once methods](Node#at-most-once-messages) bypass the queues' guarantees, and can lose messages.
 //!
 //! [`groups`] replicates shared logs, [`objects`], [`refs`] and [`share`] offer services and files through revocable
 //! references, and [`policy`] filters links and messages. [`Coded`] gives every error a stable code.

@@ -62,6 +62,7 @@ pub struct Group {
     id: GroupId,
 }
 
+/// # Groups
 impl Node {
     /// Creates a group that this node owns and hosts. `hosts` are additional hosts, which must
     /// still join it.
@@ -76,6 +77,54 @@ impl Node {
         let hosts = hosts.to_vec();
         let view = self.group_view(Ask::Create { name, hosts }).await?;
         Ok(self.group(view.group))
+    }
+
+    /// Joins a group as a member, a host or both, as its roster specifies. Unless a host is linked,
+    /// the node first dials the ticket's URL.
+    ///
+    /// Returns once the roster has arrived or every host has been tried. In the second case, the
+    /// node keeps retrying in the background.
+    ///
+    /// # Cancel safety
+    /// A join that is past its dial goes on in the background. A repeat waits for it, then fails with
+    /// [`GroupsError::KnownAlready`], and [`group`](Self::group) gives the handle.
+    ///
+    /// # Errors
+    /// [`GroupsError`]
+    pub async fn join_group(
+        &self,
+        ticket: &GroupTicket,
+        name: Option<&str>,
+    ) -> Result<Group, GroupsError> {
+        let options = JoinOptions {
+            name: name.map(str::to_owned),
+            ..JoinOptions::default()
+        };
+        self.join_group_with(ticket, options).await
+    }
+
+    /// Like [`join_group`](Self::join_group), but can fetch only a part of the log.
+    ///
+    /// ```no_run
+    /// # use overlane_runtime::{Node, groups::{FetchFrom, GroupTicket, JoinOptions}};
+    /// # async fn example(node: Node, ticket: GroupTicket) -> Result<(), Box<dyn std::error::Error>> {
+    /// let group = node.join_group_with(&ticket, JoinOptions::default().fetch(FetchFrom::Last(100))).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// [`GroupsError`]
+    pub async fn join_group_with(
+        &self,
+        ticket: &GroupTicket,
+        options: JoinOptions,
+    ) -> Result<Group, GroupsError> {
+        self.link_for(ticket).await;
+        let join = GroupCommand::Join(ticket.clone(), options.name, options.fetch);
+        match self.parts().groups.command(join).await? {
+            Reply::Group(view) => Ok(self.group(view.group)),
+            _ => Err(GroupsError::Closed),
+        }
     }
 
     /// Returns a handle to the group with this id, without checking that it exists.
@@ -110,10 +159,16 @@ impl Node {
         }
     }
 
+    /// Lists and finds this node's subscriptions. [`Group::subscribe`] creates one.
+    pub fn subscriptions(&self) -> Subscriptions {
+        Subscriptions(self.clone())
+    }
+
     /// Returns totals and counters of all groups. They are empty if the node has no group store.
     ///
     /// # Errors
     /// [`GroupsError::StoreFailed`], [`GroupsError::Closed`].
+    #[doc(hidden)]
     pub async fn group_numbers(&self) -> Result<GroupNumbers, GroupsError> {
         if !self.parts().groups.is_open() {
             return Ok(GroupNumbers::default());
@@ -128,6 +183,7 @@ impl Node {
     ///
     /// # Errors
     /// [`GroupsError::StoreFailed`], [`GroupsError::Closed`].
+    #[doc(hidden)]
     pub async fn group_statuses(&self) -> Result<Vec<GroupStatus>, GroupsError> {
         match self.parts().groups.is_open() {
             true => self.parts().groups.query(GroupQuery::Statuses).await,

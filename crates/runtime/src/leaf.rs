@@ -58,21 +58,17 @@ impl NodeBuilder {
     }
 }
 
-impl Node {
-    /// Returns the node's role and its linked leaves.
-    ///
-    /// # Errors
-    /// [`NodeError::Closed`].
-    pub async fn role(&self) -> Result<RoleStatus, NodeError> {
-        let full = self.parts().links.last_full();
+impl RoleStatus {
+    pub(crate) async fn of(node: &Node) -> Result<Self, NodeError> {
+        let full = node.parts().links.last_full();
         let full = full
             .filter(|it| it.1.elapsed() < REFUSAL_LIFE)
             .map(|it| it.0);
-        let clock = self.parts().clock;
+        let clock = node.parts().clock;
         let status = move |peer: &Peer| {
             let (leaves_refused, last_ms) = peer.leaves_refused();
             let is_recent = last_ms.is_some_and(|it| clock.at(it).elapsed() < REFUSAL_LIFE);
-            RoleStatus {
+            Self {
                 leaf: peer.leaf_status().filter(|_| !peer.is_detached()),
                 detached: peer.leaf_status().filter(|_| peer.is_detached()),
                 unlinkable: peer.unlinkable(),
@@ -86,6 +82,6 @@ impl Node {
                 refusing: is_recent.then_some("leaf/full").or(full),
             }
         };
-        self.seen(status).await
+        node.seen(status).await
     }
 }

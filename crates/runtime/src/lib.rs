@@ -3,14 +3,16 @@
 //! Programs use it through the `overlane-node` crate.
 
 // Rustdoc lists the methods of `Node` in the order of these modules, so those with the durable calls come first.
+mod essentials;
+
 pub mod delivery;
-mod send_builder;
 
 mod addresses;
 mod builder;
 #[doc(hidden)]
 pub mod codes;
 pub mod contacts;
+mod delegatees;
 mod diagnosis;
 mod error;
 pub mod groups;
@@ -27,28 +29,34 @@ mod outcome;
 mod overlay;
 mod permits;
 mod quota;
-mod receipts;
 pub mod refs;
 mod runtime;
+mod send_builder;
 mod sending;
 pub mod servers;
 mod session;
 pub mod share;
 mod status;
 mod store_times;
+mod superseded;
 pub mod testing;
 mod watch;
 mod web;
 
+// The calls that can lose a message come last.
+mod at_most_once;
+
 pub use builder::NodeBuilder;
+pub use delegatees::Delegatees;
 pub use diagnosis::{ClockOffset, Diagnosis, DuplicateIdentity};
 pub use error::NodeError;
 pub use handlers::HANDLER_DEADLINE_MS;
 pub use leaf::RoleStatus;
 pub use lifecycle::SHUTDOWN_GRACE_DEFAULT;
-pub use mail::SentMail;
+pub use mail::{Mailbox, SentMail};
 pub use messages::Messages;
 pub use node::Node;
+#[doc(hidden)]
 pub use outcome::{Outcome, Outcomes};
 #[doc(hidden)]
 pub use overlane_home::words;

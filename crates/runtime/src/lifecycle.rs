@@ -91,6 +91,10 @@ struct State {
 }
 
 impl Lifecycle {
+    pub(crate) fn grace(&self) -> Duration {
+        self.state().grace
+    }
+
     fn state(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -121,36 +125,6 @@ impl Drop for Shutdown {
 }
 
 impl Node {
-    /// Shuts down gracefully, and returns once the home is free. Calling it again does nothing.
-    ///
-    /// [Workers](crate::delivery::Worker) take no more messages, and their running handlers get the
-    /// [grace period](NodeBuilder::shutdown_grace), 5 seconds by default, to answer and acknowledge. The node then
-    /// stops listening, closes its links, commits pending writes and closes its stores. Messages that are buffered in
-    /// memory can still be read.
-    ///
-    /// Running calls to [references](crate::refs) get the same grace period. The node then releases the references
-    /// that are not stored, and waits up to 2 seconds for its peers to acknowledge that.
-    ///
-    /// Undelivered messages stay in the outbox for the next start; [`flush`](crate::delivery::Outbox::flush) waits for
-    /// them.
-    ///
-    /// ```
-    /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let [ann, ben] = overlane_runtime::testing::linked(["ann", "ben"]).await?;
-    /// ann.message_to("ben", "goodbye").await?;
-    /// ann.outbox().flush(std::time::Duration::from_secs(30)).await?;
-    /// ann.shutdown().await;
-    /// # Ok(()) }
-    /// ```
-    ///
-    /// # Cancel safety
-    /// Keeps its progress: once polled, the shutdown goes on in the background, and another call waits for its end.
-    pub async fn shutdown(&self) {
-        let grace = self.lifecycle().state().grace;
-        self.begin_shutdown(grace);
-        self.queues().jobs().shutdown_ended().await;
-    }
-
     pub(crate) fn begin_shutdown(&self, grace: Duration) {
         let queues = &self.parts().queues;
         if !queues.jobs().begin_shutdown() {

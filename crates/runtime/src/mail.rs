@@ -1,13 +1,12 @@
-//! The mail API: sends to nodes that may be offline, and reads mail that arrived while this node
-//! was offline.
+//! Inspects and reads the mail that arrived while this node was offline.
 
 use overlane_core::replay::CUSTODY_CAPACITY;
 use overlane_core::seal::{SealContext, SealError};
-use overlane_core::transaction::{Data, Message};
+use overlane_core::transaction::Data;
 use overlane_core::wire::cbor::to_vec;
 use overlane_core::{Did, TransactionDigest};
 use overlane_peer::inbox::{Arrived, InboxError, MailStatus};
-use overlane_peer::{Delivery, Receipt, SendError};
+use overlane_peer::{Delivery, Receipt};
 use tokio::sync::oneshot;
 use tokio::time::{Duration, Instant, interval};
 
@@ -19,7 +18,7 @@ use crate::runtime::Command;
 /// The polling interval for a probe's test mail.
 const PROBE_EVERY: Duration = Duration::from_millis(250);
 
-/// The result of [`Node::send_or_hold`].
+/// The result of [`SendBuilder::or_hold`](crate::SendBuilder::or_hold).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SentMail {
     /// The signed transaction.
@@ -28,24 +27,15 @@ pub struct SentMail {
     pub arrived: Result<Arrived, InboxError>,
 }
 
-impl Node {
-    /// Can lose mail that expires or is evicted; use [`message`](Self::message) instead.
-    ///
-    /// Like [`send`](Self::send), but waits until the destination confirms admission or, if it is
-    /// offline, until other nodes hold the message. Only application messages can be held.
-    ///
-    /// # Errors
-    /// [`SendError`] if nothing was sent. Later failures are in [`SentMail::arrived`], and the
-    /// message may then still arrive.
-    pub async fn send_or_hold(
-        &self,
-        destination: Did,
-        message: Message<'_>,
-    ) -> Result<SentMail, SendError> {
-        self.transaction(destination, message).or_hold().await
-    }
+/// The mail that other nodes hold while this one is offline, from [`Node::mailbox`].
+///
+/// The node fetches its mail by itself, and [`Node::receiver`] returns it like any other message. This handle
+/// inspects and tests that. Like a [`Node`], it keeps the node running until [`Node::shutdown`].
+#[derive(Debug, Clone)]
+pub struct Mailbox(pub(crate) Node);
 
-    /// Loses the mail if the program then fails; use [`receiver`](Self::receiver) instead.
+impl Mailbox {
+    /// Loses the mail if the program then fails; use [`Node::receiver`] instead.
     ///
     /// Takes the oldest unread mail, or the one with this digest. Each mail is returned at most
     /// once, even across a crash, and its holders are asked to delete it.
@@ -55,11 +45,8 @@ impl Node {
     ///
     /// # Errors
     /// [`InboxError`] if there is no such mail.
-    pub async fn take_mail(
-        &self,
-        digest: Option<TransactionDigest>,
-    ) -> Result<Delivery, InboxError> {
-        if let Some(durable) = &self.parts().messages.durable {
+    pub async fn take(&self, digest: Option<TransactionDigest>) -> Result<Delivery, InboxError> {
+        if let Some(durable) = &self.0.parts().messages.durable {
             match durable.take_mail(digest).await {
                 Ok(Some(delivery)) => return Ok(delivery),
                 Ok(None) | Err(DeliveryError::Closed) => {}
@@ -72,7 +59,7 @@ impl Node {
         }
         let (reply, answer) = oneshot::channel();
         let request = Command::TakeMail(digest, reply);
-        let sent = self.command(request).await;
+        let sent = self.0.command(request).await;
         sent.map_err(|_| InboxError::Closed)?;
         answer.await.unwrap_or(Err(InboxError::Closed))
     }
@@ -81,15 +68,15 @@ impl Node {
     ///
     /// # Errors
     /// [`NodeError::Closed`].
-    pub async fn fetch_mail(&self) -> Result<(), NodeError> {
-        self.command(Command::host(|it, now| it.fetch(now))).await
+    pub async fn fetch(&self) -> Result<(), NodeError> {
+        self.0.command(Command::host(|it, now| it.fetch(now))).await
     }
 
     /// Decrypts a mail with this node's key.
     ///
     /// # Errors
     /// [`SealError`] if it was encrypted for another account or sender.
-    pub fn open_mail(&self, delivery: &Delivery) -> Result<Data, SealError> {
+    pub fn open(&self, delivery: &Delivery) -> Result<Data, SealError> {
         if delivery.item().is_open() {
             return Data::parse_large(to_vec(&delivery.item().message()))
                 .map_err(SealError::NotAMessage);
@@ -101,7 +88,7 @@ impl Node {
             destination: stream.destination,
         };
         let message = delivery.item().message();
-        self.parts().identity.open(&context, message.body())
+        self.0.parts().identity.open(&context, message.body())
     }
 
     /// Tests each of this node's holders by depositing a mail and fetching it back. Returns the
@@ -109,13 +96,13 @@ impl Node {
     ///
     /// # Errors
     /// [`InboxError`]
-    pub async fn probe_inbox(
+    pub async fn probe(
         &self,
         within: Duration,
     ) -> Result<Vec<(Did, Option<Duration>)>, InboxError> {
         let begun = Instant::now();
         let closed = |_| InboxError::Closed;
-        let status = self.mail().await.map_err(closed)?;
+        let status = self.status().await.map_err(closed)?;
         if !status.has_store {
             return Err(InboxError::NoStore);
         }
@@ -127,7 +114,7 @@ impl Node {
         if status.custody >= CUSTODY_CAPACITY {
             return Err(InboxError::CustodyFull);
         }
-        let identity = &self.parts().identity;
+        let identity = &self.0.parts().identity;
         let items = identity.probes(status.holders.len());
         let items = items.map_err(|cause| InboxError::StoreFailed {
             cause: cause.to_string(),
@@ -136,14 +123,14 @@ impl Node {
         for (&holder, (digest, payload)) in status.holders.iter().zip(items) {
             left.push((holder, digest, None));
             let leave = Command::host(move |it, now| it.leave_mail(holder, payload, now));
-            self.command(leave).await.map_err(closed)?;
+            self.0.command(leave).await.map_err(closed)?;
         }
         let mut every = interval(PROBE_EVERY);
         while begun.elapsed() < within && left.iter().any(|it| it.2.is_none()) {
             every.tick().await;
             for (_, digest, taken) in left.iter_mut().filter(|it| it.2.is_none()) {
-                match self.take_mail(Some(*digest)).await {
-                    Ok(delivery) if self.open_mail(&delivery).is_ok() => {
+                match self.take(Some(*digest)).await {
+                    Ok(delivery) if self.open(&delivery).is_ok() => {
                         *taken = Some(begun.elapsed());
                     }
                     Err(error @ (InboxError::Closed | InboxError::StoreFailed { .. })) => {
@@ -152,7 +139,7 @@ impl Node {
                     _ => {}
                 }
             }
-            self.fetch_mail().await.map_err(closed)?;
+            self.fetch().await.map_err(closed)?;
         }
         Ok(left.into_iter().map(|it| (it.0, it.2)).collect())
     }
@@ -161,9 +148,9 @@ impl Node {
     ///
     /// # Errors
     /// [`NodeError::Closed`].
-    pub async fn mail(&self) -> Result<MailStatus, NodeError> {
-        let mut status = self.seen(|peer| peer.mail()).await?;
-        if let Some(durable) = &self.parts().messages.durable {
+    pub async fn status(&self) -> Result<MailStatus, NodeError> {
+        let mut status = self.0.seen(|peer| peer.mail()).await?;
+        if let Some(durable) = &self.0.parts().messages.durable {
             // A failure of the queue store shows in `queue_stats`.
             status
                 .waiting

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use overlane_core::identity::{AccountKey, DelegateeKey, Signer};
+use overlane_core::identity::AccountKey;
 use overlane_core::ring::Ring;
 use overlane_core::{Class, Did, NetworkId, replay};
 use overlane_link::{LinkError, LinkId, LinkStatus, Links};
@@ -21,9 +21,11 @@ use crate::messages::Messages;
 use crate::permits::SendPermits;
 use crate::refs::Shared as SharedRefs;
 use crate::runtime::{Clock, Command, GroupClient, Identity, LinksUp, Posted, Supervisor};
+use crate::servers::Servers;
 use crate::status::{PeerStatus, QueueStatus, Status, StoreStatus};
 use crate::store_times::StoreTimes;
 use crate::watch::Watches;
+use crate::{Delegatees, Diagnosis, RoleStatus};
 
 /// How long to wait for a direct link when the destination is already reachable through another.
 const LINK_OF_ITS_OWN: Duration = Duration::from_millis(500);
@@ -34,15 +36,18 @@ const UP_WITHIN: Duration = Duration::from_secs(5);
 /// A handle to a running node. Clones share the node, which shuts down gracefully when the last
 /// handle is dropped or [`shutdown`](Self::shutdown) is called.
 ///
-/// Most programs need only these methods. Every other way to send or read can lose a message, and says how.
+/// Most programs need little beyond the [essentials](#essentials): [`open`](Self::open),
+/// [`join_ticket`](Self::join_ticket), [`message`](Self::message), [`request`](Self::request),
+/// [`receiver`](Self::receiver) and [`shutdown`](Self::shutdown).
 ///
-/// | Task | Methods |
+/// | Further tasks | Sections |
 /// |---|---|
-/// | Start and stop | [`open`](Self::open), [`shutdown`](Self::shutdown) |
-/// | Link | [`own_ticket`](Self::own_ticket), [`invite`](Self::invite), [`join_ticket`](Self::join_ticket), [`connect`](Self::connect) |
-/// | Name other nodes | [`contacts`](Self::contacts) |
-/// | Send | [`message`](Self::message), [`message_to`](Self::message_to), [`request`](Self::request), [`outbox`](Self::outbox) |
-/// | Receive | [`receiver`](Self::receiver), [`queue`](Self::queue) |
+/// | Send by name, flush, retry, share a node | [Messages and queues](#messages-and-queues), [Applications](#applications) |
+/// | Name and admit other nodes | [Contacts](#contacts), [Invitations and members](#invitations-and-members) |
+/// | Share logs and objects | [Groups](#groups), [Remote objects](#remote-objects) |
+/// | Set up and connect | [Lifetime and identity](#lifetime-and-identity), [Links](#links), [Routes](#routes) |
+/// | Monitor | [Status and events](#status-and-events), [Watches](#watches) |
+/// | Send and read where a loss does no harm | [At-most-once messages](#at-most-once-messages) |
 ///
 /// ```
 /// # use overlane_runtime::Node;
@@ -103,10 +108,25 @@ pub(crate) struct Parts {
     pub(crate) stop_listening: Option<oneshot::Sender<()>>,
 }
 
+/// # Lifetime and identity
 impl Node {
     /// Returns a builder for a node without a home directory.
     pub fn builder() -> NodeBuilder {
         NodeBuilder::new()
+    }
+
+    /// Starts a node for a test, with a new account and all stores in memory. Everything is lost when it stops.
+    /// [`testing::linked`](crate::testing::linked) starts several.
+    ///
+    /// # Errors
+    /// Those of [`NodeBuilder::spawn`].
+    pub async fn in_memory() -> Result<Self, NodeError> {
+        NodeBuilder::in_memory()?.spawn().await
+    }
+
+    /// Waits until the node has stopped, by shutdown or by a failure.
+    pub async fn ended(&self) {
+        self.parts().commands.closed().await;
     }
 
     pub(crate) fn new(mut parts: Parts) -> Self {
@@ -121,8 +141,6 @@ impl Node {
             owner: None,
         }
     }
-
-    // Identity.
 
     /// The account's DID, which is its address on the ring.
     pub fn did(&self) -> Did {
@@ -139,13 +157,25 @@ impl Node {
         self.parts().identity.network()
     }
 
+    /// Reads and replaces the temporary key that signs for the account.
+    pub fn delegatees(&self) -> Delegatees {
+        Delegatees(self.clone())
+    }
+}
+
+/// # Links
+impl Node {
     /// The URL at which other nodes can dial this one; `None` if it does not listen. If it listens
-    /// on all interfaces, the URL has the address that its links use.
+    /// on all interfaces, the URL has the address that its links used at startup. [`Status::url`] follows changes.
     pub fn url(&self) -> Option<&str> {
         self.parts().url.as_deref()
     }
 
-    // Links.
+    /// The URLs for a ticket to this node: its public URLs, or else its advertised hosts and then its own addresses.
+    /// There are at most [`TICKET_URLS_MAX`](overlane_core::ring::TICKET_URLS_MAX), and none if the node does not listen.
+    pub fn urls(&self) -> Vec<String> {
+        self.reachable_urls()
+    }
 
     /// Dials the node at `url` once and returns its DID. Messages can be sent to it as soon as this
     /// returns. [`join_ticket`](Self::join_ticket) also redials, and remembers the node.
@@ -241,21 +271,20 @@ impl Node {
         self.parts().links.status()
     }
 
+    /// This node as a server, and its spare servers.
+    pub fn servers(&self) -> Servers<'_> {
+        Servers(self)
+    }
+
     /// Whether the open link to `peer` is disturbed, if there is one.
     #[doc(hidden)]
     pub fn link_disturbed(&self, peer: Did) -> Option<bool> {
         self.parts().links.is_disturbed(peer)
     }
+}
 
-    // Messages.
-
-    /// Loses a message if the program fails on it; use [`receiver`](Self::receiver) instead.
-    ///
-    /// Returns an at-most-once reader of admitted messages. All readers share one queue.
-    pub fn messages(&self) -> Messages {
-        self.parts().messages.clone()
-    }
-
+/// # Status and events
+impl Node {
     /// Subscribes to link, admission and refusal events. A receiver that lags by more than
     /// [`EVENTS_KEPT_MAX`](crate::EVENTS_KEPT_MAX) events may miss some, and is told how many.
     pub fn events(&self) -> broadcast::Receiver<Event> {
@@ -315,6 +344,19 @@ impl Node {
         })
     }
 
+    /// Returns the node's role and its linked leaves.
+    ///
+    /// # Errors
+    /// [`NodeError::Closed`].
+    pub async fn role(&self) -> Result<RoleStatus, NodeError> {
+        RoleStatus::of(self).await
+    }
+
+    /// The clock offsets and duplicate identities observed in the last three minutes.
+    pub fn diagnosis(&self) -> Diagnosis {
+        Diagnosis::of(self)
+    }
+
     /// Runs `look` on the driver's current protocol state, and returns its result.
     #[doc(hidden)]
     pub async fn seen<T: Send + 'static>(
@@ -327,42 +369,6 @@ impl Node {
         let asked = commands.send(look).await;
         asked.map_err(|_| NodeError::Closed)?;
         answer.await.map_err(|_| NodeError::Closed)
-    }
-
-    // Lifecycle.
-
-    /// Replaces the signing key with a new delegatee key. Streams, links and replay windows are not
-    /// affected.
-    ///
-    /// # Errors
-    /// [`NodeError::Random`], [`NodeError::Closed`].
-    pub async fn rotate_delegatee(&self) -> Result<(), NodeError> {
-        let (reply, answer) = oneshot::channel();
-        let rotate = Command::Rotate(reply);
-        let sent = self.parts().commands.send(rotate).await;
-        sent.map_err(|_| NodeError::Closed)?;
-        answer.await.map_err(|_| NodeError::Closed)?
-    }
-
-    /// Replaces the signer of a [delegated](crate::NodeBuilder::delegated) node. Streams, links and
-    /// replay windows are not affected.
-    ///
-    /// # Errors
-    /// [`NodeError::OtherAccount`], [`NodeError::NotDelegated`] or [`NodeError::Closed`]. The old
-    /// signer then stays in use.
-    pub async fn renew_delegatee(&self, signer: Signer) -> Result<(), NodeError> {
-        let (reply, answer) = oneshot::channel();
-        let renew = Command::Renew(Box::new(signer), reply);
-        let sent = self.parts().commands.send(renew).await;
-        sent.map_err(|_| NodeError::Closed)?;
-        answer.await.map_err(|_| NodeError::Closed)?
-    }
-
-    /// The current delegatee key and the expiry of its delegation, in Unix milliseconds.
-    pub fn delegatee(&self) -> (DelegateeKey, u64) {
-        let signer = self.parts().identity.signer();
-        let delegation = signer.delegation();
-        (*delegation.delegatee(), delegation.life().last_ms())
     }
 
     /// The last part of a [`shutdown`](Self::shutdown): closes the links and the stores.
@@ -379,11 +385,6 @@ impl Node {
         {
             let _ = done.await;
         }
-    }
-
-    /// Waits until the node has stopped, by shutdown or by a failure.
-    pub async fn ended(&self) {
-        self.parts().commands.closed().await;
     }
 
     /// The time since the node started, in milliseconds.

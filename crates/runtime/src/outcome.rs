@@ -47,6 +47,7 @@ pub struct Outcomes {
 
 impl Node {
     /// Starts observing the outcome of the next send.
+    #[doc(hidden)]
     pub fn outcomes(&self) -> Outcomes {
         Outcomes {
             node: self.clone(),

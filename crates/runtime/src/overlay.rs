@@ -18,6 +18,7 @@ pub struct Pong {
     pub round_trip_ms: u64,
 }
 
+/// # Routes
 impl Node {
     /// Pings `peer` through the ring.
     ///

@@ -10,7 +10,7 @@ use overlane_peer::inbox::InboxError;
 use overlane_peer::{Outgoing, Receipt, SendError, SendId};
 use tokio::sync::{oneshot, watch};
 
-use crate::delivery::{DeliveryError, Destination, NewMessage, SendHandle};
+use crate::delivery::{DeliveryError, NewMessage, SendHandle};
 use crate::runtime::{ArrivedReply, Posted, SendWaiter};
 use crate::{Node, Progress, Sealing, Sending, SentMail};
 
@@ -46,89 +46,16 @@ pub struct Presigned {
     via: Option<Did>,
 }
 
-impl Node {
-    /// Sends a sealed message through the durable outbox. Awaiting the builder returns once the
-    /// message is on disk; the node then retransmits it until the destination has stored it.
-    /// [`message_to`](Self::message_to) also takes a contact's name. A message to the node's own
-    /// [`did`](Self::did) enters its own receive queue.
-    ///
-    /// ```
-    /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let [ann, ben] = overlane_runtime::testing::linked(["ann", "ben"]).await?;
-    /// let sent = ann.message(ben.did(), "pay 100").namespace("orders").key("order-7").await?;
-    /// sent.delivered().await?; // optional: waits until ben has stored it
-    /// # Ok(()) }
-    /// ```
-    pub fn message(&self, to: Did, body: impl Into<Bytes>) -> SendBuilder<'_> {
-        SendBuilder {
-            node: self,
-            to,
-            unresolved: None,
+impl<'n> SendBuilder<'n> {
+    pub(crate) fn durable(node: &'n Node, to: Result<Did, DeliveryError>, body: Bytes) -> Self {
+        Self {
+            node,
+            unresolved: to.clone().err(),
+            to: to.unwrap_or_else(|_| node.did()),
             what: NewMessage::new(body),
         }
     }
 
-    /// Like [`message`](Self::message), to a [contact's](Self::contacts) name or any other [`Destination`].
-    /// Awaiting the builder fails with [`DeliveryError::BadDestination`] if the name is unknown.
-    ///
-    /// ```
-    /// # use overlane_runtime::delivery::to_json;
-    /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let [ann, ben] = overlane_runtime::testing::linked(["ann", "ben"]).await?;
-    /// ann.contacts().add("billing", ben.did()).await?;
-    /// ann.message_to("billing", "text or bytes").await?;
-    /// ann.message_to("billing", to_json(&[("apples", 3)])?).await?;
-    /// # Ok(()) }
-    /// ```
-    pub fn message_to<'a>(
-        &self,
-        to: impl Into<Destination<'a>>,
-        body: impl Into<Bytes>,
-    ) -> SendBuilder<'_> {
-        let to = to.into().resolve(self);
-        SendBuilder {
-            unresolved: to.clone().err(),
-            ..self.message(to.unwrap_or_else(|_| self.did()), body)
-        }
-    }
-
-    /// Can lose the message, and encrypts only `Message::Application`; use [`message`](Self::message) instead.
-    ///
-    /// Sends one transaction without the outbox: it arrives at most once.
-    pub fn transaction<'m>(&self, to: Did, message: Message<'m>) -> SendBuilder<'_, Single<'m>> {
-        let what = Single {
-            message,
-            sealing: Sealing::Sealed,
-            in_run: false,
-            progress: None,
-        };
-        SendBuilder {
-            node: self,
-            to,
-            unresolved: None,
-            what,
-        }
-    }
-
-    /// Can lose the message, and adds no encryption; use [`message`](Self::message) instead.
-    ///
-    /// Sends the bytes of [`Receipt::signed`]. The destination admits them at most once.
-    pub fn presigned(&self, signed: impl Into<Bytes>) -> SendBuilder<'_, Presigned> {
-        // The peer reads the destination from the bytes; until then they share one queue.
-        let what = Presigned {
-            signed: signed.into(),
-            via: None,
-        };
-        SendBuilder {
-            node: self,
-            to: self.did(),
-            unresolved: None,
-            what,
-        }
-    }
-}
-
-impl SendBuilder<'_> {
     /// Sets the namespace, which consumers can filter by. The default is `text`.
     pub fn namespace(mut self, namespace: impl Into<String>) -> Self {
         self.what.namespace = namespace.into();
@@ -207,7 +134,22 @@ impl<What> SendBuilder<'_, What> {
     }
 }
 
-impl SendBuilder<'_, Single<'_>> {
+impl<'n, 'm> SendBuilder<'n, Single<'m>> {
+    pub(crate) fn single(node: &'n Node, to: Did, message: Message<'m>) -> Self {
+        let what = Single {
+            message,
+            sealing: Sealing::Sealed,
+            in_run: false,
+            progress: None,
+        };
+        Self {
+            node,
+            to,
+            unresolved: None,
+            what,
+        }
+    }
+
     /// Sets whether an application message is sealed. It is by default.
     pub fn sealing(mut self, sealing: Sealing) -> Self {
         self.what.sealing = sealing;
@@ -249,6 +191,7 @@ impl SendBuilder<'_, Single<'_>> {
     }
 
     /// Like [`start`](Self::start), but fails with [`SendError::TooManyPending`] instead of waiting.
+    /// The message follows the earlier ones of its stream, whether or not the [`Sending`] is awaited.
     pub fn try_start(self) -> Result<Sending, SendError> {
         let outgoing = self.outgoing()?;
         let permit = self
@@ -261,7 +204,12 @@ impl SendBuilder<'_, Single<'_>> {
             .give(permit.ok_or(SendError::TooManyPending)?, posted)
     }
 
-    /// Sends, and waits until the destination confirms the transaction or mail holders keep it.
+    /// Sends, and waits until the destination confirms the transaction or mail holders keep it. Only application
+    /// messages can be held, and mail is lost if it expires or is evicted.
+    ///
+    /// # Errors
+    /// [`SendError`] if nothing was sent. Later failures are in [`SentMail::arrived`], and the message may then still
+    /// arrive.
     pub async fn or_hold(self) -> Result<SentMail, SendError> {
         let outgoing = self.outgoing()?;
         self.submit_held(outgoing.data_bytes(), |id, awaited, reply| {
@@ -282,7 +230,27 @@ impl SendBuilder<'_, Single<'_>> {
     }
 }
 
-impl SendBuilder<'_, Presigned> {
+impl<'n> IntoFuture for SendBuilder<'n, Single<'n>> {
+    type Output = Result<Receipt, SendError>;
+    type IntoFuture = BoxFuture<'n, Self::Output>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(async move { self.start().await?.await })
+    }
+}
+
+impl<'n> SendBuilder<'n, Presigned> {
+    pub(crate) fn presigned(node: &'n Node, signed: Bytes) -> Self {
+        // The peer reads the destination from the bytes; until then they share one queue.
+        let what = Presigned { signed, via: None };
+        Self {
+            node,
+            to: node.did(),
+            unresolved: None,
+            what,
+        }
+    }
+
     /// Hands the transaction to this linked peer instead of routing it.
     pub fn via(mut self, peer: Did) -> Self {
         (self.to, self.what.via) = (peer, Some(peer));
@@ -305,5 +273,14 @@ impl SendBuilder<'_, Presigned> {
             Posted::OfferOrHold(id, signed, awaited, reply)
         })
         .await
+    }
+}
+
+impl<'n> IntoFuture for SendBuilder<'n, Presigned> {
+    type Output = Result<Receipt, SendError>;
+    type IntoFuture = BoxFuture<'n, Self::Output>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(async move { self.start().await?.await })
     }
 }

@@ -5,7 +5,6 @@ use std::pin::Pin;
 use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 
-use bytes::Bytes;
 use overlane_core::identity::AccountKey;
 use overlane_core::transaction::{Data, Message, SignError};
 use overlane_core::wire::cbor;
@@ -62,139 +61,11 @@ impl Future for Sending {
 }
 
 impl Node {
-    /// Can lose the message, and encrypts only `Message::Application`; use [`message`](Self::message) instead.
-    ///
-    /// Signs a message and queues it on a link, once. Application messages are encrypted; other
-    /// classes are not.
-    ///
-    /// Waits for queue capacity, the destination's key, its rate limit and a reserved sequence
-    /// number. Dropping the future while it waits for queue capacity sends nothing. After that, the
-    /// message is sent anyway.
-    ///
-    /// # Errors
-    /// [`SendError`]. An error before signing uses no sequence number.
-    pub async fn send(&self, destination: Did, message: Message<'_>) -> Result<Receipt, SendError> {
-        self.send_as(destination, message, Sealing::Sealed).await
-    }
-
-    /// Can lose the message, and encrypts only a sealed `Message::Application`; use [`message`](Self::message) instead.
-    ///
-    /// Like [`send`](Self::send), with or without encryption.
-    ///
-    /// # Errors
-    /// [`SendError`].
-    pub async fn send_as(
-        &self,
-        destination: Did,
-        message: Message<'_>,
-        sealing: Sealing,
-    ) -> Result<Receipt, SendError> {
-        self.transaction(destination, message)
-            .sealing(sealing)
-            .start()
-            .await?
-            .await
-    }
-
-    /// Can lose the message, and encrypts only a sealed `Message::Application`; use [`message`](Self::message) instead.
-    ///
-    /// Like [`send_as`](Self::send_as), and reports the progress of a large message.
-    ///
-    /// # Errors
-    /// [`SendError`].
-    pub async fn send_watched(
-        &self,
-        destination: Did,
-        message: Message<'_>,
-        sealing: Sealing,
-        progress: watch::Sender<Progress>,
-    ) -> Result<Receipt, SendError> {
-        self.sending(destination, message, sealing, progress)
-            .await?
-            .await
-    }
-
-    /// Can lose the message, and encrypts only a sealed `Message::Application`; use [`message`](Self::message) instead.
-    ///
-    /// Like [`send_watched`](Self::send_watched), but waits only for queue capacity and returns a
-    /// cancellable handle.
-    ///
-    /// # Errors
-    /// [`SendError`] if the send cannot start. The handle reports later errors.
-    pub async fn sending(
-        &self,
-        destination: Did,
-        message: Message<'_>,
-        sealing: Sealing,
-        progress: watch::Sender<Progress>,
-    ) -> Result<Sending, SendError> {
-        self.transaction(destination, message)
-            .sealing(sealing)
-            .progress(progress)
-            .start()
-            .await
-    }
-
-    /// Can lose the message, and encrypts only `Message::Application`; use [`message`](Self::message) instead.
-    ///
-    /// Like [`send`](Self::send), but never waits, so a handler can reply with it. The message is
-    /// sent after earlier ones in its stream, whether or not the [`Sending`] is awaited.
-    ///
-    /// # Errors
-    /// [`SendError::TooManyPending`] if this destination has too many pending sends, or another
-    /// [`SendError`].
-    pub fn post(&self, destination: Did, message: Message<'_>) -> Result<Sending, SendError> {
-        self.post_as(destination, message, Sealing::Sealed)
-    }
-
-    /// Can lose the message, and encrypts only a sealed `Message::Application`; use [`message`](Self::message) instead.
-    ///
-    /// Like [`post`](Self::post), with or without encryption.
-    ///
-    /// # Errors
-    /// [`SendError`].
-    pub fn post_as(
-        &self,
-        destination: Did,
-        message: Message<'_>,
-        sealing: Sealing,
-    ) -> Result<Sending, SendError> {
-        self.transaction(destination, message)
-            .sealing(sealing)
-            .try_start()
-    }
-
-    /// Can lose the message, and adds no encryption; use [`message`](Self::message) instead.
-    ///
-    /// Resends the bytes of [`Receipt::signed`]. If the first copy was admitted, this one is
-    /// refused as a replay. Otherwise it is admitted, unless its signature has expired or it is
-    /// below the replay window.
-    ///
-    /// # Errors
-    /// [`SendError`].
-    pub async fn offer_again(&self, signed: impl Into<Bytes>) -> Result<Receipt, SendError> {
-        self.presigned(signed).start().await?.await
-    }
-
-    /// Can lose the message, and adds no encryption; use [`message`](Self::message) instead.
-    ///
-    /// Like [`offer_again`](Self::offer_again), through a linked peer that need not be the
-    /// destination.
-    ///
-    /// # Errors
-    /// [`SendError`].
-    pub async fn offer_via(
-        &self,
-        peer: Did,
-        signed: impl Into<Bytes>,
-    ) -> Result<Receipt, SendError> {
-        self.presigned(signed).via(peer).start().await?.await
-    }
-
     /// Caches an account's public key, so that messages to it need no key lookup.
     ///
     /// # Errors
     /// [`NodeError::Closed`].
+    #[doc(hidden)]
     pub async fn learn(&self, account: AccountKey) -> Result<(), NodeError> {
         self.command(Command::host(move |it, now| it.learn(&account, now)))
             .await?;

@@ -30,7 +30,7 @@ pub struct SpareStatus {
 
 /// A handle to what a node knows of servers, from [`Node::servers`].
 #[derive(Debug, Clone, Copy)]
-pub struct Servers<'a>(&'a Node);
+pub struct Servers<'a>(pub(crate) &'a Node);
 
 impl NodeBuilder {
     /// States a URL at which other machines reach this node, and [advertises](Self::advertise) its host. Tickets name
@@ -39,13 +39,6 @@ impl NodeBuilder {
         let host = Host::of_url(&url.to_string());
         self.addresses.public_urls.push(url);
         host.into_iter().fold(self, Self::advertise)
-    }
-}
-
-impl Node {
-    /// This node as a server, and its spare servers.
-    pub fn servers(&self) -> Servers<'_> {
-        Servers(self)
     }
 }
 

@@ -17,16 +17,8 @@ use crate::runtime::Command;
 /// possibly its latest messages ([`Event::SessionLost`](crate::Event::SessionLost)).
 #[derive(Debug, Clone)]
 pub struct Session {
-    node: Node,
-    with: Did,
-}
-
-impl Node {
-    /// Returns a handle for Noise sessions with the node `with`. Nothing is sent until it is used.
-    pub fn session(&self, with: Did) -> Session {
-        let node = self.clone();
-        Session { node, with }
-    }
+    pub(crate) node: Node,
+    pub(crate) with: Did,
 }
 
 impl Session {

@@ -105,17 +105,6 @@ async fn link_all(nodes: &[Node], names: &[&str]) -> Result<(), NodeError> {
     Ok(())
 }
 
-impl Node {
-    /// Starts a node for a test, with a new account and all stores in memory. Everything is lost when it stops.
-    /// [`testing::linked`](linked) starts several.
-    ///
-    /// # Errors
-    /// Those of [`NodeBuilder::spawn`].
-    pub async fn in_memory() -> Result<Self, NodeError> {
-        NodeBuilder::in_memory()?.spawn().await
-    }
-}
-
 impl NodeBuilder {
     /// The builder of [`Node::in_memory`].
     ///

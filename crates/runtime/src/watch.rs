@@ -144,9 +144,10 @@ fn waiting(peer: &Peer) -> Waiting {
     }
 }
 
+/// # Watches
+///
+/// After shutdown, each watch keeps its last value and `changed` returns an error.
 impl Node {
-    // After shutdown, each watch keeps its last value and `changed` returns an error.
-
     /// Watches the open links and their peers.
     pub fn watch_links(&self) -> watch::Receiver<BTreeMap<LinkId, Did>> {
         fresh(&self.parts().up)

@@ -31,9 +31,8 @@ impl NodeBuilder {
 }
 
 impl Node {
-    /// The URLs for a ticket to this node: its public URLs, or else its advertised hosts and then its own addresses.
-    /// There are at most [`TICKET_URLS_MAX`], and none if the node does not listen.
-    pub fn urls(&self) -> Vec<String> {
+    /// The public URLs, or else those of the advertised hosts and the machine's addresses.
+    pub(crate) fn reachable_urls(&self) -> Vec<String> {
         let public = self.parts().supervisor.spares().public_urls();
         if !public.is_empty() {
             return public
@@ -56,6 +55,7 @@ impl Node {
     }
 
     /// Whether one of [`links`](Self::links) runs over a WebSocket instead of WebRTC.
+    #[doc(hidden)]
     pub fn is_websocket(&self, link: LinkId) -> bool {
         self.parts().links.is_websocket(link)
     }

@@ -255,12 +255,20 @@ async fn send_single(daemon: &Daemon, asked: &SendRequest) -> Answer<SendReceipt
     let message = message(asked, &body)?;
     daemon.wait_for(destination, asked.wait_ms).await;
     if asked.hold && !asked.plain {
-        let sent = daemon.node.send_or_hold(destination, message).await?;
+        let sent = daemon
+            .node
+            .transaction(destination, message)
+            .or_hold()
+            .await?;
         return delivered_or_held(daemon, sent, asked.receipt_ms).await;
     }
     let sealing = sealing(asked.plain);
     let outcomes = daemon.node.outcomes();
-    let sent = daemon.node.send_as(destination, message, sealing).await?;
+    let sent = daemon
+        .node
+        .transaction(destination, message)
+        .sealing(sealing)
+        .await?;
     let outcome = Some(outcomes.of(&sent).await);
     Ok(Json(
         daemon.with_receipt(sent, asked.receipt_ms, outcome).await?,
@@ -295,7 +303,7 @@ pub(super) async fn offer_again(
         return delivered_or_held(&daemon, sent, asked.receipt_ms).await;
     }
     let outcomes = daemon.node.outcomes();
-    let offered = daemon.node.offer_again(signed).await?;
+    let offered = daemon.node.presigned(signed).await?;
     let outcome = Some(outcomes.of(&offered).await);
     Ok(Json(
         daemon

@@ -100,8 +100,9 @@ pub(super) async fn upload(
         };
         let sealing = sealing(asked.plain);
         let outcomes = daemon.node.outcomes();
+        let send = daemon.node.transaction(to, message).sealing(sealing);
         let begun = tokio::select! {
-            begun = daemon.node.sending(to, message, sealing, progress) => begun,
+            begun = send.progress(progress).start() => begun,
             () = steps.closed() => return,
         };
         let sent = match begun {

@@ -184,7 +184,8 @@ async fn every_reader_gets_every_kind_of_message() {
             sent.finished().await.expect("a state");
             for sealing in [Sealing::Sealed, Sealing::Plain] {
                 alice
-                    .send_as(bob.did(), text(body), sealing)
+                    .transaction(bob.did(), text(body))
+                    .sealing(sealing)
                     .await
                     .expect("sent");
             }
@@ -241,7 +242,8 @@ async fn mail_and_live_messages_share_the_queue() {
     alice.learn(bob.account()).await.expect("running");
     for body in [b"one", b"two"] {
         let sent = alice
-            .send_or_hold(bob.did(), text(body))
+            .transaction(bob.did(), text(body))
+            .or_hold()
             .await
             .expect("sent");
         assert!(matches!(sent.arrived, Ok(Arrived::Held(_))), "{sent:?}");

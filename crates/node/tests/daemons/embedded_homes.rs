@@ -36,7 +36,7 @@ async fn a_reopened_node_keeps_replay_state_and_shares() {
         namespace: Namespace::new("test").expect("a namespace"),
         body: b"once",
     };
-    let sent = sender.send(did, message).await.expect("sent");
+    let sent = sender.transaction(did, message).await.expect("sent");
     let delivery = receiver.messages().next().await.expect("a message");
     assert_eq!(delivery.item().message().body(), b"once");
     let file = there.dir.path().join("file");
@@ -53,7 +53,7 @@ async fn a_reopened_node_keeps_replay_state_and_shares() {
         .connect(receiver.url().expect("a URL"))
         .await
         .expect("a link");
-    sender.offer_again(sent.signed).await.expect("sent again");
+    sender.presigned(sent.signed).await.expect("sent again");
     loop {
         if let Event::Refused { refusal, .. } = events.recv().await.expect("an event")
             && refusal.code().starts_with("replay/")

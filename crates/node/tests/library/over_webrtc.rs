@@ -74,19 +74,19 @@ async fn replays_are_refused_after_restart_and_rotation() {
             .expect("a link");
         for receipt in &receipts {
             let signed: &overlane_node::Receipt = receipt;
-            here.offer_again(signed.signed.clone())
+            here.presigned(signed.signed.clone())
                 .await
                 .expect("offered");
             assert_eq!(refusal(&mut events).await, "replay/replay", "life {life}");
         }
         let receipt = here
-            .send(there.did(), message(Class::Application, b"one"))
+            .transaction(there.did(), message(Class::Application, b"one"))
             .await;
         let receipt = receipt.expect("sent");
         assert!(there.messages().next().await.is_some());
         here.rotate_delegatee().await.expect("rotated");
         let after = here
-            .send(there.did(), message(Class::Application, b"two"))
+            .transaction(there.did(), message(Class::Application, b"two"))
             .await;
         let after = after.expect("sent");
         assert_eq!(after.sequence, receipt.sequence + 1, "the stream goes on");
@@ -111,12 +111,12 @@ async fn a_failing_store_refuses_and_the_node_stays_up() {
     let mut events = there.events();
     store.fail_next();
     let sent = here
-        .send(there.did(), message(Class::Application, b"lost"))
+        .transaction(there.did(), message(Class::Application, b"lost"))
         .await;
     sent.expect("sent: whether it is admitted is the destination's to say");
     assert_eq!(refusal(&mut events).await, "replay/store_failed");
     let answer = there
-        .send(here.did(), message(Class::Application, b"no"))
+        .transaction(here.did(), message(Class::Application, b"no"))
         .await;
     assert_eq!(answer.expect_err("refused").code(), "replay/store_failed");
     let status = there.status().await.expect("it is up");
@@ -156,7 +156,9 @@ async fn a_store_that_panics_is_a_store_that_failed() {
         .await
         .expect("a link");
     for _ in 0..2 {
-        let sent = here.send(there.did(), message(Class::Control, b"no")).await;
+        let sent = here
+            .transaction(there.did(), message(Class::Control, b"no"))
+            .await;
         assert_eq!(sent.expect_err("refused").code(), "replay/store_failed");
     }
     here.shutdown().await;
@@ -192,7 +194,7 @@ async fn law_two_clocks_a_dialled_peer_confirms_the_clock() {
     let linked = here.connect(asked.url().expect("a URL")).await;
     linked.expect("a link");
     assert!(asked.linked(here.did()).await);
-    let sent = asked.send(here.did(), message(Class::E2e, b"it is not"));
+    let sent = asked.transaction(here.did(), message(Class::E2e, b"it is not"));
     sent.await.expect("sent");
     let delivery = here.messages().next().await.expect("a message");
     assert_eq!(delivery.item().message().body(), b"it is not");
@@ -211,18 +213,19 @@ async fn law_link_local_a_registered_namespace_writes_no_record() {
     let here = here.expect("a node");
     let linked = here.connect(there.url().expect("a URL")).await;
     linked.expect("a link");
-    let sent = here.send_as(
-        there.did(),
-        message(Class::Application, b"guarded by itself"),
-        Sealing::Plain,
-    );
+    let sent = here
+        .transaction(
+            there.did(),
+            message(Class::Application, b"guarded by itself"),
+        )
+        .sealing(Sealing::Plain);
     let local = sent.await.expect("sent").stream;
     assert!(there.messages().next().await.is_some());
     // The ring's messages add to the node's totals at any time, so this looks at each stream's record.
     let is_stored = |stream| store.found(RecordId::Receiver(stream).name()).is_some();
     let status = there.status().await.expect("its status");
     assert!(status.replay.link_local >= 1 && !is_stored(local));
-    let sent = here.send(there.did(), message(Class::E2e, b"guarded by the node"));
+    let sent = here.transaction(there.did(), message(Class::E2e, b"guarded by the node"));
     let durable = sent.await.expect("sent").stream;
     assert!(there.messages().next().await.is_some());
     assert!(is_stored(durable) && !is_stored(local));
@@ -251,7 +254,7 @@ async fn too_many_delegating_namespaces_are_refused() {
 async fn a_caller_that_goes_away_abandons_only_its_wait() {
     let (here, there) = pair().await;
     {
-        let send = here.send(there.did(), message(Class::Application, b"all the same"));
+        let send = here.transaction(there.did(), message(Class::Application, b"all the same"));
         tokio::pin!(send);
         // Poll the send once, then drop it.
         let polled = std::future::poll_fn(|context| Poll::Ready(send.as_mut().poll(context)));
@@ -280,12 +283,12 @@ async fn without_a_store_a_node_runs_and_refuses() {
         .expect("a link");
     let mut events = there.events();
     let sent = here
-        .send(there.did(), message(Class::Application, b"no"))
+        .transaction(there.did(), message(Class::Application, b"no"))
         .await;
     sent.expect("sent");
     assert_eq!(refusal(&mut events).await, "replay/storage_unavailable");
     let answer = there
-        .send(here.did(), message(Class::Application, b"no"))
+        .transaction(here.did(), message(Class::Application, b"no"))
         .await;
     assert_eq!(
         answer.expect_err("refused").code(),
@@ -319,7 +322,7 @@ async fn a_node_that_was_shut_down_answers_so() {
     there.shutdown().await;
     assert!(there.messages().next().await.is_none());
     let send = there
-        .send(here.did(), message(Class::Control, b"late"))
+        .transaction(here.did(), message(Class::Control, b"late"))
         .await;
     assert_eq!(send.expect_err("refused").code(), "node/closed");
     assert!(matches!(there.status().await, Err(NodeError::Closed)));
@@ -409,7 +412,7 @@ async fn a_configured_peer_that_restarts_is_dialled_again() {
     let mut events = here.events();
     assert!(here.linked(there.did()).await);
     let before = here
-        .send(there.did(), message(Class::Application, b"before"))
+        .transaction(there.did(), message(Class::Application, b"before"))
         .await;
     let before = before.expect("sent");
     assert!(there.messages().next().await.is_some());
@@ -426,7 +429,7 @@ async fn a_configured_peer_that_restarts_is_dialled_again() {
     assert_eq!(status.len(), 1);
     assert_eq!(status[0].did, Some(there.did()));
     let after = here
-        .send(there.did(), message(Class::Application, b"after"))
+        .transaction(there.did(), message(Class::Application, b"after"))
         .await;
     assert_eq!(after.expect("sent").sequence, before.sequence + 1);
     let delivery = there.messages().next().await.expect("a message");
@@ -478,7 +481,7 @@ async fn a_peer_quota_replaces_the_direct_quota_over_webrtc() {
     here.connect(there.url().unwrap()).await.unwrap();
     let send = async {
         for number in 0..COUNT {
-            here.send(there.did(), Message::Storage(&number.to_be_bytes()))
+            here.transaction(there.did(), Message::Storage(&number.to_be_bytes()))
                 .await
                 .unwrap();
         }

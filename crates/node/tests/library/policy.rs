@@ -73,14 +73,17 @@ async fn a_policy_refusal_uses_no_slot_and_can_be_retried() {
         .await
         .expect("a link");
     let mut events = ben.events();
-    let plain = |name, body| ann.send_as(ben.did(), said(name, body), Sealing::Plain);
+    let plain = |name, body| {
+        ann.transaction(ben.did(), said(name, body))
+            .sealing(Sealing::Plain)
+    };
     let first = plain("notes", "one").await.expect("it leaves");
     assert_eq!(refusal(&mut events).await, "policy/refused_message");
     // The hook fails, but the node keeps running.
     plain("breaks", "two").await.expect("it leaves");
     assert_eq!(refusal(&mut events).await, "policy/broken");
     // A message that the policy allows is admitted, as the first of its stream.
-    let sealed = ann.send(ben.did(), said("notes", "three")).await;
+    let sealed = ann.transaction(ben.did(), said("notes", "three")).await;
     let sealed = sealed.expect("it leaves");
     let came = ben.messages().next().await.expect("a message");
     assert_eq!(came.verdict(), Verdict::First);
@@ -88,14 +91,14 @@ async fn a_policy_refusal_uses_no_slot_and_can_be_retried() {
     // The refused bytes are admitted once the policy allows them, because their sequence number was
     // not consumed.
     closed.store(false, Ordering::SeqCst);
-    ann.offer_again(first.signed.clone())
+    ann.presigned(first.signed.clone())
         .await
         .expect("it leaves");
     let came = ben.messages().next().await.expect("a message");
     assert_eq!(came.verdict(), Verdict::Late);
     assert_eq!(came.item().sequence(), first.sequence);
     // No policy can admit what the replay window refuses.
-    ann.offer_again(first.signed).await.expect("it leaves");
+    ann.presigned(first.signed).await.expect("it leaves");
     assert_eq!(refusal(&mut events).await, "replay/replay");
     let counted = ben.status().await.expect("a status").counters.refused;
     for (code, times) in [
@@ -157,7 +160,10 @@ async fn a_policy_refuses_to_hold_mail_and_others_hold_it() {
     cem.shutdown().await;
     // Retry until the ring has settled and names Ben as a holder.
     loop {
-        let sent = ann.send_or_hold(whom, said("notes", "for later")).await;
+        let sent = ann
+            .transaction(whom, said("notes", "for later"))
+            .or_hold()
+            .await;
         if let Ok(Arrived::Held(proofs)) = sent.expect("it leaves").arrived {
             assert!(proofs.iter().all(|proof| proof.signer() != ben.did()));
         }

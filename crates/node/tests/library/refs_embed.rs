@@ -230,7 +230,7 @@ async fn references_need_a_store() {
         namespace: Namespace::new("overlane/refs").expect("a namespace"),
         body: b"",
     };
-    let refused = node.send(node.did(), message).await.unwrap_err();
+    let refused = node.transaction(node.did(), message).await.unwrap_err();
     assert_eq!(refused.code(), "send/reserved_namespace");
 }
 

@@ -32,7 +32,9 @@ async fn are_linked(one: &Node, other: &Node) {
 }
 
 async fn sends(from: &Node, to: &Node, body: &[u8]) {
-    from.send(to.did(), message(body)).await.expect("sent");
+    from.transaction(to.did(), message(body))
+        .await
+        .expect("sent");
     let taken = to.messages().next().await.expect("a message");
     assert_eq!(taken.item().origin(), from.did());
     assert_eq!(taken.item().message().body(), body);
@@ -60,11 +62,13 @@ async fn five_nodes_communicate_through_a_hub() {
         }
     }
     let outcomes = nodes[0].outcomes();
-    let sent = nodes[0].send(nodes[1].did(), message(b"through it")).await;
+    let sent = nodes[0]
+        .transaction(nodes[1].did(), message(b"through it"))
+        .await;
     let outcome = outcomes.of(&sent.expect("sent")).await;
     assert_eq!(outcome, Outcome::PassedOn { hops: 2 });
     let outcomes = nodes[0].outcomes();
-    let sent = nodes[0].send(middle.did(), message(b"to it")).await;
+    let sent = nodes[0].transaction(middle.did(), message(b"to it")).await;
     assert_eq!(outcomes.of(&sent.expect("sent")).await, Outcome::Placed);
     let path = nodes[0].way(nodes[1].did()).await.expect("a way");
     assert_eq!(path.hops, [middle.did(), nodes[1].did()]);
@@ -131,10 +135,12 @@ async fn a_message_for_nobody_is_reported_to_its_sender() {
     let mut events = here.events();
     let nobody = Did([0x5a; 20]);
     // A sealed message is not sent at all, because nobody knows the key.
-    let sealed = here.send(nobody, message(b"anybody?")).await;
+    let sealed = here.transaction(nobody, message(b"anybody?")).await;
     assert_eq!(sealed.expect_err("no key").code(), "seal/no_key");
     let outcomes = here.outcomes();
-    let sent = here.send_as(nobody, message(b"anybody?"), Sealing::Plain);
+    let sent = here
+        .transaction(nobody, message(b"anybody?"))
+        .sealing(Sealing::Plain);
     let sent = sent.await.expect("sent");
     let outcome = outcomes.of(&sent).await;
     assert!(

@@ -48,7 +48,9 @@ pub(crate) async fn send_all(node: &Node, to: &Node, count: u32) {
         let (node, to) = (node.clone(), to.did());
         tokio::spawn(async move {
             for number in 0..count {
-                let sent = node.send(to, message(class, &number.to_be_bytes())).await;
+                let sent = node
+                    .transaction(to, message(class, &number.to_be_bytes()))
+                    .await;
                 sent.unwrap_or_else(|error| panic!("{class} {number}: {error}"));
             }
         })

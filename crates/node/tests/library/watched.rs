@@ -34,7 +34,9 @@ async fn watchers_see_links_queues_and_store_failures() {
     let linked = links.wait_for(|links| links.values().any(|peer| *peer == ann.did()));
     linked.await.expect("it runs");
 
-    ann.send(ben.did(), said("one")).await.expect("it leaves");
+    ann.transaction(ben.did(), said("one"))
+        .await
+        .expect("it leaves");
     waiting
         .wait_for(|it| it.messages > 0)
         .await
@@ -47,7 +49,9 @@ async fn watchers_see_links_queues_and_store_failures() {
         .expect("it runs");
 
     store.fail_next();
-    ann.send(ben.did(), said("two")).await.expect("it leaves");
+    ann.transaction(ben.did(), said("two"))
+        .await
+        .expect("it leaves");
     let failed = health.wait_for(|health| !health.is_well()).await;
     let failed = failed.expect("it runs").clone();
     assert!(matches!(failed.store, StoreStatus::Failed(_)), "{failed:?}");
@@ -84,7 +88,8 @@ async fn a_watcher_sees_mail_that_waits_until_it_is_taken() {
         .expect("ann");
     ann.learn(account).await.expect("it runs");
     let sent = ann
-        .send_or_hold(did, said("for later"))
+        .transaction(did, said("for later"))
+        .or_hold()
         .await
         .expect("it leaves");
     assert!(matches!(sent.arrived, Ok(Arrived::Held(_))), "{sent:?}");

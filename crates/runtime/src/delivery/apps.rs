@@ -16,6 +16,7 @@ use crate::{Node, SendBuilder};
 /// Starts every application's API token.
 pub const APP_TOKEN_PREFIX: &str = "app_";
 
+/// # Applications
 impl Node {
     /// Declares and lists this node's applications.
     ///

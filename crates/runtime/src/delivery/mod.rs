@@ -5,6 +5,9 @@
 //! [acknowledged](Received::ack), so it comes again after a crash. Side effects are exactly-once if
 //! the program commits them together with the message's id.
 
+// This comes first, so that the page of `Node` has the queues before the applications.
+mod of_node;
+
 mod apps;
 mod backlog;
 mod client;

@@ -8,28 +8,9 @@ use overlane_delivery::{
 };
 
 use super::QueueClient;
-use crate::Node;
 
 /// How many pending messages a flush lists at a time.
 const FLUSH_PAGE: usize = 1_024;
-
-impl Node {
-    /// The outbox: batch sends, and the states of sent messages.
-    ///
-    /// ```
-    /// # use overlane_runtime::delivery::*;
-    /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let [ann, ben] = overlane_runtime::testing::linked(["ann", "ben"]).await?;
-    /// let batch = ["one", "two"].map(|body| NewMessage::new(body).namespace("jobs"));
-    /// let sent = ann.outbox().send(ben.did(), batch.to_vec()).await?;
-    /// let last = ann.outbox().status(sent[1].id, Until::Final).await?;
-    /// assert_eq!(last.state, SendState::Delivered);
-    /// # Ok(()) }
-    /// ```
-    pub fn outbox(&self) -> Outbox {
-        Outbox(self.queues())
-    }
-}
 
 /// A node's outbox. Every method fails with a [`DeliveryError`] if the queue store is missing or
 /// has failed, or the node has shut down.
@@ -115,7 +96,7 @@ impl Outbox {
     }
 
     /// Waits until the outbox has no pending message, for at most `within`. A short program calls this before
-    /// [`shutdown`](Node::shutdown), because only a running node delivers.
+    /// [`shutdown`](crate::Node::shutdown), because only a running node delivers.
     ///
     /// A message that expires or is rejected is no longer pending either. [`failed`](Self::failed) lists those, and
     /// [`SendHandle::delivered`] checks one message.

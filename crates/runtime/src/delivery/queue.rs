@@ -3,42 +3,11 @@
 use std::time::Duration;
 
 use overlane_delivery::{
-    DeliveryError, Disposition, Filter, LeaseToken, MessageId, Nack, NewMessage, QueueStats,
-    QueuedMessage, Request, SendStatus,
+    DeliveryError, Disposition, Filter, LeaseToken, MessageId, Nack, NewMessage, QueuedMessage,
+    Request, SendStatus,
 };
 
 use super::{Compatibility, QueueClient};
-use crate::Node;
-
-impl Node {
-    /// The receive queue. To consume messages, use [`receiver`](Self::receiver).
-    ///
-    /// ```
-    /// # use overlane_runtime::delivery::*;
-    /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let [ann, ben] = overlane_runtime::testing::linked(["ann", "ben"]).await?;
-    /// # ann.message_to("ben", "???").await?;
-    /// ben.receiver().recv().await?.park("not an order").await?;
-    ///
-    /// let parked = ben.queue().parked(Filter::default(), 10).await?;
-    /// assert_eq!(parked[0].reason.as_deref(), Some("not an order"));
-    /// ben.queue().settle(vec![parked[0].id], Disposition::Retry).await?; // or `Ack`, to delete it
-    /// # Ok(()) }
-    /// ```
-    pub fn queue(&self) -> ReceiveQueue {
-        ReceiveQueue(self.queues())
-    }
-
-    /// Depths, ages and counters of the outbox and the receive queue, and whether their store failed.
-    ///
-    /// # Errors
-    /// The node has no queue store, or has shut down.
-    pub async fn queue_stats(&self) -> Result<QueueStats, DeliveryError> {
-        self.queues()
-            .ask_with(Request::Stats, |stats: Box<QueueStats>| *stats)
-            .await
-    }
-}
 
 /// A node's receive queue. Every method fails with a [`DeliveryError`] if the queue store is missing
 /// or has failed, or the node has shut down.

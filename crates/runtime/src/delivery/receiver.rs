@@ -19,45 +19,6 @@ use overlane_delivery::{
 
 use super::client::{Pending, QueueClient, Unread};
 use super::leasing::{Demand, Leasing, RESERVATION};
-use crate::Node;
-
-impl Node {
-    /// A consumer of the receive queue. Several consumers share the messages. To run a handler for each
-    /// message, give it to a [`Worker`](super::Worker).
-    ///
-    /// It does not keep the node alive: keep a `Node` for as long as it should receive.
-    ///
-    /// ```
-    /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let [ann, ben] = overlane_runtime::testing::linked(["ann", "ben"]).await?;
-    /// ann.message_to("ben", "hello").namespace("chat").await?;
-    ///
-    /// let mut receiver = ben.receiver().namespace("chat");
-    /// let message = receiver.recv().await?;
-    /// assert_eq!((message.from, message.text()), (ann.did(), Some("hello")));
-    /// message.ack().await?; // otherwise it comes again
-    /// # Ok(()) }
-    /// ```
-    pub fn receiver(&self) -> Receiver {
-        let client = self.queues();
-        let consumer = Arc::new(Consumer {
-            id: client.new_consumer(),
-            client,
-            keeps_leases: AtomicBool::new(false),
-            failed: AtomicBool::new(false),
-        });
-        Receiver {
-            pending: None,
-            unread: None,
-            consumer,
-            filter: Filter::default(),
-            prefetch: 1,
-            lease_ms: None,
-            reservation: RESERVATION,
-            ended: false,
-        }
-    }
-}
 
 /// Dropping it ends its leases, unless they are timed.
 #[derive(Debug)]
@@ -95,6 +56,25 @@ pub struct Receiver {
 }
 
 impl Receiver {
+    pub(crate) fn new(client: QueueClient) -> Self {
+        let consumer = Arc::new(Consumer {
+            id: client.new_consumer(),
+            client,
+            keeps_leases: AtomicBool::new(false),
+            failed: AtomicBool::new(false),
+        });
+        Self {
+            pending: None,
+            unread: None,
+            consumer,
+            filter: Filter::default(),
+            prefetch: 1,
+            lease_ms: None,
+            reservation: RESERVATION,
+            ended: false,
+        }
+    }
+
     /// Receives only messages in this namespace. `tele.*` selects `tele` and every namespace below it.
     #[must_use]
     pub fn namespace(mut self, namespace: impl Into<String>) -> Self {

@@ -8,36 +8,10 @@ use futures_util::future::BoxFuture;
 use overlane_core::Did;
 use overlane_delivery::{DeliveryError, MessageId, NewMessage, Reply, Request, SendStatus};
 
-use super::{Destination, QueueClient};
-use crate::Node;
+use super::QueueClient;
 
 /// How long a request waits for its reply by default.
 pub const REQUEST_TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
-
-impl Node {
-    /// Sends a request to a [`Did`] or a contact's name. Awaiting the builder returns the reply of a
-    /// [`Worker`](super::Worker) or of [`Received::reply`](super::Received::reply), or fails after 5 seconds by default.
-    ///
-    /// ```
-    /// # use overlane_runtime::delivery::Worker;
-    /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let [ann, ben] = overlane_runtime::testing::linked(["ann", "ben"]).await?;
-    /// let worker = Worker::new(ben.receiver().namespace("echo"));
-    /// tokio::spawn(worker.run(|request| async move { Ok(request.body) }));
-    ///
-    /// let request = ann.request("ben", "ping").namespace("echo");
-    /// let reply = request.timeout(std::time::Duration::from_secs(30)).await?;
-    /// assert_eq!(reply.text(), Some("ping"));
-    /// # Ok(()) }
-    /// ```
-    pub fn request<'a>(
-        &self,
-        to: impl Into<Destination<'a>>,
-        body: impl Into<Bytes>,
-    ) -> RequestBuilder {
-        RequestBuilder::new(self.queues(), to.into().resolve(self), body.into())
-    }
-}
 
 /// Options of a request. Awaiting it sends the request and returns the reply, or a
 /// [`RequestError`](super::RequestError).
@@ -54,7 +28,7 @@ pub struct RequestBuilder {
 }
 
 impl RequestBuilder {
-    pub(super) fn new(client: QueueClient, to: Result<Did, DeliveryError>, body: Bytes) -> Self {
+    pub(crate) fn new(client: QueueClient, to: Result<Did, DeliveryError>, body: Bytes) -> Self {
         let message = NewMessage::new(body);
         let builder = Self {
             client,

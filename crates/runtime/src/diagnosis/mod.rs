@@ -63,12 +63,11 @@ pub struct DuplicateIdentity {
     pub takeovers: u32,
 }
 
-impl Node {
-    /// The clock offsets and duplicate identities observed in the last three minutes.
-    pub fn diagnosis(&self) -> Diagnosis {
-        let tables = self.parts().supervisor.observer().lock();
+impl Diagnosis {
+    pub(crate) fn of(node: &Node) -> Self {
+        let tables = node.parts().supervisor.observer().lock();
         let (now, linked) = (Instant::now(), tables.takeovers.linked());
-        Diagnosis {
+        Self {
             clock_offsets: tables.clocks.offsets(&linked, Clock::wall_ms(), now),
             duplicates: tables.takeovers.duplicates(now),
         }

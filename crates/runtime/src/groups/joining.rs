@@ -5,13 +5,13 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use overlane_core::Did;
 use overlane_link::LinkStatus;
-use overlane_peer::groups::{Reply, TicketSearch};
+use overlane_peer::groups::TicketSearch;
 use tokio::time::{Duration, sleep, timeout};
 
-use super::{FetchFrom, Group, GroupTicket, GroupsError};
+use super::{FetchFrom, GroupTicket, GroupsError};
 use crate::membership::Members;
 use crate::node::Node;
-use crate::runtime::{GroupCommand, GroupQuery};
+use crate::runtime::GroupQuery;
 
 /// How long joining a group waits for a link that is already being opened.
 const LINK_WITHIN: Duration = Duration::from_secs(2);
@@ -91,55 +91,7 @@ impl Members {
 }
 
 impl Node {
-    /// Joins a group as a member, a host or both, as its roster specifies. Unless a host is linked,
-    /// the node first dials the ticket's URL.
-    ///
-    /// Returns once the roster has arrived or every host has been tried. In the second case, the
-    /// node keeps retrying in the background.
-    ///
-    /// # Cancel safety
-    /// A join that is past its dial goes on in the background. A repeat waits for it, then fails with
-    /// [`GroupsError::KnownAlready`], and [`group`](Self::group) gives the handle.
-    ///
-    /// # Errors
-    /// [`GroupsError`]
-    pub async fn join_group(
-        &self,
-        ticket: &GroupTicket,
-        name: Option<&str>,
-    ) -> Result<Group, GroupsError> {
-        let options = JoinOptions {
-            name: name.map(str::to_owned),
-            ..JoinOptions::default()
-        };
-        self.join_group_with(ticket, options).await
-    }
-
-    /// Like [`join_group`](Self::join_group), but can fetch only a part of the log.
-    ///
-    /// ```no_run
-    /// # use overlane_runtime::{Node, groups::{FetchFrom, GroupTicket, JoinOptions}};
-    /// # async fn example(node: Node, ticket: GroupTicket) -> Result<(), Box<dyn std::error::Error>> {
-    /// let group = node.join_group_with(&ticket, JoinOptions::default().fetch(FetchFrom::Last(100))).await?;
-    /// # Ok(()) }
-    /// ```
-    ///
-    /// # Errors
-    /// [`GroupsError`]
-    pub async fn join_group_with(
-        &self,
-        ticket: &GroupTicket,
-        options: JoinOptions,
-    ) -> Result<Group, GroupsError> {
-        self.link_for(ticket).await;
-        let join = GroupCommand::Join(ticket.clone(), options.name, options.fetch);
-        match self.parts().groups.command(join).await? {
-            Reply::Group(view) => Ok(self.group(view.group)),
-            _ => Err(GroupsError::Closed),
-        }
-    }
-
-    async fn link_for(&self, ticket: &GroupTicket) {
+    pub(super) async fn link_for(&self, ticket: &GroupTicket) {
         let Some(url) = &ticket.url else {
             return;
         };

@@ -30,7 +30,7 @@ impl Messages {
     /// One that panics is counted in `handlers_broken`. Dropping the future cancels all running
     /// handlers. The message is not retried in any of these cases.
     ///
-    /// To reply from a handler, use [`Node::post`](crate::Node::post), which never waits. A handler
+    /// To reply from a handler, use [`try_start`](crate::SendBuilder::try_start), which never waits. A handler
     /// that blocks its thread cannot be cancelled, but its stream still continues after the
     /// deadline.
     pub async fn serve<H, F>(&self, handler: H)

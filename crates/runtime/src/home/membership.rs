@@ -53,7 +53,7 @@ impl Home {
     }
 
     /// Saves an invitation, which the node redeems when it next dials the owner. The node must be
-    /// stopped; a running one has [`Node::join`](crate::Node::join).
+    /// stopped; a running one has [`Node::join_ticket`](crate::Node::join_ticket).
     ///
     /// # Errors
     /// The home is in use or cannot be written, or the node cannot use the invitation.

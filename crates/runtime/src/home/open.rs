@@ -245,37 +245,6 @@ pub(crate) fn random_account() -> Result<Account, HomeError> {
     Account::ed25519(seed).map_err(|error| failed(error.to_string()))
 }
 
-impl Node {
-    /// Starts the node whose home is the directory `path`, creating the home if necessary.
-    ///
-    /// A new home gets an Ed25519 account, all durable stores and a `config.toml` with the daemon's
-    /// defaults, except that it listens on a free loopback port. It takes the same port at later starts if that is
-    /// free. To be reached from other machines, set [`listen`](NodeBuilder::listen) on [`NodeBuilder::open`].
-    ///
-    /// One node uses a home at a time. If a node of this process is closing it, this waits for that.
-    /// `overlane --home PATH run` can use the same home after [`shutdown`](Self::shutdown).
-    ///
-    /// ```
-    /// # use overlane_runtime::Node;
-    /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let dir = tempfile::tempdir()?;
-    /// # let path = dir.path().join("node");
-    /// let node = Node::open(&path).await?;
-    /// node.shutdown().await;
-    /// assert_eq!(Node::open(&path).await?.did(), node.did());
-    /// # Ok(()) }
-    /// ```
-    ///
-    /// # Cancel safety
-    /// Dropping the future closes the home again, and the next call waits for that. A new home stays created.
-    ///
-    /// # Errors
-    /// Those of [`NodeBuilder::open`] and [`NodeBuilder::spawn`].
-    pub async fn open(path: impl AsRef<Path>) -> Result<Self, NodeError> {
-        NodeBuilder::open(path).await?.spawn().await
-    }
-}
-
 impl NodeBuilder {
     /// Opens or creates a home as [`Node::open`] does, without starting the node.
     ///

@@ -4,9 +4,9 @@ use overlane_core::Did;
 use overlane_core::identity::Signer;
 use zeroize::Zeroizing;
 
-use super::{Anchor, Membership, MembershipError, Mismatch, RecoveryKey, Registrar};
+use super::{Anchor, Members, Membership, MembershipError, Mismatch, RecoveryKey, Registrar};
+use crate::NodeError;
 use crate::runtime::Clock;
-use crate::{Node, NodeError};
 
 /// Changes who governs a private overlay. Each change is durable on return, and fails with
 /// [`NodeError::Membership`] if this node may not make it.
@@ -14,14 +14,14 @@ use crate::{Node, NodeError};
 /// ```no_run
 /// # use overlane_runtime::Node;
 /// # async fn example(owner: Node, ann: Node) -> Result<(), Box<dyn std::error::Error>> {
-/// owner.administration().appoint(ann.did()).await?;
+/// owner.members().administration().appoint(ann.did()).await?;
 ///
 /// let key = overlane_runtime::membership::new_recovery_key()?;
 /// println!("keep this offline: {key}");
-/// owner.administration().set_recovery_key(key.anchor()).await?;
+/// owner.members().administration().set_recovery_key(key.anchor()).await?;
 ///
 /// // The owner's node is lost or stolen.
-/// ann.administration().recover(&key).await?;
+/// ann.members().administration().recover(&key).await?;
 /// # Ok(()) }
 /// ```
 #[derive(Debug, Clone)]
@@ -39,10 +39,10 @@ pub fn new_recovery_key() -> Result<RecoveryKey, NodeError> {
     Ok(RecoveryKey::from_seed(seed))
 }
 
-impl Node {
+impl Members {
     /// The administrators and recovery key of this node's private overlay.
     pub fn administration(&self) -> Administration {
-        Administration(self.parts().registrar.clone())
+        Administration(self.0.parts().registrar.clone())
     }
 }
 
@@ -59,7 +59,7 @@ impl Administration {
             .await
     }
 
-    /// As [`Node::remove_member`], but this node's invitations stay valid for other accounts.
+    /// As [`Members::remove`], but this node's invitations stay valid for other accounts.
     pub async fn remove_keeping_invitation(&self, account: Did) -> Result<(), NodeError> {
         self.edit(move |it, signer, now_ms| it.remove_keeping_invitation(account, signer, now_ms))
             .await

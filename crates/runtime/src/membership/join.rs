@@ -22,16 +22,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 static SAVING: Mutex<()> = Mutex::new(());
 
 impl Node {
-    /// The ticket with which others [join](Self::join_ticket) this node in an open network, as `overlane invite`
-    /// prints it. It has the node's URLs and its [name](crate::NodeBuilder::name). A private overlay admits nobody
-    /// without an [invitation](Self::invite).
-    ///
-    /// # Errors
-    /// [`NodeError::Membership`] if the node does not listen.
-    pub fn own_ticket(&self) -> Result<String, NodeError> {
-        Ok(self.ticket_at(Vec::new())?.to_string())
-    }
-
     /// Without `urls`, the ticket has the node's own.
     pub(super) fn ticket_at(&self, urls: Vec<String>) -> Result<Ticket, MembershipError> {
         let urls = if urls.is_empty() { self.urls() } else { urls };
@@ -44,31 +34,8 @@ impl Node {
         Ok(named_ticket(ticket, self.contacts().list().own_name()))
     }
 
-    /// Links to the node that issued a ticket, and returns its DID. The text is an open node's
-    /// [`own_ticket`](Self::own_ticket), an [invitation](Self::invite) to a private overlay, or the output of `overlane invite`.
-    ///
-    /// The node is saved under `peers` in the home's `config.toml`, so the link comes back after an outage or a restart.
-    /// A name in the ticket becomes a contact. The first join needs the other node online. A repeat, as at every start
-    /// of a program, succeeds also while it is offline.
-    ///
-    /// ```
-    /// # use overlane_runtime::{Node, NodeBuilder};
-    /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let ann = Node::in_memory().await?;
-    /// let ben = NodeBuilder::in_memory()?.name("ben").spawn().await?;
-    /// ann.join_ticket(&ben.own_ticket()?).await?;
-    /// ann.message_to("ben", "hello").await?.delivered().await?;
-    /// # Ok(()) }
-    /// ```
-    ///
-    /// # Cancel safety
-    /// Keeps what it has saved, and a repeat completes the join. Each call dials anew, so pin the future outside a
-    /// `select!` loop.
-    ///
-    /// # Errors
-    /// [`NodeError::Membership`] for a ticket that this node cannot use, and [`NodeError::Link`] if the other node
-    /// refuses it, or is unreachable at the first join.
-    pub async fn join_ticket(&self, ticket: &str) -> Result<Did, NodeError> {
+    /// Joins with the text of an invitation, or of an open node's ticket.
+    pub(crate) async fn parse_and_join(&self, ticket: &str) -> Result<Did, NodeError> {
         if Invitation::is_invitation(ticket) {
             let invitation: Invitation = ticket.parse().map_err(MembershipError::from)?;
             return self
@@ -96,6 +63,7 @@ impl Node {
     /// # Errors
     /// [`NodeError::Membership`] for an invitation that this node cannot use, and [`NodeError::Link`] if the owner
     /// refuses it, or is unreachable at the first join.
+    #[doc(hidden)]
     pub async fn join(&self, invitation: &Invitation) -> Result<(), NodeError> {
         self.accept_invitation(invitation).await?;
         let is_member = self

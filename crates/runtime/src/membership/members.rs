@@ -19,7 +19,7 @@ const BACKLOG_WITHIN: Duration = Duration::from_secs(5);
 /// A leaf that has not been refused again for this long counts as offline.
 const LEAF_REFUSAL_LIFE: Duration = Duration::from_secs(3_600);
 
-/// Lists and selects the members of a private overlay.
+/// The members, invitations and administrators of a private overlay, from [`Node::members`].
 ///
 /// ```no_run
 /// # async fn example(node: overlane_runtime::Node) -> Result<(), overlane_runtime::NodeError> {
@@ -67,13 +67,6 @@ pub struct MemberStatus {
     pub version: Option<String>,
     /// The pending messages to it in this node's outbox; `None` if the outbox was not read.
     pub backlog: Option<u64>,
-}
-
-impl Node {
-    /// The members of this node's private overlay.
-    pub fn members(&self) -> Members {
-        Members(self.clone())
-    }
 }
 
 impl Members {

@@ -9,9 +9,9 @@
 //! let invitation = owner.invite(InviteOptions::default()).await?;
 //!
 //! let guest = Node::open("guest").await?;
-//! guest.join(&invitation).await?;
+//! guest.join_ticket(&invitation.to_string()).await?;
 //!
-//! owner.remove_member(guest.did()).await?;
+//! owner.members().remove(guest.did()).await?;
 //! # Ok(()) }
 //! ```
 
@@ -190,16 +190,22 @@ impl NodeBuilder {
     }
 }
 
+/// # Invitations and members
 impl Node {
     /// This node's view of its private overlay; `None` in an open network.
+    #[doc(hidden)]
     pub fn membership(&self) -> Option<Arc<Membership>> {
         self.parts().registrar.gate().current()
     }
 
-    /// The code and message of the latest `overlay/…` refusal of a dial, until a dial succeeds. The
-    /// refusing node is not authenticated.
-    pub fn overlay_refusal(&self) -> Option<(String, String)> {
-        self.parts().registrar.refusal()
+    /// The ticket with which others [join](Self::join_ticket) this node in an open network, as `overlane invite`
+    /// prints it. It has the node's URLs and its [name](crate::NodeBuilder::name). A private overlay admits nobody
+    /// without an [invitation](Self::invite).
+    ///
+    /// # Errors
+    /// [`NodeError::Membership`] if the node does not listen.
+    pub fn own_ticket(&self) -> Result<String, NodeError> {
+        Ok(self.ticket_at(Vec::new())?.to_string())
     }
 
     /// As the owner or an administrator, issues an invitation. It is durable on return. Its text form is the
@@ -256,14 +262,32 @@ impl Node {
         Ok(invitation)
     }
 
-    /// The first step of [`join`](Self::join): saves the invitation for the next dial to its owner.
+    /// Lists and removes the members of this node's private overlay, and manages its invitations and administrators.
+    pub fn members(&self) -> Members {
+        Members(self.clone())
+    }
+}
+
+impl Members {
+    /// This node's view of its private overlay; `None` in an open network.
+    pub fn membership(&self) -> Option<Arc<Membership>> {
+        self.0.membership()
+    }
+
+    /// The code and message of the latest `overlay/…` refusal of a dial, until a dial succeeds. The
+    /// refusing node is not authenticated.
+    pub fn own_refusal(&self) -> Option<(String, String)> {
+        self.0.parts().registrar.refusal()
+    }
+
+    /// The first step of [`Node::join_ticket`]: saves the invitation for the next dial to its owner.
     /// A name in it becomes a contact, as with [`add_from`](crate::contacts::Contacts::add_from).
     ///
     /// # Errors
     /// [`NodeError::Membership`]
     pub async fn accept_invitation(&self, invitation: &Invitation) -> Result<(), NodeError> {
-        self.parts().registrar.accept(invitation.clone()).await?;
-        self.name_from(invitation.ticket()).await;
+        self.0.parts().registrar.accept(invitation.clone()).await?;
+        self.0.name_from(invitation.ticket()).await;
         Ok(())
     }
 
@@ -272,8 +296,8 @@ impl Node {
     ///
     /// # Errors
     /// [`NodeError::Membership`]
-    pub async fn remove_member(&self, account: Did) -> Result<(), NodeError> {
-        let registrar = &self.parts().registrar;
+    pub async fn remove(&self, account: Did) -> Result<(), NodeError> {
+        let registrar = &self.0.parts().registrar;
         let removed =
             registrar.edit(move |it, signer| it.remove(account, signer, Clock::wall_ms()));
         Ok(removed.await?)
@@ -285,11 +309,11 @@ impl Node {
     /// # Errors
     /// [`NodeError::Membership`]
     pub async fn revoke_invitation(&self, id: InvitationId) -> Result<(), NodeError> {
-        let registrar = &self.parts().registrar;
+        let registrar = &self.0.parts().registrar;
         let revoked = registrar
             .edit(move |membership, _| membership.revoke(id))
             .await;
-        let was_adopted = self.contacts().end_adoption(id).await?;
+        let was_adopted = self.0.contacts().end_adoption(id).await?;
         match revoked {
             Err(MembershipError::UnknownInvitation(_) | MembershipError::NotOwner(_))
                 if was_adopted =>

@@ -37,17 +37,23 @@ pub use remote::{MethodCall, Remote};
 use crate::Node;
 use crate::refs::{
     CallError, KeptView, PeerView, Reason, RedeemError, RefState, ReferenceError, ReferenceLoad,
-    Service, TakenBack,
+    Refs, Service, TakenBack,
 };
 use crate::runtime::Operation;
 
 /// How long [`Objects::peers`] waits for the answers to its pings.
 const PROBE_MAX: Duration = Duration::from_secs(3);
 
+/// # Remote objects
 impl Node {
     /// Publishes, exports and redeems [remote objects](crate::objects).
     pub fn objects(&self) -> Objects {
         Objects(self.clone())
+    }
+
+    /// Exports, stores and restores the untyped [references](crate::refs) below remote objects and shared files.
+    pub fn refs(&self) -> Refs {
+        Refs(self.clone())
     }
 }
 
@@ -152,7 +158,7 @@ impl Objects {
     /// Exchanges a ticket for its object. If the owner is at its limit of new links, this waits for up to six minutes.
     ///
     /// # Errors
-    /// Those of [`Node::redeem`].
+    /// Those of [`Refs::redeem`].
     pub async fn redeem(&self, ticket: &Ticket) -> Result<Remote, RedeemError> {
         crowd::redeem(&self.0, ticket).await.map(Remote::from)
     }
@@ -160,7 +166,7 @@ impl Objects {
     /// Like [`redeem`](Self::redeem), but uses only existing links and relays, and also takes this node's own tickets.
     ///
     /// # Errors
-    /// Those of [`Node::redeem`].
+    /// Those of [`Refs::redeem`].
     pub async fn redeem_without_dialling(&self, ticket: &Ticket) -> Result<Remote, RedeemError> {
         let (node, secret) = (&self.0, ticket.secret());
         if ticket.peer != node.did() {

@@ -171,7 +171,7 @@ impl Ref {
         self.revoke(Hardness::Hard, reason, text).await
     }
 
-    /// Stores the reference across restarts, until [`Node::forget`](crate::Node::forget). `note` is
+    /// Stores the reference across restarts, until [`Refs::forget`](super::Refs::forget). `note` is
     /// application data of at most [`NOTE_MAX_BYTES`](super::NOTE_MAX_BYTES) that is listed with
     /// it.
     ///

@@ -1,7 +1,7 @@
 //! Revocable references to services on other nodes. They survive reconnects and restarts, and are
 //! released on drop.
 //!
-//! [`Node::export`](crate::Node::export) creates a [`Ref`]. Other nodes receive it in a call, in a
+//! [`Refs::export`] creates a [`Ref`]. Other nodes receive it in a call, in a
 //! response or through a [`Ticket`]. Calls arrive once and in order as long as both nodes keep
 //! their stores. A call that was in progress when its service's process ended is delivered again.
 //!
@@ -25,7 +25,7 @@ pub use context::CallContext;
 pub use handle::Ref;
 #[doc(hidden)]
 pub use handle::RefId;
-pub use of_node::{RedeemError, ReferenceStatus};
+pub use of_node::{RedeemError, ReferenceStatus, Refs};
 pub use service::Service;
 
 pub use overlane_peer::refs::{

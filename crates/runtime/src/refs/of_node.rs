@@ -1,4 +1,4 @@
-//! The reference methods of [`Node`].
+//! The handle to a node's references.
 
 use std::sync::Arc;
 
@@ -77,7 +77,11 @@ pub struct ReferenceStatus {
     pub counters: ReferenceCounters,
 }
 
-impl Node {
+/// A node's references, from [`Node::refs`]. Like a [`Node`], it keeps the node running until [`Node::shutdown`].
+#[derive(Debug, Clone)]
+pub struct Refs(pub(crate) Node);
+
+impl Refs {
     /// Exports a service that any holder of the reference can call.
     ///
     /// The export ends with this process, and holders are notified. To keep it across restarts,
@@ -88,7 +92,7 @@ impl Node {
     /// [`ReferenceError`]
     pub async fn export(&self, service: impl Service) -> Result<Ref, ReferenceError> {
         let service: Arc<dyn Service> = Arc::new(service);
-        self.reference(Ask::Export, Some(service)).await
+        self.0.reference(Ask::Export, Some(service)).await
     }
 
     /// Attaches a service to a stored reference after a restart. Calls that arrived in the meantime
@@ -98,7 +102,7 @@ impl Node {
     /// [`ReferenceError`]
     pub async fn attach(&self, token: Token, service: impl Service) -> Result<Ref, ReferenceError> {
         let service: Arc<dyn Service> = Arc::new(service);
-        self.reference(Ask::Attach(token), Some(service)).await
+        self.0.reference(Ask::Attach(token), Some(service)).await
     }
 
     /// Loads a stored reference. Check its [`state`](Ref::state), because it may have been revoked.
@@ -106,7 +110,7 @@ impl Node {
     /// # Errors
     /// [`ReferenceError`]
     pub async fn restore(&self, token: Token) -> Result<Ref, ReferenceError> {
-        self.reference(Ask::Restore(token), None).await
+        self.0.reference(Ask::Restore(token), None).await
     }
 
     /// Deletes a stored reference, which invalidates its tickets.
@@ -114,7 +118,11 @@ impl Node {
     /// # Errors
     /// [`ReferenceError::HeldElsewhere`] if this node owns it and others hold it. Revoke it first.
     pub async fn forget(&self, token: Token) -> Result<(), ReferenceError> {
-        let asked = self.parts().refs.ask(Ask::Forget(token), None, Vec::new());
+        let asked = self
+            .0
+            .parts()
+            .refs
+            .ask(Ask::Forget(token), None, Vec::new());
         asked.await.map(drop)
     }
 
@@ -124,10 +132,60 @@ impl Node {
     /// # Errors
     /// [`ReferenceError`]
     pub async fn ticket(&self, token: Token) -> Result<Ticket, ReferenceError> {
-        self.admit_ticket(token, self.parts().identity.nonce())
+        self.0
+            .admit_ticket(token, self.0.parts().identity.nonce())
             .await
     }
 
+    /// Exchanges a ticket for its reference. The issuing node is reached by a direct link if
+    /// possible, and otherwise through relays with end-to-end encryption.
+    ///
+    /// The ticket's address is stored, and is dialled again while calls or references need an unreachable owner.
+    ///
+    /// # Errors
+    /// [`RedeemError`]
+    pub async fn redeem(&self, ticket: &Ticket) -> Result<Ref, RedeemError> {
+        let reference = self.0.redeem_once(ticket, true).await?;
+        self.0.note_owner(ticket.peer, ticket.url.clone()).await?;
+        Ok(reference)
+    }
+
+    /// Lists the stored references, oldest first.
+    ///
+    /// # Errors
+    /// [`ReferenceError`]
+    pub async fn kept(&self) -> Result<Vec<KeptView>, ReferenceError> {
+        let kept = |references: &References| match references.failure() {
+            Some(cause) => Err(ReferenceError::StoreFailed {
+                cause: cause.to_owned(),
+            }),
+            None => Ok(references.kept().collect()),
+        };
+        self.0.look(kept).await?.ok_or(ReferenceError::NoStore)?
+    }
+
+    /// Returns a snapshot of this node's references.
+    ///
+    /// # Errors
+    /// [`ReferenceError::Closed`]
+    pub async fn status(&self) -> Result<ReferenceStatus, ReferenceError> {
+        let status = |references: &References| ReferenceStatus {
+            store: Some(
+                references
+                    .failure()
+                    .map_or(Ok(()), |cause| Err(cause.to_owned())),
+            ),
+            exports: references.exports(),
+            open_calls: references.open_calls(),
+            known: references.known(),
+            fars: references.fars().collect(),
+            counters: references.counters().clone(),
+        };
+        Ok(self.0.look(status).await?.unwrap_or_default())
+    }
+}
+
+impl Node {
     /// Registers `secret` as a ticket for a stored reference.
     pub(crate) async fn admit_ticket(
         &self,
@@ -147,19 +205,6 @@ impl Node {
         Ticket::new(self.did(), url, secret)
     }
 
-    /// Exchanges a ticket for its reference. The issuing node is reached by a direct link if
-    /// possible, and otherwise through relays with end-to-end encryption.
-    ///
-    /// The ticket's address is stored, and is dialled again while calls or references need an unreachable owner.
-    ///
-    /// # Errors
-    /// [`RedeemError`]
-    pub async fn redeem(&self, ticket: &Ticket) -> Result<Ref, RedeemError> {
-        let reference = self.redeem_once(ticket, true).await?;
-        self.note_owner(ticket.peer, ticket.url.clone()).await?;
-        Ok(reference)
-    }
-
     pub(crate) async fn note_owner(
         &self,
         owner: overlane_core::Did,
@@ -169,7 +214,7 @@ impl Node {
             .await
     }
 
-    /// Like [`redeem`](Self::redeem), but the owner is not dialled again later.
+    /// Like [`Refs::redeem`], but the owner is not dialled again later.
     pub(crate) async fn redeem_once(
         &self,
         ticket: &Ticket,
@@ -190,40 +235,6 @@ impl Node {
             Some(Err(taken_back)) => Err(CallError::Broken(taken_back).into()),
             None => Err(CallError::Refused(reply.bytes).into()),
         }
-    }
-
-    /// Lists the stored references, oldest first.
-    ///
-    /// # Errors
-    /// [`ReferenceError`]
-    pub async fn kept(&self) -> Result<Vec<KeptView>, ReferenceError> {
-        let kept = |references: &References| match references.failure() {
-            Some(cause) => Err(ReferenceError::StoreFailed {
-                cause: cause.to_owned(),
-            }),
-            None => Ok(references.kept().collect()),
-        };
-        self.look(kept).await?.ok_or(ReferenceError::NoStore)?
-    }
-
-    /// Returns a snapshot of this node's references.
-    ///
-    /// # Errors
-    /// [`ReferenceError::Closed`]
-    pub async fn references(&self) -> Result<ReferenceStatus, ReferenceError> {
-        let status = |references: &References| ReferenceStatus {
-            store: Some(
-                references
-                    .failure()
-                    .map_or(Ok(()), |cause| Err(cause.to_owned())),
-            ),
-            exports: references.exports(),
-            open_calls: references.open_calls(),
-            known: references.known(),
-            fars: references.fars().collect(),
-            counters: references.counters().clone(),
-        };
-        Ok(self.look(status).await?.unwrap_or_default())
     }
 
     /// Sends the redeem request to the ticket's node. Retries if the link was replaced meanwhile.

@@ -33,7 +33,7 @@ pub struct Offer {
 ///
 /// # Cancel safety
 /// A repeat reads the content anew, so pin the future outside a `select!` loop. A cancelled call may leave a share
-/// whose ticket nobody has; [`Node::kept`] lists it.
+/// whose ticket nobody has; [`Refs::kept`](crate::refs::Refs::kept) lists it.
 ///
 /// # Errors
 /// The path cannot be read or shared, or a limit of the references is reached.

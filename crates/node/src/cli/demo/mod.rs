@@ -176,7 +176,8 @@ impl Story {
         let astray = self
             .alice
             .node()?
-            .offer_via(bob, signed.for_carol.signed.clone());
+            .presigned(signed.for_carol.signed.clone())
+            .via(bob);
         let astray = astray.await?;
         let line = Line::of(
             "carol's message is redirected to bob",
@@ -208,7 +209,7 @@ impl Story {
         let again = self
             .alice
             .node()?
-            .offer_again(signed.first.signed.clone())
+            .presigned(signed.first.signed.clone())
             .await?;
         let mut line = Line::of(step, &again, self.bob.answer().await?);
         (line.recovered, line.shared) = (Some(earlier.recovered), Some(earlier.shared));
@@ -248,7 +249,7 @@ impl Story {
         expected: Expected,
         narrator: &mut Narrator<'_>,
     ) -> Result<(), Failure> {
-        let receipt = self.alice.node()?.offer_again(signed).await?;
+        let receipt = self.alice.node()?.presigned(signed).await?;
         let line = Line::of(step, &receipt, self.bob.answer().await?);
         narrator.tell(line, expected)
     }
@@ -265,7 +266,7 @@ async fn send(from: &Actor, to: Did, text: &str) -> Result<Receipt, Failure> {
         namespace: Namespace::default(),
         body: text.as_bytes(),
     };
-    Ok(from.node()?.send(to, message).await?)
+    Ok(from.node()?.transaction(to, message).await?)
 }
 
 /// The window verdict behind an admission or a refusal, if there is one.

@@ -43,7 +43,11 @@ async fn law_a_full_sender_of_singles_waits_and_blocks_nothing() {
             let body = &[number as u8; 4_000];
             let message = Message::Application { namespace, body };
             let sealing = [Sealing::Plain, Sealing::Sealed][number % 2];
-            sender.send_as(to, message, sealing).await.expect("sent");
+            sender
+                .transaction(to, message)
+                .sealing(sealing)
+                .await
+                .expect("sent");
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     });

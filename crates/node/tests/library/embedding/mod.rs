@@ -5,6 +5,7 @@ mod cancellation;
 mod examples;
 mod life_cycle;
 mod messaging;
+mod superseded;
 
 use std::time::Duration;
 

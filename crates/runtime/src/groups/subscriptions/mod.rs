@@ -215,16 +215,9 @@ impl Group {
     }
 }
 
-impl Node {
-    /// Lists and finds this node's subscriptions. [`Group::subscribe`] creates one.
-    pub fn subscriptions(&self) -> Subscriptions {
-        Subscriptions(self.clone())
-    }
-}
-
 /// The subscriptions of a node.
 #[derive(Debug, Clone)]
-pub struct Subscriptions(Node);
+pub struct Subscriptions(pub(super) Node);
 
 impl Subscriptions {
     /// Returns a handle to the subscription with this name, without checking that it exists.

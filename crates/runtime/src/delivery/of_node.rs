@@ -1,0 +1,79 @@
+//! The methods of [`Node`] that lead to its queues.
+
+use bytes::Bytes;
+use overlane_delivery::{DeliveryError, QueueStats, Request};
+
+use super::{Destination, Outbox, ReceiveQueue};
+use crate::{Mailbox, Node, SendBuilder};
+
+/// # Messages and queues
+impl Node {
+    /// Like [`message`](Self::message), to a [contact's](Self::contacts) name or any other [`Destination`].
+    /// Awaiting the builder fails with [`DeliveryError::BadDestination`] if the name is unknown.
+    ///
+    /// ```
+    /// # use overlane_runtime::delivery::to_json;
+    /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let [ann, ben] = overlane_runtime::testing::linked(["ann", "ben"]).await?;
+    /// ann.contacts().add("billing", ben.did()).await?;
+    /// ann.message_to("billing", "text or bytes").await?;
+    /// ann.message_to("billing", to_json(&[("apples", 3)])?).await?;
+    /// # Ok(()) }
+    /// ```
+    pub fn message_to<'a>(
+        &self,
+        to: impl Into<Destination<'a>>,
+        body: impl Into<Bytes>,
+    ) -> SendBuilder<'_> {
+        SendBuilder::durable(self, to.into().resolve(self), body.into())
+    }
+
+    /// The outbox: batch sends, and the states of sent messages.
+    ///
+    /// ```
+    /// # use overlane_runtime::delivery::*;
+    /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let [ann, ben] = overlane_runtime::testing::linked(["ann", "ben"]).await?;
+    /// let batch = ["one", "two"].map(|body| NewMessage::new(body).namespace("jobs"));
+    /// let sent = ann.outbox().send(ben.did(), batch.to_vec()).await?;
+    /// let last = ann.outbox().status(sent[1].id, Until::Final).await?;
+    /// assert_eq!(last.state, SendState::Delivered);
+    /// # Ok(()) }
+    /// ```
+    pub fn outbox(&self) -> Outbox {
+        Outbox(self.queues())
+    }
+
+    /// The receive queue. To consume messages, use [`receiver`](Self::receiver).
+    ///
+    /// ```
+    /// # use overlane_runtime::delivery::*;
+    /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let [ann, ben] = overlane_runtime::testing::linked(["ann", "ben"]).await?;
+    /// # ann.message_to("ben", "???").await?;
+    /// ben.receiver().recv().await?.park("not an order").await?;
+    ///
+    /// let parked = ben.queue().parked(Filter::default(), 10).await?;
+    /// assert_eq!(parked[0].reason.as_deref(), Some("not an order"));
+    /// ben.queue().settle(vec![parked[0].id], Disposition::Retry).await?; // or `Ack`, to delete it
+    /// # Ok(()) }
+    /// ```
+    pub fn queue(&self) -> ReceiveQueue {
+        ReceiveQueue(self.queues())
+    }
+
+    /// Depths, ages and counters of the outbox and the receive queue, and whether their store failed.
+    ///
+    /// # Errors
+    /// The node has no queue store, or has shut down.
+    pub async fn queue_stats(&self) -> Result<QueueStats, DeliveryError> {
+        self.queues()
+            .ask_with(Request::Stats, |stats: Box<QueueStats>| *stats)
+            .await
+    }
+
+    /// Inspects and tests the mail that other nodes hold while this one is offline.
+    pub fn mailbox(&self) -> Mailbox {
+        Mailbox(self.clone())
+    }
+}
