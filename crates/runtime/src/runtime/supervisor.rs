@@ -12,7 +12,7 @@ mod rejoin;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
-use overlane_core::{Coded, Did};
+use overlane_core::{Coded, Did, Fault};
 use overlane_link::{LinkError, LinkId, Links};
 use overlane_peer::driver::{QUICK_PAUSE_MS, Redial};
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
@@ -33,6 +33,9 @@ const UP_WITHIN: Duration = Duration::from_secs(5);
 
 /// On a metered leaf, a link that ends sooner than this counts as a failed dial.
 const STABLE_AFTER: Duration = Duration::from_secs(10);
+
+/// An unreachable peer is logged after this long. Two nodes that start or stop together miss each other briefly.
+const WARN_AFTER: Duration = Duration::from_secs(5);
 
 /// The admitted links, as last published by the driver.
 pub(crate) type LinksUp = BTreeMap<LinkId, Did>;
@@ -230,6 +233,7 @@ impl Supervisor {
         let mut backoff = self.redial();
         // The reason for the failed dials that was logged last.
         let mut logged: Option<String> = None;
+        let mut failing_since = None;
         let mut was_websocket = false;
         loop {
             // The peer may have dialled this node meanwhile; one link to it is enough.
@@ -240,6 +244,7 @@ impl Supervisor {
             {
                 // The link may have been opened for another reason, as to a spare.
                 self.spares.note_configured(peer).await;
+                failing_since = None;
                 if logged.take().is_some() {
                     tracing::warn!(%url, "linked to a configured peer again");
                 }
@@ -338,7 +343,10 @@ impl Supervisor {
                 Err(error) => {
                     backoff.failed(&error);
                     let code = reason(&error);
+                    let is_brief = error.fault() == Fault::Unreachable
+                        && failing_since.get_or_insert(began).elapsed() < WARN_AFTER;
                     if !matches!(error, LinkError::Crossed { .. })
+                        && !is_brief
                         && logged.as_deref() != Some(code)
                     {
                         tracing::warn!(%url, %error, "cannot link to a configured peer; will retry");
