@@ -14,7 +14,10 @@ RESPONSE_VALUE = re.compile(r"((?:error|\S+ \S+ 2\w\w) \$\S*) = ")
 
 
 def commands(home: Home, path: tuple[str, ...] = ()) -> Iterator[str]:
-    page, command = home.text(*path, "--help"), " ".join(("overlane", *path))
+    page = home.text(*path, "--help")
+    if "`overlane help --all` lists" in page:
+        page = home.text("help", "--all")
+    command = " ".join(("overlane", *path))
     yield command
     for flags in re.findall(r"^ {2,6}(?:(-\w), )?(--[\w-]+)", page, re.MULTILINE):
         yield from (f"{command} {flag}" for flag in flags if flag not in ("", "-h", "--help"))

@@ -46,7 +46,7 @@ pub(super) use values::DAY_MS;
 use values::{number, one_of, real_path, seconds};
 
 const OVERVIEW: &str = "\
-Example: overlane start --private --listen 0.0.0.0 --name ben
+Example: overlane start --team --listen 0.0.0.0 --name ben
          overlane invite ann           print a ticket; on Ann's machine: overlane start TICKET
          overlane send ann \"hello\"     send a message
          overlane recv                 print incoming messages
@@ -254,7 +254,7 @@ pub(super) enum Command {
     )]
     Peer(Peer),
     /// Trace the route to a node; exit code 1 if it is unreachable
-    #[command(after_help = "Example: overlane route 0f1e2d3c4b5a69788796a5b4c3d2e1f00f1e2d3c")]
+    #[command(after_help = "Example: overlane route ben")]
     Route {
         /// The node: a contact name, a DID or its prefix, a did:key or a PeerId
         did: String,
@@ -510,7 +510,7 @@ pub(super) enum Peer {
         wait: Option<std::time::Duration>,
     },
     /// Ping a node through the network, and show the round-trip time and hop count
-    #[command(after_help = "Example: overlane peer ping 0f1e2d3c4b5a69788796a5b4c3d2e1f00f1e2d3c")]
+    #[command(after_help = "Example: overlane peer ping ben")]
     Ping {
         /// The node: a contact name, a DID or its prefix, a did:key or a PeerId
         did: String,
@@ -655,9 +655,7 @@ pub(super) struct Doctor {
 #[derive(Debug, Subcommand)]
 pub(super) enum DoctorOf {
     /// Check the link and route to a node, and ping it
-    #[command(
-        after_help = "Example: overlane doctor peer 0f1e2d3c4b5a69788796a5b4c3d2e1f00f1e2d3c"
-    )]
+    #[command(after_help = "Example: overlane doctor peer ben")]
     Peer {
         /// The node: a contact name, a DID or its prefix, a did:key or a PeerId
         did: String,

@@ -1,7 +1,6 @@
 //! The top-level help: the everyday commands on one screen, or all of them, grouped by task.
 
 use std::ffi::OsString;
-use std::io::{self, IsTerminal};
 
 use clap::error::ErrorKind;
 use clap::{Command, CommandFactory};
@@ -12,12 +11,10 @@ type Group = (&'static str, &'static [&'static str]);
 
 const EVERYDAY: &[Group] = &[
     ("Run a node", &["start", "stop", "status", "doctor", "demo"]),
-    ("Connect", &["invite", "join", "contact"]),
+    ("Connect", &["invite", "member"]),
     (
         "Send and receive",
-        &[
-            "send", "recv", "request", "outbox", "group", "share", "fetch",
-        ],
+        &["send", "recv", "outbox", "group", "share", "fetch"],
     ),
 ];
 
@@ -61,14 +58,15 @@ const ALL: &[Group] = &[
 ];
 
 const SHORT_END: &str = "
-Example: overlane send bob \"hello\"
+Example: overlane start --team --listen 0.0.0.0 --name ben
+         overlane invite ann       then, on Ann's machine: overlane start TICKET
+         overlane send ann hello   she reads it with: overlane recv
 `overlane help --all` lists all commands; `overlane help COMMAND` explains one.";
 
 /// The help that a command line asks for, if it does.
 pub(super) fn requested(typed: &[OsString]) -> Option<clap::Error> {
     let has = |word: &str| typed.iter().any(|it| it == word);
-    // Scripts read the commands from `--help`, so a pipe gets them all.
-    let all = has("--all") || (has("--help") && !io::stdout().is_terminal());
+    let all = has("--all");
     let words = typed.iter().filter(|it| *it != "--all");
     let mut program = Cli::command();
     program.build();
@@ -84,7 +82,8 @@ pub(super) fn requested(typed: &[OsString]) -> Option<clap::Error> {
     }
 }
 
-/// The section `Commands:` has one command a line and no blank line, which scripts rely on.
+/// The section `Commands:` has one command a line and no blank line, which scripts rely on. Subcommands are indented
+/// further.
 fn template(program: &Command, all: bool) -> String {
     let mut groups: Vec<(&str, Vec<&Command>)> = Vec::new();
     let is_unnamed = |command: &&Command| {
@@ -103,14 +102,11 @@ fn template(program: &Command, all: bool) -> String {
         }
         groups.push((title, commands));
     }
-    let commands = groups.iter().flat_map(|(_, commands)| commands);
-    let width = commands.map(|it| it.get_name().len()).max().unwrap_or(0);
     let mut list = String::new();
     for (title, commands) in groups {
         list += &format!(" {title}\n");
         for command in commands {
-            let about = command.get_about().cloned().unwrap_or_default();
-            list += &format!("  {:width$}  {about}\n", command.get_name());
+            list += &rows(command, 1, all);
         }
     }
     let (usage, end) = match all {
@@ -123,4 +119,20 @@ fn template(program: &Command, all: bool) -> String {
     // The short page must fit in 24 lines.
     let gap = if all { "\n" } else { "" };
     format!("{{about-with-newline}}{gap}{{usage-heading}} {usage}\n{gap}Commands:\n{list}{end}")
+}
+
+/// A command's row, and with `all` those of its subcommands.
+fn rows(command: &Command, depth: usize, all: bool) -> String {
+    let name = "  ".repeat(depth) + command.get_name();
+    let width = if all { 17 } else { 8 };
+    let about = command.get_about().cloned().unwrap_or_default();
+    let mut text = format!("{name:width$}  {about}\n");
+    // The parser's own `help` repeats the whole tree.
+    if all && command.get_name() != "help" {
+        let inner = command
+            .get_subcommands()
+            .filter(|inner| inner.get_name() != "help");
+        text.extend(inner.map(|inner| rows(inner, depth + 1, all)));
+    }
+    text
 }

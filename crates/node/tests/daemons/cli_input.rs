@@ -185,11 +185,13 @@ fn cli_help_fits_one_screen_and_all_lists_every_command() {
     assert_eq!(short, succeeds(place.overlane(["-h"])).out);
 
     let all = succeeds(place.overlane(["help", "--all"])).out;
-    assert_eq!(all, succeeds(place.overlane(["--help"])).out, "in a pipe");
+    assert_eq!(short, succeeds(place.overlane(["--help"])).out);
+    assert!(short.contains("\n  member ") && short.contains("--team"));
+    assert!(all.contains("\n    rename ") && all.contains("\n      verify "));
     let (_, section) = all.split_once("\nCommands:\n").expect("a section");
     let lines = section.lines().take_while(|it| !it.is_empty());
     let names = lines.filter_map(|it| it.strip_prefix("  ")?.split(' ').next());
-    let mut listed: Vec<_> = names.filter(|it| *it != "help").collect();
+    let mut listed: Vec<_> = names.filter(|name| !["", "help"].contains(name)).collect();
     listed.sort_unstable();
     let fish = succeeds(place.overlane(["completions", "fish"])).out;
     let top = fish.lines().filter(|it| it.contains("needs_command"));

@@ -43,9 +43,7 @@ pub(in crate::cli) enum Groups {
     /// Remove a member from a group that you own, and change the group's key
     ///
     /// The removed member can still read earlier posts, but no new ones.
-    #[command(
-        after_help = "Example: overlane group remove team 0f1e2d3c4b5a69788796a5b4c3d2e1f00f1e2d3c"
-    )]
+    #[command(after_help = "Example: overlane group remove team ben")]
     Remove {
         /// The group's local name or ID
         group: String,

@@ -15,13 +15,13 @@ Messages are end-to-end encrypted, except with --plain or --class e2e, control o
 --plain, --class, --no-hold, --keep and --signed bypass the outbox: the message is sent once and
 not retransmitted. Omit them for durable delivery.
 
-Example: overlane send 0f1e2d3c4b5a69788796a5b4c3d2e1f00f1e2d3c \"hello\"
-         overlane send DID \"pay 100\" --id order-7       safe to repeat: it arrives once
+Example: overlane send ben \"hello\"
+         overlane send ben \"pay 100\" --id order-7       safe to repeat: it arrives once
          overlane send --tag pumps \"stop\"               to many; --all for every member
-         overlane send DID --lines <events.log          one message per line
-         overlane send DID --file photo.jpg             up to 60 MB
-         overlane send DID \"hello\" --receipt-file r     save a signed proof of delivery
-         overlane send DID \"hello\" --wait 0             do not wait; the outbox delivers it";
+         overlane send ben --lines <events.log          one message per line
+         overlane send ben --file photo.jpg             up to 60 MB
+         overlane send ben \"hello\" --receipt-file r     save a signed proof of delivery
+         overlane send ben \"hello\" --wait 0             do not wait; the outbox delivers it";
 
 const SINGLE_HEADING: &str = "Sent once; can be lost";
 
