@@ -138,7 +138,7 @@ pub(super) fn restore(home: &Home, from: &Path, output: &Output) -> Result<Done,
                 depths::list(shares.iter().map(u64::to_string), ", ")
             ));
         }
-        text.line(format_args!("Start the node: {} run", output.overlane));
+        text.line(format_args!("Start the node: {} start", output.overlane));
         text
     })?;
     Ok(Done::Yes)

@@ -55,7 +55,7 @@ pub(super) fn migrate(home: &Home, to: Destination, output: &Output) -> Result<D
                 "The former stores in {kept} are not used any more, and can be deleted."
             ));
         }
-        text.line(format_args!("Start the node: {} run", output.overlane));
+        text.line(format_args!("Start the node: {} start", output.overlane));
         text
     })?;
     Ok(Done::Yes)

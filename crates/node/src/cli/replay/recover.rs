@@ -12,7 +12,7 @@ pub(super) fn recover(home: &Home, whole_home: bool, output: &Output) -> Result<
     };
     output.answer(&home::recover(home, loss)?, |recovered| {
         let mut text = Text::new(format!(
-            "Recovered the replay store. Start the node: {} run",
+            "Recovered the replay store. Start the node: {} start",
             output.overlane
         ));
         text.line("It refuses transactions that were signed before now; senders' outboxes retransmit their messages.");
