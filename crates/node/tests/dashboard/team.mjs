@@ -51,6 +51,11 @@ const press = (name) => page.getByRole("button", { name, exact: true }).click();
 /** @type {(selector: string, hasText: RegExp) => Promise<void>} */
 const shows = (selector, hasText) => page.locator(selector, { hasText }).first().waitFor();
 
+await test("the overview counts those who answer, and lists the colleagues", async () => {
+  await shows("#figures", /2 of 3 members online/);
+  await shows("#contacts", /server.*ben.*team member/);
+});
+
 await test("messages and groups show published names", async () => {
   await shows("#unread", /^cleo.*off for today.*Add contact/);
   await server.overlane("group", "create", "lunch");

@@ -1,4 +1,5 @@
 // The members of a private overlay as a searchable, sortable table, and this node's invitations.
+import { call } from "./ask.js";
 import { button, detail, item, list, peerText, update } from "./controls.js";
 import { byId, code, el, show } from "./dom.js";
 import { clock, count, duration, number, short } from "./words.js";
@@ -24,6 +25,10 @@ import { clock, count, duration, number, short } from "./words.js";
 const PAGE_ROWS = 25;
 const INVITATIONS_SHOWN = 20;
 const ANSWER_SHOWN_MS = 300_000;
+const CHECK_EVERY_MS = 60_000;
+
+// A larger overlay is checked only on request.
+const CHECKED_MAX = 64;
 
 // A shorter prefix of a DID would match named members by chance.
 const DID_PREFIX_MIN = 6;
@@ -42,6 +47,22 @@ let page = 0;
  */
 let answers = new Map();
 let checkedMs = 0;
+let lastCheck = { atMs: 0, unlinked: "" };
+
+/**
+ * Checks in the background whether the members without a link answer. The next refresh shows the result.
+ * @type {(latest: Overlay, own: string) => void}
+ */
+export function checkPresence(latest, own) {
+  ownDid = own;
+  const members = othersIn(latest, own).filter((member) => member.state !== "removed");
+  const unlinked = members.filter((member) => !member.online).map((member) => member.did).join();
+  const isDue = unlinked !== lastCheck.unlinked || Date.now() - lastCheck.atMs >= CHECK_EVERY_MS;
+  if (!isDue || members.length > CHECKED_MAX || document.hidden) return;
+  lastCheck = { atMs: Date.now(), unlinked };
+  // The refresh reports a node that does not answer.
+  call("GET", "/v1/overlay?brief=true&ping=true").then(noteAnswers, () => undefined);
+}
 
 /**
  * Keeps the result of a check, and returns it as text.
@@ -59,14 +80,11 @@ export function noteAnswers(checked) {
 /** @param {Member} member */
 const answerOf = ({ did }) => (Date.now() - checkedMs < ANSWER_SHOWN_MS ? answers.get(did) : undefined);
 
-/** @param {Member} member */
-const seenMs = (member) => (answerOf(member) ? checkedMs : member.last_seen_ms ?? 0);
-
 /** @param {string} id */
 const valueOf = (id) => /** @type {HTMLInputElement} */ (byId(id)).value;
 
 /** @param {Member} member */
-const statusOf = ({ state, online }) => (state === "removed" ? "removed" : online ? "online" : "offline");
+const statusOf = (member) => (member.state === "removed" ? "removed" : member.online || answerOf(member) ? "online" : "offline");
 
 /**
  * The overlay's accounts other than `own`, each with the name to show.
@@ -89,7 +107,7 @@ export function tally(members) {
 const KEYS = {
   name: (it) => it.name,
   tags: (it) => it.tags.join(" ") || null,
-  status: (it) => ({ online: -Number.MAX_VALUE, offline: -seenMs(it), removed: null })[statusOf(it)],
+  status: (it) => ({ online: -Number.MAX_VALUE, offline: -(it.last_seen_ms ?? 0), removed: null })[statusOf(it)],
   version: (it) => it.version,
   backlog: (it) => it.backlog,
 };
@@ -120,17 +138,15 @@ function statusCell(member) {
   const status = statusOf(member);
   const refusal = overlay.refused?.find(({ did }) => did === member.did);
   const seen = last_seen_ms === null ? "not seen yet" : `seen ${ago(last_seen_ms)}`;
-  const answer = answerOf(member);
-  const unlinked = answer ? ["Answers", `via a relay, ${ago(checkedMs)}`]
-    : answer === false ? ["Offline", `no answer; ${seen}`]
-      // Only the owner has a link to every member that runs.
-      : [overlay.role === "owner" ? "Offline" : "Not linked", seen];
+  const unlinked = answerOf(member) === false ? ["Offline", `no answer; ${seen}`]
+    // Only the owner has a link to every member that runs.
+    : [overlay.role === "owner" ? "Offline" : "Not linked", seen];
   const [word, note] = {
-    online: ["Online", ""],
+    online: member.online ? ["Online", ""] : ["Answers", `via a relay, ${ago(checkedMs)}`],
     offline: refusal ? ["Refused", refusal.error] : unlinked,
     removed: ["Removed", ago(since_ms)],
   }[status];
-  return [el("span", { class: `presence ${word === "Answers" ? "online" : status}` }, word), " ", el("span", { class: "detail" }, note)];
+  return [el("span", { class: `presence ${status}` }, word), " ", el("span", { class: "detail" }, note)];
 }
 
 /** @param {string[]} tags */
@@ -188,12 +204,13 @@ const mayInvite = () => ["owner", "admin"].includes(overlay.role);
 
 /** @type {(latest: Overlay, own: string) => void} */
 export function showMembers(latest, own) {
-  [overlay, ownDid] = [latest, own];
+  overlay = latest;
+  checkPresence(latest, own);
   const isOpen = overlay.role === "open";
   const { online, offline, removed } = tally(othersIn(overlay, own));
-  const unlinked = overlay.role === "owner" ? "offline" : "not linked";
+  const unlinked = overlay.role === "owner" || Date.now() - checkedMs < ANSWER_SHOWN_MS ? "offline" : "not linked";
   show("member-summary", isOpen
-    ? ["This node is in an open network, which has no member list. ", code("overlane start --private"), " creates a private overlay."]
+    ? ["This node is in an open network, which has no member list. ", code("overlane start --team"), " creates a private overlay."]
     : `${count(online + offline, "member", "members")} besides this node: ${number(online)} online, ${number(offline)} ${unlinked}. ${number(removed)} removed.`);
   byId("member-list").hidden = isOpen;
   byId("invitations-section").hidden = !mayInvite();

@@ -2,7 +2,7 @@
 import { ask } from "./ask.js";
 import { button, detail, item, list, messageBody, orFailure, peerText } from "./controls.js";
 import { byId, code, el, show } from "./dom.js";
-import { othersIn, tally } from "./members.js";
+import { checkPresence, othersIn, tally } from "./members.js";
 import { allNames, bytes, clock, count, did, isContact, isOwn, label, nameOf, number, short } from "./words.js";
 
 /**
@@ -93,13 +93,13 @@ function contact({ did: account, name, tags, blocked }, linked, removed) {
   const who = name ?? short(account);
   return item([
     el("p", {}, el("strong", {}, name === null ? "No name" : peerText(name)), " ", blocked && el("span", { class: "bad" }, "blocked")),
-    detail(el("code", { title: account }, short(account)), linked && ", linked", tags.length > 0 && [", tags: ", peerText(tags.join(", "))]),
+    detail(el("code", { title: account }, short(account)), name !== null && !isContact(account) && ", team member", linked && ", linked", tags.length > 0 && [", tags: ", peerText(tags.join(", "))]),
     removed && el("p", { class: "bad" }, "Removed from the overlay"),
   ], [
     !blocked && !removed && button("Message", who, "compose", name ?? account),
     button("Copy DID", `of ${who}`, "copy", account),
     blocked ? button("Unblock", who, "unblock", account) : button("Block", who, "block", account),
-    name !== null && button("Remove", who, "removeContact", account),
+    isContact(account) && button("Remove", who, "removeContact", account),
   ]);
 }
 
@@ -181,16 +181,21 @@ export async function refreshOverview(status, { accept, contacts }, token, signa
   /** @type {import("./members.js").Overlay} */
   const overlay = await get("/v1/overlay?brief=true");
   const removed = new Set(overlay.members.filter((it) => it.state === "removed").map((it) => it.did));
-  const { online, offline } = tally(othersIn(overlay, status.did));
+  checkPresence(overlay, status.did);
+  const others = othersIn(overlay, status.did);
+  const { online, offline } = tally(others);
+  const listed = new Set(contacts.map((entry) => entry.did));
+  const colleagues = others.filter((member) => member.name !== null && !removed.has(member.did) && !listed.has(member.did));
+  const people = [...contacts, ...colleagues.map((member) => ({ ...member, blocked: false }))];
   const parked = status.delivery?.parked ?? 0;
 
   show("figures", overlay.role !== "open" && figure("members-title", `of ${count(online + offline, "member", "members")} online`, number(online)),
-    figure("contacts-title", contacts.length === 1 ? "contact" : "contacts", number(contacts.length)), figure("unread-title", "unread", number(received - parked)),
+    figure("contacts-title", people.length === 1 ? "contact" : "contacts", number(people.length)), figure("unread-title", "unread", number(received - parked)),
     figure("pending-title", "pending", number(outbox)), figure("parked-title", "parked", number(parked), parked > 0));
   show("own", button("Copy my DID", "to the clipboard", "copy", status.did));
   show("contact-names", allNames().map((value) => el("option", { value })));
   show("contacts", accept === "contacts" && el("p", { class: "help" }, "This node accepts messages only from contacts."),
-    contactList(contacts, linked, removed));
+    contactList(people, linked, removed));
   show("unread-title", "Unread messages", received > parked && ` (${number(received - parked)})`);
   show("pending-title", "Pending messages", outbox > 0 && ` (${number(outbox)})`);
   await Promise.all([
