@@ -124,6 +124,19 @@ impl TicketSearch {
         })
     }
 
+    /// A search that asks all `nodes` at once for any group. [`found`](Self::found) has its result.
+    pub fn for_any(nodes: Vec<Did>) -> Option<Self> {
+        // A request needs a name, but that only orders the answer.
+        let mut search = Self::new("*", None, nodes)?;
+        search.asked = search.nodes.len();
+        Some(search)
+    }
+
+    /// The tickets that have arrived so far, whatever their names.
+    pub fn found(&self) -> &[GroupTicket] {
+        &self.found
+    }
+
     /// The ticket, or why there is none, once the search has ended.
     pub fn result(&self) -> Option<Result<GroupTicket, GroupsError>> {
         let (name, matches) = (self.name.clone(), Vec::from_iter(self.matches()));

@@ -61,6 +61,7 @@
 //! | `POST /v1/groups/retention` with [`RetentionRequest`] | [`RetentionReport`] |
 //! | `POST /v1/groups/sync` with [`GroupRequest`] | [`SyncedReport`] |
 //! | `POST /v1/groups/plan` with [`GroupRequest`] | [`PlanReport`] |
+//! | `GET /v1/groups/invitations` | [`InvitedGroupsReport`] |
 //! | `POST /v1/groups/refused` with [`GroupRequest`] | [`RefusedPostsReport`] |
 //! | `POST /v1/groups/leave` with [`GroupRequest`] | [`LeftReport`] |
 //! | `GET /v1/inbox`, `POST /v1/inbox/fetch` | [`InboxReport`] |
@@ -156,6 +157,7 @@ pub use fatal_calls::{FatalCallReport, FatalCallsReport};
 pub use gate::{Gate, GateError, token_of};
 pub use group_status::{FullGroupReport, FullGroupsReport, GroupFetchReport, PostGapReport};
 pub use groups::invite::{GroupInvitationReport, GroupInvitationRequest, LeftOutReport};
+pub use groups::join::{InvitedGroupReport, InvitedGroupsReport};
 pub use groups::posts::PostsAccepted;
 #[doc(hidden)]
 pub use groups::posts::{NamedPage, NamedPost};

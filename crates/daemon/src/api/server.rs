@@ -288,6 +288,7 @@ fn routes() -> OpenApiRouter<Arc<Daemon>> {
         .routes(routes!(groups::invite::invite))
         .routes(routes!(groups::remove))
         .routes(routes!(groups::join::join))
+        .routes(routes!(groups::join::group_invitations))
         .routes(routes!(groups::retention::retention))
         .routes(routes!(groups::posts::post))
         .routes(routes!(groups::posts::read))

@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use overlane_core::Did;
 use overlane_link::LinkStatus;
-use overlane_peer::groups::TicketSearch;
-use tokio::time::{Duration, sleep, timeout};
+use overlane_peer::groups::{Reply, TicketSearch};
+use tokio::time::{Duration, Instant, sleep, timeout};
 
 use super::{FetchFrom, GroupTicket, GroupsError};
 use crate::membership::Members;
@@ -15,6 +15,9 @@ use crate::runtime::GroupQuery;
 
 /// How long joining a group waits for a link that is already being opened.
 const LINK_WITHIN: Duration = Duration::from_secs(2);
+
+/// How long a list of invitations waits for members that do not answer.
+const INVITATIONS_WITHIN: Duration = Duration::from_millis(1_500);
 
 /// The options of [`Node::join_group_with`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -72,11 +75,9 @@ impl Members {
         name: &str,
         owner: Option<Did>,
     ) -> Result<GroupTicket, GroupsError> {
-        let (parts, mut asked) = (self.0.parts(), self.accounts().unwrap_or_default());
-        asked.retain(|&member| parts.registrar.gate().accepts(member));
-        let overlay_owner = self.0.membership().map(|membership| membership.owner());
-        asked.sort_by_key(|&member| Some(member) != overlay_owner);
-        let mut search = TicketSearch::new(name, owner, asked).ok_or(GroupsError::BadName)?;
+        let parts = self.0.parts();
+        let mut search =
+            TicketSearch::new(name, owner, self.possible_hosts()).ok_or(GroupsError::BadName)?;
         loop {
             search = parts
                 .groups
@@ -87,6 +88,45 @@ impl Members {
                 None => sleep(Duration::from_millis(TicketSearch::POLL_MS)).await,
             }
         }
+    }
+
+    /// The tickets of the groups to which this node is invited, and which it has not joined. It asks the overlay's
+    /// owner, and in a team every member. Each has 1.5 seconds to answer, and reports up to 8 groups.
+    ///
+    /// # Errors
+    /// The group store has failed, or the node has shut down.
+    pub async fn group_invitations(&self) -> Result<Vec<GroupTicket>, GroupsError> {
+        let mut asked = self.possible_hosts();
+        if !self.0.contacts().list().has_published_names() {
+            // The other members may be a fleet of devices on metered lines.
+            let owner = self.0.membership().map(|membership| membership.owner());
+            asked.retain(|&member| Some(member) == owner);
+        }
+        let mut search = TicketSearch::for_any(asked).ok_or(GroupsError::BadName)?;
+        let groups = &self.0.parts().groups;
+        let began = Instant::now();
+        loop {
+            search = groups
+                .query(|reply| GroupQuery::Search(search, reply))
+                .await?;
+            if search.result().is_some() || began.elapsed() >= INVITATIONS_WITHIN {
+                break;
+            }
+            sleep(Duration::from_millis(TicketSearch::POLL_MS)).await;
+        }
+        let joined = self.0.groups().await?;
+        let mut tickets = search.found().to_vec();
+        tickets.retain(|ticket| joined.iter().all(|view| view.group != ticket.group));
+        Ok(tickets)
+    }
+
+    /// The members whose answers this node accepts, with the overlay's owner first.
+    fn possible_hosts(&self) -> Vec<Did> {
+        let mut members = self.accounts().unwrap_or_default();
+        members.retain(|&member| self.0.parts().registrar.gate().accepts(member));
+        let owner = self.0.membership().map(|membership| membership.owner());
+        members.sort_by_key(|&member| Some(member) != owner);
+        members
     }
 }
 

@@ -1,8 +1,8 @@
-//! Joins a group, with its whole log or a part of it.
+//! Lists the groups that this node may join, and joins one with its whole log or a part of it.
 
 use axum::extract::State;
 use overlane_runtime::groups::{FetchFrom, GroupTicket, GroupsError, JoinOptions};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::{GroupReport, report};
@@ -103,4 +103,37 @@ pub(in crate::api) async fn join(
     }
     let group = daemon.node.join_group_with(&ticket, options).await?;
     Ok(Json(report(&group.view().await?)))
+}
+
+/// The groups to which this node is invited, and which it has not joined.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct InvitedGroupsReport {
+    /// The groups, ordered by name.
+    pub groups: Vec<InvitedGroupReport>,
+}
+
+/// A group that this node can join by its name.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct InvitedGroupReport {
+    /// Its name.
+    pub name: String,
+    /// Its owner's DID.
+    pub owner: String,
+}
+
+/// Asks the members of a private overlay for the groups to which this node is invited. It takes up to 1.5 seconds.
+#[utoipa::path(get, path = "/v1/groups/invitations",
+    responses((status = 200, description = "success", body = InvitedGroupsReport), Refused))]
+pub(in crate::api) async fn group_invitations(
+    State(daemon): Shared,
+) -> Answer<InvitedGroupsReport> {
+    let tickets = daemon.node.members().group_invitations().await?;
+    let mut groups = Vec::from_iter(tickets.into_iter().map(|ticket| InvitedGroupReport {
+        name: ticket.name,
+        owner: ticket.owner.to_string(),
+    }));
+    groups.sort();
+    Ok(Json(InvitedGroupsReport { groups }))
 }
