@@ -213,7 +213,7 @@ export class Api {
       outgoing.on("response", resolve).on("upgrade", resolve).on("error", reject).end(content);
     });
     const doubt = response.headers["overlane-name-doubt"];
-    if (typeof doubt === "string" && !this.#doubts.has(doubt)) {
+    if (typeof doubt === "string" && (doubt.endsWith(" shadowing") || !this.#doubts.has(doubt))) {
       this.#doubts.add(doubt);
       const warning = `a recipient's name is in doubt (${doubt}); \`overlane doctor\` has the remedy`;
       process.emitWarning(warning, { type: "OverlaneWarning", code: "OVERLANE_NAME_IN_DOUBT" });

@@ -4,9 +4,10 @@ use std::borrow::Cow;
 use std::str::FromStr;
 
 use icu_normalizer::ComposingNormalizerBorrowed;
+use overlane_peer::membership::{self, is_name};
 
 /// The longest name. Every full identifier is longer, so a name never hides one.
-pub const NAME_MAX_CHARS: usize = 32;
+pub const NAME_MAX_CHARS: usize = membership::NAME_MAX_CHARS;
 
 /// Whose messages a node accepts. Blocked accounts are refused in either case.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -66,13 +67,4 @@ pub fn valid_name(name: &str) -> Result<String, BadName> {
         return Err(BadName(excerpt(&name)));
     }
     Ok(name.into_owned())
-}
-
-/// A name is one shell word and contains nothing that a terminal or a page interprets.
-fn is_name(name: &str) -> bool {
-    name.chars().count() <= NAME_MAX_CHARS
-        && name.starts_with(char::is_alphanumeric)
-        && name
-            .chars()
-            .all(|letter| letter.is_alphanumeric() || "-_.@".contains(letter))
 }

@@ -127,7 +127,7 @@ class Api:
         self._session = aiohttp.ClientSession(connector=connector, headers=headers, timeout=aiohttp.ClientTimeout())
 
     def _warn_of_doubt(self, doubt: str | None) -> None:
-        if doubt and doubt not in self._doubts:
+        if doubt and (doubt.endswith(" shadowing") or doubt not in self._doubts):
             self._doubts.add(doubt)
             log.warning("a recipient's name is in doubt (%s); `overlane doctor` has the remedy", doubt)
 

@@ -6,7 +6,7 @@ use axum::extract::State;
 use overlane_core::overlay::Invitation;
 use overlane_core::ring::Ticket;
 use overlane_core::{Did, NetworkId};
-use overlane_runtime::contacts::{ContactList, Contacts, Identifier};
+use overlane_runtime::contacts::{ContactError, ContactList, Contacts, Identifier};
 use overlane_runtime::groups::GroupTicket;
 use overlane_runtime::membership::MembershipError;
 use overlane_runtime::{NodeError, refs};
@@ -117,6 +117,22 @@ pub enum ContactEdit<'a> {
 }
 
 impl ContactEdit<'_> {
+    fn resolve(
+        self,
+        peer: &str,
+        list: &ContactList,
+        known: Vec<Did>,
+    ) -> Result<Identifier, ContactError> {
+        // Only the contact can be meant, and removing it ends the conflict.
+        if matches!(self, Self::Remove)
+            && let Err(ContactError::NameMoved { from, .. }) = list.refuse_conflict(peer)
+        {
+            return Ok(from.into());
+        }
+        super::name_doubts::note_shadowing(list, peer);
+        list.resolve(peer, known)
+    }
+
     /// Applies it to the account that `peer` identifies. The caller configures `peer_url`.
     pub async fn apply(
         self,
@@ -128,7 +144,7 @@ impl ContactEdit<'_> {
         let adds = matches!(self, Self::Add { .. });
         let (peer, urls) = match ticket_owner(peer, network).filter(|_| adds).transpose()? {
             Some((did, urls)) => (Identifier::from(did), urls),
-            None => (contacts.list().resolve(peer, known)?, Vec::new()),
+            None => (self.resolve(peer, &contacts.list(), known)?, Vec::new()),
         };
         let joins = matches!(self, Self::Add { join: true, .. }) && !urls.is_empty();
         // The addresses lead to one node, so they are one peer.

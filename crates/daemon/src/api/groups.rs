@@ -352,7 +352,9 @@ pub(super) async fn remove(
 ) -> Answer<GroupReport> {
     let Json(Object(asked)) = asked?;
     let group = named(&daemon.node, &asked.group).await?;
-    let view = group.remove(daemon.resolve(&asked.account)?).await?;
+    let view = group
+        .remove(daemon.resolve_for_removal(&asked.account)?)
+        .await?;
     Ok(Json(report(&view)))
 }
 

@@ -122,8 +122,8 @@ pub struct MemberReport {
     /// The name that it gave itself when it last dialled this node.
     #[serde(default)]
     pub claimed_name: Option<String>,
-    /// Why its contact name may be wrong: it is only `claimed`, `contested` by another member, or `disputed` by its
-    /// own certificate.
+    /// Why its contact name may be wrong: it is only `claimed`, `contested` by another member, `disputed` by its
+    /// own certificate, or `shadowing` another account's published name.
     #[serde(default)]
     pub name_doubt: Option<String>,
     /// The id of the ticket that it proved when it last dialled this node.
@@ -467,7 +467,8 @@ pub(super) async fn remove_member(
     asked: JsonRequest<RemoveMemberRequest>,
 ) -> Answer<OverlayReport> {
     let Json(Object(request)) = asked?;
-    let (member, node) = (daemon.node.resolve(&request.member)?.did, &daemon.node);
+    let member = daemon.resolve_for_removal(&request.member)?;
+    let node = &daemon.node;
     match request.keep_invitation {
         true => {
             node.administration()

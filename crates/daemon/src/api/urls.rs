@@ -23,6 +23,6 @@ pub struct UrlsReport {
     responses((status = 200, description = "success", body = UrlsReport), Refused))]
 pub(super) async fn urls(State(daemon): Shared) -> Json<UrlsReport> {
     let urls = daemon.node.urls();
-    let name = daemon.node.contacts().list().own_name().map(str::to_owned);
+    let name = daemon.node.contacts().list().name_for_tickets();
     Json(UrlsReport { urls, name })
 }

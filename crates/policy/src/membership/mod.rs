@@ -47,9 +47,9 @@ pub use gate::{Gate, Mismatch};
 pub use gossip::Gossip;
 use invitations::Invitations;
 pub use invitations::{INVITATION_LIFETIME_MAX_MS, INVITATIONS_MAX, IssuedInvitation};
-pub use names::{NAME_PINS_MAX, PublishedName, PublishedNames};
 #[doc(hidden)]
-pub use names::{NameGossip, folded_name, is_publishable};
+pub use names::{NAME_MAX_CHARS, NameGossip, folded_name, is_name, is_publishable};
+pub use names::{NAME_PINS_MAX, PublishedName, PublishedNames};
 pub use removals::Removals;
 use rosters::Rosters;
 pub use rosters::SIGNERS_MAX;

@@ -33,15 +33,18 @@ pub enum NameDoubt {
     Contested(Did),
     /// The member has a certificate with another name, which is newer than its contact.
     Disputed,
+    /// The name is published for this other account, and it is unknown whether a person chose the contact.
+    Shadowing(Did),
 }
 
 impl NameDoubt {
-    /// `claimed`, `contested` or `disputed`.
+    /// `claimed`, `contested`, `disputed` or `shadowing`.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Claimed => "claimed",
             Self::Contested(_) => "contested",
             Self::Disputed => "disputed",
+            Self::Shadowing(_) => "shadowing",
         }
     }
 }
@@ -134,12 +137,20 @@ impl ContactList {
                 doubts.insert(holder, NameDoubt::Contested(did));
             }
         }
+        for contact in self.iter() {
+            if let Some(published) = self.shadowed(contact.did) {
+                doubts.insert(contact.did, NameDoubt::Shadowing(published));
+            }
+        }
         doubts
     }
 
     /// The member that has this name and the reason for doubting it, if the text is a name in doubt.
     pub fn doubt_about(&self, name: &str) -> Option<(Did, NameDoubt)> {
         let did = self.named(name.trim())?;
+        if let Some(published) = self.shadowed(did) {
+            return Some((did, NameDoubt::Shadowing(published)));
+        }
         // Every send asks, so the usual answer must not cost a list of all doubts.
         let contested = self
             .claims

@@ -14,7 +14,7 @@ use super::{CONTACTS_MAX, NAME_MAX_CHARS, TAGS_MAX};
 #[non_exhaustive]
 pub enum ContactError {
     /// The text identifies no account.
-    #[error("{text:?} does not identify a node: {hint}")]
+    #[error("\"{}\" does not identify a node: {hint}", text.escape_debug())]
     Unknown {
         /// The start of the text.
         text: String,
@@ -47,7 +47,7 @@ pub enum ContactError {
     #[error("a contact or an invitation may have at most {TAGS_MAX} tags")]
     TooManyTags,
     /// Another account has the name.
-    #[error("the name {name:?} already belongs to {did}")]
+    #[error("the name \"{name}\" already belongs to {did}")]
     NameTaken {
         /// The name.
         name: String,
@@ -55,7 +55,7 @@ pub enum ContactError {
         did: Did,
     },
     /// A member has this published name, or one that looks like it.
-    #[error("the name {name:?} is not available, because a member is called {used:?}")]
+    #[error("the name \"{name}\" is not available, because a member is called \"{used}\"")]
     NameInUse {
         /// The name.
         name: String,
@@ -64,7 +64,7 @@ pub enum ContactError {
     },
     /// A published name has passed to another account. It is unusable until that is
     /// [accepted](crate::membership::Members::accept_name).
-    #[error("the name {name:?} has moved from {from} to {to}")]
+    #[error("the name \"{name}\" has moved from {from} to {to}")]
     NameMoved {
         /// The name.
         name: String,
@@ -74,13 +74,13 @@ pub enum ContactError {
         to: Did,
     },
     /// A published name was given where access is granted.
-    #[error("{name:?} is only a published name, which grants nothing")]
+    #[error("\"{name}\" is only a published name, which grants nothing")]
     OnlyPublished {
         /// The name.
         name: String,
     },
     /// The name would hide another identifier.
-    #[error("{name:?} cannot be published, because it reads as `self` or as the start of a DID")]
+    #[error("\"{name}\" cannot be published, because it reads as `self` or as the start of a DID")]
     Unpublishable {
         /// The name.
         name: String,

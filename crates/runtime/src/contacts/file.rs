@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::changes::Changes;
 use super::claims::Claims;
+use super::conflicts::Origin;
 use super::guests::Enrolment;
 use super::succession::Succession;
 use super::{ContactError, ContactList, Identifier, valid_tags};
@@ -37,6 +38,9 @@ struct Stored<T> {
     claims: Claims,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     changes: Changes,
+    /// By DID. An older release drops it when it saves, and the origins are then unknown again.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    origins: BTreeMap<String, Origin>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -73,6 +77,7 @@ fn decode(bytes: &[u8]) -> Result<ContactList, Box<dyn std::error::Error>> {
         succession,
         claims,
         changes,
+        origins,
     } = serde_json::from_slice(&text)?;
     if ![VERSION_WITHOUT_TAGS, VERSION].contains(&version) {
         return Err(
@@ -99,6 +104,10 @@ fn decode(bytes: &[u8]) -> Result<ContactList, Box<dyn std::error::Error>> {
             list.add(name, Identifier { did, key })?;
         }
         list.tag(did.into(), &valid_tags(&entry.tags)?)?;
+        match origins.get(&entry.did) {
+            Some(&origin) => list.origins.insert(did, origin),
+            None => list.origins.remove(&did),
+        };
     }
     Ok(list)
 }
@@ -124,6 +133,11 @@ pub(super) fn write(home: &HomeDir, list: &ContactList) -> Result<(), HomeError>
         succession: list.succession.clone(),
         claims: list.claims.clone(),
         changes: list.changes.clone(),
+        origins: BTreeMap::from_iter(
+            list.origins
+                .iter()
+                .map(|(did, origin)| (did.to_string(), *origin)),
+        ),
     };
     let text = serde_json::to_string_pretty(&stored);
     let text = text.map_err(|error| HomeError::io("write", path)(error.into()))?;

@@ -47,6 +47,9 @@ impl ContactList {
     /// Resolves a contact's name, a published name, a DID, a `did:key`, a peer ID, or a prefix of the DID of exactly
     /// one contact or `known` peer. Surrounding whitespace is ignored. A name wins over a prefix.
     ///
+    /// A contact from [`Contacts::add`](super::Contacts::add) wins over a published name. The name of a contact from a
+    /// ticket, a tag or a backup fails if it is published for another account.
+    ///
     /// # Errors
     /// [`ContactError::Unknown`], [`ContactError::NameMoved`] or [`ContactError::Ambiguous`].
     pub fn resolve(
@@ -62,7 +65,7 @@ impl ContactList {
         if text.len() > TEXT_MAX_BYTES {
             return Err(unknown(EXPECTED.to_owned()));
         }
-        if let Some(did) = text.parse().ok().or_else(|| self.named(text)) {
+        if let Some(did) = text.parse().ok().or(self.resolve_contact(text)?) {
             return Ok(self.identify(did));
         }
         if let Some(resolved) = self.resolve_published(text) {
@@ -130,7 +133,7 @@ impl ContactList {
         let names = self.iter().filter_map(|contact| contact.name.as_deref());
         let scored = names.map(|name| (strsim::jaro_winkler(&text, &name.to_lowercase()), name));
         match scored.max_by(|a, b| a.0.total_cmp(&b.0)) {
-            Some((0.8.., name)) => format!("did you mean the contact {name:?}?"),
+            Some((0.8.., name)) => format!("did you mean the contact \"{name}\"?"),
             _ => format!("{EXPECTED}{}", self.source_of_names()),
         }
     }

@@ -8,6 +8,7 @@ pub use overlane_home::contacts::{Accept, NAME_MAX_CHARS};
 use overlane_home::contacts::{BadName, composed};
 use overlane_peer::membership::Gate;
 
+use super::conflicts::Origin;
 use super::guests::Enrolment;
 use super::{ContactError, Identifier};
 
@@ -36,6 +37,8 @@ pub struct ContactList {
     entries: BTreeMap<Did, Contact>,
     /// By name in lower case.
     names: BTreeMap<String, Did>,
+    /// Who named each contact, where that is known.
+    pub(super) origins: BTreeMap<Did, Origin>,
     /// The name for each invitation's guest, by the invitation's id.
     pub(super) guests: BTreeMap<String, String>,
     /// The tags for each invitation's guests, by the invitation's id.
@@ -156,6 +159,11 @@ impl ContactList {
         if stays && self.get(did).is_none() && self.entries.len() >= CONTACTS_MAX {
             return Err(ContactError::Full);
         }
+        if contact.name.is_none() {
+            self.origins.remove(&did);
+        } else if contact.name.as_deref() != self.name(did) {
+            self.origins.insert(did, Origin::Derived);
+        }
         if let Some(name) = self.entries.remove(&did).and_then(|old| old.name) {
             self.names.remove(&name.to_lowercase());
         }
@@ -199,6 +207,9 @@ mod tests {
             "<b>",
             "a:b",
             "a\u{202e}",
+            "\u{94d}a",
+            "a\u{fe0f}",
+            "a\u{34f}",
             &long,
         ] {
             let refused = list.add(name, ANN.into()).unwrap_err();
@@ -207,7 +218,16 @@ mod tests {
         list.add("Zoe\u{308}", ANN.into()).unwrap();
         assert_eq!(list.name(ANN), Some("Zoë"));
         assert_eq!(list.named("ZOE\u{308}"), Some(ANN));
-        for name in ["Zoë", "太郎", "ann@work", " Ann\r\n"] {
+        for name in [
+            "Zoë",
+            "太郎",
+            "प्रिया",
+            "கண்ணன்",
+            "น้อย",
+            "ศักดิ์",
+            "ann@work",
+            " Ann\r\n",
+        ] {
             list.add(name, ANN.into()).unwrap();
             assert_eq!(list.name(ANN), Some(name.trim()));
         }

@@ -14,6 +14,7 @@
 
 mod changes;
 mod claims;
+mod conflicts;
 mod error;
 mod file;
 mod guests;
@@ -36,6 +37,7 @@ use crate::{Node, NodeBuilder, NodeError};
 
 pub(crate) use claims::Guest;
 pub use claims::NameDoubt;
+pub(crate) use conflicts::mark_restored;
 pub use error::ContactError;
 pub(crate) use guests::save_guests;
 pub use identifier::{Identifier, PREFIX_MAX_DIGITS, PREFIX_MIN_DIGITS};
@@ -77,7 +79,8 @@ impl Contacts {
         Arc::clone(&self.0.list.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Names an account, or renames it, which settles any [doubt](NameDoubt). A blocked account stays blocked.
+    /// Names an account, or renames it, which settles any [doubt](NameDoubt). The name wins over a published one. A
+    /// blocked account stays blocked.
     ///
     /// # Errors
     /// The name is invalid or taken, the account is this node's own, the list is full, or it cannot be saved.
@@ -86,7 +89,10 @@ impl Contacts {
         let did = peer.did;
         self.edit_dated(did, move |list| {
             list.check_member_name(&name, did)?;
-            list.add(&name, peer).map(|()| list.confirm_name(did))
+            list.add(&name, peer)?;
+            list.confirm_name(did);
+            list.origins.insert(did, conflicts::Origin::Chosen);
+            Ok(())
         })
         .await
     }
@@ -130,7 +136,11 @@ impl Contacts {
             let before = contacts.list();
             let mut list = ContactList::clone(&before);
             edit(&mut list)?;
-            if list == *before {
+            // Confirming a name is saved, but a caller sees no change in its contacts.
+            let origins = std::mem::replace(&mut list.origins, before.origins.clone());
+            let is_changed = list != *before;
+            list.origins = origins;
+            if !is_changed && list.origins == before.origins {
                 return Ok(false);
             }
             if let Some(home) = &contacts.0.home {
@@ -140,7 +150,7 @@ impl Contacts {
             contacts.0.edited.notify_one();
             contacts.0.names_due.notify_one();
             *is_unsaved = false;
-            Ok(true)
+            Ok(is_changed)
         });
         edited.await.map_err(|_| ContactError::Closed)?
     }
@@ -252,6 +262,11 @@ impl Node {
         // Lazy, because only a prefix needs the peers.
         let known = std::iter::once(self).flat_map(Self::known_peers);
         let list = self.contacts().list();
+        if let Some(contact) = list.named(text.trim())
+            && let Some(published) = list.shadowed(contact)
+        {
+            tracing::warn!(name = text, %contact, %published, "a contact hides a published name; see `overlane doctor`");
+        }
         match text.trim() {
             "self" if list.named("self").is_none() => Ok(list.identify(self.did())),
             _ => list.resolve(text, known),

@@ -1,6 +1,6 @@
 //! Published names behind the contacts: resolving and showing them, and deriving them from the owner's contacts.
 //!
-//! Invariants: a contact wins over a published name, and a published name makes no account a contact.
+//! Invariant: a published name makes no account a contact.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,6 +11,7 @@ use overlane_core::overlay::NameEntry;
 use overlane_home::contacts::composed;
 use overlane_peer::membership::{folded_name, is_publishable};
 use unicode_normalization::UnicodeNormalization;
+use unicode_normalization::char::is_combining_mark;
 
 use super::{ContactError, ContactList, Contacts, Identifier, NameDoubt, valid_name};
 use crate::membership::Membership;
@@ -18,11 +19,23 @@ use crate::membership::Membership;
 /// Letters that are drawn as nothing.
 const FILLERS: [char; 2] = ['\u{115f}', '\u{1160}'];
 
+/// The end of the Latin, Greek and Cyrillic blocks.
+const CYRILLIC_END: char = '\u{52f}';
+
 /// What is left of a name without its accents, with one letter for each set of confusable ones (Unicode TS 39).
 fn skeleton(name: &str) -> String {
     let is_distinct =
         |letter: &char| !('\u{300}'..='\u{36f}').contains(letter) && !FILLERS.contains(letter);
-    let plain = String::from_iter(name.nfkd().filter(is_distinct));
+    let mut plain = String::new();
+    for letter in name.nfkd().filter(is_distinct) {
+        // Another script's virama or tone mark only decorates these letters, as an accent does.
+        let is_decoration = is_combining_mark(letter)
+            && !letter.is_alphanumeric()
+            && plain.ends_with(|base| base <= CYRILLIC_END);
+        if !is_decoration {
+            plain.push(letter);
+        }
+    }
     let skeleton = String::from_iter(unicode_security::skeleton(&plain).filter(is_distinct));
     skeleton
         .to_lowercase()
@@ -76,8 +89,11 @@ impl ContactList {
             .collect()
     }
 
-    /// The name to show to people: the contact's, or else the published one.
+    /// The name to show to people: the contact's unless that has moved, or else the published one.
     pub fn display_name(&self, did: Did) -> Option<String> {
+        if self.is_outdated(did) {
+            return self.published_name(did);
+        }
         self.name(did)
             .map(str::to_owned)
             .or_else(|| self.published_name(did))
@@ -100,7 +116,7 @@ impl ContactList {
     }
 
     /// The membership, if it has names.
-    fn team(&self) -> Option<Arc<Membership>> {
+    pub(super) fn team(&self) -> Option<Arc<Membership>> {
         self.overlay
             .0
             .current()
@@ -138,7 +154,7 @@ impl ContactList {
         );
         let names = membership.names();
         if let Some(name) = names.renamed(&text) {
-            return Some(format!("that member is now called {name:?}"));
+            return Some(format!("that member is now called \"{name}\""));
         }
         let members = names
             .iter()
@@ -148,7 +164,7 @@ impl ContactList {
         );
         close.retain(|(score, name)| *score >= 0.8 || strsim::osa_distance(&text, name) <= 1);
         close.sort_by(|(one, _), (other, _)| other.total_cmp(one));
-        let close = Vec::from_iter(close.iter().take(3).map(|(_, name)| format!("{name:?}")));
+        let close = Vec::from_iter(close.iter().take(3).map(|(_, name)| format!("\"{name}\"")));
         (!close.is_empty()).then(|| format!("did you mean the member {}?", close.join(" or ")))
     }
 
@@ -358,6 +374,7 @@ mod tests {
             ("ben", "ｂｅｎ"),
             ("ben", "ben\u{3164}"),
             ("ben", "ben."),
+            ("ben", "be\u{e48}n"),
             ("bob", "b0b"),
             ("lars", "Iars"),
             ("lars", "1ars"),
@@ -367,7 +384,7 @@ mod tests {
         ] {
             assert!(shapes(imitation).contains(&shape(name)), "{imitation}");
         }
-        let people = ["ann", "anna", "ian", "lan", "太郎", "次郎"].map(str::to_owned);
+        let people = ["ann", "anna", "ian", "lan", "太郎", "次郎", "น้อย", "น่อย"].map(str::to_owned);
         let names = Vec::from_iter(
             (0..200)
                 .map(|number| format!("laptop{number}"))

@@ -113,12 +113,16 @@ impl ContactList {
             return Err(ContactError::TooManyTags);
         }
         if self.name(did).is_none() {
-            let names = NAME_DIGITS.map(|digits| generated_name(first, did, digits));
-            let free = names.iter().find(|it| self.named(it).is_none());
-            let [.., longest] = &names;
-            self.add(free.unwrap_or(longest), peer)?;
+            self.add(&self.free_name(first, did), peer)?;
         }
         self.update(did, |it| it.tags = all)
+    }
+
+    /// A name of `stem` and the start of the DID.
+    pub(super) fn free_name(&self, stem: &str, did: Did) -> String {
+        let [shorter @ .., longest] = NAME_DIGITS.map(|digits| generated_name(stem, did, digits));
+        let free = shorter.into_iter().find(|name| self.named(name).is_none());
+        free.unwrap_or(longest)
     }
 }
 

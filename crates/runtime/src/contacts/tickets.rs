@@ -9,6 +9,7 @@
 use overlane_core::Did;
 use overlane_core::ring::{TICKET_URL_MAX_BYTES, Ticket};
 use overlane_link::http::NAME_PATH;
+use overlane_peer::membership::folded_name;
 
 use super::list::valid_name;
 use super::{ContactError, ContactList, Contacts};
@@ -41,7 +42,7 @@ impl Contacts {
             return Ok(false);
         };
         self.edit(move |list| {
-            // A contact wins over a published name, so it would move that name without consent.
+            // The contact would move a published name without consent.
             if list.imitates(&valid_name(&name)?, did) {
                 return Ok(());
             }
@@ -52,7 +53,22 @@ impl Contacts {
 }
 
 impl ContactList {
-    /// The name that this node's tickets give it.
+    /// The name that this node's tickets give it: the published one, or else the configured one unless a member has that.
+    pub fn name_for_tickets(&self) -> Option<String> {
+        let configured = self
+            .own_name()
+            .filter(|name| self.check_unpublished(name, self.own).is_ok());
+        if let Some((team, own)) = self.team().zip(self.own)
+            && let Some(held) = team.names().held_by(own)
+            // The configured spelling keeps its capitals.
+            && configured.is_none_or(|name| folded_name(name) != held.name)
+        {
+            return Some(held.name.clone());
+        }
+        configured.map(str::to_owned)
+    }
+
+    /// This node's configured name.
     pub fn own_name(&self) -> Option<&str> {
         self.own_name.as_deref()
     }
@@ -80,6 +96,7 @@ impl ContactList {
             .is_ok_and(|other| other.did != did);
         name.eq_ignore_ascii_case("self")
             || self.check_unpublished(name, Some(did)).is_err()
+            || self.named(name).is_some_and(|contact| contact != did)
             || (is_local && is_another)
     }
 }

@@ -117,13 +117,15 @@ impl Home {
         Ok(key)
     }
 
-    /// Revokes or closes the invitations of a restored home, which may have been used since the backup.
+    /// Revokes or closes the invitations of a restored home, which may have been used since the backup. Its contacts
+    /// may be outdated too.
     pub(super) fn revoke_invitations(&self) -> Result<(), HomeError> {
         // An unreadable file stops the node from starting, so it admits nobody either.
         let Ok(Some(mut membership)) = self.read_membership() else {
             return Ok(());
         };
         save_guests(self)?;
+        crate::contacts::mark_restored(self, &membership)?;
         membership.close_invitations();
         self.write_membership(&membership)
     }

@@ -31,7 +31,10 @@ impl Node {
             did: self.did(),
             urls: urls.split(URL_SEPARATOR).map(str::to_owned).collect(),
         };
-        Ok(named_ticket(ticket, self.contacts().list().own_name()))
+        Ok(named_ticket(
+            ticket,
+            self.contacts().list().name_for_tickets().as_deref(),
+        ))
     }
 
     /// Joins with the text of an invitation, or of an open node's ticket.

@@ -53,7 +53,8 @@ pub struct MemberStatus {
     pub answers: Option<bool>,
     /// The name that it gave itself when it last dialled this node.
     pub claimed_name: Option<String>,
-    /// Why its contact name is [in doubt](crate::contacts::NameDoubt): `claimed`, `contested` or `disputed`.
+    /// Why its contact name is [in doubt](crate::contacts::NameDoubt): `claimed`, `contested`, `disputed` or
+    /// `shadowing`.
     pub name_doubt: Option<&'static str>,
     /// The ticket that it proved when it last dialled this node. Only the members of a shared one keep doing so.
     pub ticket: Option<super::InvitationId>,
@@ -190,10 +191,7 @@ fn statuses(
             since_ms: standing.map_or(0, |it| it.since_ms),
             name: contacts.name(did).map(str::to_owned),
             published_name: contacts.published_name(did),
-            moved_name: membership
-                .names()
-                .held_by(did)
-                .and_then(|held| held.moved_from.map(|_| held.name.clone())),
+            moved_name: contacts.moved_name(did),
             is_own: did == membership.account(),
             answers: None,
             claimed_name: seen.as_ref().and_then(|seen| seen.claimed_name.clone()),

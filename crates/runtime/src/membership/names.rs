@@ -75,7 +75,8 @@ impl Members {
     }
 
     /// Accepts that a published name has [moved](ContactError::NameMoved), and returns the account that it now leads
-    /// to. For any other published name, it changes nothing.
+    /// to. A contact of that name is renamed, unless a person has added it. For any other published name, it changes
+    /// nothing.
     ///
     /// # Errors
     /// No member has that name, or the change cannot be saved.
@@ -93,6 +94,7 @@ impl Members {
             Ok(())
         });
         accepted.await?;
+        self.0.contacts().yield_name(name).await?;
         Ok(account)
     }
 }

@@ -135,7 +135,14 @@ impl Daemon {
 
     /// The account that a request identifies.
     pub(super) fn resolve(&self, text: &str) -> Result<Did, ApiError> {
+        super::name_doubts::note_shadowing(&self.node.contacts().list(), text);
         Ok(self.node.resolve(text)?.did)
+    }
+
+    /// The account to remove from the overlay or from a group, for which a warning would come too late.
+    pub(super) fn resolve_for_removal(&self, text: &str) -> Result<Did, ApiError> {
+        self.node.contacts().list().refuse_conflict(text)?;
+        self.resolve(text)
     }
 
     /// An account's name, if it is a contact.

@@ -20,6 +20,7 @@ use overlane_core::identity::AccountKey;
 use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::overlay::{NAME_PAGES_MAX, NameEntry, ROSTER_ENTRIES_MAX, Roster, SignedNames};
 use overlane_core::wire::cbor::{CborError, Reader, Writer};
+use unicode_normalization::char::is_combining_mark;
 
 pub use gossip::NameGossip;
 use pages::Pages;
@@ -29,7 +30,8 @@ use super::Membership;
 /// The most names whose accounts a node remembers. The oldest one that is out of use is evicted.
 pub const NAME_PINS_MAX: usize = 4_096;
 
-const NAME_MAX_CHARS: usize = 32;
+/// The longest name.
+pub const NAME_MAX_CHARS: usize = 32;
 
 /// A name of this many hexadecimal digits could be the start of a DID.
 const PREFIX_MIN_DIGITS: usize = 4;
@@ -48,13 +50,26 @@ pub fn is_publishable(name: &str) -> bool {
             .trim_end_matches('.')
             .bytes()
             .all(|byte| byte.is_ascii_hexdigit());
+    is_name(name) && name != "self" && !is_prefix
+}
+
+/// The rule for contact names and published names: one shell word, with nothing that a terminal or a page interprets.
+pub fn is_name(name: &str) -> bool {
     name.chars().count() <= NAME_MAX_CHARS
         && name.starts_with(char::is_alphanumeric)
-        && name
-            .chars()
-            .all(|letter| letter.is_alphanumeric() || "-_.@".contains(letter))
-        && name != "self"
-        && !is_prefix
+        && name.chars().all(|letter| {
+            letter.is_alphanumeric() || "-_.@".contains(letter) || is_visible_mark(letter)
+        })
+}
+
+/// Many scripts need marks that are not letters, such as a virama or a tone mark. The default-ignorable marks of
+/// Unicode are drawn as nothing, so they would let two names look the same.
+fn is_visible_mark(letter: char) -> bool {
+    let is_ignorable = matches!(
+        u32::from(letter),
+        0x34f | 0x17b4..=0x17b5 | 0x180b..=0x180f | 0xfe00..=0xfe0f | 0xe0100..=0xe01ef
+    );
+    is_combining_mark(letter) && !is_ignorable
 }
 
 /// A published name and its holder.
