@@ -12,7 +12,7 @@ mod units;
 
 use std::borrow::Cow;
 use std::fmt::Display;
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, ErrorKind, IsTerminal, Write};
 use std::process::ExitCode;
 
 use overlane_core::{Coded, Fault};
@@ -71,6 +71,11 @@ impl<T: Serialize> Report for T {
 }
 
 impl Output {
+    /// Whether a person reads the results. Only then may their layout differ from that of earlier releases.
+    pub(super) fn is_terminal(&self) -> bool {
+        !self.json && io::stdout().is_terminal()
+    }
+
     fn write_line(&self, text: &str) -> Result<(), Failure> {
         let mut out: Box<dyn Write> = match self.to_stderr {
             true => Box::new(io::stderr().lock()),
@@ -151,7 +156,13 @@ impl Output {
             return ExitCode::SUCCESS;
         }
         let next = failure.remedy.clone();
-        let next = next.or_else(|| to_do(&failure.code, &self.overlane));
+        let mut next = next.or_else(|| to_do(&failure.code, &self.overlane));
+        // The daemon's error has the name only in its message, in quotes.
+        if failure.code == "contact/name_moved"
+            && let Some(name) = failure.message.split('"').nth(1)
+        {
+            next = next.map(|next| next.replace("accept NAME", &format!("accept {name}")));
+        }
         // There is nowhere to report a failure to print an error.
         let _ = if self.json {
             self.failure_as_json(failure, next.as_deref())

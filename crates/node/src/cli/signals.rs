@@ -7,6 +7,8 @@ pub(super) use tokio::signal::unix::{Signal as Interrupt, Signal as Terminate};
 #[cfg(unix)]
 use tokio::signal::unix::{SignalKind, signal};
 #[cfg(windows)]
+pub(super) use tokio::signal::windows::ctrl_close as hangup;
+#[cfg(windows)]
 pub(super) use windows::{Interrupt, Terminate, accept_stop_requests};
 
 /// Catches Ctrl-C.
@@ -23,6 +25,12 @@ pub(super) fn terminate() -> io::Result<Terminate> {
     return signal(SignalKind::terminate());
     #[cfg(windows)]
     Terminate::catch()
+}
+
+/// Catches the closing of the terminal.
+#[cfg(unix)]
+pub(super) fn hangup() -> io::Result<Terminate> {
+    signal(SignalKind::hangup())
 }
 
 /// Logs each SIGHUP, which would otherwise kill the process.

@@ -83,19 +83,25 @@ fn in_words(shown: &Shown) -> Text {
         (None, Some(text)) => text.clone(),
         (None, None) => format!("0x{}", message.body),
     };
-    // Before the namespace, so that a sender cannot hide it.
-    let plaintext = if message.sealed { "" } else { " (plaintext)" };
-    let namespace = match message.namespace.as_deref() {
-        None | Some("" | "text") => String::new(),
-        Some(namespace) => format!(" [{namespace}]"),
-    };
-    let mut text = Text::new(format_args!(
-        "{}{plaintext}{namespace}: {body}",
-        message.origin
-    ));
+    let sender = heading(
+        &message.origin,
+        message.sealed,
+        message.namespace.as_deref(),
+    );
+    let mut text = Text::new(format_args!("{sender}: {body}"));
     text.detail("digest", &message.digest)
         .detail("class", message.class)
         .detail("sequence", message.sequence)
         .detail("verdict", &message.verdict);
     text
+}
+
+/// The text before a message's body.
+pub(super) fn heading(sender: &str, is_sealed: bool, namespace: Option<&str>) -> String {
+    // Before the namespace, so that a sender cannot hide it.
+    let plaintext = if is_sealed { "" } else { " (plaintext)" };
+    match namespace {
+        None | Some("" | "text") => format!("{sender}{plaintext}"),
+        Some(namespace) => format!("{sender}{plaintext} [{namespace}]"),
+    }
 }

@@ -15,6 +15,7 @@ Example: overlane recv                            print messages until Ctrl-C
          overlane recv --save downloads           one file per message
          overlane recv --no-ack --count 1 --json  later: overlane ack ID
 
+A terminal shows who wrote, and leaves files queued for --save. A pipe gets only the bodies.
 SIGTERM lets the current messages finish.
 Exit code 1 if --timeout came before --count or --exec parked a message, 5 if the node stops.";
 

@@ -11,6 +11,7 @@ mod lines;
 mod outbox;
 mod prefetch;
 mod queue;
+mod reading;
 mod recv;
 mod request;
 mod save;

@@ -16,7 +16,7 @@ use super::consumer::lease;
 use super::prefetch::{Window, has_reader};
 use super::stop::Stop;
 use super::watchdog::ask_within;
-use super::{Consumer, SaveDir, exec};
+use super::{Consumer, SaveDir, exec, reading};
 use crate::cli::args::Recv;
 use crate::cli::no_runtime;
 use crate::cli::output::{Done, Failure, Output};
@@ -33,7 +33,7 @@ const LEASE_DEFAULT: Duration = Duration::from_secs(30);
 const WRITE_BYTES: usize = 4_096;
 
 /// Larger bodies are not printed when they are saved, nor in hexadecimal on a terminal.
-const SHORT_BODY_BYTES: u64 = 4_096;
+pub(super) const SHORT_BODY_BYTES: u64 = 4_096;
 
 pub(in crate::cli) fn recv(home: &Home, args: &Recv, output: &Output) -> Result<Done, Failure> {
     let printer = Printer {
@@ -46,10 +46,12 @@ pub(in crate::cli) fn recv(home: &Home, args: &Recv, output: &Output) -> Result<
     let as_0_2 = ask_within(home, args.timeout, async {
         Ok(super::behaves_as_0_2(&mut client.connection()).await)
     })?;
-    let stop = match as_0_2 {
-        true => Stop::default(),
-        false => Stop::catch(args.exec.is_some()).map_err(no_runtime)?,
+    let stop = match args.exec {
+        None if output.is_terminal() => Stop::catch_at_terminal(),
+        _ if as_0_2 => Ok(Stop::default()),
+        _ => Stop::catch(args.exec.is_some()),
     };
+    let stop = stop.map_err(no_runtime)?;
     let done = ask_within(home, args.timeout, async {
         let lease = args.no_ack.then(|| args.lease.unwrap_or(LEASE_DEFAULT));
         let params = |call| {
@@ -66,6 +68,9 @@ pub(in crate::cli) fn recv(home: &Home, args: &Recv, output: &Output) -> Result<
         }
         match &args.exec {
             Some(command) => exec::consume(home, consumer, command, args, output).await,
+            None if output.is_terminal() => {
+                reading::read(consumer, printer.save.as_ref(), args, output).await
+            }
             None => consume(consumer, &printer, args).await,
         }
     })?;
@@ -73,7 +78,7 @@ pub(in crate::cli) fn recv(home: &Home, args: &Recv, output: &Output) -> Result<
     Ok(done)
 }
 
-/// Prints a message as `recv` does.
+/// Prints a message's body, without its sender.
 pub(super) fn print_one(message: ReceivedMessage, output: &Output) -> Result<(), Failure> {
     let printer = Printer {
         save: None,
@@ -214,14 +219,19 @@ impl Printer {
         let Some(dir) = &self.save else {
             return Ok(None);
         };
-        let path = match &message.file_name {
-            Some(name) => dir.write_named(name, &message.id, &body(message)?)?,
-            None => dir.write(&message.id, &body(message)?)?,
-        };
+        let path = save(message, dir)?;
         if message.bytes > SHORT_BODY_BYTES {
             (message.text, message.hex) = (None, None);
         }
         Ok(Some(path))
+    }
+}
+
+/// Returns the path of the saved body.
+pub(super) fn save(message: &ReceivedMessage, dir: &SaveDir) -> Result<String, Failure> {
+    match &message.file_name {
+        Some(name) => dir.write_named(name, &message.id, &body(message)?),
+        None => dir.write(&message.id, &body(message)?),
     }
 }
 

@@ -14,7 +14,8 @@ const WRITE_GRACE: Duration = Duration::from_secs(5);
 /// A handler that was signalled together with this process may be seen to end this much earlier.
 const SIGNAL_LAG: Duration = Duration::from_millis(100);
 
-/// The exit codes that a shell reports for SIGINT and SIGTERM.
+/// The exit codes that a shell reports for SIGHUP, SIGINT and SIGTERM.
+const HUNG_UP: i32 = 129;
 const INTERRUPTED: i32 = 130;
 const TERMINATED: i32 = 143;
 
@@ -24,30 +25,58 @@ pub(super) struct Stop(Option<watch::Receiver<Option<i32>>>);
 
 impl Stop {
     /// Catches SIGTERM. With a handler it also catches the first SIGINT, and waits without limit.
-    /// It has its own thread, because the caller blocks on writes and handlers.
     pub(super) fn catch(has_handler: bool) -> io::Result<Self> {
+        Self::spawn(|sender| {
+            let mut terminate = signals::terminate()?;
+            let interrupt = has_handler.then(signals::interrupt).transpose()?;
+            Ok(async move {
+                let Some(mut interrupt) = interrupt else {
+                    terminate.recv().await;
+                    sender.send_replace(Some(TERMINATED));
+                    tokio::time::sleep(WRITE_GRACE).await;
+                    return TERMINATED;
+                };
+                sender.send_replace(Some(tokio::select! {
+                    _ = terminate.recv() => TERMINATED,
+                    _ = interrupt.recv() => INTERRUPTED,
+                }));
+                interrupt.recv().await;
+                INTERRUPTED
+            })
+        })
+    }
+
+    /// Catches SIGTERM, Ctrl-C and the closing of the terminal, so that unread files can be returned.
+    pub(super) fn catch_at_terminal() -> io::Result<Self> {
+        Self::spawn(|sender| {
+            let mut terminate = signals::terminate()?;
+            let mut interrupt = signals::interrupt()?;
+            let mut hangup = signals::hangup()?;
+            Ok(async move {
+                let code = tokio::select! {
+                    _ = terminate.recv() => TERMINATED,
+                    _ = interrupt.recv() => INTERRUPTED,
+                    _ = hangup.recv() => HUNG_UP,
+                };
+                sender.send_replace(Some(code));
+                let _ = tokio::time::timeout(WRITE_GRACE, interrupt.recv()).await;
+                code
+            })
+        })
+    }
+
+    /// Exits with the code that the watcher returns. That has its own thread, because the caller blocks on writes
+    /// and handlers.
+    fn spawn<F: Future<Output = i32> + Send + 'static>(
+        watcher: impl FnOnce(watch::Sender<Option<i32>>) -> io::Result<F>,
+    ) -> io::Result<Self> {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()?;
-        let (mut terminate, interrupt) = {
-            let _entered = runtime.enter();
-            let interrupt = has_handler.then(signals::interrupt);
-            (signals::terminate()?, interrupt.transpose()?)
-        };
         let (sender, receiver) = watch::channel(None);
-        let watch = async move {
-            let Some(mut interrupt) = interrupt else {
-                terminate.recv().await;
-                sender.send_replace(Some(TERMINATED));
-                tokio::time::sleep(WRITE_GRACE).await;
-                return TERMINATED;
-            };
-            sender.send_replace(Some(tokio::select! {
-                _ = terminate.recv() => TERMINATED,
-                _ = interrupt.recv() => INTERRUPTED,
-            }));
-            interrupt.recv().await;
-            INTERRUPTED
+        let watch = {
+            let _entered = runtime.enter();
+            watcher(sender)?
         };
         thread::Builder::new().spawn(move || {
             process::exit(runtime.block_on(watch));
@@ -76,10 +105,10 @@ impl Stop {
         requested.await.is_ok()
     }
 
-    /// After Ctrl-C, exits as a shell expects.
+    /// After Ctrl-C or a hangup, exits as a shell expects.
     pub(super) fn exit_if_interrupted(&self) {
-        if self.signal() == Some(INTERRUPTED) {
-            process::exit(INTERRUPTED);
+        if let Some(code @ (INTERRUPTED | HUNG_UP)) = self.signal() {
+            process::exit(code);
         }
     }
 }

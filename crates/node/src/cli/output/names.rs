@@ -50,6 +50,12 @@ pub(in crate::cli) fn current() -> Option<Arc<ContactList>> {
     Some(Arc::clone(&loaded.get_or_insert_with(read).1)).filter(|list| annotates(list))
 }
 
+/// The name to show for the account with this DID, or else the DID.
+pub(in crate::cli) fn label(did: &str) -> String {
+    let name = current().and_then(|list| list.display_name(did.parse().ok()?));
+    name.unwrap_or_else(|| did.to_owned())
+}
+
 /// Whether this node refuses the messages of the account with this DID.
 pub(in crate::cli) fn is_refused(did: &str) -> bool {
     let known = current().zip(did.parse().ok());
