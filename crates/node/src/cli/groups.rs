@@ -24,6 +24,7 @@ use serde_json::json;
 use super::args::Groups;
 use super::output::{Done, Failure, Output, Text, notice, size};
 use super::{request, shell_word};
+pub(super) use join::list_invitations;
 
 /// Runs a `group` command.
 pub(super) fn groups(home: &Home, asked: Groups, output: &Output) -> Result<Done, Failure> {
@@ -34,9 +35,10 @@ pub(super) fn groups(home: &Home, asked: Groups, output: &Output) -> Result<Done
             output.answer(&made, |made| {
                 let (overlane, name) = (&output.overlane, shell_word(&made.name));
                 let mut text = Text::new(format_args!("created the group {}", made.name));
+                let member = if output.is_terminal() { "NAME" } else { "DID" };
                 text.detail("id", &made.group)
                     .line(format_args!(
-                        "to add a member: {overlane} group invite {name} DID"
+                        "to add a member: {overlane} group invite {name} {member}"
                     ))
                     .line(format_args!(
                         "to post:         {overlane} group post {name} \"hello\""
@@ -48,7 +50,9 @@ pub(super) fn groups(home: &Home, asked: Groups, output: &Output) -> Result<Done
             let report: overlane_node::api::FullGroupsReport = request::get(home, "/v1/groups")?;
             output.answer(&report, |report| {
                 let mut text = Text::default();
-                if report.groups.is_empty() {
+                if report.groups.is_empty() && output.is_terminal() {
+                    text.line("you have joined no group; `group create NAME` makes one");
+                } else if report.groups.is_empty() {
                     text.line(format_args!(
                         "no groups; to create one: {} group create NAME",
                         output.overlane
@@ -89,6 +93,7 @@ pub(super) fn groups(home: &Home, asked: Groups, output: &Output) -> Result<Done
                 }
                 text
             })?;
+            list_invitations(home, output);
         }
         Groups::Invite(args) => return invite::invite(home, args, output),
         Groups::Ticket { group } => return ticket(home, &group, output),

@@ -10,7 +10,7 @@ use zeroize::Zeroizing;
 
 use super::args::Init;
 use super::output::{Done, Failure, Output, Text};
-use super::{config, members};
+use super::{config, members, team};
 
 #[derive(Serialize)]
 struct Initialised {
@@ -132,13 +132,16 @@ pub(super) fn random(bytes: &mut [u8]) -> Result<(), Failure> {
 /// Shows the node's identity.
 pub(super) fn id(home: &Home, output: &Output) -> Result<Done, Failure> {
     let identity = Identity::of(&home.account_key()?.0, config::config(home)?.network);
-    output.answer(&identity, in_words)?;
+    output.answer(&identity, |identity| {
+        in_words(identity, team::name_field(home, output))
+    })?;
     Ok(Done::Yes)
 }
 
-fn in_words(identity: &Identity) -> Text {
+fn in_words(identity: &Identity, name: Text) -> Text {
     let mut text = Text::default();
-    text.field("did", &identity.did)
+    text.append(name)
+        .field("did", &identity.did)
         .field("did:key", &identity.did_key)
         .field("peer id", &identity.peer_id)
         .field("network", identity.network);

@@ -15,7 +15,7 @@ use serde_json::json;
 use super::config::config;
 use super::dials::{await_peers, code_in, has_failed, is_linked, remedy};
 use super::output::{Done, Failure, Output, Text, names, notice};
-use super::{ask, only_if_running, peers};
+use super::{ask, only_if_running, peers, team};
 
 #[derive(Serialize)]
 pub(super) struct Joined {
@@ -29,6 +29,9 @@ pub(super) struct Joined {
     was_member: bool,
     /// `None` if no daemon runs or the caller did not wait.
     linked: Option<bool>,
+    /// Whether the overlay may publish names to this node.
+    #[serde(skip)]
+    may_get_names: bool,
     /// Why there is no link.
     failure: Option<FailedDial>,
 }
@@ -71,7 +74,8 @@ pub(super) fn join(
     if joined.running {
         joined.await_link(home, wait_s, output)?;
     }
-    output.answer(&joined, |joined| describe(joined, &output.overlane))?;
+    output.answer(&joined, |joined| describe(joined, output))?;
+    joined.welcome(home, output);
     Ok(joined.done())
 }
 
@@ -102,6 +106,10 @@ impl Joined {
             private: ticket.invitation.is_some(),
             was_member,
             linked: None,
+            may_get_names: ticket
+                .invitation
+                .as_ref()
+                .is_some_and(|invitation| !invitation.is_confining()),
             failure: None,
         })
     }
@@ -129,7 +137,21 @@ impl Joined {
         let failed = peers.iter().find(|it| !linked && it.url == url);
         self.linked = Some(linked);
         self.failure = failed.map(|it| failed_dial(it, wait_s, output));
+        if linked && self.may_get_names {
+            team::await_names(home, &self.did, output);
+        }
         Ok(())
+    }
+
+    pub(super) fn welcome(&self, home: &Home, output: &Output) {
+        if self.linked == Some(true) && self.may_get_names {
+            team::welcome(home, output);
+        }
+    }
+
+    /// Whether it is still unknown which name the overlay gives this node.
+    pub(super) fn awaits_name(&self) -> bool {
+        self.may_get_names && self.linked != Some(true)
     }
 
     pub(super) fn done(&self) -> Done {
@@ -239,7 +261,8 @@ fn failed_dial(peer: &PeerReport, wait_s: u64, output: &Output) -> FailedDial {
     }
 }
 
-pub(super) fn describe(joined: &Joined, overlane: &str) -> Text {
+pub(super) fn describe(joined: &Joined, output: &Output) -> Text {
+    let overlane = &output.overlane;
     let did = &joined.did;
     let goal = match joined.private {
         true => format!("the private overlay of {did}"),
@@ -273,7 +296,9 @@ pub(super) fn describe(joined: &Joined, overlane: &str) -> Text {
         );
         lines.extend(next.iter().map(|next| format!("  to do: {next}")));
     }
-    if joined.private {
+    if joined.private && output.is_terminal() {
+        lines.push("this node now links only to members; `member leave` undoes that".to_owned());
+    } else if joined.private {
         lines.push(format!(
             "this node now links only to that overlay's members; to undo this: {overlane} stop, then {overlane} member leave"
         ));

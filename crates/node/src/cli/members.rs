@@ -1,5 +1,7 @@
 //! `member`: the members and administrators of a private overlay.
 
+mod table;
+
 use overlane_core::Fault;
 use overlane_node::api::{
     Client, ClientError, InvitationReport, MemberReport, OverlayReport, counted, instant,
@@ -22,14 +24,18 @@ pub(super) const REMOVED: &str = "overlay/removed";
 pub(super) fn member(home: &Home, command: &Member, output: &Output) -> Result<Done, Failure> {
     match command {
         Member::List { ping } => {
-            let report = match ping {
-                true => request::wait_for(Client::of(home).get("/v1/overlay?ping=true"))?,
-                false => load(home, true)?,
-            };
+            let mut report = load(home, true)?;
+            if *ping || (output.is_terminal() && table::needs_ping(&report)) {
+                report = request::get(home, "/v1/overlay?ping=true")?;
+            }
             if report.owner.is_none() {
                 return Err(MembershipError::NotPrivate.into());
             }
-            output.answer(&report, describe)?;
+            if output.is_terminal() && !output.verbose {
+                output.text(table::describe(&report, &output.overlane))?;
+            } else {
+                output.answer(&report, describe)?;
+            }
         }
         Member::Rename { member, name } => {
             let report: OverlayReport = request::post(
@@ -42,12 +48,7 @@ pub(super) fn member(home: &Home, command: &Member, output: &Output) -> Result<D
                 format!("published the name {}", name.trim().to_lowercase())
             })?;
         }
-        Member::Accept { name } => {
-            let report: OverlayReport =
-                request::post(home, "/v1/overlay/accept-name", &json!({"name": name}))?;
-            output.answer(&report, |_| format!("accepted the name {}", name.trim()))?;
-            warn_of_contact(home, name.trim(), &output.overlane);
-        }
+        Member::Accept { name } => accept(home, name.trim(), output)?,
         Member::Remove { did, keep_ticket } => {
             let before = self::report(home).ok();
             // An older daemon rejects the second field.
@@ -194,19 +195,37 @@ fn explain_refused_rename(failure: Failure) -> Failure {
     )
 }
 
-/// A contact wins, so an accepted name can still lead to its former account.
-fn warn_of_contact(home: &Home, name: &str, overlane: &str) {
-    if let Ok(contacts) = names::load(home)
-        && let Ok(resolved) = contacts.list().resolve(name, [])
-        && let Ok(Some(membership)) = home.read_membership()
-        && let Some(held) = membership.names().find(name)
-        && held.account != resolved.did
+fn accept(home: &Home, name: &str, output: &Output) -> Result<(), Failure> {
+    let moves = |report: &OverlayReport| {
+        let members = report.owner_status.iter().chain(&report.members);
+        members.filter(|member| member.moved_name.is_some()).count()
+    };
+    let before = report(home)?;
+    let after: OverlayReport =
+        request::post(home, "/v1/overlay/accept-name", &json!({"name": name}))?;
+    output.answer(&after, |after| {
+        if moves(after) < moves(&before) {
+            format!("accepted the name {name}")
+        } else {
+            format!("the name {name} has no move to accept")
+        }
+    })?;
+    // A contact that a person has added still wins.
+    if let Some(contacts) = names::current()
+        && let Ok(resolved) = contacts.resolve(name, [])
+        && let Some(team) = super::team::saved(home)
+        && team
+            .names()
+            .find(name)
+            .is_some_and(|held| held.account != resolved.did)
     {
         notice(format_args!(
             "warning: {name} still leads to your contact of that name, which is another account; \
-             to use the published name: {overlane} contact remove {name}"
+             to use the published name: {} contact remove {name}",
+            output.overlane
         ));
     }
+    Ok(())
 }
 
 /// A removed member can make a new account, and join with any open ticket that it has.
@@ -396,7 +415,12 @@ fn describe(report: &OverlayReport) -> Text {
             .iter()
             .map(|it| format!("recovery key {it}")),
     );
-    lines.extend(report.refused.iter().map(|refused| {
+    lines.into_iter().chain(restrictions(report)).collect()
+}
+
+/// The nodes that this one refuses, and why it is refused itself.
+fn restrictions(report: &OverlayReport) -> Vec<String> {
+    let mut lines = Vec::from_iter(report.refused.iter().map(|refused| {
         let (time, claim) = (
             instant(refused.at_ms),
             claim_column(refused.claimed_name.as_ref()),
@@ -420,5 +444,5 @@ fn describe(report: &OverlayReport) -> Text {
             cause.message, cause.error
         )
     }));
-    lines.into_iter().collect()
+    lines
 }

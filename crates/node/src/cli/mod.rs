@@ -59,6 +59,7 @@ mod stop;
 mod store;
 mod support;
 mod taken;
+mod team;
 mod tickets;
 mod waits;
 mod watch;
@@ -154,6 +155,14 @@ fn run(
     // `contact` shows each DID beside its name.
     if !matches!(command, Command::Contact(_)) {
         output::names::use_home(&home);
+    }
+    let settles_name = matches!(
+        command,
+        Command::Member(args::Member::Accept { .. })
+            | Command::Contact(args::Contact::Add { .. } | args::Contact::Remove { .. })
+    );
+    if !settles_name {
+        name_doubts::warn_of_shadowing(&home, &output);
     }
     let secrets = git::secret_files(&command, &home);
     let ended = match command {

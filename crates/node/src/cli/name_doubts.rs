@@ -1,10 +1,38 @@
 //! Warns of contact names that may stand for the wrong member.
 
 use overlane_core::Did;
-use overlane_node::contacts::{ContactList, NameDoubt};
+use overlane_node::contacts::{ContactList, NameDoubt, valid_name};
+use overlane_node::home::Home;
 
 use super::depths;
 use super::output::{Output, names, notice};
+
+/// Warns of each argument that is a published name which a contact of unknown origin hides. It reads the raw
+/// arguments, so that no command or option can be left out.
+pub(super) fn warn_of_shadowing(home: &Home, output: &Output) {
+    let Some(team) = super::team::saved(home) else {
+        return;
+    };
+    for argument in std::env::args_os().skip(1) {
+        for name in argument
+            .to_string_lossy()
+            .split(['=', ','])
+            .flat_map(valid_name)
+        {
+            if team.names().find(&name).is_some()
+                && let Ok(contacts) = names::load(home)
+                && let Some((contact, NameDoubt::Shadowing(member))) =
+                    contacts.list().doubt_about(&name)
+            {
+                let overlane = &output.overlane;
+                notice(format_args!(
+                    "warning: {name} leads to your contact {contact}, but the team's {name} is {member}; \
+                     choose with `{overlane} member accept {name}` or `{overlane} contact add {name} {contact}`"
+                ));
+            }
+        }
+    }
+}
 
 /// Warns if a recipient was selected by a name or tag that is in doubt.
 pub(super) fn warn(recipient: Option<&str>, tag: Option<&str>, output: &Output) {
@@ -34,7 +62,10 @@ pub(super) fn describe(
     is_selected: impl Fn(Did, NameDoubt) -> bool,
 ) -> Option<String> {
     let mut doubts = Vec::from_iter(list.name_doubts());
-    doubts.retain(|&(did, doubt)| is_selected(did, doubt));
+    // A hidden published name has a warning and a remedy of its own.
+    doubts.retain(|&(did, doubt)| {
+        is_selected(did, doubt) && !matches!(doubt, NameDoubt::Shadowing(_))
+    });
     // A long list is cut short.
     doubts.sort_by_key(|&(_, doubt)| doubt == NameDoubt::Claimed);
     let sentences = doubts.iter().map(|&(did, doubt)| {

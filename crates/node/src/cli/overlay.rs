@@ -4,12 +4,12 @@ use axum::http::Method;
 use overlane_core::Fault;
 use overlane_core::ring::Ticket;
 use overlane_node::api::{
-    Client, DestinationRequest, FullStatusReport, InviteReport, InviteRequest, PingReport,
-    RouteReport, UrlsReport, counted, instant,
+    Client, DestinationRequest, FullStatusReport, InviteReport, InviteRequest, PeerReport,
+    PingReport, RouteReport, UrlsReport, counted, instant,
 };
 use overlane_node::contacts::{named_ticket, valid_name};
 use overlane_node::home::Home;
-use overlane_node::link::http::URL_SEPARATOR;
+use overlane_node::link::http::{NodeUrl, URL_SEPARATOR};
 use overlane_node::membership::MembershipError;
 use serde::Serialize;
 
@@ -103,6 +103,7 @@ pub(super) fn invite(home: &Home, asked: &Invite, output: &Output) -> Result<Don
         terms,
     };
     output.answer(&invited, |invited| invited.ticket.clone())?;
+    warn_of_urls(&invited, &report.peers, &output.overlane);
     if let Some(Terms {
         id,
         expires_ms,
@@ -117,11 +118,31 @@ pub(super) fn invite(home: &Home, asked: &Invite, output: &Output) -> Result<Don
     Ok(Done::Yes)
 }
 
+/// Warns of a ticket with which no other machine can reach this node.
+fn warn_of_urls(invited: &Invited, peers: &[PeerReport], overlane: &str) {
+    let is_local = |url: &String| NodeUrl::parse(url).is_ok_and(|url| url.is_local());
+    let leads_elsewhere = |url: &&String| {
+        peers.iter().any(|peer| {
+            peer.did.as_ref().is_some_and(|did| *did != invited.did)
+                && peer.url.split(URL_SEPARATOR).any(|dialled| dialled == *url)
+        })
+    };
+    if let Some(url) = invited.urls.iter().find(leads_elsewhere) {
+        notice(format_args!(
+            "warning: {url} is another node's address, but a newcomer must dial this machine; invite on that node instead"
+        ));
+    } else if invited.urls.iter().all(is_local) {
+        notice("warning: this ticket works only on this machine; for others, stop the node,");
+        notice(format_args!(
+            "  run `{overlane} start --listen 0.0.0.0`, and invite again"
+        ));
+    }
+}
+
 /// Warns if the account that uses the ticket will not get this name.
 fn check_guest_name(home: &Home, name: &str, is_private: bool, output: &Output) {
     let overlane = &output.overlane;
-    let saved = home.read_membership().ok().flatten();
-    let team = saved.filter(|membership| !membership.names().is_empty());
+    let team = super::team::saved(home);
     // A team's owner refuses a published name that is in use, and takes one back from a removed member.
     let is_managed = team
         .as_ref()

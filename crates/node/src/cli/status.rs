@@ -7,7 +7,7 @@ use overlane_node::home::Home;
 
 use super::dials::is_linked;
 use super::output::{Done, Failure, Output, Text, span};
-use super::{depths, identity, peers, request, role, standby};
+use super::{depths, identity, peers, request, role, standby, team};
 
 /// Prints the status.
 pub(super) fn status(home: &Home, output: &Output) -> Result<Done, Failure> {
@@ -21,14 +21,15 @@ pub(super) fn status(home: &Home, output: &Output) -> Result<Done, Failure> {
         return Ok(Done::Yes);
     }
     let report = report?;
-    output.answer(&report, |report| in_words(report, output))?;
+    output.answer(&report, |report| in_words(home, report, output))?;
     Ok(Done::Yes)
 }
 
-fn in_words(report: &FullStatusReport, output: &Output) -> Text {
+fn in_words(home: &Home, report: &FullStatusReport, output: &Output) -> Text {
     let node = &report.node;
     let mut text = Text::new(format_args!("running for {}", span(node.uptime_ms)));
-    text.append(identity::fields(&node.identity))
+    text.append(team::name_field(home, output))
+        .append(identity::fields(&node.identity))
         .field("url", node.url.as_deref().unwrap_or("not listening"));
     if let Some(port) = report.udp_port {
         text.field("udp port", port);

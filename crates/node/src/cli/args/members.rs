@@ -38,13 +38,15 @@ pub(in crate::cli) struct Invite {
 pub(in crate::cli) enum Member {
     /// List the owner, the members and this node's invitations
     ///
-    /// Each member has its name, when it was last seen, its version, the messages that wait for it in
-    /// the outbox, and its tags. Nodes that this one refuses are listed with the reason.
+    /// A terminal shows each member's name, role and presence, the messages that wait for it, and its tags.
+    /// --verbose, or a pipe, adds dates and versions. Nodes that this one refuses are listed with the reason.
     #[command(
         after_help = "Example: overlane member list --json\n         overlane member list --ping"
     )]
     List {
         /// Also show who answers through a relay; it pings up to 256 members, for 20 seconds at most
+        ///
+        /// On a terminal, this is the default for up to 64 members.
         #[arg(long)]
         ping: bool,
     },
@@ -58,7 +60,7 @@ pub(in crate::cli) enum Member {
     },
     /// Accept that a published name has moved to another account
     ///
-    /// Until then, this node refuses to use the name.
+    /// Until then, this node refuses to use the name. A contact of that name is renamed, unless you added it.
     #[command(after_help = "Example: overlane member accept ben")]
     Accept {
         /// The name
@@ -68,9 +70,7 @@ pub(in crate::cli) enum Member {
     ///
     /// Run this on the owner's or an administrator's node. Online members close their links to the
     /// account at once. An offline member does so when it next links to an informed member.
-    #[command(
-        after_help = "Example: overlane member remove 0f1e2d3c4b5a69788796a5b4c3d2e1f00f1e2d3c"
-    )]
+    #[command(after_help = "Example: overlane member remove ben")]
     Remove {
         /// The member's DID or name
         did: String,

@@ -42,6 +42,8 @@ pub(in crate::cli) struct Start {
     #[arg(long, value_name = "URL", value_parser = overlane_node::home::peer_url)]
     pub(in crate::cli) url: Option<String>,
     /// This node's name, for the nodes that it invites and for the one that admits it
+    ///
+    /// A team grants it at the first join, if it is free. Later, only the owner's `member rename` changes it there.
     #[arg(long, value_name = "NAME")]
     pub(in crate::cli) name: Option<String>,
     /// How long to wait for the link to the ticket's node; 0 does not wait

@@ -5,10 +5,11 @@ use overlane_node::home::Home;
 
 use super::{Finding, Step};
 use crate::cli::depths::list;
+use crate::cli::output::names::load;
+use crate::cli::team;
 
 pub(super) fn steps(home: &Home, report: &OverlayReport, overlane: &str) -> Vec<Step> {
-    let saved = home.read_membership().ok().flatten();
-    let Some(membership) = saved.filter(|saved| !saved.names().is_empty()) else {
+    let Some(membership) = team::saved(home) else {
         return Vec::new();
     };
     let (names, mut steps) = (membership.names(), Vec::new());
@@ -16,17 +17,27 @@ pub(super) fn steps(home: &Home, report: &OverlayReport, overlane: &str) -> Vec<
         let step = Step::good("team", "check the published names", found);
         steps.push(step.but(Finding::Warning, meaning, remedy));
     };
-    let moved = Vec::from_iter(names.iter().filter(|held| held.moved_from.is_some()));
-    if !moved.is_empty() {
+    let contacts = load(home).unwrap_or_default().list();
+    for held in names.iter() {
+        let Some(name) = contacts.moved_name(held.account) else {
+            continue;
+        };
+        let mut remedy =
+            format!("if the owner confirms the move, `{overlane} member accept {name}`");
+        let meaning = match contacts.resolve(&name, []) {
+            Ok(found) if found.did == held.account => continue,
+            Ok(_) => {
+                if contacts.refuse_conflict(&name).is_ok() {
+                    remedy += &format!(" and `{overlane} contact remove {name}`");
+                }
+                "on this node, the name still leads to a contact, which is another account"
+            }
+            Err(_) => "this node knew another account by that name, and refuses to use it",
+        };
         warn(
-            list(
-                moved
-                    .iter()
-                    .map(|held| format!("the name {} has moved to {}", held.name, held.account)),
-                "; ",
-            ),
-            "this node knew another account by that name, and refuses to use it",
-            format!("if the owner confirms the move, `{overlane} member accept NAME`"),
+            format!("the name {name} has moved to {}", held.account),
+            meaning,
+            remedy,
         );
     }
     let is_confined = |did: &String| {
@@ -49,14 +60,17 @@ pub(super) fn steps(home: &Home, report: &OverlayReport, overlane: &str) -> Vec<
             .is_ok_and(|did| is_relevant(did) && names.held_by(did).is_none())
             && !is_confined(&member.did)
     });
-    if !unnamed.is_empty() {
+    if let Some(first) = unnamed.first() {
         warn(
             format!(
                 "no name is published for {}",
                 list(unnamed.iter().map(|member| member.did.clone()), ", ")
             ),
             "a member gets none if it gave none, if its name is taken or hexadecimal, or if an administrator admitted it",
-            "on the owner's node, `overlane member rename MEMBER NAME`".to_owned(),
+            format!(
+                "on the owner's node, `overlane member rename {} NAME`",
+                first.did
+            ),
         );
     }
 

@@ -25,7 +25,10 @@ pub(super) fn invite(home: &Home, args: GroupInvite, output: &Output) -> Result<
         )),
         _ => failure,
     })?;
-    output.answer(&report, |report| report.invitation.ticket.clone())?;
+    // Members join by name, so a person has no use for the ticket.
+    if !(asked.all && output.is_terminal()) {
+        output.answer(&report, |report| report.invitation.ticket.clone())?;
+    }
     let (noun, remedy) = match asked.all {
         true => ("member", "remove it again"),
         false => ("contact", "remove and untag it"),
@@ -43,7 +46,7 @@ pub(super) fn invite(home: &Home, args: GroupInvite, output: &Output) -> Result<
         ));
         if asked.all {
             notice(format!(
-                "they need no ticket: overlane group join {}",
+                "each joins with: overlane group join {}",
                 shell_word(&asked.group)
             ));
         }

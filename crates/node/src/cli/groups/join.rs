@@ -1,14 +1,14 @@
-//! `group join`.
+//! `group join`, and the groups that wait for it.
 
 use overlane_core::Fault;
-use overlane_node::api::{GroupFetchReport, GroupReport, counted, instant};
+use overlane_node::api::{GroupFetchReport, GroupReport, InvitedGroupsReport, counted, instant};
 use overlane_node::groups::Start;
 use overlane_node::home::Home;
 use serde_json::{Map, Value};
 
 use crate::cli::args::GroupJoin;
-use crate::cli::output::{Done, Failure, Output, Text, notice};
-use crate::cli::request;
+use crate::cli::output::{Done, Failure, Output, Text, names, notice};
+use crate::cli::{request, shell_word};
 
 pub(super) fn join(home: &Home, args: &GroupJoin, output: &Output) -> Result<Done, Failure> {
     let part: Option<(&str, Value)> = match (args.from, args.last) {
@@ -71,6 +71,35 @@ pub(super) fn join(home: &Home, args: &GroupJoin, output: &Output) -> Result<Don
         text
     })?;
     Ok(Done::Yes)
+}
+
+/// Lists on standard error the groups that this node may join.
+pub(in crate::cli) fn list_invitations(home: &Home, output: &Output) {
+    if output.json {
+        return;
+    }
+    // A daemon of an older release does not have the route.
+    let Ok(InvitedGroupsReport { groups, .. }) = request::get(home, "/v1/groups/invitations")
+    else {
+        return;
+    };
+    for group in &groups {
+        let owner = names::label(&group.owner);
+        let mut command = format!("{} group join", output.overlane);
+        if groups
+            .iter()
+            .any(|other| other.name == group.name && other != group)
+        {
+            command += &format!(" --owner {owner}");
+        }
+        if group.name.starts_with('-') {
+            command += " --";
+        }
+        let name = shell_word(&group.name);
+        notice(format_args!(
+            "{owner} has invited you to {name}: {command} {name}"
+        ));
+    }
 }
 
 pub(super) fn part_in_words(fetch: GroupFetchReport) -> String {

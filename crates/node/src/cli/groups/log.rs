@@ -5,7 +5,7 @@ use std::time::Duration;
 use overlane_core::Fault;
 use overlane_node::api::{
     Client, FollowLine, FullGroupsReport, NamedPage, NamedPost, PostReport, ReadGroupRequest,
-    counted,
+    counted, instant,
 };
 use overlane_node::groups::GroupCursor;
 use overlane_node::home::Home;
@@ -101,7 +101,7 @@ fn print_after_cursor(
                     shell_word(&asked.group)
                 ));
             }
-            output.named_answers(&page.posts, NamedPost::to_json, stored_line)?;
+            output.named_answers(&page.posts, NamedPost::to_json, line_format(output))?;
             if after != cursor {
                 save(&after)?;
             }
@@ -124,7 +124,9 @@ async fn print_stream(
     let mut lines = lines.map_err(|error| Failure::of_daemon(&error))?;
     for _ in 0..count.unwrap_or(u64::MAX) {
         match lines.next().await.map_err(interrupted)? {
-            Some(FollowLine::Post(post)) => output.answer(&post, followed_line)?,
+            Some(FollowLine::Post(post)) => {
+                output.answer(&post, |post| followed_line(post, output))?
+            }
             Some(FollowLine::Failed(refusal)) => return Err(Failure::of_refusal(&refusal)),
             None if count.is_some() => return Ok(stopped_early()),
             None => return Err(stopped()),
@@ -159,21 +161,51 @@ fn print_pages(
         }
     };
     let fetcher = std::thread::spawn(move || ask(fetch));
-    pages
-        .iter()
-        .try_for_each(|posts| output.named_answers(&posts, NamedPost::to_json, stored_line))?;
+    pages.iter().try_for_each(|posts| {
+        output.named_answers(&posts, NamedPost::to_json, line_format(output))
+    })?;
     fetcher
         .join()
         .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
-fn followed_line(post: &PostReport) -> String {
+fn line_format(output: &Output) -> fn(&NamedPost) -> String {
+    if !output.is_terminal() {
+        return stored_line;
+    }
+    |post| {
+        let body = body_text(
+            post.text.as_deref(),
+            post.body.as_deref(),
+            post.hidden,
+            None,
+        );
+        timed_line(post.seq, post.written_ms, &post.author, &body)
+    }
+}
+
+fn timed_line(seq: u64, written_ms: u64, author: &str, body: &str) -> String {
+    let mut time = instant(written_ms);
+    // The weekday and the seconds would leave little room for the post.
+    if let Some((_, date)) = time.split_once(", ")
+        && let Some((minute, _)) = date.rsplit_once(':')
+    {
+        time = format!("{minute} GMT");
+    }
+    format!("{seq:>4}  {time}  {}  {body}", names::label(author))
+}
+
+fn followed_line(post: &PostReport, output: &Output) -> String {
     let hidden = post.body.is_none() && names::is_refused(&post.author);
+    if output.is_terminal() {
+        let body = body_text(post.text.as_deref(), post.body.as_deref(), hidden, None);
+        return timed_line(post.seq, post.written_ms, &post.author, &body);
+    }
     let body = body_text(
         post.text.as_deref(),
         post.body.as_deref(),
         hidden,
-        post.epoch,
+        Some(post.epoch),
     );
     format!("{:>6}  {}  {body}", post.seq, post.author)
 }
@@ -183,7 +215,7 @@ fn stored_line(post: &NamedPost) -> String {
         post.text.as_deref(),
         post.body.as_deref(),
         post.hidden,
-        post.epoch,
+        Some(post.epoch),
     );
     format!(
         "{:>6}  {}  {body}",
@@ -195,13 +227,17 @@ fn stored_line(post: &NamedPost) -> String {
     )
 }
 
-fn body_text(text: Option<&str>, hex: Option<&str>, hidden: bool, epoch: u64) -> String {
+/// A terminal gets no `epoch`, which tells a person nothing.
+fn body_text(text: Option<&str>, hex: Option<&str>, hidden: bool, epoch: Option<u64>) -> String {
     match (text, hex) {
         (Some(text), _) => text.to_owned(),
         (None, Some(hex)) => format!("0x{hex}"),
         (None, None) if hidden => {
             "(hidden; the author is blocked or not a contact, or this node is confined)".to_owned()
         }
-        (None, None) => format!("(encrypted; this node has no key for epoch {epoch})"),
+        (None, None) => match epoch {
+            Some(epoch) => format!("(encrypted; this node has no key for epoch {epoch})"),
+            None => "(no key; probably from before you joined)".to_owned(),
+        },
     }
 }

@@ -22,7 +22,7 @@ use super::args::Start;
 use super::config::config;
 use super::join::{self, Joined, NodeTicket};
 use super::output::{Done, Failure, Output, Text, notice};
-use super::{ask, identity, keys, members, only_if_running, standby};
+use super::{ask, identity, keys, members, only_if_running, standby, team};
 
 /// How long a node may take to open its stores, unless `--wait` is longer.
 const READY_WITHIN: Duration = Duration::from_secs(120);
@@ -99,8 +99,14 @@ pub(super) fn start(home: &Home, args: &Start, output: &Output) -> Result<Done, 
     if let Some(joined) = &mut started.joined {
         joined.await_link(home, args.wait, output)?;
     }
-    output.answer(&started, |started| describe(started, output))?;
-    note_published_name(home, &started);
+    if args.team && !started.was_running && started.name.is_some() && started.url.is_some() {
+        team::await_own_name(home);
+    }
+    output.answer(&started, |started| describe(home, started, output))?;
+    match &started.joined {
+        Some(joined) => joined.welcome(home, output),
+        None => team::check_name(home),
+    }
     let is_server = args.url.is_some()
         || args
             .listen
@@ -109,20 +115,6 @@ pub(super) fn start(home: &Home, args: &Start, output: &Output) -> Result<Done, 
         super::doctor::advise_server(home, started.url.as_deref(), output);
     }
     Ok(started.joined.as_ref().map_or(Done::Yes, Joined::done))
-}
-
-/// The owner may have published another name than the configured one.
-fn note_published_name(home: &Home, started: &Started) {
-    if let Some(configured) = &started.name
-        && let Ok(did) = started.did.parse::<overlane_core::Did>()
-        && let Ok(Some(membership)) = home.read_membership()
-        && let Some(published) = membership.names().name(did)
-        && configured.to_lowercase() != published
-    {
-        notice(format_args!(
-            "note: the other members know this node as {published}, the name that the owner has published"
-        ));
-    }
 }
 
 /// The keys that `--team` sets. A mail setting that the operator has changed stays.
@@ -266,7 +258,9 @@ impl Steps<'_> {
 
     fn configure(&self, is_running: bool) -> Result<(), Failure> {
         for (key, value) in &self.chosen {
-            if self.home.set_config(key, value)? && is_running {
+            // In a team, a restart would not change the name.
+            let is_published = *key == "name" && team::saved(self.home).is_some();
+            if self.home.set_config(key, value)? && is_running && !is_published {
                 let overlane = &self.output.overlane;
                 notice(format_args!(
                     "warning: the new {key} is saved, and applies after: {overlane} stop, then {overlane} start"
@@ -292,7 +286,21 @@ fn running(home: &Home) -> Result<Option<Running>, Failure> {
     })
 }
 
-fn describe(started: &Started, output: &Output) -> Text {
+/// The configured name, unless the team has published another or none.
+fn shown_name(home: &Home, started: &Started, output: &Output) -> Option<String> {
+    let configured = started.name.as_deref()?;
+    let Some(team) = team::saved(home) else {
+        let is_pending =
+            output.is_terminal() && started.joined.as_ref().is_some_and(Joined::awaits_name);
+        let remark = if is_pending { " (requested)" } else { "" };
+        return Some(format!("{configured}{remark}"));
+    };
+    let published = team::own_name(&team)?;
+    let is_granted = configured.to_lowercase() == published;
+    Some(if is_granted { configured } else { published }.to_owned())
+}
+
+fn describe(home: &Home, started: &Started, output: &Output) -> Text {
     let overlane = &output.overlane;
     let mut text = Text::new(match (started.was_running, started.created) {
         (true, _) => "the node is already running",
@@ -300,12 +308,18 @@ fn describe(started: &Started, output: &Output) -> Text {
         (false, false) => "the node now runs in the background",
     });
     text.field("did", &started.did);
-    if let Some(name) = &started.name {
+    if let Some(name) = shown_name(home, started, output) {
         text.field("name", name);
     }
+    // A node that dials others needs no address of its own.
+    let dials = config(home).is_ok_and(|config| !config.peers.is_empty());
     let is_local = |url: &str| NodeUrl::parse(url).is_ok_and(|it| it.is_local());
     match started.url.as_deref() {
-        Some(url) if is_local(url) && started.joined.is_none() => text.field(
+        Some(url) if is_local(url) && !dials && output.is_terminal() => text.field(
+            "url",
+            format_args!("{url} (only this machine; see --listen)"),
+        ),
+        Some(url) if is_local(url) && !dials => text.field(
             "url",
             format_args!(
                 "{url} (only this machine; others need --listen 0.0.0.0 and a network interface)"
@@ -320,7 +334,7 @@ fn describe(started: &Started, output: &Output) -> Text {
     }
     match &started.joined {
         Some(joined) => {
-            text.line("").append(join::describe(joined, overlane));
+            text.line("").append(join::describe(joined, output));
             if matches!(joined.done(), Done::Yes) {
                 let did = &joined.did;
                 text.line(format_args!("next: {overlane} send {did} hello"));

@@ -1,5 +1,8 @@
 //! Teams: published names, presence, and groups without pasted tickets.
 
+mod conflicts;
+mod terminal;
+
 use serde_json::{Value, json};
 
 use super::{Host, text, until};
