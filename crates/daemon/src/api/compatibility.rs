@@ -1,8 +1,8 @@
 //! Serves programs that were written for earlier releases.
 
 use axum::extract::{Request, State};
-use axum::http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, HOST};
-use axum::http::{HeaderMap, HeaderValue};
+use axum::http::HeaderValue;
+use axum::http::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -43,13 +43,6 @@ pub(super) fn translate_from_0_2(request: &mut Request) {
     } else if is_batch && !["application/json", CBOR, MULTIPART].contains(&&*media_type(headers)) {
         headers.insert(CONTENT_TYPE, HeaderValue::from_static(VERBATIM_LINES));
     }
-}
-
-/// Whether a request is from the command line of a release before 0.8.0, which sent no other headers than these.
-pub(super) fn is_older_command_line(headers: &HeaderMap) -> bool {
-    let known = [HOST, CONTENT_TYPE, CONTENT_LENGTH];
-    headers.get(HOST).is_some_and(|host| host == "overlane")
-        && headers.keys().all(|name| known.contains(name))
 }
 
 /// Escapes the backslashes of a quoted key. `None` for any other key.

@@ -138,6 +138,7 @@ impl GroupCursor {
 
     /// Removes its start, which release 0.6.0 cannot read. Returns whether it had one.
     #[doc(hidden)]
+    #[deprecated(note = "a reader without its start gets earlier posts after a failover")]
     pub fn drop_start(&mut self) -> bool {
         self.start.take().is_some()
     }

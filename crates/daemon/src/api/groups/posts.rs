@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 
 use axum::body::Bytes;
 use axum::extract::{FromRequest, Query, Request, State};
-use axum::http::HeaderMap;
 use axum::response::Response;
 use data_encoding::HEXLOWER;
 use overlane_batch::cbor::from_cbor;
@@ -19,7 +18,6 @@ use utoipa::{IntoParams, ToSchema};
 
 use super::{PostReport, PostedPost, ReadGroupRequest, named};
 use crate::api::body::{ByteString, Content};
-use crate::api::compatibility::is_older_command_line;
 use crate::api::error::{ApiError, Refused};
 use crate::api::extract::{
     Answer, JsonRequest, Params, Period, bad_request, bytes, idempotency_key,
@@ -316,7 +314,6 @@ async fn read_after(
 pub(in crate::api) async fn read(
     State(daemon): Shared,
     format: Format,
-    headers: HeaderMap,
     params: Params<ReadParams>,
     asked: JsonRequest<ReadGroupRequest>,
 ) -> Result<Response, ApiError> {
@@ -325,16 +322,8 @@ pub(in crate::api) async fn read(
     let (mut cursor, mut missed) = (None, None);
     let (posts, next) = match &params.cursor {
         Some(position) => {
-            let mut page =
+            let page =
                 read_after(&group, position, &asked, params.wait.unwrap_or_default().0).await?;
-            // That of 0.6.0 refuses a cursor file with a start, so it gets one only if it has sent one.
-            if is_older_command_line(&headers)
-                && !position
-                    .parse()
-                    .is_ok_and(|mut sent: GroupCursor| sent.drop_start())
-            {
-                page.cursor.drop_start();
-            }
             (cursor, missed) = (Some(page.cursor.to_string()), Some(page.missed));
             (page.posts, page.has_more.then_some(page.cursor.number()))
         }

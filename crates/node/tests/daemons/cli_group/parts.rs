@@ -153,7 +153,7 @@ fn cli_starts_have_one_grammar_and_warn_of_likely_mistakes() {
 }
 
 #[test]
-fn cli_an_older_command_line_gets_a_cursor_of_a_version_that_it_reads() {
+fn cli_a_cursor_keeps_its_start_for_a_client_that_sends_few_headers() {
     let (host, _up, _) = group_of(0);
     import(&host, &lines(0..3), "");
     let read_as_older = |cursor: &str| {
@@ -170,8 +170,8 @@ fn cli_an_older_command_line_gets_a_cursor_of_a_version_that_it_reads() {
             serde_json::from_str(answer.lines().last().expect("a body")).expect("a page");
         text(&page["cursor"]).to_owned()
     };
-    for (start, version) in [("now", "8401"), ("last", "8602")] {
-        assert!(read_as_older(&read_as_older(start)).starts_with(version));
+    for start in ["now", "last"] {
+        assert!(read_as_older(&read_as_older(start)).starts_with("8703"));
         texts(&host, &format!("--from {start} --cursor-file {start}"));
         let current = std::fs::read_to_string(host.dir.path().join(start)).expect("a cursor");
         assert!(read_as_older(current.trim()).starts_with("8703"));
