@@ -4,9 +4,9 @@
 //! about the own posts that it has evicted before its new host confirmed them. Hosts remember their evictions, so they
 //! can tell whether they ever had a post. They are trusted to say so.
 //!
-//! Invariant: a post is reported only if every host on the roster has denied it, and one of them was a host at its
-//! date. A silent host, such as one of a release before 0.7.0, denies nothing. A report is withdrawn when a sync finds
-//! the post at a host, as after another member has returned it.
+//! Invariant: a post is reported only if every host on the roster has denied it, one of them was a host at its date,
+//! and none was removed since. A silent host, such as one of a release before 0.7.0, denies nothing. A report is
+//! withdrawn when a sync finds the post at a host, as after another member has returned it.
 
 use overlane_core::Did;
 use overlane_core::ordered::{OrderedMap, OrderedSet};
@@ -15,7 +15,7 @@ use overlane_relay::log::group::POST_AGE_MAX_MS;
 use overlane_relay::log::{Access, EnvelopeId, LogId, LogStore, LogsError};
 
 use super::order::GAP_WAIT_MS;
-use super::rows::{AUDIT_ROWS, REFUSED_ROWS, key, of_key};
+use super::rows::{AUDIT_ROWS, AUDIT_START_ROWS, REFUSED_ROWS, key, ms_row, of_key};
 use super::wire::WireMessage;
 use super::{Groups, GroupsError, Now, REFUSED_MAX};
 
@@ -218,6 +218,29 @@ impl<S: LogStore> Groups<S> {
         Ok(())
     }
 
+    /// A host was removed. It may have served any earlier post to its readers, and can no longer be asked.
+    pub(super) fn audit_only_later_posts(
+        &mut self,
+        log: &LogId,
+        now: Now,
+    ) -> Result<(), GroupsError> {
+        // Posts are dated ahead of a clock that was set back.
+        let evicted = self.logs.evicted_dates(log, &self.did);
+        let dates = self
+            .check(evicted)?
+            .into_iter()
+            .map(|(_, written_ms)| written_ms);
+        let last_ms = dates.fold(now.wall_ms, u64::max);
+        if let Some(group) = self.groups.get_mut(log) {
+            group.audit_start_ms = last_ms.saturating_add(1);
+            self.logs.put_row(
+                key(AUDIT_START_ROWS, log, &[]),
+                Some(ms_row(group.audit_start_ms)),
+            );
+        }
+        Ok(())
+    }
+
     /// The newest evicted posts of this node that a current host should have had.
     fn auditable_posts(&mut self, log: &LogId, now: Now) -> Result<Vec<EvictedPost>, GroupsError> {
         let hosted_ms = self.groups.get(log).and_then(|group| {
@@ -225,6 +248,7 @@ impl<S: LogStore> Groups<S> {
             hosts
                 .map(|host| group.histories.merged.host_since_ms(host))
                 .min()
+                .max(Some(group.audit_start_ms))
         });
         let recent_ms = self
             .logs

@@ -73,10 +73,10 @@ pub const ENTRIES: &[Entry] = &[
     ),
     entry(
         "group/lost_by_host",
-        "A host confirmed one of this node's posts, but no current host has a record of it, as after a restore or \
-         the removal of a host. This node has evicted its own copy.",
+        "A host confirmed one of this node's posts, but no current host has a record of it, as after a restore. \
+         This node has evicted its own copy.",
         "another member may still return it: run `overlane group sync GROUP` on every member and then on this node, \
-         which takes returned posts off the list; only those that remain are lost",
+         which takes returned posts off the list; no host has those that remain, but members may have read them",
     ),
     entry(
         "group/member_key_unknown",

@@ -16,9 +16,9 @@ use zeroize::Zeroizing;
 use super::keys::Keyring;
 use super::leaving::Leaving;
 use super::rows::{
-    COMPLETE_ROWS, GROUP_ROWS, GroupRow, HISTORY_ROWS, HOME_ROWS, HOST_LATEST_ROWS, LEAVING_ROWS,
-    LEFT_ROWS, MEMBER_ROWS, ORDER_ROWS, PART_ROWS, REMOVED_ROWS, RESTORED_ROW, RETENTION_ROWS,
-    of_key,
+    AUDIT_START_ROWS, COMPLETE_ROWS, GROUP_ROWS, GroupRow, HISTORY_ROWS, HOME_ROWS,
+    HOST_LATEST_ROWS, LEAVING_ROWS, LEFT_ROWS, MEMBER_ROWS, ORDER_ROWS, PART_ROWS, REMOVED_ROWS,
+    RESTORED_ROW, RETENTION_ROWS, of_key,
 };
 use super::state::Group;
 use super::{GONE_MS, GroupCounters, Groups};
@@ -139,10 +139,17 @@ impl<S: LogStore> Groups<S> {
             this.use_retention(log, retention);
         }
         for (key, value) in rows(this.logs.store(), HOST_LATEST_ROWS)? {
-            let read = of_key(&key).zip(super::retention::read_host_latest(&value));
+            let read = of_key(&key).zip(super::rows::read_ms(&value));
             let ((log, _), latest_ms) = read.ok_or_else(|| corrupt(&key))?;
             if let Some(group) = this.groups.get_mut(&log) {
                 group.host_latest_ms = latest_ms;
+            }
+        }
+        for (key, value) in rows(this.logs.store(), AUDIT_START_ROWS)? {
+            let read = of_key(&key).zip(super::rows::read_ms(&value));
+            let ((log, _), start_ms) = read.ok_or_else(|| corrupt(&key))?;
+            if let Some(group) = this.groups.get_mut(&log) {
+                group.audit_start_ms = start_ms;
             }
         }
         let logs: Vec<_> = this.groups.keys().copied().collect();

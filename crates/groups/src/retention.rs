@@ -5,7 +5,7 @@ use overlane_core::group::GroupId;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, to_vec};
 use overlane_relay::log::{LogId, LogStore, LogsError, Retention, Rules};
 
-use super::rows::{HOST_LATEST_ROWS, RETENTION_ROWS, key};
+use super::rows::{HOST_LATEST_ROWS, RETENTION_ROWS, key, ms_row};
 use super::wire::WireMessage;
 use super::{AskId, Effect, Groups, GroupsError, Now, Reply};
 
@@ -114,9 +114,8 @@ impl<S: LogStore> Groups<S> {
             && !group.is_host(&self.did)
         {
             group.host_latest_ms = latest_ms;
-            let value = [&[ROW_VERSION][..], &latest_ms.to_be_bytes()].concat();
             self.logs
-                .put_row(key(HOST_LATEST_ROWS, &log, &[]), Some(value));
+                .put_row(key(HOST_LATEST_ROWS, &log, &[]), Some(ms_row(latest_ms)));
         }
     }
 
@@ -181,12 +180,6 @@ impl<S: LogStore> Groups<S> {
         let expired = self.logs.expire_sparing(log, &spared, now.wall_ms);
         self.check(expired)
     }
-}
-
-pub(super) fn read_host_latest(row: &[u8]) -> Option<u64> {
-    Some(u64::from_be_bytes(
-        row.strip_prefix(&[ROW_VERSION])?.try_into().ok()?,
-    ))
 }
 
 /// `[1, keep_ms or null, posts or null, bytes or null, keeps the latest]`. Version 2 appends `expire_latest`.

@@ -7,8 +7,9 @@ use overlane_core::wire::cbor::to_vec;
 use overlane_relay::log::{Access, EARLIEST_MS, LogId, LogStore, LogsError, Numbering};
 
 use super::rows::{
-    AUDIT_ROWS, COMPLETE_ROWS, GROUP_ROWS, HISTORY_ROWS, HOME_ROWS, HOST_LATEST_ROWS, LEFT_ROWS,
-    MEMBER_ROWS, PART_ROWS, POST_KEY_ROWS, REGAINED_ROWS, RETENTION_ROWS, key,
+    AUDIT_ROWS, AUDIT_START_ROWS, COMPLETE_ROWS, GROUP_ROWS, HISTORY_ROWS, HOME_ROWS,
+    HOST_LATEST_ROWS, LEFT_ROWS, MEMBER_ROWS, PART_ROWS, POST_KEY_ROWS, REGAINED_ROWS,
+    RETENTION_ROWS, key,
 };
 use super::state::Group;
 use super::wire::WireMessage;
@@ -38,6 +39,10 @@ impl<S: LogStore> Groups<S> {
         let before = known.map(|it| it.hosts().to_vec());
         let epoch = roster.subject().epoch();
         let has_new_key = last.as_ref().is_some_and(|it| it.subject().epoch() < epoch);
+        let is_dropped = |host: &Did| !roster.subject().hosts().contains(host);
+        if before.iter().flatten().any(is_dropped) {
+            self.audit_only_later_posts(&log, now)?;
+        }
         self.take_key(log, &roster);
         self.take_members(log, &roster);
         if let Some(group) = self.groups.get_mut(&log) {
@@ -184,6 +189,7 @@ impl<S: LogStore> Groups<S> {
         self.logs.put_row(key(PART_ROWS, &log, &[]), None);
         self.logs.put_row(key(RETENTION_ROWS, &log, &[]), None);
         self.logs.put_row(key(HISTORY_ROWS, &log, &[]), None);
+        self.logs.put_row(key(AUDIT_START_ROWS, &log, &[]), None);
         for kind in [AUDIT_ROWS, POST_KEY_ROWS, REGAINED_ROWS] {
             let rows = self.logs.store().rows(&key(kind, &log, &[]));
             for (row, _) in self

@@ -31,6 +31,7 @@
 //! | `b3`, log, post | `1`: an own post that was evicted, and that the hosts have yet to be asked about |
 //! | `b4` | `[1, restored_ms, [log, …]]`: the last restore, and the groups that it covered |
 //! | `b5`, log | `[1, [[from, to], …]]`: the latest jumps of the reading numbers |
+//! | `b6`, log | `1`, then the Unix time in milliseconds from which own posts are audited |
 
 use overlane_core::Did;
 use overlane_core::group::GROUP_HOSTS_MAX;
@@ -66,6 +67,7 @@ pub(super) const HOST_LATEST_ROWS: u8 = 0xb2;
 pub(super) const AUDIT_ROWS: u8 = 0xb3;
 pub(super) const RESTORED_ROW: u8 = 0xb4;
 pub(super) const JUMP_ROWS: u8 = 0xb5;
+pub(super) const AUDIT_START_ROWS: u8 = 0xb6;
 
 /// One group.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -88,6 +90,18 @@ pub(super) fn key(kind: u8, log: &LogId, rest: &[u8]) -> Vec<u8> {
 pub(super) fn of_key(key: &[u8]) -> Option<(LogId, &[u8])> {
     let (log, rest) = key.get(1..)?.split_first_chunk()?;
     Some((LogId(*log), rest))
+}
+
+const MS_ROW_VERSION: u8 = 1;
+
+/// The value of a row that holds only a number of milliseconds.
+pub(super) fn ms_row(ms: u64) -> Vec<u8> {
+    [&[MS_ROW_VERSION][..], &ms.to_be_bytes()].concat()
+}
+
+pub(super) fn read_ms(row: &[u8]) -> Option<u64> {
+    let bytes = row.strip_prefix(&[MS_ROW_VERSION])?;
+    bytes.try_into().ok().map(u64::from_be_bytes)
 }
 
 impl Encode for GroupRow {

@@ -49,6 +49,8 @@ pub(super) struct Group {
     /// has confirmed the member's own posts below it.
     pub(super) complete_to: u64,
     pub(super) audit: Audit,
+    /// Own posts from before this Unix time may have gone to a host that was removed since.
+    pub(super) audit_start_ms: u64,
     pub(super) order: Order,
     pub(super) part: Part,
     pub(super) retention: GroupRetention,
@@ -147,6 +149,7 @@ impl Group {
             joining: Vec::new(),
             complete_to: 0,
             audit: Audit::default(),
+            audit_start_ms: 0,
             order: Order::default(),
             part: Part::default(),
             retention: GroupRetention::default(),

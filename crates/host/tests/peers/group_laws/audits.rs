@@ -88,13 +88,51 @@ fn stranded() -> (Net, GroupId, BTreeSet<EnvelopeId>) {
 }
 
 #[test]
-fn law_group_author_learns_what_went_with_a_removed_host() {
-    let (mut net, group, evicted) = stranded();
+fn law_group_a_post_that_a_removed_host_has_served_is_not_lost() {
+    let (mut net, group, _) = stranded();
     let account = net.nodes[1].did;
     net.asked(0, Ask::Remove { group, account }).unwrap();
     net.run_for(AUDITED_MS);
-    assert_eq!(lost(&mut net, 2, group), evicted);
+    assert_eq!(lost(&mut net, 2, group), [].into());
+    assert_eq!(listed(&mut net, 2), 0);
     assert_eq!(status(&mut net, 2, group).audit_awaits, None);
+}
+
+#[test]
+fn law_group_only_posts_after_the_removal_of_a_host_are_audited() {
+    let mut net = Net::linked(4, 2);
+    let group = two_hosts(&mut net);
+    post_and_evict(&mut net, 2, group, 3);
+    let [host, member] = [1, 3].map(|node| net.nodes[node].did);
+    net.asked(
+        0,
+        Ask::Remove {
+            group,
+            account: host,
+        },
+    )
+    .unwrap();
+    net.run_for(AUDITED_MS);
+    let backup = net.copied(0);
+    net.crash(3);
+    let evicted = post_and_evict(&mut net, 2, group, 2);
+    net.crash(2);
+    net.put_back(0, backup);
+    post(&mut net, 0, group, 1);
+    // The removal of a member excuses nothing.
+    net.asked(
+        0,
+        Ask::Remove {
+            group,
+            account: member,
+        },
+    )
+    .unwrap();
+    net.start(2);
+    net.run_until(|net| listed(net, 2) > 0);
+    assert_eq!(listed(&mut net, 2), evicted.len());
+    net.run_for(AUDITED_MS);
+    assert_eq!(lost(&mut net, 2, group), evicted);
 }
 
 #[test]
