@@ -24,6 +24,7 @@ use overlane_storage_native::StoreAdmin;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
+use super::pending::Pending;
 use super::recovery::{Loss, recover_locked};
 use super::{HomeDir, HomeError, HomeLock, StoreName, files};
 use crate::clock::wall_ms;
@@ -497,7 +498,7 @@ pub fn confirm_backup(path: &Path) -> Result<Backup, BackupError> {
 }
 
 /// Restores the backup at `from` into a home without an account. The node can start at once.
-/// `revoke_invitations` runs on the restored files, before the key is written.
+/// `revoke_invitations` runs on the restored files, before the key is written. An interrupted call can be repeated.
 ///
 /// # Errors
 /// [`BackupError`]. Nothing is written if the backup is incomplete or was modified.
@@ -517,11 +518,16 @@ pub fn restore(
     let names = COPIED
         .iter()
         .filter(|name| !keeps_config || **name != CONFIG);
+    let is_repeat = Pending::Restore.is_in(home) && !home.is_initialised()?;
     for there in names.clone().map(|name| home.dir().join(name)) {
-        if files::exists(&there)? {
+        if is_repeat {
+            // The interrupted restore found none of these, so it has written them.
+            remove_copy(&there)?;
+        } else if files::exists(&there)? {
             return Err(BackupError::There(there));
         }
     }
+    Pending::Restore.begin(home)?;
     if keeps_config {
         managed::restore(&home.config_path(), &from.join(CONFIG))?;
     }
@@ -552,7 +558,15 @@ pub fn restore(
             files::replace(&home.dir().join(name), &key, files::PRIVATE)?;
         }
     }
+    Pending::Restore.end(home)?;
     Ok(backup)
+}
+
+fn remove_copy(path: &Path) -> Result<(), HomeError> {
+    if path.is_dir() {
+        return fs::remove_dir_all(path).map_err(HomeError::io("remove", path));
+    }
+    crate::database::save_locally(path, None)
 }
 
 #[doc(hidden)]
@@ -597,6 +611,10 @@ pub fn check_start(home: &HomeDir) -> Result<(), BackupError> {
 /// Those of [`check_start`], or an I/O error.
 pub fn check_ripe(home: &HomeDir) -> Result<(), BackupError> {
     check_start(home)?;
+    if home.is_initialised()? {
+        // The key completes a restore. Should it go missing later, no restore may take the stores for its own copy.
+        Pending::Restore.end(home)?;
+    }
     let path = home.dir().join(RESTORED);
     if files::exists(&path)? {
         fs::remove_file(&path).map_err(HomeError::io("remove", &path))?;

@@ -10,6 +10,7 @@ use overlane_peer::membership::{Membership, MembershipError};
 use overlane_storage_native::vfs::{RealVfs, ReserveVfs};
 use overlane_storage_native::{LogsStore, QueuesStore, RefsStore, StoreAdmin, StoreKind};
 
+use crate::pending::Pending;
 use crate::{
     Config, DelegatedKey, HomeError, HomeLock, KeyLock, Neighbour, Settings, Sources, config,
     database, delegated, encryption, files, key, neighbours, sealed, store,
@@ -207,7 +208,7 @@ impl HomeDir {
     /// interrupted call can be repeated. An existing key is never overwritten.
     ///
     /// # Errors
-    /// [`HomeError::AlreadyInitialised`], [`HomeError::InUse`] or an I/O error.
+    /// [`HomeError::AlreadyInitialised`], [`HomeError::RestoreUnfinished`], [`HomeError::InUse`] or an I/O error.
     pub fn init(
         &self,
         account: &Account,
@@ -242,6 +243,10 @@ impl HomeDir {
             return Err(HomeError::AlreadyInitialised {
                 path: self.dir.clone(),
             });
+        }
+        if Pending::Restore.is_in(self) {
+            // A new account would take over the stores of the backup's account.
+            return Err(self.not_initialised());
         }
         if !files::exists(&self.config_path())? {
             files::replace(
@@ -488,15 +493,17 @@ impl HomeDir {
     /// Checks that the home has an account.
     ///
     /// # Errors
-    /// [`HomeError::NotInitialised`]
+    /// [`HomeError::NotInitialised`] or [`HomeError::RestoreUnfinished`].
     pub fn require_account(&self) -> Result<(), HomeError> {
         let there = self.is_initialised()?;
         there.then_some(()).ok_or_else(|| self.not_initialised())
     }
 
     fn not_initialised(&self) -> HomeError {
-        HomeError::NotInitialised {
-            path: self.dir.clone(),
+        let path = self.dir.clone();
+        if Pending::Restore.is_in(self) {
+            return HomeError::RestoreUnfinished { path };
         }
+        HomeError::NotInitialised { path }
     }
 }

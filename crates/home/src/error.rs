@@ -21,6 +21,12 @@ pub enum HomeError {
         /// The home.
         path: PathBuf,
     },
+    /// The home has no account, because its restore was interrupted or is still running.
+    #[error("the restore into {} is unfinished", path.display())]
+    RestoreUnfinished {
+        /// The home.
+        path: PathBuf,
+    },
     /// The home already has an account. Its key is never overwritten.
     #[error("{} already has an account", path.display())]
     AlreadyInitialised {
@@ -230,6 +236,7 @@ impl Coded for HomeError {
         match self {
             Self::Nowhere => "home/nowhere",
             Self::NotInitialised { .. } => "home/not_initialised",
+            Self::RestoreUnfinished { .. } => "home/restore_unfinished",
             Self::AlreadyInitialised { .. } => "home/already_initialised",
             Self::InUse { .. } => "home/in_use",
             Self::KeyThere { .. } => "home/key_there",
@@ -262,6 +269,7 @@ impl Coded for HomeError {
         match self {
             Self::Nowhere
             | Self::NotInitialised { .. }
+            | Self::RestoreUnfinished { .. }
             | Self::AlreadyInitialised { .. }
             | Self::KeyThere { .. }
             | Self::ConfigMode { .. }

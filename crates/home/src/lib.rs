@@ -21,6 +21,7 @@ pub mod input;
 mod key;
 mod lock;
 mod neighbours;
+mod pending;
 mod presence;
 mod profile;
 mod recovery;

@@ -2,7 +2,8 @@
 //!
 //! Invariant: no step here lets a transaction be admitted twice or a sequence be signed twice,
 //! wherever it is interrupted. Each raises the store's [`Fence`] before it gives up a record, and
-//! moves this node's sequences past any that it can have used.
+//! moves this node's sequences past any that it can have used. No node starts after an interrupted
+//! recovery, and the next recovery does all that the interrupted one was asked to do.
 
 use std::fs;
 use std::path::PathBuf;
@@ -17,6 +18,7 @@ use overlane_storage_native::vfs::RealVfs;
 use overlane_storage_native::{Cleared, LogsStore, StoreAdmin, kind_of};
 use serde::Serialize;
 
+use super::pending::Pending;
 use super::{BackupError, HomeDir, HomeError, StoreName, files, store};
 use crate::clock::wall_ms;
 
@@ -62,7 +64,12 @@ pub fn recover_locked(
     now_ms: u64,
     revoke_invitations: &dyn Fn() -> Result<(), HomeError>,
 ) -> Result<Recovered, BackupError> {
-    if matches!(loss, Loss::WholeHome) {
+    if loss == Loss::WholeHome {
+        Pending::Marks.begin(home)?;
+    }
+    let now_ms = begin_fence(home, now_ms)?;
+    let is_whole_home = files::exists(&Pending::Marks.path(home))?;
+    if is_whole_home {
         home.start_review(home.read_served_references())?;
     }
     let path = home.store_path();
@@ -72,7 +79,7 @@ pub fn recover_locked(
         let mut store = store::open(&path, kind)?;
         Ok((store.scan()?, store))
     };
-    // From here on, the node does not start until a new fence is stored.
+    // From here on, no release starts the node until a new fence is stored.
     let mut fence = Fence::default();
     fence.raise(now_ms);
     home.marker().replace(Marker::requiring(&fence))?;
@@ -86,7 +93,7 @@ pub fn recover_locked(
     };
     let require = |fence: &Fence| home.marker().replace(Marker::requiring(fence));
     let (fence, cleared) = fence_store(store.as_mut(), scan, now_ms, require)?;
-    if loss == Loss::WholeHome {
+    if is_whole_home {
         let mut queues = has_store(home, StoreName::Queues)?
             .then(|| home.open_queues())
             .transpose()?;
@@ -103,11 +110,23 @@ pub fn recover_locked(
     store.seal()?;
     // Guarding the store records all of it in the marker.
     home.marker().guard(store)?;
+    Pending::Marks.end(home)?;
+    Pending::Fence.end(home)?;
     Ok(Recovered {
         fence_ms: fence.latest_ms(),
         cleared,
         kept,
     })
+}
+
+/// Returns the time to fence. After the clock was set back, only an interrupted attempt may still know a later one,
+/// because it has replaced the marker whose date showed it.
+fn begin_fence(home: &HomeDir, now_ms: u64) -> Result<u64, HomeError> {
+    let path = Pending::Fence.path(home);
+    let attempted = fs::read_to_string(&path).unwrap_or_default();
+    let fence_ms = now_ms.max(attempted.parse().unwrap_or_default());
+    files::replace(&path, fence_ms.to_string().as_bytes(), files::PRIVATE)?;
+    Ok(fence_ms)
 }
 
 /// Whether a store exists. Opening an emptied directory would hide its loss.

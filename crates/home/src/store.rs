@@ -10,6 +10,7 @@ use overlane_storage_native::{
 };
 
 use super::HomeDir;
+use super::pending::Pending;
 
 impl HomeDir {
     /// The file that detects a lost or rolled-back replay store.
@@ -20,9 +21,15 @@ impl HomeDir {
     /// The kind of the replay store; `None` if the node has never run.
     ///
     /// # Errors
-    /// [`StoreError::RolledBack`] if there was a store and it is gone.
+    /// [`StoreError::RolledBack`] if there was a store and it is gone, or if a recovery is unfinished.
     pub fn store_kind(&self) -> Result<Option<StoreKind>, StoreError> {
         self.require_embedded("opening the replay store in the home")?;
+        if Pending::Fence.is_in(self) || Pending::Marks.is_in(self) {
+            return Err(StoreError::RolledBack {
+                path: self.store_path().display().to_string(),
+                cause: "a recovery is unfinished".to_owned(),
+            });
+        }
         let kind = kind_of(&RealVfs, &self.store_path())?;
         if kind.is_none() {
             self.marker().check_unused(&self.store_path())?;

@@ -264,6 +264,11 @@ pub const ENTRIES: &[Entry] = &[
         RANDOM,
     ),
     entry(
+        "home/restore_unfinished",
+        "A restore into this home was interrupted, or is still running.",
+        "repeat it with `{overlane} restore DIR`, where DIR is the backup",
+    ),
+    entry(
         "home/setting",
         "An environment variable or flag has an invalid configuration key or value.",
         "correct or remove it; `overlane config explain KEY` shows the allowed values",

@@ -41,6 +41,7 @@ mod delivery_chaos;
 mod embedded_delivery;
 mod embedded_homes;
 mod full_disk;
+mod interrupted;
 mod leaves;
 mod mail_daemons;
 mod mail_node;

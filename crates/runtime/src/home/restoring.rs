@@ -9,7 +9,8 @@ use overlane_home::internal::{is_backup, recover_locked};
 use super::{Backup, BackupError, Home, Loss, Recovered};
 use crate::runtime::Clock;
 
-/// Restores the backup at `from` into a home without an account. The node can start at once.
+/// Restores the backup at `from` into a home without an account. The node can start at once. An interrupted call can be
+/// repeated.
 ///
 /// # Errors
 /// [`BackupError`]. Nothing is written if the backup is incomplete or was modified.
@@ -21,6 +22,8 @@ pub fn restore(home: &Home, from: &Path) -> Result<Backup, BackupError> {
 ///
 /// The node then refuses every transaction that it may have admitted before, including all mail
 /// that was sent earlier. Outboxes retransmit their messages. Nothing is deleted.
+///
+/// After an interrupted call with [`Loss::WholeHome`], any call recovers the whole home.
 ///
 /// # Errors
 /// The home is in use, is a backup, or cannot be written.

@@ -2,21 +2,15 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use overlane_core::Coded;
 use overlane_node::Node;
 
+use crate::interrupted::copy;
 use crate::support::{Pair, Place, SINGLE, event, run_text};
 
 fn store(place: &Place) -> PathBuf {
     place.home().join("replay")
-}
-
-fn copy(from: &Path, to: &Path) {
-    let _ = fs::remove_dir_all(to);
-    let copied = Command::new("cp").arg("-a").args([from, to]).status();
-    assert!(copied.expect("cp").success());
 }
 
 /// The receiver has a backup, then admitted the transaction in the sender's file `kept`, and was

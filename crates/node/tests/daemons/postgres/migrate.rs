@@ -7,6 +7,7 @@ use overlane_storage_postgres::testkit::TestDatabase;
 use overlane_storage_postgres::{Database, Owner, Purpose};
 
 use super::*;
+use crate::interrupted::{assert_has_data, has_invitation, kill_at_each, used_home};
 
 const MAIL_LOG: LogId = LogId([5; 32]);
 
@@ -180,4 +181,56 @@ fn cli_a_migration_overwrites_and_strands_nothing() {
     migrate(&other, "embedded");
     let refused = database.session().batch(&send).expect_err("refused");
     assert!(refused.to_string().contains("postgres/moved"), "{refused}");
+}
+
+/// Kills a migration before each of these calls, completes it, and migrates back. Each of its steps in the database
+/// begins with a `connect`, and each in the home ends with a `rename` or an `unlink`.
+fn interrupt_migration(to: &str, calls: &str) {
+    let database = TestDatabase::create();
+    let place = used_home("files");
+    let home = Home::at(place.home());
+    let daily_keys = || fs::read(place.home().join("daily.keys")).ok();
+    let keys_before = daily_keys();
+    let prepare = || {
+        configure(&place, &database.url());
+        if to == "embedded" {
+            migrate(&place, "postgres");
+        }
+    };
+    kill_at_each(
+        calls,
+        &place,
+        &format!("store migrate --to {to}"),
+        prepare,
+        || {
+            let mut session = database.session();
+            let serving = "SELECT FROM overlane_node.node WHERE state = 'serving'";
+            let is_served = !session.query(serving, &[]).expect("a state").is_empty();
+            assert!(!is_served || !home.has_embedded_data().expect("a home"));
+            // The lease of a killed process would last for some seconds.
+            session
+                .batch("UPDATE overlane_node.lease SET expires = now()")
+                .expect("expired");
+            if to == "postgres" {
+                migrate(&place, "postgres");
+                assert!(daily_keys().is_none() && !home.queues_path().exists());
+            }
+            migrate(&place, "embedded");
+            assert_eq!(daily_keys(), keys_before);
+            assert!(has_invitation(&home), "nothing was taken for a restore");
+            assert_has_data(&home);
+        },
+    );
+}
+
+#[test]
+#[ignore = "needs PostgreSQL: run scripts/postgres test"]
+fn crash_an_import_is_completed_wherever_it_was_interrupted() {
+    interrupt_migration("postgres", "rename renameat unlink unlinkat connect");
+}
+
+#[test]
+#[ignore = "needs PostgreSQL: run scripts/postgres test"]
+fn crash_an_export_is_completed_wherever_it_was_interrupted() {
+    interrupt_migration("embedded", "rename renameat connect");
 }

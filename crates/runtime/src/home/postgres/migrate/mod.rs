@@ -237,7 +237,6 @@ impl<'a> Migration<'a> {
         }
         self.lease.vouch()?;
         self.postgres.save_marker(true)?;
-        save_locally(&home.daily_keys_path(), None)?;
         Ok(stores)
     }
 
@@ -246,6 +245,7 @@ impl<'a> Migration<'a> {
         if stores.is_empty() {
             self.require_ticket()?;
         }
+        save_locally(&self.home.daily_keys_path(), None)?;
         let kept = self.home.set_stores_aside()?;
         self.lease.set_state(State::Serving, "")?;
         save_locally(&self.home.ticket_path(), None)?;
