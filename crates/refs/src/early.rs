@@ -94,7 +94,7 @@ impl References {
             && !self.held_effects().any(comes_first)
     }
 
-    fn held_effects(&self) -> impl Iterator<Item = &Effect> {
+    pub(super) fn held_effects(&self) -> impl Iterator<Item = &Effect> {
         let writing = self.writing.iter().flat_map(|(_, held)| held);
         writing.chain(&self.held).filter_map(|output| match output {
             Deferred::Emit(effect) => Some(effect),

@@ -2,7 +2,7 @@
 
 use overlane_relay::refs::table::{Local, LocalObject, Source};
 
-use super::{Deferred, Handle, References};
+use super::{Deferred, Effect, Handle, References};
 
 impl References {
     /// The next object for which [`is_held`](Self::is_held) may have become false. Poll this after the effects.
@@ -26,9 +26,12 @@ impl References {
         let mut carried = local_calls
             .flat_map(|call| call.row.body.refs())
             .chain(self.sends.unsent_refs());
+        let starts =
+            |effect: &Effect| matches!(effect, Effect::Call(call) if call.target == object);
         !self.tables.is_own(object)
             || self.tables.is_referenced(object)
             || self.calls.waiting_for(object) > 0
+            || self.held_effects().chain(&self.out).any(starts)
             // Each of those messages has a handle of its own.
             || self.tables.handles(local) > 1 && carried.any(|carried| *carried == local)
     }

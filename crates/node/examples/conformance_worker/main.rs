@@ -1,5 +1,6 @@
 //! The Rust worker of the conformance suite. The first word of a body says how its handler behaves.
 
+mod lock_owner;
 mod room_guest;
 mod room_owner;
 
@@ -57,6 +58,7 @@ async fn handle(outbox: Outbox, message: QueuedMessage) -> Result<Bytes, Handler
 
 fn main() -> MethodResult<()> {
     match std::env::args().nth(1).as_deref() {
+        Some("lock-owner") => lock_owner::main(),
         Some("room-owner") => room_owner::main(),
         Some("room-guest") => room_guest::main(),
         _ => consume(),

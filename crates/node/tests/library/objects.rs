@@ -97,6 +97,30 @@ async fn a_float_may_arrive_as_an_integer() {
     });
     let half = objects.export(half).await.unwrap();
     assert_eq!(half.call("half", (5, &half)).await, Ok(2.5));
+
+    let shop = Object::new(()).method("offer", async |(), offer: (f64, Vec<u8>, Remote)| {
+        Ok((offer.0, offer.1))
+    });
+    let shop = objects.export(shop).await.unwrap();
+    let photo = ciborium::Value::Bytes(vec![0, 255]);
+    assert_eq!(
+        shop.call("offer", (20, photo, &shop)).await,
+        Ok((20.0, vec![0_u8, 255]))
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn golden_several_arguments_differ_from_one_list() {
+    let objects = Node::in_memory().await.unwrap().objects();
+    let show = objects.export(async |call: Call| Answer::refuse(&hex::encode(call.bytes)));
+    let show = show.await.unwrap();
+    for (call, body) in [
+        (show.call::<()>("x", (1, 2)), "830161789a000000020102"),
+        (show.call("x", [1, 2]), "83016178820102"),
+    ] {
+        let error = call.await.unwrap_err().to_string();
+        assert!(error.contains(body), "{error}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

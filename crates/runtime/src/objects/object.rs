@@ -11,7 +11,7 @@ use overlane_peer::refs::typed::{Invocation, Rejection, Returned};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::value::{Encoded, ONE_REFERENCE, Slots, decode, encode};
+use super::value::{Encoded, ONE_REFERENCE, Slots, decode, encode_result};
 use crate::refs::{Answer, Call, Service};
 
 /// The result of a method. `?` converts any error or text, and the caller gets its message.
@@ -56,7 +56,7 @@ impl<S: Clone + Send + Sync + 'static> Object<S> {
     {
         let method: Method<S> = Box::new(move |state, arguments, slots| {
             let running = run(state, decode(arguments, slots)?);
-            Ok(running.map(|result| Ok(encode(&result?)?)).boxed())
+            Ok(running.map(|result| Ok(encode_result(result?)?)).boxed())
         });
         self.methods.insert(name.to_owned(), method);
         self

@@ -11,7 +11,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::ObjectError;
-use super::value::{Encoded, ONE_REFERENCE, decode, encode};
+use super::value::{Encoded, ONE_REFERENCE, decode, encode_arguments};
 use crate::refs::{CallError, Pending, Reason, Ref, RefState, Reply};
 
 /// A reference to an [`Object`](super::Object) on this node or another. It can be a part of any argument or result,
@@ -105,7 +105,8 @@ impl Remote {
     }
 
     /// Waits until the last holder of an [exported](super::Objects::export) object has dropped it, has shut down or is
-    /// [released](super::Objects::set_absence_limit), or until the object is revoked.
+    /// [released](super::Objects::set_absence_limit), or until the object is revoked. It also waits for the object's
+    /// running calls, unless it is a part of one.
     ///
     /// The `Remote` from `export` and its clones are not holders, so an owner can keep one for revoking. An object that
     /// is never handed out is never released.
@@ -129,7 +130,7 @@ impl Remote {
         Request {
             target: self.0.clone(),
             method: method.to_owned(),
-            arguments: encode(arguments),
+            arguments: encode_arguments(arguments),
         }
     }
 }

@@ -1,7 +1,9 @@
 //! Encodes values that contain references. Each reference is `{"$ref": index}`, an index into the body's slots.
 
+use std::any::type_name;
 use std::cell::RefCell;
 
+use ciborium::Value;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
 
@@ -21,6 +23,8 @@ pub(super) type Slots = Vec<Result<Ref, TakenBack>>;
 tokio::task_local! {
     /// The slots of the value that is being encoded or decoded. Serde passes no context.
     static SLOTS: RefCell<Slots>;
+    /// Set while a result that cannot be encoded is dropped, which is the only way to find all its objects.
+    static UNSENT: ();
 }
 
 #[derive(Debug)]
@@ -36,7 +40,29 @@ struct Slot {
     index: usize,
 }
 
-pub(super) fn encode(value: &impl Serialize) -> Result<Encoded, String> {
+/// A tuple gets a four-byte length, by which an owner tells several arguments from one list.
+pub(super) fn encode_arguments<A: Serialize>(arguments: &A) -> Result<Encoded, String> {
+    let mut encoded = encode(arguments)?;
+    // Serde passes tuples and arrays alike, so only the type shows the difference.
+    if let Some(&head @ 0x82..=0x97) = encoded.bytes.first()
+        && type_name::<A>().trim_start_matches('&').starts_with('(')
+    {
+        encoded.bytes.splice(..1, [0x9a, 0, 0, 0, head - 0x80]);
+    }
+    Ok(encoded)
+}
+
+pub(super) fn encode_result(result: impl Serialize) -> Result<Encoded, String> {
+    encode(&result).inspect_err(|_| UNSENT.sync_scope((), || drop(result)))
+}
+
+impl Drop for Remote {
+    fn drop(&mut self) {
+        let _ = UNSENT.try_with(|()| self.reference().set_new(false));
+    }
+}
+
+fn encode(value: &impl Serialize) -> Result<Encoded, String> {
     SLOTS.sync_scope(RefCell::default(), || {
         let mut bytes = Vec::new();
         ciborium::into_writer(value, &mut bytes).map_err(|error| match error {
@@ -60,10 +86,28 @@ enum Lenient<T> {
 
 pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8], slots: Slots) -> Result<T, String> {
     decode_exactly(bytes, slots.clone()).or_else(|error| {
-        decode_exactly(bytes, slots)
+        decode_exactly(bytes, slots.clone())
+            .or_else(|_| {
+                let mut value = decode_exactly(bytes, Slots::new())?;
+                list_bytes(&mut value);
+                decode_exactly(&encode(&value)?.bytes, slots)
+            })
             .map(|Lenient::Value(value)| value)
             .map_err(|_| error)
     })
+}
+
+/// Turns byte strings into lists, which [`Lenient`] needs for a `Vec<u8>`.
+fn list_bytes(value: &mut Value) {
+    match value {
+        Value::Bytes(bytes) => *value = Value::Array(bytes.drain(..).map(Value::from).collect()),
+        Value::Array(items) => items.iter_mut().for_each(list_bytes),
+        Value::Map(entries) => entries
+            .iter_mut()
+            .flat_map(|(key, item)| [key, item])
+            .for_each(list_bytes),
+        _ => {}
+    }
 }
 
 fn decode_exactly<T: DeserializeOwned>(mut bytes: &[u8], slots: Slots) -> Result<T, String> {

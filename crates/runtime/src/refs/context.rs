@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use overlane_core::Did;
 use overlane_peer::refs::CallId;
+use overlane_relay::refs::table::LocalObject;
 use tokio::sync::Notify;
 
 tokio::task_local! {
@@ -18,6 +19,7 @@ pub struct CallContext(Arc<Inner>);
 #[derive(Debug)]
 struct Inner {
     id: CallId,
+    target: LocalObject,
     caller: Option<Did>,
     is_repeat: bool,
     is_abandoned: AtomicBool,
@@ -60,9 +62,15 @@ impl CallContext {
         CURRENT.scope(self, work)
     }
 
-    pub(crate) fn new(id: CallId, caller: Option<Did>, is_repeat: bool) -> Self {
+    pub(crate) fn new(
+        id: CallId,
+        target: LocalObject,
+        caller: Option<Did>,
+        is_repeat: bool,
+    ) -> Self {
         Self(Arc::new(Inner {
             id,
+            target,
             caller,
             is_repeat,
             is_abandoned: AtomicBool::new(false),
@@ -72,6 +80,10 @@ impl CallContext {
 
     pub(crate) fn id(&self) -> CallId {
         self.0.id
+    }
+
+    pub(crate) fn target(&self) -> LocalObject {
+        self.0.target
     }
 
     pub(crate) fn abandon(&self) {

@@ -13,7 +13,7 @@ use overlane_relay::refs::table::{Local, LocalObject, LocalPromise};
 use overlane_relay::refs::wire::{Hardness, Outcome, Reason};
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
-use super::holders::{Holders, LocalHolder};
+use super::holders::{Holders, LocalHolder, RunningCall};
 use super::{ASKS_MAX, CallContext, Pending, RefState, ReferenceError, Service, Token};
 use crate::runtime::{Command, Operation, ReferenceReply, Request};
 
@@ -238,12 +238,7 @@ impl Ref {
     }
 
     pub(super) fn holders(&self) -> &watch::Sender<Holders> {
-        self.inner.holders.get_or_init(|| {
-            watch::Sender::new(Holders {
-                is_new: false,
-                local: 0,
-            })
-        })
+        self.inner.holders.get_or_init(watch::Sender::default)
     }
 
     fn new(inner: Arc<Inner>) -> Self {
@@ -372,6 +367,12 @@ impl Shared {
         if let Some(inner) = known {
             inner.state.send_replace(state);
         }
+    }
+
+    /// Returns `None` if the application has no handle on which it could wait for the call.
+    pub(crate) fn note_call(&self, object: LocalObject) -> Option<RunningCall> {
+        let inner = self.lock().get(&object.into()).and_then(Weak::upgrade)?;
+        Some(RunningCall::new(Ref::new(inner).holders()))
     }
 
     /// An object may have lost its last holder.

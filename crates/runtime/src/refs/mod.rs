@@ -39,7 +39,7 @@ pub use overlane_relay::refs::wire::{FRAME_MAX_BYTES, REFS_PER_BODY_MAX, Reason}
 pub(crate) use blocks::{Blocks, SendBlocks};
 pub(crate) use call::split_body;
 pub(crate) use handle::{HandleInput, STALE_HANDLE, Shared};
-pub(crate) use service::serve;
+pub(crate) use service::{Incoming, serve};
 
 /// The maximum number of pending reference requests other than calls. Further callers wait.
 pub const ASKS_MAX: usize = 1_024;

@@ -13,7 +13,8 @@ use overlane_relay::refs::wire::Outcome;
 use tokio::sync::mpsc;
 
 use super::handle::Shared;
-use super::{Answer, Call, CallContext, Reason, ReferenceError};
+use super::holders::RunningCall;
+use super::{Answer, Call, CallContext, Reason, Ref, ReferenceError};
 use crate::runtime::Operation;
 
 /// Handles the calls to a reference. Calls start in order of arrival and run concurrently.
@@ -34,8 +35,10 @@ where
     }
 }
 
+pub(crate) type Incoming = (CallContext, Call, Option<RunningCall>);
+
 /// The incoming calls of one service.
-pub(crate) type Calls = mpsc::UnboundedReceiver<(CallContext, Call)>;
+pub(crate) type Calls = mpsc::UnboundedReceiver<Incoming>;
 
 /// Runs a service until its channel closes and every call is answered. The reference layer bounds
 /// the number of open calls.
@@ -45,7 +48,7 @@ pub(crate) async fn serve(service: Arc<dyn Service>, mut calls: Calls, shared: A
         tokio::select! {
             biased;
             call = calls.recv() => match call {
-                Some((context, call)) => open.push(answer(&*service, context, call, &shared)),
+                Some(incoming) => open.push(answer(&*service, incoming, &shared)),
                 None => break,
             },
             Some(()) = open.next(), if !open.is_empty() => {}
@@ -66,7 +69,7 @@ async fn start_at_once(handler: impl Future<Output = Answer>) -> Answer {
     .await
 }
 
-async fn answer(service: &dyn Service, context: CallContext, call: Call, shared: &Shared) {
+async fn answer(service: &dyn Service, (context, call, _running): Incoming, shared: &Shared) {
     let id = context.id();
     let called = context.scope(start_at_once(async { service.call(call).await }));
     let answer = AssertUnwindSafe(called).catch_unwind().await;
@@ -75,6 +78,8 @@ async fn answer(service: &dyn Service, context: CallContext, call: Call, shared:
         Answer::refuse("the service failed")
     });
     let (mut outcome, mut holds) = answer.into_outcome();
+    // The result holds its objects, so they are released even if it cannot be sent.
+    holds = holds.into_iter().map(Ref::into_holder).collect();
     if !shared.owns(&holds) {
         let error = ReferenceError::Foreign.to_string().into_bytes().into();
         (outcome, holds) = (

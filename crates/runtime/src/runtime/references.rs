@@ -16,7 +16,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::AbortHandle;
 
 use crate::refs::{
-    Call, CallContext, Pending, Ref, STALE_HANDLE, SendBlocks, Service, Shared, serve,
+    Call, CallContext, Incoming, Pending, Ref, STALE_HANDLE, SendBlocks, Service, Shared, serve,
 };
 
 const CALLER_STORE_FAILED: &str =
@@ -67,22 +67,20 @@ enum Purpose {
 
 /// A call from its start until its answer is durable. It outlasts a failure of the store, and so runs only once.
 struct Running {
-    target: LocalObject,
     context: CallContext,
     /// The answer for a reopened store, once the handler has returned.
     answer: Option<Outcome<Local>>,
 }
 
 struct ServiceTask {
-    calls: mpsc::UnboundedSender<(CallContext, Call)>,
+    calls: mpsc::UnboundedSender<Incoming>,
     task: AbortHandle,
 }
 
 /// A call that starts at the end of the turn, when the promises in it have got the outcomes that are known.
 struct Starting {
-    calls: mpsc::UnboundedSender<(CallContext, Call)>,
-    context: CallContext,
-    call: Call,
+    calls: mpsc::UnboundedSender<Incoming>,
+    incoming: Incoming,
 }
 
 pub(crate) struct ReferenceWaiters {
@@ -213,14 +211,9 @@ impl ReferenceWaiters {
 
     /// Starts calls, and carries out the outputs that are not effects.
     pub(crate) fn end_turn(&mut self, peer: &mut Peer, links: &Links) {
-        for Starting {
-            calls,
-            context,
-            call,
-        } in self.starting.drain(..)
-        {
+        for Starting { calls, incoming } in self.starting.drain(..) {
             // A detached service's calls stay stored.
-            let _ = calls.send((context, call));
+            let _ = calls.send(incoming);
         }
         let Some(references) = peer.references_mut() else {
             return;
@@ -371,7 +364,7 @@ impl ReferenceWaiters {
     fn stop(&mut self, object: LocalObject) {
         self.attached.remove(&object);
         self.running
-            .retain(|_, running| running.target != object || running.answer.is_some());
+            .retain(|_, running| running.context.target() != object || running.answer.is_some());
         if let Some(service) = self.services.remove(&object) {
             service.task.abort();
         }
@@ -397,11 +390,10 @@ impl ReferenceWaiters {
             again,
             key: id.to_string(),
         };
-        let context = CallContext::new(id, from, again);
+        let context = CallContext::new(id, target, from, again);
         self.running.insert(
             id,
             Running {
-                target,
                 context: context.clone(),
                 answer: None,
             },
@@ -409,8 +401,7 @@ impl ReferenceWaiters {
         match self.services.get(&target) {
             Some(service) => self.starting.push(Starting {
                 calls: service.calls.clone(),
-                context,
-                call,
+                incoming: (context, call, self.shared.note_call(target)),
             }),
             None => tracing::error!(?target, "received a call to an object that has no service"),
         }

@@ -219,8 +219,13 @@ impl Session {
                 ))
             }
         };
-        let waiting = self
-            .tables()
+        let mut tables = self.tables();
+        for number in &frame.slots {
+            if let Some(export) = tables.exports.get_mut(number) {
+                export.is_returned = true;
+            }
+        }
+        let waiting = tables
             .incoming
             .get_mut(&frame.id)
             .and_then(|call| call.answer.take());

@@ -13,6 +13,7 @@ use tokio::task::unconstrained;
 use super::Session;
 use super::error::{SessionError, check_live};
 use super::frame::{Frame, Kind};
+use super::tables::Origin;
 use crate::api::error::ApiError;
 
 /// The most bytes in a session's unanswered requests.
@@ -57,7 +58,7 @@ impl Session {
             kind, id, target, ..
         } = frame;
         let text = || str::from_utf8(frame.body).map_err(SessionError::bad_frame);
-        let reply = |outcome: Result<Reply, SessionError>| self.tables().reply(id, kind, outcome);
+        let reply = |outcome| self.tables().reply(id, &Origin::Other, outcome);
         match kind {
             Kind::Answer | Kind::Refuse => self.answer(frame).await,
             Kind::Release => drop(self.tables().handles.remove(&target)),
@@ -72,11 +73,12 @@ impl Session {
                     "the request id {id} is not free"
                 )));
             }
-            Kind::Call | Kind::Notify | Kind::TryNotify => {
-                self.start(frame, self.call(frame).await)
-            }
-            Kind::Redeem => self.start(frame, self.redeem(text()?)),
-            Kind::Lost => self.start(frame, self.lost(target)),
+            Kind::Call | Kind::Notify | Kind::TryNotify => match self.call(frame).await {
+                Ok((origin, work)) => self.start(frame, origin, Ok(work)),
+                Err(error) => reply(Err(error)),
+            },
+            Kind::Redeem => self.start(frame, Origin::Redeem, self.redeem(text()?)),
+            Kind::Lost => self.start(frame, Origin::Other, self.lost(target)),
             Kind::Publish => reply(
                 self.publish(text()?, target)
                     .await
@@ -89,18 +91,25 @@ impl Session {
     }
 
     /// Runs a request that may wait for another node.
-    fn start(self: &Arc<Self>, frame: &Frame<'_>, work: Result<Waiting, SessionError>) {
-        let &Frame { id, kind, .. } = frame;
+    fn start(
+        self: &Arc<Self>,
+        frame: &Frame<'_>,
+        origin: Origin,
+        work: Result<Waiting, SessionError>,
+    ) {
+        let id = frame.id;
         let (mut work, permit) = match (
             work,
             reserve(&self.budget, frame.body.len(), frame.is_nested),
         ) {
             (Ok(work), Ok(permit)) => (work, permit),
-            (Err(error), _) | (_, Err(error)) => return self.tables().reply(id, kind, Err(error)),
+            (Err(error), _) | (_, Err(error)) => {
+                return self.tables().reply(id, &origin, Err(error));
+            }
         };
         // The first poll fixes a call's place in the order.
         if let Some(outcome) = unconstrained(&mut work).now_or_never() {
-            return self.tables().reply(id, kind, outcome);
+            return self.tables().reply(id, &origin, outcome);
         }
         let (session, mut tables) = (Arc::clone(self), self.tables());
         let task = tokio::spawn(async move {
@@ -108,13 +117,13 @@ impl Session {
             drop(permit);
             let mut tables = session.tables();
             if tables.requests.remove(&id).is_some() {
-                tables.reply(id, kind, outcome);
+                tables.reply(id, &origin, outcome);
             }
         });
         tables.requests.insert(id, task.abort_handle());
     }
 
-    async fn call(self: &Arc<Self>, frame: &Frame<'_>) -> Result<Waiting, SessionError> {
+    async fn call(self: &Arc<Self>, frame: &Frame<'_>) -> Result<(Origin, Waiting), SessionError> {
         let references = self.resolve(&frame.slots).await?;
         let (target, body) = (self.tables().reference(frame.target)?, frame.body.to_vec());
         check_live(target.state())?;
@@ -123,7 +132,8 @@ impl Session {
         options.is_one_way = frame.kind != Kind::Call;
         options.never_waits = frame.kind == Kind::TryNotify;
         options.is_early = options.never_waits;
-        Ok(Box::pin(async move {
+        let origin = self.tables().note_call(target.id(), frame.slots.clone());
+        let work = async move {
             let pending = target
                 .send_with(body, references, options)
                 .await
@@ -133,7 +143,8 @@ impl Session {
                 return Ok(text_reply(""));
             }
             Ok(pending.await.map_err(ObjectError::from)?)
-        }))
+        };
+        Ok((origin, Box::pin(work)))
     }
 
     fn redeem(&self, ticket: &str) -> Result<Waiting, SessionError> {

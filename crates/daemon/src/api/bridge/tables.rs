@@ -11,7 +11,6 @@ use tokio::sync::{Notify, oneshot, watch};
 use tokio::task::AbortHandle;
 
 use super::error::SessionError;
-use super::frame::Kind;
 use crate::api::names::FaultName;
 
 /// The most handles that a session holds. Each mention of an object is one.
@@ -19,6 +18,9 @@ const HANDLES_MAX: usize = 65_536;
 
 /// A client that leaves more than this unread loses its session.
 const UNREAD_MAX_BYTES: usize = 128 * 1024 * 1024;
+
+/// From this number on, an export becomes a handle when its program passes or returns it to itself.
+const SELF_HELD_MIN: u64 = 1 << 52;
 
 type Slots = Vec<Result<Ref, TakenBack>>;
 
@@ -37,6 +39,21 @@ pub(super) struct Export {
     pub(super) mentions: u64,
     /// The services and the requests in progress that use it.
     pub(super) uses: usize,
+    /// Whether a method has returned it.
+    pub(super) is_returned: bool,
+    /// An object that has got it as an argument. The session's own objects take precedence.
+    passed_to: Option<RefId>,
+}
+
+/// Decides which of the client's own objects a result gives as handles.
+pub(super) enum Origin {
+    Redeem,
+    Call {
+        target: RefId,
+        was_own: bool,
+        arguments: Vec<u64>,
+    },
+    Other,
 }
 
 /// A call that the client has been given.
@@ -118,14 +135,50 @@ impl Tables {
             .ok_or_else(SessionError::not_held)
     }
 
-    pub(super) fn reply(&mut self, id: u64, request: Kind, outcome: Result<Reply, SessionError>) {
+    /// Records where a call takes the client's objects.
+    pub(super) fn note_call(&mut self, target: RefId, arguments: Vec<u64>) -> Origin {
+        let is_own = |object| self.export_numbers.contains_key(&object);
+        for number in &arguments {
+            if let Some(export) = self.exports.get_mut(number)
+                && !export.passed_to.is_some_and(is_own)
+            {
+                export.passed_to = Some(target);
+            }
+        }
+        Origin::Call {
+            target,
+            was_own: is_own(target),
+            arguments,
+        }
+    }
+
+    fn is_own(&self, object: RefId) -> bool {
+        self.export_numbers.contains_key(&object)
+    }
+
+    fn self_held(&self, number: u64) -> Option<&Export> {
+        (number >= SELF_HELD_MIN).then(|| self.exports.get(&number))?
+    }
+
+    pub(super) fn reply(&mut self, id: u64, origin: &Origin, outcome: Result<Reply, SessionError>) {
         if self.has_ended {
             return;
         }
-        // A ticket gives a handle even to its publisher.
-        let finds_exports = request != Kind::Redeem;
-        match outcome.and_then(|reply| Ok((reply.bytes, self.mention(reply.refs, finds_exports)?)))
-        {
+        let holds = |tables: &Self, number| match origin {
+            // A ticket gives a handle even to its publisher.
+            Origin::Redeem => true,
+            // The target may have been freed since the call, or published only after it.
+            Origin::Call {
+                target,
+                was_own,
+                arguments,
+            } => {
+                let is_returned = tables.self_held(number).is_some_and(|own| own.is_returned);
+                is_returned && !arguments.contains(&number) && (*was_own || tables.is_own(*target))
+            }
+            Origin::Other => false,
+        };
+        match outcome.and_then(|reply| Ok((reply.bytes, self.mention(reply.refs, holds)?))) {
             Ok((body, slots)) => self.output.push("result", id, 2, |frame| {
                 write_slots(frame.bytes(&body), &slots)
             }),
@@ -135,7 +188,12 @@ impl Tables {
 
     /// Passes a call to the client, and returns its number.
     pub(super) fn deliver(&mut self, call: Call, incoming: Incoming) -> Result<u64, SessionError> {
-        let (slots, id) = (self.mention(call.refs, true)?, self.next_number());
+        let holds = |tables: &Self, number| {
+            let callback = tables.self_held(number).filter(|own| !own.is_returned);
+            let holder = callback.and_then(|own| own.passed_to);
+            call.from.is_none() && holder.is_some_and(|holder| tables.is_own(holder))
+        };
+        let (slots, id) = (self.mention(call.refs, holds)?, self.next_number());
         self.output.push("call", id, 6, |frame| {
             write_slots(frame.uint(incoming.object).bytes(&call.bytes), &slots);
             match call.from {
@@ -148,7 +206,12 @@ impl Tables {
         Ok(id)
     }
 
-    fn mention(&mut self, slots: Slots, finds_exports: bool) -> Result<Vec<Mention>, SessionError> {
+    /// `holds` says whether the client gets a handle of one of its own exports.
+    fn mention(
+        &mut self,
+        slots: Slots,
+        holds: impl Fn(&Self, u64) -> bool,
+    ) -> Result<Vec<Mention>, SessionError> {
         if self.handles.len() + slots.len() > HANDLES_MAX {
             let message = format!(
                 "the program holds too many objects (limit {HANDLES_MAX}): it must release some"
@@ -167,7 +230,7 @@ impl Tables {
                 .export_numbers
                 .get(&weak)
                 .copied()
-                .filter(|_| finds_exports && reference.state() == RefState::Live);
+                .filter(|&own| !holds(self, own) && reference.state() == RefState::Live);
             let number = own.unwrap_or_else(|| {
                 let number = self.next_number();
                 self.handles.insert(
@@ -226,19 +289,19 @@ mod tests {
             .unwrap();
         assert!(
             tables
-                .mention(vec![Ok(object.clone()); HANDLES_MAX], true)
+                .mention(vec![Ok(object.clone()); HANDLES_MAX], |_, _| false)
                 .is_ok()
         );
         assert_eq!(
             tables
-                .mention(vec![Ok(object.clone())], true)
+                .mention(vec![Ok(object.clone())], |_, _| false)
                 .err()
                 .unwrap()
                 .code,
             "refs/table_full"
         );
         tables.handles.remove(&2);
-        assert!(tables.mention(vec![Ok(object)], true).is_ok());
+        assert!(tables.mention(vec![Ok(object)], |_, _| false).is_ok());
         node.shutdown().await;
     }
 }

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use futures_util::FutureExt;
 use overlane_node::membership::InviteOptions;
 use overlane_node::objects::{CallContext, Object, Remote};
+use overlane_node::refs::RefState;
 use overlane_node::{Coded, Node, NodeBuilder};
 use overlane_relay::refs::store::Store;
 use overlane_relay::refs::table::Change;
 use overlane_storage_native::RefsStore;
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::{Barrier, Notify, mpsc};
 
 use super::{adder, given, pair};
 
@@ -50,6 +51,37 @@ async fn law_an_object_is_released_by_its_last_holder() {
         seat.released().await;
     }
     assert_eq!(server.objects().load().await.unwrap().failed_calls, 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn law_a_release_waits_for_running_calls() {
+    let [server, client] = pair().await;
+    for is_revoked in [false, true] {
+        let gate = Arc::new(Barrier::new(2));
+        let seat = Object::new(gate.clone()).method("work", async |gate, own: Remote| {
+            gate.wait().await;
+            if own.reference().state() != RefState::Live {
+                // A method must not wait for itself.
+                own.released().await;
+            }
+            gate.wait().await;
+            Ok(())
+        });
+        let seat = server.objects().export(seat).await.unwrap();
+        let console = given(&server, &client, console(&seat)).await;
+        let held: Remote = console.call("login", ()).await.unwrap();
+        held.notify("work", &held).await.unwrap();
+        drop(held);
+        // This call follows the drop.
+        console.call::<()>("unknown", ()).await.unwrap_err();
+        if is_revoked {
+            seat.revoke("expired").await.unwrap();
+        }
+        gate.wait().await;
+        assert!(!is_released(&server, &seat).await);
+        gate.wait().await;
+        seat.released().await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
