@@ -1,8 +1,10 @@
 """Remote objects in the installed wheel, and the guards of the daemon's session."""
 
 import asyncio
+import copy
 import gc
 import os
+import pickle
 import queue
 import re
 import signal
@@ -15,6 +17,7 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -186,6 +189,86 @@ def test_an_object_keeps_its_identity_until_its_last_release(site: Site, is_loca
         assert service.seen == [service.token] * 51
 
 
+def test_a_method_gets_its_caller_s_arguments_and_an_override_runs(site: Site) -> None:
+    service, remote = site.serve()
+    assert (remote.echo(value=1), remote.echo({"value": 1}), remote.echo(other=1)) == (1, {"value": 1}, {"other": 1})
+    assert (remote.echo(*range(300)), remote.add([1, 2])) == (list(range(300)), 3)
+    for call in partial(remote.echo, value=1, other=2), partial(remote.make, size=1), partial(remote.make, 1, 2):
+        with fails("refs/bad_arguments"):
+            call()
+    vars(service).update(echo=lambda value: "override", add="data")
+    assert (remote.echo(1), remote.add(1, 2)) == ("override", 3)
+
+
+@pytest.mark.skipif(sys.version_info < (3, 14), reason="earlier versions evaluate annotations at once")
+def test_an_annotation_may_name_a_later_class(site: Site) -> None:
+    module: dict[str, Any] = {"Object": Object}
+    exec("class Room(Object):\n  def join(self, guest: Guest) -> Seat: return guest", module)
+    assert site.guest.objects.redeem(site.owner.objects.publish("later", module["Room"]())).join(1, 2) == [1, 2]
+
+
+def test_a_publisher_holds_what_it_gets_through_its_own_ticket(site: Site) -> None:
+    service, remote = Site(site.home, site.owner, site.owner).serve()
+    [plain] = remote.make(1)
+    callback = Service()
+    assert type(plain) is Object and remote.echo(callback) is callback
+    with remote.lend() as token:
+        remote.note([plain, token])
+        remote.note(callback)
+        assert service.seen[0] == [plain, service.token] and isinstance(service.seen[1], Remote)
+        assert service.events.empty()
+    assert service.events.get() == "released"
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_a_hook_follows_a_method_that_outlasts_its_client(
+    site: Site, is_async: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    class Slow(Token):
+        async def work(self) -> None:
+            self.events.put("begin")
+            try:
+                await asyncio.to_thread(service.gate.wait)
+            finally:
+                self.events.put("end")
+
+    def start(ticket: str) -> None:
+        site.guest.objects.redeem(ticket).lend().work.notify()
+        assert service.events.get() == "begin"
+
+    async def serve() -> list[str]:
+        if is_async:
+            async with AsyncNode(site.home) as node:
+                await asyncio.to_thread(start, await node.objects.publish("closing", service))
+        else:
+            with Node(site.home) as blocking:
+                start(blocking.objects.publish("closing", service))
+        service.gate.set()
+        return [await asyncio.to_thread(service.events.get, timeout=60) for _ in range(2)]
+
+    monkeypatch.setattr("overlane._bridge.GRACE_SECONDS", 0.5)
+    service = Service()
+    service.token = Slow(service.events)
+    assert asyncio.run(serve()) == ["end", "released"] and service.events.empty()
+
+
+def test_a_handle_cannot_be_pickled(site: Site) -> None:
+    _, remote = site.serve()
+    assert copy.copy(remote).add(1, 2) == 3
+    for duplicate in pickle.dumps, copy.deepcopy:
+        with pytest.raises(TypeError, match="pass its ticket"):
+            duplicate(remote)
+
+
+def test_the_guide_s_lock_has_one_holder(site: Site) -> None:
+    module: dict[str, Any] = {}
+    exec(re.findall(r"```python\n(.*?)```", Path(__file__).with_name("objects.md").read_text(), re.DOTALL)[1], module)
+    lock = site.guest.objects.redeem(site.owner.objects.publish("lock", module["Lock"]()))
+    for _ in range(2):
+        with lock.acquire(), fails("refs/timeout"):
+            lock.acquire.with_timeout(0.1)()
+
+
 def test_revocation_and_names(site: Site) -> None:
     service, objects = Service(), site.owner.objects
     remote = site.guest.objects.redeem(ticket := objects.publish("named", service))
@@ -255,14 +338,16 @@ def test_closing_finishes_running_calls_and_leaves_later_ones_to_the_next_progra
 
 def test_a_repeat_after_the_daemon_s_restart_does_not_run_beside_its_first_run(tmp_path: Path) -> None:
     with daemon(tmp_path) as first, Node(tmp_path, start=False) as node:
-        remote = node.objects.redeem(node.objects.publish("slow", service := Service()))
+        remote = node.objects.redeem(ticket := node.objects.publish("slow", service := Service()))
+        known = {remote}
         remote.block.notify()
         assert service.events.get() == "begin False"
         first.kill()
         first.wait()
         assert node.objects.lost(remote).fault == "unreachable"
         with daemon(tmp_path):
-            assert remote.add(1, 2) == 3
+            assert node.objects.redeem(ticket) in known
+            assert remote.add(1, 2) == 3 and remote in known
             service.gate.set()
             assert [service.events.get() for _ in range(3)] == ["end", "begin True", "end"]
 

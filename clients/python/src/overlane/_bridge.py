@@ -5,8 +5,10 @@ import itertools
 from collections import deque
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 from functools import partial
-from typing import Any, Self
+from typing import Any, NoReturn, Self
+from weakref import WeakValueDictionary
 
 from . import _fork
 from ._api import DAEMON_GONE, GRACE_SECONDS, RECONNECT_SECONDS, closed, log
@@ -23,14 +25,22 @@ REFUSED_RETRY_SECONDS = 2
 Result = tuple[bytes, list[Any]]
 
 
+@dataclass
+class _Redeemed:
+    """A ticket's object keeps its first identity in later sessions, because a handle's hash must not change."""
+
+    identity: int
+
+
 class Handle:
     """One mention of another program's object. Its number is valid only on its channel."""
 
-    __slots__ = ("bridge", "channel", "number", "identity", "ticket", "is_released")
+    __slots__ = ("bridge", "channel", "number", "identity", "ticket", "redeemed", "is_released")
 
     def __init__(self, bridge: "Bridge", number: int, identity: int) -> None:
         self.bridge, self.channel, self.number, self.identity = bridge, bridge.channel, number, identity
         self.ticket: str | None = None
+        self.redeemed: _Redeemed | None = None
         self.is_released = False
 
     def drop(self) -> None:
@@ -63,6 +73,12 @@ class Proxy(ByReference):
     def __hash__(self) -> int:
         return hash(self._handle.identity)
 
+    def __copy__(self) -> Self:
+        return self
+
+    def __reduce__(self) -> NoReturn:
+        raise TypeError("a remote object cannot be pickled or deep-copied; pass its ticket, or pass it in a call")
+
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {self._handle.identity:016x}>"
 
@@ -75,11 +91,13 @@ class Bridge:
     """It belongs to one event loop, but any thread may call `release_soon`."""
 
     def __init__(self, session: Session, runner: LoopRunner | ThreadRunner, wrap: Callable[[Handle], Proxy]) -> None:
-        self.session, self._runner, self._wrap = session, runner, wrap
+        self.session, self._wrap = session, wrap
         self._loop, self.depth = asyncio.get_running_loop(), _fork.depth
         self.channel: Channel | None = None
-        self.exports = Exports(runner)
         self.published: dict[str, Object] = {}
+        self.exports = Exports(runner, self.published)
+        # By ticket, and by the identity that the daemon has given it.
+        self._redeemed: WeakValueDictionary[str | int, _Redeemed] = WeakValueDictionary()
         self._detached: set[str] = set()
         self._republishing: asyncio.Task[None] | None = None
         self._connecting = asyncio.Lock()
@@ -174,10 +192,16 @@ class Bridge:
         await self._connect()
         _, slots = await self._request("redeem", 0, encode_text(ticket), [])
         proxy: Proxy = slots[0]
-        proxy._handle.ticket = ticket
+        handle = proxy._handle
+        handle.ticket = ticket
+        handle.redeemed = handle.redeemed or self._redeemed.get(ticket) or _Redeemed(handle.identity)
+        self._redeemed[ticket] = self._redeemed[handle.identity] = handle.redeemed
+        handle.identity = handle.redeemed.identity
         return proxy
 
     async def _renew(self, handle: Handle, ticket: str) -> None:
+        # A forked child has not seen its parent's redemptions.
+        self._redeemed.setdefault(ticket, handle.redeemed or _Redeemed(handle.identity))
         fresh = (await self.redeem(ticket))._handle
         if not handle.is_released:
             handle.bridge, handle.channel, handle.number, fresh.channel = self, fresh.channel, fresh.number, None
@@ -226,10 +250,13 @@ class Bridge:
                 raise OverlaneError("refs/reference_not_held", "usage", "this program has released the object")
             raise _disconnected("the object is lost; get it from its owner again")
 
-    def _number(self, values: Sequence[Any]) -> list[int]:
+    def _number(self, values: Sequence[Any], is_result: bool = False) -> list[int]:
         for value in values:
             self._check(value)
-        return [value._handle.number if isinstance(value, Proxy) else self.exports.mention(value) for value in values]
+        return [
+            value._handle.number if isinstance(value, Proxy) else self.exports.mention(value, is_result=is_result)
+            for value in values
+        ]
 
     async def _request(self, kind: str, target: int, body: bytes, slots: list[int]) -> Result:
         if not (channel := self.channel):
@@ -271,12 +298,18 @@ class Bridge:
     def _resolve(self, number: int, identity: int) -> ByReference | None:
         if number % 2:
             return self.exports[number]
-        return self._wrap(Handle(self, number, identity)) if number else None
+        if not number:
+            return None
+        handle = Handle(self, number, identity)
+        if redeemed := self._redeemed.get(identity):
+            handle.redeemed = redeemed
+            handle.identity = redeemed.identity
+        return self._wrap(handle)
 
     def _respond(self, channel: Channel | None, id: int, kind: str, body: bytes, slots: Sequence[ByReference]) -> None:
         if not channel or channel is not self.channel:
             raise _disconnected("the answer is lost")
-        channel.send(kind, id, 0, body, self._number(slots), False)
+        channel.send(kind, id, 0, body, self._number(slots, is_result=True), False)
         del self._incoming[id]
 
     def release_soon(self, channel: Channel, number: int) -> None:
@@ -309,4 +342,5 @@ class Bridge:
         finally:
             if self.channel:
                 self.channel.abort()
-            self._runner.close()
+                self._lose(self.channel)
+            self.exports.close()

@@ -1,21 +1,34 @@
 """The owner's side of remote objects: which methods can be called, and how they get their arguments."""
 
 import inspect
-from collections.abc import Mapping
+import sys
+from collections.abc import Callable, Mapping
 from contextvars import ContextVar
 from dataclasses import dataclass
-from typing import Any, ClassVar
+from functools import partial
+from typing import Any, ClassVar, cast
 
 from ._values import ByReference
 
+if sys.version_info >= (3, 14):
+    from annotationlib import Format
+
+    # An annotation may name a class that is not defined yet.
+    _signature = partial(inspect.signature, annotation_format=Format.FORWARDREF)
+else:
+    _signature = inspect.signature
+
+_SCALAR_ANNOTATIONS = (str, int, float, bool, bytes, "str", "int", "float", "bool", "bytes")
+
 
 class Parameters:
-    """`f(1, 2)` and `f([1, 2])` have the same body, so the number of parameters decides how it is read."""
+    """Turns the one value of a call into a method's arguments."""
 
     def __init__(self, function: Any) -> None:
-        parameters = list(inspect.signature(function).parameters.values())[1:]
+        parameters = list(_signature(function).parameters.values())[1:]
         positional = [parameter for parameter in parameters if parameter.kind < parameter.KEYWORD_ONLY]
         self._signature, self._count = inspect.Signature(parameters), len(positional)
+        self._only = positional[0] if len(positional) == 1 else None
         if 0 < len(positional) < len(parameters) or any(
             parameter.kind is parameter.VAR_POSITIONAL or parameter.default is not parameter.empty
             for parameter in positional
@@ -25,9 +38,15 @@ class Parameters:
                 "positional, or all keyword-only as in (self, *, name, limit=10); or start its name with an underscore"
             )
 
-    def bind(self, value: Any) -> tuple[list[Any], dict[str, Any]]:
-        if self._count == 1:
-            return [value], {}
+    def bind(self, value: Any, is_spread: bool) -> tuple[list[Any], dict[str, Any]]:
+        if only := self._only:
+            is_named = isinstance(value, dict) and only.name in value
+            # A sole parameter also collects several values or other keywords, as a tuple or a struct does in Rust.
+            if not is_spread or not (is_named or only.annotation in _SCALAR_ANNOTATIONS):
+                return [value], {}
+            if is_named and len(value) == 1:
+                return [value[only.name]], {}
+            raise TypeError(f"it takes only the argument {only.name}")
         if self._count and isinstance(value, list) and len(value) == self._count:
             return value, {}
         if value is not None and not isinstance(value, dict):
@@ -41,6 +60,7 @@ class Object(ByReference):
 
     Callers reach only the plain methods that subclasses of `Object` define without a leading underscore.
     Define `__released__(self)` to learn when nobody holds the object any more, or it is revoked or lost.
+    It runs once, after the object's running calls have ended.
     """
 
     _overlane_methods: ClassVar[Mapping[str, Parameters]] = {}
@@ -54,6 +74,12 @@ class Object(ByReference):
             for name, base in definers.items()
             if not name.startswith("_") and issubclass(base, Object) and inspect.isfunction(vars(base)[name])
         }
+
+
+def find_method(target: Object, name: str) -> Callable[..., object]:
+    """A function on the instance overrides a method, but data of the same name does not."""
+    method = getattr(target, name)
+    return cast(Callable[..., object], method if callable(method) else partial(getattr(type(target), name), target))
 
 
 @dataclass(slots=True)

@@ -132,7 +132,8 @@ class AsyncMethod:
     def _send(self, kind: str, values: tuple[object, ...], keywords: dict[str, object]) -> Awaitable[Any]:
         if values and keywords:
             raise TypeError(f"pass the arguments of {self._name} either all by position or all by keyword")
-        body, slots = _values.encode([self._name], values[0] if len(values) == 1 else values or keywords or None)
+        value = values[0] if len(values) == 1 else values or keywords or None
+        body, slots = _values.encode([self._name], value, len(values) > 1 or bool(keywords))
         work = self._objects._bridge.call(kind, self._target, body, slots)
         return work if self._timeout is None else _within(self._timeout, f'method "{self._name}"', work)
 

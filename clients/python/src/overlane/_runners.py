@@ -5,7 +5,7 @@ import contextvars
 import inspect
 import threading
 from collections import deque
-from collections.abc import Awaitable, Callable, Hashable
+from collections.abc import Awaitable, Callable, Hashable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import NamedTuple
@@ -17,6 +17,7 @@ TICK_SECONDS = 0.01
 BLOCKED_AFTER_TICKS = 3
 # Further threads start only while no call makes progress, one for each tick.
 THREADS_AT_ONCE = 32
+# Beyond this, only an object that has no thread gets one. Waiters for a lock thus stop neither its lease nor its hook.
 THREADS_MAX = 2048
 THREAD_IDLE_SECONDS = 10
 
@@ -26,6 +27,8 @@ class Job(NamedTuple):
     method: Callable[[], object]
     finish: Callable[[object, BaseException | None], Callable[[], None]]
     """Encodes the outcome before another call can change it, and returns the step that must run on the loop."""
+    target: int = 0
+    """The `id` of the object."""
 
 
 async def _wait(result: Awaitable[object]) -> object:
@@ -35,11 +38,11 @@ async def _wait(result: Awaitable[object]) -> object:
 class LoopRunner:
     def __init__(self) -> None:
         self._loop = asyncio.get_running_loop()
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks: dict[asyncio.Task[None], Job] = {}
 
     def submit(self, lane: Hashable, job: Job) -> None:
         task = self._loop.create_task(self._run(job), context=contextvars.Context())
-        self._tasks.add(task)
+        self._tasks[task] = job
 
     async def _run(self, job: Job) -> None:
         task = asyncio.current_task()
@@ -58,14 +61,25 @@ class LoopRunner:
         else:
             job.finish(outcome, None)()
         finally:
-            self._tasks.discard(task)
+            if task:
+                del self._tasks[task]
 
-    def close(self) -> None:
-        for task in self._tasks - {asyncio.current_task()}:
-            task.cancel()
+    def close(self, hooks: Sequence[Job] = ()) -> None:
+        """Cancels the methods, and runs each hook once those of its object have ended."""
+        for task, job in self._tasks.items():
+            if job.call and task is not asyncio.current_task():
+                task.cancel()
+        for hook in hooks:
+            methods = [task for task, job in self._tasks.items() if job.target == hook.target]
+            self._tasks[self._loop.create_task(self._run_after(methods, hook), context=contextvars.Context())] = hook
+
+    async def _run_after(self, methods: list[asyncio.Task[None]], hook: Job) -> None:
+        if methods:
+            await asyncio.wait(methods)
+        await self._run(hook)
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, eq=False)
 class _Lane:
     """The calls of one caller to one object. The next starts when `running` returns or blocks."""
 
@@ -104,10 +118,13 @@ class ThreadRunner:
         self._lanes: dict[Hashable, _Lane] = {}
         self._ready: deque[_Lane] = deque()
         self._threads = self._busy = 0
+        self._busy_targets: dict[int, int] = {}
         self._closed = self._is_ticking = self._has_finished_one = False
 
     def submit(self, lane: Hashable, job: Job) -> None:
         with self._changed:
+            if self._closed:
+                return self.close([] if job.call else [job])
             if lane not in self._lanes:
                 self._lanes[lane] = _Lane(lane)
                 self._ready.append(self._lanes[lane])
@@ -130,11 +147,17 @@ class ThreadRunner:
                 lane.ticks += 1
                 if lane.ticks >= BLOCKED_AFTER_TICKS:
                     self._unblock(lane, lane.running)
-            if self._ready and not self._has_finished_one:
-                self._wake(THREADS_MAX)
+            if not self._has_finished_one and self._next_lane():
+                self._wake(max(THREADS_MAX, self._busy + 1))
             self._is_ticking, self._has_finished_one = bool(self._lanes) and not self._closed, False
         if self._is_ticking:
             self._loop.call_later(TICK_SECONDS, self._tick)
+
+    def _next_lane(self) -> _Lane | None:
+        for lane in self._ready:
+            if self._busy < THREADS_MAX or lane.jobs[0].target not in self._busy_targets:
+                return lane
+        return None
 
     def _advance(self, lane: _Lane, job: Job | None) -> None:
         if lane.running is job:
@@ -156,12 +179,14 @@ class ThreadRunner:
 
     def _run_next(self) -> bool:
         with self._changed:
-            if not self._changed.wait_for(lambda: self._ready or self._closed, THREAD_IDLE_SECONDS) or self._closed:
+            lane = self._changed.wait_for(lambda: self._closed or self._next_lane(), THREAD_IDLE_SECONDS)
+            if not isinstance(lane, _Lane):
                 self._threads -= 1
                 return False
-            lane = self._ready.popleft()
+            self._ready.remove(lane)
             job = lane.running = lane.jobs.popleft()
             self._busy += 1
+            self._busy_targets[job.target] = self._busy_targets.get(job.target, 0) + 1
         _thread.advance = lambda: self._unblock(lane, job)
         if job.call:
             current_call.set(job.call)
@@ -176,13 +201,29 @@ class ThreadRunner:
         _thread.advance = None
         with self._changed:
             self._busy, self._has_finished_one = self._busy - 1, True
+            if others := self._busy_targets.pop(job.target) - 1:
+                self._busy_targets[job.target] = others
+            elif self._closed:
+                self._changed.notify_all()
             self._advance(lane, job)
         # A method may outlast the loop.
         with suppress(RuntimeError):
             self._loop.call_soon_threadsafe(last_step)
         return True
 
-    def close(self) -> None:
+    def close(self, hooks: Sequence[Job] = ()) -> None:
+        """Starts no further method, and runs each hook once those of its object have ended."""
         with self._changed:
+            if not self._closed:
+                hooks = [*hooks, *(job for lane in self._lanes.values() for job in lane.jobs if not job.call)]
             self._closed = True
             self._changed.notify_all()
+        # An interpreter that is exiting starts no thread.
+        with suppress(RuntimeError):
+            for hook in hooks:
+                threading.Thread(target=self._run_last, args=[hook], name="overlane-method", daemon=True).start()
+
+    def _run_last(self, hook: Job) -> None:
+        with self._changed:
+            self._changed.wait_for(lambda: hook.target not in self._busy_targets)
+        _enter(_Lane(None), hook)

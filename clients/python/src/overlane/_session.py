@@ -35,7 +35,7 @@ class NodeOptions(TypedDict, total=False):
     private: bool
     """Makes a new home the owner of a private overlay."""
     settings: Mapping[str, str]
-    """Configuration keys of a started daemon, as for `overlane run --set`."""
+    """Configuration keys of a started daemon, as for `overlane run --set`. A running daemon keeps its own."""
     program: str | os.PathLike[str]
     """Another `overlane` than the wheel's."""
     url: str

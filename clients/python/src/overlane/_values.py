@@ -1,8 +1,10 @@
 """The arguments and results of remote calls: CBOR in which `{"$ref": index}` stands for an object."""
 
 import dataclasses
-from collections.abc import Mapping, Sequence
-from typing import Any
+from collections import deque
+from collections.abc import Iterator, Mapping, MappingView, Sequence
+from contextlib import suppress
+from typing import Any, cast
 
 import cbor2
 
@@ -19,6 +21,8 @@ _SCALARS = frozenset({type(None), bool, int, float, str, bytes})
 _TOO_DEEP = f"values are nested more than {DEPTH_MAX} deep"
 _BYTES, _TEXT, _TAG = 2, 3, 6
 _BIG_INTEGER_TAGS = (2, 3)
+# A head with this value in its low bits has a four-byte length, which no array or map in a body needs.
+_WIDE = 26
 
 
 class ByReference:
@@ -27,14 +31,57 @@ class ByReference:
     __slots__ = ()
 
 
-def encode(head: list[object], value: object) -> tuple[bytes, list[ByReference]]:
-    """Returns the body `[VERSION, *head, value]`, and the objects in its slots."""
+def encode(head: list[object], value: Any, is_spread: bool = False) -> tuple[bytes, list[ByReference]]:
+    """Returns the body `[VERSION, *head, value]`, and the objects in its slots.
+
+    `is_spread` marks the value as a call's several arguments, or its keywords.
+    """
     slots: list[ByReference] = []
     body = cbor2.dumps([VERSION, *head, _flatten(value, slots, 0)])
+    if is_spread:
+        start = _arguments_start(body)
+        wide_head = bytes([body[start] & 0xE0 | _WIDE]) + len(value).to_bytes(4)
+        body = body[:start] + wide_head + body[start + _head_bytes(body[start]) :]
     if len(body) > BODY_MAX_BYTES or len(slots) > REFERENCES_MAX:
         sizes = f"{len(body)} bytes and {len(slots)} objects (limits: about 61,900 and {REFERENCES_MAX})"
         raise OverlaneError("refs/too_large", "refused_by_bound", f"the value has {sizes}; send it in parts")
     return body, slots
+
+
+def _head_bytes(initial: int) -> int:
+    return 1 if initial % 32 < 24 else 1 + (1 << initial % 32 - 24)
+
+
+def _arguments_start(call: bytes) -> int:
+    name_start = 2 + _head_bytes(call[2])
+    return name_start + (int.from_bytes(call[3:name_start]) or call[2] % 32)
+
+
+def is_spread(call: bytes) -> bool:
+    """Whether a valid call is marked as having several arguments or keywords, rather than one list or dict."""
+    start = _arguments_start(call)
+    return start < len(call) and call[start] in b"\x9a\x9b\xba"
+
+
+def references_in(result: object) -> Iterator[ByReference]:
+    """Searches a result that cannot be encoded. It enters a foreign instance, but no further one inside that."""
+    seen: dict[int, object] = {}
+    pending: deque[tuple[Any, bool]] = deque([(result, False)])
+    while pending:
+        value, is_in_instance = pending.popleft()
+        if type(value) in _SCALARS or id(value) in seen:
+            continue
+        seen[id(value)] = value
+        if isinstance(value, ByReference):
+            yield value
+            continue
+        # The container that made the encoding fail may raise again.
+        with suppress(Exception):
+            items = value.items() if isinstance(value, Mapping) else value
+            if isinstance(items, list | tuple | set | frozenset | deque | MappingView):
+                pending.extend((item, is_in_instance) for item in cast(Any, items))
+            elif not is_in_instance:
+                pending.append((object.__getstate__(value), not dataclasses.is_dataclass(value)))
 
 
 def encode_text(text: str) -> bytes:
