@@ -17,13 +17,20 @@ export interface Abortable {
   signal?: AbortSignal | undefined;
 }
 
+/** The same as `RTCIceServer`, which a program for Node.js cannot name. */
+interface IceServer {
+  urls: string | string[];
+  username?: string;
+  credential?: string;
+}
+
 export interface NodeOptions {
   /** The network number, 1 by default. It is fixed when the identity is created. */
   network?: number | undefined;
   /** When to link over a WebSocket instead of WebRTC. The default is "fallback". */
   webSocket?: "fallback" | "always" | "never" | undefined;
   /** STUN and TURN servers. There are none by default. */
-  iceServers?: RTCIceServer[] | undefined;
+  iceServers?: IceServer[] | undefined;
   /**
    * Lets WebRTC use only the TURN servers in `iceServers`, so that other tabs do not learn this one's address.
    * If one tab of a shared node passes it, it applies to all.

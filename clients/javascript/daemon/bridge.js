@@ -3,9 +3,10 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { OverlaneError, closedError } from "../errors.js";
 import { GRACE_MS, RECONNECT_MS, RESPONSE_MS, hasCode, isGone, unlessAborted } from "./api.js";
 import { Channel, NO_BODY, PROTOCOL } from "./channel.js";
+import { Collector } from "./collector.js";
 import { Exports } from "./exports.js";
 import { RemoteObject } from "./methods.js";
-import { encode, encodeText, loadCodec } from "./values.js";
+import { encode, encodeText, loadCodec, referencesIn } from "./values.js";
 
 /** @import { Session } from "./session.js" */
 
@@ -51,11 +52,17 @@ function drop(handle) {
 
 /** @param {Handle} handle */
 export function release(handle) {
+  if (!handle.isReleased) collector.remove();
   [handle.ticket, handle.isReleased] = [undefined, true];
   drop(handle);
 }
 
-const collected = new FinalizationRegistry(release);
+const collector = new Collector();
+const collected = new FinalizationRegistry((/** @type {Handle} */ handle) => {
+  if (handle.isReleased) return;
+  release(handle);
+  collector.noteCollected();
+});
 
 /** @param {string} consequence */
 const disconnected = (consequence) => (
@@ -111,7 +118,8 @@ export class Bridge {
   }
 
   #updateLiveness() {
-    this.#channel?.keepProcessAlive(this.#isClosed || this.#waiting.size + this.#exports.size > 0);
+    // A stopping daemon releases even the published objects before it hangs up.
+    this.#channel?.keepProcessAlive(this.#isClosed || this.#waiting.size + this.#exports.size + this.#published.size > 0);
   }
 
   #lose() {
@@ -123,14 +131,16 @@ export class Bridge {
     this.#incoming.clear();
     this.#exports.disconnect();
     for (const entry of this.#published.values()) entry.isAttached = false;
-    if (!this.#isRepublishing) void this.#republish();
+    if (this.#isRepublishing || this.#isClosed || this.#published.size === 0) return;
+    console.warn(`overlane: lost the daemon; ${[...this.#published.keys()].join(", ")} will be published again when it is back`);
+    void this.#republish();
   }
 
   async #republish() {
     this.#isRepublishing = true;
     let delayMs = RECONNECT_MS;
     while (!this.#isClosed && [...this.#published.values()].some(({ isAttached }) => !isAttached)) {
-      await sleep(delayMs, undefined, { ref: !this.#session.failure });
+      await sleep(delayMs);
       delayMs = RECONNECT_MS;
       for (const [name, entry] of this.#published) {
         if (entry.isAttached || this.#isClosed) continue;
@@ -143,6 +153,7 @@ export class Bridge {
       }
     }
     this.#isRepublishing = false;
+    this.#updateLiveness();
   }
 
   /**
@@ -153,8 +164,9 @@ export class Bridge {
     const text = encodeText(name);
     await this.#connect();
     this.#check(target);
-    const { body } = await this.#control("publish", this.#exports.mention(target, true), text);
+    const { body } = await this.#control("publish", this.#exports.mention(target, { isPublished: true }), text);
     this.#published.set(name, { target, isAttached: true });
+    this.#updateLiveness();
     return Buffer.from(body).toString();
   }
 
@@ -175,6 +187,7 @@ export class Bridge {
     revoked.set(target, reason);
     await Promise.all(this.#exports.numbersOf(target).map((number) => this.#control("revoke", number, text)));
     for (const [name] of published) this.#published.delete(name);
+    this.#updateLiveness();
   }
 
   /**
@@ -212,6 +225,7 @@ export class Bridge {
       const fresh = handleOf(remote);
       [handle.channel, handle.number, handle.identity] = [fresh.channel, fresh.number, fresh.identity];
       fresh.channel = undefined;
+      release(fresh);
       if (handle.isReleased) drop(handle);
       // New calls must not pass those that are about to resume.
       process.nextTick(() => (handle.renewal = undefined));
@@ -262,9 +276,9 @@ export class Bridge {
   }
 
   /** @param {any[]} values */
-  #number(values) {
+  #number(values, isResult = false) {
     for (const value of values) this.#check(value);
-    return values.map((value) => handles.get(value)?.number ?? this.#exports.mention(value));
+    return values.map((value) => handles.get(value)?.number ?? this.#exports.mention(value, { isResult }));
   }
 
   /**
@@ -325,6 +339,9 @@ export class Bridge {
       const remote = this.#makeProxy(), handle = { bridge: this, channel: this.#channel, number, identity };
       handles.set(remote, handle);
       collected.register(remote, handle);
+      // Further frames would bring handles faster than a large heap is collected.
+      const collection = collector.add();
+      if (collection) this.#channel?.pauseUntil(collection);
       return remote;
     });
   }
@@ -339,28 +356,38 @@ export class Bridge {
     this.#incoming.set(id, abandoned);
     /** @type {(kind: string, payload: Payload) => void} */
     const respond = (kind, { body, slots }) => {
-      let isSent = false;
-      try {
-        if (!isConnected()) return;
-        channel.send(kind, { id, body, slots: this.#number(slots) });
-        this.#incoming.delete(id);
-        isSent = true;
-      } finally {
-        // Nobody has got the objects in a result that is not sent.
-        const unsent = isSent ? [] : slots.filter((slot) => slot instanceof RemoteObject && !revoked.has(slot));
-        for (const number of unsent.map((slot) => this.#exports.mention(slot))) this.#exports.release(number, 1);
-      }
+      if (!isConnected()) return this.#releaseUnsent(slots);
+      channel.send(kind, { id, body, slots: this.#number(slots, true) });
+      this.#incoming.delete(id);
     };
     this.#exports.serve(target, {
       call: { caller: caller ?? undefined, key, isRepeat, get signal() { return abandoned.signal; } },
       body,
       slots: this.#resolve(mentions),
       isConnected,
-      answer: (result) => (
-        respond("answer", isReference(result) ? { body: NO_BODY, slots: [result] } : encode([], result, isReference))
-      ),
+      answer: (result) => {
+        try {
+          respond("answer", isReference(result) ? { body: NO_BODY, slots: [result] } : encode([], result, isReference));
+        } catch (error) {
+          this.#releaseUnsent(referencesIn(result, isReference));
+          throw error;
+        }
+      },
       refuse: (rejection) => respond("refuse", { body: rejection, slots: [] }),
     });
+  }
+
+  /**
+   * Releases the objects of a result that nobody has got, unless they have another holder.
+   * @param {object[]} slots
+   */
+  #releaseUnsent(slots) {
+    const published = [...this.#published.values()].map(({ target }) => target);
+    for (const slot of new Set(slots)) {
+      if (!(slot instanceof RemoteObject) || published.includes(slot)) continue;
+      const hasEnded = revoked.has(slot) && this.#exports.wasMentioned(slot);
+      if (!hasEnded) this.#exports.release(this.#exports.mention(slot), 1);
+    }
   }
 
   async close() {

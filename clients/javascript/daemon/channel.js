@@ -42,6 +42,13 @@ export class Channel {
     this.#output.push(length, frame);
   }
 
+  /** @param {Promise<unknown>} done */
+  pauseUntil(done) {
+    if (this.#socket.isPaused()) return;
+    this.#socket.pause();
+    void done.then(() => this.#socket.resume());
+  }
+
   /** @param {boolean} isNeeded */
   keepProcessAlive(isNeeded) {
     if (isNeeded) this.#socket.ref();

@@ -1,9 +1,11 @@
 // The objects that this process serves, and their running calls.
 //
-// Invariant: an object stays in the table until the daemon has released it as often as this process has mentioned it.
+// Invariants:
+// - An object stays in the table until the daemon has released it as often as this process has mentioned it.
+// - Its release hook starts only once it has left the table and its calls have ended.
 import { ErrorReply } from "../worker.js";
-import { RemoteObject, bind, currentCall, findMethod, released, runAs } from "./methods.js";
-import { VERSION, decode, toCbor } from "./values.js";
+import { RemoteObject, bind, currentCall, released, runAs } from "./methods.js";
+import { VERSION, argumentsStart, decode, toCbor } from "./values.js";
 
 /** @import { RemoteCall } from "./records.js" */
 
@@ -19,6 +21,11 @@ import { VERSION, decode, toCbor } from "./values.js";
 
 const FAILED = 0, UNKNOWN_METHOD = 1, BAD_ARGUMENTS = 2;
 const MESSAGE_MAX_CHARS = 4096;
+/** From this number on, an object becomes a handle when this program passes or returns it to itself. */
+const SELF_HELD_MIN = 2 ** 52;
+
+/** @param {RemoteObject} target */
+const hasHook = (target) => target[released] !== RemoteObject.prototype[released];
 
 /** @type {(kind: number, method: string, cause: unknown) => Uint8Array} */
 function rejection(kind, method, cause) {
@@ -34,6 +41,10 @@ export class Exports {
   #numbers = new WeakMap();
   /** @type {Map<string, Promise<void>>} By the call's key. */
   #running = new Map();
+  /** @type {Map<RemoteObject, { calls: number, isHookDue: boolean }>} The objects with running calls. */
+  #busy = new Map();
+  /** @type {WeakSet<RemoteObject>} */
+  #returned = new WeakSet();
   #isDraining = false;
 
   get size() {
@@ -51,15 +62,25 @@ export class Exports {
   }
 
   /** @param {RemoteObject} target */
-  mention(target, isPublished = false) {
+  mention(target, { isPublished = false, isResult = false } = {}) {
+    const busy = this.#busy.get(target);
+    if (busy) busy.isHookDue = false;
+    if (isResult) this.#returned.add(target);
     const numbers = this.numbersOf(target), known = isPublished ? undefined : this.#table.get(numbers[0]);
     if (known) {
       known.mentions += 1;
       return numbers[0];
     }
-    this.#table.set((this.#lastNumber += 2), { target, mentions: 1, isPublished });
-    this.#numbers.set(target, [...numbers, this.#lastNumber]);
-    return this.#lastNumber;
+    const isSelfHeld = !isPublished && (hasHook(target) || !this.#returned.has(target));
+    const number = (this.#lastNumber += 2) + (isSelfHeld ? SELF_HELD_MIN : 0);
+    this.#table.set(number, { target, mentions: 1, isPublished });
+    this.#numbers.set(target, [...numbers, number]);
+    return number;
+  }
+
+  /** @param {RemoteObject} target */
+  wasMentioned(target) {
+    return this.#numbers.has(target);
   }
 
   /**
@@ -72,7 +93,14 @@ export class Exports {
     const { target, isPublished } = entry;
     this.#table.delete(number);
     this.#numbers.set(target, this.numbersOf(target).filter((other) => other !== number));
-    if (isPublished || target[released] === RemoteObject.prototype[released]) return;
+    if (isPublished || !hasHook(target)) return;
+    const busy = this.#busy.get(target);
+    if (busy) busy.isHookDue = true;
+    else this.#startHook(target);
+  }
+
+  /** @param {RemoteObject} target */
+  #startHook(target) {
     Promise.resolve().then(() => runAs(undefined, () => target[released]()))
       .catch((error) => console.error("overlane: a [released] method failed:", error));
   }
@@ -89,10 +117,16 @@ export class Exports {
     const entry = this.#table.get(number), { key } = incoming.call;
     // The next program gets the new calls of a published object. A running method may still need a callback.
     if (!entry || (this.#isDraining && entry.isPublished)) return;
+    const busy = this.#busy.get(entry.target) ?? { calls: 0, isHookDue: false };
+    busy.calls += 1;
+    this.#busy.set(entry.target, busy);
     // A repeat waits while its first run, from before the daemon's restart, goes on.
     const running = Promise.resolve(this.#running.get(key)).then(async () => {
       if (incoming.isConnected()) await this.#run(entry.target, incoming);
       if (this.#running.get(key) === running) this.#running.delete(key);
+      if (--busy.calls > 0) return;
+      this.#busy.delete(entry.target);
+      if (busy.isHookDue) this.#startHook(entry.target);
     });
     this.#running.set(key, running);
   }
@@ -105,11 +139,11 @@ export class Exports {
     let name = "", kind = BAD_ARGUMENTS;
     try {
       const [called, value] = decode(body, slots, 2);
-      const method = findMethod(target, (name = typeof called === "string" ? called : ""));
+      name = typeof called === "string" ? called : "";
+      const method = bind(target, name, value, body[argumentsStart(body)]);
       if (!method) return refuse(rejection(UNKNOWN_METHOD, name, "no such method"));
-      const values = bind(method, value);
       kind = FAILED;
-      const result = /** @type {any} */ (runAs(call, () => method.apply(target, values)));
+      const result = /** @type {any} */ (runAs(call, method));
       // A plain result is encoded before the next call can change it.
       answer(typeof result?.then === "function" ? await result : result);
     } catch (error) {

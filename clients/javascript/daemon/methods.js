@@ -1,17 +1,22 @@
 // The owner's side of remote objects: which methods can be called, and how they get their arguments.
 import { AsyncLocalStorage } from "node:async_hooks";
+import { KEYWORDS, SPREAD, SPREAD_WITH_GAPS } from "./values.js";
 
 /** @import { RemoteCall } from "./records.js" */
 
 /** @type {AsyncLocalStorage<RemoteCall | undefined>} */
 const calls = new AsyncLocalStorage();
 
-/** The key of the method that runs when nobody holds a `RemoteObject` any more, or it is revoked or lost. */
+/**
+ * The key of the method that runs when nobody holds a `RemoteObject` any more, or it is revoked or lost.
+ * It runs once, after the object's running calls have ended.
+ */
 export const released = Symbol("released");
 
 /**
  * The base of objects that other programs can call. Passing one in a call or a result gives access to it.
  * Callers reach only the methods that its subclasses declare without a leading `_` or `#`.
+ * TypeScript's `private` and `protected` hide nothing from them.
  */
 export class RemoteObject {
   /** @returns {unknown} */
@@ -40,7 +45,7 @@ export const runAs = (call, method) => calls.run(call, method);
  * @param {string} name
  * @returns {Function | undefined}
  */
-export function findMethod(target, name) {
+function findMethod(target, name) {
   if (name === "constructor" || name.startsWith("_")) return undefined;
   for (let base = Object.getPrototypeOf(target); base !== RemoteObject.prototype; base = Object.getPrototypeOf(base)) {
     const property = Object.getOwnPropertyDescriptor(base, name);
@@ -49,15 +54,62 @@ export function findMethod(target, name) {
   return undefined;
 }
 
+/** @type {WeakMap<Function, { first: string, isSole: boolean, isBound: boolean }>} */
+const signatures = new WeakMap();
+
 /**
- * `f(1, 2)` and `f([1, 2])` have the same body, so the number of parameters decides how it is read.
+ * Reads the start of a parameter list, because `length` ignores default and rest parameters.
+ * A list in any other form gets its arguments as in a local call.
  * @param {Function} method
- * @param {unknown} value
+ */
+function signatureOf(method) {
+  let signature = signatures.get(method);
+  if (signature) return signature;
+  const source = Function.prototype.toString.call(method).replace(/\/\*.*?\*\/|\/\/[^\n]*/gs, "");
+  const [, first = "", end] = /^[^(=]*\(\s*([\w$]+|\[[^()\]]*\])\s*(,?\s*\))?/.exec(source) ?? [];
+  // Compilers turn default and rest parameters into uses of `arguments`.
+  const isSole = Boolean(end) && !/\barguments\s*[[.)]/.test(source);
+  signatures.set(method, (signature = { first, isSole, isBound: source.endsWith("{ [native code] }") }));
+  return signature;
+}
+
+/**
+ * Turns the one value of a call into a method's arguments.
+ * @param {Function} method
+ * @param {any} value
+ * @param {number} form The first byte of the value.
  * @returns {unknown[]}
  */
-export function bind(method, value) {
+function argumentsFor(method, value, form) {
+  if (form === KEYWORDS && Object.hasOwn(value, signatureOf(method).first)) {
+    throw new TypeError(`it takes no keywords; pass ${signatureOf(method).first} by position`);
+  }
   if (method.length === 0 && value === null) return [];
-  if (method.length <= 1) return [value];
-  if (Array.isArray(value) && value.length >= method.length) return value;
-  throw new TypeError(`it takes ${method.length} positional arguments`);
+  // A sole parameter collects several values, as a tuple does in Rust.
+  const isSpread = form === SPREAD || form === SPREAD_WITH_GAPS;
+  if (method.length <= 1 && (!isSpread || signatureOf(method).isSole)) return [value];
+  if (!Array.isArray(value) || value.length < method.length) {
+    throw new TypeError(`it takes ${method.length} positional arguments`);
+  }
+  return form === SPREAD_WITH_GAPS ? value.map((item, index) => (index < method.length ? item : item ?? undefined)) : value;
+}
+
+/**
+ * Prepares a call, or returns undefined if the object has no such method.
+ * @param {RemoteObject} target
+ * @param {string} name
+ * @param {unknown} value
+ * @param {number} form The first byte of the value.
+ * @returns {(() => any) | undefined}
+ */
+export function bind(target, name, value, form) {
+  const declared = findMethod(target, name);
+  if (!declared) return undefined;
+  // A function on the instance overrides a method, but data of the same name does not.
+  const own = Reflect.get(target, name);
+  const method = typeof own === "function" ? own : declared;
+  // A wrapper does not show the parameters that it forwards.
+  const isWrapper = method !== declared && (signatureOf(method).isBound || (method.length === 0 && declared.length > 1));
+  const values = argumentsFor(isWrapper ? declared : method, value, form);
+  return () => method.apply(target, values);
 }

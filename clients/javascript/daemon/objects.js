@@ -5,7 +5,7 @@ import { TIMER_MAX_MS } from "../worker.js";
 import { handleOf, isReference, release } from "./bridge.js";
 import { NO_BODY } from "./channel.js";
 import { RemoteObject } from "./methods.js";
-import { decode, encode } from "./values.js";
+import { decode, encodeCall } from "./values.js";
 
 /** @import { Abortable } from "../records.js" */
 /** @import { Bridge } from "./bridge.js" */
@@ -48,7 +48,7 @@ async function within({ timeoutMs, signal, ...unknown }, subject, work) {
 function method(remote, name, options) {
   const send = (/** @type {string} */ kind, /** @type {unknown[]} */ values) => (
     within(options, `method "${name}"`, (signal) => {
-      const payload = encode([name], values.length > 1 ? values : values[0], isReference);
+      const payload = encodeCall(name, values, isReference);
       return handleOf(remote).bridge.call(kind, remote, payload, signal);
     })
   );
@@ -136,7 +136,7 @@ export class Objects {
   }
 
   /**
-   * Gives up a remote object. Garbage collection does that too, but may come much later.
+   * Gives up a remote object. Garbage collection does that too, but later and at a cost.
    * @param {object} remote
    * @returns {void}
    */

@@ -10,7 +10,7 @@ export interface OpenOptions {
   listen?: string | undefined;
   /** Makes a new home the owner of a private overlay. */
   private?: boolean | undefined;
-  /** Configuration keys of a started daemon, as for `overlane run --set`. */
+  /** Configuration keys of a started daemon, as for `overlane run --set`. A running daemon keeps its own. */
   settings?: Record<string, string> | undefined;
   /** The `overlane` program, if it is not on the path. */
   program?: string | undefined;
@@ -208,13 +208,33 @@ export interface RemoteMethod<A extends unknown[] = any[], R = any> {
 
 /** A method gets the caller's object as a `Remote`, and a handle of its owner's object as that object. */
 type Sent<A> = {
-  [K in keyof A]: A[K] extends Record<string, RemoteMethod<any>> ? A[K] | RemoteObject : Received<A[K]>;
+  [K in keyof A]: A[K] extends Record<string, RemoteMethod<any>> ? A[K] | RemoteObject : Argument<A[K]>;
 };
 
-type Received<R> = R extends RemoteObject ? Remote<R> : R;
+type Argument<V> = V extends RemoteObject ? Remote<V> : V | Decoded<V>;
 
-/** Another program's object, with the methods of the class or interface `T`. */
-export type Remote<T = Record<string, (...values: any[]) => any>> = {
+type Received<R> = R extends RemoteObject ? Remote<R> : Decoded<R>;
+
+/** The form in which a value arrives. An object inside it also keeps its class, so the owner's types still fit. */
+type Decoded<V> =
+  V extends string | number | boolean | null | Uint8Array | Function ? V
+  : V extends undefined ? null
+  : V extends bigint ? number | bigint
+  : V extends RemoteObject ? Remote<V> & V
+  : V extends ReadonlyMap<infer K, infer E> ? ([K] extends [string] ? { [_ in K]: Decoded<E> } : Map<Decoded<K>, Decoded<E>>)
+  : V extends ReadonlySet<infer E> ? Decoded<E>[]
+  : V extends readonly (infer E)[] ? (E[] extends V ? Decoded<E>[] : { [I in keyof V]: Decoded<V[I]> })
+  : V extends object ? { [F in keyof V]: Field<V[F]> }
+  : V;
+
+/** An undefined field is left out. */
+type Field<V> = V extends undefined ? V : Decoded<V>;
+
+/** It is empty for a program whose libraries lack `Symbol.dispose`. */
+type Releasable = { [_ in SymbolConstructor extends { dispose: infer S extends symbol } ? S : never]: () => void };
+
+/** Another program's object, with the methods of the class or interface `T`. `using` releases it. */
+export type Remote<T = Record<string, (...values: any[]) => any>> = Releasable & {
   readonly [K in keyof T as T[K] extends Function ? Exclude<K, symbol | `_${string}`> : never]:
     T[K] extends (...values: infer A) => infer R ? RemoteMethod<Sent<A>, Received<Awaited<R>>> : never;
 };

@@ -9,6 +9,11 @@ const BODY_MAX_BYTES = 64_000;
 const TEXT_MAX_BYTES = 4096;
 const TOO_DEEP = `values are nested more than ${DEPTH_MAX} deep`;
 const BYTE_ORDER_MARK = Buffer.from("\ufeff");
+/**
+ * The heads that mark a call's value as several arguments or as keywords. Their lengths are wider than any body needs.
+ * In the second form, each null argument stands for `undefined`.
+ */
+export const SPREAD = 0x9a, SPREAD_WITH_GAPS = 0x9b, KEYWORDS = 0xba;
 
 /** @type {typeof import("cborg")} */
 let cborg;
@@ -53,6 +58,12 @@ export function encodeText(text) {
   throw new TypeError(`a name, a ticket or a reason must be a string of at most ${TEXT_MAX_BYTES} bytes`);
 }
 
+/** @param {object} value */
+function isInstance(value) {
+  const prototype = Object.getPrototypeOf(value);
+  return Boolean(prototype && Object.getPrototypeOf(prototype));
+}
+
 /** @param {Map<unknown, unknown>} map */
 function slotIndex(map) {
   const index = map.size === 1 ? map.get("$ref") : undefined;
@@ -76,8 +87,7 @@ export function encode(head, root, isReference) {
     if (depth >= DEPTH_MAX) throw new RangeError(TOO_DEEP);
     if (isReference(value)) return { $ref: slots.push(value) - 1 };
     if (Array.isArray(value) || value instanceof Set) return Array.from(value, (item) => flatten(item, depth + 1));
-    const prototype = Object.getPrototypeOf(value);
-    if (!(value instanceof Map) && prototype && Object.getPrototypeOf(prototype)) {
+    if (!(value instanceof Map) && isInstance(value)) {
       throw new TypeError(`cannot send a ${value.constructor.name}; convert it to plain data, or extend RemoteObject`);
     }
     const entries = value instanceof Map ? [...value] : Object.entries(value).filter(([, item]) => item !== undefined);
@@ -89,6 +99,58 @@ export function encode(head, root, isReference) {
   if (body.length <= BODY_MAX_BYTES && slots.length <= REFERENCES_MAX) return { body, slots };
   const sizes = `${body.length} bytes and ${slots.length} objects (limits: about 61,900 and ${REFERENCES_MAX})`;
   throw new OverlaneError("refs/too_large", "refused_by_bound", `the value has ${sizes}; send it in parts`);
+}
+
+/** @param {number} initial */
+const headBytes = (initial) => (initial % 32 < 24 ? 1 : 1 + 2 ** ((initial % 32) - 24));
+
+/**
+ * The position of the value in a call's body.
+ * @param {Uint8Array} call
+ * @returns {number}
+ */
+export function argumentsStart(call) {
+  const nameStart = 2 + headBytes(call[2]);
+  if (nameStart === 3) return nameStart + (call[2] % 32);
+  return nameStart + call.subarray(3, nameStart).reduce((length, byte) => length * 256 + byte);
+}
+
+/**
+ * @param {string} name
+ * @param {unknown[]} values
+ * @param {(value: object) => boolean} isReference
+ * @returns {{ body: Uint8Array, slots: object[] }}
+ */
+export function encodeCall(name, values, isReference) {
+  if (values.length <= 1) return encode([name], values[0], isReference);
+  const { body, slots } = encode([name], values, isReference);
+  const start = argumentsStart(body);
+  const form = values.includes(undefined) && !values.includes(null) ? SPREAD_WITH_GAPS : SPREAD;
+  const head = Buffer.alloc(headBytes(form));
+  head[0] = form;
+  head.writeUInt32BE(values.length, head.length - 4);
+  return { body: Buffer.concat([body.subarray(0, start), head, body.subarray(start + headBytes(body[start]))]), slots };
+}
+
+/**
+ * Searches a result that cannot be encoded. It enters a foreign instance, but no further one inside that.
+ * @param {unknown} result
+ * @param {(value: object) => boolean} isReference
+ * @returns {object[]}
+ */
+export function referencesIn(result, isReference) {
+  /** @type {Map<any, boolean>} Whether each value is inside such an instance. The loop reaches added entries too. */
+  const found = new Map([[result, false]]);
+  for (const [value, isInInstance] of found) {
+    if (typeof value !== "object" || !value || isReference(value) || ArrayBuffer.isView(value)) continue;
+    const isCollection = Array.isArray(value) || value instanceof Set || value instanceof Map;
+    const isForeign = !isCollection && isInstance(value);
+    if (isForeign && isInInstance) continue;
+    // A getter could throw again.
+    const items = isCollection ? value : Object.values(Object.getOwnPropertyDescriptors(value)).map((field) => field.value);
+    for (const item of items) if (!found.has(item)) found.set(item, isInInstance || isForeign);
+  }
+  return [...found.keys()].filter(isReference);
 }
 
 /**

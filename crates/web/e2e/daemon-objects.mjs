@@ -1,7 +1,7 @@
 // Remote objects in the packed entry `overlane/node`. daemon-client.mjs runs this.
 import assert from "node:assert/strict";
 import { EventEmitter, once } from "node:events";
-import { readFileSync, writeFileSync } from "node:fs";
+import { copyFileSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 
 /** @import { Remote } from "../../../clients/javascript/daemon/index.js" */
@@ -78,6 +78,43 @@ export async function testObjects(context, root, run, daemon) {
     await owner.objects.revoke(service.token, "expired");
     assert.match((await objects.lost(third)).message, /expired/);
     assert.equal(await third.wait.tryNotify(), false);
+  });
+
+  await context.test("a method gets its caller's arguments, and an override runs", async () => {
+    class Base extends RemoteObject {
+      optional(/** @type {unknown} */ first, second = "default") { return [first, second]; }
+      rest(/** @type {unknown[]} */ ...values) { return values; }
+      aNameOfMoreThanTwentyThreeBytes(first = 0, second = 0) { return first + second; }
+      pair(/** @type {number[]} */ [left, right]) { return left + right; }
+      put() { return "base"; }
+    }
+    const target = new Base();
+    Object.assign(target, { put: () => "override", pair: target.pair.bind(target) });
+    const flexible = await objects.redeem(await owner.objects.publish("flexible", target));
+    for (const values of [[1], [1, 2], [[1, 2]], [[1], [2]], [1, null], [1, undefined], Array(300).fill(7)]) {
+      assert.deepEqual(await flexible.optional(...values), target.optional(values[0], values[1]));
+      assert.deepEqual(await flexible.rest(...values), values.map((value) => value ?? null));
+    }
+    assert.equal(await flexible.aNameOfMoreThanTwentyThreeBytes(1, 2), 3);
+    assert.deepEqual([await flexible.pair(1, 2), await untyped.add([1, 2]), await untyped.echo(1, 2)], [3, 3, [1, 2]]);
+    assert.equal(await flexible.put(), "override");
+  });
+
+  await context.test("dropped handles fill no table", async () => {
+    class Factory extends RemoteObject {
+      swap(/** @type {unknown[]} */ given) { return given.map(() => new RemoteObject()); }
+    }
+    const factory = await objects.redeem(await owner.objects.publish("factory", new Factory()));
+    for (let round = 0; round < 80; round++) {
+      assert.equal((await factory.swap(Array.from({ length: 64 }, () => new RemoteObject()))).length, 64);
+    }
+  });
+
+  await context.test("the declarations describe what arrives", async () => {
+    copyFileSync(new URL("object-types.mts", import.meta.url), join(root, "objects.mts"));
+    // Like the declarations of Node.js, a worker's library has `Blob` and `AbortSignal` but no `RTCIceServer`.
+    const libraries = ["--lib", "es2022,esnext.disposable,webworker", "--skipDefaultLibCheck"];
+    await run("tsc", "--noEmit", "--strict", ...libraries, "--target", "es2022", "--module", "nodenext", "objects.mts");
   });
 
   await context.test("a burst after the daemon's restart starts in order", async () => {
