@@ -44,6 +44,9 @@ jobs:
           apt-get install -y -qq jq python3-venv
           rustup component add clippy rustfmt
           CARGO_TARGET_DIR=/var/cache/overlane-ci scripts/checks/tools cargo-nextest >>"$GITHUB_PATH"
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
       - run: .ci/run
 
   # The end-to-end tests need Linux.

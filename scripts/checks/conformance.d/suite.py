@@ -9,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from group_scenarios import GROUPS_AND_FILES
+from lock_scenarios import LOCK, LOCK_THROUGH_DAEMON
 from room_scenarios import OLD_GUESTS, ROOM
 from scenarios import DAEMON_LIBRARIES, EVERY_CLIENT, IN_A_TAB, Scenario
 from stage import Site, Stage
@@ -21,6 +22,8 @@ TABLES = [
     ("Libraries that call a daemon", DAEMON_LIBRARIES, LIBRARIES),
     ("Groups and files", GROUPS_AND_FILES, LIBRARIES),
     ("Remote objects, by owner", ROOM, ["Rust", *LIBRARIES]),
+    ("Locks, by owner", LOCK, ["Rust", *LIBRARIES]),
+    ("Locks across a daemon's restart", LOCK_THROUGH_DAEMON, LIBRARIES),
     ("Services, pipes and proxies", SURROUNDINGS, LIBRARIES),
     ("Blocking handlers", BLOCKING_PYTHON, ["Python"]),
     ("Tabs that share a node", IN_A_TAB, ["tab"]),
