@@ -64,8 +64,8 @@ pub const ENTRIES: &[Entry] = &[
     ),
     entry(
         "delivery/behind_shared",
-        "The destination is offline, and this message follows one of over 4 KiB that was sent to \
-         many. Such a body is not left as mail, so both wait in this node's outbox.",
+        "The destination is offline, and this message follows one that was sent to many and \
+         is too large to be left as mail, so both wait in this node's outbox.",
         "keep this node running until the destination returns, or cancel the earlier message, which `{overlane} outbox list` shows",
     ),
     entry(
@@ -170,6 +170,12 @@ pub const ENTRIES: &[Entry] = &[
         "delivery/routed_to_sql",
         "The configuration routes this namespace to SQL, so no other consumer gets its messages.",
         "receive them in the database (docs/guides/postgres-sql.md), or remove the namespace from `postgres.namespaces` in config.toml",
+    ),
+    entry(
+        "delivery/shared_too_large",
+        "The destination is offline, and this message to many cannot be left as mail. Above 4 KiB that needs a \
+         server, and a team's server takes 256 MiB for all recipients that still lack the message.",
+        "keep this node running until the destination returns, or cancel the message and send it to that recipient alone",
     ),
     entry(
         "delivery/store_failed",

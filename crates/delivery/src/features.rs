@@ -23,8 +23,11 @@ pub(crate) const LINEAGE: u64 = 2;
 /// term, and [skips](crate::skip) for earlier epochs. Release 0.4.0 would take those for conflicts and cancellations.
 pub(crate) const LOST_TAILS: u64 = 4;
 
+/// A mailed bundle is stored without the mail before it, once the messages in that mail have expired.
+pub(crate) const EXPIRED_GAPS: u64 = 8;
+
 /// This node's features.
-pub(crate) const OWN: u64 = EXTENSIONS | LINEAGE | LOST_TAILS;
+pub(crate) const OWN: u64 = EXTENSIONS | LINEAGE | LOST_TAILS | EXPIRED_GAPS;
 
 /// The lifetime of this node's daily cards, which announces its features.
 pub const CARD_TTL_MS: u64 = CARD_TTL_MAX_MS - OWN;

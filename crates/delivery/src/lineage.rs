@@ -59,7 +59,7 @@ pub(crate) const CHECKSUM_BIT: u64 = 1 << 63;
 
 record! {
     /// The history that a bundle continues.
-    #[derive(Debug)]
+    #[derive(Debug, Clone)]
     pub(crate) struct Lineage {
         /// The offset from which the sender needs proofs.
         pub(crate) base: u64,
@@ -74,6 +74,7 @@ record! {
         /// The sender's wall clock.
         pub(crate) sent_ms: u64,
         /// Offsets in increasing order, each with the time that records from there on had left, at most.
+        /// In mail, an entry below the bundle's `from` stands for all the pending records before the bundle.
         pub(crate) lives: Vec<(u64, u64)>,
         /// The first epoch of its conversation, if its messages have moved from that.
         pub(crate) root: Option<u64>,
@@ -109,12 +110,22 @@ impl Lineage {
     /// Whether a message's time to live has passed, however the clocks differ within their bound.
     /// Requests have their own deadline. A live bundle that looks late only shows that the clocks differ more.
     pub(crate) fn has_expired(&self, record: &Record, source: &Source) -> bool {
-        let held_ms = source.mail.map_or(source.received_ms, |mail| mail.held_ms);
-        let age_ms = source.received_ms.saturating_sub(self.sent_ms.max(held_ms));
+        let age_ms = self.age_ms(source);
         let is_over = |left_ms| left_ms < age_ms - CLOCK_SKEW_MS;
         age_ms > CLOCK_SKEW_MS
             && entry_at(&self.lives, record.offset).0.is_some_and(is_over)
             && !record.is_call()
+    }
+
+    /// The time that the pending records below a bundle's `from` had left, if its sender has said so.
+    pub(crate) fn life_before(&self, from: u64) -> Option<u64> {
+        entry_at(&self.lives, from.checked_sub(1)?).0
+    }
+
+    /// How long its bundle has been in transit.
+    pub(crate) fn age_ms(&self, source: &Source) -> u64 {
+        let held_ms = source.mail.map_or(source.received_ms, |mail| mail.held_ms);
+        source.received_ms.saturating_sub(self.sent_ms.max(held_ms))
     }
 }
 

@@ -202,6 +202,10 @@ pub struct SendStatus {
     pub problem: Option<&'static str>,
     /// The holders of a held message.
     pub held_by: Vec<Hold>,
+    /// Set once a server has confirmed a held message and all before it, so that this node may go offline. The message
+    /// arrives if its destination reaches a server before this Unix time in milliseconds, and before it expires.
+    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
+    pub server_until_ms: Option<u64>,
     /// The latest transaction of a message that travels [alone](NewMessage::alone).
     pub carrier: Option<Carrier>,
     /// Details of a pending message, in answers to queries.

@@ -4,6 +4,7 @@
 use overlane_core::Did;
 use overlane_core::ordered::{OrderedMap, OrderedSet};
 
+use crate::outbox::Uploads;
 use crate::{CONVERSATIONS_MAX, QueueStats};
 
 #[derive(Default)]
@@ -17,6 +18,10 @@ pub(crate) struct Peers {
     rolled_back: OrderedSet<Did>,
     /// Whether a server is configured for more mail than the ring holds.
     pub(crate) has_ample_server: bool,
+    /// See [`Input::Servers`](crate::Input::Servers).
+    pub(crate) servers: Vec<Did>,
+    pub(crate) server_room: u64,
+    pub(crate) uploads: Uploads,
 }
 
 /// Returns whether the node was added.
@@ -25,6 +30,14 @@ fn add(nodes: &mut OrderedSet<Did>, node: Did) -> bool {
 }
 
 impl Peers {
+    /// The servers that may keep copies for a destination.
+    pub(crate) fn servers_for(&self, to: Did) -> impl Iterator<Item = Did> {
+        self.servers
+            .iter()
+            .copied()
+            .filter(move |server| *server != to)
+    }
+
     pub(crate) fn announced(&self, node: Did) -> Option<u64> {
         self.announced.get(&node).copied()
     }

@@ -103,6 +103,44 @@ pub enum Input {
         /// Whether that server is configured for more mail than the ring holds.
         is_ample: bool,
     },
+    /// The servers have changed, or one of them may have restarted.
+    #[doc(hidden)]
+    Servers {
+        /// Those that are not known to be down.
+        servers: Vec<Did>,
+        /// The most copies that one of them keeps for a recipient. Zero if none has answered.
+        room: u64,
+    },
+    /// A server has answered an [`Inventory`](crate::wire::Inventory).
+    #[doc(hidden)]
+    Checked {
+        /// The mail's destination.
+        to: Did,
+        /// The token of the action.
+        token: u64,
+        /// The server.
+        server: Did,
+        /// Its answer.
+        stock: Stock,
+    },
+}
+
+/// What a server has of a list of mails. Mail that its destination has taken counts as present.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[doc(hidden)]
+#[non_exhaustive]
+pub enum Stock {
+    /// It has all of them.
+    Complete,
+    /// It lacks some.
+    Lacks {
+        /// The first that it lacks.
+        first: overlane_core::TransactionDigest,
+        /// Whether it would take more mail for this destination.
+        has_room: bool,
+    },
+    /// It runs release 0.8.0, which cannot say, so its receipts are believed.
+    Unknown,
 }
 
 /// The one result of an action with a token.

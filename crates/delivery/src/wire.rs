@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use overlane_core::seal::SEALED_NAMESPACE;
 use overlane_core::wire::bounds::{DATA_MAX_BYTES, NAMESPACE_MAX_BYTES};
-use overlane_core::{TransactionDigest, TxId};
+use overlane_core::{Did, TransactionDigest, TxId};
 
 use crate::codec::{CborError, Field, Reader, Writer, numbered, record};
 use crate::features::{INTACT_MAX, Report};
@@ -211,6 +211,9 @@ pub(crate) const REPORT: u64 = 40;
 /// The kind of a [`Withdrawal`].
 const WITHDRAWAL: u64 = 60;
 
+/// The kind of an [`Inventory`].
+const INVENTORY: u64 = 61;
+
 /// Encodes a frame of about `bytes` beside its header.
 pub(crate) fn encode(
     kind: u64,
@@ -346,11 +349,41 @@ impl Withdrawal {
 
     /// `None` for any other frame.
     pub fn decode(source: &Bytes) -> Option<Self> {
-        let mut reader = Reader::new(source);
-        reader.expect_array(3).ok()?;
-        let head = (reader.uint().ok()?, reader.uint().ok()?);
-        (head == (VERSION, WITHDRAWAL)).then(|| Self::read(&mut reader, source).ok())?
+        decode_local(WITHDRAWAL, source)
     }
+}
+
+record! {
+    /// Asks servers which of a destination's mails they have. The transport gets it like a [`Withdrawal`], and
+    /// reports each answer as [`Input::Checked`](crate::Input::Checked).
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    #[doc(hidden)]
+    #[non_exhaustive]
+    pub struct Inventory {
+        /// The servers to ask.
+        pub servers: Vec<Did>,
+        /// The mails, in order.
+        pub mails: Vec<TransactionDigest>,
+    }
+}
+
+impl Inventory {
+    pub(crate) fn encode(&self) -> Bytes {
+        encode(INVENTORY, self, None::<&Proof>, 0)
+    }
+
+    /// `None` for any other frame.
+    pub fn decode(source: &Bytes) -> Option<Self> {
+        decode_local(INVENTORY, source)
+    }
+}
+
+/// Parses a frame that the queues address to their own transport.
+fn decode_local<T: Field>(kind: u64, source: &Bytes) -> Option<T> {
+    let mut reader = Reader::new(source);
+    reader.expect_array(3).ok()?;
+    let head = (reader.uint().ok()?, reader.uint().ok()?);
+    (head == (VERSION, kind)).then(|| T::read(&mut reader, source).ok())?
 }
 
 /// The position of a message that travels as a single transaction. It is carried in the signed

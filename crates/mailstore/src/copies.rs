@@ -126,6 +126,24 @@ impl<S: LogStore> Keeper<S> {
                     );
                 }
             }
+            CopyFrame::Check {
+                nonce,
+                recipient,
+                mails,
+            } => {
+                let (missing, has_room) = self
+                    .inboxes
+                    .check_copies(&recipient, from, &mails, now_ms)?;
+                let has_room = has_room && self.copies.recipients.contains_key(&recipient);
+                self.send(
+                    from,
+                    &CopyFrame::Checked {
+                        nonce,
+                        missing,
+                        has_room,
+                    },
+                );
+            }
             CopyFrame::Listing(listing) => self.handle_listing(from, listing)?,
             CopyFrame::Mail(digest, mail) => match self.drain.handle_copy(&mail, now_ms) {
                 Ok(mail) => {

@@ -19,7 +19,7 @@ pub(super) struct Draft {
     pub(super) bundle: Bundle,
     pub(super) span: Span,
     /// See [`Lineage::lives`](crate::lineage::Lineage::lives).
-    lives: Vec<(u64, u64)>,
+    pub(super) lives: Vec<(u64, u64)>,
 }
 
 /// The end of what the destination has acknowledged of an earlier epoch.
@@ -53,9 +53,7 @@ impl Conversation {
             }
             page.records.retain(|record| record.offset >= end);
             let first = page.records.first().map_or(last, |record| record.offset);
-            if let Some(stub) = page.records.first().filter(|record| !record.is_mailable()) {
-                self.unmailable.get_or_insert(stub.start());
-            }
+            let fits_server = self.review_shared(cx, &page)?;
             let left_ms = cx.clock.until_ms(page.expires);
             let new_life = lives
                 .last()
@@ -72,9 +70,16 @@ impl Conversation {
             }
             lives.extend(new_life.then_some((first, round_life(left_ms))));
             records.reserve(page.records.len());
-            for mut record in page.records.into_iter().take_while(&admits) {
-                if let Some(body) = page.shared {
+            for mut record in page.records {
+                // Mail admits no stub of a large body, so one that fits is judged with its part instead.
+                let is_admitted = admits(&record);
+                if let Some(body) = page.shared
+                    && (is_admitted || fits_server)
+                {
                     record.body = shared::part(cx, body, record.part.into())?;
+                }
+                if !is_admitted && !admits(&record) {
+                    break;
                 }
                 let Some(left) = room.checked_sub(record.cost()) else {
                     break;

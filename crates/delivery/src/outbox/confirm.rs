@@ -92,6 +92,9 @@ impl Conversation {
                 {
                     self.correct_states(cx, &proof, at..end, named)?;
                 }
+                if extent.fate == Fate::Skipped && end > self.progress().low {
+                    self.expire_skipped(cx, end)?;
+                }
                 if end > self.progress().low {
                     let state = match self.judge_extent(cx, (ack, &proof), extent, at)? {
                         Verdict::Delivered => SendState::Delivered,

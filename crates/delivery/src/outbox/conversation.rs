@@ -16,7 +16,7 @@ use super::shared::{self, BodyId};
 use super::singles::Stranger;
 use super::stall::Stall;
 use super::terms::Terms;
-use super::transmit::{NO_ANSWER, OFFLINE, RETRANSMITTING, Transmitter};
+use super::transmit::{NO_ANSWER, OFFLINE, RETRANSMITTING, Span, Transmitter};
 use crate::codec::record;
 use crate::features;
 use crate::id::{ConversationId, conversation_id};
@@ -25,8 +25,8 @@ use crate::machine::Context;
 use crate::rows::{Stored, Table};
 use crate::wire::{Record, split_label};
 use crate::{
-    Action, BUNDLE_BYTES, Hold, MessageId, MessageInfo, NewMessage, PART_BYTES, REMEMBERED_MS,
-    RequestId, Response, SendState, SendStatus, TTL_MAX_MS, Until,
+    Action, BUNDLE_BYTES, Carrier, Hold, MessageId, MessageInfo, NewMessage, PART_BYTES,
+    REMEMBERED_MS, RequestId, Response, SendState, SendStatus, TTL_MAX_MS, Until,
 };
 
 record! {
@@ -40,6 +40,15 @@ record! {
 }
 
 impl Deposit {
+    pub(super) fn new(Span { first, end, .. }: Span, carrier: Carrier, holds: &[Hold]) -> Self {
+        Self {
+            first,
+            end,
+            digest: carrier.digest,
+            holds: holds.to_vec(),
+        }
+    }
+
     pub(super) fn covers(&self, offset: u64) -> bool {
         (self.first..self.end).contains(&offset)
     }
@@ -428,6 +437,7 @@ impl Conversation {
         let firsts = records.iter().filter(|record| record.part == 0);
         let offsets: Vec<u64> = firsts.map(|record| record.offset).collect();
         self.shared_bytes = (self.shared_bytes).map(|all| all.saturating_sub(page.shared_bytes()));
+        self.tx.lifetimes.note_ended(page);
         self.unmailable.take_if(|offset| offsets.contains(offset));
         let (progress, messages) = (self.progress_mut(), offsets.len() as u64);
         progress.messages -= messages;
@@ -490,7 +500,12 @@ impl Conversation {
 
     /// Answers the queries whose message is now held, or waits for a known reason.
     pub(super) fn answer_settled(&mut self, cx: &mut Context) -> Stored {
-        let stalled = self.tx.is_stalled() || self.behind.is_some_and(|it| it != RETRANSMITTING);
+        if self.tx.checks.expects_answer() {
+            return Ok(());
+        }
+        let awaits_upload = cx.peers.uploads.waiting.contains(&self.head.to);
+        let stalled = (self.tx.is_stalled() && !awaits_upload)
+            || self.behind.is_some_and(|it| it != RETRANSMITTING);
         if !stalled && self.progress().deposits.is_empty() && self.stranger.bundle.is_none() {
             return Ok(());
         }
@@ -543,6 +558,11 @@ impl Conversation {
             SendState::Queued if is_behind && self.problem() == Some(OFFLINE) => {
                 (state, Some(crate::BEHIND_SHARED))
             }
+            SendState::Queued
+                if self.unmailable == Some(offset) && self.problem() == Some(OFFLINE) =>
+            {
+                (state, Some(crate::SHARED_TOO_LARGE))
+            }
             SendState::Refused => (SendState::Rejected, Some(crate::REFUSED)),
             state => (state, self.problem().filter(|_| !state.is_final())),
         };
@@ -553,6 +573,7 @@ impl Conversation {
             duplicate: false,
             problem,
             held_by: Vec::new(),
+            server_until_ms: None,
             carrier: None,
             info: None,
             retried_as: None,
@@ -606,9 +627,7 @@ impl Conversation {
         record: &Record,
     ) -> Stored<SendStatus> {
         let mut status = self.with_carrier(cx, record.offset, SendState::Queued)?;
-        if let Some(deposit) = self.deposit_of(record.end() - 1) {
-            (status.state, status.held_by) = (SendState::Held, deposit.holds.clone());
-        }
+        self.add_holders(&mut status, record.end());
         status.info = Some(MessageInfo {
             namespace: String::from_utf8_lossy(split_label(&record.namespace).0).into_owned(),
             file_name: split_label(&record.namespace)
@@ -630,9 +649,21 @@ impl Conversation {
         Ok(status)
     }
 
+    /// Makes a pending message held if its last record, which is before offset `end`, is deposited.
+    pub(super) fn add_holders(&self, status: &mut SendStatus, end: u64) {
+        if let Some(deposit) = self.deposit_of(end - 1) {
+            status.state = SendState::Held;
+            status.problem = self.problem();
+            status.held_by.clone_from(&deposit.holds);
+            status.server_until_ms = self.server_until_ms(deposit);
+        }
+    }
+
+    pub(super) fn all_deposits(&self) -> impl DoubleEndedIterator<Item = &Deposit> {
+        self.progress().deposits.iter().chain(&self.stranger.bundle)
+    }
+
     pub(super) fn deposit_of(&self, offset: u64) -> Option<&Deposit> {
-        let deposits = self.progress().deposits.iter();
-        let mut deposits = deposits.chain(&self.stranger.bundle);
-        deposits.find(|deposit| deposit.covers(offset))
+        self.all_deposits().find(|deposit| deposit.covers(offset))
     }
 }

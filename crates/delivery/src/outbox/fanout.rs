@@ -19,7 +19,7 @@ use crate::codec::record;
 use crate::id::ConversationId;
 use crate::machine::Context;
 use crate::rows::{Stored, Table};
-use crate::wire::{Record, label, split_label};
+use crate::wire::{Record, label, parts, split_label};
 use crate::{
     Audience, BUNDLE_BYTES, DeliveryError, FanoutAction, FanoutStatus, MessageId, NewMessage,
     RECIPIENTS_MAX, REMEMBERED_MS, SendState, SendStatus,
@@ -30,6 +30,9 @@ pub const BACKLOG_FULL: &str = "delivery/backlog_full";
 
 /// The problem of a message that cannot be mailed, because it follows a large body for many recipients.
 pub const BEHIND_SHARED: &str = "delivery/behind_shared";
+
+/// The problem of a body for many recipients that is too large to be mailed to each of them.
+pub const SHARED_TOO_LARGE: &str = "delivery/shared_too_large";
 
 /// Recipients start a few at a time, because the transport holds only so many sends at once. In
 /// each interval these many start, or as many as send this much in their first window.
@@ -107,6 +110,7 @@ pub(super) fn forgotten(to: Did, id: MessageId) -> SendStatus {
         duplicate: false,
         problem: Some("delivery/unknown_message"),
         held_by: Vec::new(),
+        server_until_ms: None,
         carrier: None,
         info: None,
         retried_as: None,
@@ -343,11 +347,11 @@ impl Outbox {
     ) -> Stored<FanoutStatus> {
         let mut recipients = Vec::with_capacity(fanout.recipients.len());
         for &(to, first) in &fanout.recipients {
-            let mut status = self.brief_status(cx, first)?;
+            let mut status = self.brief_status(cx, first, fanout.bytes)?;
             let state = status.as_ref().map(|it| it.state);
             if state.is_none_or(|it| it.is_final() && it != SendState::Delivered) {
                 let latest = expired::latest(cx, first)?;
-                status = self.brief_status(cx, latest)?;
+                status = self.brief_status(cx, latest, fanout.bytes)?;
             }
             recipients.push(status.unwrap_or_else(|| forgotten(to, first)));
         }
@@ -360,7 +364,12 @@ impl Outbox {
     }
 
     /// The status of a fan-out's message, without reading its page.
-    fn brief_status(&self, cx: &mut Context, id: MessageId) -> Stored<Option<SendStatus>> {
+    fn brief_status(
+        &self,
+        cx: &mut Context,
+        id: MessageId,
+        bytes: u64,
+    ) -> Stored<Option<SendStatus>> {
         let Some(conversation) = self.conversations.get(&id.conversation) else {
             return Ok(None);
         };
@@ -368,10 +377,8 @@ impl Outbox {
             return Ok(None);
         };
         let mut status = conversation.status(id.offset, state);
-        // Only a body of one part is mailed.
-        let deposit = conversation.deposit_of(id.offset);
-        if let Some(deposit) = deposit.filter(|_| state == SendState::Queued) {
-            (status.state, status.held_by) = (SendState::Held, deposit.holds.clone());
+        if state == SendState::Queued {
+            conversation.add_holders(&mut status, id.offset + parts(bytes as usize));
         }
         conversation.with_headers(cx, status).map(Some)
     }

@@ -15,7 +15,9 @@ mod copies;
 mod expired;
 mod fanout;
 mod headers;
+mod inventory;
 mod keys;
+mod lifetimes;
 mod order;
 mod pace;
 mod page;
@@ -29,6 +31,7 @@ mod stall;
 mod summary;
 mod terms;
 mod transmit;
+mod uploads;
 
 use std::collections::VecDeque;
 use std::mem::take;
@@ -57,13 +60,14 @@ use calls::Calls;
 use conversation::{Conversation, Ended, Head};
 pub(crate) use expired::make_room;
 use fanout::Starts;
-pub use fanout::{BACKLOG_FULL, BEHIND_SHARED};
+pub use fanout::{BACKLOG_FULL, BEHIND_SHARED, SHARED_TOO_LARGE};
 pub use headers::HEADERS_DROPPED;
 use page::Page;
 pub use pipes::PipePosition;
 pub(crate) use repair::repair;
 pub use servers::MailLoad;
 pub(crate) use transmit::{OFFLINE, REDEPOSIT};
+pub(crate) use uploads::Uploads;
 
 /// An expiry that waits for the mail store is looked at this often.
 const RECALL_CHECK_MS: u64 = 250;
@@ -423,7 +427,14 @@ impl Outbox {
                 to
             }
             Input::ServerReady { is_ample } => {
-                self.handle_server_ready(cx, is_ample);
+                cx.peers.has_ample_server = is_ample;
+                self.wake();
+                return Ok(());
+            }
+            Input::Servers { ref servers, room } => {
+                cx.peers.servers.clone_from(servers);
+                cx.peers.server_room = room;
+                self.handle_servers(cx);
                 return Ok(());
             }
             Input::Copied { to, is_ample, .. } => {
@@ -442,8 +453,13 @@ impl Outbox {
                 self.note_answer(cx, to);
                 to
             }
+            Input::Result(to, token, ref outcome) => {
+                self.touched
+                    .extend(cx.peers.uploads.finish(token, outcome, cx.now.steady_ms));
+                to
+            }
             Input::Unreachable(to)
-            | Input::Result(to, ..)
+            | Input::Checked { to, .. }
             | Input::NotTransmitted(to, _)
             | Input::Withdrawn { to, .. }
             | Input::Confirmed(to, _)

@@ -13,7 +13,7 @@ const WINDOW_MAX: usize = 32;
 const LIMIT_MIN_BYTES: usize = 2 * BUNDLE_BYTES;
 
 /// A bundle that takes longer than this has mostly waited in queues, so less is put in flight.
-const QUEUED_MS: u64 = 5_000;
+pub(super) const QUEUED_MS: u64 = 5_000;
 
 /// The same on a path that applications share, where a message of one waits behind the bundles of
 /// another. It counts from the quickest round trip.

@@ -19,6 +19,12 @@ pub(super) struct Page {
 }
 
 impl Page {
+    pub(super) fn starts_below(&self, offset: u64) -> bool {
+        self.records
+            .first()
+            .is_some_and(|record| record.offset < offset)
+    }
+
     /// The size of the body that it shares, if any.
     pub(super) fn shared_bytes(&self) -> u64 {
         let stub = self.shared.and(self.records.first());

@@ -1,15 +1,14 @@
 //! Adapts a conversation's mail to servers, which can hold far more of it than the ring.
-//!
-//! A destination discards a bundle that does not follow the stored ones. A server must therefore have all the mail
-//! before a copy that it keeps, because the ring's holders may be asleep.
 
 use bytes::Bytes;
-use overlane_core::{Did, TransactionDigest};
+use overlane_core::TransactionDigest;
 
 use super::Outbox;
-use super::conversation::Conversation;
+use super::conversation::{Conversation, Deposit};
 use super::transmit::{Mode, SHARED_DEPOSITS};
+use super::uploads::WINDOW_MAX;
 use crate::machine::Context;
+use crate::rows::Stored;
 use crate::wire::{Parsed, Record};
 use crate::{BODY_MAX_BYTES, PART_BYTES};
 
@@ -59,13 +58,10 @@ impl Record {
 /// The volatile state of a conversation's copies.
 #[derive(Default)]
 pub(super) struct ServerMail {
-    /// The latest mails to the destination that a server has kept, and this node's servers at that time.
+    /// The latest mails to the destination that a server has kept.
     copied: Vec<TransactionDigest>,
-    servers: Vec<Did>,
-    /// Whether no server has kept the conversation's latest mail.
-    is_declined: bool,
-    /// Whether earlier mail has been deposited again for the servers.
-    has_redeposited: bool,
+    /// Whether a server has kept the conversation's latest mail. `None` if the servers have changed since.
+    pub(super) took_latest: Option<bool>,
     pub(super) fetch: Fetch,
 }
 
@@ -79,34 +75,26 @@ pub(super) enum Fetch {
 }
 
 impl ServerMail {
-    pub(super) fn note_copied(&mut self, digest: TransactionDigest, servers: &[Did]) {
+    pub(super) fn note_copied(&mut self, digest: TransactionDigest) {
         // The other conversations with the destination may each have a mail in flight.
-        if self.copied.len() >= crate::EPOCHS_MAX {
+        if self.copied.len() >= crate::EPOCHS_MAX + WINDOW_MAX {
             self.copied.remove(0);
         }
         self.copied.push(digest);
-        self.servers = servers.to_vec();
-    }
-
-    /// A server has become reachable, and may take what was declined.
-    pub(super) fn renew(&mut self) {
-        (self.is_declined, self.has_redeposited) = (false, false);
     }
 }
 
 impl Outbox {
-    /// Resumes the deposits. A server with room to spare also gets the mail that was written without a link.
-    pub(super) fn handle_server_ready(&mut self, cx: &mut Context, is_ample: bool) {
-        cx.peers.has_ample_server = is_ample;
+    /// Has every conversation with mail check what the servers have of it.
+    pub(super) fn handle_servers(&mut self, cx: &mut Context) {
+        cx.peers.uploads.restart();
         for conversation in self.conversations.values_mut() {
-            if is_ample
-                && conversation.progress().messages > 0
-                && !cx.linked.contains(&conversation.head.to)
-            {
-                conversation.deposit_elsewhere(cx.own);
+            if conversation.all_deposits().next().is_some() {
+                let has_server = cx.peers.servers_for(conversation.head.to).next().is_some();
+                conversation.tx.checks.restart(has_server);
+                self.touched.insert(conversation.head.to);
             }
         }
-        self.wake();
     }
 }
 
@@ -114,20 +102,18 @@ impl Conversation {
     /// Whether a server may take more of its mail than the ring would.
     pub(super) fn has_room_at_server(&self, cx: &Context) -> bool {
         cx.peers.has_ample_server
-            && !self.tx.at_server.is_declined
-            && self.progress().deposits.len() < COPIED_DEPOSITS_MAX
+            && self.tx.at_server.took_latest != Some(false)
+            && self.progress().deposits.len() + self.tx.mailing.len() < COPIED_DEPOSITS_MAX
     }
 
-    /// Follows a new deposit. If a server has it, the earlier mail that no server has is deposited again.
-    pub(super) fn complete_copies(&mut self, digest: TransactionDigest) {
-        let state = &mut self.tx.at_server;
-        state.is_declined = !std::mem::take(&mut state.copied).contains(&digest);
-        if state.is_declined || state.has_redeposited || !self.head.progress.capable {
-            return;
+    /// Notes a new deposit, and returns whether a server has kept it.
+    pub(super) fn note_deposit(&mut self, cx: &mut Context, deposit: &Deposit) -> Stored<bool> {
+        let is_copied = self.tx.at_server.copied.contains(&deposit.digest);
+        self.tx.at_server.took_latest = Some(is_copied);
+        if !(is_copied && self.confirm_copy(cx, deposit.first..deposit.end)?) {
+            self.tx.checks.schedule();
         }
-        let servers = std::mem::take(&mut state.servers);
-        self.tx.at_server.has_redeposited = self
-            .drop_deposit(|deposit| deposit.holds.iter().all(|hold| !servers.contains(&hold.by)));
+        Ok(is_copied)
     }
 
     /// Handles a live acknowledgement while the destination fetches a large backlog, which live bundles would duplicate.
@@ -156,8 +142,7 @@ impl Conversation {
 
     /// How much of a pending message other nodes hold as mail, or the destination has stored.
     pub(super) fn held_bytes(&self, cx: &Context, record: &Record) -> u64 {
-        let deposits = self.progress().deposits.iter().chain(&self.stranger.bundle);
-        let last = deposits.rev().find(|deposit| {
+        let last = self.all_deposits().rev().find(|deposit| {
             deposit.first < record.end() && deposit.holds.iter().any(|hold| hold.by != cx.own)
         });
         let parts = last.map_or(0, |deposit| deposit.end.saturating_sub(record.offset));

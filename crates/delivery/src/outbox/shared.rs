@@ -5,8 +5,10 @@
 //! outbox while any such page is pending, and then to the expired messages.
 
 use bytes::Bytes;
+use overlane_core::mail::MAIL_DATA_MAX_BYTES;
 use overlane_core::ordered::{OrderedMap, OrderedSet};
 
+use super::conversation::Conversation;
 use super::expired;
 use super::page::Page;
 use crate::codec::record;
@@ -17,8 +19,11 @@ use crate::wire::{Record, parts};
 /// Names a body and its fan-out.
 pub(super) type BodyId = [u8; 12];
 
-/// A larger shared body is never mailed, because holders would keep a copy for each recipient.
+/// A larger shared body is mailed only through a server, because holders keep a copy for each recipient.
 const MAILED_MAX_BYTES: u32 = 4_096;
+
+/// The copies for all recipients that still lack a body may take as much of a server's room as this many recipients have.
+const MAILBOXES_MAX: u64 = 2;
 
 record! {
     /// How many pages name a body.
@@ -49,8 +54,32 @@ impl Record {
         self.body.is_empty() && self.total_bytes > 0
     }
 
+    /// Whether it can be mailed whatever room the servers have.
     pub(super) fn is_mailable(&self) -> bool {
         !self.is_stub() || self.total_bytes <= MAILED_MAX_BYTES
+    }
+}
+
+impl Conversation {
+    /// Returns whether a page has a large shared body that a server has room for. Notes one that must wait here.
+    pub(super) fn review_shared(&mut self, cx: &mut Context, page: &Page) -> Stored<bool> {
+        let stub = page.records.first().filter(|record| !record.is_mailable());
+        let Some((stub, id)) = stub.zip(page.shared) else {
+            return Ok(false);
+        };
+        let room_bytes = cx
+            .peers
+            .server_room
+            .saturating_mul(MAILBOXES_MAX * MAIL_DATA_MAX_BYTES as u64);
+        let has_server = cx.peers.servers_for(self.head.to).next().is_some();
+        let fits =
+            has_server && find(cx, id)?.is_some_and(|body| body.bytes * body.pending <= room_bytes);
+        if fits {
+            self.unmailable.take_if(|offset| *offset == stub.start());
+        } else {
+            self.unmailable.get_or_insert(stub.start());
+        }
+        Ok(fits)
     }
 }
 

@@ -167,9 +167,11 @@ impl Conversation {
         if stranger.bundle.is_some() {
             // Mail that came before that bundle was out of order, and discarded.
             self.progress_mut().deposits.clear();
+            self.tx.checks.note_dropped(0);
         }
         self.progress_mut().capable = true;
-        (self.tx.singles, self.tx.mailing, self.tx.due_ms) = (Singles::default(), None, None);
+        (self.tx.singles, self.tx.due_ms) = (Singles::default(), None);
+        self.tx.mailing.clear();
     }
 
     /// Ends the messages that cannot be sent again and for which no receipt comes.
@@ -255,6 +257,7 @@ impl Conversation {
             && offline
             && !cx.linked.is_empty()
             && self.stranger.bundle.is_none()
+            && self.tx.mailing.is_empty()
             && !self.is_older(cx)?
         {
             self.mail_bundle(cx, 0)?;
@@ -290,8 +293,10 @@ impl Conversation {
         let misdated = cx.linked.is_empty() && cx.clock.is_behind();
         let holdable = fits && !misdated && self.may_deposit();
         self.tx.singles.needs_bundle |= !fits;
-        if !record.is_mailable() {
-            self.unmailable.get_or_insert(first);
+        if !record.is_mailable()
+            && let Some((_, page)) = self.page(cx, first)?
+        {
+            self.review_shared(cx, &page)?;
         }
         // A signed transaction would be one more copy of a shared body, so a linked node is asked first.
         let asks_first = record.is_stub() && self.linked && !self.is_older(cx)?;
@@ -597,8 +602,10 @@ impl Conversation {
                 let singles = &mut self.tx.singles;
                 (singles.online, singles.cautious, singles.answers) = (false, false, 0);
                 (self.tx.problem, self.tx.delayed_to) = (Some(OFFLINE), self.progress().next);
-                let deposit = self.deposit_for(span, *carrier, holds);
-                self.progress_mut().deposits.extend(deposit);
+                let deposit = Deposit::new(span, *carrier, holds);
+                self.note_deposit(cx, &deposit)?;
+                self.progress_mut().deposits.push(deposit);
+                self.find_lapse(cx)?;
             }
             &Outcome::Failed(crate::REFUSED) => {
                 self.finish_one(cx, span.first, SendState::Refused)?;

@@ -336,6 +336,12 @@ impl Conversation {
         terms.extend((listed > before).then_some((term_end, UNKNOWN)));
         terms.extend(self.terms.starts.get(listed..all).unwrap_or_default());
         let [_, skips] = self.split_skips();
+        let skips_max = match lives.first() {
+            _ if bundle.from == 0 => SKIPS_MAX,
+            // It may be the first to be stored. The lifetime of the earlier records takes the room of one skip.
+            Some(&(offset, _)) if offset < bundle.from && bundle.acked == 0 => SKIPS_MAX - 1,
+            _ => 0,
+        };
         Some(Lineage {
             base,
             low: self.progress().low,
@@ -345,10 +351,7 @@ impl Conversation {
             sent_ms: if lives.is_empty() { 0 } else { cx.now.wall_ms },
             lives,
             root: Some(self.head.epoch).filter(|root| *root != self.epoch()),
-            skips: match bundle.from {
-                0 => skips.to_vec(),
-                _ => Vec::new(),
-            },
+            skips: skips.iter().take(skips_max).copied().collect(),
         })
     }
 }

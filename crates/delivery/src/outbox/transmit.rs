@@ -10,16 +10,18 @@ use overlane_core::{Backoff, Did};
 
 use super::confirm::Standing;
 use super::conversation::{Conversation, Deposit, Progress};
-use super::headers::MailForm;
+use super::inventory::Checks;
+use super::lifetimes::Lifetimes;
 use super::pace::Window;
 use super::servers::{Fetch, ServerMail};
 use super::singles::Singles;
+use super::uploads::Mailing;
 use crate::lineage::{CHECKSUM_BIT, Proof};
 use crate::machine::{Context, UNTRACKED};
 use crate::rows::{Stored, Table};
 use crate::skip::Skip;
 use crate::wire::{Ack, Flow, Frame, Probe, Record};
-use crate::{Carrier, Hold, Input, Outcome, REMEMBERED_MS, Route, SendState};
+use crate::{Carrier, Input, Outcome, REMEMBERED_MS, Route, SendState};
 
 /// Silence before a probe, and between probes.
 const PROBE: Backoff = Backoff::new(1_000, 30_000);
@@ -115,10 +117,9 @@ pub(super) struct Transmitter {
     pub(super) skips: Vec<(Skip, u64)>,
     /// The destination's mails in other conversations, if this node has applications.
     pub(super) other_deposits: Option<usize>,
-    /// The one bundle that is being deposited, and its token.
-    pub(super) mailing: Option<(u64, Span)>,
-    /// Whether that bundle is a twin, and the end of the twins that holders keep.
-    mailing_twin: bool,
+    /// The bundles that are being deposited, in order.
+    pub(super) mailing: Vec<Mailing>,
+    /// The end of the twins that holders keep.
     pub(super) twinned_to: u64,
     /// Whether a probe was answered since messages became pending.
     pub(super) features_checked: bool,
@@ -126,6 +127,8 @@ pub(super) struct Transmitter {
     deposit_retries: u32,
     pub(super) singles: Singles,
     pub(super) at_server: ServerMail,
+    pub(super) checks: Checks,
+    pub(super) lifetimes: Lifetimes,
 }
 
 impl Transmitter {
@@ -152,14 +155,16 @@ impl Transmitter {
     /// Whether nothing more happens until the destination or the network changes.
     pub(super) fn is_stalled(&self) -> bool {
         self.problem.is_some()
-            && self.mailing.is_none()
+            && self.mailing.is_empty()
             && self.singles.busy.is_none()
             && matches!(self.mode, Mode::Blocked | Mode::Offline)
     }
 
     pub(super) fn next_due_ms(&self) -> Option<u64> {
         let singles = [self.singles.report_due_ms, self.singles.probe_due_ms];
-        let times = [self.due_ms, self.deposit_at_ms].into_iter().chain(singles);
+        let times = [self.due_ms, self.deposit_at_ms, self.checks.due_ms()]
+            .into_iter()
+            .chain(singles);
         times.flatten().min()
     }
 
@@ -197,7 +202,7 @@ impl Transmitter {
 
     /// Like [`hurry`](Self::hurry), for deposits too.
     pub(super) fn wake(&mut self) {
-        self.at_server.renew();
+        self.at_server.took_latest = None;
         self.forget_twins();
         self.hurry();
         (self.deposit_at_ms, self.deposit_retries) = (None, 0);
@@ -262,6 +267,7 @@ impl Conversation {
         self.in_doubt = cx.clock.is_unsettled()
             && (self.page(cx, 0)?).is_some_and(|(_, page)| cx.clock.seems_past(page.expires));
         self.withdraw_overdue(cx)?;
+        self.check_servers(cx);
         if !self.progress().capable {
             return self.transmit_singles(cx, due);
         }
@@ -336,46 +342,33 @@ impl Conversation {
             return Ok(());
         }
         self.tx.delayed_to = self.progress().next;
-        if !self.may_deposit() && !self.has_room_at_server(cx) {
-            return Ok(());
-        }
-        let from = self.progress().deposits.last().map_or(0, |last| last.end);
-        self.mail_bundle(cx, from.max(self.tx.expected))
+        self.upload(cx)
     }
 
     pub(super) fn may_deposit(&self) -> bool {
-        let own = self.progress().deposits.len();
+        let own = self.progress().deposits.len() + self.tx.mailing.len().saturating_sub(1);
         match self.tx.other_deposits {
             Some(others) => own == 0 || 2 * own + others < SHARED_DEPOSITS,
             None => own < DEPOSITS_MAX,
         }
     }
 
-    /// Deposits the pending records from offset `from` on, as many as one mail holds.
-    pub(super) fn mail_bundle(&mut self, cx: &mut Context, from: u64) -> Stored {
-        // A node without links holds its own mail, which a wrong clock would misdate.
-        let misdated = cx.linked.is_empty() && cx.clock.is_behind();
-        if self.tx.mailing.is_none()
-            && self.tx.deposit_at_ms.is_none()
-            && !misdated
-            && !self.copies.recalling
-            && let Some((draft, form)) = self.mailable_bundle(cx, from)?
-        {
-            let token = self.token_for(
-                cx,
-                draft.span.first..draft.span.end,
-                form == MailForm::Stripped,
-            );
-            (self.tx.mailing, self.tx.mailing_twin) =
-                (Some((token, draft.span)), form == MailForm::Twin);
-            self.send_bundle(cx, draft, token, Route::Mail);
-        }
-        Ok(())
-    }
-
     /// Forgets the first deposit that is `lost`. Bundles are accepted only in order, so the later
     /// ones must be deposited again too.
     pub(super) fn drop_deposit(&mut self, lost: impl Fn(&Deposit) -> bool) -> bool {
+        let mut early = self
+            .tx
+            .mailing
+            .iter()
+            .filter_map(|mailing| mailing.held.as_ref());
+        if early.any(&lost) {
+            self.tx.mailing.clear();
+        }
+        let first_lost = self.all_deposits().find(|deposit| lost(deposit));
+        if let Some(first) = first_lost.map(|deposit| deposit.first) {
+            self.tx.checks.note_dropped(first);
+            self.tx.lifetimes.note_dropped(first);
+        }
         if self.stranger.bundle.take_if(|it| lost(it)).is_some() {
             (self.stranger.changed, self.tx.twinned_to) = (true, 0);
             return true;
@@ -387,7 +380,7 @@ impl Conversation {
         let progress = self.progress_mut();
         if progress.capable {
             progress.deposits.truncate(index);
-            self.tx.mailing = None;
+            self.tx.mailing.clear();
         } else {
             progress.deposits.remove(index);
         }
@@ -538,7 +531,7 @@ impl Conversation {
         }
         // Live bundles that did not open go unacknowledged, which the next probe reveals.
         self.forget_deposits();
-        self.tx.mailing = None;
+        self.tx.mailing.clear();
         self.tx.wake();
     }
 
@@ -547,11 +540,17 @@ impl Conversation {
             self.seal_again(cx, has_queue);
             return Ok(());
         }
-        if let Input::Copied {
-            digest, servers, ..
-        } = input
+        if let Input::Copied { digest, .. } = input {
+            self.tx.at_server.note_copied(*digest);
+        }
+        if let Input::Checked {
+            server,
+            token,
+            stock,
+            ..
+        } = *input
         {
-            self.tx.at_server.note_copied(*digest, servers);
+            return self.handle_stock(cx, server, token, stock);
         }
         if let Input::NotAHolder(_) = input {
             self.deposit_elsewhere(cx.own);
@@ -566,13 +565,8 @@ impl Conversation {
             self.tx.defer_deposit(cx);
         }
         if let Input::Result(_, token, outcome) = input
-            && let Some((_, span)) = self.tx.mailing.take_if(|it| it.0 == *token)
+            && self.handle_mailed(cx, *token, outcome)?
         {
-            match outcome {
-                Outcome::Held(..) if self.tx.mailing_twin => self.tx.twinned_to = span.end,
-                Outcome::Held(carrier, holds) => self.note_mailed(cx, span, *carrier, holds),
-                _ => self.tx.defer_deposit(cx),
-            }
             return Ok(());
         }
         if !self.progress().capable {
@@ -609,32 +603,6 @@ impl Conversation {
             }
             _ => {}
         }
-    }
-
-    fn note_mailed(&mut self, cx: &mut Context, span: Span, carrier: Carrier, holds: &[Hold]) {
-        if let Some(offset) = span.alone.filter(|_| self.progress().capable) {
-            self.note_carrier(cx, offset, carrier);
-        }
-        match self.deposit_for(span, carrier, holds) {
-            Some(deposit) if self.progress().capable => self.progress_mut().deposits.push(deposit),
-            deposit => (self.stranger.bundle, self.stranger.changed) = (deposit, true),
-        }
-        self.complete_copies(carrier.digest);
-    }
-
-    /// `None` if all of its messages have ended meanwhile.
-    pub(super) fn deposit_for(
-        &self,
-        Span { first, end, .. }: Span,
-        carrier: Carrier,
-        holds: &[Hold],
-    ) -> Option<Deposit> {
-        (end > self.progress().low).then(|| Deposit {
-            first,
-            end,
-            digest: carrier.digest,
-            holds: holds.to_vec(),
-        })
     }
 
     pub(super) fn note_carrier(&self, cx: &mut Context, offset: u64, carrier: Carrier) {

@@ -154,6 +154,12 @@ impl Sender {
         self.holdable.contains(&id)
     }
 
+    /// Whether a holder has reported that its destination took this mail.
+    pub(super) fn is_taken(&self, digest: &TransactionDigest) -> bool {
+        let end = self.held.get(digest).and_then(|mail| mail.end);
+        end.is_some_and(|end| end.kind == OutcomeKind::Taken)
+    }
+
     pub(super) fn sending(&self) -> usize {
         self.asked.len() + self.sending.len() + self.recording.len()
     }

@@ -117,6 +117,7 @@ impl Peer {
         for remote in self.linked_peers() {
             self.services.delivery.report(Input::Linked(remote));
         }
+        self.mail_service(now).report_servers();
         // Holders still have the mail that was refused meanwhile.
         self.fetch(now);
     }

@@ -15,7 +15,7 @@ use overlane_core::replay::DELIVERY_NAMESPACE;
 use overlane_core::ring::WhyUnreachable;
 use overlane_core::transaction::Message;
 use overlane_core::{Class, Did};
-use overlane_delivery::wire::Withdrawal;
+use overlane_delivery::wire::{Inventory, Withdrawal};
 use overlane_delivery::{Action, Input, Route};
 use overlane_policy::membership::Gate;
 use overlane_relay::inbox::OutcomeKind;
@@ -156,6 +156,8 @@ impl DeliveryContext<'_> {
             } => {
                 if let Some(withdrawal) = Withdrawal::decode(&frame) {
                     self.withdraw(to, token, withdrawal);
+                } else if let Some(inventory) = Inventory::decode(&frame) {
+                    self.check_copies(to, token, inventory);
                 } else if route != Route::Control || !self.send_link_ack(to, &frame) {
                     self.send_frame(to, token, &frame, route);
                 }

@@ -4,7 +4,7 @@ use overlane_core::mail::{HoldProof, REMOVAL_DIGESTS_MAX};
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
 use overlane_core::{Did, TransactionDigest};
 
-use super::bounds::{LISTING_MAX, REQUESTED_MAX, SERVERS_MAX};
+use super::bounds::{COPIES_MAX, LISTING_MAX, REQUESTED_MAX, SERVERS_MAX};
 
 /// The frame's kind, which follows that of a [`Discard`](super::Discard), and its version.
 const KIND: u64 = 7;
@@ -88,9 +88,32 @@ pub enum CopyFrame {
     Recipients(Vec<Did>),
     /// Tells another server that this recipient has rejected these mails.
     Discarded(Did, Vec<TransactionDigest>),
+    /// Asks a server for the first of the sender's mails that it lacks.
+    Check {
+        /// Returned in the answer.
+        nonce: u64,
+        /// The mails' destination.
+        recipient: Did,
+        /// The [short digest](Self::short_digest) of each mail.
+        mails: Vec<u64>,
+    },
+    /// Answers `Check`.
+    Checked {
+        /// The request's nonce.
+        nonce: u64,
+        /// The first mail that the server neither keeps nor knows to be taken.
+        missing: Option<u64>,
+        /// Whether it would take more mail for that recipient.
+        has_room: bool,
+    },
 }
 
 impl CopyFrame {
+    /// The first 8 bytes of a digest, with which all of a recipient's copies fit in one `Check`.
+    pub fn short_digest(digest: TransactionDigest) -> u64 {
+        u64::from_be_bytes(digest.0.first_chunk().copied().unwrap_or_default())
+    }
+
     /// Encodes the frame.
     pub fn to_bytes(&self) -> Vec<u8> {
         to_vec(self)
@@ -133,6 +156,26 @@ impl Encode for CopyFrame {
             Self::Compare(owner) => writer.array(2).uint(10).value(owner),
             Self::Recipients(owners) => writer.array(2).uint(11).list(owners),
             Self::Discarded(owner, digests) => writer.array(3).uint(12).value(owner).list(digests),
+            Self::Check {
+                nonce,
+                recipient,
+                mails,
+            } => writer
+                .array(4)
+                .uint(13)
+                .uint(*nonce)
+                .value(recipient)
+                .list(mails),
+            Self::Checked {
+                nonce,
+                missing,
+                has_room,
+            } => writer
+                .array(4)
+                .uint(14)
+                .uint(*nonce)
+                .value(missing)
+                .value(has_room),
         };
     }
 }
@@ -173,6 +216,16 @@ impl<'a> Decode<'a> for CopyFrame {
             (10, 2) => Self::Compare(reader.value()?),
             (11, 2) => Self::Recipients(reader.list(LISTING_MAX)?),
             (12, 3) => Self::Discarded(reader.value()?, reader.list(REMOVAL_DIGESTS_MAX)?),
+            (13, 4) => Self::Check {
+                nonce: reader.uint()?,
+                recipient: reader.value()?,
+                mails: reader.list(COPIES_MAX as usize)?,
+            },
+            (14, 4) => Self::Checked {
+                nonce: reader.uint()?,
+                missing: reader.value()?,
+                has_room: reader.value()?,
+            },
             _ => return Err(Reader::invalid(at, "copy frame")),
         })
     }
@@ -228,5 +281,22 @@ mod tests {
         assert_eq!(CopyFrame::from_bytes(&bytes), Ok(get(REQUESTED_MAX)));
         assert!(crate::inbox::Frame::from_bytes(&bytes).is_err());
         assert!(CopyFrame::from_bytes(&get(REQUESTED_MAX + 1).to_bytes()).is_err());
+        let check = |count| CopyFrame::Check {
+            nonce: 1,
+            recipient: Did([2; 20]),
+            mails: vec![u64::MAX; count],
+        };
+        let most = COPIES_MAX as usize;
+        assert_eq!(
+            CopyFrame::from_bytes(&check(most).to_bytes()),
+            Ok(check(most))
+        );
+        assert!(CopyFrame::from_bytes(&check(most + 1).to_bytes()).is_err());
+        let checked = CopyFrame::Checked {
+            nonce: 1,
+            missing: Some(2),
+            has_room: true,
+        };
+        assert_eq!(checked.to_bytes(), [0x83, 7, 1, 0x84, 14, 1, 2, 0xf5]);
     }
 }

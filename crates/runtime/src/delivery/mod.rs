@@ -38,8 +38,8 @@ pub use overlane_delivery::{
     DELAY_MAX_MS, DeliveryError, Depth, DestinationStats, Disposition, Filter, Grant, Hold,
     KEY_MAX_BYTES, LEASES_MAX, LeaseToken, MailInfo, MessageId, MessageInfo, Nack, NewMessage,
     Outlook, QueueCounters, QueueLimits, QueueStats, QueueStore, QueuedMessage, REASON_MAX_BYTES,
-    REFUSED, REMEMBERED_MS, RETRIES_MAX, Row, SendState, SendStatus, Source, TTL_DEFAULT_MS,
-    TTL_MAX_MS, Tally, Until, mark_restored,
+    REFUSED, REMEMBERED_MS, RETRIES_MAX, Row, SHARED_TOO_LARGE, SendState, SendStatus, Source,
+    TTL_DEFAULT_MS, TTL_MAX_MS, Tally, Until, mark_restored,
 };
 pub use overlane_delivery::{Activity, ConsumerActivity, ConsumerId, RunningJob};
 pub use overlane_delivery::{

@@ -17,11 +17,38 @@ impl ReceiveQueue {
         self.intake.unplaced.conclude(cx);
     }
 
+    /// Stores a mailed bundle, and returns the replies in it. Missing mail before it is skipped once that has expired.
+    pub(crate) fn take_mail(
+        &mut self,
+        cx: &mut Context,
+        arrival: &Arrival,
+        (mut bundle, mut lineage): (Bundle, Lineage),
+    ) -> Stored<Vec<Record>> {
+        // The chain is tried first, because the earlier mail may have moved to another epoch.
+        let mut replies = self.place_mail(cx, arrival, (bundle.clone(), lineage.clone()))?;
+        let age_ms = lineage.age_ms(&arrival.source);
+        let follows_expired = lineage
+            .life_before(bundle.from)
+            .is_some_and(|left_ms| left_ms <= age_ms);
+        if follows_expired && self.intake.unplaced.current.take().is_some() {
+            // A large message that began in the missing mail has expired too.
+            bundle
+                .records
+                .retain(|record| record.start() >= bundle.from);
+            if let Some(first) = bundle.records.first() {
+                lineage.low = first.offset;
+                bundle.from = 0;
+                replies.extend(self.place_mail(cx, arrival, (bundle, lineage))?);
+            }
+        }
+        Ok(replies)
+    }
+
     /// Stores a mailed bundle with [`take_bundle`](Self::take_bundle), and returns the replies in it.
     ///
     /// If the bundle conflicts with its epoch's history, this moves it to the epoch that its sender would choose, and
     /// tries again. Every epoch that was tried sends an acknowledgement, from which the sender derives the same moves.
-    pub(crate) fn take_mail(
+    fn place_mail(
         &mut self,
         cx: &mut Context,
         arrival: &Arrival,

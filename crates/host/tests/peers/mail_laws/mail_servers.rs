@@ -10,6 +10,7 @@ use overlane_peer::driver::{LinkOrigin, RoutingOptions};
 use overlane_peer::membership::{Gate, Membership};
 use overlane_peer::policy::Policies;
 use overlane_relay::inbox::bounds::{COPIES_MAX, INBOX_MAILS};
+use overlane_relay::log::{LogId, LogStore};
 
 use super::{MINUTE_MS, arrived, behind, letters};
 use crate::mesh::{Mesh, NETWORK};
@@ -303,6 +304,40 @@ fn a_copy_brings_the_mail_that_was_sent_while_its_server_was_down() {
     team.dial(team.ann, team.servers[0]);
     team.run(MINUTE_MS);
     team.send(&notes(3)[2..]);
+    team.sleep();
+    assert_eq!(team.morning(), notes(3));
+}
+
+#[test]
+fn law_a_server_gets_the_mail_that_it_has_missed_or_lost() {
+    let mut team = Team::new(3, 1, |_| ());
+    let server = team.servers[0];
+    team.send(&notes(2));
+    let ben = team.mesh.nodes[BEN].did;
+    let now_ms = team.mesh.now(server).wall_ms;
+    let inboxes = team.mesh.nodes[server].mail.keeper().inboxes();
+    let log = LogId::copies(&ben);
+    let lost = inboxes
+        .logs()
+        .store()
+        .entries(&log, 0, usize::MAX)
+        .unwrap()
+        .pop()
+        .unwrap();
+    inboxes.logs().remove(&log, &lost.id).unwrap();
+    inboxes.flush(now_ms).unwrap();
+    let mut copies = Vec::new();
+    for written in [&[][..], &notes(3)[2..], &[]] {
+        team.stop(&[server]);
+        team.run(10_000);
+        team.send(written);
+        let before = team.mesh.mail_of(team.ann).counters.held;
+        team.start(server);
+        team.dial(team.ann, server);
+        team.run(20_000);
+        copies.push(team.mesh.mail_of(team.ann).counters.held - before);
+    }
+    assert_eq!(copies, [1, 1, 0]);
     team.sleep();
     assert_eq!(team.morning(), notes(3));
 }

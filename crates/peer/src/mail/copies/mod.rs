@@ -2,8 +2,9 @@
 //!
 //! A sender gives a copy to one server (`sender::copy`), which replicates it to the others (`overlane_mailstore`). A
 //! recipient requests a listing from each of its servers (`servers`), and fetches each copy once, in order (`fetch`).
-//! This file routes their frames.
+//! The sender verifies its copies with `checks`. This file routes their frames.
 
+mod checks;
 mod fetch;
 mod servers;
 
@@ -24,6 +25,8 @@ pub(super) struct Copies {
     is_disabled: bool,
     pub(super) servers: servers::Servers,
     pub(super) fetch: fetch::Fetch,
+    /// By nonce and server.
+    checks: OrderedMap<(u64, Did), checks::Check>,
     /// On a server, the number of copies for each recipient that has any.
     pub(super) held: OrderedMap<Did, u64>,
 }
@@ -74,7 +77,9 @@ impl MailContext<'_> {
 
     /// Returns whether the mail store must process the frame.
     fn handle_copy_frame(&mut self, from: Did, frame: CopyFrame) -> bool {
+        self.note_check_answer(from, &frame);
         match frame {
+            CopyFrame::Checked { .. } => {}
             CopyFrame::Kept(proof) => self.handle_copy_kept(from, *proof),
             CopyFrame::Declined { digest, is_full } => {
                 self.handle_copy_declined(from, digest, is_full)

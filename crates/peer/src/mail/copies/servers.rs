@@ -40,6 +40,8 @@ pub(in crate::mail) struct Servers {
     /// Whether routing may name other servers now, and when it may do so next.
     is_outdated: bool,
     review_ms: Option<u64>,
+    /// The servers that the outbox knows.
+    reported: OrderedSet<Did>,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -70,8 +72,8 @@ struct Server {
     is_stale: bool,
     /// Whether its last listing named any copy.
     has_copies: bool,
-    /// Whether it is configured for more mail than the ring holds.
-    is_ample: bool,
+    /// How many copies it keeps for a recipient.
+    room: u64,
     /// The deadline of its next answer, or the end of its backoff.
     due_ms: Option<u64>,
     waiting_since_ms: u64,
@@ -104,8 +106,11 @@ impl Servers {
         self.has_status(node, Status::Unsupported)
     }
 
+    /// Whether a server is configured for more mail than the ring holds.
     pub(in crate::mail) fn is_ample(&self, node: Did) -> bool {
-        self.all.get(&node).is_some_and(|server| server.is_ample)
+        self.all
+            .get(&node)
+            .is_some_and(|server| server.room > INBOX_MAILS)
     }
 
     /// The servers that answer, the preferred one first.
@@ -184,6 +189,7 @@ impl MailContext<'_> {
             server.is_stale |= (lists || has_offered) && server.status != Status::Unsupported;
         }
         self.notify_store(&CopyNote::Servers(order));
+        self.update_outbox(false);
         self.request_listings();
     }
 
@@ -205,6 +211,7 @@ impl MailContext<'_> {
             };
             copies.fetch.cancel_requests(remote);
             self.retry_copies(Some(remote));
+            self.update_outbox(true);
         }
     }
 
@@ -227,6 +234,7 @@ impl MailContext<'_> {
         self.notify_store(&CopyNote::Silent(node));
         self.abandon_copies(node);
         self.retry_copies(Some(node));
+        self.update_outbox(false);
     }
 
     /// Asks the servers whose state is unknown, because a mail needs one.
@@ -341,7 +349,10 @@ impl MailContext<'_> {
         });
         (server.status, server.due_ms, server.retries) = (Status::Ready, None, 0);
         server.has_copies = !listing.items.is_empty() || listing.after.is_some();
-        server.is_ample = listing.terms.mails > INBOX_MAILS;
+        server.room = match listing.terms.mails {
+            0 => INBOX_MAILS,
+            mails => mails.min(COPIES_MAX),
+        };
         if !was_ready {
             self.report_servers();
             self.retry_copies(None);
@@ -372,10 +383,30 @@ impl MailContext<'_> {
     }
 
     /// Lets the outbox resume the mail that waits for a server.
-    fn report_servers(&mut self) {
+    pub(crate) fn report_servers(&mut self) {
         let servers = &self.view().copies.servers;
         let is_ample = servers.ready().any(|node| servers.is_ample(node));
         self.queues_mut().report(Input::ServerReady { is_ample });
+        self.update_outbox(true);
+    }
+
+    /// Makes the outbox check its copies, if the servers have changed or one of them may have restarted.
+    fn update_outbox(&mut self, may_have_restarted: bool) {
+        let copies = &mut self.state().copies;
+        let mut usable = OrderedSet::new();
+        let mut room = 0;
+        for (&node, server) in &copies.servers.all {
+            if matches!(server.status, Status::Unknown | Status::Ready) {
+                usable.insert(node);
+                room = server.room.max(room);
+            }
+        }
+        if may_have_restarted || !usable.iter().eq(&copies.servers.reported) {
+            let servers = usable.iter().copied().collect();
+            copies.servers.reported = usable;
+            copies.checks.clear();
+            self.queues_mut().report(Input::Servers { servers, room });
+        }
     }
 
     /// Tells the outbox that a server keeps the mail whose result follows.

@@ -8,6 +8,7 @@ use overlane_core::transaction::{Message, Payload};
 use overlane_core::wire::link_frame::LinkFrame;
 use overlane_core::{Class, Did, TransactionDigest, TxId};
 use overlane_delivery::Carrier;
+use overlane_delivery::wire::Inventory;
 use overlane_mailstore::Recall;
 
 use super::attach;
@@ -119,6 +120,12 @@ impl DeliveryContext<'_> {
 
     pub(crate) fn recall_mail(&mut self, recall: &Recall) {
         self.peer.mail_service(self.now).recall(recall);
+    }
+
+    pub(crate) fn check_copies(&mut self, to: Did, token: u64, inventory: Inventory) {
+        self.peer
+            .mail_service(self.now)
+            .check_copies(to, token, inventory);
     }
 
     pub(crate) fn note_delivered(&mut self, digest: TransactionDigest) {

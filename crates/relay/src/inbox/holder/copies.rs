@@ -4,14 +4,14 @@
 
 use overlane_core::identity::{Signer, Verified};
 use overlane_core::mail::{MAIL_LIFE_DEFAULT_MS, MAIL_LIFE_MAX_MS};
-use overlane_core::ordered::OrderedMap;
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::transaction::Payload;
 use overlane_core::wire::cbor::Reader;
 use overlane_core::{Did, TransactionDigest};
 
 use super::{Inboxes, OWNER_ROWS, Result, row};
 use crate::inbox::bounds::{COPIES_MAX, INBOX_MAILS, LISTING_MAX};
-use crate::inbox::{CopyTerms, Listed, Listing, OutcomeKind};
+use crate::inbox::{CopyFrame, CopyTerms, Listed, Listing, OutcomeKind};
 use crate::log::{
     Entry, EnvelopeId, LogId, LogStore, LogsError, Peer, Refusal, Rules, SEPARATE_SLOT, mail_id,
 };
@@ -190,6 +190,44 @@ impl<S: LogStore> Inboxes<S> {
             next: items.last().copied().filter(|_| has_more),
             items,
         })
+    }
+
+    /// The first of an origin's `mails` that is neither kept nor known to be taken, and whether there is room for more.
+    pub fn check_copies(
+        &mut self,
+        owner: &Did,
+        origin: Did,
+        mails: &[u64],
+        now_ms: u64,
+    ) -> Result<(Option<u64>, bool), S> {
+        let entries = self.entries(&LogId::copies(owner))?;
+        let mut present = OrderedSet::new();
+        for entry in &entries {
+            if entry.author == origin && entry.expires_ms >= now_ms {
+                present.insert(CopyFrame::short_digest(TransactionDigest(entry.id.0)));
+            }
+        }
+        let room = match self.copy_terms().mails {
+            0 => self.logs.rules().retention.entries,
+            mails => mails,
+        };
+        let reserve = if present.len() as u64 >= INBOX_MAILS {
+            room / RESERVE_ONE_IN
+        } else {
+            0
+        };
+        for outcome in self
+            .outcomes
+            .get(&origin)
+            .into_iter()
+            .flat_map(OrderedMap::values)
+        {
+            if outcome.kind == OutcomeKind::Taken {
+                present.insert(CopyFrame::short_digest(outcome.digest));
+            }
+        }
+        let missing = mails.iter().copied().find(|mail| !present.contains(mail));
+        Ok((missing, (entries.len() as u64) < room - reserve))
     }
 
     /// A durable copy, as held mail.

@@ -1,0 +1,231 @@
+//! Keeps the copies at servers complete.
+//!
+//! Whenever the servers change, or a deposit is not known to continue their copies, the conversation asks each server for
+//! the first mail that it lacks. Servers replicate among themselves, so it deposits again only what the best one lacks.
+//!
+//! Invariant: a message counts as being at a server only if one has confirmed it and every pending message before it.
+
+use std::ops::Range;
+
+use overlane_core::Did;
+
+use super::conversation::{Conversation, Deposit};
+use super::transmit::REDEPOSIT;
+use crate::machine::Context;
+use crate::rows::Stored;
+use crate::wire::Inventory;
+use crate::{Action, Route, Stock};
+
+/// How often mail is deposited again without success before the servers change. Each time costs room on the ring.
+const REPAIRS_MAX: u32 = 2;
+
+/// A conversation's volatile knowledge of what the servers have.
+#[derive(Default)]
+pub(super) struct Checks {
+    /// A server has every pending record below this offset.
+    confirmed_to: u64,
+    next: Option<Start>,
+    running: Option<Check>,
+    repairs: u32,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Start {
+    Now,
+    AfterUploads,
+}
+
+struct Check {
+    token: u64,
+    /// The end of the deposits that it covers.
+    end: u64,
+    awaited: Vec<Did>,
+    /// Whether a server that has answered would take the missing mail.
+    has_room: bool,
+    due_ms: u64,
+    tries: u32,
+}
+
+impl Checks {
+    /// Follows a change of the servers. While none is reachable, their earlier answers stand.
+    pub(super) fn restart(&mut self, has_server: bool) {
+        *self = Self {
+            confirmed_to: if has_server { 0 } else { self.confirmed_to },
+            next: Some(Start::Now),
+            ..Self::default()
+        };
+    }
+
+    pub(super) fn schedule(&mut self) {
+        self.next.get_or_insert(Start::AfterUploads);
+    }
+
+    pub(super) fn note_dropped(&mut self, first: u64) {
+        self.confirmed_to = self.confirmed_to.min(first);
+        if self.running.take().is_some() {
+            self.schedule();
+        }
+    }
+
+    pub(super) fn due_ms(&self) -> Option<u64> {
+        self.running.as_ref().map(|check| check.due_ms)
+    }
+
+    /// Whether an answer is about to show if the sender may leave.
+    pub(super) fn expects_answer(&self) -> bool {
+        self.running.as_ref().is_some_and(|check| check.tries <= 1)
+    }
+}
+
+impl Conversation {
+    /// Notes that a server has these offsets. Returns `false` if an earlier pending record is unconfirmed.
+    pub(super) fn confirm_copy(&mut self, cx: &mut Context, offsets: Range<u64>) -> Stored<bool> {
+        let confirmed_to = self.tx.checks.confirmed_to;
+        if offsets.start > confirmed_to
+            && self
+                .record(cx, confirmed_to)?
+                .is_some_and(|record| record.offset < offsets.start)
+        {
+            return Ok(false);
+        }
+        self.tx.checks.confirmed_to = confirmed_to.max(offsets.end);
+        if offsets.end >= self.progress().next {
+            self.tx.checks.repairs = 0;
+        }
+        Ok(true)
+    }
+
+    /// Until when a server can deliver a deposit without this node, in Unix milliseconds.
+    pub(super) fn server_until_ms(&self, deposit: &Deposit) -> Option<u64> {
+        let lapse_ms = self.tx.lifetimes.lapse_ms.unwrap_or(u64::MAX);
+        (deposit.end <= self.tx.checks.confirmed_to).then(|| deposit.until_ms().min(lapse_ms))
+    }
+
+    /// The deposits up to offset `end`, in order.
+    fn deposits_to(&self, end: u64) -> Vec<&Deposit> {
+        let mut deposits = Vec::new();
+        for deposit in self.all_deposits().filter(|deposit| deposit.end <= end) {
+            // Only single transactions can be out of order.
+            let index =
+                deposits.partition_point(|earlier: &&Deposit| earlier.first <= deposit.first);
+            deposits.insert(index, deposit);
+        }
+        deposits
+    }
+
+    /// Starts or repeats the check that is due.
+    pub(super) fn check_servers(&mut self, cx: &mut Context) {
+        let to = self.head.to;
+        let checks = &mut self.tx.checks;
+        let may_start = |start: &mut Start| *start == Start::Now || self.tx.mailing.is_empty();
+        let needs_servers = !self.linked && !cx.linked.is_empty();
+        if needs_servers && checks.running.is_none() && checks.next.take_if(may_start).is_some() {
+            let awaited = Vec::from_iter(cx.peers.servers_for(to));
+            let end = self
+                .all_deposits()
+                .map(|deposit| deposit.end)
+                .max()
+                .unwrap_or(0);
+            if !awaited.is_empty() && end > self.tx.checks.confirmed_to {
+                let token = cx.token();
+                self.tx.checks.running = Some(Check {
+                    token,
+                    end,
+                    awaited,
+                    has_room: false,
+                    due_ms: 0,
+                    tries: 0,
+                });
+            }
+        }
+        let running = &mut self.tx.checks.running;
+        let Some(mut check) = running.take_if(|check| check.due_ms <= cx.now.steady_ms) else {
+            return;
+        };
+        if check.has_room {
+            // The other servers may be down.
+            return self.repair_copies();
+        }
+        check.due_ms = cx.after(REDEPOSIT.next_ms(&mut check.tries));
+        let inventory = Inventory {
+            servers: check.awaited.clone(),
+            mails: self
+                .deposits_to(check.end)
+                .iter()
+                .map(|deposit| deposit.digest)
+                .collect(),
+        };
+        cx.act(Action::Send {
+            to,
+            token: check.token,
+            frame: inventory.encode(),
+            route: Route::Control,
+        });
+        self.tx.checks.running = Some(check);
+    }
+
+    /// Takes a server's answer.
+    pub(super) fn handle_stock(
+        &mut self,
+        cx: &mut Context,
+        server: Did,
+        token: u64,
+        stock: Stock,
+    ) -> Stored {
+        let Some(mut check) = self.tx.checks.running.take_if(|check| check.token == token) else {
+            return Ok(());
+        };
+        let deposits = self.deposits_to(check.end);
+        let (missing, has_room) = match stock {
+            Stock::Complete => (None, false),
+            Stock::Lacks { first, has_room } => {
+                let missing = deposits.iter().position(|deposit| deposit.digest == first);
+                if missing.is_none() {
+                    // Its messages have ended meanwhile, and the answer says nothing about the later ones.
+                    self.tx.checks.schedule();
+                    return Ok(());
+                }
+                (missing, has_room)
+            }
+            Stock::Unknown => {
+                let lacks_receipt = |deposit: &&Deposit| {
+                    deposit
+                        .holds
+                        .iter()
+                        .all(|hold| !cx.peers.servers.contains(&hold.by))
+                };
+                let has_room = self
+                    .tx
+                    .at_server
+                    .took_latest
+                    .unwrap_or(cx.peers.has_ample_server);
+                (deposits.iter().position(lacks_receipt), has_room)
+            }
+        };
+        let present = deposits.iter().take(missing.unwrap_or(usize::MAX));
+        for offsets in Vec::from_iter(present.map(|deposit| deposit.first..deposit.end)) {
+            self.confirm_copy(cx, offsets)?;
+        }
+        check.awaited.retain(|other| *other != server);
+        check.has_room |= has_room;
+        match missing {
+            None => {}
+            Some(_) if !check.awaited.is_empty() => self.tx.checks.running = Some(check),
+            Some(_) if check.has_room => self.repair_copies(),
+            // No server takes it, but the ring may take what was written without a link.
+            Some(_) if self.tx.at_server.took_latest.is_none() => self.deposit_elsewhere(cx.own),
+            Some(_) => {}
+        }
+        self.find_lapse(cx)
+    }
+
+    /// Deposits again what no server has confirmed.
+    fn repair_copies(&mut self) {
+        let confirmed_to = self.tx.checks.confirmed_to;
+        if self.tx.checks.repairs < REPAIRS_MAX {
+            self.tx.checks.repairs += 1;
+            while self.drop_deposit(|deposit| deposit.end > confirmed_to) {}
+            self.tx.wake();
+        }
+    }
+}

@@ -1,0 +1,170 @@
+//! An outbox whose server answers only when the test says so.
+
+use overlane_delivery::wire::{Frame, Inventory};
+use overlane_delivery::*;
+
+use crate::node::carrier;
+use crate::pair::{B, DAY_MS, HOLDER, Pair};
+
+/// A mail in flight: its token, and its first offset, from which its digest is derived.
+type Upload = (u64, u64);
+
+fn team(room: u64) -> Pair {
+    let mut pair = Pair::introduced();
+    pair.a.input(Input::Linked(HOLDER));
+    pair.a.input(Input::Servers {
+        servers: vec![HOLDER],
+        room,
+    });
+    pair
+}
+
+fn uploads(pair: &mut Pair) -> Vec<Upload> {
+    pair.a.input(Input::Unreachable(B));
+    let mut uploads = Vec::new();
+    for action in std::mem::take(&mut pair.a.actions) {
+        if let Action::Send {
+            token,
+            frame,
+            route: Route::Mail,
+            ..
+        } = action
+            && let Ok(Frame::Bundle(bundle)) = Frame::decode(&frame)
+        {
+            uploads.push((token, bundle.records[0].offset));
+        }
+    }
+    uploads
+}
+
+fn keep(pair: &mut Pair, (token, offset): Upload) {
+    let carrier = carrier(offset);
+    let hold = Hold {
+        by: HOLDER,
+        until_ms: pair.a.now.wall_ms + 7 * DAY_MS,
+    };
+    pair.a.input(Input::Copied {
+        to: B,
+        digest: carrier.digest,
+        servers: vec![HOLDER],
+        is_ample: true,
+    });
+    pair.a
+        .input(Input::Result(B, token, Outcome::Held(carrier, vec![hold])));
+}
+
+/// Keeps every mail after this round trip, and returns how many each round had.
+fn keep_all(pair: &mut Pair, round_trip_ms: u64) -> Vec<usize> {
+    let mut rounds = Vec::new();
+    loop {
+        let round = uploads(pair);
+        if round.is_empty() {
+            return rounds;
+        }
+        rounds.push(round.len());
+        pair.a.pass(round_trip_ms);
+        round.into_iter().for_each(|upload| keep(pair, upload));
+    }
+}
+
+/// Links to the server again, and returns the token of the check that follows.
+fn relink(pair: &mut Pair) -> Option<u64> {
+    pair.a.actions.clear();
+    pair.a.input(Input::Servers {
+        servers: vec![HOLDER],
+        room: 4_096,
+    });
+    pair.a.actions.iter().find_map(|action| match action {
+        Action::Send { token, frame, .. } => Inventory::decode(frame).map(|_| *token),
+        _ => None,
+    })
+}
+
+#[test]
+fn an_upload_fills_a_distant_line_and_spares_a_slow_one() {
+    for (round_trip_ms, window) in [(300, 24), (20_000, 2)] {
+        let mut pair = team(4_096);
+        let id = pair.send([vec![7; 80 * PART_BYTES]])[0];
+        let rounds = keep_all(&mut pair, round_trip_ms);
+        assert_eq!(
+            (rounds.iter().sum(), rounds.iter().max()),
+            (80, Some(&window))
+        );
+        assert!(pair.a.status(id).server_until_ms.is_some());
+    }
+}
+
+#[test]
+fn law_a_message_is_not_held_while_an_earlier_part_is_missing() {
+    let mut pair = team(4_096);
+    let id = pair.send([vec![7; 3 * PART_BYTES]])[0];
+    let first = uploads(&mut pair)[0];
+    keep(&mut pair, first);
+    let rest = uploads(&mut pair);
+    keep(&mut pair, rest[1]);
+    assert_eq!(pair.a.status(id).state, SendState::Queued);
+    pair.a.input(Input::Result(
+        B,
+        rest[0].0,
+        Outcome::Failed("inbox/not_held"),
+    ));
+    pair.a.pass(5_000);
+    assert_eq!(keep_all(&mut pair, 10), [1, 1]);
+    assert_eq!(pair.a.status(id).state, SendState::Held);
+}
+
+#[test]
+fn law_each_link_deposits_what_the_server_lacks() {
+    let lacks = |has_room| Stock::Lacks {
+        first: carrier(2).digest,
+        has_room,
+    };
+    for (stock, repeated, may_leave) in [
+        (Stock::Complete, 0, true),
+        (Stock::Unknown, 0, true),
+        (lacks(true), 3, true),
+        (lacks(false), 0, false),
+    ] {
+        let mut pair = team(4_096);
+        assert_eq!(relink(&mut pair), None, "an empty outbox asks nothing");
+        let id = pair.send([vec![7; 5 * PART_BYTES]])[0];
+        keep_all(&mut pair, 10);
+        let token = relink(&mut pair).unwrap();
+        assert_eq!(pair.a.status(id).server_until_ms, None);
+        pair.a.input(Input::Checked {
+            to: B,
+            token,
+            server: HOLDER,
+            stock,
+        });
+        assert_eq!(keep_all(&mut pair, 10).iter().sum::<usize>(), repeated);
+        assert_eq!(
+            pair.a.status(id).server_until_ms.is_some(),
+            may_leave,
+            "{stock:?}"
+        );
+    }
+}
+
+#[test]
+fn a_body_for_many_is_held_within_a_bound_on_all_its_copies() {
+    for (others, state, problem) in [
+        (1, SendState::Held, "delivery/offline"),
+        (2, SendState::Queued, SHARED_TOO_LARGE),
+    ] {
+        let mut pair = team(3);
+        let recipients = (0..others)
+            .map(|number| overlane_core::Did([9 + number; 20]))
+            .chain([B]);
+        let request = Request::SendMany(
+            Audience::new("all", recipients),
+            NewMessage::new(vec![7; 3 * PART_BYTES]),
+        );
+        let Ok(Response::Fanout(sent)) = pair.a.ask(request) else {
+            panic!("not accepted")
+        };
+        keep_all(&mut pair, 10);
+        let status = pair.a.status(sent.recipients[0].id);
+        assert_eq!((status.state, status.problem), (state, Some(problem)));
+    }
+}
