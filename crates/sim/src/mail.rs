@@ -10,6 +10,7 @@ use overlane_peer::inbox::{
 };
 use overlane_peer::{Delivery, Outgoing, Receipt, SealSeed, SendId};
 use overlane_relay::inbox::OutcomeKind;
+use overlane_relay::inbox::bounds::COPIES_MAX;
 use overlane_relay::log::{Frame as LogFrame, LogId, SEPARATE_SLOT};
 use overlane_storage_native::LogsStore;
 
@@ -48,6 +49,9 @@ impl World<'_> {
         let Some(mut keeper) = keeper else {
             return;
         };
+        if self.delivery.holiday.has_begun() && self.is_server(number) {
+            keeper.inboxes().set_copies_max(COPIES_MAX);
+        }
         keeper.ask_policy(self.policies_of(number, crate::BrokenAccess::ServingHolder));
         let now = self.now_at(number);
         let Some(node) = self.nodes.get_mut(number) else {

@@ -30,14 +30,24 @@ const NIGHT_MAX_MS: u64 = 10 * TURN_MS;
 pub struct Nights {
     /// A deliberate defect: only the ring's holders keep mail, as in release 0.7.0.
     pub has_ring_mail_only: bool,
+    /// Whether the run ends with an absence that outlasts mail, while the servers reboot and are restored.
+    pub has_holiday: bool,
+    /// A deliberate defect for the holiday: mail is discarded if the mail before it has expired.
+    pub has_chained_expiry: bool,
+    /// A deliberate defect for the holiday: a sender takes any receipt for a copy at a server.
+    pub has_unchecked_copies: bool,
 }
 
 impl Nights {
     /// The flags of `overlane sim` that select these settings.
     pub fn flags(self) -> &'static str {
-        match self.has_ring_mail_only {
-            true => " --nights --broken ring-mail-only",
-            false => " --nights",
+        match (self.has_holiday, self.has_ring_mail_only) {
+            (false, true) => " --nights --broken ring-mail-only",
+            (false, false) => " --nights",
+            (true, true) => " --nights --holiday --broken ring-mail-only",
+            _ if self.has_chained_expiry => " --nights --holiday --broken chained-expiry",
+            _ if self.has_unchecked_copies => " --nights --holiday --broken unchecked-copies",
+            _ => " --nights --holiday",
         }
     }
 }

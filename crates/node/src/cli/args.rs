@@ -453,6 +453,9 @@ pub(super) struct Sim {
     /// Run a private overlay, and end with a night in which one laptop must get its mail from one server
     #[arg(long, requires = "internet", conflicts_with_all = ["access", "turnover", "tiny_limits"])]
     pub(super) nights: bool,
+    /// With --nights: end with an absence that outlasts mail, while the servers reboot and are restored
+    #[arg(long, requires = "nights", conflicts_with_all = ["deliveries", "slow_relays"])]
+    pub(super) holiday: bool,
     /// Run a private overlay whose members are removed, blocked, restored and replaced
     #[arg(long)]
     pub(super) access: bool,

@@ -24,6 +24,8 @@ pub(super) enum Defect {
     Network(Broken),
     PlainChord,
     RingMailOnly,
+    ChainedExpiry,
+    UncheckedCopies,
     UntestedServers,
     Delivery(BrokenDelivery),
     Retention(BrokenRetention),
@@ -41,6 +43,12 @@ impl std::str::FromStr for Defect {
         }
         if name == "ring-mail-only" {
             return Ok(Self::RingMailOnly);
+        }
+        if name == "chained-expiry" {
+            return Ok(Self::ChainedExpiry);
+        }
+        if name == "unchecked-copies" {
+            return Ok(Self::UncheckedCopies);
         }
         if name == "plain-chord" {
             return Ok(Self::PlainChord);
@@ -74,7 +82,7 @@ impl std::str::FromStr for Defect {
                 "{unknown}; with --slow-relays also eager-retransmission; \
                  with --deliveries also {names}; with --tiny-limits also {tiny}; \
                  with --access also {access}; with --turnover also {turnover}; \
-                 with --nights also ring-mail-only; \
+                 with --nights also ring-mail-only; with --holiday also chained-expiry, unchecked-copies; \
                  with --internet also plain-chord, untested-servers"
             )
         })
@@ -191,6 +199,17 @@ fn run(config: SimConfig, asked: &args::Sim, output: &Output) -> Result<Report, 
         let off =
             || cannot("ring-mail-only only shows while laptops sleep: add --nights".to_owned());
         nights.as_mut().ok_or_else(off)?.has_ring_mail_only = true;
+    }
+    if let Some(nights) = &mut nights
+        && asked.holiday
+    {
+        nights.has_holiday = true;
+        nights.has_chained_expiry = matches!(asked.broken, Some(Defect::ChainedExpiry));
+        nights.has_unchecked_copies = matches!(asked.broken, Some(Defect::UncheckedCopies));
+    } else if let Some(Defect::ChainedExpiry | Defect::UncheckedCopies) = asked.broken {
+        return Err(cannot(
+            "this defect only shows in a long absence: add --holiday".to_owned(),
+        ));
     }
     let command = deliveries.command(&config)
         + internet.map_or("", Internet::flags)

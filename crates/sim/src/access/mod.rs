@@ -123,6 +123,7 @@ impl World<'_> {
         self.offline_until_ms(node) > self.now_ms
             || self.blackout.keeps_down(node)
             || self.night.keeps_down(node)
+            || self.is_on_holiday(node)
             || self
                 .turnover
                 .as_ref()

@@ -4,6 +4,7 @@ use overlane_core::Class;
 use overlane_core::mail::MAIL_DATA_MAX_BYTES;
 use overlane_delivery::{Request, Until};
 
+use super::holiday::MAY_LEAVE;
 use super::worker::Purpose;
 use crate::Condition;
 use crate::check::queues::{EXPIRY, FULL_MEANS_WAIT, Observed, PROGRESS, STALL, Sent, Serial};
@@ -57,6 +58,8 @@ enum Stage {
     Audit,
     /// A node wakes hundreds of times alone. Its messages then arrive or expire, by their real age.
     Wakes,
+    /// A laptop is away for longer than mail lasts.
+    Holiday,
     Done,
 }
 
@@ -95,7 +98,7 @@ impl Ending {
 
     /// Whether the stage itself keeps a flow from moving, and judges it by a rule of its own.
     pub(super) fn holds_up(&self, from: usize, to: usize) -> bool {
-        matches!(self.stage, Stage::Turns | Stage::Wakes)
+        matches!(self.stage, Stage::Turns | Stage::Wakes | Stage::Holiday)
             || self.crawl.is_some_and(|it| (it.from, it.to) == (from, to))
             || (from == FLOODER && self.pauses(to))
     }
@@ -173,6 +176,10 @@ impl World<'_> {
                     .or_else(|| self.delivery.checks.unacknowledged()),
                 Stage::Done,
             ),
+            Stage::Holiday => {
+                limit_ms = REPLICATE_WITHIN_MS;
+                (MAY_LEAVE, self.follow_holiday(), Stage::Done)
+            }
             Stage::Audit | Stage::Done => (PROGRESS, None, Stage::Done),
         };
         // A visit that has just met its goal has given the stage its full time again.
@@ -207,6 +214,12 @@ impl World<'_> {
             Stage::Exchange if !self.has_condition(Condition::Bulk) => {
                 return self.enter(Stage::Crawl);
             }
+            Stage::Done
+                if self.night.settings.has_holiday
+                    && self.delivery.ending.stage != Stage::Holiday =>
+            {
+                return self.enter(Stage::Holiday);
+            }
             Stage::Crawl if !self.has_condition(Condition::SlowLines) => {
                 return self.enter(Stage::Turns);
             }
@@ -226,7 +239,7 @@ impl World<'_> {
         self.note_delivery(RECEIVER, &format!("stage {stage:?}"));
         let nodes = 0..self.nodes.len();
         match stage {
-            Stage::Drain => {}
+            Stage::Drain | Stage::Holiday => {}
             Stage::Exchange => {
                 for _ in 0..EXCHANGES.0 {
                     let (one, other) = self.any_pair();

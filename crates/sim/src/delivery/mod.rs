@@ -10,6 +10,7 @@ mod control;
 mod disk;
 mod ending;
 mod fleet;
+mod holiday;
 mod producer;
 mod rollback;
 mod transport;
@@ -226,6 +227,7 @@ pub(crate) struct Workload {
     snapshots: BTreeMap<usize, rollback::Snapshot>,
     turns: turns::Turns,
     wakes: wakes::Wakes,
+    pub(crate) holiday: holiday::Holiday,
     /// The nodes whose clock has been behind since their first start, or since a downtime that hid the error.
     always_behind: BTreeSet<usize>,
     /// How much time the outages had skipped when each node last started with a clock that was not behind.

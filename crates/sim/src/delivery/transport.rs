@@ -42,6 +42,7 @@ impl World<'_> {
 
     /// Gives the queues an input from their peer.
     pub(crate) fn feed_queues(&mut self, node: usize, mut input: Input) {
+        self.break_holiday(&mut input);
         if self.tamper(node, &mut input).is_none() {
             return;
         }

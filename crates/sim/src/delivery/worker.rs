@@ -356,6 +356,7 @@ impl World<'_> {
                         .reports
                         .named
                         .extend(status.retried_as.map(|id| (serial, id)));
+                    self.note_promise(serial, &status);
                     self.status_reported(node, serial, status.state);
                 }
             }

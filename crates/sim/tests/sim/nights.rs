@@ -5,6 +5,12 @@ use overlane_sim::{Faults, Internet, Nights, Sim, SimConfig};
 use crate::catch;
 
 fn team(seed: u64, faults: Faults, has_ring_mail_only: bool) -> Sim<'static> {
+    let mut nights = Nights::default();
+    nights.has_ring_mail_only = has_ring_mail_only;
+    team_with(seed, faults, nights)
+}
+
+fn team_with(seed: u64, faults: Faults, nights: Nights) -> Sim<'static> {
     let config = SimConfig {
         nodes: 8,
         minutes: 1,
@@ -15,8 +21,6 @@ fn team(seed: u64, faults: Faults, has_ring_mail_only: bool) -> Sim<'static> {
         references_per_minute: 0,
         ..SimConfig::default()
     };
-    let mut nights = Nights::default();
-    nights.has_ring_mail_only = has_ring_mail_only;
     Sim::new(config)
         .unwrap()
         .with_internet(Internet::default())
@@ -35,5 +39,22 @@ fn sim_held_mail_arrives_unless_only_the_ring_holds_it() {
             [],
             "seed {seed}"
         );
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn sim_the_sender_may_leave_unless_expiry_is_chained_or_copies_are_unchecked() {
+    let mut holiday = Nights::default();
+    holiday.has_holiday = true;
+    for (variant, pinned) in [("chained-expiry", 1), ("unchecked-copies", 1)] {
+        let mut broken = holiday;
+        broken.has_chained_expiry = variant == "chained-expiry";
+        broken.has_unchecked_copies = variant == "unchecked-copies";
+        let seed = catch(variant, pinned, &["the sender may leave"], |seed| {
+            team_with(seed, Faults::none(), broken)
+        });
+        let report = team_with(seed, Faults::none(), holiday).run(|_| ());
+        assert_eq!(report.first, [], "seed {seed}");
     }
 }

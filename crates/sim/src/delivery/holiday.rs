@@ -1,0 +1,291 @@
+//! A laptop is away for longer than mail lasts. A colleague writes to it now and then, while the servers reboot or are
+//! restored. She leaves as soon as her outbox allows it, and is off when the laptop returns to one server.
+//!
+//! Invariant **the sender may leave**: each such message arrives if it is within its lifetime.
+
+use std::collections::BTreeMap;
+
+use overlane_core::identity::CLOCK_SKEW_MS;
+use overlane_core::mail::MAIL_LIFE_DEFAULT_MS;
+use overlane_delivery::wire::Frame;
+use overlane_delivery::{Input, PART_BYTES, Request, SendStatus, Stock, TTL_DEFAULT_MS, Until};
+use overlane_storage_native::disk::Image;
+
+use super::worker::Purpose;
+use crate::check::queues::{Sent, Serial};
+use crate::lifecycle::LINK_DEAD_WITHIN_MS;
+use crate::node::has_queues;
+use crate::world::{Event, World};
+
+pub(super) const MAY_LEAVE: &str = "the sender may leave";
+
+const HOUR_MS: u64 = 3_600_000;
+
+/// How often the sender writes, and the time after each visit. The first mail expires, and the last does not.
+const VISITS: u64 = 3;
+const PAUSE_MS: (u64, u64) = (9 * HOUR_MS, 15 * HOUR_MS);
+
+/// The time in which links to a stopped node end.
+const SETTLE_MS: u64 = LINK_DEAD_WITHIN_MS + 5_000;
+
+/// The time that servers get to replicate.
+const REPLICATE_MS: u64 = 60_000;
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+enum Step {
+    #[default]
+    Planned,
+    /// The two exchange a message.
+    Meeting,
+    /// The recipient is off, and the sender links.
+    Arriving,
+    Writing,
+    /// The sender waits until she may leave.
+    Waiting,
+    /// Only the servers run.
+    Left,
+    /// Only the recipient and one server run.
+    Return,
+    /// All nodes run again.
+    Over,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Holiday {
+    step: Step,
+    /// The step lasts at least until then.
+    until_ms: u64,
+    visits: u64,
+    sender: usize,
+    recipient: usize,
+    server: usize,
+    are_servers_down: bool,
+    /// The servers' mail stores before a visit.
+    backups: BTreeMap<usize, Image>,
+    /// The messages, each with the true time before which the sender last expected it to arrive.
+    promises: BTreeMap<Serial, Option<u64>>,
+}
+
+impl Holiday {
+    pub(crate) fn has_begun(&self) -> bool {
+        self.step != Step::Planned
+    }
+}
+
+impl World<'_> {
+    pub(crate) fn is_on_holiday(&self, node: usize) -> bool {
+        let holiday = &self.delivery.holiday;
+        match holiday.step {
+            Step::Planned | Step::Meeting | Step::Over => false,
+            Step::Return => node != holiday.recipient && node != holiday.server,
+            _ if self.is_server(node) => holiday.are_servers_down,
+            step => node == holiday.recipient || step == Step::Left,
+        }
+    }
+
+    /// Advances the scenario, and describes what it waits for. `None` once it is over.
+    pub(super) fn follow_holiday(&mut self) -> Option<String> {
+        let Holiday {
+            step,
+            sender,
+            recipient,
+            visits,
+            ..
+        } = self.delivery.holiday;
+        if let Some(obstacle) = self.holiday_obstacle() {
+            return Some(format!(
+                "node {sender} writes to node {recipient}, step {step:?}: {obstacle}"
+            ));
+        }
+        let (next, lasts_ms) = match step {
+            Step::Planned => {
+                self.choose_colleagues()?;
+                (Step::Meeting, 0)
+            }
+            Step::Meeting | Step::Left => {
+                let pause_ms = self.between(PAUSE_MS.0, PAUSE_MS.1);
+                self.switch_off(pause_ms);
+                (
+                    if visits < VISITS {
+                        Step::Arriving
+                    } else {
+                        Step::Return
+                    },
+                    SETTLE_MS,
+                )
+            }
+            Step::Arriving => {
+                self.write_to_colleague();
+                (Step::Writing, self.between(0, 2 * SETTLE_MS))
+            }
+            Step::Writing => {
+                self.delivery.holiday.are_servers_down = false;
+                if self.permille(400) {
+                    self.restore_servers();
+                }
+                (Step::Waiting, SETTLE_MS)
+            }
+            Step::Waiting => (Step::Left, REPLICATE_MS),
+            Step::Return => (Step::Over, SETTLE_MS),
+            Step::Over => return None,
+        };
+        self.note_delivery(sender, &format!("holiday: {next:?}"));
+        self.delivery.holiday.step = next;
+        self.delivery.holiday.until_ms = self.now_ms + lasts_ms;
+        self.delivery.ending.restart_clock(self.now_ms);
+        self.ring_disturbed();
+        for node in 0..self.nodes.len() {
+            if self.is_on_holiday(node) {
+                self.cut_power(node);
+            } else {
+                self.after(100, Event::Start(node));
+            }
+        }
+        Some(format!("step {next:?} begins"))
+    }
+
+    fn holiday_obstacle(&mut self) -> Option<String> {
+        let Holiday {
+            step,
+            sender,
+            until_ms,
+            ..
+        } = self.delivery.holiday;
+        let mut pending = None;
+        let mut unpromised = None;
+        let mut missing = None;
+        for (serial, promise_ms) in self.delivery.holiday.promises.clone() {
+            let sent = self.delivery.checks.sent.get(&serial)?;
+            if !sent.stored && promise_ms > Some(self.true_ms() + 2 * CLOCK_SKEW_MS) {
+                missing = Some(format!("message {serial} does not arrive"));
+            }
+            if let Some(id) = sent.id.filter(|_| sent.is_pending()) {
+                pending = Some(format!("message {serial} is pending"));
+                if promise_ms.is_none() {
+                    unpromised = Some(format!("no server confirms message {serial}"));
+                }
+                self.request(
+                    sender,
+                    Request::Status(id, Until::Now),
+                    Purpose::Status(serial, id),
+                );
+            }
+        }
+        // Skipped hours would excuse the stranded mail of other workloads as expired.
+        let unfetched = (self.mail_owed() > 0).then(|| "mail is not fetched".to_owned());
+        match step {
+            _ if self.now_ms < until_ms => Some("time passes".to_owned()),
+            Step::Planned | Step::Arriving | Step::Writing | Step::Left => None,
+            Step::Meeting => pending.or(unfetched),
+            Step::Waiting => unpromised,
+            Step::Return => missing,
+            Step::Over => pending
+                .or(unfetched)
+                .or(self.missing().pop())
+                .or(self.delivery.checks.unacknowledged()),
+        }
+    }
+
+    fn choose_colleagues(&mut self) -> Option<()> {
+        let laptops = Vec::from_iter(
+            (0..self.nodes.len()).filter(|&node| !self.is_server(node) && has_queues(node)),
+        );
+        let sender = *laptops.get(self.any_of(laptops.len()))?;
+        let is_colleague = |node: &usize| {
+            *node != sender
+                && !self.is_shut_out(sender, *node)
+                && !self.are_strangers(sender, *node)
+        };
+        let colleagues = Vec::from_iter(laptops.into_iter().filter(is_colleague));
+        let recipient = *colleagues.get(self.any_of(colleagues.len()))?;
+        self.delivery.holiday = Holiday {
+            sender,
+            recipient,
+            server: *self.nodes.get(recipient)?.wanted.keys().next()?,
+            promises: [(self.delivery.checks.next_serial(), None)].into(),
+            ..Holiday::default()
+        };
+        self.send_batch(vec![Sent::new(sender, recipient, true, 100)])
+    }
+
+    fn write_to_colleague(&mut self) {
+        let Holiday {
+            sender,
+            recipient,
+            visits,
+            ..
+        } = self.delivery.holiday;
+        if visits == 0 || self.permille(500) {
+            let servers = self.nodes.iter().filter(|node| self.is_server(node.number));
+            self.delivery.holiday.backups = servers
+                .map(|node| (node.number, node.mail.image()))
+                .collect();
+        }
+        self.delivery.holiday.visits += 1;
+        self.delivery.holiday.are_servers_down = self.permille(400);
+        let mut batch = Vec::new();
+        for index in 0..self.between(1, 3) {
+            let is_file = index == 0 && self.permille(400);
+            let bytes = self.between(1, if is_file { 4 * PART_BYTES as u64 } else { 300 });
+            let ttl_ms = match self.rng.below(8) {
+                0 => HOUR_MS,
+                1 => TTL_DEFAULT_MS,
+                _ => MAIL_LIFE_DEFAULT_MS,
+            };
+            batch.push(Sent {
+                ttl_ms: Some(ttl_ms),
+                alone: self.permille(500),
+                ..Sent::new(sender, recipient, true, bytes)
+            });
+            let serial = self.delivery.checks.next_serial() + index;
+            self.delivery.holiday.promises.insert(serial, None);
+        }
+        self.send_batch(batch);
+    }
+
+    /// Every server loses the mail since its backup, so only the sender can bring it back.
+    fn restore_servers(&mut self) {
+        for (server, image) in self.delivery.holiday.backups.clone() {
+            self.kill(server);
+            self.note_fault("mail", || {
+                format!("the mail of node {server} goes back in time")
+            });
+            if let Some((node, checker)) = self.nodes.get_mut(server).zip(self.checks.mail.as_mut())
+            {
+                node.mail.revert(&image);
+                checker.restored(node.did);
+            }
+        }
+    }
+
+    /// The lifetime comes from the workload, so that an outbox cannot pass by promising little.
+    pub(super) fn note_promise(&mut self, serial: Serial, status: &SendStatus) -> Option<()> {
+        let sent = self.delivery.checks.sent.get(&serial)?;
+        let expires_ms = sent.submitted_ms + sent.ttl_ms?;
+        let least_ms = sent.submitted_ms + MAIL_LIFE_DEFAULT_MS;
+        let promise_ms = status
+            .server_until_ms
+            .map(|until_ms| until_ms.max(least_ms).min(expires_ms));
+        *self.delivery.holiday.promises.get_mut(&serial)? = promise_ms;
+        Some(())
+    }
+
+    /// Applies the broken variants, which follow the rules of release 0.8.0.
+    pub(super) fn break_holiday(&self, input: &mut Input) {
+        let settings = self.night.settings;
+        match input {
+            Input::Checked { stock, .. } if settings.has_unchecked_copies => {
+                *stock = Stock::Complete
+            }
+            // Mail that seems new waits for the mail before it.
+            Input::Arrival(arrival) if settings.has_chained_expiry => {
+                if let Some(mail) = &mut arrival.source.mail
+                    && matches!(Frame::decode(&arrival.body), Ok(Frame::Bundle(bundle)) if bundle.from > 0)
+                {
+                    mail.held_ms = arrival.source.received_ms;
+                }
+            }
+            _ => {}
+        }
+    }
+}
