@@ -75,6 +75,23 @@ pub(super) fn backlog(of: &BacklogReport) -> String {
     format!("to {}: {}", of.to, messages(of.messages, of.oldest_age_ms))
 }
 
+/// How a suggested command names an account.
+pub(super) fn argument(did: &str) -> String {
+    let known = super::output::names::current().zip(did.parse().ok());
+    known
+        .and_then(|(list, did)| list.display_name(did))
+        .unwrap_or_else(|| did.to_owned())
+}
+
+/// What to do with the pending messages to a removed member.
+pub(super) fn move_or_cancel(to: &str, overlane: &str) -> String {
+    let to = argument(to);
+    format!(
+        "`{overlane} outbox move --from {to} --to NEW --unconfirmed` sends them to the member that replaces it, and \
+         `outbox cancel --to {to}` drops them; a readmission would deliver them"
+    )
+}
+
 /// The backlog in the tables of the SQL functions.
 pub(super) fn in_sql(of: &SqlReport) -> String {
     format!(

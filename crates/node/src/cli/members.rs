@@ -179,11 +179,6 @@ pub(super) fn load(home: &Home, is_detailed: bool) -> Result<OverlayReport, Fail
     Ok(report.detailed(home.members(&membership, &contacts), &contacts))
 }
 
-/// What to do with the pending messages to a removed member.
-pub(super) fn cancel_or_readmit(overlane: &str) -> String {
-    format!("`{overlane} outbox cancel --to PEER` drops them; a readmission would deliver them")
-}
-
 /// The node's own message is about the other changes that only the owner can make.
 fn explain_refused_rename(failure: Failure) -> Failure {
     if failure.code() != "overlay/not_owner" {
@@ -279,11 +274,11 @@ fn warn_of_backlogs(home: &Home, output: &Output) {
     let report = depths::of_running(home).ok().flatten();
     let mut waiting = report.unwrap_or_default().destinations;
     waiting.retain(|it| it.problem.as_deref() == Some(REMOVED));
-    if !waiting.is_empty() {
+    if let Some(longest) = waiting.first() {
         notice(format_args!(
             "note: messages to removed members stay in the outbox ({}); {}",
             depths::list(waiting.iter().map(depths::backlog), "; "),
-            cancel_or_readmit(&output.overlane)
+            depths::move_or_cancel(&longest.to, &output.overlane)
         ));
     }
 }

@@ -134,6 +134,7 @@ impl Daemon {
             state: it.state.name().to_owned(),
             problem: self.problem_of(it),
             only_here: matches!(&it.held_by[..], [hold] if hold.by == self.node.did()),
+            server_until_ms: it.server_until_ms,
             headers_dropped: it.headers_dropped,
         });
         MessageStatus {
@@ -145,6 +146,7 @@ impl Daemon {
             duplicate: status.duplicate,
             problem: None,
             held_by: Vec::new(),
+            server_until_ms: None,
             stream: String::new(),
             sequence: None,
             digest: None,

@@ -35,6 +35,10 @@ pub struct MessageStatus {
     pub problem: Option<String>,
     /// The mail holders that have a copy. This node may be the only one.
     pub held_by: Vec<HoldReport>,
+    /// Set once a server has confirmed a `held` message, so that this node may go offline. The message arrives if its
+    /// destination reaches a server before this Unix time in milliseconds, and before it expires.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub server_until_ms: Option<u64>,
     /// The replay stream to the destination.
     pub stream: String,
     /// The sequence of its latest transaction, if it travels alone and has been signed.
@@ -90,6 +94,9 @@ pub struct RecipientStatus {
     /// Whether the message is `held` by this node alone, which must then keep running.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub only_here: bool,
+    /// As for any message: set once a server has confirmed it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub server_until_ms: Option<u64>,
     /// Whether it gets the body without the headers, as a node older than 0.3.0 does.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub headers_dropped: bool,

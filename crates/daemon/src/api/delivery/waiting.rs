@@ -211,6 +211,7 @@ impl Daemon {
             duplicate: status.duplicate,
             problem,
             held_by: held_by.collect(),
+            server_until_ms: status.server_until_ms,
             stream,
             sequence: status.carrier.map(|it| it.sequence),
             digest: status.carrier.map(|it| it.digest.to_string()),

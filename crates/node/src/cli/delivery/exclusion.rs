@@ -4,6 +4,8 @@ use overlane_node::api::delivery::MessageStatus;
 use overlane_node::api::{Cause, Client, FullPeersReport, HealthReport, OverlayReport};
 use overlane_node::home::Home;
 
+use crate::cli::members::REMOVED;
+
 pub(super) const LEAF_FULL: &str = "leaf/full";
 
 const OVERLAY_PATH: &str = "/v1/overlay?brief=true";
@@ -33,11 +35,7 @@ async fn excluded_from(client: &Client, overlay: &OverlayReport) -> Option<Cause
 /// Makes a refusal the problem of each message that it holds up. To the outbox, the destination only
 /// looks offline.
 pub(super) async fn name_exclusion(home: &Home, messages: &mut [MessageStatus]) {
-    let waits = |it: &&mut MessageStatus| match it.state.as_str() {
-        "queued" => true,
-        "held" => it.held_by.iter().all(|hold| hold.here),
-        _ => false,
-    };
+    let waits = |message: &&mut MessageStatus| matches!(message.state.as_str(), "queued" | "held");
     let waiting: Vec<_> = messages.iter_mut().filter(waits).collect();
     if waiting.is_empty() {
         return;
@@ -58,6 +56,11 @@ pub(super) async fn name_exclusion(home: &Home, messages: &mut [MessageStatus]) 
         }
     };
     for message in waiting {
+        // Mail that other nodes have is not held up, but they delete that of a removed member.
+        let is_removed = own.as_ref().is_some_and(|cause| cause.error == REMOVED);
+        if !is_removed && message.held_by.iter().any(|hold| !hold.here) {
+            continue;
+        }
         match &own {
             Some(cause) => message.problem = Some(cause.error.clone()),
             None => explain(&message.to, &mut message.problem),

@@ -9,7 +9,7 @@ use overlane_node::home::Home;
 
 use super::exclusion::name_exclusion;
 use super::notice;
-use super::outbox::{problem, summary};
+use super::outbox::{UNLESS_HOLDER_STAYS, problem, summary};
 use super::send::{file_name, not_accepted, request};
 use super::watchdog::send_within;
 use crate::cli::args::Send;
@@ -106,16 +106,41 @@ pub(super) fn counts(status: &MessageStatus) -> String {
     }
     let counts = counts.iter().map(|(state, n)| format!("{n} {state}"));
     let cause = status.problem.as_deref().map(|it| problem(it).to_owned());
-    let only_here = status
-        .recipients
-        .iter()
-        .filter(|recipient| recipient.only_here)
-        .count();
-    let risk = (only_here > 0)
-        .then(|| format!("only this node has a copy for {only_here}: keep it running"));
-    let parts: Vec<_> = counts.chain(risk).chain(cause).collect();
+    let advice = if status.problem.is_none() {
+        advice(status)
+    } else {
+        None
+    };
+    let parts: Vec<_> = counts.chain(advice).chain(cause).collect();
     let recipients = counted(status.recipients.len(), "recipient");
     format!("{recipients}: {}", parts.join(", "))
+}
+
+/// Whether the sender may leave, while any recipient's message is pending.
+fn advice(status: &MessageStatus) -> Option<String> {
+    let all = || status.recipients.iter();
+    let only_here = all()
+        .filter(|recipient| recipient.only_here || recipient.state == "queued")
+        .count();
+    let held = || all().filter(|recipient| recipient.state == "held");
+    let unconfirmed = held()
+        .filter(|recipient| recipient.server_until_ms.is_none())
+        .count();
+    if all().any(|recipient| recipient.only_here) {
+        Some(format!(
+            "only this node has a copy for {only_here}: keep it running"
+        ))
+    } else if only_here > 0 {
+        Some("so keep this node running".to_owned())
+    } else if unconfirmed > 0 {
+        Some(format!(
+            "no server has confirmed {unconfirmed}: {UNLESS_HOLDER_STAYS}"
+        ))
+    } else {
+        held()
+            .next()
+            .map(|_| "stored at a server: you may leave".to_owned())
+    }
 }
 
 pub(super) fn recipient_row(recipient: &RecipientStatus) -> String {

@@ -9,7 +9,7 @@ use overlane_node::api::delivery::{
     BacklogEntry, BacklogPage, MessageStatus, OutboxList, OutboxTally,
 };
 use overlane_node::api::{Call, Client, Connection, counted, instant};
-use overlane_node::delivery::{BACKLOG_FULL, BEHIND_SHARED, MessageId, REFUSED};
+use overlane_node::delivery::{BACKLOG_FULL, BEHIND_SHARED, MessageId, REFUSED, SHARED_TOO_LARGE};
 use overlane_node::home::Home;
 
 use super::exclusion::{LEAF_FULL, name_exclusion};
@@ -17,9 +17,15 @@ use super::fanout::{counts, recipient_row};
 use super::watchdog::ask_within;
 use super::{failed, notice};
 use crate::cli::args::Outbox;
+use crate::cli::members::REMOVED;
 use crate::cli::output::{Done, Failure, Output, Text};
 
 const NO_ANSWER: &str = "delivery/no_answer";
+
+const STOPPED: &str = "this node has stopped";
+
+/// The advice for mail that only the ring's holders have. They may all be laptops.
+pub(super) const UNLESS_HOLDER_STAYS: &str = "keep this node running unless a holder stays online";
 
 pub(in crate::cli) fn outbox(home: &Home, args: &Outbox, output: &Output) -> Result<Done, Failure> {
     let mut connection = Client::of(home).connection();
@@ -181,7 +187,7 @@ async fn tally(
 
 /// The state, the id and the reason in one line.
 pub(super) fn summary(status: &MessageStatus) -> String {
-    let mut line = format!("{} {}", status.state, status.id);
+    let mut line = format!("{} {}", shown_state(status), status.id);
     if let Some(reason) = reason(status) {
         line += &format!(" ({reason})");
     }
@@ -198,28 +204,69 @@ pub(super) fn summary(status: &MessageStatus) -> String {
     line
 }
 
-fn reason(status: &MessageStatus) -> Option<String> {
+/// Whether the overlay or the gateway refuses one of the message's ends.
+fn is_excluded(status: &MessageStatus) -> bool {
+    let code = status.problem.as_deref().unwrap_or_default();
+    code.starts_with("overlay/") || code == LEAF_FULL
+}
+
+/// Mail from or to a removed member does not arrive, so it is not called held.
+fn shown_state(status: &MessageStatus) -> &str {
+    if status.state == "held" && status.problem.as_deref() == Some(REMOVED) {
+        "queued"
+    } else {
+        &status.state
+    }
+}
+
+/// Who has a held message, and whether its sender may leave.
+fn custody(status: &MessageStatus) -> String {
     let others = status.held_by.iter().filter(|hold| !hold.here).count();
+    let stored = format!("stored at {}", counted(others, "other node"));
+    let expires_ms = status
+        .pending
+        .as_ref()
+        .map_or(u64::MAX, |pending| pending.expires_ms);
+    match status.server_until_ms {
+        _ if others == 0 => "only this node has a copy: keep it running".to_owned(),
+        Some(until_ms) => {
+            let until = instant(until_ms.min(expires_ms));
+            format!("{stored}, and a server has it until {until}: you may leave")
+        }
+        None => format!("{stored}, but no server has confirmed it: {UNLESS_HOLDER_STAYS}"),
+    }
+}
+
+fn reason(status: &MessageStatus) -> Option<String> {
     let code = status.problem.as_deref().unwrap_or_default();
     Some(match status.state.as_str() {
         _ if !status.recipients.is_empty() => counts(status),
-        "held" | "queued" if code.starts_with("overlay/") || code == LEAF_FULL => {
+        "held" | "queued" if is_excluded(status) => {
             format!("{}: {code}; it stays in the outbox", problem(code))
         }
         "held" if code == NO_ANSWER || code.starts_with("delivery/receiver_") => {
-            format!("{}; it stays in the outbox", problem(code))
+            format!(
+                "{}; it stays in the outbox: keep this node running",
+                problem(code)
+            )
         }
-        "held" if others == 0 => {
-            "the destination is offline or unreachable, and only this node has a copy: keep it running".to_owned()
+        "held" if status.held_by.iter().all(|hold| hold.here) => {
+            format!(
+                "the destination is offline or unreachable, and {}",
+                custody(status)
+            )
         }
         "held" => format!(
-            "the destination is offline or unreachable; stored at {}",
-            counted(others, "other node")
+            "the destination is offline or unreachable; {}",
+            custody(status)
         ),
-        "queued" => format!(
-            "{}; it stays in the outbox{}",
-status.problem.as_deref().map_or("not confirmed yet", problem), partly_held(status).unwrap_or_default()
-        ),
+        "queued" => {
+            let cause = status
+                .problem
+                .as_deref()
+                .map_or("not confirmed yet", problem);
+            format!("{cause}; it stays in the outbox{}", unheld(status))
+        }
         "cancelled" | "expired" => "it was never transmitted".to_owned(),
         "cancelled_unconfirmed" | "expired_unconfirmed" => {
             "it was sent or stored as mail, so it may have arrived or may still arrive".to_owned()
@@ -237,13 +284,22 @@ status.problem.as_deref().map_or("not confirmed yet", problem), partly_held(stat
     })
 }
 
-/// The note for a message of which holders have only the beginning.
-fn partly_held(status: &MessageStatus) -> Option<String> {
-    let pending = status.pending.as_ref()?;
-    (1..pending.bytes).contains(&pending.held_bytes).then(|| {
-        let percent = pending.held_bytes * 100 / pending.bytes;
-        format!("; other nodes have {percent}% of it: keep this node running")
-    })
+/// The advice for a queued message, of which holders may have the beginning.
+fn unheld(status: &MessageStatus) -> String {
+    match &status.pending {
+        Some(pending) if (1..pending.bytes).contains(&pending.held_bytes) => {
+            let percent = pending.held_bytes * 100 / pending.bytes;
+            format!("; other nodes have {percent}% of it: keep this node running")
+        }
+        _ if status
+            .problem
+            .as_deref()
+            .is_some_and(|code| problem(code) == STOPPED) =>
+        {
+            String::new()
+        }
+        _ => "; keep this node running".to_owned(),
+    }
 }
 
 pub(super) fn problem(code: &str) -> &str {
@@ -251,7 +307,10 @@ pub(super) fn problem(code: &str) -> &str {
         REFUSED => "the destination does not accept messages from this account",
         BACKLOG_FULL => "the destination's backlog has reached its share of the outbox",
         BEHIND_SHARED => {
-            "the destination is offline, and a large message to many keeps this one from being mailed: keep this node running"
+            "the destination is offline, and a large message to many keeps this one from being mailed"
+        }
+        SHARED_TOO_LARGE => {
+            "the destination is offline, and no server has room for a copy for each recipient"
         }
         LEAF_FULL => {
             "the gateway is at its limit of leaves, and refuses this node or the destination"
@@ -265,7 +324,7 @@ pub(super) fn problem(code: &str) -> &str {
         "delivery/retransmitting" => "it is being retransmitted",
         "delivery/unconfirmed" => "the destination has not confirmed an earlier attempt",
         "seal/no_key" => "no node knows the destination's key: check the DID, or use its did:key",
-        "api/broken" | "api/not_running" | "node/closed" => "this node has stopped",
+        "api/broken" | "api/not_running" | "node/closed" => STOPPED,
         "overlay/removed" => {
             "the owner removed this node or the destination from the private overlay"
         }
@@ -277,7 +336,7 @@ pub(super) fn problem(code: &str) -> &str {
 }
 
 fn row(status: &MessageStatus) -> String {
-    let mut row = format!("{}  {:6}  to {}", status.id, status.state, status.to);
+    let mut row = format!("{}  {:6}  to {}", status.id, shown_state(status), status.to);
     row.extend(
         status
             .pending
@@ -290,7 +349,12 @@ fn row(status: &MessageStatus) -> String {
             .iter()
             .map(|code| format!("  {}", problem(code))),
     );
-    row.extend(partly_held(status));
+    match status.state.as_str() {
+        _ if is_excluded(status) => {}
+        "held" => row += &format!("; {}", custody(status)),
+        "queued" => row += &unheld(status),
+        _ => {}
+    }
     row.extend(
         status
             .retried_as

@@ -2,14 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use overlane_node::api::{AppReport, BacklogReport, DeliveryReport, DepthReport, counted};
-use overlane_node::home::Home;
+use overlane_node::api::delivery::OutboxList;
+use overlane_node::api::{AppReport, BacklogReport, Client, DeliveryReport, DepthReport, counted};
+use overlane_node::home::{Home, Sources};
 
 use super::{Finding, Step};
 use crate::cli::depths::{self, backlog, depth, list};
 use crate::cli::explain::{meaning, to_do};
-use crate::cli::members::{REMOVED, cancel_or_readmit};
-use crate::cli::output::{Failure, Output, span};
+use crate::cli::members::REMOVED;
+use crate::cli::output::{Failure, Output, names, span};
+use crate::cli::{ask, only_if_running};
 
 const OUTBOX_WARNING_PERCENT: u64 = 80;
 
@@ -29,12 +31,83 @@ pub(super) fn of_running(home: &Home, output: &Output) -> Result<Vec<Step>, Fail
         return Ok(Vec::new());
     };
     let mut steps = steps(&report, &output.overlane);
+    for step in &mut steps {
+        let named = match step.step {
+            "expired" => retry_commands(home, &output.overlane),
+            "delivery" => successor(home, &report)
+                .zip(step.next.as_ref())
+                .map(|(name, next)| next.replace("--to NEW", &format!("--to {name}"))),
+            "skipped" => own_name(home).map(|name| retry_on_sender(&name)),
+            _ => None,
+        };
+        step.next = named.or(step.next.take());
+    }
     steps.extend(super::consumers::check(
         home,
         report.leased,
         &output.overlane,
     ));
     Ok(steps)
+}
+
+/// The command for each destination with messages that can be retried.
+fn retry_commands(home: &Home, overlane: &str) -> Option<String> {
+    let client = Client::of(home);
+    let failed = ask(async {
+        only_if_running(
+            client
+                .get::<OutboxList>("/v1/outbox?failed=true&limit=8192")
+                .await,
+        )
+    });
+    let mut flags = BTreeMap::new();
+    for message in failed.ok()??.messages {
+        match message.state.as_str() {
+            _ if message.retried_as.is_some() => {}
+            "expired" => _ = flags.entry(message.to).or_insert(""),
+            "expired_unconfirmed" | "unconfirmed" => _ = flags.insert(message.to, " --unconfirmed"),
+            _ => {}
+        }
+    }
+    let commands = flags
+        .iter()
+        .map(|(to, flag)| format!("`outbox retry --to {}{flag}`", depths::argument(to)));
+    (!flags.is_empty()).then(|| {
+        format!(
+            "`{overlane} outbox list --failed`, then {}",
+            list(commands, ", ")
+        )
+    })
+}
+
+/// The name of the first removed destination, if the owner has given it to another member.
+fn successor(home: &Home, report: &DeliveryReport) -> Option<String> {
+    let is_removed = |backlog: &&BacklogReport| backlog.problem.as_deref() == Some(REMOVED);
+    let removed = report
+        .destinations
+        .iter()
+        .find(is_removed)?
+        .to
+        .parse()
+        .ok()?;
+    let settings = home.settings(&Sources::of_process()).ok()?;
+    let membership = home.membership(&settings).ok()??;
+    let names = membership.names();
+    let holder = names.find(&names.entry(removed)?.name)?;
+    (holder.account != removed).then(|| holder.name.clone())
+}
+
+/// How other members name this node.
+fn own_name(home: &Home) -> Option<String> {
+    let did = super::running_status(home).ok()??.identity.did;
+    let published = names::current().and_then(|list| list.published_name(did.parse().ok()?));
+    Some(published.unwrap_or(did))
+}
+
+fn retry_on_sender(name: &str) -> String {
+    format!(
+        "on the sender, `overlane outbox list --failed`, then `outbox retry --to {name} --unconfirmed`"
+    )
 }
 
 pub(super) fn of_stopped(home: &Home, output: &Output) -> Vec<Step> {
@@ -84,7 +157,7 @@ fn steps(report: &DeliveryReport, overlane: &str) -> Vec<Step> {
     if let Some(step) = failed(report, overlane) {
         return vec![step];
     }
-    let mut steps = vec![outbox(&report.outbox, overlane)];
+    let mut steps = vec![outbox(report, overlane)];
     steps.extend(problems(&report.destinations, overlane));
     steps.extend(expired(report, overlane));
     steps.push(queue(report, overlane));
@@ -124,16 +197,25 @@ fn reaches(depth: &DepthReport, percent: u64) -> bool {
     depth.bytes.saturating_mul(100) >= depth.max_bytes.saturating_mul(percent)
 }
 
-fn outbox(outbox: &DepthReport, overlane: &str) -> Step {
+fn outbox(report: &DeliveryReport, overlane: &str) -> Step {
+    let outbox = &report.outbox;
     let step = Step::good("outbox", "measure the outbox", depth(outbox));
     if !reaches(outbox, OUTBOX_WARNING_PERCENT) {
         return step;
     }
     let meaning = "the outbox is full or nearly full; a message that does not fit is refused";
+    let largest = report
+        .destinations
+        .iter()
+        .max_by_key(|backlog| backlog.messages);
+    let to = format!(
+        "--to {}",
+        depths::argument(largest.map_or("PEER", |backlog| &backlog.to))
+    );
     step.but(
         Finding::Warning,
         meaning,
-        to_do("delivery/outbox_full", overlane),
+        to_do("delivery/outbox_full", overlane).map(|next| next.replace("--to PEER", &to)),
     )
 }
 
@@ -155,7 +237,9 @@ fn problems(destinations: &[BacklogReport], overlane: &str) -> Vec<Step> {
         };
         // The remedy of a transport error may say to send again, which would queue a duplicate.
         let next = match code {
-            REMOVED => Some(cancel_or_readmit(overlane)),
+            REMOVED => waiting
+                .first()
+                .map(|longest| depths::move_or_cancel(&longest.to, overlane)),
             _ if code.starts_with("delivery/") => to_do(code, overlane),
             _ => Some("do not resend; the outbox retries until the cause is fixed".to_owned()),
         };
@@ -178,7 +262,9 @@ fn expired(report: &DeliveryReport, overlane: &str) -> Option<Step> {
         let bytes = counted(report.expired_bytes, "byte");
         let found = format!("{bytes} of sent messages expired or stayed unconfirmed");
         let meaning = "they may not have arrived; their bodies are kept for up to 7 days";
-        let next = format!("`{overlane} outbox list --failed`, then `outbox retry --to PEER`");
+        let next = format!(
+            "`{overlane} outbox list --failed`, then `outbox retry --to PEER --unconfirmed`"
+        );
         Step::good("expired", "look for expired messages", found).but(
             Finding::Warning,
             meaning,
@@ -344,8 +430,7 @@ fn skipped(report: &DeliveryReport) -> Option<Step> {
         list(senders, "; "),
     );
     let meaning = "they expired, or were cancelled or rejected; they are missing unless their sender has retried them";
-    let next =
-        "on the sender, `overlane outbox list --failed`, then `outbox retry --to PEER`".to_owned();
+    let next = retry_on_sender("PEER");
     (!report.skipped.is_empty()).then(|| step.but(Finding::Warning, meaning, next))
 }
 

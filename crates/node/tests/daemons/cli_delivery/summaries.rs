@@ -79,3 +79,44 @@ fn health_warns_of_a_stalled_backlog_and_still_succeeds() {
     assert_eq!(out(&pair.there, "recv --count 8 --timeout 90"), lines);
     assert!(!out(&pair.here, "health").contains("warning"));
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_sender_is_told_whether_it_may_leave() {
+    let [server, ann, ben] = [Place::new(), Place::with_node(), Place::with_node()];
+    out(&server, "init --private --listen 127.0.0.1:0");
+    let [mut hub, _sender, mut recipient] = [&server, &ann, &ben].map(Place::daemon);
+    for member in [&ben, &ann] {
+        let invitation = object(&server, "invite");
+        out(
+            member,
+            &format!("join {} --wait 90", text(&invitation["ticket"])),
+        );
+    }
+    let send = format!("send {} hello --wait 90", recipient.did());
+    out(&ann, &send);
+    await_output(&ann, "outbox list", "no messages are pending");
+    out(&ann, &format!("contact add ben {}", recipient.did()));
+    assert_eq!(recipient.running.terminate(), Some(0));
+    out(&ann, &send);
+    await_output(&ann, "outbox list", "you may leave");
+    assert!(object(&ann, "outbox list")["messages"][0]["server_until_ms"].is_u64());
+
+    out(&ann, &format!("{send} --ttl 5s"));
+    await_output(&ann, "outbox list --failed", "expired_unconfirmed");
+    let retry = "outbox retry --to ben --unconfirmed";
+    assert!(super::run(&ann, "doctor").out.contains(retry));
+    assert_eq!(hub.running.terminate(), Some(0));
+    assert!(out(&ann, retry).starts_with("retried 1 message"));
+    await_output(
+        &ann,
+        "outbox list",
+        "only this node has a copy: keep it running",
+    );
+    let stopped = super::run(&ann, "stop");
+    assert_eq!(stopped.out, "stopped\n");
+    assert!(
+        stopped.err.contains("1 message that no other node has"),
+        "{stopped:?}"
+    );
+}
