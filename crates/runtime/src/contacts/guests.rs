@@ -151,7 +151,10 @@ impl ContactList {
     }
 
     fn name_guest(&mut self, guest: Did, name: &str) {
-        if !matches!(self.suggest(name, guest, Vec::new()), Ok(true)) && self.get(guest).is_none() {
+        if matches!(self.suggest(name, guest, Vec::new()), Ok(true)) {
+            // The operator has chosen. Another member's earlier request would keep the name from being published.
+            self.confirm_name(guest);
+        } else if self.get(guest).is_none() {
             tracing::warn!(%guest, "the name for a new member is taken");
         }
     }

@@ -56,6 +56,7 @@ fn law_a_derived_contact_overrides_no_published_name() {
 #[ignore = "slow"]
 fn law_a_contact_of_unknown_origin_warns_and_removes_nobody() {
     let [office, _laptop, mut cem] = after_a_move();
+    cem.ok(&["contact", "add", "hub", &office.did]);
     cem.stop();
     let path = cem.place.home().join("contacts.json");
     let mut file: Value =
@@ -111,4 +112,16 @@ fn law_a_restored_contact_overrides_no_later_move() {
     hub.ok(&["member", "accept", "ben"]);
     hub.ok(&["member", "remove", "ben"]);
     assert_eq!(hub.state_of(&new), "removed");
+}
+
+#[test]
+#[ignore = "slow"]
+fn cli_an_invitation_gives_a_name_that_another_member_was_refused() {
+    let hub = Host::team();
+    let [old, _refused] =
+        ["ben"; 2].map(|name| Host::colleague(&hub.invite(&[]), &["--name", name]));
+    hub.lists(&old, "name_doubt", "contested");
+    hub.ok(&["member", "remove", "ben"]);
+    let new = Host::colleague(&hub.invite(&["ben"]), &[]);
+    hub.lists(&new, "published_name", "ben");
 }
