@@ -103,7 +103,10 @@ pub(super) fn invite(home: &Home, asked: &Invite, output: &Output) -> Result<Don
         terms,
     };
     output.answer(&invited, |invited| invited.ticket.clone())?;
-    warn_of_urls(&invited, &report.peers, &output.overlane);
+    // A program gets the URLs, and often connects nodes on one machine.
+    if !output.json {
+        warn_of_urls(&invited, &report.peers, &output.overlane);
+    }
     if let Some(Terms {
         id,
         expires_ms,

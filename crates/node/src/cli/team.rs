@@ -92,7 +92,7 @@ fn wait_until(home: &Home, limit: Duration, holds: fn(&Membership) -> bool) -> b
 }
 
 /// Says so if this node has no published name, or another than the configured one.
-pub(super) fn check_name(home: &Home) {
+pub(super) fn check_name(home: &Home, output: &Output) {
     let Some(team) = saved(home) else {
         return;
     };
@@ -102,6 +102,8 @@ pub(super) fn check_name(home: &Home) {
             "note: the other members know this node as {name}, the name that the owner has published"
         )),
         (Some(_), _) => {}
+        // A program that has asked for no name does not miss one.
+        (None, None) if output.json => {}
         (None, wanted) => explain_missing_name(&team, wanted.as_deref()),
     }
 }
@@ -143,7 +145,7 @@ fn explain_missing_name(team: &Membership, wanted: Option<&str>) {
 /// because scripts read the join's result.
 pub(super) fn welcome(home: &Home, output: &Output) {
     if output.json {
-        return check_name(home);
+        return check_name(home, output);
     }
     if let Some(team) = saved(home) {
         notice("");
@@ -159,7 +161,7 @@ pub(super) fn welcome(home: &Home, output: &Output) {
                 ));
             }
         }
-        check_name(home);
+        check_name(home, output);
         list_colleagues(&team, &output.overlane);
     }
     super::groups::list_invitations(home, output);

@@ -105,7 +105,7 @@ pub(super) fn start(home: &Home, args: &Start, output: &Output) -> Result<Done, 
     output.answer(&started, |started| describe(home, started, output))?;
     match &started.joined {
         Some(joined) => joined.welcome(home, output),
-        None => team::check_name(home),
+        None => team::check_name(home, output),
     }
     let is_server = args.url.is_some()
         || args
