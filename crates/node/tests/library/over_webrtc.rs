@@ -255,7 +255,7 @@ async fn a_caller_that_goes_away_abandons_only_its_wait() {
     let (here, there) = pair().await;
     {
         let send = here.transaction(there.did(), message(Class::Application, b"all the same"));
-        tokio::pin!(send);
+        let mut send = send.into_future();
         // Poll the send once, then drop it.
         let polled = std::future::poll_fn(|context| Poll::Ready(send.as_mut().poll(context)));
         assert!(polled.await.is_pending());
