@@ -143,7 +143,7 @@ class Exports:
             name = method if isinstance(method, str) else ""
             if not (parameters := target._overlane_methods.get(name)):
                 return respond("refuse", _rejection(UNKNOWN_METHOD, name, "no such method"), ())
-            values, keywords = parameters.bind(value, isinstance(value, (list, dict)) and _values.is_spread(body))
+            values, keywords = parameters.bind(value, body)
         except (TypeError, ValueError) as error:
             return respond("refuse", _rejection(BAD_ARGUMENTS, name, error), ())
         self.running[call.key] = call

@@ -6,9 +6,9 @@ from collections.abc import Callable, Mapping
 from contextvars import ContextVar
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, ClassVar, cast
+from typing import Any, ClassVar
 
-from ._values import ByReference
+from ._values import ByReference, is_spread
 
 if sys.version_info >= (3, 14):
     from annotationlib import Format
@@ -38,13 +38,15 @@ class Parameters:
                 "positional, or all keyword-only as in (self, *, name, limit=10); or start its name with an underscore"
             )
 
-    def bind(self, value: Any, is_spread: bool) -> tuple[list[Any], dict[str, Any]]:
+    def bind(self, value: Any, body: bytes) -> tuple[list[Any], dict[str, Any]]:
         if only := self._only:
+            if not isinstance(value, (list, dict)) or not is_spread(body):
+                return [value], {}
             is_named = isinstance(value, dict) and only.name in value
             # A sole parameter also collects several values or other keywords, as a tuple or a struct does in Rust.
-            if not is_spread or not (is_named or only.annotation in _SCALAR_ANNOTATIONS):
+            if not is_named and only.annotation not in _SCALAR_ANNOTATIONS:
                 return [value], {}
-            if is_named and len(value) == 1:
+            if isinstance(value, dict) and value.keys() == {only.name}:
                 return [value[only.name]], {}
             raise TypeError(f"it takes only the argument {only.name}")
         if self._count and isinstance(value, list) and len(value) == self._count:
@@ -78,8 +80,8 @@ class Object(ByReference):
 
 def find_method(target: Object, name: str) -> Callable[..., object]:
     """A function on the instance overrides a method, but data of the same name does not."""
-    method = getattr(target, name)
-    return cast(Callable[..., object], method if callable(method) else partial(getattr(type(target), name), target))
+    method: object = getattr(target, name)
+    return method if callable(method) else partial(getattr(type(target), name), target)
 
 
 @dataclass(slots=True)

@@ -159,6 +159,10 @@ class ThreadRunner:
                 return lane
         return None
 
+    def _wait_for_lane(self) -> _Lane | None:
+        self._changed.wait_for(lambda: self._closed or self._next_lane(), THREAD_IDLE_SECONDS)
+        return self._next_lane()
+
     def _advance(self, lane: _Lane, job: Job | None) -> None:
         if lane.running is job:
             lane.running, lane.has_started, lane.ticks = None, False, 0
@@ -179,8 +183,8 @@ class ThreadRunner:
 
     def _run_next(self) -> bool:
         with self._changed:
-            lane = self._changed.wait_for(lambda: self._closed or self._next_lane(), THREAD_IDLE_SECONDS)
-            if not isinstance(lane, _Lane):
+            lane = self._next_lane() or self._wait_for_lane()
+            if not lane or self._closed:
                 self._threads -= 1
                 return False
             self._ready.remove(lane)

@@ -1,6 +1,7 @@
 """The arguments and results of remote calls: CBOR in which `{"$ref": index}` stands for an object."""
 
 import dataclasses
+import re
 from collections import deque
 from collections.abc import Iterator, Mapping, MappingView, Sequence
 from contextlib import suppress
@@ -21,6 +22,7 @@ _SCALARS = frozenset({type(None), bool, int, float, str, bytes})
 _TOO_DEEP = f"values are nested more than {DEPTH_MAX} deep"
 _BYTES, _TEXT, _TAG = 2, 3, 6
 _BIG_INTEGER_TAGS = (2, 3)
+_TAG_HEAD = re.compile(rb"[\xc0-\xdf]")
 # A head with this value in its low bits has a four-byte length, which no array or map in a body needs.
 _WIDE = 26
 
@@ -92,14 +94,14 @@ def encode_text(text: str) -> bytes:
 
 
 def _flatten(value: object, slots: list[ByReference], depth: int) -> object:
-    if type(value) in _SCALARS or isinstance(value, int | float | str):
+    if type(value) in _SCALARS or isinstance(value, (int, float, str)):
         return value
     if depth >= DEPTH_MAX:
         raise ValueError(_TOO_DEEP)
     if isinstance(value, ByReference):
         slots.append(value)
         return {"$ref": len(slots) - 1}
-    if isinstance(value, list | tuple | set | frozenset):
+    if isinstance(value, (list, tuple, set, frozenset)):
         return [_flatten(item, slots, depth + 1) for item in value]
     if isinstance(value, bytes | bytearray | memoryview):
         return bytes(value)
@@ -125,7 +127,8 @@ def _slot_index(value: Mapping[Any, object]) -> int | None:
 
 def decode(body: bytes, slots: Sequence[object], items: int) -> list[Any]:
     """Returns the `items` that follow a body's version, or raises `ValueError`."""
-    _refuse_tags(body)
+    if _TAG_HEAD.search(body):
+        _refuse_tags(body)
     try:
         envelope = cbor2.loads(body)
     except Exception as error:
