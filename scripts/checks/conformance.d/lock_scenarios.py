@@ -19,6 +19,8 @@ LOCK: list[Scenario] = []
 LOCK_THROUGH_DAEMON: list[Scenario] = []
 scenario = LOCK.append
 WAITERS_PER_NODE = 1000
+# So many of them ask for a lease. Handing the lock to all in turn would take minutes.
+LEASES_PER_NODE = 25
 WORK = ["work begins", "work ends"]
 
 
@@ -104,8 +106,9 @@ def lock_is_in_an_unsendable_result(stage: Stage) -> None:
 def lock_outlasts_waiters_that_time_out(stage: Stage) -> None:
     async def give_up(home: Path) -> None:
         async with AsyncNode(home, start=False, program=stage.site.program) as node:
-            acquire = (await node.objects.redeem(lock.ticket)).acquire.with_timeout(3)
-            calls = [acquire("waiter") for _ in range(WAITERS_PER_NODE)]
+            remote = await node.objects.redeem(lock.ticket)
+            calls = [remote.wait.with_timeout(3)() for _ in range(WAITERS_PER_NODE - LEASES_PER_NODE)]
+            calls += [remote.acquire.with_timeout(3)("waiter") for _ in range(LEASES_PER_NODE)]
             for error in await asyncio.gather(*calls, return_exceptions=True):
                 assert isinstance(error, OverlaneError) and error.code == "refs/timeout", error
 
@@ -115,9 +118,8 @@ def lock_outlasts_waiters_that_time_out(stage: Stage) -> None:
         for site in stage.site, stage.site.peer():
             asyncio.run(give_up(site.home))
         lease.work.with_timeout(PATIENCE_SECONDS)()
-    for waiters in range(100, 2 * WAITERS_PER_NODE + 1, 100):
-        stage.expect("lock freed by waiter", waiters)
-    assert lock.history() == turn("first", *WORK) + turn("waiter") * 2 * WAITERS_PER_NODE
+    stage.expect("lock freed by waiter", 2 * LEASES_PER_NODE)
+    assert lock.history() == turn("first", *WORK) + turn("waiter") * 2 * LEASES_PER_NODE
 
 
 @LOCK_THROUGH_DAEMON.append

@@ -41,6 +41,10 @@ class Lock extends RemoteObject {
     return lease;
   }
 
+  wait() {
+    return lastFreed;
+  }
+
   // The default value shows that Python's arguments arrive separately.
   async padded(/** @type {string} */ name, size = 0) {
     return ["x".repeat(size), await this.acquire(name)];

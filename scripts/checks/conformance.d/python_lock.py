@@ -50,6 +50,10 @@ class Lock(overlane.Object):
         report(f"lock taken by {name}")
         return Lease(name)
 
+    async def wait(self) -> None:
+        await finish(lock.acquire())
+        lock.release()
+
     async def padded(self, name: str, size: int) -> object:
         return "x" * size, await self.acquire(name)
 

@@ -36,6 +36,10 @@ pub(crate) async fn main() -> MethodResult<()> {
     let node = Node::open(std::env::var("OVERLANE_HOME")?).await?;
     let lock = Object::new((node.objects(), Arc::default()))
         .method("acquire", acquire)
+        .method("wait", async |(_, lock), ()| {
+            drop(lock.lock().await);
+            Ok(())
+        })
         .method("padded", async |lock, (name, bytes): (String, usize)| {
             Ok(("x".repeat(bytes), acquire(lock, name).await?))
         })
