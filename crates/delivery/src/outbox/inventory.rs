@@ -97,8 +97,8 @@ impl Conversation {
 
     /// Until when a server can deliver a deposit without this node, in Unix milliseconds.
     pub(super) fn server_until_ms(&self, deposit: &Deposit) -> Option<u64> {
-        let lapse_ms = self.tx.lifetimes.lapse_ms.unwrap_or(u64::MAX);
-        (deposit.end <= self.tx.checks.confirmed_to).then(|| deposit.until_ms().min(lapse_ms))
+        (deposit.end <= self.tx.checks.confirmed_to)
+            .then(|| self.tx.lifetimes.useful_until_ms(deposit))
     }
 
     /// The deposits up to offset `end`, in order.

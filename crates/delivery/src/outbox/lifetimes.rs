@@ -31,7 +31,7 @@ pub(super) struct Lifetimes {
     /// The deposits below this offset last as long as their messages.
     lasting_to: u64,
     /// When holders drop the first deposit that does not, in Unix milliseconds. Later mail is then of no use.
-    pub(super) lapse_ms: Option<u64>,
+    lapse_ms: Option<u64>,
     /// The Unix time that the last renewal was meant to reach.
     renewed_to_ms: u64,
 }
@@ -47,6 +47,14 @@ fn skippable(page: &Page) -> u64 {
 }
 
 impl Lifetimes {
+    /// When a deposit ends, or an earlier one that its destination would wait for.
+    pub(super) fn useful_until_ms(&self, deposit: &Deposit) -> u64 {
+        match self.lapse_ms {
+            Some(lapse_ms) if deposit.end > self.lasting_to => deposit.until_ms().min(lapse_ms),
+            _ => deposit.until_ms(),
+        }
+    }
+
     pub(super) fn note_ended(&mut self, page: &Page) {
         if self.latest == Some(skippable(page)) {
             self.rewind();

@@ -147,6 +147,29 @@ fn law_each_link_deposits_what_the_server_lacks() {
 }
 
 #[test]
+fn a_later_mail_that_only_the_ring_holds_shortens_no_promise() {
+    let mut pair = team(4_096);
+    let first = pair.send(["first"])[0];
+    keep_all(&mut pair, 10);
+    let now_ms = pair.a.now.wall_ms;
+    let second = pair.send(["second"])[0];
+    let (token, offset) = uploads(&mut pair)[0];
+    let hold = Hold {
+        by: HOLDER,
+        until_ms: now_ms + DAY_MS,
+    };
+    pair.a.input(Input::Result(
+        B,
+        token,
+        Outcome::Held(carrier(offset), vec![hold]),
+    ));
+    assert_eq!(
+        [first, second].map(|id| pair.a.status(id).server_until_ms),
+        [Some(now_ms + 7 * DAY_MS), None]
+    );
+}
+
+#[test]
 fn a_body_for_many_is_held_within_a_bound_on_all_its_copies() {
     for (others, state, problem) in [
         (1, SendState::Held, "delivery/offline"),

@@ -80,7 +80,7 @@ fn retry_commands(home: &Home, overlane: &str) -> Option<String> {
     })
 }
 
-/// The name of the first removed destination, if the owner has given it to another member.
+/// The name of the first removed destination, while its move to another member awaits acceptance.
 fn successor(home: &Home, report: &DeliveryReport) -> Option<String> {
     let is_removed = |backlog: &&BacklogReport| backlog.problem.as_deref() == Some(REMOVED);
     let removed = report
@@ -92,9 +92,9 @@ fn successor(home: &Home, report: &DeliveryReport) -> Option<String> {
         .ok()?;
     let settings = home.settings(&Sources::of_process()).ok()?;
     let membership = home.membership(&settings).ok()??;
-    let names = membership.names();
-    let holder = names.find(&names.entry(removed)?.name)?;
-    (holder.account != removed).then(|| holder.name.clone())
+    let mut names = membership.names().iter();
+    let moved = names.find(|name| name.moved_from == Some(removed))?;
+    Some(moved.name.clone())
 }
 
 /// How other members name this node.
