@@ -21,9 +21,9 @@ pub(super) const MAY_LEAVE: &str = "the sender may leave";
 
 const HOUR_MS: u64 = 3_600_000;
 
-/// How often the sender writes, and the time after each visit. The first mail expires, and the last does not.
+/// How often the sender writes, and the time after each visit. Mail outlasts one pause, but not two.
 const VISITS: u64 = 3;
-const PAUSE_MS: (u64, u64) = (9 * HOUR_MS, 15 * HOUR_MS);
+const PAUSE_MS: (u64, u64) = (13 * HOUR_MS, 22 * HOUR_MS);
 
 /// The time in which links to a stopped node end.
 const SETTLE_MS: u64 = LINK_DEAD_WITHIN_MS + 5_000;
@@ -40,7 +40,7 @@ enum Step {
     /// The recipient is off, and the sender links.
     Arriving,
     Writing,
-    /// The sender waits until she may leave.
+    /// The other laptops sleep, and the sender waits until she may leave.
     Waiting,
     /// Only the servers run.
     Left,
@@ -79,7 +79,9 @@ impl World<'_> {
             Step::Planned | Step::Meeting | Step::Over => false,
             Step::Return => node != holiday.recipient && node != holiday.server,
             _ if self.is_server(node) => holiday.are_servers_down,
-            step => node == holiday.recipient || step == Step::Left,
+            Step::Arriving | Step::Writing => node == holiday.recipient,
+            Step::Waiting => node != holiday.sender,
+            Step::Left => true,
         }
     }
 
@@ -227,9 +229,9 @@ impl World<'_> {
         for index in 0..self.between(1, 3) {
             let is_file = index == 0 && self.permille(400);
             let bytes = self.between(1, if is_file { 4 * PART_BYTES as u64 } else { 300 });
-            let ttl_ms = match self.rng.below(8) {
-                0 => HOUR_MS,
-                1 => TTL_DEFAULT_MS,
+            let ttl_ms = match self.rng.below(16) {
+                0 | 1 => HOUR_MS,
+                2 => TTL_DEFAULT_MS,
                 _ => MAIL_LIFE_DEFAULT_MS,
             };
             batch.push(Sent {
