@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use overlane_core::Did;
 use overlane_link::LinkStatus;
-use overlane_peer::groups::{Reply, TicketSearch};
+use overlane_peer::groups::TicketSearch;
 use tokio::time::{Duration, Instant, sleep, timeout};
 
 use super::{FetchFrom, GroupTicket, GroupsError};
