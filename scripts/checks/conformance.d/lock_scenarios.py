@@ -118,7 +118,8 @@ def lock_outlasts_waiters_that_time_out(stage: Stage) -> None:
         for site in stage.site, stage.site.peer():
             asyncio.run(give_up(site.home))
         lease.work.with_timeout(PATIENCE_SECONDS)()
-    stage.expect("lock freed by waiter", 2 * LEASES_PER_NODE)
+    for turns in range(2 * LEASES_PER_NODE):
+        stage.expect("lock freed by waiter", turns + 1)
     assert lock.history() == turn("first", *WORK) + turn("waiter") * 2 * LEASES_PER_NODE
 
 
