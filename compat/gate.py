@@ -32,6 +32,8 @@ COMPAT_DIR = Path(__file__).resolve().parent
 LIST_HEADER = f"# {GENERATED}"
 # The releases describe this body as a JSON array, although they too read raw bytes.
 MISDESCRIBED = {"POST /v1/upload request $ array", "POST /v1/upload request $[] integer"}
+# This feature only turned on the test kits of other crates, for this workspace's builds. It keeps its name.
+OFF_BY_DEFAULT = {"overlane-node/shared-build by default"}
 # The values that responses had gained by this release stay.
 ENUMS_CLOSED_SINCE = (0, 6, 0)
 # 2026-01-01. The fixtures have expired by the real clock, so a broken clock shift fails at once.
@@ -70,7 +72,8 @@ def report_usable(archive: Path) -> None:
 
 
 def keeps_lines(name: str, current: set[str]) -> bool:
-    return all([report(path, read_list(path), read_list(path) - current - MISDESCRIBED) for path in recorded(name)])
+    accepted = current | MISDESCRIBED | OFF_BY_DEFAULT
+    return all([report(path, read_list(path), read_list(path) - accepted) for path in recorded(name)])
 
 
 def keeps_enums_closed(routes: set[str]) -> bool:
