@@ -3,23 +3,11 @@
 //! They run the same code as a node with a home, in real time: pausing Tokio's clock does not shorten their retries,
 //! but [`QueueLimits::retry_delay`](crate::delivery::QueueLimits::retry_delay) does.
 //!
-//! Unoptimised cryptography is too slow for many tests in parallel. Put these lines in your workspace's `Cargo.toml`:
+//! Unoptimised signatures are too slow for many tests in parallel. Put these lines in your workspace's `Cargo.toml`:
 //!
 //! ```toml
 //! [profile.dev.package]
-//! "*" = { debug = false, debug-assertions = false, overflow-checks = false }
-//! argon2.opt-level = 2
-//! blake2.opt-level = 2
-//! blake3.opt-level = 2
-//! chacha20.opt-level = 2
-//! crc32c.opt-level = 2
 //! curve25519-dalek.opt-level = 2
-//! k256.opt-level = 2
-//! keccak.opt-level = 2
-//! poly1305.opt-level = 2
-//! ring.opt-level = 2
-//! sha2.opt-level = 2
-//! twox-hash.opt-level = 2
 //! ```
 
 use std::collections::BTreeMap;
