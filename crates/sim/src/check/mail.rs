@@ -6,7 +6,8 @@
 //!
 //! The checker inspects stores after each step and each start. One step may span several views of a
 //! replica chain, so every view in force since the second-last inspection counts. Nothing is guaranteed
-//! for a hostile holder or an entirely hostile chain.
+//! for a hostile holder or an entirely hostile chain. Mail can be lost if the clock of its sender or destination was
+//! wrong, or to a kill between admission and hand-over. A node with queues must report the loss to a kill.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
