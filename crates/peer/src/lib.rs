@@ -19,7 +19,7 @@
 //! what it may do: `services::Context` for a service, and `ring::Context` for routing. `ring_glue`
 //! implements the latter, and `ring_api` forwards the public routing methods.
 //!
-//! Without a replay store, every send and admission is refused with `ReplayStorageUnavailable`,
+//! Without a replay store, every send and admission is refused with `Refusal::StorageUnavailable`,
 //! because state in memory would not survive a restart.
 
 #[doc(hidden)]
