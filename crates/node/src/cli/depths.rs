@@ -7,10 +7,11 @@ use overlane_node::api::{
     AppDepthReport, AppReport, BacklogReport, Client, DeliveryReport, DepthReport,
     FullStatusReport, SqlReport, counted,
 };
+use overlane_node::contacts::ContactList;
 use overlane_node::delivery::QueueStats;
 use overlane_node::home::{Home, Sources};
 
-use super::output::{Failure, Text, size};
+use super::output::{Failure, Text, names, size};
 use super::{ask, only_if_running};
 
 /// Peers in one human-readable list, at most. `status --json` has all of them.
@@ -75,20 +76,15 @@ pub(super) fn backlog(of: &BacklogReport) -> String {
     format!("to {}: {}", of.to, messages(of.messages, of.oldest_age_ms))
 }
 
-/// How a suggested command names an account.
-pub(super) fn argument(did: &str) -> String {
-    let known = super::output::names::current().zip(did.parse().ok());
-    known
-        .and_then(|(list, did)| list.display_name(did))
-        .unwrap_or_else(|| did.to_owned())
-}
-
-/// What to do with the pending messages to a removed member.
-pub(super) fn move_or_cancel(to: &str, overlane: &str) -> String {
-    let to = argument(to);
+/// What to do with the pending messages to a removed member. The commands have its DID, because its name may lead to
+/// its replacement by the time that they run.
+pub(super) fn move_or_cancel(did: &str, overlane: &str) -> String {
+    let successor = names::look_up(did, ContactList::former_name);
+    let successor = successor.as_deref().unwrap_or("NEW");
+    // After a space, the output would show a name for the DID.
     format!(
-        "`{overlane} outbox move --from {to} --to NEW --unconfirmed` sends them to the member that replaces it, and \
-         `outbox cancel --to {to}` drops them; a readmission would deliver them"
+        "`{overlane} outbox move --from={did} --to {successor} --unconfirmed` sends them to the member that replaces it, and \
+         `outbox cancel --to={did}` drops them; a readmission would deliver them"
     )
 }
 

@@ -40,9 +40,7 @@ pub(super) fn groups(home: &Home, asked: Groups, output: &Output) -> Result<Done
                     .line(format_args!(
                         "to add a member: {overlane} group invite {name} {member}"
                     ))
-                    .line(format_args!(
-                        "to post:         {overlane} group post {name} \"hello\""
-                    ));
+                    .append(how_to_use(&made.name, output));
                 text
             })?;
         }
@@ -155,6 +153,24 @@ pub(super) fn groups(home: &Home, asked: Groups, output: &Output) -> Result<Done
         Groups::Leave { group, yes } => return leave(home, group, yes, output),
     }
     Ok(Done::Yes)
+}
+
+fn how_to_use(group: &str, output: &Output) -> Text {
+    let overlane = &output.overlane;
+    let name = shell_word(group);
+    let mut text = Text::new(format_args!(
+        "to post:         {overlane} group post {name} \"hello\""
+    ));
+    if output.is_terminal() {
+        text.line(format_args!(
+            "to read:         {overlane} group log {name} --follow"
+        ));
+    }
+    text
+}
+
+pub(super) fn is_group(home: &Home, name: &str) -> bool {
+    listed(home).is_ok_and(|groups| find(groups, name).is_some())
 }
 
 /// Warns of a start that has yet to come, which is usually a local time without its offset.

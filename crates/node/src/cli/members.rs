@@ -66,7 +66,8 @@ pub(super) fn member(home: &Home, command: &Member, output: &Output) -> Result<D
                     "note: a ticket that another node issued stays valid only if it is --shared",
                 );
             }
-            warn_of_backlogs(home, output);
+            stranded_notes(home, output).into_iter().for_each(notice);
+            explain_replacement(home, did.trim(), output);
             warn_of_older_members(&report);
         }
         Member::Readmit { did } => {
@@ -196,6 +197,8 @@ fn accept(home: &Home, name: &str, output: &Output) -> Result<(), Failure> {
         members.filter(|member| member.moved_name.is_some()).count()
     };
     let before = report(home)?;
+    // Once the move is accepted, the node no longer knows which account had the name.
+    let stranded = stranded_notes(home, output);
     let after: OverlayReport =
         request::post(home, "/v1/overlay/accept-name", &json!({"name": name}))?;
     output.answer(&after, |after| {
@@ -205,6 +208,7 @@ fn accept(home: &Home, name: &str, output: &Output) -> Result<(), Failure> {
             format!("the name {name} has no move to accept")
         }
     })?;
+    stranded.into_iter().for_each(notice);
     // A contact that a person has added still wins.
     if let Some(contacts) = names::current()
         && let Ok(resolved) = contacts.resolve(name, [])
@@ -221,6 +225,20 @@ fn accept(home: &Home, name: &str, output: &Output) -> Result<(), Failure> {
         ));
     }
     Ok(())
+}
+
+fn explain_replacement(home: &Home, name: &str, output: &Output) {
+    if output.is_terminal()
+        && let Some(team) = super::team::saved(home)
+        && team.is_owner()
+        && team.names().find(name).is_some()
+    {
+        notice(format_args!(
+            "for a new machine: `{} invite {name}`; after its join, colleagues run `member accept {name}`, and each \
+             group's owner `group invite GROUP {name} --history`",
+            output.overlane
+        ));
+    }
 }
 
 /// A removed member can make a new account, and join with any open ticket that it has.
@@ -270,17 +288,18 @@ fn warn_of_tickets(before: &OverlayReport, after: &OverlayReport, overlane: &str
     }
 }
 
-fn warn_of_backlogs(home: &Home, output: &Output) {
+fn stranded_notes(home: &Home, output: &Output) -> Vec<String> {
     let report = depths::of_running(home).ok().flatten();
     let mut waiting = report.unwrap_or_default().destinations;
     waiting.retain(|it| it.problem.as_deref() == Some(REMOVED));
-    if let Some(longest) = waiting.first() {
-        notice(format_args!(
+    let notes = waiting.iter().map(|backlog| {
+        format!(
             "note: messages to removed members stay in the outbox ({}); {}",
-            depths::list(waiting.iter().map(depths::backlog), "; "),
-            depths::move_or_cancel(&longest.to, &output.overlane)
-        ));
-    }
+            depths::backlog(backlog),
+            depths::move_or_cancel(&backlog.to, &output.overlane)
+        )
+    });
+    notes.collect()
 }
 
 /// An older release learns of an administrator's changes only through the owner.

@@ -111,6 +111,10 @@ fn run(
         json: global.json,
         verbose: global.verbose,
         to_stderr: writes_data_to_stdout(&command),
+        is_prose: matches!(
+            command,
+            Command::Doctor(_) | Command::Send(_) | Command::Status
+        ),
         overlane: "overlane".to_owned(),
     };
     // These commands need no home.
@@ -207,7 +211,11 @@ fn run(
         Command::Fetch(asked) => share::fetch(&home, &asked, &output),
         Command::Inbox(asked) => inbox::inbox(&home, &asked, &output),
         Command::Ref(asked) => refs::refs(&home, &asked, &output),
-        Command::Group(asked) => groups::groups(&home, asked, &output),
+        Command::Group(asked) => groups::groups(&home, asked, &output).inspect_err(|failure| {
+            if failure.code() == "api/no_such_group" && output.is_terminal() {
+                groups::list_invitations(&home, &output);
+            }
+        }),
         Command::Replay(asked) => replay::replay(&home, &asked, &output),
         Command::Store(asked) => store::store(&home, &asked, &output),
         Command::Doctor(asked) => doctor::doctor(&home, &asked, &output),
@@ -285,6 +293,7 @@ fn not_understood(error: &clap::Error, typed: &[OsString]) -> ExitCode {
         json: typed.iter().any(|word| word == "--json"),
         verbose: false,
         to_stderr: false,
+        is_prose: true,
         overlane: "overlane".to_owned(),
     };
     // The parser quotes the argument that it refused, which may be a ticket or name from a peer.
@@ -295,6 +304,18 @@ fn not_understood(error: &clap::Error, typed: &[OsString]) -> ExitCode {
         let escaped = escape_around(&error.to_string(), &parts.collect::<Vec<_>>());
         escaped.lines().for_each(notice);
         return ExitCode::from(2);
+    }
+    if asked_for_text && output.is_terminal() {
+        let printed = output.page(error.to_string().trim_end());
+        return output.end(printed.map(|()| output::Done::Yes));
+    }
+    let has_two_bodies = match error.kind() {
+        ErrorKind::UnknownArgument => !error.to_string().contains("argument '-"),
+        ErrorKind::ArgumentConflict => error.to_string().contains("'[TEXT]'"),
+        _ => false,
+    };
+    if has_two_bodies && output.is_terminal() && words.iter().any(|word| word == "send") {
+        notice("note: a message is either one text, in quotes, or one --file");
     }
     if asked_for_text || !output.json {
         // The parser exits with 0 for requested help, and 2 for a usage error.

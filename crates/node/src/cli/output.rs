@@ -9,12 +9,14 @@ mod password_spellings;
 mod passwords;
 mod text;
 mod units;
+mod wrap;
 
 use std::borrow::Cow;
 use std::fmt::Display;
 use std::io::{self, ErrorKind, IsTerminal, Write};
 use std::process::ExitCode;
 
+use console::Term;
 use overlane_core::{Coded, Fault};
 use overlane_node::api::{ClientError, Refusal, to_json};
 use overlane_node::home::Home;
@@ -27,6 +29,7 @@ pub(super) use passwords::hide_passwords;
 use text::Render;
 pub(super) use text::{Text, escape_around};
 pub(super) use units::{size, span};
+pub(super) use wrap::wrap;
 
 /// How results are printed.
 #[derive(Debug, Clone)]
@@ -37,13 +40,16 @@ pub(super) struct Output {
     pub(super) verbose: bool,
     /// Standard output carries a file, so results go to standard error.
     pub(super) to_stderr: bool,
+    /// Results are sentences, which a terminal gets wrapped.
+    pub(super) is_prose: bool,
     /// The command that selects this home: `overlane`, or `overlane --home DIR`.
     pub(super) overlane: String,
 }
 
 /// Prints one escaped line on standard error, if that is open.
 pub(super) fn notice(text: impl Display) {
-    drop(writeln!(io::stderr(), "{}", escape_line(&text.to_string())));
+    let text = wrap::fit(&escape_line(&text.to_string()), &Term::stderr());
+    drop(writeln!(io::stderr(), "{text}"));
 }
 
 /// The result of a command that completed.
@@ -81,7 +87,9 @@ impl Output {
             true => Box::new(io::stderr().lock()),
             false => Box::new(io::stdout().lock()),
         };
-        writeln!(out, "{text}")
+        let is_wrapped = self.is_prose && !self.json && !self.to_stderr;
+        let wrapped = is_wrapped.then(|| wrap::fit(text, &Term::stdout()));
+        writeln!(out, "{}", wrapped.as_deref().unwrap_or(text))
             .and_then(|()| out.flush())
             .map_err(|cause| Failure::of_output(&cause))
     }
@@ -163,12 +171,17 @@ impl Output {
         {
             next = next.map(|next| next.replace("accept NAME", &format!("accept {name}")));
         }
-        // There is nowhere to report a failure to print an error.
-        let _ = if self.json {
-            self.failure_as_json(failure, next.as_deref())
+        if self.json {
+            // There is nowhere to report a failure to print an error.
+            let _ = self.failure_as_json(failure, next.as_deref());
         } else {
-            self.failure_in_words(failure, next.as_deref())
-        };
+            let message = hide_passwords(&names::in_message(&failure.message));
+            notice(format_args!("error: {message}"));
+            notice(format_args!("code:  {}", failure.code));
+            if let Some(next) = next {
+                notice(format_args!("to do: {next}"));
+            }
+        }
         ExitCode::from(failure.exit)
     }
 
@@ -186,14 +199,6 @@ impl Output {
             object.extend(fields.iter().cloned());
         }
         writeln!(io::stdout().lock(), "{}", escape_json(&object.to_string()))
-    }
-
-    fn failure_in_words(&self, failure: &Failure, next: Option<&str>) -> io::Result<()> {
-        let mut err = io::stderr().lock();
-        let message = hide_passwords(&names::in_message(&failure.message));
-        writeln!(err, "error: {}", escape_line(&message))?;
-        writeln!(err, "code:  {}", escape_line(&failure.code))?;
-        next.map_or(Ok(()), |next| writeln!(err, "to do: {}", escape_line(next)))
     }
 }
 

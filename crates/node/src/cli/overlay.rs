@@ -118,6 +118,9 @@ pub(super) fn invite(home: &Home, asked: &Invite, output: &Output) -> Result<Don
             "invitation {id} admits {accounts} until {expiry}; keep the ticket secret"
         ));
     }
+    if output.is_terminal() {
+        notice("next, on the newcomer's machine: overlane start TICKET");
+    }
     Ok(Done::Yes)
 }
 

@@ -61,8 +61,22 @@ pub(super) fn send(home: &Home, send: Send, output: &Output) -> Result<Done, Fai
     if send.lines || !send.uses_outbox() {
         warn_of_exclusion(home);
     }
+    if output.is_terminal()
+        && let Some(text) = &send.text
+        && Path::new(text).is_file()
+    {
+        notice(format_args!(
+            "note: this sends only the name; for the file, use --file {}",
+            shell_word(text)
+        ));
+    }
+    let to = send.did.clone().unwrap_or_default();
     dispatch(home, send, output).map_err(|failure| match failure.code() {
         "overlay/removed" => failure.into_rejection(),
+        _ if output.is_terminal() && super::groups::is_group(home, &to) => {
+            let post = format!("{} group post {} TEXT", output.overlane, shell_word(&to));
+            failure.and(format_args!("to write to the group of that name: {post}"))
+        }
         _ => failure,
     })
 }

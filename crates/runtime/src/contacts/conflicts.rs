@@ -82,6 +82,16 @@ impl ContactList {
         let has_moved = held.moved_from.is_some() || self.refuse_conflict(&held.name).is_err();
         has_moved.then(|| held.name.clone())
     }
+
+    /// The published name that has passed from this account to another.
+    #[doc(hidden)]
+    pub fn former_name(&self, did: Did) -> Option<String> {
+        let team = self.team()?;
+        let names = team.names();
+        let moved = names.iter().find(|held| held.moved_from == Some(did));
+        let held = moved.or_else(|| names.find(&names.entry(did)?.name))?;
+        (held.account != did).then(|| held.name.clone())
+    }
 }
 
 impl Contacts {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use overlane_node::api::delivery::OutboxList;
 use overlane_node::api::{AppReport, BacklogReport, Client, DeliveryReport, DepthReport, counted};
-use overlane_node::home::{Home, Sources};
+use overlane_node::home::Home;
 
 use super::{Finding, Step};
 use crate::cli::depths::{self, backlog, depth, list};
@@ -34,9 +34,6 @@ pub(super) fn of_running(home: &Home, output: &Output) -> Result<Vec<Step>, Fail
     for step in &mut steps {
         let named = match step.step {
             "expired" => retry_commands(home, &output.overlane),
-            "delivery" => successor(home, &report)
-                .zip(step.next.as_ref())
-                .map(|(name, next)| next.replace("--to NEW", &format!("--to {name}"))),
             "skipped" => own_name(home).map(|name| retry_on_sender(&name)),
             _ => None,
         };
@@ -71,30 +68,13 @@ fn retry_commands(home: &Home, overlane: &str) -> Option<String> {
     }
     let commands = flags
         .iter()
-        .map(|(to, flag)| format!("`outbox retry --to {}{flag}`", depths::argument(to)));
+        .map(|(to, flag)| format!("`outbox retry --to {}{flag}`", names::argument(to)));
     (!flags.is_empty()).then(|| {
         format!(
             "`{overlane} outbox list --failed`, then {}",
             list(commands, ", ")
         )
     })
-}
-
-/// The name of the first removed destination, while its move to another member awaits acceptance.
-fn successor(home: &Home, report: &DeliveryReport) -> Option<String> {
-    let is_removed = |backlog: &&BacklogReport| backlog.problem.as_deref() == Some(REMOVED);
-    let removed = report
-        .destinations
-        .iter()
-        .find(is_removed)?
-        .to
-        .parse()
-        .ok()?;
-    let settings = home.settings(&Sources::of_process()).ok()?;
-    let membership = home.membership(&settings).ok()??;
-    let mut names = membership.names().iter();
-    let moved = names.find(|name| name.moved_from == Some(removed))?;
-    Some(moved.name.clone())
 }
 
 /// How other members name this node.
@@ -210,7 +190,7 @@ fn outbox(report: &DeliveryReport, overlane: &str) -> Step {
         .max_by_key(|backlog| backlog.messages);
     let to = format!(
         "--to {}",
-        depths::argument(largest.map_or("PEER", |backlog| &backlog.to))
+        names::argument(largest.map_or("PEER", |backlog| &backlog.to))
     );
     step.but(
         Finding::Warning,

@@ -5,7 +5,7 @@ use overlane_node::home::Home;
 
 use crate::cli::args::GroupInvite;
 use crate::cli::output::{Done, Failure, Output, names, notice};
-use crate::cli::{name_doubts, request, shell_word};
+use crate::cli::{name_doubts, request, shell_word, team};
 
 /// Prints only the ticket on standard output, so that scripts can capture it.
 pub(super) fn invite(home: &Home, args: GroupInvite, output: &Output) -> Result<Done, Failure> {
@@ -28,6 +28,12 @@ pub(super) fn invite(home: &Home, args: GroupInvite, output: &Output) -> Result<
     // Members join by name, so a person has no use for the ticket.
     if !(asked.all && output.is_terminal()) {
         output.answer(&report, |report| report.invitation.ticket.clone())?;
+    }
+    if asked.account.is_some() && output.is_terminal() && team::saved(home).is_some() {
+        let group = shell_word(&asked.group);
+        notice(format_args!(
+            "a colleague can also join without the ticket: overlane group join {group}"
+        ));
     }
     let (noun, remedy) = match asked.all {
         true => ("member", "remove it again"),

@@ -67,7 +67,12 @@ pub(super) fn join(home: &Home, args: &GroupJoin, output: &Output) -> Result<Don
         if !args.ticket.starts_with("group:") {
             text.field("owner", &joined.owner);
         }
-        text.append(super::fields(joined));
+        // The first posts have yet to arrive, so their count would mislead a person.
+        if output.is_terminal() && !output.verbose {
+            text.append(super::how_to_use(&joined.name, output));
+        } else {
+            text.append(super::fields(joined));
+        }
         text
     })?;
     Ok(Done::Yes)
@@ -84,7 +89,7 @@ pub(in crate::cli) fn list_invitations(home: &Home, output: &Output) {
         return;
     };
     for group in &groups {
-        let owner = names::label(&group.owner);
+        let owner = names::argument(&group.owner);
         let mut command = format!("{} group join", output.overlane);
         if groups
             .iter()

@@ -237,7 +237,7 @@ fn body_text(text: Option<&str>, hex: Option<&str>, hidden: bool, epoch: Option<
         }
         (None, None) => match epoch {
             Some(epoch) => format!("(encrypted; this node has no key for epoch {epoch})"),
-            None => "(no key; probably from before you joined)".to_owned(),
+            None => "(no key; ask for an invitation with --history)".to_owned(),
         },
     }
 }

@@ -5,7 +5,7 @@ use std::time::UNIX_EPOCH;
 use overlane_node::api::{MemberReport, OverlayReport, counted};
 use unicode_width::UnicodeWidthStr;
 
-use crate::cli::output::{Text, names, span};
+use crate::cli::output::{Text, names, span, wrap};
 
 const COLUMNS: usize = 80;
 
@@ -74,7 +74,7 @@ pub(super) fn describe(report: &OverlayReport, overlane: &str) -> Text {
     notes.push("--verbose adds dates, versions and used invitations".to_owned());
     text.line("");
     for note in notes {
-        text.append(wrap(String::new(), note.split(' ')));
+        text.append(Text::from_iter(wrap(&note, COLUMNS)));
     }
     text
 }
@@ -95,36 +95,17 @@ fn row(member: &MemberReport, report: &OverlayReport) -> [String; 4] {
     };
     let name = names::label(&member.did);
     let mut remarks = Vec::new();
-    remarks.extend(
-        member
-            .backlog
-            .filter(|count| *count > 0)
-            .map(|count| format!("backlog {count}")),
-    );
-    remarks.extend(
-        member
-            .moved_name
-            .iter()
-            .map(|name| format!("now called {name}")),
-    );
-    remarks.extend(
-        member
-            .name_doubt
-            .iter()
-            .map(|doubt| format!("name {doubt}")),
-    );
+    if let Some(count @ 1..) = member.backlog {
+        remarks.push(format!("backlog {count}"));
+    }
+    if let Some(doubt) = &member.name_doubt {
+        remarks.push(format!("name {doubt}"));
+    }
     // A name that a tag has generated contains the start of the DID.
-    if member
-        .did
-        .get(..8)
-        .is_some_and(|prefix| name.contains(prefix))
+    if let Some((prefix, claimed)) = member.did.get(..8).zip(member.claimed_name.as_ref())
+        && name.contains(prefix)
     {
-        remarks.extend(
-            member
-                .claimed_name
-                .iter()
-                .map(|name| format!("calls itself {name}")),
-        );
+        remarks.push(format!("calls itself {claimed}"));
     }
     if !member.tags.is_empty() {
         remarks.push(format!("tags {}", member.tags.join(" ")));
@@ -183,22 +164,8 @@ fn align(rows: &[[String; 4]]) -> Text {
             text.line((cells + remarks).trim_end());
         } else {
             text.line(cells.trim_end())
-                .append(wrap("  ".to_owned(), remarks.split(' ')));
+                .append(Text::from_iter(wrap(&format!("  {remarks}"), COLUMNS)));
         }
     }
-    text
-}
-
-/// Adds words to `line`, and continues on indented lines.
-fn wrap<'a>(mut line: String, words: impl Iterator<Item = &'a str>) -> Text {
-    let mut text = Text::default();
-    for word in words {
-        if line.width() + word.width() > COLUMNS {
-            text.line(line.trim_end());
-            line = "  ".to_owned();
-        }
-        line.extend([word, " "]);
-    }
-    text.line(line.trim_end());
     text
 }

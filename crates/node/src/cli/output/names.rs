@@ -50,10 +50,31 @@ pub(in crate::cli) fn current() -> Option<Arc<ContactList>> {
     Some(Arc::clone(&loaded.get_or_insert_with(read).1)).filter(|list| annotates(list))
 }
 
-/// The name to show for the account with this DID, or else the DID.
+/// How a suggested command names the account with this DID.
+pub(in crate::cli) fn argument(did: &str) -> String {
+    look_up(did, ContactList::display_name).unwrap_or_else(|| did.to_owned())
+}
+
+/// How a person reads of the account with this DID. A name that has moved stands only beside another identifier.
 pub(in crate::cli) fn label(did: &str) -> String {
-    let name = current().and_then(|list| list.display_name(did.parse().ok()?));
-    name.unwrap_or_else(|| did.to_owned())
+    let name = look_up(did, ContactList::display_name);
+    let short = name.as_deref().or(did.get(..8)).unwrap_or(did);
+    if let Some(moved) = look_up(did, ContactList::moved_name)
+        && moved != short
+    {
+        return format!("{short} (now called {moved})");
+    }
+    match look_up(did, ContactList::former_name) {
+        Some(former) if name.is_none() => format!("{short} (was {former})"),
+        _ => name.unwrap_or_else(|| did.to_owned()),
+    }
+}
+
+pub(in crate::cli) fn look_up(
+    did: &str,
+    name: fn(&ContactList, Did) -> Option<String>,
+) -> Option<String> {
+    name(&*current()?, did.parse().ok()?)
 }
 
 /// Whether this node refuses the messages of the account with this DID.

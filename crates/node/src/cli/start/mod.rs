@@ -341,7 +341,10 @@ fn describe(home: &Home, started: &Started, output: &Output) -> Text {
             }
         }
         None if started.created => {
-            text.line("").line(format_args!("next: {overlane} invite"));
+            let is_named = output.is_terminal() && team::saved(home).is_some();
+            let name = if is_named { " NAME" } else { "" };
+            text.line("")
+                .line(format_args!("next: {overlane} invite{name}"));
         }
         None => {}
     }

@@ -113,3 +113,51 @@ fn cli_a_terminal_shows_names_presence_invitations_and_times() {
         assert!(hub.screen(command).ends_with(" GMT  hub  noon?\n"));
     }
 }
+
+#[test]
+#[ignore = "needs script from util-linux"]
+fn cli_the_hints_for_a_replaced_laptop_work_when_pasted() {
+    let hub = Host::team();
+    let [ann, mut old] = ["ann", "cat"].map(|name| Host::colleague(&hub.invite(&[name]), &[]));
+    ann.lists(&old, "published_name", "cat");
+    old.stop();
+    hub.ok(&["send", "cat", "from hub", "--wait", "0"]);
+    ann.ok(&["send", "cat", "from ann", "--wait", "0"]);
+    let removed = hub.screen("member remove cat");
+    assert!(removed.contains("`member accept cat`"), "{removed}");
+    let new = Host::colleague(&hub.invite(&["cat"]), &[]);
+    ann.lists(&new, "moved_name", "cat");
+    let list = ann.screen("member list");
+    assert!(
+        list.contains("(was cat)") && list.contains("(now called cat)"),
+        "{list}"
+    );
+
+    let accepted = ann.screen("member accept cat");
+    for (sender, shown, text) in [
+        (&hub, removed.replace("NEW", "cat"), "from hub"),
+        (&ann, accepted, "from ann"),
+    ] {
+        let hint = shown
+            .split('`')
+            .find_map(|part| part.strip_prefix("overlane "));
+        sender.screen(hint.expect(&shown));
+        assert_eq!(
+            new.ok(&["recv", "--count", "1", "--timeout", "60"])["text"],
+            text
+        );
+    }
+}
+
+#[test]
+#[ignore = "needs script from util-linux"]
+fn cli_a_terminal_explains_a_forgotten_file_flag_and_a_send_to_a_group() {
+    let hub = Host::team();
+    fs::write(hub.place.dir.path().join("plan.txt"), "a plan").expect("written");
+    assert!(hub.screen("send self plan.txt").contains("--file plan.txt"));
+    assert!(hub.screen("group create lunch").contains("group log lunch"));
+    assert!(
+        hub.screen("send lunch hi || true")
+            .contains("group post lunch")
+    );
+}
