@@ -29,10 +29,10 @@ async fn main() -> Result<(), Box<dyn Error>> {
     cem.shutdown().await;
 
     // Ann stays online until ben has a copy, which he cannot decrypt.
-    let sent = ann.message(recipient, "welcome back").await?;
+    ann.message(recipient, "welcome back").await?;
     loop {
-        let holds = sent.status().await?.held_by;
-        if holds.iter().any(|hold| hold.by == ben.did()) {
+        let inboxes = ben.mailbox().status().await?.holdings.inboxes;
+        if inboxes.get(&recipient).is_some_and(|mails| *mails > 0) {
             break;
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
