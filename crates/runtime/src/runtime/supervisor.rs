@@ -343,7 +343,11 @@ impl Supervisor {
                 Err(error) => {
                     backoff.failed(&error);
                     let code = reason(&error);
+                    // A peer that refuses was reached, and only its shutdown passes by itself.
+                    let is_refusal = matches!(error, LinkError::RefusedByPeer { .. })
+                        && code != LinkError::ShuttingDown.code();
                     let is_brief = error.fault() == Fault::Unreachable
+                        && !is_refusal
                         && failing_since.get_or_insert(began).elapsed() < WARN_AFTER;
                     if !matches!(error, LinkError::Crossed { .. })
                         && !is_brief
