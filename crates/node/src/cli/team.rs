@@ -151,15 +151,6 @@ pub(super) fn welcome(home: &Home, output: &Output) {
         notice("");
         if let Some(name) = own_name(&team) {
             notice(format_args!("You are {name}."));
-            if team
-                .names()
-                .entries()
-                .any(|entry| entry.name == name && entry.account != team.account())
-            {
-                notice(format_args!(
-                    "Colleagues who knew the former {name} must run: overlane member accept {name}"
-                ));
-            }
         }
         check_name(home, output);
         list_colleagues(&team, &output.overlane);

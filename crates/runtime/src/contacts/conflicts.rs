@@ -83,14 +83,13 @@ impl ContactList {
         has_moved.then(|| held.name.clone())
     }
 
-    /// The published name that has passed from this account to another.
+    /// The published name that has passed from this account to another, until that is accepted.
     #[doc(hidden)]
     pub fn former_name(&self, did: Did) -> Option<String> {
         let team = self.team()?;
-        let names = team.names();
-        let moved = names.iter().find(|held| held.moved_from == Some(did));
-        let held = moved.or_else(|| names.find(&names.entry(did)?.name))?;
-        (held.account != did).then(|| held.name.clone())
+        let mut names = team.names().iter();
+        let moved = names.find(|held| held.moved_from == Some(did))?;
+        Some(moved.name.clone())
     }
 }
 
