@@ -238,6 +238,10 @@ fn an_application_learns_how_each_send_ended() {
     let small = ["outbox.max_bytes=65536"];
     service.start(&[&peer], &small);
     let to = peer.daemon.did();
+    // A send from before the bridge's start could have been submitted already, and would expire as unconfirmed.
+    let ready = service.send(to, "'ready'");
+    assert_eq!(service.outcome(&ready), "delivered");
+    assert_eq!(recv(&peer.place, 1), ["ready"]);
     let taken = service
         .place
         .overlane(["send", to, "first", "--id", "taken"]);
