@@ -224,13 +224,13 @@ fn interrupt_migration(to: &str, calls: &str) {
 }
 
 #[test]
-#[ignore = "needs PostgreSQL: run scripts/postgres test"]
+#[ignore = "needs PostgreSQL: run .ci/release migrations"]
 fn crash_an_import_is_completed_wherever_it_was_interrupted() {
     interrupt_migration("postgres", "rename renameat unlink unlinkat connect");
 }
 
 #[test]
-#[ignore = "needs PostgreSQL: run scripts/postgres test"]
+#[ignore = "needs PostgreSQL: run .ci/release migrations"]
 fn crash_an_export_is_completed_wherever_it_was_interrupted() {
     interrupt_migration("embedded", "rename renameat connect");
 }
