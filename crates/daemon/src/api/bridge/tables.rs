@@ -193,7 +193,8 @@ impl Tables {
             let holder = callback.and_then(|own| own.passed_to);
             call.from.is_none() && holder.is_some_and(|holder| tables.is_own(holder))
         };
-        let (slots, id) = (self.mention(call.refs, holds)?, self.next_number());
+        let slots = self.mention(call.refs, holds)?;
+        let id = self.next_number();
         self.output.push("call", id, 6, |frame| {
             write_slots(frame.uint(incoming.object).bytes(&call.bytes), &slots);
             match call.from {
