@@ -1,7 +1,9 @@
 //! What must hold of any bytes at all. The fuzz targets and the test suite run the same functions.
 
+use std::sync::{Arc, LazyLock};
+
 use overlane_core::group::{Post, PostVerifier, StoredPost};
-use overlane_core::identity::{AccountKey, Delegation, VerifyContext};
+use overlane_core::identity::{AccountKey, Delegation, Verified, VerifyContext};
 use overlane_core::lane::bounds::{HELD_DEFAULT_MAX_BYTES, QUEUED_MAX};
 use overlane_core::lane::{ControlFrame, Session, SessionConfig, SessionEvent};
 use overlane_core::overlay::{
@@ -12,7 +14,7 @@ use overlane_core::replay::Fence;
 use overlane_core::replay::marker::Marker;
 use overlane_core::seal::{SealContext, SealingSecret, open};
 use overlane_core::signal::{Answer, Offer, OfferDigest};
-use overlane_core::transaction::{ForkEvidence, Payload, SignedHeader, Transaction};
+use overlane_core::transaction::{ForkEvidence, Payload, Series, SignedHeader, Transaction};
 use overlane_core::tunnel::{FRAGMENT_MAX_BYTES, PeerKey, Reassembler};
 use overlane_core::wire::cbor::{Decode, Encode, Value, from_slice, to_vec};
 use overlane_core::wire::frame::{Frame, PAYLOAD_MARKER};
@@ -111,6 +113,30 @@ pub(crate) fn payload(bytes: &[u8]) {
         let _ = answer.verify(OfferDigest([0; 32]), &CONTEXT);
     }
     overlay(bytes);
+    known_delegation(bytes);
+}
+
+/// A frame has the same verdict whether its delegation is decoded, looked up or expected.
+#[allow(clippy::expect_used, reason = "the frame is part of the corpus")]
+fn known_delegation(bytes: &[u8]) {
+    static VALID: LazyLock<Verified<Payload>> = LazyLock::new(|| {
+        Payload::from_frame(include_bytes!("corpus/payload/frame"))
+            .and_then(|payload| payload.verify(&CONTEXT))
+            .expect("a valid frame")
+    });
+    let known = || Some(Arc::clone(VALID.origin_delegation()));
+    let decoded = Payload::from_frame(bytes)
+        .and_then(|payload| payload.verify(&CONTEXT))
+        .map(|verified| verified.digest());
+    let mut series = Series::default();
+    for expected in [None, known()] {
+        series.expected = expected;
+        let verdict = series
+            .read(bytes, &|_| known())
+            .and_then(|payload| series.verify(payload, &CONTEXT))
+            .map(|verified| verified.digest());
+        assert_eq!(verdict, decoded);
+    }
 }
 
 /// A proof with these bytes as its signature is canonical or rejected, and a bad path is reported as one.
