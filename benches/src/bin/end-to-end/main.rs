@@ -49,7 +49,7 @@ enum Part {
     Window,
     /// Allocations, system calls, thread switches, packets and CPU time for each message of those rows
     Counts,
-    /// The rate from `send --lines` to `recv`
+    /// The rate from `send --lines` to `recv`, with and without `--json`
     Pipes,
     /// The admissions that `overlane bench` measures
     Admissions,
@@ -222,6 +222,10 @@ fn admissions_run(options: &Options) -> Result<Run> {
         let rate = report.pointer("/admissions/per_second");
         rate.and_then(Value::as_f64).context("no rate is reported")
     };
+    with_baseline(options, rate)
+}
+
+fn with_baseline(options: &Options, rate: impl Fn(&Path) -> Result<f64>) -> Result<Run> {
     let ours = rate(&options.program)?;
     let mut run = vec![("overlane_per_s", ours)];
     if let Some(theirs) = options.baseline.as_deref().map(rate).transpose()? {
@@ -261,10 +265,12 @@ fn main() -> Result<()> {
         each_row(&options, counts_run)?;
     }
     if runs(Part::Pipes) {
-        options.repeat("100 B, send --lines to recv", || {
-            let rate = pipes::rate(&pair()?, 100, options.duration())?;
-            Ok(vec![("overlane_per_s", rate)])
-        })?;
+        for recv in [&["recv"][..], &["recv", "--json"]] {
+            let name = format!("100 B, send --lines to {}", recv.join(" "));
+            let rate =
+                |program: &Path| pipes::rate(&Pair::start(program)?, recv, 100, options.duration());
+            options.repeat(&name, || with_baseline(&options, rate))?;
+        }
     }
     if runs(Part::Admissions) {
         options.repeat("overlane bench, admissions", || admissions_run(&options))?;

@@ -75,7 +75,7 @@ impl Consumer {
     }
 }
 
-pub(crate) fn rate(pair: &Pair, bytes: usize, duration: Duration) -> Result<f64> {
+pub(crate) fn rate(pair: &Pair, recv: &[&str], bytes: usize, duration: Duration) -> Result<f64> {
     let mut send = pair
         .sender
         .command(&["send", &pair.receiver.did, "--lines"]);
@@ -87,7 +87,8 @@ pub(crate) fn rate(pair: &Pair, bytes: usize, duration: Duration) -> Result<f64>
     );
     let mut recv = Process(
         pair.receiver
-            .command(&["recv", "--timeout", "30s"])
+            .command(recv)
+            .args(["--timeout", "30s"])
             .stdout(Stdio::piped())
             .spawn()?,
     );
@@ -97,13 +98,15 @@ pub(crate) fn rate(pair: &Pair, bytes: usize, duration: Duration) -> Result<f64>
         .take()
         .zip(recv.0.stdout.take())
         .context("no pipes")?;
-    let (mut buffer, mut partial) = (vec![0; 1 << 16], 0);
+    let mut buffer = vec![0; 1 << 16];
     let consume = || {
         let read = output.read(&mut buffer)?;
         ensure!(read > 0, "recv ended");
-        let count = (partial + read) / (bytes + 1);
-        partial = (partial + read) % (bytes + 1);
-        Ok(count)
+        Ok(buffer
+            .iter()
+            .take(read)
+            .filter(|byte| **byte == b'\n')
+            .count())
     };
     Load {
         bytes,
