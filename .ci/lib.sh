@@ -25,12 +25,24 @@ open_cache() {
   export CARGO_TARGET_DIR
   mkdir -p "$CARGO_TARGET_DIR"
   echo "ci: the cache is $CARGO_TARGET_DIR"
+  [ "${CI:-}" != true ] || enter_copy
   # Cargo compares modification times, so it could take another checkout's build for this one's.
   if [ "$(cat "$CARGO_TARGET_DIR/checkout" 2>/dev/null)" != "$PWD" ]; then
     find "$CARGO_TARGET_DIR" -maxdepth 6 -path '*/.fingerprint/overlane-*' -prune -exec rm -rf {} +
     rm -rf "$CARGO_TARGET_DIR/wasm/npm"
     echo "$PWD" >"$CARGO_TARGET_DIR/checkout"
   fi
+}
+
+# To cargo, every file of a fresh clone has changed. In a lasting copy, only a file with new contents gets a new
+# modification time, so only what depends on it is compiled again.
+enter_copy() {
+  local copy=$CARGO_TARGET_DIR/source
+  install_missing rsync:rsync
+  rsync --recursive --links --perms --checksum --delete --delete-excluded \
+    --exclude /target --exclude "${CARGO_TARGET_DIR#"$PWD"}" ./ "$copy"
+  cd "$copy" || exit
+  echo "ci: working in a copy of the checkout, $copy"
 }
 
 install_missing() { # COMMAND:PACKAGE…
