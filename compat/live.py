@@ -20,7 +20,8 @@ from xml.etree import ElementTree
 
 ROOT = Path(__file__).resolve().parent.parent
 TARGET = ROOT / os.environ.get("CARGO_TARGET_DIR", "target")
-PROGRAM = TARGET / "debug/overlane"
+PROFILE = os.environ.get("TEST_PROFILE", "test")
+PROGRAM = TARGET / ("debug" if PROFILE in ("dev", "test") else PROFILE) / "overlane"
 TESTS = "crates/node/tests"
 PARTS = ("cli", "python", "node", "postgres")
 KINDS = ("wording", "internals", "corrected")
@@ -145,7 +146,7 @@ def build(release: Release) -> None:
     """Builds the tests as one more test program of this workspace, which reuses everything that is compiled."""
     root = write_rust_tests(release)
     stub = ROOT / TESTS / f"live_{release.version.replace('.', '_')}.rs"
-    command = ["cargo", "test", "--workspace", "--no-run", "--message-format=json-render-diagnostics"]
+    command = ["cargo", "test", "--profile", PROFILE, "--no-run", "--message-format=json-render-diagnostics"]
     try:
         stub.write_text(f'#![allow(warnings, missing_docs, unreachable_pub)]\ninclude!(r#"{root}"#);\n')
         shutil.copystat(root, stub)
