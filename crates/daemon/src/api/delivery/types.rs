@@ -261,6 +261,13 @@ impl ReceivedMessage {
                 .map(Cow::Owned),
         }
     }
+
+    /// Appends the message as JSON. It compiles here because the command line is optimised only for size.
+    #[doc(hidden)]
+    #[inline(never)]
+    pub fn write_json(&self, line: &mut Vec<u8>) -> serde_json::Result<()> {
+        serde_json::to_writer(line, self)
+    }
 }
 
 /// The reply to a request.

@@ -171,7 +171,7 @@ impl Printer {
         if self.json {
             let encoded = match saved {
                 Some(saved) => serde_json::to_writer(&mut *line, &Saved { message, saved }),
-                None => serde_json::to_writer(&mut *line, message),
+                None => message.write_json(line),
             };
             encoded.map_err(|cause| Failure::of_output(&cause.into()))?;
             if self.terminal {
