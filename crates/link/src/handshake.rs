@@ -13,6 +13,7 @@ use futures_util::future::BoxFuture;
 use overlane_core::Did;
 use overlane_core::lane::bounds::PROBE_IDLE_MS;
 use overlane_core::lane::{Session, SessionConfig, Windows};
+use overlane_core::ring::RingError;
 use overlane_core::signal::Source;
 use overlane_signal::LinkId;
 use overlane_signal::handshake::{Signing, mark};
@@ -59,7 +60,16 @@ impl Links {
             return Ok(up);
         }
         let attempts_max = self.shared.config.dial_attempts;
-        self.dial_by(Target::Peer(peer), attempts_max, carry).await
+        let earlier = lock(&self.shared.registry).up_to(peer);
+        let dialled = self.dial_by(Target::Peer(peer), attempts_max, carry).await;
+        // A competing offer may have replaced the link that carried the answer.
+        if let Err(LinkError::Ring(RingError::NoAnswer { .. })) = dialled
+            && let Some(link) = lock(&self.shared.registry).up_to(peer)
+            && Some(link) != earlier
+        {
+            return Ok(LinkUp { link, peer });
+        }
+        dialled
     }
 
     fn is_opening(&self, peer: Did) -> bool {

@@ -55,6 +55,24 @@ export default [
     },
   },
   {
+    name: "tab to tab, when both connect repeatedly",
+    async run(world) {
+      const { daemon, tab: ann } = await world.pair();
+      const ben = await world.tab("ben");
+      await ben.join(daemon.url);
+      // Later offers replace links that are just opening, and which may carry the answers to other offers.
+      await Promise.all([[ann, ben], [ben, ann]].map(([tab, other]) => tab.run(async (node, peer) => {
+        await Promise.all([0, 40, 80, 120, 160].map(async (delay) => {
+          await new Promise((resolve) => setTimeout(resolve, delay));
+          await node.connect(peer);
+        }));
+      }, other.did)));
+
+      await daemon.kill();
+      assert.equal(await ann.deliver(ben.did, "without the daemon"), "delivered");
+    },
+  },
+  {
     name: "WebSocket fallback",
     core: true,
     async run(world) {

@@ -1,6 +1,7 @@
 //! Two links between the same two nodes.
 
 use overlane_core::Coded;
+use overlane_core::ring::RingError;
 
 use super::must;
 use super::node::{Node, Pair, smaller_first};
@@ -55,6 +56,27 @@ async fn law_crossed_dials_keep_the_smaller_dids_link() {
             assert_eq!(stay[0].link, standing);
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_unanswered_dial_succeeds_only_if_a_link_opened_meanwhile() {
+    let [first, second] = smaller_first();
+    let caller = Node::with(first, LinkConfig::default()).await;
+    let peer = Node::with(second, LinkConfig::default()).await;
+    let no_answer = || RingError::NoAnswer {
+        to: peer.did(),
+        waited_ms: 5_000,
+    };
+
+    let overtaken = caller.links.dial_peer(peer.did(), |_offer| async {
+        caller.links.dial(&peer.url).await.unwrap();
+        Err(no_answer().into())
+    });
+    assert_eq!(must("a link", overtaken).await.unwrap().peer, peer.did());
+
+    let lose = |_offer| async { Err(no_answer().into()) };
+    let unanswered = must("an error", caller.links.dial_peer(peer.did(), lose)).await;
+    assert_eq!(unanswered.unwrap_err().code(), "ring/no_answer");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures_channel::oneshot;
 use futures_util::future::{Either, join, select};
 use overlane_core::Did;
+use overlane_core::ring::RingError;
 use overlane_peer::driver::link::error::LinkError;
 use overlane_peer::driver::link::fallback::{
     WebSocketMode, fallback_delay, is_webrtc_failure, with_fallback_cause,
@@ -24,8 +25,17 @@ impl Links {
     /// Opens a direct link to `peer` through overlay signalling, and waits until the node has it.
     pub(crate) async fn link_to(&self, peer: Did) -> Result<(), LinkError> {
         let link = async {
-            if self.link_to_peer(peer).is_none() {
-                self.dial_overlay(peer).await?;
+            if self.link_to_peer(peer).is_none()
+                && let Err(error) = self.dial_overlay(peer).await
+            {
+                // For a competing offer, the peer closes this link, or the one that carries its answer.
+                let may_be_replaced = matches!(
+                    error,
+                    LinkError::NotOpened { .. } | LinkError::Ring(RingError::NoAnswer { .. })
+                );
+                if !may_be_replaced || !self.becomes_linked(peer).await {
+                    return Err(error);
+                }
             }
             self.fed().await
         };

@@ -186,18 +186,20 @@ impl Links {
 
     /// If a dial lost to another link with the same peer, waits for that link.
     async fn or_winning_link(&self, dialled: Result<Did, LinkError>) -> Result<Did, LinkError> {
-        let Err(LinkError::Crossed { peer }) = dialled else {
-            return dialled;
-        };
+        match dialled {
+            Err(LinkError::Crossed { peer }) if self.becomes_linked(peer).await => Ok(peer),
+            _ => dialled,
+        }
+    }
+
+    /// Waits for the handshakes that may lead to `peer`, and returns whether it has a link.
+    pub(super) async fn becomes_linked(&self, peer: Did) -> bool {
         let is_linked = self.until(|| {
             let registry = self.0.registry.borrow();
             let is_linked = registry.up_to(peer).is_some();
             (is_linked || !registry.may_reach(peer)).then_some(is_linked)
         });
-        match timeout(HANDSHAKE_DEADLINE_MS, is_linked).await {
-            Some(true) => Ok(peer),
-            _ => dialled,
-        }
+        timeout(HANDSHAKE_DEADLINE_MS, is_linked).await == Some(true)
     }
 }
 
