@@ -1,10 +1,9 @@
 //! The boundary between the links and the [`Host`]: its inputs from links, and its commands to them.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use futures_channel::oneshot;
 use overlane_core::lane::{CloseReason, QuotaHint};
+use overlane_core::ordered::OrderedMap;
 use overlane_core::ring::{RingAnswer, RingError};
 use overlane_core::{Class, Coded, Did};
 use overlane_host::{Host, LinkCommand, NewLink};
@@ -45,7 +44,7 @@ pub(super) enum Input {
 #[derive(Default)]
 pub(super) struct RingRequests {
     count: u64,
-    replies: BTreeMap<AskId, RingReply>,
+    replies: OrderedMap<AskId, RingReply>,
 }
 
 impl Links {

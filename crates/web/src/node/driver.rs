@@ -3,12 +3,13 @@
 //! The daemon has threads for cryptography and for each store. Here all of it shares one, so the work is cut into
 //! steps, and a turn ends after [`TURN_MS`].
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use futures_channel::mpsc::UnboundedSender;
 use overlane_core::group::GroupId;
 use overlane_core::identity::Signer;
+use overlane_core::ordered::OrderedMap;
 use overlane_core::replay::Batch;
 use overlane_delivery::{Changes, RequestId};
 use overlane_host::{self as host, Host, Job, JobResult, Notice, StoreInput};
@@ -53,11 +54,11 @@ pub(super) struct Driver {
     changes: UnboundedSender<Changes>,
     verifying: VecDeque<(VerifyTicket, VerifyJob)>,
     sealing: VecDeque<Job>,
-    pub(super) requests: BTreeMap<RequestId, Requester>,
+    pub(super) requests: OrderedMap<RequestId, Requester>,
     pub(super) receipts: Vec<(Admission, Reply<ReceivedReceipt>)>,
-    pub(super) saves: BTreeMap<u64, Reply<()>>,
-    pub(super) pings: BTreeMap<AskId, Reply<bool>>,
-    pub(super) group_asks: BTreeMap<groups::AskId, Reply<Result<groups::Reply, GroupsError>>>,
+    pub(super) saves: OrderedMap<u64, Reply<()>>,
+    pub(super) pings: OrderedMap<AskId, Reply<bool>>,
+    pub(super) group_asks: OrderedMap<groups::AskId, Reply<Result<groups::Reply, GroupsError>>>,
     pub(super) group_readers: Vec<(GroupId, Reply<()>)>,
     pub(super) calls: Calls,
     watchers: Vec<Watcher>,
@@ -111,11 +112,11 @@ impl Driver {
             changes,
             verifying: VecDeque::new(),
             sealing: VecDeque::new(),
-            requests: BTreeMap::new(),
+            requests: OrderedMap::new(),
             receipts: Vec::new(),
-            saves: BTreeMap::new(),
-            pings: BTreeMap::new(),
-            group_asks: BTreeMap::new(),
+            saves: OrderedMap::new(),
+            pings: OrderedMap::new(),
+            group_asks: OrderedMap::new(),
             group_readers: Vec::new(),
             calls: Calls::default(),
             watchers: Vec::new(),

@@ -1,8 +1,7 @@
 //! Calls to references on other nodes. A tab exports none of its own.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
+use overlane_core::ordered::OrderedMap;
 use overlane_peer::Now;
 use overlane_peer::refs::{self, Ask, AskId, CallError, Effect, Handle, TakenBack};
 use overlane_relay::refs::table::{Local, LocalPromise};
@@ -33,8 +32,8 @@ type Response = Result<(Bytes, Option<Ref>), CallError>;
 /// The callers that wait: first for their call to be stored, then for its response.
 #[derive(Default)]
 pub(super) struct Calls {
-    asked: BTreeMap<AskId, Reply<Result<Response>>>,
-    promised: BTreeMap<LocalPromise, Reply<Result<Response>>>,
+    asked: OrderedMap<AskId, Reply<Result<Response>>>,
+    promised: OrderedMap<LocalPromise, Reply<Result<Response>>>,
 }
 
 impl Driver {
