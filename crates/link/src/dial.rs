@@ -176,8 +176,8 @@ impl Links {
             });
             Ok(answer)
         };
-        self.dial_over(place, opened, Target::Url(dialled), carry)
-            .await
+        let attempt = self.dial_over(place, opened, Target::Url(dialled), carry);
+        self.or_winning_link(attempt.await).await
     }
 
     /// The WebRTC attempt in progress for a WebSocket link. It must be closed with that link, or it

@@ -19,7 +19,7 @@ use overlane_signal::LinkId;
 use overlane_signal::handshake::{Signing, mark};
 use overlane_signal::listening;
 use overlane_signal::registry::{Direction, Stage};
-use overlane_signal::rule::Mark;
+use overlane_signal::rule::{CROSSING_MS, Mark};
 use overlane_signal::transport::tunnel_key;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
@@ -89,6 +89,8 @@ impl Links {
         F: Future<Output = Result<Vec<u8>, LinkError>>,
     {
         let mut attempts = 1;
+        // A dial by URL has the WebSocket fallback, whose offer a second one could replace.
+        let mut may_offer_again = target.url().is_none();
         loop {
             match self.dial_once(target, &carry).await {
                 Err(LinkError::NotOpened { peer, reason })
@@ -97,8 +99,35 @@ impl Links {
                     tracing::debug!(%peer, %reason, attempts, "dialling again");
                     attempts += 1;
                 }
-                dialed => return dialed,
+                // A firewall may admit only the direction that lost. If this node waited for the winner
+                // to time out, both would redial together, and the same offer would win again.
+                Err(LinkError::Crossed { peer }) if may_offer_again => {
+                    may_offer_again = false;
+                    let patience = self.shared.config.handshake_deadline() / 2;
+                    if let Ok(Ok(up)) = timeout(patience, self.wait_for(peer)).await {
+                        return Ok(up);
+                    }
+                    tracing::debug!(%peer, "the winning offer has not connected; offering again");
+                }
+                dialled => return self.or_winning_link(dialled).await,
             }
+        }
+    }
+
+    /// If a dial lost to another link with the same peer, waits for that link.
+    pub(super) async fn or_winning_link(
+        &self,
+        dialled: Result<LinkUp, LinkError>,
+    ) -> Result<LinkUp, LinkError> {
+        match dialled {
+            Err(
+                LinkError::Crossed { peer }
+                | LinkError::NotOpened {
+                    peer,
+                    reason: DownReason::Replaced { .. },
+                },
+            ) => self.wait_for(peer).await,
+            _ => dialled,
         }
     }
 
@@ -226,7 +255,7 @@ impl Links {
         }
     }
 
-    /// Offers `opened` to the target, and waits until the link is open.
+    /// Offers `opened` to the target, and waits until the link is open or has lost to another.
     pub(super) async fn dial_over<F>(
         &self,
         place: HandshakeSlot,
@@ -260,15 +289,16 @@ impl Links {
                 Err(error)
             }
         };
-        match running {
-            Ok((peer, opened)) => match opened.await {
-                Ok(Ok(())) => Ok(LinkUp { link: id, peer }),
-                Ok(Err(DownReason::Replaced { .. })) => self.wait_for(peer).await,
-                Ok(Err(reason)) => Err(LinkError::NotOpened { peer, reason }),
-                Err(_) => Err(LinkError::ShuttingDown),
-            },
-            Err(LinkError::Crossed { peer }) => self.wait_for(peer).await,
-            Err(error) => Err(error),
+        let (peer, opened) = running?;
+        let crossing_ends = Instant::now() + Duration::from_millis(CROSSING_MS);
+        match opened.await {
+            Ok(Ok(())) => Ok(LinkUp { link: id, peer }),
+            // A crossing offer can also arrive just after the answer.
+            Ok(Err(DownReason::Replaced { .. })) if Instant::now() < crossing_ends => {
+                Err(LinkError::Crossed { peer })
+            }
+            Ok(Err(reason)) => Err(LinkError::NotOpened { peer, reason }),
+            Err(_) => Err(LinkError::ShuttingDown),
         }
     }
 

@@ -2,10 +2,14 @@
 
 use overlane_core::Coded;
 use overlane_core::ring::RingError;
+use overlane_core::signal::Source;
+use tokio::sync::Barrier;
 
 use super::must;
-use super::node::{Node, Pair, smaller_first};
-use crate::{CROSSING_MS, DownReason, LinkConfig, LinkEvent, LinkId};
+use super::node::{Node, Pair, START_MS, smaller_first};
+use super::wrap::{FaultyWebRtc, InjectedFault};
+use crate::count::Held;
+use crate::{CROSSING_MS, DownReason, LinkConfig, LinkEvent, LinkId, LinkIdentity};
 
 /// Waits until the link that the smaller Did's node dialled is up at `node`.
 async fn standing(node: &mut Node, dialed_here: bool) -> LinkId {
@@ -56,6 +60,37 @@ async fn law_crossed_dials_keep_the_smaller_dids_link() {
             assert_eq!(stay[0].link, standing);
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn crossed_dials_link_if_only_the_losing_direction_works() {
+    let config = LinkConfig {
+        handshake_deadline_ms: 6_000,
+        dial_attempts: 1,
+        ..LinkConfig::default()
+    };
+    let [small, great] = smaller_first();
+    let held = Held::default();
+    let fault = InjectedFault::SharedPortOnly;
+    let firewalled = FaultyWebRtc::new(config.connection.clone(), held.clone(), fault);
+    let small = Node::over(small, config.clone(), firewalled, held).await;
+    let great = Node::with(great, config).await;
+
+    let both_signed = Barrier::new(2);
+    let carry = async |offer: Vec<u8>, from: &Node, to: &Node| {
+        if from.identity.now_ms() == START_MS {
+            both_signed.wait().await;
+            from.identity.advance(CROSSING_MS + 1);
+        }
+        to.links.answer(&offer, Source::Local).await
+    };
+    let dial = async |from: &Node, to: &Node| {
+        let dialled = from
+            .links
+            .dial_peer(to.did(), |offer| carry(offer, from, to));
+        assert_eq!(must("a link", dialled).await.unwrap().peer, to.did());
+    };
+    tokio::join!(dial(&small, &great), dial(&great, &small));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -23,6 +23,8 @@ pub(super) enum InjectedFault {
     WrongFingerprint(usize),
     /// There is no direct path to the peers.
     Walled,
+    /// A firewall admits only the shared port, so only accepted connections work.
+    SharedPortOnly,
     /// A channel stops taking messages after this many.
     StuckAfter(usize),
 }
@@ -93,7 +95,11 @@ impl FaultyWebRtc {
 #[async_trait]
 impl Connector for FaultyWebRtc {
     async fn open(&self) -> Result<Opened, TransportError> {
-        self.wrap(self.webrtc.connect().await?).await
+        let (connection, events) = self.webrtc.connect().await?;
+        if self.trick == InjectedFault::SharedPortOnly {
+            connection.cable().cut();
+        }
+        self.wrap((connection, events)).await
     }
 
     async fn accept(&self, offer: &str) -> Result<Opened, TransportError> {
