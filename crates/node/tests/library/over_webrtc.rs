@@ -12,7 +12,7 @@ use overlane_core::store::{Change, Effect, RecordStore, Scan, StoreError};
 use overlane_core::transaction::{Message, Namespace};
 use overlane_core::wire::cbor::to_vec;
 use overlane_core::{Class, Coded, Did};
-use overlane_node::{Event, Node, NodeError, PEERS_MAX, Sealing, StoreStatus};
+use overlane_node::{Event, Node, NodeError, PEERS_MAX, PeerState, Sealing, StoreStatus};
 use overlane_storage_native::testkit::MemoryStore;
 use zeroize::Zeroizing;
 
@@ -436,6 +436,33 @@ async fn a_configured_peer_that_restarts_is_dialled_again() {
     assert_eq!(delivery.item().message().body(), b"after");
     here.shutdown().await;
     there.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_configured_peer_that_links_during_a_dial_is_reported_as_linked() {
+    let store = MemoryStore::new();
+    let address = crate::ports::reserved_address();
+    let there = builder(2, &store).listen(address).spawn().await.unwrap();
+    let here = builder(1, &MemoryStore::new()).peer(there.url().unwrap());
+    let here = here.spawn().await.unwrap();
+    assert!(here.linked(there.did()).await);
+    while here.peers()[0].did.is_none() {
+        tokio::task::yield_now().await;
+    }
+    there.shutdown().await;
+
+    // The old address takes the next dial, and never answers it.
+    let silent = tokio::net::TcpListener::bind(address).await.unwrap();
+    let _dial = silent.accept().await.unwrap();
+    let moved = builder(2, &store).peer(here.url().unwrap());
+    let moved = moved.spawn().await.unwrap();
+    assert!(here.linked(moved.did()).await);
+
+    let status = here.peers().remove(0);
+    assert_eq!((status.state, status.dials), (PeerState::Linked, 0));
+    assert_eq!((status.last_error, status.next_dial_ms), (None, None));
+    here.shutdown().await;
+    moved.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -180,9 +180,19 @@ impl Supervisor {
 
     /// Every configured peer.
     pub(crate) fn status(&self) -> Vec<PeerStatus> {
+        let up = self.up.borrow();
         let peers = self.lock();
         let now = Instant::now();
         let status = |entry: &Entry| {
+            // The peer may have linked to this node while its task still waits for a dial.
+            if up.values().any(|did| Some(*did) == entry.status.did) {
+                return PeerStatus {
+                    state: PeerState::Linked,
+                    last_error: None,
+                    dials: 0,
+                    ..entry.status.clone()
+                };
+            }
             let left = entry.next_dial.map(|at| at.saturating_duration_since(now));
             let next_dial_ms = left.map(|left| left.as_millis());
             PeerStatus {
