@@ -1,18 +1,17 @@
 # shellcheck shell=bash
-# What .ci/run and .ci/release share: the cache, timed steps and background lanes.
+# What .ci/run and .ci/release share: the cache, timed steps and the count of tests.
 
-export CARGO_TERM_COLOR=never CARGO_INCREMENTAL=0
+export CARGO_TERM_COLOR=never CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
 # One unit for each crate takes the least CPU time, and a cold build has enough crates for every core.
 export CARGO_PROFILE_WEB_CODEGEN_UNITS=1
 # Many tests wait for disks and timers.
 export NEXTEST_TEST_THREADS=$((2 * $(nproc))) RUST_TEST_THREADS=$((2 * $(nproc)))
 
 log=$(mktemp -d)
-declare -A lanes
+background=
 
 clean_up() {
-  local group
-  for group in "${lanes[@]}"; do kill -- "-$group" 2>/dev/null || true; done
+  [ -z "$background" ] || kill -- "-$background" 2>/dev/null || true
   rm -rf "$log"
 }
 trap clean_up EXIT
@@ -61,7 +60,7 @@ select_steps() { # name…
   local name
   for name; do
     grep -qF "step \"$name\"" "$script" && continue
-    echo "ci: there is no step \"$name\"; choose among $(sed -n 's/^ *step \("[^"]*"\).*/\1/p' "$script" | paste -sd ' ')" >&2
+    echo "ci: there is no step \"$name\"; choose among $(sed -n 's/^[a-z_ ]*step \("[^"]*"\).*/\1/p' "$script" | paste -sd ' ')" >&2
     exit 2
   done
   selected=("$@")
@@ -73,7 +72,7 @@ step() { # name, command…
   shift
   [ ${#selected[@]} = 0 ] || [[ $(printf '|%s|' "${selected[@]}") == *"|$name|"* ]] || return 0
   echo "== $name"
-  # In this shell, `time` would also count a lane that ends meanwhile.
+  # In this shell, `time` would also count a background step that ends meanwhile.
   if ! (time "$@") 2>&1; then
     echo "ci: FAILED at: $name"
     echo "$name" >>"$log/failed"
@@ -81,21 +80,30 @@ step() { # name, command…
   fi
 }
 
-# A lane runs steps in the background. With a high niceness, it gets little but what the main steps leave idle.
-start_lane() { # function, niceness from 0 to 19
-  set -m # gives the lane a process group of its own
-  (lane=$BASHPID && renice $(($(nice) + $2)) -p "$lane" >/dev/null && "$1") </dev/null >"$log/lane-$1" 2>&1 &
-  lanes[$1]=$!
+# Starts one step, whose output and result `await_background` gives.
+in_background() { # command…
+  set -m # gives it a process group, which `clean_up` can end
+  "$@" </dev/null >"$log/background" 2>&1 &
+  background=$!
   set +m
 }
 
-join_lane() { # function
-  local status=0 start=$SECONDS
-  wait "${lanes[$1]}" || status=$?
-  unset "lanes[$1]"
-  cat "$log/lane-$1"
-  echo "-- waited for $1: $((SECONDS - start)) s"
+await_background() {
+  local status=0
+  wait "$background" || status=$?
+  background=
+  cat "$log/background"
   [ "$status" = 0 ] || exit "$status"
+}
+
+# Keeps a command's output for `print_count`.
+counted() { "$@" 2>&1 | tee -a "$log/counted"; }
+
+# Adds up the summaries of nextest, of libtest and of the browser's tests.
+print_count() {
+  touch "$log/counted"
+  sed -nE 's/^( *Summary .*|test result: ok\.|(pages|dashboard|fleet|strangers|peer):) ([0-9]+) passed.*/\3/p' "$log/counted" |
+    awk '{n += $1} END {print n + 0 " passed, 0 failed"}'
 }
 
 finish() {

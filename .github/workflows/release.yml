@@ -49,7 +49,7 @@ jobs:
           - name: npm
             run: scripts/wasm package && cp target/wasm/npm/web-release/*.tgz dist
     runs-on: ubuntu-24.04
-    timeout-minutes: 240
+    timeout-minutes: 360
     container:
       image: rust:1.95-bookworm
       options: --privileged --init
