@@ -20,6 +20,7 @@ import homes
 import interfaces
 import json_output
 import members
+import origins
 import postgres
 import python_api
 import queues
@@ -41,7 +42,7 @@ RECORDING_TIME = 1_767_225_600
 # Fields that depend on timing drop out when several runs are compared.
 RECORDING_RUNS = 3
 SCENARIOS: dict[str, ModuleType] = {
-    module.__name__: module for module in (fleet, devices, feeds, members, restores, teams)
+    module.__name__: module for module in (fleet, devices, feeds, members, restores, teams, origins)
 }
 
 

@@ -54,9 +54,9 @@ def names(home: Home) -> dict[str, str]:
     return {member["published_name"]: member["did"] for member in members if member.get("published_name")}
 
 
-def admit(server: Home, member: Home, name: str) -> None:
+def admit(server: Home, member: Home, name: str, role: str = "leaf") -> None:
     init(member)
-    member("config", "set", "role", "leaf")
+    member("config", "set", "role", role)
     member.start()
     member("join", server.text("invite", name), "--wait", "90")
     member.reach(server)

@@ -115,3 +115,12 @@ mod v0_8_0 {
 
     include!("../../../compat/0.8.0/api.rs");
 }
+
+#[allow(warnings, clippy::all, reason = "generated code that never runs")]
+mod v0_9_0 {
+    fn any<T>() -> T {
+        unreachable!()
+    }
+
+    include!("../../../compat/0.9.0/api.rs");
+}
