@@ -157,3 +157,35 @@ impl<'de> Deserialize<'de> for Remote {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn bytes<A: Serialize>(arguments: &A) -> Vec<u8> {
+        encode_arguments(arguments).unwrap().bytes
+    }
+
+    /// Rust does not guarantee the text of `type_name`, so a new compiler could change these bytes.
+    #[test]
+    fn golden_only_a_tuple_is_marked_as_several_arguments() {
+        #[derive(Serialize)]
+        struct Pair(u8, u8);
+
+        let several = [0x9a, 0, 0, 0, 2, 1, 2];
+        assert_eq!(bytes(&(1, 2)), several);
+        assert_eq!(bytes::<&(u8, u8)>(&&(1, 2)), several);
+        assert_eq!(bytes::<&&(u8, u8)>(&&&(1, 2)), several);
+
+        let list = [0x82, 1, 2];
+        assert_eq!(bytes(&[1, 2]), list);
+        assert_eq!(bytes(&vec![1, 2]), list);
+        assert_eq!(bytes(&[1, 2].as_slice()), list);
+        assert_eq!(bytes(&Pair(1, 2)), list);
+        assert_eq!(bytes(&Some((1, 2))), list);
+
+        assert_eq!(bytes(&[(1, 2), (3, 4)]), [0x82, 0x82, 1, 2, 0x82, 3, 4]);
+        assert_eq!(bytes(&(1,)), [0x81, 1]);
+        assert_eq!(bytes(&()), [0xf6]);
+    }
+}
