@@ -13,7 +13,7 @@
 use std::borrow::Borrow;
 use std::hash::{Hash, Hasher};
 use std::ops::{Bound, RangeBounds};
-use std::{cmp, fmt, mem, slice, vec};
+use std::{fmt, mem, slice, vec};
 
 use super::iter::{Iter, Keys, Stored, Values};
 
@@ -172,12 +172,6 @@ impl<K, V> OrderedMap<K, V> {
     }
 }
 
-/// A search would otherwise hold four copies of the comparison, for each type of entry.
-#[inline(never)]
-fn compare<Q: Ord + ?Sized>(left: &Q, right: &Q) -> cmp::Ordering {
-    left.cmp(right)
-}
-
 impl<K: Ord, V> OrderedMap<K, V> {
     /// The position of `key`, or where it would be inserted.
     #[inline(never)]
@@ -190,10 +184,10 @@ impl<K: Ord, V> OrderedMap<K, V> {
         };
         let leaf = others.partition_point(|leaf| {
             leaf.last()
-                .is_some_and(|(last, _)| compare(last.borrow(), key).is_lt())
+                .is_some_and(|(last, _)| last.borrow().cmp(key).is_lt())
         });
         let entries = self.leaves.get(leaf).map_or(&[][..], Vec::as_slice);
-        let found = entries.binary_search_by(|(stored, _)| compare(stored.borrow(), key));
+        let found = entries.binary_search_by(|(stored, _)| stored.borrow().cmp(key));
         let at = |index| Position { leaf, index };
         found.map(at).map_err(at)
     }

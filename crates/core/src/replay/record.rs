@@ -33,7 +33,7 @@ pub const FORK_RECORD_MAX_BYTES: usize = sizes::FORK;
 /// The maximum size of any record.
 pub const RECORD_MAX_BYTES: usize = STREAM_RECORD_MAX_BYTES;
 
-const _: () = assert!(STREAM_RECORD_MAX_BYTES <= 5_089, "the bound of seed 1");
+const _: () = assert!(STREAM_RECORD_MAX_BYTES <= 5_089, "the specified bound");
 const _: () =
     assert!(sizes::SENDER <= RECORD_MAX_BYTES && FORK_RECORD_MAX_BYTES <= RECORD_MAX_BYTES);
 
