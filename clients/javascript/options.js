@@ -6,6 +6,17 @@ const warned = new Set();
 const inNode = Boolean(globalThis.process?.versions?.node);
 
 /**
+ * @param {string} code
+ * @param {string} warning
+ */
+export function warnOnce(code, warning) {
+  if (warned.has(warning) || warned.size >= WARNINGS_MAX) return;
+  warned.add(warning);
+  if (inNode) process.emitWarning(warning, { type: "OverlaneWarning", code });
+  else console.warn(`overlane: ${warning}`);
+}
+
+/**
  * Warns once of each option.
  * @param {string} method
  * @param {object | undefined} unknown What remains after the method has taken its options.
@@ -15,10 +26,7 @@ export function warnOfUnknown(method, unknown, known = []) {
   for (const [name, value] of Object.entries(unknown ?? {})) {
     if (known.includes(name)) continue;
     const warning = `${method}() ignores the unknown option "${name}"; see ${inNode ? "the Node.js reference" : "its types"} for its options`;
-    if (value === undefined || warned.has(warning) || warned.size >= WARNINGS_MAX) continue;
-    warned.add(warning);
-    if (inNode) process.emitWarning(warning, { type: "OverlaneWarning", code: "OVERLANE_UNKNOWN_OPTION" });
-    else console.warn(`overlane: ${warning}`);
+    if (value !== undefined) warnOnce("OVERLANE_UNKNOWN_OPTION", warning);
   }
 }
 

@@ -75,7 +75,7 @@ const withinGrace = (work) => unlessAborted(work, AbortSignal.timeout(GRACE_MS))
 export class Bridge {
   #session;
   #makeProxy;
-  #exports = new Exports();
+  #exports;
   /** @type {Channel | undefined} */
   #channel;
   /** @type {Promise<void> | undefined} */
@@ -96,6 +96,7 @@ export class Bridge {
    */
   constructor(session, makeProxy) {
     this.#session = session;
+    this.#exports = new Exports(session.exactCalls);
     this.#makeProxy = makeProxy;
   }
 

@@ -46,6 +46,12 @@ export class Exports {
   /** @type {WeakSet<RemoteObject>} */
   #returned = new WeakSet();
   #isDraining = false;
+  #isExact;
+
+  /** @param {boolean} isExact The client's option `exactCalls`. */
+  constructor(isExact) {
+    this.#isExact = isExact;
+  }
 
   get size() {
     return this.#table.size;
@@ -71,7 +77,7 @@ export class Exports {
       known.mentions += 1;
       return numbers[0];
     }
-    const isSelfHeld = !isPublished && (hasHook(target) || !this.#returned.has(target));
+    const isSelfHeld = this.#isExact || (!isPublished && (hasHook(target) || !this.#returned.has(target)));
     const number = (this.#lastNumber += 2) + (isSelfHeld ? SELF_HELD_MIN : 0);
     this.#table.set(number, { target, mentions: 1, isPublished });
     this.#numbers.set(target, [...numbers, number]);
@@ -140,7 +146,7 @@ export class Exports {
     try {
       const [called, value] = decode(body, slots, 2);
       name = typeof called === "string" ? called : "";
-      const method = bind(target, name, value, body[argumentsStart(body)]);
+      const method = bind(target, name, value, body[argumentsStart(body)], this.#isExact);
       if (!method) return refuse(rejection(UNKNOWN_METHOD, name, "no such method"));
       kind = FAILED;
       const result = /** @type {any} */ (runAs(call, method));

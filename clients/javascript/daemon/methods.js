@@ -1,5 +1,7 @@
 // The owner's side of remote objects: which methods can be called, and how they get their arguments.
 import { AsyncLocalStorage } from "node:async_hooks";
+import { warnOnce } from "../options.js";
+import { signatureOf } from "./signatures.js";
 import { KEYWORDS, SPREAD, SPREAD_WITH_GAPS } from "./values.js";
 
 /** @import { RemoteCall } from "./records.js" */
@@ -54,42 +56,51 @@ function findMethod(target, name) {
   return undefined;
 }
 
-/** @type {WeakMap<Function, { first: string, isSole: boolean, isBound: boolean }>} */
-const signatures = new WeakMap();
-
 /**
- * Reads the start of a parameter list, because `length` ignores default and rest parameters.
- * A list in any other form gets its arguments as in a local call.
+ * Keywords arrive as one object, so this refuses those that are evidently meant for the parameters themselves.
  * @param {Function} method
+ * @param {object} keywords
+ * @param {boolean} isExact
  */
-function signatureOf(method) {
-  let signature = signatures.get(method);
-  if (signature) return signature;
-  const source = Function.prototype.toString.call(method).replace(/\/\*.*?\*\/|\/\/[^\n]*/gs, "");
-  const [, first = "", end] = /^[^(=]*\(\s*([\w$]+|\[[^()\]]*\])\s*(,?\s*\))?/.exec(source) ?? [];
-  // Compilers turn default and rest parameters into uses of `arguments`.
-  const isSole = Boolean(end) && !/\barguments\s*[[.)]/.test(source);
-  signatures.set(method, (signature = { first, isSole, isBound: source.endsWith("{ [native code] }") }));
-  return signature;
+function checkKeywords(method, keywords, isExact) {
+  const { first, hasSecond } = signatureOf(method);
+  if (Object.hasOwn(keywords, first) && (isExact || hasSecond || Object.keys(keywords).length === 1)) {
+    throw new TypeError(`it takes no keywords; pass ${first} by position`);
+  }
 }
 
 /**
- * Turns the one value of a call into a method's arguments.
+ * Turns the one value of a call into the arguments that its caller passed.
  * @param {Function} method
  * @param {any} value
  * @param {number} form The first byte of the value.
  * @returns {unknown[]}
  */
-function argumentsFor(method, value, form) {
-  if (form === KEYWORDS && Object.hasOwn(value, signatureOf(method).first)) {
-    throw new TypeError(`it takes no keywords; pass ${signatureOf(method).first} by position`);
-  }
+function exactArguments(method, value, form) {
+  if (form === SPREAD) return value;
+  if (form === SPREAD_WITH_GAPS) return value.map((/** @type {unknown} */ item) => item ?? undefined);
+  // A call without arguments also carries null.
+  return method.length === 0 && value === null ? [] : [value];
+}
+
+/**
+ * Like `exactArguments`, but converts between one list and several arguments to fit the method.
+ * @param {Function} method
+ * @param {any} value
+ * @param {number} form
+ * @returns {unknown[]}
+ */
+function fittedArguments(method, value, form) {
   if (method.length === 0 && value === null) return [];
   // A sole parameter collects several values, as a tuple does in Rust.
   const isSpread = form === SPREAD || form === SPREAD_WITH_GAPS;
   if (method.length <= 1 && (!isSpread || signatureOf(method).isSole)) return [value];
   if (!Array.isArray(value) || value.length < method.length) {
     throw new TypeError(`it takes ${method.length} positional arguments`);
+  }
+  if (!isSpread) {
+    const remedy = "open its node with { exactCalls: true } to keep a list whole";
+    warnOnce("OVERLANE_SPREAD_LIST", `one list was spread over the parameters of ${method.name}(); ${remedy}`);
   }
   return form === SPREAD_WITH_GAPS ? value.map((item, index) => (index < method.length ? item : item ?? undefined)) : value;
 }
@@ -100,9 +111,10 @@ function argumentsFor(method, value, form) {
  * @param {string} name
  * @param {unknown} value
  * @param {number} form The first byte of the value.
+ * @param {boolean} isExact
  * @returns {(() => any) | undefined}
  */
-export function bind(target, name, value, form) {
+export function bind(target, name, value, form, isExact) {
   const declared = findMethod(target, name);
   if (!declared) return undefined;
   // A function on the instance overrides a method, but data of the same name does not.
@@ -110,6 +122,8 @@ export function bind(target, name, value, form) {
   const method = typeof own === "function" ? own : declared;
   // A wrapper does not show the parameters that it forwards.
   const isWrapper = method !== declared && (signatureOf(method).isBound || (method.length === 0 && declared.length > 1));
-  const values = argumentsFor(isWrapper ? declared : method, value, form);
+  const described = isWrapper ? declared : method;
+  if (form === KEYWORDS) checkKeywords(described, /** @type {object} */ (value), isExact);
+  const values = (isExact ? exactArguments : fittedArguments)(described, value, form);
   return () => method.apply(target, values);
 }

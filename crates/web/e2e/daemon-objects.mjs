@@ -1,8 +1,12 @@
 // Remote objects in the packed entry `overlane/node`. daemon-client.mjs runs this.
 import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
 import { EventEmitter, once } from "node:events";
 import { copyFileSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { createInterface } from "node:readline";
+import { bind } from "../../../clients/javascript/daemon/methods.js";
+import { KEYWORDS } from "../../../clients/javascript/daemon/values.js";
 
 /** @import { Remote } from "../../../clients/javascript/daemon/index.js" */
 
@@ -100,6 +104,64 @@ export async function testObjects(context, root, run, daemon) {
     assert.equal(await flexible.put(), "override");
   });
 
+  await context.test("only code counts as a use of `arguments`", async () => {
+    class Texts extends RemoteObject {
+      string(/** @type {any} */ item) { return item ?? "bad \" arguments." + 'arguments[0]'; }
+      template(/** @type {any} */ item) { return item ?? `bad ${{ item }.item + `arguments.`} arguments.`; }
+      pattern(/** @type {any} */ item) { return item ?? /["/]arguments./.test("arguments."); }
+      property(/** @type {any} */ item) { return item ?? item.arguments[0]; }
+      afterUrl(/** @type {any} */ item) { return "http://" + item / 1 + arguments[1] / 1; }
+      substituted(/** @type {any} */ item) { return `it's ${item}${Math.max(...arguments)}'`; }
+    }
+    const texts = await objects.redeem(await owner.objects.publish("texts", new Texts()));
+    for (const name of ["string", "template", "pattern", "property"]) assert.deepEqual(await texts[name](1, 2), [1, 2], name);
+    assert.deepEqual([await texts.afterUrl(1, 2), await texts.substituted(1, 2)], ["http://12", "it's 12'"]);
+  });
+
+  await context.test("a sole parameter collects Python's keywords, unless the only one names it", () => {
+    class Shop extends RemoteObject {
+      search(/** @type {unknown} */ query) { return query; }
+      browse(query = {}) { return query; }
+      page(query = "", limit = 10) { return [query, limit]; }
+    }
+    const keywords = { query: "tea", limit: 3 };
+    for (const name of ["search", "browse"]) assert.equal(bind(new Shop(), name, keywords, KEYWORDS, false)?.(), keywords);
+    assert.throws(() => bind(new Shop(), "search", { query: "tea" }, KEYWORDS, false), /no keywords/);
+    assert.throws(() => bind(new Shop(), "page", keywords, KEYWORDS, false), /no keywords/);
+  });
+
+  class Orders extends RemoteObject {
+    /** @type {(ids?: unknown, force?: unknown) => unknown} */
+    remove(ids, force) { return [ids, String(force)]; }
+  }
+
+  await context.test("spreading a list warns once", async (test) => {
+    const { mock } = test.mock.method(process, "emitWarning", () => {});
+    const orders = await objects.redeem(await owner.objects.publish("orders", new Orders()));
+    await orders.remove(1, 2);
+    assert.equal(mock.callCount(), 0);
+    for (const id of [1, 2]) assert.deepEqual(await orders.remove([id, true]), [id, "true"]);
+    assert.equal(mock.callCount(), 1);
+    assert.match(String(mock.calls[0].arguments[0]), /remove\(\).*exactCalls/);
+  });
+
+  await context.test("exact calls bind as local calls do, and give a publisher handles", async (test) => {
+    const exact = await open(home, { start: false, exactCalls: true });
+    test.after(() => exact.close());
+    const orders = await objects.redeem(await exact.objects.publish("exact", new Orders()));
+    for (const values of [[["12", "34"]], [["12"]], [[]], [1], [null], [[1], true], [1, undefined], [1, null], [1, 2, 3]]) {
+      assert.deepEqual(await orders.remove(...values), new Orders().remove(...values));
+    }
+    class Lobby extends RemoteObject {
+      itself() { return this; }
+      room() { return new Lobby(); }
+      greet(/** @type {Remote} */ listener) { return listener.echo.withOptions({})("hello", "ignored"); }
+    }
+    const lobby = await exact.objects.redeem(await exact.objects.publish("lobby", new Lobby()));
+    assert.ok(exact.objects.same(await lobby.itself(), lobby));
+    assert.equal(await (await lobby.room()).greet(new Service()), "hello");
+  });
+
   await context.test("dropped handles fill no table", async () => {
     class Factory extends RemoteObject {
       swap(/** @type {unknown[]} */ given) { return given.map(() => new RemoteObject()); }
@@ -137,5 +199,29 @@ export async function testObjects(context, root, run, daemon) {
     const [, example] = /```js\n(.*?)```/s.exec(readFileSync("docs/guides/objects.md", "utf8")) ?? assert.fail();
     writeFileSync(join(root, "guest.mjs"), example);
     assert.equal(await run("node", "guest.mjs", await owner.objects.publish("room", new Room())), "cat: hello\n");
+  });
+
+  await context.test("the guide's staying guest keeps its seat through garbage collections", async (test) => {
+    const seat = new (class extends RemoteObject { say() {} })();
+    class Room extends RemoteObject {
+      join(/** @type {string} */ name, /** @type {Remote} */ listener) {
+        events.emit(name, listener);
+        return seat;
+      }
+    }
+    const [[, example], [, staying]] = readFileSync("docs/guides/objects.md", "utf8").matchAll(/```js\n(.*?)```/gs);
+    const source = example.replace("node.objects.release(seat);", staying);
+    writeFileSync(join(root, "staying.mjs"), `setInterval(gc, 50).unref();\n${source}`);
+    const ticket = await owner.objects.publish("lounge", new Room());
+    const child = spawn(process.execPath, ["--expose-gc", "staying.mjs", ticket], { cwd: root, stdio: ["ignore", "pipe", "inherit"] });
+    test.after(() => child.kill("SIGKILL"));
+    const lines = createInterface(child.stdout)[Symbol.asyncIterator]();
+    const [listener] = await once(events, "cat");
+    for (let round = 0; round < 30; round++) {
+      await listener.heard("ann", round);
+      assert.equal((await lines.next()).value, `ann: ${round}`);
+    }
+    await owner.objects.revoke(seat, "closing time");
+    assert.match((await lines.next()).value, /closing time/);
   });
 }

@@ -95,7 +95,7 @@ class Bridge:
         self._loop, self.depth = asyncio.get_running_loop(), _fork.depth
         self.channel: Channel | None = None
         self.published: dict[str, Object] = {}
-        self.exports = Exports(runner, self.published)
+        self.exports = Exports(runner, self.published, session.exact_calls)
         # By ticket, and by the identity that the daemon has given it.
         self._redeemed: WeakValueDictionary[str | int, _Redeemed] = WeakValueDictionary()
         self._detached: set[str] = set()

@@ -47,7 +47,8 @@ def _rejection(kind: int, method: str, cause: object) -> bytes:
 
 
 class Exports:
-    def __init__(self, runner: LoopRunner | ThreadRunner, published: Mapping[str, Object]) -> None:
+    def __init__(self, runner: LoopRunner | ThreadRunner, published: Mapping[str, Object], is_exact: bool) -> None:
+        self._is_exact = is_exact
         self._runner = runner
         self._published = published
         self._odd_numbers = itertools.count(1, 2)
@@ -77,7 +78,8 @@ class Exports:
             self._returned[id(target)] = target
         numbers = self._numbers.setdefault(id(target), [])
         if to_publish or not numbers:
-            is_self_held = not to_publish and (hasattr(target, "__released__") or id(target) not in self._returned)
+            needs_handle = hasattr(target, "__released__") or id(target) not in self._returned
+            is_self_held = self._is_exact or (needs_handle and not to_publish)
             numbers.append(next(self._odd_numbers) + (SELF_HELD_MIN if is_self_held else 0))
             self._table[numbers[-1]] = _Export(target, 0, to_publish)
         number = numbers[-1 if to_publish else 0]
@@ -143,7 +145,8 @@ class Exports:
             name = method if isinstance(method, str) else ""
             if not (parameters := target._overlane_methods.get(name)):
                 return respond("refuse", _rejection(UNKNOWN_METHOD, name, "no such method"), ())
-            values, keywords = parameters.bind(value, body)
+            bind = parameters.bind_exactly if self._is_exact else parameters.bind
+            values, keywords = bind(value, body)
         except (TypeError, ValueError) as error:
             return respond("refuse", _rejection(BAD_ARGUMENTS, name, error), ())
         self.running[call.key] = call
