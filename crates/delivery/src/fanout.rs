@@ -5,7 +5,7 @@ use overlane_core::Did;
 use crate::{MessageId, SendState, SendStatus};
 
 /// The recipients of a fan-out.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Eq)]
 #[non_exhaustive]
 pub struct Audience {
     /// Names the selection, such as `all` or `tag:pumps`. Idempotency keys are scoped to it, so a
@@ -13,6 +13,24 @@ pub struct Audience {
     pub name: String,
     /// Each gets the message once, however often it is listed.
     pub recipients: Vec<Did>,
+    /// Set if the recipients were chosen while the node was still awaiting its overlay's current roster.
+    #[doc(hidden)]
+    pub provisional: Option<Provisional>,
+}
+
+/// How an audience follows the roster that was still awaited.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Provisional {
+    /// It loses the removed members.
+    Some,
+    /// It also gains the newcomers, unless the program has changed these recipients.
+    All(Vec<Did>),
+}
+
+impl PartialEq for Audience {
+    fn eq(&self, other: &Self) -> bool {
+        self.name == other.name && self.recipients == other.recipients
+    }
 }
 
 impl Audience {
@@ -21,6 +39,7 @@ impl Audience {
         Self {
             name: name.into(),
             recipients: recipients.into_iter().collect(),
+            provisional: None,
         }
     }
 }

@@ -155,3 +155,5 @@ pub use subscriptions::{
     Feed, FeedPost, Refill, SUBSCRIPTION_MAX_BYTES, SUBSCRIPTION_WINDOW, SUBSCRIPTIONS_MAX,
     SubscriptionRequest, SubscriptionSpec, SubscriptionState, SubscriptionTotals,
 };
+#[doc(hidden)]
+pub use {fanout::Provisional, outbox::OutboxDrain, port::Dials};

@@ -22,6 +22,7 @@ pub(crate) struct Peers {
     pub(crate) servers: Vec<Did>,
     pub(crate) server_room: u64,
     pub(crate) uploads: Uploads,
+    pub(crate) dials: crate::Dials,
 }
 
 /// Returns whether the node was added.

@@ -123,6 +123,33 @@ pub enum Input {
         /// Its answer.
         stock: Stock,
     },
+    /// The state of the dials to the configured peers has changed.
+    #[doc(hidden)]
+    Dials(Dials),
+}
+
+/// What the dials to a node's configured peers may soon bring.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[doc(hidden)]
+pub struct Dials {
+    /// Whether a first link to one of them is opening.
+    pub is_opening: bool,
+    /// Set while a redial may restore a route. The number changes whenever one has failed.
+    pub redial: Option<u32>,
+}
+
+impl Dials {
+    /// The longest time for which a caller waits for dials. It covers the longest backoff of an unmetered node.
+    pub const WAIT_MAX_MS: u64 = 20_000;
+
+    /// Whether a caller that finds no route should wait, which it does for one redial. `awaited` is the caller's
+    /// state, and `None` at first.
+    pub fn may_help(self, awaited: &mut Option<u32>) -> bool {
+        let is_first = self
+            .redial
+            .is_some_and(|redial| *awaited.get_or_insert(redial) == redial);
+        self.is_opening || is_first
+    }
 }
 
 /// What a server has of a list of mails. Mail that its destination has taken counts as present.

@@ -142,6 +142,7 @@ impl<S: LogStore> Groups<S> {
                 return;
             }
             self.rearm_follower(log, from);
+            self.note_sync_frame(log, from, now);
             self.remind_at_once(log, from);
             if self.handle_offer_answer(log, from, frame, now) {
                 continue;
@@ -194,6 +195,7 @@ impl<S: LogStore> Groups<S> {
             true => group.revision(),
             false => 0,
         };
+        group.unfetched.note_greeting(from, follows, now);
         if follows && group.is_host(&self.did) {
             let until_ms = now.steady_ms.saturating_add(FOLLOW_MS);
             let told = false;
@@ -226,6 +228,9 @@ impl<S: LogStore> Groups<S> {
         let Some(group) = self.groups.get_mut(&log).filter(|it| it.is_host(&own)) else {
             return;
         };
+        if *author == own {
+            group.unfetched.note_change(now);
+        }
         group
             .followers
             .retain(|_, follower| follower.until_ms > now.steady_ms);

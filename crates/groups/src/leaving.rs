@@ -22,11 +22,11 @@ pub const LEAVING_MS: u64 = 31 * 24 * 3_600 * 1_000;
 /// An unconfirmed leave notice.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Leaving {
-    owner: Did,
+    pub(super) owner: Did,
     /// When it expires, on the store's clock.
     until_ms: u64,
     /// When it is next sent, on the monotonic clock.
-    due_ms: u64,
+    pub(super) due_ms: u64,
     tries: u32,
 }
 

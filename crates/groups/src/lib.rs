@@ -109,6 +109,7 @@ mod clock;
 pub mod codes;
 mod direct;
 mod discovery;
+mod drain;
 mod effect;
 mod error;
 mod exchange;
@@ -164,6 +165,8 @@ use overlane_relay::log::{EnvelopeId, Event, LogId, LogStore, Logs, LogsError, P
 use zeroize::Zeroizing;
 
 pub use discovery::TicketSearch;
+#[doc(hidden)]
+pub use drain::GroupDrain;
 pub use effect::{
     Ask, AskId, CourseView, Effect, GroupEvent, GroupView, Page, PlanView, PostView, Posted, Reply,
 };
@@ -319,6 +322,8 @@ pub struct Groups<S: LogStore> {
     lines: OrderedMap<Did, SendQueue>,
     strays: usize,
     searches: discovery::Searches,
+    /// When a stop began to hand posts over, on the monotonic clock.
+    draining_ms: Option<u64>,
     /// Requests that wait for other nodes.
     waiting: usize,
     /// Effects that wait for the next commit.
@@ -382,6 +387,7 @@ impl<S: LogStore> Groups<S> {
             }
         }
         self.wake_all();
+        self.hurry_drain(now);
         for log in self.owned(|it| it.has(&peer) && !it.members.contains_key(&peer)) {
             self.ask_for_keys(log, Some(peer));
         }
@@ -556,6 +562,7 @@ impl<S: LogStore> Groups<S> {
             Event::Kept { log, entry } => {
                 self.counters.kept += 1;
                 self.notify_followers(log, &entry.author, now);
+                self.note_hosted_post(log, entry.author);
                 let seq = self.kept_number(&log, &entry.id, entry.seq);
                 self.out.push_back(Effect::Event(GroupEvent::Kept {
                     group: GroupId(log.0),

@@ -75,6 +75,14 @@ struct Watch {
 }
 
 impl Quiet {
+    /// At a host: the accounts that may rely on its notifications.
+    pub(super) fn followers(&self) -> impl Iterator<Item = Did> {
+        self.accounts
+            .iter()
+            .filter(|(_, account)| account.follows)
+            .map(|(did, _)| *did)
+    }
+
     /// Whether the host has confirmed that it repeats its notifications.
     pub(super) fn is_notified_by(&self, host: &Did) -> bool {
         self.hosts.get(host).is_some_and(|watch| watch.is_confirmed)

@@ -9,6 +9,7 @@ use overlane_core::seal::SealingKey;
 use super::AskId;
 use super::audit::{Audit, Doubts};
 use super::direct::Direct;
+use super::drain::Unfetched;
 use super::exchange::Histories;
 use super::give_back::GiveBack;
 use super::keys::{Keyring, RosterFetch};
@@ -39,6 +40,7 @@ pub(super) struct Group {
     pub(super) syncs: OrderedMap<Did, HostSync>,
     /// At a host: the members to notify of new posts.
     pub(super) followers: OrderedMap<Did, Follower>,
+    pub(super) unfetched: Unfetched,
     /// The primary host of a member that numbers posts itself. It is stored in a row.
     pub(super) home: Option<Did>,
     /// Whether posts still wait for a former host's numbers, and must be numbered here.
@@ -144,6 +146,7 @@ impl Group {
             members: OrderedMap::new(),
             syncs: OrderedMap::new(),
             followers: OrderedMap::new(),
+            unfetched: Unfetched::default(),
             home: None,
             numbers_waiting: false,
             joining: Vec::new(),

@@ -4,6 +4,7 @@
 use overlane_core::identity::Life;
 
 pub use crate::ring::routing::{LinkOrigin, Reachability, Release, RoutingOptions, Spares};
+pub use crate::services::roster::GossipProgress;
 pub use overlane_signal::{
     HANDSHAKES_DEFAULT_MAX, LEAVES_MAX, LinkBudget, PEERS_DEFAULT_MAX, QUICK_PAUSE_MS, Redial,
     SIGNAL_DEADLINE_MS, registry, rule,

@@ -65,6 +65,11 @@ impl Context {
         });
     }
 
+    /// Whether the node's first link is opening. Until it has, no destination counts as offline.
+    pub(crate) fn awaits_first_link(&self) -> bool {
+        self.peers.dials.is_opening && self.linked.is_empty()
+    }
+
     pub(crate) fn respond(&mut self, id: RequestId, response: Response) {
         self.staged.push(Output::Response(id, Ok(response)));
     }

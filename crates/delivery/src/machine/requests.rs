@@ -169,6 +169,7 @@ impl Queues {
             Request::ReadBacklog { to, after } => {
                 Some(Response::Backlog(outbox.read_backlog(cx, to, after)?))
             }
+            Request::CountUnshared => Some(Response::Count(outbox.count_unshared(cx)?)),
             Request::MailAcks => {
                 self.stopping.push(id);
                 None
@@ -275,6 +276,20 @@ impl Queues {
             Request::Subscription(request) => self.serve_subscription(id, request)?,
             Request::As(grant, request) => self.serve_as(id, grant, *request)?,
         })
+    }
+
+    /// What a stop can still hand over. Call it after a [`flush`](Self::flush). Failed queues have nothing.
+    #[doc(hidden)]
+    pub fn drain_state(&mut self) -> crate::OutboxDrain {
+        if self.failure.is_some() {
+            return crate::OutboxDrain::default();
+        }
+        self.outbox
+            .drain_state(&mut self.cx)
+            .unwrap_or_else(|error| {
+                self.fail(error);
+                crate::OutboxDrain::default()
+            })
     }
 
     /// The statistics of both queues, uncommitted changes included.

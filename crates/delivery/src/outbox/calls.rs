@@ -20,7 +20,7 @@ use crate::machine::Context;
 use crate::rows::Stored;
 use crate::wire::Record;
 use crate::{
-    CALLS_MAX, DeliveryError, Input, MessageId, NewMessage, Outcome, PART_BYTES, REFUSED,
+    CALLS_MAX, DeliveryError, Dials, Input, MessageId, NewMessage, Outcome, PART_BYTES, REFUSED,
     REQUEST_TIMEOUT_MAX_MS, Reply, RequestError, RequestId, Response, SendState, SendStatus, Until,
 };
 
@@ -40,8 +40,12 @@ struct Call {
     started_ms: u64,
     /// The start, or the last check at which the destination was linked.
     linked_ms: u64,
+    /// The start, or the last check at which a link to a configured peer was opening.
+    opening_ms: u64,
     /// Whether a link or a route to the destination has failed since the start.
     route_failed: bool,
+    /// The redial that it waits for, or has waited for.
+    redial: Option<u32>,
     /// What [`reply_tag`] gives for its request.
     tag: Option<String>,
     reports_unsent: bool,
@@ -122,7 +126,9 @@ impl Outbox {
                 delivered: false,
                 problem: None,
                 linked_ms: cx.now.steady_ms,
+                opening_ms: cx.now.steady_ms,
                 route_failed: false,
+                redial: None,
                 tag: term.map(name).and_then(reply_tag),
                 reports_unsent,
                 replies: OrderedMap::new(),
@@ -306,7 +312,16 @@ impl Outbox {
             true => OFFLINE_AFTER_MS,
             false => RELAYED_OFFLINE_AFTER_MS,
         };
-        let overdue = over || cx.now.steady_ms >= call.linked_ms + offline_after_ms;
+        let unlinked_ms = cx.now.steady_ms.saturating_sub(call.linked_ms);
+        if !is_linked && cx.peers.dials.is_opening {
+            call.opening_ms = cx.now.steady_ms;
+        }
+        // A link that has just opened needs the same time to show whether it leads to the destination.
+        let awaits_dial = !is_linked
+            && unlinked_ms < Dials::WAIT_MAX_MS
+            && (cx.peers.dials.may_help(&mut call.redial)
+                || cx.now.steady_ms < call.opening_ms + OFFLINE_AFTER_MS);
+        let overdue = over || (unlinked_ms >= offline_after_ms && !awaits_dial);
         Ok(match call.problem {
             _ if call.delivered => over.then_some(RequestError::TimedOut),
             Some(OFFLINE | NO_ANSWER | crate::BEHIND_SHARED) => {

@@ -140,6 +140,8 @@ pub(super) struct Conversation {
     largest_bytes: Option<u64>,
     /// The offset of a pending message whose shared body is too large to be mailed.
     pub(super) unmailable: Option<u64>,
+    /// The offset of the latest reply that this run has accepted.
+    pub(super) last_reply: Option<u64>,
     /// The page that this round is filling, and its size.
     tail: Option<(Page, usize)>,
     /// Queries that wait, by their message's offset.
@@ -158,6 +160,7 @@ impl Conversation {
             shared_bytes: (head.progress.messages == 0).then_some(0),
             largest_bytes: None,
             unmailable: None,
+            last_reply: None,
             head,
             changed: false,
             scope: Scope::default(),
@@ -214,6 +217,7 @@ impl Conversation {
         if matches!(message.role, Role::Reply(..)) {
             // Its request has shown that.
             self.set_features(cx, self.features.unwrap_or(0) | features::EXTENSIONS);
+            self.last_reply = Some(self.progress().next);
         }
         let offset = self.count_message(cx);
         self.largest_bytes = (self.largest_bytes).map(|bytes| bytes.max(message.body.len() as u64));
@@ -500,7 +504,7 @@ impl Conversation {
 
     /// Answers the queries whose message is now held, or waits for a known reason.
     pub(super) fn answer_settled(&mut self, cx: &mut Context) -> Stored {
-        if self.tx.checks.expects_answer() {
+        if self.tx.checks.expects_answer() || self.is_paused(cx) {
             return Ok(());
         }
         let awaits_upload = cx.peers.uploads.waiting.contains(&self.head.to);

@@ -102,7 +102,7 @@ impl Conversation {
     }
 
     /// The deposits up to offset `end`, in order.
-    fn deposits_to(&self, end: u64) -> Vec<&Deposit> {
+    pub(super) fn deposits_to(&self, end: u64) -> Vec<&Deposit> {
         let mut deposits = Vec::new();
         for deposit in self.all_deposits().filter(|deposit| deposit.end <= end) {
             // Only single transactions can be out of order.

@@ -12,6 +12,7 @@ mod confirm;
 mod contact;
 mod conversation;
 mod copies;
+mod drain;
 mod expired;
 mod fanout;
 mod headers;
@@ -58,6 +59,7 @@ use bulk::Bulk;
 pub(crate) use bulk::Operation;
 use calls::Calls;
 use conversation::{Conversation, Ended, Head};
+pub use drain::OutboxDrain;
 pub(crate) use expired::make_room;
 use fanout::Starts;
 pub use fanout::{BACKLOG_FULL, BEHIND_SHARED, SHARED_TOO_LARGE};
@@ -185,12 +187,6 @@ impl Outbox {
     /// Whether a message to a node is pending.
     pub(crate) fn has_pending(&self, to: Did) -> bool {
         self.to(to).any(|it| it.progress().messages > 0)
-    }
-
-    /// Whether a message is pending for a node that has no link to this one.
-    pub(crate) fn needs_holders(&self, cx: &Context) -> bool {
-        let mut all = self.conversations.values();
-        all.any(|it| it.progress().messages > 0 && !it.local && !cx.linked.contains(&it.head.to))
     }
 
     fn touch(&mut self, id: ConversationId) -> Option<&mut Conversation> {
@@ -425,6 +421,14 @@ impl Outbox {
                     self.wake();
                 }
                 to
+            }
+            Input::Dials(dials) => {
+                let was_paused = cx.awaits_first_link();
+                cx.peers.dials = dials;
+                if was_paused && !cx.awaits_first_link() {
+                    self.touched.extend(self.destinations.keys().copied());
+                }
+                return Ok(());
             }
             Input::ServerReady { is_ample } => {
                 cx.peers.has_ample_server = is_ample;

@@ -304,6 +304,9 @@ impl Outbox {
                 // The next conversation takes over.
                 self.touched.insert(to);
             }
+            if conversation.is_paused(cx) {
+                continue;
+            }
             due_ms = due_ms
                 .into_iter()
                 .chain(conversation.tx.next_due_ms())

@@ -252,13 +252,19 @@ impl Transmitter {
 }
 
 impl Conversation {
+    /// Whether sending waits for a link that is opening. The node would otherwise mail its messages to itself.
+    pub(super) fn is_paused(&self, cx: &Context) -> bool {
+        !self.local && cx.awaits_first_link()
+    }
+
     /// Sends what is due.
     pub(super) fn transmit(&mut self, cx: &mut Context) -> Stored {
         let now = cx.now;
+        let is_paused = self.is_paused(cx);
         let due = self
             .tx
             .due_ms
-            .take_if(|at_ms| *at_ms <= now.steady_ms)
+            .take_if(|at_ms| !is_paused && *at_ms <= now.steady_ms)
             .is_some();
         self.tx
             .deposit_at_ms
@@ -268,13 +274,16 @@ impl Conversation {
             && (self.page(cx, 0)?).is_some_and(|(_, page)| cx.clock.seems_past(page.expires));
         self.withdraw_overdue(cx)?;
         self.check_servers(cx);
-        if !self.progress().capable {
-            return self.transmit_singles(cx, due);
-        }
-        if self.in_doubt {
+        if self.in_doubt && self.progress().capable {
             // The link that confirms the clock could fetch the overdue message first.
             let low = self.progress().low;
             self.copies.condemn(&(low..low + 1), true);
+        }
+        if is_paused {
+            return Ok(());
+        }
+        if !self.progress().capable {
+            return self.transmit_singles(cx, due);
         }
         match self.tx.mode {
             Mode::Open | Mode::Blocked if due => {

@@ -12,7 +12,7 @@ pub(crate) mod blocks;
 mod context;
 pub(crate) mod groups;
 mod refs;
-mod roster;
+pub(crate) mod roster;
 
 use std::fmt::Debug;
 

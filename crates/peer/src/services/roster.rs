@@ -3,6 +3,8 @@
 //! [`Gossip`] decides what to send. All of it travels in the control class, which no slow
 //! application can block.
 
+mod progress;
+
 use std::collections::VecDeque;
 
 use overlane_core::Did;
@@ -17,6 +19,8 @@ use overlane_policy::membership::{Gate, Gossip, NameGossip, SIGNERS_MAX};
 use super::context::{Context, Service};
 use super::{Inbound, Services, Stage};
 use crate::{Effect, Now, Peer};
+use progress::Arrivals;
+pub use progress::GossipProgress;
 
 /// The peer's state for roster gossip. Each collection has at most one entry per link.
 #[derive(Debug, Default)]
@@ -33,6 +37,7 @@ pub(super) struct RosterService {
     names: NameGossip,
     /// Up to [`NAME_PAGES_MAX`] unverified pages of names. One that is dropped is offered again.
     pages: VecDeque<SignedNames>,
+    arrivals: OrderedMap<Did, Arrivals>,
 }
 
 impl Peer {
@@ -115,6 +120,9 @@ fn handle_message(cx: &mut Context<'_, RosterService>, from: Did, message: Roste
         return;
     };
     let (gate, now_ms, state) = (cx.gate().clone(), cx.now().steady_ms, cx.state());
+    if let Some(arrivals) = state.arrivals.get_mut(&from) {
+        arrivals.note(&membership, &message, now_ms);
+    }
     match message {
         RosterMessage::Digest(it) => state.gossip.handle_digest(&gate, from, it, now_ms),
         RosterMessage::Charter(charter) if *charter != *membership.charter() => {
@@ -179,12 +187,16 @@ impl Service for RosterService {
         cx.state().gossip.link_up(&gate, remote, now_ms);
         if let Some(membership) = gate.current() {
             cx.state().names.link_up(&membership, remote, now_ms);
+            cx.state()
+                .arrivals
+                .insert(remote, Arrivals::new(&membership, now_ms));
         }
     }
 
     fn link_down(cx: &mut Context<'_, Self>, remote: Did) {
         cx.state().gossip.link_down(remote);
         cx.state().names.link_down(remote);
+        cx.state().arrivals.remove(&remote);
     }
 
     fn due_ms(&self) -> Option<u64> {

@@ -185,6 +185,26 @@ impl Gossip {
         }
     }
 
+    /// Whether a neighbour's digest equals this node's. `None` if it has sent none since its link opened.
+    pub fn agrees_with(&mut self, gate: &Gate, remote: Did, now_ms: u64) -> Option<bool> {
+        let digest = self.read(gate, now_ms)?.digest;
+        let neighbour = self.neighbours.get(&remote)?;
+        neighbour
+            .has_reported
+            .then(|| neighbour.received == Some(digest))
+    }
+
+    /// Whether a neighbour has been sent all of the current rosters that it lacked.
+    pub fn has_updated(&mut self, gate: &Gate, remote: Did, now_ms: u64) -> bool {
+        let current = self.read(gate, now_ms).map(|view| view.digest);
+        let announced = self.announced.as_ref().map(|view| view.digest);
+        // A large roster is queued only in answer to the neighbour's digest.
+        let is_compared = |neighbour: &Neighbour| neighbour.has_reported || neighbour.is_answered;
+        current == announced
+            && !self.is_queued(remote)
+            && self.neighbours.get(&remote).is_some_and(is_compared)
+    }
+
     /// When [`poll`](Self::poll) has work.
     pub fn due_ms(&self) -> Option<u64> {
         if !self.digests.is_empty() {

@@ -115,6 +115,23 @@ impl NameGossip {
         }
     }
 
+    /// Whether a neighbour has been sent all of the current pages that it wants.
+    pub fn has_updated(&self, membership: &Membership, remote: Did) -> bool {
+        // Nothing is announced before the first change, because a new link gets an offer anyway.
+        let is_announced = self.announced.is_empty()
+            || membership
+                .names
+                .pages
+                .ids()
+                .eq(self.announced.iter().copied());
+        is_announced
+            && self.neighbours.get(&remote).is_none_or(|neighbour| {
+                // A release without names ignores every offer.
+                let is_answered = neighbour.round.is_none() || neighbour.offers > 1;
+                neighbour.offers > 0 && is_answered && neighbour.requested.is_empty()
+            })
+    }
+
     /// When [`poll`](Self::poll) has work.
     pub fn due_ms(&self) -> Option<u64> {
         let &(due_ms, _) = self.due.first()?;

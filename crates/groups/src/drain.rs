@@ -1,0 +1,200 @@
+//! Hands posts over before a stop: a member's to its host, and a host's own to its followers.
+//!
+//! A host never learns that a follower's sync has ended. But a follower that is notified during a sync greets again
+//! only after it, so a host that is stopping notifies it once more and waits for that greeting.
+
+use overlane_core::Did;
+use overlane_core::ordered::OrderedMap;
+use overlane_relay::log::{LogId, LogStore};
+
+use super::state::Stage;
+use super::wire::WireMessage;
+use super::{Groups, Now, PAUSE_MS};
+
+/// The state of the posts that a stop should hand over.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct GroupDrain {
+    /// This node's posts that no other node has confirmed or fetched.
+    pub posts: u64,
+    /// The nodes that lack something, each with the monotonic time since which it is that node's turn.
+    pub awaited: Vec<(Did, u64)>,
+}
+
+/// At a host: how far its followers have fetched the changes that it made itself in this run.
+#[derive(Debug, Default)]
+pub(super) struct Unfetched {
+    /// When the latest change was made, on the monotonic clock.
+    changed_ms: Option<u64>,
+    /// The own posts since a follower last fetched.
+    posts: u64,
+    /// The accounts on the roster that have greeted since that change, each with the time of its last message.
+    fetches: OrderedMap<Did, (Fetch, u64)>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Fetch {
+    Greeted,
+    Syncing,
+    /// That sync has ended, and the next has yet to begin.
+    GreetedAgain,
+    Ended,
+}
+
+impl Unfetched {
+    pub(super) fn note_change(&mut self, now: Now) {
+        self.changed_ms = Some(now.steady_ms);
+        // A sync that has yet to begin covers this change too.
+        self.fetches.retain(|_, (fetch, _)| {
+            let is_greeted = matches!(fetch, Fetch::Greeted | Fetch::GreetedAgain);
+            *fetch = Fetch::Greeted;
+            is_greeted
+        });
+    }
+
+    pub(super) fn note_greeting(&mut self, from: Did, follows: bool, now: Now) {
+        let fetch = match self.fetches.get(&from) {
+            _ if !follows => Fetch::Ended,
+            None | Some((Fetch::Greeted, _)) => Fetch::Greeted,
+            Some(_) => Fetch::GreetedAgain,
+        };
+        self.fetches.insert(from, (fetch, now.steady_ms));
+    }
+
+    /// Since when it is a follower's turn; `None` if it has every change.
+    fn awaits(&self, follower: Did) -> Option<u64> {
+        let changed_ms = self.changed_ms?;
+        match self.fetches.get(&follower) {
+            Some((Fetch::GreetedAgain | Fetch::Ended, _)) => None,
+            Some((_, heard_ms)) => Some(changed_ms.max(*heard_ms)),
+            None => Some(changed_ms),
+        }
+    }
+}
+
+impl<S: LogStore> Groups<S> {
+    /// The node is about to stop, so the work that [`drain_state`](Self::drain_state) reports waits for no backoff.
+    #[doc(hidden)]
+    pub fn begin_drain(&mut self, now: Now) {
+        self.note(now);
+        if self.draining_ms.is_none() {
+            self.draining_ms = Some(now.steady_ms);
+            self.hurry_drain(now);
+        }
+    }
+
+    /// What is left to hand over; `None` before [`begin_drain`](Self::begin_drain). Call it after a flush.
+    #[doc(hidden)]
+    pub fn drain_state(&mut self, now: Now) -> Option<GroupDrain> {
+        let began_ms = self.draining_ms?;
+        let mut state = GroupDrain::default();
+        if self.failure.is_some() {
+            return Some(state);
+        }
+        for log in Vec::from_iter(self.groups.keys().copied()) {
+            let unsent = self.unsent(&log).unwrap_or(0);
+            let host = self.primary_host(&log);
+            let Some(group) = self.groups.get(&log).filter(|group| !group.is_removed) else {
+                continue;
+            };
+            state.posts += unsent as u64;
+            if unsent > 0
+                && let Some(host) = host
+                && let Some(sync) = group.syncs.get(&host)
+            {
+                let due_ms = sync.due_ms.saturating_sub(PAUSE_MS);
+                let is_resting = sync.failures == 0
+                    && due_ms > now.steady_ms
+                    && sync.direct.due_ms() == u64::MAX;
+                match sync.stage {
+                    // The host has refused the posts for now.
+                    Stage::Idle if is_resting => {}
+                    Stage::Idle | Stage::Greeting(_) => {
+                        state.awaited.push((host, began_ms.max(sync.ended_ms)))
+                    }
+                    _ => state.awaited.push((host, now.steady_ms)),
+                }
+            }
+            if group.quiet.followers().next().is_some() {
+                state.posts += group.unfetched.posts;
+            }
+            for follower in group.quiet.followers() {
+                if let Some(since_ms) = group.unfetched.awaits(follower) {
+                    let is_receiving = self.logs.owing().any(|owed| owed == follower);
+                    state.awaited.push((
+                        follower,
+                        if is_receiving {
+                            now.steady_ms
+                        } else {
+                            since_ms
+                        },
+                    ));
+                }
+            }
+        }
+        state.awaited.extend(
+            self.leaving
+                .values()
+                .map(|leaving| (leaving.owner, began_ms)),
+        );
+        Some(state)
+    }
+
+    /// Repeats what may have found no route. Any new link may lead to the other node, through relays.
+    pub(super) fn hurry_drain(&mut self, now: Now) {
+        if self.draining_ms.is_none() || self.failure.is_some() {
+            return;
+        }
+        for leaving in self.leaving.values_mut() {
+            leaving.due_ms = now.steady_ms;
+        }
+        for log in Vec::from_iter(self.groups.keys().copied()) {
+            let has_unsent = self.unsent(&log).is_ok_and(|posts| posts > 0);
+            let Some(group) = self.groups.get_mut(&log) else {
+                continue;
+            };
+            for sync in group
+                .syncs
+                .values_mut()
+                .filter(|sync| has_unsent && sync.failures > 0)
+            {
+                sync.due_ms = now.steady_ms;
+            }
+            let mut followers = Vec::from_iter(group.quiet.followers());
+            followers.retain(|&follower| {
+                let since_ms = group.unfetched.awaits(follower);
+                since_ms.is_some_and(|since_ms| now.steady_ms < since_ms + super::GREETING_MS)
+            });
+            for follower in followers {
+                self.send(follower, &WireMessage::News(log));
+            }
+        }
+    }
+
+    pub(super) fn note_hosted_post(&mut self, log: LogId, author: Did) {
+        if author == self.did
+            && let Some(group) = self
+                .groups
+                .get_mut(&log)
+                .filter(|group| group.is_host(&author))
+        {
+            group.unfetched.posts += 1;
+        }
+    }
+
+    /// A log frame has come from an account on the roster.
+    pub(super) fn note_sync_frame(&mut self, log: LogId, from: Did, now: Now) -> Option<()> {
+        let unfetched = &mut self.groups.get_mut(&log)?.unfetched;
+        let (fetch, heard_ms) = unfetched.fetches.get_mut(&from)?;
+        *heard_ms = now.steady_ms;
+        if *fetch == Fetch::GreetedAgain {
+            *fetch = Fetch::Ended;
+        } else if *fetch == Fetch::Greeted {
+            *fetch = Fetch::Syncing;
+            unfetched.posts = 0;
+            if self.draining_ms.is_some() && unfetched.changed_ms.is_some() {
+                self.send(from, &WireMessage::News(log));
+            }
+        }
+        Some(())
+    }
+}
