@@ -13,12 +13,16 @@
 //!    - the time: [`Peer::handle_timeout`] at [`Peer::poll_timeout`], and [`Peer::handle_clock`] every second;
 //!    - a request of the application, such as [`Peer::send`].
 //! 3. Carry out every [`poll_output`](Host::poll_output), in order. Inputs may be given meanwhile.
-//! 4. Repeat step 3 while [`read_frame`](Host::read_frame) returns `true`, then go to step 2.
-//! 5. To stop, call [`Peer::leave_ring`], close the links, and continue until [`is_idle`](Host::is_idle). To confirm
+//! 4. Repeat step 3 while [`read_frame`](Host::read_frame) or `advance` returns `true`, then go to step 2. The module
+//!    `lifecycle` explains the latter.
+//! 5. To stop, call `begin_drain` and go on until `is_drained`. Then call
+//!    [`Peer::leave_ring`], close the links, and continue until [`is_idle`](Host::is_idle). To confirm
 //!    all that is stored, first call [`Peer::pause_intake`] and wait for [`Peer::has_confirmed`]; then call
 //!    [`Peer::finish_intake`] once the links are closing.
 
 mod crypto;
+#[doc(hidden)]
+pub mod lifecycle;
 mod output;
 pub mod parts;
 #[doc(hidden)]
@@ -47,6 +51,7 @@ pub struct Host {
     frames: VecDeque<(LinkId, Class, Bytes)>,
     verifying: usize,
     verifying_max: usize,
+    lifecycle: lifecycle::Lifecycle,
 }
 
 /// A link that has completed its handshake.
@@ -76,11 +81,13 @@ impl Host {
             frames: VecDeque::new(),
             verifying: 0,
             verifying_max: VERIFY_OUTSTANDING_MAX,
+            lifecycle: lifecycle::Lifecycle::default(),
         }
     }
 
     /// A link has opened.
     pub fn link_up(&mut self, new: &NewLink<'_>, now: Now) {
+        self.lifecycle.link_up(&self.peer, new.remote, now);
         let peer = &mut self.peer;
         if let Some(account) = new.account {
             peer.learn(account, now);
@@ -117,6 +124,7 @@ impl Host {
         let Some((link, class, frame)) = has_room.then(|| self.frames.pop_front()).flatten() else {
             return false;
         };
+        self.lifecycle.heard_ms = now.steady_ms;
         self.peer.handle_frame(link, class, &frame, now);
         true
     }

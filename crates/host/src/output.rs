@@ -90,7 +90,8 @@ impl Host {
     /// The next task for the driver.
     pub fn poll_output(&mut self) -> Option<Output> {
         let peer = &mut self.peer;
-        if let Some(effect) = peer.poll_effect() {
+        let mut effects = std::iter::from_fn(|| peer.poll_effect());
+        if let Some(effect) = effects.find(|effect| !self.lifecycle.pings.take_answer(effect)) {
             self.verifying += usize::from(matches!(effect, Effect::Verify { .. }));
             Some(route(effect))
         } else if let Some(keys) = peer.poll_daily_keys() {
@@ -106,7 +107,10 @@ impl Host {
         } else if let Some(page) = peer.poll_names() {
             Some(Output::Names(Box::new(page)))
         } else {
-            Some(Output::Store(StoreInput::Queues(peer.poll_queue_input()?)))
+            let input = peer
+                .poll_queue_input()
+                .or_else(|| self.lifecycle.poll_queue_input())?;
+            Some(Output::Store(StoreInput::Queues(input)))
         }
     }
 }

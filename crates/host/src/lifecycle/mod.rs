@@ -1,0 +1,235 @@
+//! A node's first and last seconds. It waits for a peer that is answering, never for an absent one, and never beyond
+//! its own end.
+//!
+//! | Module | Decides |
+//! |---|---|
+//! | `ready` | When the roster and the names are as current as they can be |
+//! | `changes` | Whether another node has this node's own changes of membership |
+//! | `drain` | When a stop has handed over all that it can |
+//!
+//! A driver reports its dials with [`Host::handle_dial`], and calls [`Host::advance`] at the end of each turn and at
+//! [`Host::advance_due_ms`]. A caller that needs the current state calls [`Host::want_ready`], and waits until
+//! [`Readiness::is_ready`].
+
+mod changes;
+mod drain;
+mod ping;
+mod ready;
+
+use overlane_core::Did;
+use overlane_delivery::{Input, OutboxDrain};
+use overlane_peer::groups::{GroupDrain, GroupView};
+use overlane_peer::membership::Membership;
+use overlane_peer::{Now, Peer};
+
+use crate::Host;
+use changes::Changes;
+pub use changes::SharedMark;
+use drain::Drain;
+pub use overlane_delivery::Dials;
+use ping::Pings;
+use ready::Sources;
+pub use ready::{Dial, Readiness};
+
+/// A peer that has not answered for this long counts as absent. With less, a lost packet would give a stale name.
+pub const ANSWER_MS: u64 = 3_000;
+
+/// The longest wait for a peer that is answering, counted from the start of the dial, so that all callers share it.
+pub const READY_MS: u64 = 10_000;
+
+/// If the wall clock advances this far between two turns, the node may have been suspended.
+pub const SUSPEND_MS: u64 = 5_000;
+
+/// How long a group's first read waits for a sync with a host that is answering.
+pub const FIRST_SYNC_MS: u64 = 5_000;
+
+/// How long an unknown name may take to arrive, while [`expects_names`].
+pub const NAME_WAIT_MS: u64 = 2_000;
+
+/// How long after an admission the newcomer's name may still be spreading.
+const NAME_SPREAD_MS: u64 = 5_000;
+
+#[derive(Debug, Default)]
+pub(crate) struct Lifecycle {
+    sources: Sources,
+    changes: Changes,
+    drain: Option<Drain>,
+    pub(crate) pings: Pings,
+    /// When a frame last arrived or a link opened, on the monotonic clock.
+    pub(crate) heard_ms: u64,
+    /// When the node last went from no link to one.
+    linked_ms: u64,
+    /// The state of the dials that the queues know.
+    reported: Dials,
+    due_ms: Option<u64>,
+}
+
+/// One call of [`Host::advance`].
+struct Turn<'a> {
+    peer: &'a mut Peer,
+    pings: &'a mut Pings,
+    now: Now,
+    heard_ms: u64,
+    due_ms: Option<u64>,
+    has_pinged: bool,
+}
+
+impl Turn<'_> {
+    /// Whether a monotonic time is still to come. If so, the next turn is due by then.
+    fn is_before(&mut self, at_ms: u64) -> bool {
+        let is_before = self.now.steady_ms < at_ms;
+        if is_before {
+            self.due_ms = Some(self.due_ms.map_or(at_ms, |due_ms| due_ms.min(at_ms)));
+        }
+        is_before
+    }
+}
+
+impl Lifecycle {
+    /// Runs before the peer learns of the link.
+    pub(crate) fn link_up(&mut self, peer: &Peer, remote: Did, now: Now) {
+        if peer.links().next().is_none() {
+            self.linked_ms = now.steady_ms;
+        }
+        self.heard_ms = now.steady_ms;
+        self.sources.link_up(remote);
+        self.changes.retry();
+    }
+
+    pub(crate) fn poll_queue_input(&mut self) -> Option<Input> {
+        let dials = self.sources.readiness.dials;
+        (std::mem::replace(&mut self.reported, dials) != dials).then_some(Input::Dials(dials))
+    }
+}
+
+#[doc(hidden)]
+impl Host {
+    /// Takes the progress of a dial to a configured peer or a spare server. `source` is any name for it, such as its URL.
+    pub fn handle_dial(&mut self, source: &str, dial: Dial, now: Now) {
+        self.lifecycle.sources.handle_dial(source, dial, now);
+    }
+
+    /// A caller waits for [`Readiness::is_ready`]. Only that makes the node spend a ping on it.
+    pub fn want_ready(&mut self) {
+        self.lifecycle.sources.is_wanted = true;
+    }
+
+    /// Updates the readiness and the drain, once every output has been carried out. Returns whether there are new outputs.
+    pub fn advance(&mut self, now: Now) -> bool {
+        let state = &mut self.lifecycle;
+        let mut turn = Turn {
+            peer: &mut self.peer,
+            pings: &mut state.pings,
+            now,
+            heard_ms: state.heard_ms,
+            due_ms: None,
+            has_pinged: false,
+        };
+        state.sources.advance(&mut turn);
+        state.changes.advance(&mut turn, &state.sources);
+        if let Some(drain) = &mut state.drain {
+            drain.advance(&mut turn, &state.sources, &state.changes, state.linked_ms);
+        }
+        state.due_ms = turn.due_ms;
+        turn.has_pinged || state.reported != state.sources.readiness.dials
+    }
+
+    /// When [`advance`](Self::advance) is next due, on the monotonic clock.
+    pub fn advance_due_ms(&self) -> Option<u64> {
+        self.lifecycle.due_ms
+    }
+
+    /// The state after the last [`advance`](Self::advance).
+    pub fn readiness(&self) -> Readiness {
+        let mut readiness = self.lifecycle.sources.readiness;
+        readiness.is_ready |= self.is_drained();
+        readiness
+    }
+
+    /// Whether the dial to this source may still succeed soon.
+    pub fn is_dialling(&self, source: &str) -> bool {
+        !self.is_drained() && self.lifecycle.sources.is_dialling(source)
+    }
+
+    /// A source whose link has not survived a suspend. Dial it at once, although the link still looks open.
+    pub fn poll_redial(&mut self) -> Option<String> {
+        self.lifecycle.sources.poll_redial()
+    }
+
+    /// Restores what an earlier run saved of [`shared_mark`](Self::shared_mark), before the first turn. Without it,
+    /// all earlier changes count as shared.
+    pub fn restore_shared_mark(&mut self, mark: SharedMark) {
+        self.lifecycle.changes.shared = Some(mark);
+    }
+
+    /// The latest of this node's own changes of membership that another node has confirmed. Save it when it changes.
+    pub fn shared_mark(&self) -> Option<SharedMark> {
+        self.lifecycle.changes.shared
+    }
+
+    /// `Some` if no other node has confirmed a change of membership. It has the accounts that such changes have removed.
+    pub fn unshared_removals(&self) -> Option<Vec<Did>> {
+        self.lifecycle.changes.unshared_removals()
+    }
+
+    /// Begins to hand over what only this node has. Handlers have already taken `spent_ms` of the grace period.
+    ///
+    /// The drain needs the state of the outbox and of the groups, now and after each of their flushes.
+    pub fn begin_drain(&mut self, grace_ms: u64, spent_ms: u64, now: Now) {
+        self.lifecycle.changes.retry();
+        self.lifecycle
+            .drain
+            .get_or_insert(Drain::new(grace_ms, spent_ms, now));
+    }
+
+    /// Takes the result of [`Queues::drain_state`](overlane_delivery::Queues::drain_state).
+    pub fn handle_outbox_drain(&mut self, state: OutboxDrain) {
+        if let Some(drain) = &mut self.lifecycle.drain {
+            drain.outbox = Some(state);
+        }
+    }
+
+    /// Takes the result of [`Groups::drain_state`](overlane_peer::groups::Groups::drain_state).
+    pub fn handle_group_drain(&mut self, state: GroupDrain) {
+        if let Some(drain) = &mut self.lifecycle.drain {
+            drain.groups = Some(state);
+        }
+    }
+
+    /// Whether the drain has ended.
+    pub fn is_drained(&self) -> bool {
+        self.stop_by_ms().is_some()
+    }
+
+    /// Once the drain has ended, the monotonic time after which the stop must wait for no other node.
+    pub fn stop_by_ms(&self) -> Option<u64> {
+        self.lifecycle.drain.as_ref()?.stop_by_ms
+    }
+}
+
+/// The host that a group's first read should sync with; `None` if a sync has completed since the node was last offline.
+pub fn first_sync_host(group: &GroupView, readiness: Readiness) -> Option<Did> {
+    if group.revision == 0
+        || group
+            .courses
+            .iter()
+            .any(|course| course.settled_ms >= Some(readiness.stale_ms))
+    {
+        return None;
+    }
+    group
+        .asks
+        .or(group.courses.first().map(|course| course.with))
+}
+
+/// Whether another node decides what this one's names mean.
+pub fn follows_names(membership: &Membership) -> bool {
+    !membership.is_owner() && !membership.is_confined()
+}
+
+/// Whether a member was admitted so recently that its name may still be in flight.
+pub fn expects_names(membership: &Membership, wall_ms: u64) -> bool {
+    follows_names(membership)
+        && !membership.names().is_empty()
+        && wall_ms.abs_diff(membership.roster().latest_ms()) < NAME_SPREAD_MS
+}
