@@ -445,6 +445,7 @@ impl Links {
         let shared = Arc::clone(&self.shared);
         let driver = Driver::new(link, shared, Arc::clone(&transport), events, opened);
         place.keep();
+        self.shared.changed();
         transport.beside(run_boxed(driver));
         Ok(opens)
     }

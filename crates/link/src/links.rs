@@ -483,16 +483,42 @@ impl Links {
     /// Links that are still waiting for the node to consume events after
     /// [`SHUTDOWN_DEADLINE`](super::config::SHUTDOWN_DEADLINE) are cut.
     pub async fn shutdown(&self) {
+        self.shutdown_within(SHUTDOWN_DEADLINE).await;
+    }
+
+    /// As [`shutdown`](Self::shutdown), but cuts the remaining links after `limit` at the latest.
+    #[doc(hidden)]
+    pub async fn shutdown_within(&self, limit: std::time::Duration) {
         let shared = &self.shared;
         lock(&shared.registry).shut_down();
         shared.stopping.send_replace(Stopping::InOrder);
-        let released = timeout(SHUTDOWN_DEADLINE, shared.held.all_released());
+        let released = timeout(limit.min(SHUTDOWN_DEADLINE), shared.held.all_released());
         if released.await.is_err() {
             shared.stopping.send_replace(Stopping::Cut);
             shared.held.all_released().await;
         }
         if let Some(port) = self.shared_port() {
             port.close();
+        }
+    }
+
+    /// Waits until a dial to `url` has a signed answer and its link is opening. Returns the node that has answered.
+    #[doc(hidden)]
+    pub async fn answered(&self, url: &str) -> Did {
+        let mut changes = self.shared.changes.subscribe();
+        loop {
+            let links = lock(&self.shared.registry).links();
+            let mut opening = links
+                .into_iter()
+                .filter(|(_, stage)| *stage == Stage::Opening);
+            if let Some((link, _)) =
+                opening.find(|(link, _)| link.dialed_url.as_deref() == Some(url))
+            {
+                return link.peer;
+            }
+            drop(opening);
+            // This cannot fail, because `self` keeps the sender.
+            let _ = changes.changed().await;
         }
     }
 

@@ -5,7 +5,7 @@ use std::path::Path;
 use bytes::Bytes;
 use overlane_core::Did;
 
-use crate::delivery::{Destination, Receiver, RequestBuilder};
+use crate::delivery::{Destination, Receiver, Recipient, RequestBuilder};
 use crate::{Node, NodeBuilder, NodeError, SendBuilder};
 
 /// # Essentials
@@ -44,7 +44,7 @@ impl Node {
     ///
     /// The node is saved under `peers` in the home's `config.toml`, so the link comes back after an outage or a restart.
     /// A name in the ticket becomes a contact. The first join needs the other node online. A repeat, as at every start
-    /// of a program, succeeds also while it is offline.
+    /// of a program, succeeds also while it is offline. A join that links returns with the current members and names.
     ///
     /// ```
     /// # use overlane_runtime::{Node, NodeBuilder};
@@ -80,7 +80,7 @@ impl Node {
     /// # Ok(()) }
     /// ```
     pub fn message(&self, to: Did, body: impl Into<Bytes>) -> SendBuilder<'_> {
-        SendBuilder::durable(self, Ok(to), body.into())
+        SendBuilder::durable(self, Recipient::Resolved(Ok(to)), body.into())
     }
 
     /// Sends a request to a [`Did`] or a contact's name. Awaiting the builder returns the reply of a
@@ -103,7 +103,7 @@ impl Node {
         to: impl Into<Destination<'a>>,
         body: impl Into<Bytes>,
     ) -> RequestBuilder {
-        RequestBuilder::new(self.queues(), to.into().resolve(self), body.into())
+        RequestBuilder::new(self.queues(), Recipient::of(to.into(), self), body.into())
     }
 
     /// A consumer of the receive queue. Several consumers share the messages. To run a handler for each
@@ -136,8 +136,10 @@ impl Node {
     /// Running calls to [references](crate::refs) get the same grace period. The node then releases the references
     /// that are not stored, and waits up to 2 seconds for its peers to acknowledge that.
     ///
-    /// Undelivered messages stay in the outbox for the next start; [`flush`](crate::delivery::Outbox::flush) waits for
-    /// them.
+    /// Before the links close, the node hands its pending messages, replies, posts and changes of membership to their
+    /// recipients or to a server. It waits only for nodes that are answering, and for at most 8 seconds, unless replies
+    /// have a longer grace period. The rest is logged, and leaves after the next start.
+    /// [`flush`](crate::delivery::Outbox::flush) waits until the recipients themselves have every message.
     ///
     /// ```
     /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {

@@ -7,6 +7,7 @@
 //!
 //! `docs/reference/security.md` describes what hosts and removed members can see.
 
+mod first_sync;
 mod follow;
 mod invitation;
 mod joining;
@@ -31,6 +32,7 @@ pub use overlane_peer::groups::{
     POSTS_WAITING_MAX, Page, PlanView, PostView, Posted, RefusedPost,
 };
 
+pub(crate) use first_sync::FirstSyncs;
 pub use follow::Follow;
 pub use joining::JoinOptions;
 pub(crate) use joining::TicketDials;
@@ -46,9 +48,6 @@ pub use subscriptions::{
 
 use crate::node::Node;
 use crate::runtime::{GroupCommand, GroupQuery, GroupWatch};
-
-/// How long a reader that starts now waits for the posts that this node lacks.
-const SYNC_WITHIN: Duration = Duration::from_secs(5);
 
 /// A handle to one of a node's groups. Dropping it does not leave the group.
 ///
@@ -290,9 +289,12 @@ impl Group {
     /// Reads up to `most` local posts, starting at number `from`. The limit is [`PAGE_MAX`]. A
     /// reader that resumes at its last number plus one gets each post once, in its author's order.
     ///
+    /// The first read after a start, a join or an outage waits for a sync, if the host is answering.
+    ///
     /// # Errors
     /// [`GroupsError`]
     pub async fn read(&self, from: u64, most: usize) -> Result<Page, GroupsError> {
+        self.await_first_sync().await;
         self.page(from, most).await
     }
 
@@ -311,6 +313,7 @@ impl Group {
         wait: Duration,
     ) -> Result<CursorPage, GroupsError> {
         let (started, mut watch, mut missed) = (Instant::now(), self.watch(), 0);
+        self.await_first_sync().await;
         loop {
             let mut page = self
                 .node
@@ -448,6 +451,7 @@ impl Group {
     /// # Errors
     /// [`GroupsError`] if the sync could not start.
     pub async fn sync(&self, with: Option<Did>) -> Result<(Did, Report), GroupsError> {
+        self.node.parts().waits.opened().await;
         let group = self.id;
         match self.asked(Ask::Sync { group, with }).await? {
             Reply::Synced(with, report) => Ok((with, *report)),
@@ -461,6 +465,7 @@ impl Group {
     /// # Errors
     /// [`GroupsError`] if the host does not complete the comparison.
     pub async fn plan(&self, with: Option<Did>) -> Result<PlanView, GroupsError> {
+        self.node.parts().waits.opened().await;
         let group = self.id;
         match self.asked(Ask::Plan { group, with }).await? {
             Reply::Planned(plan) => Ok(plan),
@@ -495,16 +500,6 @@ impl Group {
 
     fn watch(&self) -> GroupWatch {
         self.node.parts().groups.events.watch(self.id)
-    }
-
-    /// Whether this node has every earlier post, after a sync if need be. Otherwise those would look new on arrival.
-    async fn catches_up(&self, view: &GroupView) -> bool {
-        let mut courses = view.courses.iter();
-        if view.host && courses.all(|course| course.settled_ms.is_some()) {
-            return true;
-        }
-        let synced = timeout(SYNC_WITHIN, self.sync(None)).await;
-        matches!(synced, Ok(Ok((_, report))) if report.end == Some(End::Settled))
     }
 
     /// Fixes a new cursor's start, so that it counts the posts that are evicted before its first read.

@@ -1,5 +1,7 @@
 //! How a node ends: by `shutdown`, or when the program drops its last handle.
 
+mod drain;
+
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -66,7 +68,7 @@ impl Plan {
 impl NodeBuilder {
     /// Sets how long [`Node::shutdown`] waits for running handlers to finish and for their replies to leave;
     /// [`SHUTDOWN_GRACE_DEFAULT`] by default. The message of a handler that takes longer comes again after the next
-    /// start.
+    /// start. A shorter period than the default also limits the wait for pending messages and posts.
     pub fn shutdown_grace(mut self, grace: Duration) -> Self {
         self.plan.grace = grace;
         self
@@ -144,8 +146,9 @@ impl Node {
         );
         let answered = self.drain_calls(grace);
         queues.runtime().spawn(async move {
+            let began = tokio::time::Instant::now();
             tokio::join!(drained, answered, OptionFuture::from(stop_service));
-            node.close_references(grace).await;
+            drain::hand_over(&node, grace, began.elapsed()).await;
             node.close().await;
             // A service's tasks share the home's lock, and end a moment after it.
             OptionFuture::from(vacancy).await;

@@ -102,6 +102,7 @@ pub(crate) struct Parts {
     pub(crate) contacts: crate::contacts::Contacts,
     pub(crate) up: watch::Receiver<LinksUp>,
     pub(crate) watches: Watches,
+    pub(crate) waits: crate::runtime::Waits,
     pub(crate) supervisor: Supervisor,
     pub(crate) registrar: Registrar,
     pub(crate) store_times: Arc<Mutex<StoreTimes>>,
@@ -373,7 +374,6 @@ impl Node {
 
     /// The last part of a [`shutdown`](Self::shutdown): closes the links and the stores.
     pub(crate) async fn close(&self) {
-        self.parts().queues.mail_acks().await;
         self.parts.stop();
         let (reply, done) = oneshot::channel();
         if self

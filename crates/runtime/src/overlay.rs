@@ -61,6 +61,16 @@ impl Node {
     }
 
     async fn ask_ring(&self, ask: Ask) -> Result<RingAnswer, NodeError> {
+        let (Ask::Ping(to) | Ask::Way(to) | Ask::Offer(to, _)) = ask;
+        if self
+            .parts()
+            .up
+            .borrow()
+            .values()
+            .all(|linked| *linked != to)
+        {
+            self.parts().waits.opened().await;
+        }
         let (reply, answer) = oneshot::channel();
         self.command(Command::Request(ask, reply)).await?;
         let answer: Result<RingAnswer, RingError> = answer.await.map_err(|_| NodeError::Closed)?;

@@ -10,7 +10,7 @@ use overlane_peer::inbox::InboxError;
 use overlane_peer::{Outgoing, Receipt, SendError, SendId};
 use tokio::sync::{oneshot, watch};
 
-use crate::delivery::{DeliveryError, NewMessage, SendHandle};
+use crate::delivery::{DeliveryError, NewMessage, Recipient, SendHandle};
 use crate::runtime::{ArrivedReply, Posted, SendWaiter};
 use crate::{Node, Progress, Sealing, Sending, SentMail};
 
@@ -25,8 +25,8 @@ use crate::{Node, Progress, Sealing, Sending, SentMail};
 pub struct SendBuilder<'n, What = NewMessage> {
     node: &'n Node,
     to: Did,
-    /// Why a name did not resolve. `to` is then a placeholder.
-    unresolved: Option<DeliveryError>,
+    /// The destination of a durable message. `to` is then a placeholder.
+    recipient: Option<Recipient>,
     what: What,
 }
 
@@ -47,11 +47,11 @@ pub struct Presigned {
 }
 
 impl<'n> SendBuilder<'n> {
-    pub(crate) fn durable(node: &'n Node, to: Result<Did, DeliveryError>, body: Bytes) -> Self {
+    pub(crate) fn durable(node: &'n Node, to: Recipient, body: Bytes) -> Self {
         Self {
             node,
-            unresolved: to.clone().err(),
-            to: to.unwrap_or_else(|_| node.did()),
+            recipient: Some(to),
+            to: node.did(),
             what: NewMessage::new(body),
         }
     }
@@ -101,10 +101,8 @@ impl IntoFuture for SendBuilder<'_> {
     type IntoFuture = BoxFuture<'static, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
-        match self.unresolved {
-            None => Box::pin(self.node.outbox().send_one(self.to, self.what)),
-            Some(error) => Box::pin(std::future::ready(Err(error))),
-        }
+        let to = self.recipient.unwrap_or(Recipient::Resolved(Ok(self.to)));
+        Box::pin(self.node.outbox().send_one(to, self.what))
     }
 }
 
@@ -145,7 +143,7 @@ impl<'n, 'm> SendBuilder<'n, Single<'m>> {
         Self {
             node,
             to,
-            unresolved: None,
+            recipient: None,
             what,
         }
     }
@@ -246,7 +244,7 @@ impl<'n> SendBuilder<'n, Presigned> {
         Self {
             node,
             to: node.did(),
-            unresolved: None,
+            recipient: None,
             what,
         }
     }

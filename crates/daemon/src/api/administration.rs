@@ -61,7 +61,7 @@ pub(super) async fn appoint_admin(
     asked: JsonRequest<MemberRequest>,
 ) -> Answer<OverlayReport> {
     let Json(Object(MemberRequest { member })) = asked?;
-    let member = daemon.resolve(&member)?;
+    let member = daemon.resolve(&member).await?;
     daemon.node.administration().appoint(member).await?;
     Ok(OverlayReport::of_running(&daemon))
 }
@@ -74,7 +74,7 @@ pub(super) async fn dismiss_admin(
     asked: JsonRequest<MemberRequest>,
 ) -> Answer<OverlayReport> {
     let Json(Object(MemberRequest { member })) = asked?;
-    let member = daemon.resolve(&member)?;
+    let member = daemon.resolve(&member).await?;
     daemon.node.administration().dismiss(member).await?;
     Ok(OverlayReport::of_running(&daemon))
 }
@@ -87,7 +87,7 @@ pub(super) async fn readmit_member(
     asked: JsonRequest<MemberRequest>,
 ) -> Answer<OverlayReport> {
     let Json(Object(MemberRequest { member })) = asked?;
-    let member = daemon.resolve(&member)?;
+    let member = daemon.resolve(&member).await?;
     daemon.node.administration().readmit(member).await?;
     Ok(OverlayReport::of_running(&daemon))
 }

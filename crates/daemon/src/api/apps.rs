@@ -188,7 +188,8 @@ pub(super) async fn add_app(
     let apps = daemon.node.apps();
     let resolve = |peer: &str| {
         daemon.node.contacts().list().refuse_published(peer)?;
-        daemon.resolve(peer)
+        super::name_doubts::note_shadowing(&daemon.node.contacts().list(), peer);
+        Ok::<_, ApiError>(daemon.node.resolve(peer)?.did)
     };
     Ok(Json(request.apply(&apps, resolve).await?))
 }

@@ -252,7 +252,7 @@ pub(super) async fn add(
         join,
     })) = asked?;
     // With its key saved, a contact can be messaged and invited while it is offline.
-    if let Ok(did) = daemon.resolve(&peer)
+    if let Ok(did) = daemon.resolve(&peer).await
         && let Some(key) = daemon.node.account_key(did).await?
     {
         peer = key.to_string();

@@ -338,7 +338,8 @@ pub(super) async fn create(
     asked: JsonRequest<CreateGroupRequest>,
 ) -> Answer<GroupReport> {
     let Json(Object(CreateGroupRequest { name, hosts })) = asked?;
-    let hosts: Result<Vec<_>, _> = hosts.iter().map(|host| daemon.resolve(host)).collect();
+    let hosts =
+        futures_util::future::try_join_all(hosts.iter().map(|host| daemon.resolve(host))).await;
     let group = daemon.node.create_group(&name, &hosts?).await?;
     Ok(Json(report(&group.view().await?)))
 }
@@ -353,7 +354,7 @@ pub(super) async fn remove(
     let Json(Object(asked)) = asked?;
     let group = named(&daemon.node, &asked.group).await?;
     let view = group
-        .remove(daemon.resolve_for_removal(&asked.account)?)
+        .remove(daemon.resolve_for_removal(&asked.account).await?)
         .await?;
     Ok(Json(report(&view)))
 }
@@ -387,7 +388,7 @@ pub(super) async fn sync(
 ) -> Answer<SyncedReport> {
     let Json(Object(GroupRequest { group, host })) = asked?;
     let group = named(&daemon.node, &group).await?;
-    let host = host.as_deref().map(|it| daemon.resolve(it)).transpose()?;
+    let host = daemon.resolve_optional(host.as_deref()).await?;
     let (with, report) = group.sync(host).await?;
     let why = |refused: &[overlane_recon::Refused]| {
         let mut codes: BTreeMap<String, usize> = BTreeMap::new();
@@ -422,7 +423,7 @@ pub(super) async fn plan(
 ) -> Answer<PlanReport> {
     let Json(Object(GroupRequest { group, host })) = asked?;
     let group = named(&daemon.node, &group).await?;
-    let host = host.as_deref().map(|it| daemon.resolve(it)).transpose()?;
+    let host = daemon.resolve_optional(host.as_deref()).await?;
     let plan = group.plan(host).await?;
     Ok(Json(PlanReport {
         with: plan.with.to_string(),

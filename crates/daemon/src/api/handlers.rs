@@ -334,7 +334,7 @@ pub(super) async fn ping(
     asked: JsonRequest<DestinationRequest>,
 ) -> Answer<PingReport> {
     let Json(Object(asked)) = asked?;
-    let to = daemon.resolve(&asked.destination)?;
+    let to = daemon.resolve(&asked.destination).await?;
     let pong = daemon.node.ping(to).await?;
     Ok(Json(PingReport {
         did: to.to_string(),
@@ -351,7 +351,7 @@ pub(super) async fn route(
     asked: JsonRequest<DestinationRequest>,
 ) -> Answer<RouteReport> {
     let Json(Object(asked)) = asked?;
-    let to = daemon.resolve(&asked.destination)?;
+    let to = daemon.resolve(&asked.destination).await?;
     let path = daemon.node.way(to).await?;
     Ok(Json(report::route(to, &path)))
 }

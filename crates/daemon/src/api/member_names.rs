@@ -1,26 +1,15 @@
-//! The routes that change and accept published names, and the wait for a name that is still spreading.
-
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+//! The routes that change and accept published names, and that wait for them.
 
 use axum::extract::State;
-use overlane_runtime::Node;
-use overlane_runtime::contacts::{ContactError, Identifier, valid_name};
-use serde::Deserialize;
-use utoipa::ToSchema;
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
 
 use super::error::Refused;
-use super::extract::{Answer, JsonRequest};
+use super::extract::{Answer, JsonRequest, Params};
 use super::json::Json;
 use super::object::Object;
 use super::overlay::OverlayReport;
 use super::state::Shared;
-
-/// How long after an admission its name may still be in flight.
-const SPREAD_MS: u128 = 5_000;
-
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
-
-const POLLS_MAX: usize = 40;
 
 /// A member's new published name.
 #[derive(Deserialize, ToSchema)]
@@ -51,7 +40,7 @@ pub(super) async fn rename_member(
     daemon
         .node
         .members()
-        .rename(daemon.resolve(&member)?, &name)
+        .rename(daemon.resolve(&member).await?, &name)
         .await?;
     Ok(OverlayReport::of_running(&daemon))
 }
@@ -68,31 +57,33 @@ pub(super) async fn accept_name(
     Ok(OverlayReport::of_running(&daemon))
 }
 
-/// Resolves text. Just after a join, an unknown name gets a moment to arrive, so that a script need not wait.
-pub(super) async fn resolve_patiently(node: &Node, text: &str) -> Result<Identifier, ContactError> {
-    for _ in 0..POLLS_MAX {
-        match node.resolve(text) {
-            Err(ContactError::Unknown { .. })
-                if valid_name(text).is_ok() && expects_names(node) => {}
-            resolved => return resolved,
-        }
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
-    node.resolve(text)
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(super) struct ReadyParams {
+    /// A destination. Unless the published names can decide it, the response comes at once and is `true`.
+    to: Option<String>,
 }
 
-fn expects_names(node: &Node) -> bool {
-    let now_ms = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default()
-        .as_millis();
-    node.membership().is_some_and(|membership| {
-        let roster = membership.roster();
-        let changed_ms = match membership.names().is_empty() {
-            true => roster.entry(node.did()).map(|standing| standing.since_ms),
-            false => Some(roster.latest_ms()),
-        };
-        let is_recent = changed_ms.is_none_or(|at_ms| now_ms.abs_diff(at_ms.into()) < SPREAD_MS);
-        is_recent && membership.is_admitted() && !membership.is_owner() && !membership.is_confined()
-    })
+/// Whether the node's members and names are current.
+#[derive(Serialize, ToSchema)]
+pub(super) struct ReadyReport {
+    /// `false` if no server answers, so that the node uses those that it has saved.
+    current: bool,
+}
+
+/// Wait until the members and names are current, or no server is answering. Sends do that by themselves.
+#[utoipa::path(get, path = "/v1/overlay/ready", params(ReadyParams),
+    responses((status = 200, description = "The wait has ended", body = ReadyReport), Refused))]
+pub(super) async fn await_ready(
+    State(daemon): Shared,
+    params: Params<ReadyParams>,
+) -> Answer<ReadyReport> {
+    let members = daemon.node.members();
+    let is_local = params?
+        .to
+        .as_ref()
+        .is_some_and(|to| !members.may_be_published(to));
+    let current = is_local || members.ready().await;
+    Ok(Json(ReadyReport { current }))
 }

@@ -467,7 +467,7 @@ pub(super) async fn remove_member(
     asked: JsonRequest<RemoveMemberRequest>,
 ) -> Answer<OverlayReport> {
     let Json(Object(request)) = asked?;
-    let member = daemon.resolve_for_removal(&request.member)?;
+    let member = daemon.resolve_for_removal(&request.member).await?;
     let node = &daemon.node;
     match request.keep_invitation {
         true => {

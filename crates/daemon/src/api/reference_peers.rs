@@ -91,7 +91,7 @@ pub(super) async fn release(
     asked: JsonRequest<ReleasePeerRequest>,
 ) -> Answer<ReferencePeerReport> {
     let Json(Object(asked)) = asked?;
-    let (peer, objects) = (daemon.resolve(&asked.peer)?, daemon.node.objects());
+    let (peer, objects) = (daemon.resolve(&asked.peer).await?, daemon.node.objects());
     let shared = objects
         .peers()
         .await?

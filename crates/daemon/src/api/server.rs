@@ -262,6 +262,7 @@ fn routes() -> OpenApiRouter<Arc<Daemon>> {
         .routes(routes!(super::overlay::remove_member))
         .routes(routes!(super::member_names::rename_member))
         .routes(routes!(super::member_names::accept_name))
+        .routes(routes!(super::member_names::await_ready))
         .routes(routes!(super::overlay::revoke_invitation))
         .routes(routes!(super::tickets::extend_invitation))
         .routes(routes!(super::tickets::adopt_invitation))

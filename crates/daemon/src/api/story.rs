@@ -113,7 +113,9 @@ pub(super) async fn explain(
         class,
     })) = asked?;
     let of = match sequence {
-        Some(sequence) => StoryOf::Sequence(daemon.resolve(&of)?, sequence, class.map(Class::from)),
+        Some(sequence) => {
+            StoryOf::Sequence(daemon.resolve(&of).await?, sequence, class.map(Class::from))
+        }
         None => StoryOf::Digest(of.parse().map_err(|_| ApiError::BadDigest {
             text: of.chars().take(100).collect(),
         })?),

@@ -70,6 +70,9 @@ pub(super) fn send(home: &Home, send: Send, output: &Output) -> Result<Done, Fai
             shell_word(text)
         ));
     }
+    if output.is_terminal() && (send.all || send.did.is_some()) {
+        note_saved_names(home, send.did.as_ref());
+    }
     let to = send.did.clone().unwrap_or_default();
     dispatch(home, send, output).map_err(|failure| match failure.code() {
         "overlay/removed" => failure.into_rejection(),
@@ -88,6 +91,18 @@ pub(super) fn warn_of_exclusion(home: &Home) {
             "warning: the private overlay refuses this node: {} ({})",
             cause.message, cause.error
         ));
+    }
+}
+
+/// Says so if the node is offline, and the meaning of `to`, or else of "all", may have changed.
+fn note_saved_names(home: &Home, to: Option<&String>) {
+    let call = overlane_node::api::Call::get("/v1/overlay/ready").optional("to", to);
+    let report: Result<serde_json::Value, _> =
+        super::request::wait_for(Client::of(home).connection().send(call));
+    if report.is_ok_and(|report| report.get("current") == Some(&false.into())) {
+        notice(
+            "note: no server answers, so this uses the members and names that this node has saved",
+        );
     }
 }
 

@@ -3,27 +3,18 @@
 use std::time::Duration;
 
 use overlane_core::Fault;
-use overlane_node::api::delivery::OutboxList;
-use overlane_node::api::{Call, Client, counted};
-use overlane_node::home::{Home, HomeError};
+use overlane_node::api::{Client, counted};
+use overlane_node::home::{Home, HomeError, Leftovers};
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
-use super::output::{Done, Failure, Output, notice};
+use super::output::{Done, Failure, Output, names, notice};
 use super::{ask, on_demand, only_if_running};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Neither a very large outbox nor a node that hangs delays the stop by more than this.
-const COUNT_WAIT: Duration = Duration::from_secs(2);
-
-/// The messages that are read at once.
-const PAGE: usize = 1_000;
-
 /// Succeeds if no node runs, so that scripts can call it unconditionally.
 pub(super) fn stop(home: &Home, wait: Duration, output: &Output) -> Result<Done, Failure> {
-    let mut only_here = 0;
-    let mut is_counted = false;
     let was_running = ask(async {
         let Some(pid) = only_if_running(Client::of(home).process_id().await)? else {
             // A node that is still starting holds the lock, but has no socket yet.
@@ -31,8 +22,6 @@ pub(super) fn stop(home: &Home, wait: Duration, output: &Output) -> Result<Done,
             keep_down(home);
             return Ok(false);
         };
-        is_counted =
-            timeout(COUNT_WAIT, count_only_here(home, &mut only_here)).await == Ok(Some(()));
         keep_down(home);
         terminate(pid)?;
         timeout(wait, released(home)).await.map_err(|_| {
@@ -41,7 +30,18 @@ pub(super) fn stop(home: &Home, wait: Duration, output: &Output) -> Result<Done,
         })??;
         Ok(true)
     })?;
-    output.answer(&json!({"up": false, "was_running": was_running}), |_| {
+    let left = if was_running {
+        Leftovers::read(home)
+    } else {
+        Leftovers::default()
+    };
+    let mut report = json!({"up": false, "was_running": was_running});
+    if left != Leftovers::default()
+        && let Some(fields) = report.as_object_mut()
+    {
+        fields.insert("left".to_owned(), json!(left));
+    }
+    output.answer(&report, |_| {
         let text = if was_running {
             "stopped"
         } else {
@@ -49,34 +49,35 @@ pub(super) fn stop(home: &Home, wait: Duration, output: &Output) -> Result<Done,
         };
         text.to_owned()
     })?;
-    if only_here > 0 {
-        let bound = if is_counted { "" } else { "at least " };
-        notice(format_args!(
-            "note: the outbox has {bound}{} that no other node has confirmed; to deliver, run `{} start`",
-            counted(only_here, "message"),
-            output.overlane
-        ));
-    }
+    report_leftovers(home, &left, output);
     Ok(Done::Yes)
 }
 
-/// Counts the pending messages that no other node holds whole. `None` if the node does not list them all.
-async fn count_only_here(home: &Home, count: &mut usize) -> Option<()> {
-    let mut connection = Client::of(home).connection();
-    let mut after = None;
-    loop {
-        let call = Call::get("/v1/outbox")
-            .param("limit", PAGE)
-            .optional("after", after);
-        let mut page: OutboxList = connection.send(call).await.ok()?;
-        let remote = page.messages.iter().filter(|message| !message.local);
-        *count += remote
-            .filter(|message| message.held_by.iter().all(|hold| hold.here))
-            .count();
-        if page.messages.len() < PAGE {
-            return Some(());
+fn report_leftovers(home: &Home, left: &Leftovers, output: &Output) {
+    let start = format!("run `{} start`", output.overlane);
+    for did in &left.removals {
+        let contacts = names::load(home).ok();
+        let name = contacts.and_then(|contacts| contacts.list().display_name(did.parse().ok()?));
+        notice(format_args!(
+            "warning: no other node has confirmed the removal of {}, so the members may still accept it; to spread it, {start}",
+            name.as_ref().unwrap_or(did)
+        ));
+    }
+    if left.membership && left.removals.is_empty() {
+        notice(format_args!(
+            "note: no other node has confirmed the latest change of membership; to spread it, {start}"
+        ));
+    }
+    for (count, place, noun) in [
+        (left.messages, "the outbox has", "message"),
+        (left.posts, "the groups have", "post"),
+    ] {
+        if count > 0 {
+            notice(format_args!(
+                "note: {place} {} that no other node has confirmed; to deliver, {start}",
+                counted(count, noun)
+            ));
         }
-        after = page.messages.pop().map(|last| last.id);
     }
 }
 

@@ -21,6 +21,19 @@ pub(super) enum Origin {
 }
 
 impl ContactList {
+    pub(crate) fn membership(&self) -> Option<std::sync::Arc<Membership>> {
+        self.overlay.0.current()
+    }
+
+    /// Whether a published name could decide which account `text` leads to.
+    pub(crate) fn may_be_published(&self, text: &str) -> bool {
+        let text = text.trim();
+        match self.named(text) {
+            Some(did) => self.origins.get(&did) != Some(&Origin::Chosen) && self.team().is_some(),
+            None => super::valid_name(text).is_ok() && !text.eq_ignore_ascii_case("self"),
+        }
+    }
+
     /// The other account for which this contact's name is published.
     fn rival(&self, contact: Did) -> Option<Did> {
         let team = self.team()?;

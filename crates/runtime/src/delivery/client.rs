@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
+use futures_util::future::BoxFuture;
 use overlane_core::{Coded, Did};
 use overlane_delivery::{
     App, Compatibility, ConsumerId, DeliveryError, Disposition, Grant, MessageId, NewMessage,
@@ -19,6 +20,7 @@ use tokio::sync::oneshot;
 use super::jobs::Jobs;
 use super::leasing::Answers;
 use super::ordered_permits::OrderedPermits;
+use super::turns::Turns;
 use crate::runtime::{QueueInput, Reply, Worker};
 
 /// The byte budget of bodies submitted to the outbox and not yet accepted. Further senders wait.
@@ -58,6 +60,7 @@ macro_rules! from_response {
     )*};
 }
 
+from_response!(Count: u64);
 from_response!(Backlog: Vec<overlane_delivery::BacklogMessage>);
 from_response!(Subscriptions: Vec<overlane_delivery::SubscriptionState>);
 from_response!(Activity: overlane_delivery::Activity, Apps: Vec<App>, Statuses: Vec<SendStatus>, Messages: Vec<QueuedMessage>, Ids: Vec<MessageId>, Stats: Box<QueueStats>, Tally: Tally, Fanout: overlane_delivery::FanoutStatus, Reply: overlane_delivery::Reply, Outlook: overlane_delivery::Outlook);
@@ -78,6 +81,7 @@ struct Shared {
     /// The node's runtime. Callers may be on another, or on none.
     runtime: Handle,
     jobs: Jobs,
+    turns: Turns,
     answers: Mutex<Answers>,
     /// The node shares its runtime with a program's tasks, which may block.
     is_embedded: AtomicBool,
@@ -97,13 +101,18 @@ impl fmt::Debug for QueueClient {
 }
 
 impl QueueClient {
-    pub(crate) fn new(worker: Option<Worker<QueueInput>>, compatibility: Compatibility) -> Self {
+    pub(crate) fn new(
+        worker: Option<Worker<QueueInput>>,
+        compatibility: Compatibility,
+        turns: Turns,
+    ) -> Self {
         let submitted = OrderedPermits::new(SUBMITTED_MAX_BYTES as usize);
         let shared = Shared {
             worker,
             compatibility,
             runtime: Handle::current(),
             jobs: Jobs::default(),
+            turns,
             answers: Mutex::default(),
             is_embedded: AtomicBool::new(false),
             next_id: AtomicU64::new(0),
@@ -130,6 +139,10 @@ impl QueueClient {
 
     pub(crate) fn runtime(&self) -> &Handle {
         &self.0.runtime
+    }
+
+    pub(crate) fn turns(&self) -> &Turns {
+        &self.0.turns
     }
 
     pub(crate) fn jobs(&self) -> &Jobs {
@@ -260,8 +273,44 @@ impl QueueClient {
         self.submit(Request::Send(to, messages), bytes).await
     }
 
-    /// Submits a send of this size once the budget allows it.
+    /// Submits a send of this size once its turn has come and the budget allows it.
     pub(super) async fn submit<R: FromResponse>(&self, send: Request, bytes: usize) -> Answer<R> {
+        let to = match send {
+            Request::Send(to, _) | Request::SendPiped(_, to, _) => Some(to),
+            _ => None,
+        };
+        if self.turns().is_blocked(to) {
+            return self
+                .submit_later(to, Box::pin(async { Ok(send) }), bytes)
+                .await;
+        }
+        self.answer(self.enqueue(send, bytes).await?).await
+    }
+
+    /// Takes a turn at once, and submits the send that `prepare` yields in it. Dropping the future does not take it back.
+    /// `to` is the account that it is expected to go to.
+    pub(super) fn submit_later<R: FromResponse>(
+        &self,
+        to: Option<Did>,
+        prepare: BoxFuture<'static, Answer<Request>>,
+        bytes: usize,
+    ) -> BoxFuture<'static, Answer<R>> {
+        let mut turn = self.turns().take(to);
+        let client = self.clone();
+        let submitted = self.runtime().spawn(async move {
+            let send = prepare.await;
+            turn.reached().await;
+            client.enqueue(send?, bytes).await
+        });
+        let client = self.clone();
+        Box::pin(async move {
+            client
+                .answer(submitted.await.map_err(|_| DeliveryError::Closed)??)
+                .await
+        })
+    }
+
+    async fn enqueue<R: FromResponse>(&self, send: Request, bytes: usize) -> Answer<Pending<R>> {
         let bytes = u32::try_from(bytes)
             .unwrap_or(u32::MAX)
             .min(SUBMITTED_MAX_BYTES);
@@ -273,8 +322,25 @@ impl QueueClient {
             })
         };
         let pending = self.0.submitted.run(bytes, submit, self.runtime()).await;
-        let answer = pending.ok_or(DeliveryError::Closed)?.await;
+        pending.ok_or(DeliveryError::Closed)
+    }
+
+    async fn answer<R>(&self, pending: Pending<R>) -> Answer<R> {
+        let answer = pending.await;
         answer.inspect_err(|error| *self.refused().entry(error.code()).or_default() += 1)
+    }
+
+    /// Makes the worker report what a stop has to hand over. Returns `false` if there is none.
+    pub(crate) fn begin_drain(&self) -> bool {
+        self.0
+            .worker
+            .as_ref()
+            .is_some_and(|worker| worker.send(QueueInput::Drain))
+    }
+
+    /// The pending messages that no other node has confirmed.
+    pub(crate) async fn count_unshared(&self) -> Answer<u64> {
+        self.ask(Request::CountUnshared).await
     }
 
     /// Mails the acknowledgements that are owed to offline senders. They are durable, so those that

@@ -34,9 +34,46 @@ impl<'a> From<&'a String> for Destination<'a> {
     }
 }
 
+/// A destination, as far as the node can resolve it at once.
+#[derive(Debug)]
+pub(crate) enum Recipient {
+    Resolved(Result<Did, DeliveryError>),
+    /// A name whose meaning is about to arrive.
+    Awaited(Node, String),
+}
+
+impl Recipient {
+    pub(crate) fn of(to: Destination<'_>, node: &Node) -> Self {
+        match to {
+            Destination::Text(name) if crate::membership::awaits_name(node, name) => {
+                Self::Awaited(node.clone(), name.to_owned())
+            }
+            to => Self::Resolved(to.resolve(node)),
+        }
+    }
+
+    /// The account by the saved names.
+    pub(super) fn expected(&self) -> Option<Did> {
+        match self {
+            Self::Resolved(to) => to.as_ref().ok().copied(),
+            Self::Awaited(node, name) => Some(node.resolve(name).ok()?.did),
+        }
+    }
+
+    pub(super) async fn resolve(self) -> Result<Did, DeliveryError> {
+        match self {
+            Self::Resolved(to) => to,
+            Self::Awaited(node, name) => {
+                crate::membership::await_name(&node, &name).await;
+                Destination::Text(&name).resolve(&node)
+            }
+        }
+    }
+}
+
 impl Destination<'_> {
     /// If the text yields a public key, the node learns it, so that it can seal mail for an offline account.
-    pub(crate) fn resolve(self, node: &Node) -> Result<Did, DeliveryError> {
+    fn resolve(self, node: &Node) -> Result<Did, DeliveryError> {
         let peer = match self {
             Self::Did(did) => return Ok(did),
             Self::Text(text) => {

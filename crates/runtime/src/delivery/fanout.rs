@@ -1,21 +1,26 @@
 //! One message to many recipients.
 
 use overlane_delivery::{
-    Audience, DeliveryError, FanoutAction, FanoutStatus, MessageId, NewMessage, Request, Until,
+    Audience, DeliveryError, FanoutAction, FanoutStatus, MessageId, NewMessage, Provisional,
+    Request, Until,
 };
 
 use super::Outbox;
 use crate::NodeError;
-use crate::contacts::valid_tag;
-use crate::membership::Members;
+use crate::contacts::{ContactList, valid_tag};
+use crate::membership::{Denied, Members, other_members};
 
 impl Members {
-    /// The [`accounts`](Self::accounts) as the audience `all` of [`Outbox::send_many`].
+    /// The [`accounts`](Self::accounts) as the audience `all` of [`Outbox::send_many`]. If the node is not
+    /// [ready](Self::ready) yet, the send waits for that, and goes to the members of that moment.
     ///
     /// # Errors
     /// This node is not in a private overlay.
     pub fn everyone(&self) -> Result<Audience, NodeError> {
-        Ok(Audience::new("all", self.accounts()?))
+        let is_ready = self.0.parts().waits.readiness().is_ready;
+        let mut audience = Audience::new("all", self.accounts()?);
+        audience.provisional = (!is_ready).then(|| Provisional::All(audience.recipients.clone()));
+        Ok(audience)
     }
 
     /// The [`tagged`](Self::tagged) contacts as the audience `tag:TAG` of [`Outbox::send_many`].
@@ -24,7 +29,11 @@ impl Members {
     /// The tag is invalid.
     pub fn with_tag(&self, tag: &str) -> Result<Audience, NodeError> {
         let name = format!("tag:{}", valid_tag(tag)?);
-        Ok(Audience::new(name, self.tagged(tag)?))
+        let awaits_roster =
+            self.0.membership().is_some() && !self.0.parts().waits.readiness().is_ready;
+        let mut audience = Audience::new(name, self.tagged(tag)?);
+        audience.provisional = awaits_roster.then_some(Provisional::Some);
+        Ok(audience)
     }
 }
 
@@ -51,12 +60,23 @@ impl Outbox {
     /// is full.
     pub async fn send_many(
         &self,
-        audience: Audience,
+        mut audience: Audience,
         message: NewMessage,
     ) -> Result<FanoutStatus, DeliveryError> {
         let bytes = message.body.len() + size_of_val(audience.recipients.as_slice());
-        let request = Request::SendMany(audience, message);
-        self.0.submit(request, bytes).await
+        let Some(provisional) = audience.provisional.take() else {
+            return self
+                .0
+                .submit(Request::SendMany(audience, message), bytes)
+                .await;
+        };
+        let client = self.0.clone();
+        let send = async move {
+            client.turns().waits.ready().await;
+            update(&mut audience, &provisional, &client.turns().contacts.list());
+            Ok(Request::SendMany(audience, message))
+        };
+        self.0.submit_later(None, Box::pin(send), bytes).await
     }
 
     /// The messages of a [`send_many`](Self::send_many) with this id, also after a restart.
@@ -64,6 +84,19 @@ impl Outbox {
         let outbox = self.clone();
         Fanout { outbox, id }
     }
+}
+
+/// Applies the changes of the roster since the audience was chosen.
+fn update(audience: &mut Audience, provisional: &Provisional, contacts: &ContactList) {
+    let Some(membership) = contacts.membership() else {
+        return;
+    };
+    if matches!(provisional, Provisional::All(chosen) if *chosen == audience.recipients) {
+        audience.recipients = other_members(&membership, contacts);
+    }
+    audience
+        .recipients
+        .retain(|&account| !matches!(membership.check(account), Err(Denied::Removed(_))));
 }
 
 /// A message to many recipients. Every method fails if the outbox has no record of its id.

@@ -1,19 +1,13 @@
-//! The running handlers of a node's workers, and the replies that a shutdown waits for.
+//! The running handlers of a node's workers, which a shutdown waits for.
 //!
 //! Invariant: a handler either starts before a shutdown looks for running ones, or not at all.
 
-use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use overlane_delivery::{MessageId, Until};
 use tokio::sync::watch;
 
-use super::{Outbox, QueueClient};
-
-/// A shutdown waits for this many of the latest replies. Earlier ones have had the time to leave.
-const REPLIES_KEPT_MAX: usize = 256;
+use super::QueueClient;
 
 tokio::task_local! {
     /// The queues whose message this task handles.
@@ -32,7 +26,6 @@ enum Phase {
 pub(crate) struct Jobs {
     phase: watch::Sender<Phase>,
     running: watch::Sender<usize>,
-    replies: Mutex<VecDeque<MessageId>>,
     was_dropped: AtomicBool,
 }
 
@@ -80,38 +73,23 @@ impl Jobs {
     pub(super) fn was_dropped(&self) -> bool {
         self.was_dropped.load(Ordering::Relaxed)
     }
-
-    pub(super) fn note_reply(&self, id: MessageId) {
-        let mut replies = self.replies();
-        if replies.len() == REPLIES_KEPT_MAX {
-            replies.pop_front();
-        }
-        replies.push_back(id);
-    }
-
-    fn replies(&self) -> MutexGuard<'_, VecDeque<MessageId>> {
-        self.replies.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl QueueClient {
-    /// Waits up to `grace` for the running handlers and then for their replies to leave. A handler that calls
+    /// Waits up to `grace` for the running handlers. A handler that calls
     /// this does not wait for itself.
     pub(crate) fn drain_jobs(&self, grace: Duration) -> impl Future<Output = ()> + Send + use<> {
         let is_handler = HANDLING.try_with(|client| std::ptr::eq(client.jobs(), self.jobs()));
-        let (own, outbox) = (usize::from(is_handler == Ok(true)), Outbox(self.clone()));
+        let own = usize::from(is_handler == Ok(true));
+        let client = self.clone();
         async move {
-            let jobs = outbox.0.jobs();
+            let jobs = client.jobs();
             let drained = async {
                 let _ = jobs
                     .running
                     .subscribe()
                     .wait_for(|running| *running <= own)
                     .await;
-                let replies = std::mem::take(&mut *jobs.replies());
-                for id in replies {
-                    let _ = outbox.status(id, Until::Settled).await;
-                }
             };
             let _ = tokio::time::timeout(grace, drained).await;
             let handlers = jobs.running.borrow().saturating_sub(own);

@@ -24,11 +24,13 @@ mod request;
 #[cfg(feature = "postgres")]
 mod sql;
 mod sql_status;
+mod turns;
 mod worker;
 
 pub use apps::{APP_TOKEN_PREFIX, AppHandle, Apps};
 pub(crate) use client::QueueClient;
 pub use destination::Destination;
+pub(crate) use destination::Recipient;
 pub use fanout::Fanout;
 pub(crate) use handover::{AckGuard, HandOver};
 pub use outbox::{Outbox, SendHandle};
@@ -54,6 +56,7 @@ pub use request::{REQUEST_TIMEOUT_DEFAULT, RequestBuilder};
 #[cfg(feature = "postgres")]
 pub(crate) use sql::SqlBridge;
 pub use sql_status::{SqlProblem, SqlStatus};
+pub(crate) use turns::Turns;
 pub use worker::{HandlerError, IntoReply, Worker, retry_on_error};
 
 impl crate::NodeBuilder {

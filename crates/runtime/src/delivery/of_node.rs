@@ -3,13 +3,14 @@
 use bytes::Bytes;
 use overlane_delivery::{DeliveryError, QueueStats, Request};
 
-use super::{Destination, Outbox, ReceiveQueue};
+use super::{Destination, Outbox, ReceiveQueue, Recipient};
 use crate::{Mailbox, Node, SendBuilder};
 
 /// # Messages and queues
 impl Node {
     /// Like [`message`](Self::message), to a [contact's](Self::contacts) name or any other [`Destination`].
     /// Awaiting the builder fails with [`DeliveryError::BadDestination`] if the name is unknown.
+    /// Just after a start, a published name first waits until the node is [ready](crate::membership::Members::ready).
     ///
     /// ```
     /// # use overlane_runtime::delivery::to_json;
@@ -25,7 +26,7 @@ impl Node {
         to: impl Into<Destination<'a>>,
         body: impl Into<Bytes>,
     ) -> SendBuilder<'_> {
-        SendBuilder::durable(self, to.into().resolve(self), body.into())
+        SendBuilder::durable(self, Recipient::of(to.into(), self), body.into())
     }
 
     /// The outbox: batch sends, and the states of sent messages.

@@ -7,7 +7,10 @@ use overlane_delivery::{
     DeliveryError, MessageId, NewMessage, Request, SendState, SendStatus, Tally, Until,
 };
 
-use super::QueueClient;
+use super::{QueueClient, Recipient};
+
+/// How long a node without links waits for one, in case another node is dialling it.
+const INCOMING_DIAL_WAIT: Duration = Duration::from_secs(1);
 
 /// How many pending messages a flush lists at a time.
 const FLUSH_PAGE: usize = 1_024;
@@ -56,7 +59,7 @@ impl Outbox {
     /// # Ok(()) }
     /// ```
     pub fn request(&self, to: Did, body: impl Into<bytes::Bytes>) -> super::RequestBuilder {
-        super::RequestBuilder::new(self.0.clone(), Ok(to), body.into())
+        super::RequestBuilder::new(self.0.clone(), Recipient::Resolved(Ok(to)), body.into())
     }
 
     /// Like [`send`](Self::send), for the next batch of a pipe. Repeating its latest batch, also after a restart,
@@ -76,15 +79,46 @@ impl Outbox {
 
     pub(crate) async fn send_one(
         self,
-        to: Did,
+        to: Recipient,
         message: NewMessage,
     ) -> Result<SendHandle, DeliveryError> {
-        let SendStatus { id, duplicate, .. } = only(self.send(to, vec![message]).await?)?;
+        let messages = vec![message];
+        let statuses = match to {
+            Recipient::Resolved(to) => self.send(to?, messages).await?,
+            Recipient::Awaited(..) => {
+                let expected = to.expected();
+                let bytes = super::client::submitted_bytes(&messages);
+                let send = async { Ok(Request::Send(to.resolve().await?, messages)) };
+                self.0.submit_later(expected, Box::pin(send), bytes).await?
+            }
+        };
+        let SendStatus { id, duplicate, .. } = only(statuses)?;
         Ok(SendHandle {
             outbox: self,
             id,
             duplicate,
         })
+    }
+
+    /// Waits for a link to `to` that may be about to open, so that the next message does not become mail needlessly.
+    #[doc(hidden)]
+    pub async fn await_link(&self, to: Did) {
+        let waits = &self.0.turns().waits;
+        let started = tokio::time::Instant::now();
+        waits
+            .until(move |host| {
+                host.has_usable_link(to) || host.did() == to || !host.readiness().dials.is_opening
+            })
+            .await;
+        // With a backlog, the destination is already known to be offline.
+        if self
+            .pending(Some(to), None, 1)
+            .await
+            .is_ok_and(|backlog| backlog.is_empty())
+        {
+            let linked = waits.until(move |host| host.did() == to || host.links().next().is_some());
+            let _ = tokio::time::timeout_at(started + INCOMING_DIAL_WAIT, linked).await;
+        }
     }
 
     /// The state of a message, now or once it has changed.
@@ -95,8 +129,8 @@ impl Outbox {
         only(self.0.ask(Request::Status(id, until)).await?)
     }
 
-    /// Waits until the outbox has no pending message, for at most `within`. A short program calls this before
-    /// [`shutdown`](crate::Node::shutdown), because only a running node delivers.
+    /// Waits until the outbox has no pending message, for at most `within`. A [`shutdown`](crate::Node::shutdown)
+    /// is content with a server's copy, and waits only a few seconds.
     ///
     /// A message that expires or is rejected is no longer pending either. [`failed`](Self::failed) lists those, and
     /// [`SendHandle::delivered`] checks one message.

@@ -331,10 +331,7 @@ impl Received {
         let (client, lease) = (self.consumer.client.clone(), self.message.lease);
         let replied = super::request::reply(&client, lease.id(), reply);
         Box::pin(async move {
-            let noted = replied
-                .await
-                .map(|reply| client.jobs().note_reply(reply.id));
-            noted.inspect_err(|error| {
+            replied.await.map(drop).inspect_err(|error| {
                 let nack = Nack::because(error.to_string().as_str());
                 client.post(Request::Nack(vec![lease], nack), None);
             })

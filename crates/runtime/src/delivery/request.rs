@@ -5,16 +5,19 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use overlane_core::Did;
-use overlane_delivery::{DeliveryError, MessageId, NewMessage, Reply, Request, SendStatus};
+use overlane_delivery::{
+    DeliveryError, MessageId, NewMessage, REQUEST_TIMEOUT_MAX_MS, Reply, Request, SendStatus,
+};
+use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout};
 
-use super::QueueClient;
+use super::{QueueClient, Recipient, RequestError};
 
 /// How long a request waits for its reply by default.
 pub const REQUEST_TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
 
 /// Options of a request. Awaiting it sends the request and returns the reply, or a
-/// [`RequestError`](super::RequestError).
+/// [`RequestError`].
 ///
 /// # Cancel safety
 /// Dropping the future withdraws an undelivered request. A delivered one may still be handled, and its reply is
@@ -23,12 +26,12 @@ pub const REQUEST_TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
 #[must_use = "nothing is sent until this is awaited"]
 pub struct RequestBuilder {
     client: QueueClient,
-    to: Result<Did, DeliveryError>,
+    to: Recipient,
     message: NewMessage,
 }
 
 impl RequestBuilder {
-    pub(crate) fn new(client: QueueClient, to: Result<Did, DeliveryError>, body: Bytes) -> Self {
+    pub(crate) fn new(client: QueueClient, to: Recipient, body: Bytes) -> Self {
         let message = NewMessage::new(body);
         let builder = Self {
             client,
@@ -76,10 +79,63 @@ impl IntoFuture for RequestBuilder {
     type IntoFuture = BoxFuture<'static, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
+        let turns = self.client.turns();
         match self.to {
-            Ok(to) => Box::pin(self.client.ask::<Reply>(Request::Call(to, self.message))),
-            Err(error) => Box::pin(std::future::ready(Err(error))),
+            Recipient::Resolved(Err(error)) => Box::pin(std::future::ready(Err(error))),
+            // The outbox waits for a dial by itself. After a suspend, only a waiting caller has the link checked.
+            Recipient::Resolved(Ok(to)) if !turns.is_blocked(Some(to)) => {
+                let reply = self.client.ask::<Reply>(Request::Call(to, self.message));
+                if turns.waits.readiness().is_ready {
+                    return Box::pin(reply);
+                }
+                let waits = turns.waits.clone();
+                Box::pin(async move {
+                    tokio::select! {
+                        reply = reply => reply,
+                        never = waits.ready().then(|()| std::future::pending()) => never,
+                    }
+                })
+            }
+            _ => self.send_in_turn(),
         }
+    }
+}
+
+impl RequestBuilder {
+    /// Waits for its name and its turn, which both count towards the timeout.
+    fn send_in_turn(self) -> BoxFuture<'static, Result<Reply, DeliveryError>> {
+        let Self {
+            client,
+            to,
+            mut message,
+        } = self;
+        let mut turn = client.turns().take(to.expected());
+        let (caller, submitted) = oneshot::channel();
+        let started = Instant::now();
+        client.runtime().clone().spawn(async move {
+            let resolved = timeout(Duration::from_millis(message.ttl_ms), async {
+                let to = to.resolve().await;
+                turn.reached().await;
+                to
+            });
+            let to = match resolved.await {
+                _ if caller.is_closed() => Err(DeliveryError::Closed),
+                _ if !(1..=REQUEST_TIMEOUT_MAX_MS).contains(&message.ttl_ms) => {
+                    Err(RequestError::BadTimeout.into())
+                }
+                Ok(to) => to,
+                Err(_) if message.reports_unsent => Err(RequestError::NotSent {
+                    problem: "delivery/offline",
+                }
+                .into()),
+                Err(_) => Err(RequestError::Offline.into()),
+            };
+            let waited_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
+            message.ttl_ms = message.ttl_ms.saturating_sub(waited_ms).max(1);
+            let _ = caller.send(to.map(|to| client.ask::<Reply>(Request::Call(to, message))));
+            turn.reached().await;
+        });
+        Box::pin(async { submitted.await.map_err(|_| DeliveryError::Closed)??.await })
     }
 }
 

@@ -95,7 +95,7 @@ impl Reader {
                 self.watch.changed().await;
                 self.more = true;
             }
-            let page = self.group.read(self.from, PAGE_MAX).await?;
+            let page = self.group.page(self.from, PAGE_MAX).await?;
             let after_last = page.posts.last().map(|last| last.seq.saturating_add(1));
             self.from = page.next.or(after_last).unwrap_or(self.from);
             self.more = page.next.is_some();

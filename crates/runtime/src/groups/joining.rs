@@ -75,6 +75,7 @@ impl Members {
         name: &str,
         owner: Option<Did>,
     ) -> Result<GroupTicket, GroupsError> {
+        self.ready().await;
         let parts = self.0.parts();
         let mut search =
             TicketSearch::new(name, owner, self.possible_hosts()).ok_or(GroupsError::BadName)?;
@@ -96,6 +97,7 @@ impl Members {
     /// # Errors
     /// The group store has failed, or the node has shut down.
     pub async fn group_invitations(&self) -> Result<Vec<GroupTicket>, GroupsError> {
+        self.ready().await;
         let mut asked = self.possible_hosts();
         if !self.0.contacts().list().has_published_names() {
             // The other members may be a fleet of devices on metered lines.
@@ -132,6 +134,9 @@ impl Members {
 
 impl Node {
     pub(super) async fn link_for(&self, ticket: &GroupTicket) {
+        self.parts().groups.first_syncs.forget(ticket.group);
+        // The link that is opening may lead to a host, and a second dial would replace it.
+        self.parts().waits.opened().await;
         let Some(url) = &ticket.url else {
             return;
         };

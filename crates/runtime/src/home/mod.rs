@@ -16,6 +16,8 @@
 //!   overlane.log       0600  the log of a node that `start` ran; `.1` is its previous part
 //!   overlane.sock      0600  the local API, while the daemon runs
 //!   membership         0600  the members and invitations of a private overlay
+//!   membership-shared.json   which of its own changes of membership another node has confirmed
+//!   leftovers.json     0600  what the last stop could not hand over
 //!   contacts.json      0600  contact names, tags and blocks
 //!   last-seen.json     0600  when each member was last seen, and its version
 //!   overrides.json     0600  the settings that a service was last given, and those that they displaced
@@ -39,6 +41,7 @@ mod apps;
 mod editing;
 mod forward;
 mod last_port;
+mod leftovers;
 pub(crate) mod log_store;
 mod membership;
 mod open;
@@ -58,6 +61,8 @@ pub use editing::EditableHome;
 pub use forward::backup_bytes;
 pub use forward::{backup, check_ripe, check_start};
 pub(crate) use last_port::bind_last_port;
+#[doc(hidden)]
+pub use leftovers::Leftovers;
 pub use open::OpenHome;
 pub(crate) use open::random_account;
 pub use overlane_home::{

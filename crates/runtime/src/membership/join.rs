@@ -1,7 +1,6 @@
 //! Tickets, and joining the node that issued one.
 
 use std::sync::{Mutex, PoisonError};
-use std::time::Duration;
 
 use overlane_core::Did;
 use overlane_core::ring::Ticket;
@@ -12,11 +11,6 @@ use overlane_link::http::URL_SEPARATOR;
 use super::{Invitation, MembershipError};
 use crate::contacts::named_ticket;
 use crate::{Node, NodeError, PeerState};
-
-/// How long a repeated join waits for the result of a dial. The node goes on dialling afterwards.
-const REJOIN_WITHIN: Duration = Duration::from_secs(10);
-
-const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Held while a join reads and rewrites the peers in `config.toml`.
 static SAVING: Mutex<()> = Mutex::new(());
@@ -102,6 +96,7 @@ impl Node {
                 tracing::warn!(%error, "cannot save the joined peer, so the join must be repeated at the next start");
             }
         }
+        self.members().catch_up().await;
         Ok(())
     }
 
@@ -109,20 +104,18 @@ impl Node {
     /// overlay refused this node, or another node than `wanted` answered.
     async fn is_refused_at(&self, url: &str, wanted: Did) -> Result<bool, NodeError> {
         self.add_peer(url)?;
-        let result = async {
-            loop {
-                let peer = self.peers().into_iter().find(|peer| peer.url == url)?;
-                if peer.state != PeerState::Dialing {
-                    return peer.did.filter(|_| peer.state == PeerState::Linked);
-                }
-                tokio::time::sleep(POLL_INTERVAL).await;
-            }
-        };
-        let linked = tokio::select! {
-            biased;
-            () = self.ended() => return Err(NodeError::Closed),
-            linked = tokio::time::timeout(REJOIN_WITHIN, result) => linked.ok().flatten(),
-        };
+        let source = url.to_owned();
+        self.parts()
+            .waits
+            .until(move |host| !host.is_dialling(&source))
+            .await;
+        // The wait also ends with the node, which is an error here.
+        self.seen(|_| ()).await?;
+        let peer = self
+            .peers()
+            .into_iter()
+            .find(|peer| peer.url == url && peer.state == PeerState::Linked);
+        let linked = peer.and_then(|peer| peer.did);
         Ok(match linked {
             Some(found) => found != wanted && self.membership().is_none(),
             None => self.overlay_refusal().is_some(),

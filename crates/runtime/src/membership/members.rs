@@ -76,6 +76,7 @@ impl Members {
     /// # Errors
     /// [`MembershipError::NotPrivate`]
     pub async fn list(&self) -> Result<Vec<MemberStatus>, NodeError> {
+        self.ready().await;
         let mut members = self.list_without_backlog()?;
         let stats = tokio::time::timeout(BACKLOG_WITHIN, self.0.queue_stats()).await;
         if let Ok(Ok(stats)) = stats
@@ -90,7 +91,7 @@ impl Members {
         Ok(members)
     }
 
-    /// As [`list`](Self::list), without waiting for the outbox.
+    /// As [`list`](Self::list), without waiting for the outbox or until the node is [ready](Self::ready).
     ///
     /// # Errors
     /// [`MembershipError::NotPrivate`]
@@ -135,13 +136,7 @@ impl Members {
     /// [`MembershipError::NotPrivate`]
     pub fn accounts(&self) -> Result<Vec<Did>, NodeError> {
         let membership = self.0.membership().ok_or(MembershipError::NotPrivate)?;
-        let contacts = self.0.contacts().list();
-        let is_blocked = |did| contacts.get(did).is_some_and(|it| it.blocked);
-        let mut accounts = Vec::from_iter(listed(&membership));
-        accounts
-            .retain(|&it| it != self.0.did() && membership.check(it).is_ok() && !is_blocked(it));
-        accounts.sort_unstable();
-        Ok(accounts)
+        Ok(other_members(&membership, &self.0.contacts().list()))
     }
 
     /// The contacts with this tag, without blocked accounts and removed members, ordered by DID. It
@@ -167,6 +162,17 @@ pub(crate) fn saved_members(
     let sightings = Sightings::default();
     sightings.load(home);
     statuses(membership, contacts, sightings.all())
+}
+
+/// See [`Members::accounts`].
+pub(crate) fn other_members(membership: &Membership, contacts: &ContactList) -> Vec<Did> {
+    let is_blocked = |did| contacts.get(did).is_some_and(|contact| contact.blocked);
+    let mut accounts = Vec::from_iter(listed(membership));
+    accounts.retain(|&did| {
+        did != membership.account() && membership.check(did).is_ok() && !is_blocked(did)
+    });
+    accounts.sort_unstable();
+    accounts
 }
 
 /// The owner, and then the other accounts of the roster.

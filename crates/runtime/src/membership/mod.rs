@@ -21,6 +21,7 @@ mod join;
 mod members;
 mod names;
 mod presence;
+mod ready;
 mod refusals;
 mod registrar;
 mod renewals;
@@ -34,6 +35,7 @@ use overlane_core::{Did, NetworkId};
 use zeroize::Zeroizing;
 
 pub use administration::{Administration, new_recovery_key};
+pub(crate) use members::other_members;
 pub(crate) use members::saved_members;
 pub use members::{MemberStatus, Members};
 pub use overlane_core::overlay::{
@@ -44,6 +46,7 @@ pub use overlane_peer::membership::{
     Denied, INVITATION_LIFETIME_MAX_MS, INVITATIONS_MAX, IssuedInvitation, Membership,
     MembershipError, Mismatch, NAME_PINS_MAX, PublishedName, PublishedNames,
 };
+pub(crate) use ready::{await_name, awaits_name};
 pub use refusals::{REFUSALS_MAX, RefusedNode};
 pub(crate) use registrar::Registrar;
 
@@ -297,6 +300,7 @@ impl Members {
     /// # Errors
     /// [`NodeError::Membership`]
     pub async fn remove(&self, account: Did) -> Result<(), NodeError> {
+        self.await_member(account).await;
         let registrar = &self.0.parts().registrar;
         let removed =
             registrar.edit(move |it, signer| it.remove(account, signer, Clock::wall_ms()));

@@ -81,6 +81,7 @@ impl Members {
     /// # Errors
     /// No member has that name, or the change cannot be saved.
     pub async fn accept_name(&self, name: &str) -> Result<Did, NodeError> {
+        super::await_name(&self.0, name).await;
         let (membership, name) = (
             self.0.membership().ok_or(MembershipError::NotPrivate)?,
             valid_name(name)?,

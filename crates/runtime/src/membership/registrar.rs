@@ -324,6 +324,13 @@ impl Registrar {
         }
     }
 
+    /// Saves the changes that other nodes have sent. A failure is logged, and retried later.
+    pub(super) async fn save_now(&self) {
+        let _ = self
+            .with_disk(|shared, disk| Ok(disk.is_closed || shared.catch_up(disk)))
+            .await;
+    }
+
     /// Waits for a save in progress and refuses later ones. Another process may take the home next.
     pub(crate) async fn close(&self) {
         let close = |shared: &Shared, disk: &mut Disk| {

@@ -1,7 +1,7 @@
 //! Finds a path to the owner of a reference: a direct link if possible, otherwise relays.
 
 use overlane_core::{Coded, Did};
-use tokio::time::{Duration, sleep, timeout};
+use tokio::time::{Duration, sleep};
 
 use super::{RedeemError, ReferenceError};
 use crate::node::Node;
@@ -28,6 +28,10 @@ impl Node {
 
     /// Waits until `owner` is linked or answers through relays.
     pub(super) async fn reach(&self, owner: Did, url: Option<&str>) -> Result<(), RedeemError> {
+        if !self.has_link_to(owner) {
+            // The link that is opening may lead to the owner, and a second dial would replace it.
+            self.parts().waits.opened().await;
+        }
         if self.has_link_to(owner) {
             return Ok(());
         }
@@ -36,10 +40,12 @@ impl Node {
         let dialling = tokio::spawn(async move { node.dial_owner(owner, url.as_deref()).await });
         let direct = async {
             let dialled = dialling.await.map_err(|_| ReferenceError::Closed)?;
-            // The owner may have dialled this node at the same time.
-            match timeout(AFTER_DIALS, self.linked(owner)).await {
-                Ok(true) => Ok(()),
-                _ => dialled,
+            // The owner may have dialled this node at the same time, or its server may be restarting.
+            let given_up =
+                async { tokio::join!(sleep(AFTER_DIALS), self.parts().waits.redialled()) };
+            tokio::select! {
+                is_linked = self.linked(owner) => if is_linked { Ok(()) } else { dialled },
+                _ = given_up => dialled,
             }
         };
         let relayed = async {

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use overlane_core::identity::Signer;
 use overlane_core::ring::{RingAnswer, RingError, ServerAddress};
 use overlane_core::{Class, Did, TransactionDigest};
+use overlane_host::lifecycle::Dial;
 use overlane_host::{
     self as host, Host, Job, JobResult, LinkCommand, NewLink, Notice, Report, StoreInput,
 };
@@ -92,6 +93,8 @@ pub(crate) enum Posted {
     OfferOrHold(SendId, Bytes, SendWaiter, ArrivedReply),
     /// Cancels a send that has not left yet.
     Cancel(SendId),
+    /// The progress of a dial to a configured peer or a spare. Its backoff limits the rate.
+    Dial(String, Dial),
 }
 
 /// The caller of a send, and the permit that it holds until the result.
@@ -110,6 +113,8 @@ pub(crate) enum Command {
     Dial(Did, DialReply),
     /// Calls the host on the driver's task.
     Host(HostCall),
+    /// Waits for a state of the host.
+    Wait(super::waits::Waiter),
     /// Sends blocks of a shared file.
     Blocks(SendBlocks),
     /// Takes this mail from custody, or else the oldest.
@@ -185,6 +190,8 @@ pub(crate) struct Driver {
     pub(crate) progress: BTreeMap<SendId, watch::Sender<Progress>>,
     /// Credit that has not been returned to the links yet, in frames.
     pub(crate) taken: BTreeMap<(LinkId, Class), usize>,
+    pub(crate) waiters: super::waits::Waiters,
+    pub(crate) mark_saver: super::shared_mark::MarkSaver,
 }
 
 impl Driver {
@@ -203,8 +210,9 @@ impl Driver {
             self.workers.begin_turn(waiting > INLINE_MAX);
             self.drain();
             self.publisher.publish(&self.host);
-            if let Some(closing) = &mut closing {
-                self.advance_closing(closing);
+            match &mut closing {
+                Some(closing) => self.advance_closing(closing),
+                None => self.advance_lifecycle(),
             }
             if closing.as_ref().is_some_and(|it| self.may_end(it)) {
                 break;
@@ -266,6 +274,16 @@ impl Driver {
         self.finish(closing, inbox.commands).await;
     }
 
+    fn advance_lifecycle(&mut self) {
+        while self.waiters.advance(&mut self.host, self.clock.now()) {
+            self.drain();
+        }
+        while let Some(url) = self.host.poll_redial() {
+            self.roles.request_redial(url);
+        }
+        self.mark_saver.update(self.host.shared_mark());
+    }
+
     /// Takes the results and sends that are already waiting, so that they share one turn and one batch.
     fn take_ready(&mut self, inbox: &mut Inbox, takes_sends: bool) {
         let now = self.clock.now();
@@ -295,15 +313,17 @@ impl Driver {
             self.handle_stored(output);
         }
         ready(&mut inbox.handles).for_each(|input| self.handle_reference(input, true));
+        let stop_by = self.host.stop_by_ms().map(|at_ms| self.clock.at(at_ms));
         let closing = match command {
-            Some(Command::Shutdown(reply)) => Closing::begin(Some(reply)),
+            Some(Command::Shutdown(reply)) => Closing::begin(Some(reply), stop_by),
             Some(command) => {
                 self.handle_command(command);
                 return None;
             }
-            None => Closing::begin(None),
+            None => Closing::begin(None, stop_by),
         };
         self.questions.clear();
+        self.waiters.waiting.clear();
         self.host.pause_intake();
         Some(closing)
     }
@@ -322,6 +342,8 @@ impl Driver {
                 self.host.handle_report(report, now);
             }
             Output::Announced(action) => self.host.prepare_queue_action(action, now),
+            Output::OutboxDrain(state) => self.host.handle_outbox_drain(state),
+            Output::GroupDrain(state) => self.host.handle_group_drain(state),
             Output::Outage(outage) => self.handle_outage(outage),
             Output::Reopened(opened) => self.handle_reopened(opened),
             Output::Queues(output) => {
@@ -474,6 +496,7 @@ impl Driver {
             }
             Command::Dial(peer, reply) => self.courier.dial(peer, Some(reply)),
             Command::Host(call) => call(&mut self.host, now),
+            Command::Wait(waiter) => self.waiters.waiting.push(waiter),
             Command::Blocks(request) => self.refs.send_blocks(&mut self.host, request, now),
             Command::TakeMail(digest, reply) => {
                 let id = self.mail.note_take(reply);
@@ -530,6 +553,7 @@ impl Driver {
                 self.host.offer_or_hold(id, signed, now);
             }
             Posted::Cancel(id) => self.host.cancel(id, now),
+            Posted::Dial(source, dial) => self.host.handle_dial(&source, dial, now),
         }
     }
 
@@ -582,7 +606,13 @@ impl Driver {
 
     fn deadline(&self, closing: Option<&Closing>) -> Instant {
         let deadline = self.clock.at(self.host.poll_timeout().unwrap_or(u64::MAX));
-        let due = closing.and_then(Closing::due);
+        let due = match closing {
+            Some(closing) => closing.due(),
+            None => self
+                .host
+                .advance_due_ms()
+                .map(|due_ms| self.clock.at(due_ms)),
+        };
         due.map_or(deadline, |due| deadline.min(due))
     }
 

@@ -9,8 +9,8 @@ use overlane_core::identity::Signer;
 use overlane_host::{Report, feed_groups};
 use overlane_peer::groups::{
     ASKS_WAITING_MAX, Admissions, Ask, AskId, Backlog, CursorPage, Effect, FetchFrom, GONE_MS,
-    GroupCursor, GroupRetention, GroupStatus, GroupTicket, GroupView, Groups, GroupsError, Own,
-    RefusedPost, Reply, TicketSearch, Workers,
+    GroupCursor, GroupDrain, GroupRetention, GroupStatus, GroupTicket, GroupView, Groups,
+    GroupsError, Own, RefusedPost, Reply, TicketSearch, Workers,
 };
 use overlane_peer::membership::{Gate, Removals};
 use overlane_peer::{Heard, Now};
@@ -21,7 +21,7 @@ use super::group_events::GroupEvents;
 use super::recovery::{Failure, refusing};
 use super::worker::{BoxMachine, Machine, Output, Worker};
 use crate::error::NodeError;
-use crate::groups::TicketDials;
+use crate::groups::{FirstSyncs, TicketDials};
 
 /// The most requests in flight to the worker. Further callers wait.
 const GROUP_ASKS_MAX: usize = 2 * ASKS_WAITING_MAX;
@@ -60,6 +60,8 @@ pub(crate) enum GroupQuery {
     ReadAfter(GroupId, GroupCursor, usize, Answer<CursorPage>),
     /// This node's refused posts.
     Refused(GroupId, Answer<Vec<RefusedPost>>),
+    /// What a stop has to hand over. From then on, every round reports that to the driver.
+    Drain(Answer<GroupDrain>),
 }
 
 /// A request that is answered once it is durable.
@@ -140,6 +142,7 @@ pub(crate) fn opens_copy<S: LogStore + Send + 'static>(store: S, copy: Option<u6
             removals: Removals::new(gate),
             asked: BTreeMap::new(),
             next_ask: 0,
+            drain: None,
             events,
         }))
     })
@@ -153,6 +156,7 @@ pub(crate) struct GroupClient {
     /// The limits of a group that has none of its own.
     pub(crate) retention: Retention,
     pub(crate) dials: TicketDials,
+    pub(crate) first_syncs: FirstSyncs,
 }
 
 impl GroupClient {
@@ -167,6 +171,7 @@ impl GroupClient {
             events,
             retention,
             dials: TicketDials::default(),
+            first_syncs: FirstSyncs::default(),
         }
     }
 
@@ -246,6 +251,7 @@ impl GroupQuery {
             Self::Pin(.., reply) => refuse(reply, cause),
             Self::ReadAfter(.., reply) => refuse(reply, cause),
             Self::Refused(_, reply) => refuse(reply, cause),
+            Self::Drain(reply) => refuse(reply, cause),
         }
     }
 }
@@ -260,6 +266,8 @@ struct GroupMachine<S: LogStore> {
     removals: Removals,
     asked: BTreeMap<AskId, Answer<Reply>>,
     next_ask: u64,
+    /// Reported after the effects of its round.
+    drain: Option<GroupDrain>,
     events: GroupEvents,
 }
 
@@ -317,6 +325,10 @@ impl<S: LogStore> GroupMachine<S> {
             GroupQuery::ReadAfter(group, cursor, most, reply) => {
                 let _ = reply.send(groups.read_after(group, cursor, most, now));
             }
+            GroupQuery::Drain(reply) => {
+                groups.begin_drain(now);
+                let _ = reply.send(groups.drain_state(now).ok_or(GroupsError::Closed));
+            }
             GroupQuery::Refused(group, reply) => drop(reply.send(groups.refused_posts(group))),
         }
     }
@@ -354,11 +366,15 @@ impl<S: LogStore> Machine for GroupMachine<S> {
 
     fn flush(&mut self, now: Now) {
         self.groups.flush(now);
+        self.drain = self.groups.drain_state(now);
     }
 
     fn poll_output(&mut self) -> Option<Output> {
         loop {
-            match self.groups.poll_effect()? {
+            let Some(effect) = self.groups.poll_effect() else {
+                return self.drain.take().map(Output::GroupDrain);
+            };
+            match effect {
                 Effect::Answer(id, answer) => {
                     if let Some(reply) = self.asked.remove(&id) {
                         let _ = reply.send(answer);

@@ -23,11 +23,13 @@ mod recovery;
 mod reference_store;
 mod references;
 mod roles;
+mod shared_mark;
 mod spares;
 mod stores;
 mod supervisor;
 mod suspends;
 mod verify;
+mod waits;
 mod worker;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -47,9 +49,10 @@ use tokio::sync::{mpsc, oneshot, watch};
 use zeroize::Zeroizing;
 
 use crate::builder::NodeBuilder;
-use crate::delivery::{HandOver, QueueClient};
+use crate::delivery::{HandOver, QueueClient, Turns};
 use crate::diagnosis::Observer;
 use crate::error::NodeError;
+use crate::home::Leftovers;
 use crate::membership::Registrar;
 use crate::messages::Messages;
 use crate::node::{Node, Parts};
@@ -79,6 +82,7 @@ pub(crate) use references::{Operation, ReferenceReply, Request};
 pub(crate) use spares::PROBE_DEADLINE;
 pub use supervisor::PEERS_MAX;
 pub(crate) use supervisor::{LinksUp, Supervisor};
+pub(crate) use waits::Waits;
 pub(crate) use worker::Worker;
 
 use courier::Signalling;
@@ -268,7 +272,18 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     };
     let (posts, posted) = mpsc::unbounded_channel();
     let (taken_out, taken) = mpsc::unbounded_channel();
-    let queues = QueueClient::new(stores.queues.clone(), builder.queue_limits.compatibility);
+    let waiters = waits::Waiters::default();
+    let waits = waiters.client(commands.downgrade());
+    let turns = Turns::new(waits.clone(), contacts.clone());
+    let queues = QueueClient::new(
+        stores.queues.clone(),
+        builder.queue_limits.compatibility,
+        turns,
+    );
+    let mark_saver = shared_mark::MarkSaver::open(contacts.home().cloned(), &mut host);
+    if let Some(Err(error)) = contacts.home().map(|home| Leftovers::default().save(home)) {
+        tracing::warn!(%error, "cannot delete the report of the last stop");
+    }
     let messages = Messages::new(taken_out).over(HandOver::new(&queues));
     let events = Events::default();
     let (up_out, up) = watch::channel(LinksUp::new());
@@ -283,6 +298,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         neighbours.clone(),
         spares.list.clone(),
         observer.clone(),
+        posts.downgrade(),
     );
     let (handles_out, handles) = mpsc::unbounded_channel();
     let refs = Shared::new(handles_out, commands.downgrade());
@@ -318,6 +334,8 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         handles: BTreeMap::new(),
         taken: BTreeMap::new(),
         store_watch: StoreWatch::default(),
+        waiters,
+        mark_saver,
     };
     outages.into_iter().for_each(|it| driver.handle_outage(it));
     driver.publisher.publish(&driver.host);
@@ -331,6 +349,15 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         taken,
         handles,
     };
+    // The driver's first turn must know of these dials, or it would report the node as ready.
+    for peer in &peers {
+        supervisor.add(peer);
+    }
+    supervisor.seek((!builder.leaf).then(|| supervisor::RingAccess {
+        driver: commands.downgrade(),
+        gate: registrar.gate().clone(),
+        clock,
+    }));
     tokio::spawn(supervise_driver(
         tokio::spawn(driver.run(inbox)),
         messages.clone(),
@@ -342,14 +369,6 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         }
     };
     tokio::spawn(registrar.clone().run(commands.downgrade(), wake_groups));
-    for peer in &peers {
-        supervisor.add(peer);
-    }
-    supervisor.seek((!builder.leaf).then(|| supervisor::RingAccess {
-        driver: commands.downgrade(),
-        gate: registrar.gate().clone(),
-        clock,
-    }));
     let node = Node::new(Parts {
         identity,
         clock,
@@ -367,6 +386,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         contacts,
         up,
         watches,
+        waits,
         supervisor,
         registrar,
         store_times,

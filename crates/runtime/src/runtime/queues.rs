@@ -24,6 +24,8 @@ pub(crate) type Reply = Box<dyn FnOnce(Result<Response, DeliveryError>) + Send>;
 
 pub(crate) enum QueueInput {
     Peer(Input),
+    /// The node is stopping, so every round reports what is left to hand over.
+    Drain,
     Request(RequestId, Request, Option<Reply>),
     /// A request without a reply that is built on the worker, after the earlier rounds have been answered.
     Deferred(RequestId, Box<dyn FnOnce() -> Request + Send>),
@@ -143,6 +145,7 @@ impl QueueSetup {
             answers: Vec::new(),
             reported: None,
             allowance: None,
+            is_draining: false,
         }
     }
 }
@@ -179,6 +182,7 @@ struct QueueMachine {
     reported: Option<((u64, u64), bool)>,
     /// The allowance that the driver knows.
     allowance: Option<Allowance>,
+    is_draining: bool,
 }
 
 impl Machine for QueueMachine {
@@ -208,6 +212,7 @@ impl Machine for QueueMachine {
                 self.replies.extend(reply.map(|reply| (id, reply)));
                 self.queues.request(id, request, now);
             }
+            QueueInput::Drain => self.is_draining = true,
             QueueInput::Deferred(id, request) => self.queues.request(id, request(), now),
         }
     }
@@ -221,6 +226,11 @@ impl Machine for QueueMachine {
         self.queues.flush_announcing(now, &mut |bundle| {
             let _ = self.driver.send(Output::Announced(bundle.clone()));
         });
+        if self.is_draining {
+            let _ = self
+                .driver
+                .send(Output::OutboxDrain(self.queues.drain_state()));
+        }
     }
 
     /// Report a round to the driver before answering its callers, so that a later status includes

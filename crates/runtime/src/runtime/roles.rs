@@ -28,6 +28,8 @@ pub(crate) struct Roles {
     pub(crate) releases: BTreeMap<Did, Release>,
     /// How often the wall clock has stepped.
     pub(crate) clock_steps: u64,
+    /// When the link to each configured peer was last found dead after a suspend, by URL.
+    redials: BTreeMap<String, Instant>,
 }
 
 /// A node refused this leaf on a link.
@@ -82,6 +84,17 @@ pub(crate) async fn clock_step(mut roles: watch::Receiver<Roles>, seen: u64) {
     }
 }
 
+/// Resolves if the link to `url` is found dead after `since`, although it still looks open.
+pub(crate) async fn redial_request(mut roles: watch::Receiver<Roles>, url: &str, since: Instant) {
+    let has_ended = roles
+        .wait_for(|roles| roles.redials.get(url) > Some(&since))
+        .await
+        .is_err();
+    if has_ended {
+        std::future::pending().await
+    }
+}
+
 /// The driver's end of the channel.
 #[derive(Debug, Default)]
 pub(crate) struct RoleWatch {
@@ -107,6 +120,12 @@ impl RoleWatch {
     /// Ends the backoff of every task that dials.
     pub(crate) fn clock_stepped(&self) {
         self.roles.send_modify(|roles| roles.clock_steps += 1);
+    }
+
+    pub(crate) fn request_redial(&self, url: String) {
+        self.roles.send_modify(|roles| {
+            roles.redials.insert(url, Instant::now());
+        });
     }
 
     /// Publishes what has changed, and moves accepted links to `up`.

@@ -13,12 +13,14 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use overlane_core::{Coded, Did, Fault};
+use overlane_host::lifecycle::Dial;
 use overlane_link::{LinkError, LinkId, Links};
 use overlane_peer::driver::{QUICK_PAUSE_MS, Redial};
-use tokio::sync::{Semaphore, SemaphorePermit, watch};
+use tokio::sync::{Semaphore, SemaphorePermit, mpsc, watch};
 use tokio::task::AbortHandle;
 use tokio::time::{Duration, Instant, sleep, timeout};
 
+use super::Posted;
 use super::neighbours::{Neighbour, Neighbours};
 use super::roles::{self, Refused, Roles};
 use super::spares::SpareList;
@@ -53,6 +55,9 @@ pub(crate) struct Supervisor {
     /// The one dial that a metered leaf makes at a time.
     turn: Arc<Semaphore>,
     observer: Observer,
+    driver: mpsc::WeakUnboundedSender<Posted>,
+    /// Signals each failed dial of a configured peer.
+    failures: watch::Sender<()>,
 }
 
 struct Entry {
@@ -69,6 +74,7 @@ impl Supervisor {
         neighbours: Neighbours,
         spares: SpareList,
         observer: Observer,
+        driver: mpsc::WeakUnboundedSender<Posted>,
     ) -> Self {
         Self {
             links,
@@ -80,6 +86,8 @@ impl Supervisor {
             seeking: Arc::default(),
             turn: Arc::new(Semaphore::new(1)),
             observer,
+            driver,
+            failures: watch::Sender::default(),
         }
     }
 
@@ -106,6 +114,7 @@ impl Supervisor {
     /// that the ring cannot reach.
     pub(crate) fn seek(&self, ring: Option<RingAccess>) {
         let supervisor = self.clone();
+        self.expect_spare();
         let task = tokio::spawn(async move {
             let alone =
                 async { _ = tokio::join!(seek(supervisor.clone()), supervisor.fail_over()) };
@@ -139,6 +148,7 @@ impl Supervisor {
             let dialled = links.find(|link| link.dialed_url.as_deref() == Some(url));
             dialled.map(|link| link.peer)
         });
+        self.report(url, Dial::Added);
         let task = tokio::spawn(self.clone().keep(url.to_owned(), did)).abort_handle();
         let status = PeerStatus {
             url: url.to_owned(),
@@ -164,6 +174,7 @@ impl Supervisor {
             return false;
         };
         entry.task.abort();
+        self.report(url, Dial::Removed);
         if let Some(did) = entry.status.did {
             self.spares.forget(did).await;
         }
@@ -252,6 +263,7 @@ impl Supervisor {
             if let Some(peer) = did
                 && is_linked
             {
+                self.report(&url, Dial::Answered(peer));
                 // The link may have been opened for another reason, as to a spare.
                 self.spares.note_configured(peer).await;
                 failing_since = None;
@@ -276,8 +288,11 @@ impl Supervisor {
                     }
                     link.is_none()
                 });
-                if unlinked.await.is_err() {
-                    return;
+                tokio::select! {
+                    unlinked = unlinked => if unlinked.is_err() {
+                        return;
+                    },
+                    () = roles::redial_request(self.roles.clone(), &url, since) => {}
                 }
                 if self.links.is_metered() && since.elapsed() < STABLE_AFTER {
                     self.note(&url, |status| status.state = PeerState::Waiting);
@@ -317,10 +332,13 @@ impl Supervisor {
             let clock_steps = self.roles.borrow().clock_steps;
             self.note_chosen(&url);
             let began = Instant::now();
-            let result = match was_websocket {
-                true => self.links.dial_after_websocket(&url).await,
-                false => self.links.dial(&url).await,
+            let dial = async {
+                match was_websocket {
+                    true => self.links.dial_after_websocket(&url).await,
+                    false => self.links.dial(&url).await,
+                }
             };
+            let result = self.reporting(&url, dial).await;
             self.observer.dialled(&url, did, &result);
             match result {
                 Ok(dialed) => {
@@ -373,6 +391,7 @@ impl Supervisor {
             }
             drop(turn);
             self.note(&url, |status| status.state = PeerState::Waiting);
+            self.report(&url, Dial::Failed);
             let pause = backoff.pause_after(began.elapsed(), super::random_u64());
             self.note_next(&url, Instant::now().checked_add(pause));
             let is_fresh_start = tokio::select! {
@@ -412,6 +431,7 @@ impl Supervisor {
             status.state = PeerState::Waiting;
             status.last_error = Some((error.code(), error.to_string()));
         });
+        self.report(url, Dial::Failed);
         self.note_next(url, Some(refused.retry));
         tokio::time::sleep_until(refused.retry).await;
         self.note_next(url, None);
@@ -422,6 +442,31 @@ impl Supervisor {
         let (peers, url) = (self.lock(), neighbour.url());
         let mut dids = peers.values().map(|entry| entry.status.did);
         peers.contains_key(&url) || dids.any(|did| did == Some(neighbour.did))
+    }
+
+    /// Tells the host, which decides how long callers wait for a dial.
+    fn report(&self, source: &str, dial: Dial) {
+        if dial == Dial::Failed {
+            self.failures.send_replace(());
+        }
+        if let Some(driver) = self.driver.upgrade() {
+            // This fails only if the node has stopped.
+            let _ = driver.send(Posted::Dial(source.to_owned(), dial));
+        }
+    }
+
+    /// Runs a dial to `url`, and reports its start and its answer.
+    async fn reporting<T>(&self, url: &str, dial: impl Future<Output = T>) -> T {
+        self.report(url, Dial::Began);
+        let mut dial = std::pin::pin!(dial);
+        tokio::select! {
+                   result = &mut dial => return result,
+                   peer = self.links.answered(url) => {
+        self.note(url, |status| status.did = Some(peer));
+        self.report(url, Dial::Answered(peer));
+        }
+               }
+        dial.await
     }
 
     fn note_next(&self, url: &str, next_dial: Option<Instant>) {

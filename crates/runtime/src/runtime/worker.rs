@@ -36,6 +36,9 @@ pub(crate) enum Output {
     Queues(QueueOutput),
     /// A bundle whose messages are being written.
     Announced(Action),
+    /// What a stop has yet to hand over.
+    OutboxDrain(overlane_delivery::OutboxDrain),
+    GroupDrain(overlane_peer::groups::GroupDrain),
     /// A store of the home was closed after a failure.
     Outage(Outage),
     /// It is open again.

@@ -103,7 +103,7 @@ pub(super) async fn list_consumers(
     params: Params<ConsumersParams>,
 ) -> Answer<ConsumersReport> {
     let Query(params) = params?;
-    let filter = filter(&daemon, params.from.as_deref(), params.namespace)?;
+    let filter = filter(&daemon, params.from.as_deref(), params.namespace).await?;
     let limit = count("limit", params.limit.unwrap_or(LISTED_DEFAULT))?;
     let activity = daemon.node.queue().activity(filter, limit).await?;
     let mut by_id = BTreeMap::new();

@@ -84,7 +84,7 @@ pub(super) async fn read_backlog(
     let messages = daemon
         .node
         .outbox()
-        .backlog(daemon.resolve(&to)?, after)
+        .backlog(daemon.resolve(&to).await?, after)
         .await?;
     Ok(Json(BacklogPage {
         messages: messages.into_iter().map(Into::into).collect(),
@@ -115,7 +115,7 @@ pub(super) async fn move_backlog(
         to,
         unconfirmed,
     }) = params?;
-    let from = daemon.resolve(&from)?;
+    let from = daemon.resolve(&from).await?;
     let to = daemon.recipient(&to).await?;
     if from == to {
         return Err(bad_request(

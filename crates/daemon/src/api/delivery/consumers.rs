@@ -61,7 +61,7 @@ pub(super) async fn open_consumer(
             "a consumer's name must have 1 to {NAME_MAX_BYTES} bytes"
         )));
     }
-    let mut filter = filter(&daemon, params.from.as_deref(), params.namespace)?;
+    let mut filter = filter(&daemon, params.from.as_deref(), params.namespace).await?;
     filter.mail = params.mail == Some(true);
     filter.digest = params.digest.as_deref().map(parse_digest).transpose()?;
     filter.at_most_once = params.at_most_once == Some(true);

@@ -56,6 +56,8 @@ pub(super) async fn send_many(
     body: RawBody,
 ) -> Result<Response, ApiError> {
     let WithHeaders(params, message_headers) = params?;
+    // The send would wait by itself, but the report of those left out must match it.
+    daemon.node.members().ready().await;
     let (members, contacts) = (daemon.node.members(), daemon.node.contacts().list());
     let (audience, mut left_out) = match (params.all, params.tag.as_deref()) {
         (Some(true), None) => (members.everyone()?, Vec::new()),

@@ -47,13 +47,13 @@ pub(super) fn lease_time(Period(lease): Period) -> Result<std::time::Duration, A
     }
 }
 
-pub(super) fn filter(
+pub(super) async fn filter(
     daemon: &Daemon,
     from: Option<&str>,
     namespace: Option<String>,
 ) -> Result<Filter, ApiError> {
     let mut filter = Filter::default();
-    filter.from = from.map(|it| daemon.resolve(it)).transpose()?;
+    filter.from = daemon.resolve_optional(from).await?;
     filter.namespace = namespace.map(checked_namespace).transpose()?;
     Ok(filter)
 }

@@ -107,11 +107,7 @@ pub(super) async fn list_outbox(
     params: Params<ListParams>,
 ) -> Answer<OutboxList> {
     let Query(params) = params?;
-    let to = params
-        .to
-        .as_deref()
-        .map(|it| daemon.resolve(it))
-        .transpose()?;
+    let to = daemon.resolve_optional(params.to.as_deref()).await?;
     let after = params.after.as_deref().map(str::parse).transpose()?;
     let limit = count("limit", params.limit.unwrap_or(LISTED_DEFAULT))?;
     let listed = match params.failed {
@@ -194,7 +190,7 @@ pub(super) async fn cancel_all(
     State(daemon): Shared,
     params: Params<CancelParams>,
 ) -> Answer<OutboxTally> {
-    let to = daemon.resolve(&params?.0.to)?;
+    let to = daemon.resolve(&params?.0.to).await?;
     tally(daemon.node.outbox().cancel_all(to).await?)
 }
 
@@ -229,6 +225,6 @@ pub(super) async fn retry_all(
     params: Params<RetryParams>,
 ) -> Answer<OutboxTally> {
     let Query(RetryParams { to, unconfirmed }) = params?;
-    let (outbox, to) = (daemon.node.outbox(), daemon.resolve(&to)?);
+    let (outbox, to) = (daemon.node.outbox(), daemon.resolve(&to).await?);
     tally(outbox.retry_all(to, unconfirmed == Some(true)).await?)
 }

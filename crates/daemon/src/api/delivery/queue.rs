@@ -148,7 +148,7 @@ pub(super) async fn receive(
         }
         (None, (lease, from, namespace, unordered)) => {
             let lease = lease.map_or(Ok(LEASE_DEFAULT), lease_time)?;
-            let mut filter = filter(&daemon, from.as_deref(), namespace)?;
+            let mut filter = filter(&daemon, from.as_deref(), namespace).await?;
             filter.unordered = unordered == Some(true);
             let mut receiver = daemon.node.receiver().filter(filter).lease(lease);
             poll(&daemon, &mut receiver, max, wait).await?
@@ -318,7 +318,7 @@ pub(super) async fn list_queue(
     params: Params<ListParams>,
 ) -> Answer<MessageList> {
     let Query(params) = params?;
-    let filter = filter(&daemon, params.from.as_deref(), params.namespace)?;
+    let filter = filter(&daemon, params.from.as_deref(), params.namespace).await?;
     let limit = count("limit", params.limit.unwrap_or(LISTED_DEFAULT))?;
     let (queue, bodies) = (daemon.node.queue(), params.text == Some(true));
     let listed = match (&params.id, params.parked == Some(true)) {

@@ -6,7 +6,9 @@ use axum::extract::State;
 use axum::http::{HeaderMap, HeaderValue};
 use axum::response::{IntoResponse, Response};
 use data_encoding::HEXLOWER;
-use overlane_runtime::delivery::{Headers, NewMessage, REASON_MAX_BYTES, REQUEST_TIMEOUT_DEFAULT};
+use overlane_runtime::delivery::{
+    DeliveryError, Headers, NewMessage, REASON_MAX_BYTES, REQUEST_TIMEOUT_DEFAULT, RequestError,
+};
 use percent_encoding::utf8_percent_encode;
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -54,12 +56,19 @@ pub(super) async fn send_request(
     body: RawBody,
 ) -> Result<Response, ApiError> {
     let WithHeaders(params, headers) = params?;
-    let to = daemon.destination(&params.to).await?;
     let message = new_message(body?, params.namespace, None)?;
     let timeout = params.timeout.map_or(REQUEST_TIMEOUT_DEFAULT, |it| it.0);
     let started = Instant::now();
-    daemon.await_dial(to, timeout / 2).await;
-    let waited_ms = started.elapsed().min(timeout / 2).as_millis();
+    // A name may wait for the first link, which counts towards the timeout.
+    let resolved = tokio::time::timeout(timeout, daemon.destination(&params.to)).await;
+    let unsent = RequestError::NotSent {
+        problem: "delivery/offline",
+    };
+    let to = resolved.map_err(|_| DeliveryError::from(unsent))??;
+    let waited_ms = started
+        .elapsed()
+        .as_millis()
+        .min(timeout.as_millis().saturating_sub(1));
     let waited = Duration::from_millis(u64::try_from(waited_ms).unwrap_or_default());
     let mut request = (daemon.node.outbox().request(to, message.body))
         .namespace(message.namespace)

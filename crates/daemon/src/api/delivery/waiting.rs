@@ -9,20 +9,14 @@ use axum::body::Bytes;
 use data_encoding::HEXLOWER;
 use overlane_core::wire::cbor::to_vec;
 use overlane_core::{Class, Did, StreamKey};
+use overlane_runtime::Receipt;
 use overlane_runtime::delivery::{SendState, SendStatus, Until};
-use overlane_runtime::{PeerState, Receipt};
 use tokio::time::{Instant, timeout};
 
 use super::input::Goal;
 use super::types::{MessageStatus, PendingMessage, id_text};
 use crate::api::state::Daemon;
 use crate::api::types::HoldReport;
-
-/// How long a node without links waits for one, in case another node is dialling it.
-const INCOMING_DIAL_WAIT: Duration = Duration::from_secs(1);
-
-/// How long a send waits for a dial that has not failed yet.
-const FIRST_DIAL_WAIT: Duration = Duration::from_secs(5);
 
 /// How often a waiting request checks the links.
 const RECHECK: Duration = Duration::from_millis(50);
@@ -50,23 +44,9 @@ impl Daemon {
 
     /// Waits for a link that is about to come up, so that a message does not become mail needlessly.
     pub(super) async fn await_dial(&self, to: Did, wait: Duration) {
-        if wait.is_zero() || to == self.node.did() || self.node.link_disturbed(to).is_some() {
-            return;
+        if !wait.is_zero() && self.node.link_disturbed(to).is_none() {
+            self.within(wait, self.node.outbox().await_link(to)).await;
         }
-        // With a backlog, the destination is already known to be offline.
-        let backlog = self.node.outbox().pending(Some(to), None, 1).await;
-        let first = backlog.is_ok_and(|it| it.is_empty());
-        let started = Instant::now();
-        let expected = || {
-            let dialling = self.node.peers().iter().any(|peer| {
-                peer.state == PeerState::Dialing && peer.last_error.is_none() && peer.did.is_none()
-            });
-            dialling
-                || (first && self.node.links().is_empty() && started.elapsed() < INCOMING_DIAL_WAIT)
-        };
-        let linked =
-            async { while expected() && timeout(RECHECK, self.node.linked(to)).await.is_err() {} };
-        self.within(wait.min(FIRST_DIAL_WAIT), linked).await;
     }
 
     /// Waits for the first attempt. If that predates a working link, waits for the next one.

@@ -167,6 +167,7 @@ async fn accounts_of(
 ) -> Result<(String, Vec<Did>), ApiError> {
     match (&asked.account, &asked.tag) {
         (None, None) if asked.all => {
+            daemon.node.members().ready().await;
             let audience = daemon.node.members().everyone()?;
             Ok((audience.name, audience.recipients))
         }

@@ -73,10 +73,7 @@ pub(in crate::api) async fn join(
     options.name = asked.name;
     let ticket = match asked.ticket.parse::<GroupTicket>() {
         Err(malformed) if daemon.node.membership().is_some() => {
-            let owner = asked
-                .owner
-                .map(|owner| daemon.resolve(&owner))
-                .transpose()?;
+            let owner = daemon.resolve_optional(asked.owner.as_deref()).await?;
             // A repeat needs no network.
             if let Some(group) = daemon.node.find_group(asked.ticket.trim()).await?
                 && options.name.is_none()

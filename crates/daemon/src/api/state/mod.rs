@@ -134,15 +134,27 @@ impl Daemon {
     }
 
     /// The account that a request identifies.
-    pub(super) fn resolve(&self, text: &str) -> Result<Did, ApiError> {
+    pub(super) async fn resolve(&self, text: &str) -> Result<Did, ApiError> {
+        let resolved = self.node.members().resolve(text).await;
         super::name_doubts::note_shadowing(&self.node.contacts().list(), text);
-        Ok(self.node.resolve(text)?.did)
+        Ok(resolved?.did)
+    }
+
+    pub(super) async fn resolve_optional(
+        &self,
+        text: Option<&str>,
+    ) -> Result<Option<Did>, ApiError> {
+        match text {
+            Some(text) => self.resolve(text).await.map(Some),
+            None => Ok(None),
+        }
     }
 
     /// The account to remove from the overlay or from a group, for which a warning would come too late.
-    pub(super) fn resolve_for_removal(&self, text: &str) -> Result<Did, ApiError> {
+    pub(super) async fn resolve_for_removal(&self, text: &str) -> Result<Did, ApiError> {
+        let account = self.resolve(text).await?;
         self.node.contacts().list().refuse_conflict(text)?;
-        self.resolve(text)
+        Ok(account)
     }
 
     /// An account's name, if it is a contact.
@@ -184,7 +196,7 @@ impl Daemon {
 
     /// Resolves a request's destination. If the text contains a public key, the node learns it.
     pub(super) async fn destination(&self, text: &str) -> Result<Did, ApiError> {
-        let peer = super::member_names::resolve_patiently(&self.node, text).await?;
+        let peer = self.node.members().resolve(text).await?;
         super::name_doubts::note(self.node.contacts().list().doubt_about(text));
         // An unknown account may be a new member whose admission has yet to arrive.
         if let Some(membership) = self.node.membership()

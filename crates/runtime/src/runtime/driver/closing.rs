@@ -36,6 +36,8 @@ pub(super) struct Closing {
     stage: Stage,
     /// When the stage ends at the latest, unless it is the last.
     until: Instant,
+    /// After a drain, no stage lasts beyond this.
+    stop_by: Option<Instant>,
     /// Resolves once every link is down; `None` before they close.
     links: Option<oneshot::Receiver<()>>,
     links_down: bool,
@@ -44,11 +46,17 @@ pub(super) struct Closing {
     replies: Vec<oneshot::Sender<()>>,
 }
 
+fn deadline(limit: Duration, stop_by: Option<Instant>) -> Instant {
+    let deadline = Instant::now() + limit;
+    stop_by.map_or(deadline, |stop_by| deadline.min(stop_by))
+}
+
 impl Closing {
-    pub(super) fn begin(reply: Option<oneshot::Sender<()>>) -> Self {
+    pub(super) fn begin(reply: Option<oneshot::Sender<()>>, stop_by: Option<Instant>) -> Self {
         Self {
             stage: Stage::Confirming,
-            until: Instant::now() + CONFIRM_MAX,
+            until: deadline(CONFIRM_MAX, stop_by),
+            stop_by,
             links: None,
             links_down: false,
             settled_by: None,
@@ -81,15 +89,18 @@ impl Closing {
     }
 
     fn enter(&mut self, stage: Stage, limit: Duration) {
-        (self.stage, self.until) = (stage, Instant::now() + limit);
+        (self.stage, self.until) = (stage, deadline(limit, self.stop_by));
     }
 
     fn close_links(&mut self, links: &Links) {
         let links = links.clone();
+        let limit = self.stop_by.map_or(Duration::MAX, |at| {
+            at.saturating_duration_since(Instant::now())
+        });
         let (down, links_down) = oneshot::channel();
         self.links = Some(links_down);
         tokio::spawn(async move {
-            links.shutdown().await;
+            links.shutdown_within(limit).await;
             let _ = down.send(());
         });
     }
@@ -116,7 +127,7 @@ impl Driver {
             self.drain();
         }
         if closing.links_down && closing.settled_by.is_none() {
-            closing.settled_by = Some(Instant::now() + SETTLE_MAX);
+            closing.settled_by = Some(deadline(SETTLE_MAX, closing.stop_by));
         }
     }
 
@@ -147,6 +158,7 @@ impl Driver {
     ) {
         drop((self.workers, self.refs, self.mail));
         self.registrar.close().await;
+        self.mark_saver.close().await;
         // The stores hold the home's lock.
         if let Some(saver) = self.key_saver {
             let unsaved = self.host.unsaved_daily_keys();

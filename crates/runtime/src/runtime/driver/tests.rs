@@ -99,6 +99,8 @@ impl TestDriver {
             handles: BTreeMap::new(),
             taken: BTreeMap::new(),
             store_watch: StoreWatch::default(),
+            waiters: Default::default(),
+            mark_saver: Default::default(),
         };
         tokio::spawn(driver.run(Inbox {
             commands,

@@ -3,8 +3,10 @@
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use overlane_core::Did;
+use overlane_host::lifecycle::Dial;
+use overlane_link::http::URL_SEPARATOR;
 use overlane_peer::driver::{Redial, SIGNAL_DEADLINE_MS};
-use tokio::time::{Duration, sleep};
+use tokio::time::{Duration, sleep, timeout};
 
 use super::Supervisor;
 use crate::runtime::random_u64;
@@ -12,10 +14,52 @@ use crate::runtime::random_u64;
 /// The head start of each URL over the next. Members thus choose the same spare, and a dead one delays them little.
 const STAGGER: Duration = Duration::from_millis(750);
 
+/// At a start, how long the configured peers have to answer. Callers give up after twice this.
+const HEAD_START: Duration = Duration::from_millis(overlane_host::lifecycle::ANSWER_MS / 2);
+
+/// The name under which the dials to spares are reported.
+const SPARE: &str = "spare";
+
 impl Supervisor {
+    /// Lets callers wait for a spare if the configured peers fail at the start.
+    pub(super) fn expect_spare(&self) {
+        if self.has_spare() {
+            self.report(SPARE, Dial::Added);
+        }
+    }
+
+    fn has_spare(&self) -> bool {
+        !self.spares.known().is_empty() && !self.lock().is_empty()
+    }
+
+    /// Whether every configured peer fails its first dial, or none answers soon. A short program cannot sit out a backoff.
+    async fn starts_without_server(&self) -> bool {
+        let mut failures = self.failures.subscribe();
+        let have_failed = || {
+            self.lock()
+                .values()
+                .all(|entry| entry.status.last_error.is_some())
+        };
+        let failed = async { while !have_failed() && failures.changed().await.is_ok() {} };
+        let _ = timeout(HEAD_START, failed).await;
+        self.links
+            .status()
+            .iter()
+            .all(|link| link.dialed_url.is_none())
+    }
+
     /// Runs until the driver has ended.
     pub(super) async fn fail_over(&self) {
         let (mut roles, mut backoff) = (self.roles.clone(), self.redial());
+        if self.has_spare()
+            && self.starts_without_server().await
+            // A refusal can come before the driver's first turn.
+            && timeout(HEAD_START, roles.wait_for(|roles| roles.needs_spare)).await.is_ok()
+        {
+            self.dial_spare(&mut backoff).await;
+        } else {
+            self.report(SPARE, Dial::Removed);
+        }
         loop {
             if !roles.borrow().needs_spare {
                 backoff.reset();
@@ -50,7 +94,11 @@ impl Supervisor {
         for spare in spares {
             for url in spare.restricted_urls() {
                 // A configured URL has its own task, which may not know the DID yet.
-                if self.lock().contains_key(&url.to_string()) {
+                let text = url.to_string();
+                if self.lock().keys().any(|urls| {
+                    urls.split(URL_SEPARATOR)
+                        .any(|configured| configured == text)
+                }) {
                     continue;
                 }
                 let did = spare.did;
@@ -71,6 +119,9 @@ impl Supervisor {
             };
             let url = at.to_string();
             self.neighbours.seek_at(Some(url.clone()));
+            // The spare has answered its probe, so callers wait for as long as this dial.
+            self.report(SPARE, Dial::Began);
+            self.report(SPARE, Dial::Answered(peer));
             let result = self.links.dial_url(&at).await;
             self.observer.dialled(&url, Some(peer), &result);
             match result {
@@ -83,6 +134,9 @@ impl Supervisor {
                     tracing::debug!(%peer, %error, "cannot link to a spare server");
                 }
             }
+        }
+        if self.roles.borrow().needs_spare {
+            self.report(SPARE, Dial::Removed);
         }
     }
 }

@@ -1,0 +1,82 @@
+//! Saves which of this node's changes of membership another node has confirmed, so that a later run knows the rest.
+
+use overlane_home::HomeDir;
+use overlane_home::internal::save_locally;
+use overlane_host::Host;
+use overlane_host::lifecycle::SharedMark;
+use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
+use tokio::task::{JoinHandle, spawn_blocking};
+
+const FILE: &str = "membership-shared.json";
+const VERSION: u32 = 1;
+
+#[derive(Serialize, Deserialize)]
+struct Saved {
+    version: u32,
+    digest: [u8; 32],
+    latest_ms: u64,
+}
+
+/// It saves nothing for a node without a home.
+#[derive(Default)]
+pub(crate) struct MarkSaver {
+    latest: Option<SharedMark>,
+    changes: watch::Sender<Option<SharedMark>>,
+    saving: Option<JoinHandle<()>>,
+}
+
+impl MarkSaver {
+    /// Gossip spreads every change anyway, so an unreadable file counts as absent.
+    pub(super) fn open(home: Option<HomeDir>, host: &mut Host) -> Self {
+        let Some(home) = home else {
+            return Self::default();
+        };
+        if let Ok(bytes) = std::fs::read(home.dir().join(FILE))
+            && let Ok(Saved {
+                version: VERSION,
+                digest,
+                latest_ms,
+            }) = serde_json::from_slice(&bytes)
+        {
+            host.restore_shared_mark(SharedMark { digest, latest_ms });
+        }
+        let (changes, changed) = watch::channel(None);
+        Self {
+            latest: host.shared_mark(),
+            changes,
+            saving: Some(tokio::spawn(save_changes(home, changed))),
+        }
+    }
+
+    pub(super) fn update(&mut self, mark: Option<SharedMark>) {
+        if std::mem::replace(&mut self.latest, mark) != mark {
+            self.changes.send_replace(mark);
+        }
+    }
+
+    /// Waits for the last save.
+    pub(super) async fn close(self) {
+        drop(self.changes);
+        if let Some(saving) = self.saving {
+            let _ = saving.await;
+        }
+    }
+}
+
+async fn save_changes(home: HomeDir, mut changes: watch::Receiver<Option<SharedMark>>) {
+    while changes.changed().await.is_ok() {
+        let mark = *changes.borrow_and_update();
+        let saved = mark.map(|SharedMark { digest, latest_ms }| Saved {
+            version: VERSION,
+            digest,
+            latest_ms,
+        });
+        let bytes = saved.and_then(|saved| serde_json::to_vec(&saved).ok());
+        let path = home.dir().join(FILE);
+        if let Ok(Err(error)) = spawn_blocking(move || save_locally(&path, bytes.as_deref())).await
+        {
+            tracing::warn!(%error, "cannot record that another node has the changes of membership");
+        }
+    }
+}

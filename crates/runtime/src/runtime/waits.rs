@@ -1,0 +1,125 @@
+//! Lets tasks wait for the decisions of [`overlane_host::lifecycle`]. Every wait ends with the driver.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use overlane_host::Host;
+use overlane_host::lifecycle::{Dials, Readiness, SUSPEND_MS};
+use overlane_peer::Now;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::{Duration, timeout};
+
+use super::{Clock, Command};
+
+/// A task that waits until the host meets a condition.
+pub(crate) struct Waiter {
+    wants_ready: bool,
+    is_met: Box<dyn FnMut(&Host) -> bool + Send>,
+    /// Dropping it wakes the task.
+    task: oneshot::Sender<()>,
+}
+
+/// The readiness after the driver's last turn, and that turn's Unix time.
+#[derive(Clone, Default)]
+struct Published(Arc<Mutex<(Readiness, u64)>>);
+
+impl Published {
+    fn lock(&self) -> MutexGuard<'_, (Readiness, u64)> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The driver's end.
+#[derive(Default)]
+pub(crate) struct Waiters {
+    pub(super) waiting: Vec<Waiter>,
+    published: Published,
+}
+
+impl Waiters {
+    pub(super) fn client(&self, driver: mpsc::WeakSender<Command>) -> Waits {
+        Waits {
+            driver,
+            published: self.published.clone(),
+        }
+    }
+
+    /// Advances the host, and wakes the tasks whose condition it meets. Returns whether it has new outputs.
+    pub(super) fn advance(&mut self, host: &mut Host, now: Now) -> bool {
+        if self.waiting.iter().any(|waiter| waiter.wants_ready) {
+            host.want_ready();
+        }
+        // The queues must learn of a link before a woken task sends on it.
+        if host.advance(now) {
+            return true;
+        }
+        *self.published.lock() = (host.readiness(), now.wall_ms);
+        self.waiting
+            .retain_mut(|waiter| !waiter.task.is_closed() && !(waiter.is_met)(host));
+        false
+    }
+}
+
+/// The tasks' end. It does not keep the node alive.
+#[derive(Clone)]
+pub(crate) struct Waits {
+    driver: mpsc::WeakSender<Command>,
+    published: Published,
+}
+
+impl Waits {
+    pub(crate) fn readiness(&self) -> Readiness {
+        let (mut readiness, turn_ms) = *self.published.lock();
+        // After a suspend, a caller may run before the driver has noticed it.
+        readiness.is_ready &= Clock::wall_ms() <= turn_ms.saturating_add(SUSPEND_MS);
+        readiness
+    }
+
+    /// Waits until the roster and the names are current, or no configured peer is answering.
+    pub(crate) async fn ready(&self) {
+        if !self.readiness().is_ready {
+            self.ready_anew().await;
+        }
+    }
+
+    /// As [`ready`](Self::ready), after the driver has taken every earlier change of the configured peers.
+    pub(crate) async fn ready_anew(&self) {
+        self.wait(true, Box::new(|host| host.readiness().is_ready))
+            .await;
+    }
+
+    /// Waits until no first link to a configured peer is opening.
+    pub(crate) async fn opened(&self) {
+        if !self.readiness().is_ready {
+            self.until(|host| !host.readiness().dials.is_opening).await;
+        }
+    }
+
+    /// Waits for the result of one redial, if that may restore a route.
+    pub(crate) async fn redialled(&self) {
+        let mut awaited = None;
+        let ended = self.until(move |host| !host.readiness().dials.may_help(&mut awaited));
+        let _ = timeout(Duration::from_millis(Dials::WAIT_MAX_MS), ended).await;
+    }
+
+    /// Waits until the host meets a condition, which the driver checks after each of its turns.
+    pub(crate) async fn until(&self, is_met: impl FnMut(&Host) -> bool + Send + 'static) {
+        self.wait(false, Box::new(is_met)).await;
+    }
+
+    async fn wait(&self, wants_ready: bool, is_met: Box<dyn FnMut(&Host) -> bool + Send>) {
+        let Some(driver) = self.driver.upgrade() else {
+            return;
+        };
+        let (task, woken) = oneshot::channel();
+        // A driver that has ended drops the waiter too.
+        let _ = driver
+            .send(Command::Wait(Waiter {
+                wants_ready,
+                is_met,
+                task,
+            }))
+            .await;
+        drop(driver);
+        let _ = woken.await;
+    }
+}
