@@ -41,10 +41,7 @@ impl Outbox {
         let mut state = OutboxDrain::default();
         for conversation in self.remote_pending() {
             let tx = &conversation.tx;
-            let is_refused = (tx.mode == Mode::Blocked && tx.problem.is_some())
-                || conversation
-                    .behind
-                    .is_some_and(|problem| problem.starts_with("delivery/receiver_"));
+            let is_refused = tx.mode == Mode::Blocked && tx.problem.is_some();
             if is_refused || conversation.progress().messages > DRAINED_MESSAGES_MAX {
                 continue;
             }

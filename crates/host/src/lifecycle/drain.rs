@@ -111,7 +111,13 @@ impl Drain {
             return true;
         };
         if sources.readiness.dials.is_opening {
-            return outbox.is_moving
+            // An invitation takes effect only once the inviter has answered.
+            let is_joining = turn
+                .peer
+                .membership()
+                .is_some_and(|membership| !membership.is_admitted());
+            return is_joining
+                || outbox.is_moving
                 || outbox.is_stalled
                 || changes.is_unshared()
                 || !groups.awaited.is_empty();
