@@ -5,6 +5,7 @@ use overlane_core::identity::{Life as Lifetime, Verified, VerifyContext};
 use overlane_core::lane::{LaneMutant, SessionConfig};
 use overlane_core::signal::{Answer, Offer, OfferDigest, SIGNAL_TTL_DEFAULT_MS, Source};
 use overlane_core::{Class, Did};
+use overlane_host::lifecycle::Dial;
 use overlane_peer::driver::SIGNAL_DEADLINE_MS;
 use overlane_peer::driver::link::error::LinkError;
 use overlane_peer::driver::registry::Direction;
@@ -110,6 +111,17 @@ impl World<'_> {
         }
     }
 
+    /// Tells a node's host how a dial to a configured peer is going.
+    pub(super) fn report_dial(&mut self, node: usize, to: usize, dial: Dial) {
+        let now = self.now_at(node);
+        if self.short_runs.is_some()
+            && let Some(running) = self.running(node)
+        {
+            running.host.handle_dial(&to.to_string(), dial, now);
+            self.dirty_nodes.insert(node);
+        }
+    }
+
     /// Resets the dial state of a configured peer once it is linked.
     pub(super) fn linked(&mut self, node: usize, to: usize) {
         let wanted = self
@@ -131,6 +143,7 @@ impl World<'_> {
 
     /// Retries a failed dial after a backoff.
     pub(super) fn retry_dial(&mut self, node: usize, to: usize) {
+        self.report_dial(node, to, Dial::Failed);
         if self.is_broken(Broken::NoRedial) && !self.blackout.is_planned {
             return;
         }
@@ -161,6 +174,7 @@ impl World<'_> {
         {
             return self.linked(node, to);
         }
+        self.report_dial(node, to, Dial::Began);
         let (nonce, now) = (*seed_of(&mut self.rng), self.now_at(node));
         let sdp = format!("simulated offer {}", self.rng.next_u64());
         let Some(running) = self.process_of(incarnation) else {
@@ -350,6 +364,9 @@ impl World<'_> {
             running.registry.admit(id, peer, mark).is_ok()
         });
         self.apply_registry(to.node);
+        if let Some(answer) = &admitted {
+            self.report_dial(to.node, from, Dial::Answered(answer.signer()));
+        }
         let opened = admitted.is_some_and(|answer| self.begin_link(to.node, id, link, &answer));
         if !opened {
             self.dial_fails(to, id, from);

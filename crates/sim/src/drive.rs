@@ -61,7 +61,11 @@ impl World<'_> {
                 }
             }
             let now = self.now_at(node);
-            if !self.running(node).is_some_and(|it| it.host.read_frame(now)) {
+            let has_lifecycle = self.short_runs.is_some();
+            let Some(host) = self.running(node).map(|running| &mut running.host) else {
+                return;
+            };
+            if !(host.read_frame(now) || (has_lifecycle && host.advance(now))) {
                 return;
             }
         }
@@ -602,6 +606,9 @@ impl World<'_> {
         let due_ms = running
             .host
             .poll_timeout()
+            .into_iter()
+            .chain(running.host.advance_due_ms())
+            .min()
             .map(|due| clock.when(due, now_ms));
         if let Some(due_ms) = due_ms.filter(|due| running.wake_ms.is_none_or(|at| *due < at)) {
             running.wake_ms = Some(due_ms);

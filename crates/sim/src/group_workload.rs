@@ -240,6 +240,11 @@ impl World<'_> {
             *refused.entry(error.code()).or_default() += 1;
         }
         match (requested, result) {
+            (GroupRequest::ShortRuns, result) => {
+                if let Some(script) = &mut self.short_runs {
+                    script.replies.insert(node, result);
+                }
+            }
             (GroupRequest::Create(number), Ok(Reply::Group(view))) => {
                 let host = self
                     .groups

@@ -57,6 +57,8 @@ pub(super) enum GroupRequest {
     Sync,
     /// Any request of the access scenario.
     Access,
+    /// Any request of the script of short runs.
+    ShortRuns,
     /// Any request of the turnover scenario, with the texts that it posts.
     Turnover(Vec<Vec<u8>>),
 }
@@ -408,6 +410,9 @@ impl World<'_> {
         let effects = worker.work(now);
         let refused = worker.groups.numbers().logs.refused.saturating_sub(refused);
         let more = !worker.inputs.is_empty();
+        if let Some(state) = worker.groups.drain_state(now) {
+            running.host.handle_group_drain(state);
+        }
         self.counts.groups.not_taken += refused;
         if let Some(node) = self.nodes.get_mut(node) {
             node.group_disk.wrote(false);

@@ -54,6 +54,7 @@ mod turnover;
 mod world;
 mod wrong_clocks;
 
+pub use access::short_runs::{ShortRuns, ShortRunsError};
 pub use access::{ACCESS_NODES_MIN, Access, AccessError};
 pub use apps::{APPLICATIONS_NAMESPACE, Application, Outbox};
 pub use check::{VIOLATIONS_KEPT_MAX, Violation};

@@ -29,6 +29,8 @@ pub(super) struct Net {
     one_way: BTreeMap<(usize, usize), u64>,
     /// Whether half of the paths take at most a millisecond.
     near_paths: bool,
+    /// A node whose paths all have this latency.
+    pub(super) distant: Option<(usize, u64)>,
     /// The slow lines, by direction.
     lines: BTreeMap<(usize, usize), Line>,
 }
@@ -61,6 +63,7 @@ impl Net {
             parted_until_ms: 0,
             one_way: BTreeMap::new(),
             near_paths: false,
+            distant: None,
             lines: BTreeMap::new(),
         }
     }
@@ -68,6 +71,10 @@ impl Net {
     /// The base latency of a path: 1 to 120 ms, fixed for each pair of nodes, and skewed towards low
     /// values.
     pub(super) fn latency_ms(&self, one: usize, other: usize) -> u64 {
+        if let Some((_, latency_ms)) = self.distant.filter(|(node, _)| [one, other].contains(node))
+        {
+            return latency_ms;
+        }
         let (low, high) = (one.min(other) as u64, one.max(other) as u64);
         let path = self.seed ^ (low << 32 | high).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         let mut drawn = Seeded::new(path);

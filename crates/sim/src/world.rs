@@ -137,6 +137,8 @@ pub(super) enum Event {
     Outage,
     /// An event of the fault schedule.
     Fault(FaultEvent),
+    /// In short runs, every node reads its clock, as a daemon does each second.
+    Tick,
     /// The periodic checks run.
     PeriodicCheck,
     /// A simulated minute ends.
@@ -199,6 +201,9 @@ pub(super) struct World<'t> {
     pub(super) delivery: Workload,
     pub(super) tiny: Option<Tiny>,
     pub(super) access: Option<Scenario>,
+    pub(super) short_runs: Option<crate::access::short_runs::Script>,
+    /// The number of events so far.
+    events: u64,
     pub(super) turnover: Option<crate::turnover::Scenario>,
     pub(super) checks: Checks,
     pub(super) ring_checker: RingChecker,
@@ -265,6 +270,8 @@ impl<'t> World<'t> {
             delivery: Workload::default(),
             tiny: None,
             access: None,
+            short_runs: None,
+            events: 0,
             turnover: None,
             ring_checker: RingChecker::default(),
             blackout: Default::default(),
@@ -292,8 +299,10 @@ impl<'t> World<'t> {
 
     /// Runs events to the end or until all `laws` are violated, calling `minute` after each simulated minute.
     pub(super) fn run(&mut self, minute: &mut dyn FnMut(&Self), laws: &[&str]) {
+        if self.short_runs.is_some() {
+            return self.run_short_programs();
+        }
         self.begin();
-        let mut events = 0;
         while self.phase != Phase::Over {
             let violated = self.checks.by_law();
             if !laws.is_empty() && laws.iter().all(|law| violated.contains_key(*law)) {
@@ -308,12 +317,16 @@ impl<'t> World<'t> {
                 minute(self);
                 continue;
             }
-            events += 1;
-            crate::entropy::begin_event(self.config.seed, events);
-            self.happen(event);
-            self.settle();
+            self.step(event);
         }
         self.checks.end(self.now_ms);
+    }
+
+    pub(crate) fn step(&mut self, event: Event) {
+        self.events += 1;
+        crate::entropy::begin_event(self.config.seed, self.events);
+        self.happen(event);
+        self.settle();
     }
 
     pub(crate) fn begin(&mut self) {
@@ -382,6 +395,11 @@ impl<'t> World<'t> {
             Event::Access => _ = self.access_step(),
             Event::Turnover => _ = self.turnover_step(),
             Event::Outage => self.outage(),
+            Event::Tick => {
+                self.after(overlane_peer::CLOCK_CHECK_MS, Event::Tick);
+                self.dirty_nodes.extend(0..self.nodes.len());
+                self.rotate();
+            }
             Event::PeriodicCheck => self.run_periodic_checks(),
             Event::Minute => {}
         }

@@ -465,6 +465,9 @@ pub(super) struct Sim {
     /// With --turnover: let members fetch parts of the log and read from now and last, around failovers
     #[arg(long, requires = "turnover")]
     pub(super) starts: bool,
+    /// Instead of the workloads and faults, run programs that open a team's node, do one thing and exit
+    #[arg(long, conflicts_with_all = ["access", "turnover", "nights", "blackout", "slow_relays", "tiny_limits", "deliveries"])]
+    pub(super) short_runs: bool,
     /// Inject a known bug; an unknown name lists the choices
     #[arg(long, value_name = "NAME")]
     pub(super) broken: Option<super::sim::Defect>,

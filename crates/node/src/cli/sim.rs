@@ -8,7 +8,7 @@ use overlane_node::api::counted;
 use overlane_node::sim::{
     Access, Broken, BrokenAccess, BrokenDelivery, BrokenRetention, BrokenTurnover, Conditions,
     Deliveries, DeliveryCounts, Faults, GroupCounts, Internet, MailCounts, Minute, Nights,
-    ReferenceCounts, Report, Sim, SimConfig, SlowRelays, TinyLimits, Turnover,
+    ReferenceCounts, Report, ShortRuns, Sim, SimConfig, SlowRelays, TinyLimits, Turnover,
 };
 use serde_json::{Value, json};
 
@@ -32,6 +32,7 @@ pub(super) enum Defect {
     Access(BrokenAccess),
     Turnover(BrokenTurnover),
     EagerRetransmission,
+    HastyRuns,
 }
 
 impl std::str::FromStr for Defect {
@@ -65,6 +66,9 @@ impl std::str::FromStr for Defect {
         if let Ok(broken) = name.parse() {
             return Ok(Self::Turnover(broken));
         }
+        if name == "hasty-runs" {
+            return Ok(Self::HastyRuns);
+        }
         if name == "eager-retransmission" {
             return Ok(Self::EagerRetransmission);
         }
@@ -79,7 +83,7 @@ impl std::str::FromStr for Defect {
                 .collect();
             let turnover = turnover.join(", ");
             format!(
-                "{unknown}; with --slow-relays also eager-retransmission; \
+                "{unknown}; with --slow-relays also eager-retransmission; with --short-runs also hasty-runs; \
                  with --deliveries also {names}; with --tiny-limits also {tiny}; \
                  with --access also {access}; with --turnover also {turnover}; \
                  with --nights also ring-mail-only; with --holiday also chained-expiry, unchecked-copies; \
@@ -167,6 +171,11 @@ fn run(config: SimConfig, asked: &args::Sim, output: &Output) -> Result<Report, 
         };
         slow_relays.as_mut().ok_or_else(off)?.is_eager = true;
     }
+    let mut short_runs = asked.short_runs.then(ShortRuns::default);
+    if let Some(Defect::HastyRuns) = asked.broken {
+        let off = || cannot("hasty-runs only shows in short programs: add --short-runs".to_owned());
+        short_runs.as_mut().ok_or_else(off)?.is_hasty = true;
+    }
     let mut turnover = asked.turnover.then(Turnover::default);
     if let Some(turnover) = &mut turnover {
         turnover.starts = asked.starts;
@@ -216,6 +225,7 @@ fn run(config: SimConfig, asked: &args::Sim, output: &Output) -> Result<Report, 
         + nights.map_or("", Nights::flags)
         + (if asked.blackout { " --blackout" } else { "" })
         + slow_relays.map_or("", SlowRelays::flags)
+        + short_runs.map_or("", ShortRuns::flags)
         + &tiny.map(|it| it.flags()).unwrap_or_default()
         + &access.map(|it| it.flags()).unwrap_or_default()
         + &turnover
@@ -238,6 +248,10 @@ fn run(config: SimConfig, asked: &args::Sim, output: &Output) -> Result<Report, 
     let sim = internet.into_iter().fold(sim, Sim::with_internet);
     let sim = nights.into_iter().fold(sim, Sim::with_nights);
     let sim = slow_relays.into_iter().fold(sim, Sim::with_slow_relays);
+    let sim = short_runs
+        .into_iter()
+        .try_fold(sim, Sim::with_short_runs)
+        .map_err(|error| cannot(error.to_string()))?;
     let sim = if asked.blackout {
         sim.with_blackout()
     } else {

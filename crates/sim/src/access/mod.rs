@@ -8,6 +8,7 @@ mod group;
 mod names;
 mod overlay;
 mod script;
+pub(crate) mod short_runs;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;

@@ -37,6 +37,8 @@ pub(super) enum Purpose {
     Ack(Vec<MessageId>),
     ListParked,
     Stats,
+    /// Any request of the script of short runs.
+    ShortRuns,
     /// The answer is not needed.
     Other,
 }
@@ -154,7 +156,9 @@ impl World<'_> {
             self.declare_control(node);
         }
         self.start_producer(node);
-        self.start_consumers(node);
+        if self.short_runs.is_none() {
+            self.start_consumers(node);
+        }
         self.schedule_worker(node)
     }
 
@@ -183,6 +187,13 @@ impl World<'_> {
             worker.requests.insert(id, purpose);
             self.give_work(node, Work::Request(id, request));
         }
+    }
+
+    pub(crate) fn request_for_script(&mut self, node: usize, request: Request) {
+        if let Some(script) = &mut self.short_runs {
+            script.responses.remove(&node);
+        }
+        self.request(node, request, Purpose::ShortRuns);
     }
 
     pub(super) fn give_work(&mut self, node: usize, work: Work) {
@@ -313,6 +324,14 @@ impl World<'_> {
                 Output::Response(id, response) => self.respond(node, id, response),
             }
         }
+        if self.short_runs.is_some()
+            && let Some(running) = self.running(node)
+            && let Some(worker) = &mut running.queues
+        {
+            running
+                .host
+                .handle_outbox_drain(worker.queues.drain_state());
+        }
         self.observe(&Observed::CommitEnded);
         self.schedule_worker(node);
     }
@@ -334,6 +353,11 @@ impl World<'_> {
             return;
         }
         match (purpose, response) {
+            (Purpose::ShortRuns, response) => {
+                if let Some(script) = &mut self.short_runs {
+                    script.responses.insert(node, response);
+                }
+            }
             (Purpose::Call(number), response) => self.call_answered(number, response),
             (Purpose::Command(number), response) => self.command_answered(number, response),
             (Purpose::Send(to), Ok(Response::Statuses(statuses))) => {

@@ -16,6 +16,7 @@ mod internet;
 mod nights;
 mod pins;
 mod services;
+mod short_runs;
 mod slow_relays;
 mod tiny;
 mod turnover;
