@@ -57,6 +57,13 @@ pub const ENTRIES: &[Entry] = &[
         "leave a group with `{overlane} group leave GROUP`",
     ),
     entry(
+        "group/hosts_removed",
+        "Every host of the group was removed from the private overlay, as when a server is retired. This node can still \
+         read its copy, but a post would reach nobody.",
+        "run `{overlane} group leave GROUP`, then create or join a new group; leaving deletes the old posts, so first \
+         save any that you need with `{overlane} group log GROUP --json`",
+    ),
+    entry(
         "group/in_already",
         "The account is already in the group.",
         NOTHING,

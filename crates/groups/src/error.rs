@@ -183,6 +183,22 @@ pub enum GroupsError {
         /// Their owners.
         owners: Vec<Did>,
     },
+    /// Every host of the group was removed from this node's private overlay, so a post would reach nobody.
+    #[error("{}", hosts_removed(name.as_deref()))]
+    HostsRemoved {
+        /// The group's local name, or `None` if this node has not joined it.
+        name: Option<String>,
+    },
+}
+
+fn hosts_removed(name: Option<&str>) -> String {
+    match name {
+        Some(name) => format!(
+            "every host of the group \"{name}\" was removed from the overlay, so posts reach nobody: \
+             leave it, and then create or join a new group"
+        ),
+        None => "every host in the group's ticket was removed from the overlay".to_owned(),
+    }
 }
 
 impl Coded for GroupsError {
@@ -219,6 +235,7 @@ impl Coded for GroupsError {
             Self::KeyReused => "group/key_reused",
             Self::Diverged => "group/diverged",
             Self::Excluded { .. } => "group/excluded",
+            Self::HostsRemoved { .. } => "group/hosts_removed",
             Self::LeafCannotHost => "leaf/cannot_host",
         }
     }

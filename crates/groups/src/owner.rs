@@ -23,7 +23,8 @@ use super::{Groups, GroupsError};
 use crate::Now;
 
 impl<S: LogStore> Groups<S> {
-    /// Keeps these accounts out of the groups that this node owns. It replaces the previous set.
+    /// Keeps these accounts out of the groups that this node owns, and refuses posts to groups that only they host.
+    /// It replaces the previous set.
     pub fn exclude(&mut self, accounts: BTreeSet<Did>, now: Now) {
         self.note(now);
         self.excluded = accounts;

@@ -118,6 +118,7 @@ impl<S: LogStore> Groups<S> {
         name: Option<String>,
         now: Now,
     ) -> Result<(), GroupsError> {
+        self.check_hosts(ticket.group)?;
         let log = LogId::group(ticket.group);
         if let Some(known) = self.groups.get_mut(&log) {
             // A repeat ends with the join in progress, so that its caller finds the group ready too.
@@ -128,6 +129,9 @@ impl<S: LogStore> Groups<S> {
             }
             let name = known.row.name.clone();
             return Err(GroupsError::KnownAlready { name });
+        }
+        if self.are_all_excluded(&ticket.hosts) {
+            return Err(GroupsError::HostsRemoved { name: None });
         }
         if self.leaf && ticket.owner != self.did && ticket.hosts.contains(&self.did) {
             return Err(GroupsError::LeafCannotHost);
@@ -174,6 +178,7 @@ impl<S: LogStore> Groups<S> {
         }
         let log = LogId::group(group);
         self.check_not_removed(log, now)?;
+        self.check_hosts(group)?;
         let numbering = self.logs.numbering(&log);
         let own = self.check(numbering)? == Numbering::Own;
         if !own {
@@ -304,7 +309,9 @@ impl<S: LogStore> Groups<S> {
         if !is_name(name) {
             return Err(GroupsError::BadName);
         }
-        if self.groups.values().any(|group| group.row.name == name) {
+        if let Some(namesake) = self.find(name) {
+            // The new group probably replaces this one, so leaving it is a better remedy than another name.
+            self.check_hosts(namesake)?;
             let name = name.to_owned();
             return Err(GroupsError::NameTaken { name });
         }

@@ -54,6 +54,22 @@ pub struct GroupStatus {
     /// A host that does not say whether it has had the posts that this node wrote and evicted. Until it does, their
     /// loss cannot be reported.
     pub audit_awaits: Option<Did>,
+    /// Whether every host was removed from this node's private overlay. Posts and joins then fail.
+    pub hosts_removed: bool,
+}
+
+impl GroupStatus {
+    /// Checks that the group still has a host in this node's private overlay.
+    ///
+    /// # Errors
+    /// [`GroupsError::HostsRemoved`]
+    pub fn check_hosts(&self) -> Result<(), GroupsError> {
+        if self.hosts_removed {
+            let name = Some(self.name.clone());
+            return Err(GroupsError::HostsRemoved { name });
+        }
+        Ok(())
+    }
 }
 
 /// The count of a member's unconfirmed posts within a range of its log.
@@ -111,6 +127,7 @@ impl<S: LogStore> Groups<S> {
             retention: known.retention,
             keeps_latest,
             excess,
+            hosts_removed: self.are_all_excluded(known.hosts()),
             former_members: known.histories.merged.removals().into_keys().collect(),
             audit_awaits: known
                 .audit
@@ -173,6 +190,25 @@ impl<S: LogStore> Groups<S> {
         if from == group.row.owner || all_fail && primary == Some(from) {
             self.set_removed(log, true);
         }
+    }
+
+    /// Checks that a group which this node has still has a host in its private overlay. Nothing is stored about that,
+    /// so a host's readmission revives the group.
+    ///
+    /// # Errors
+    /// [`GroupsError::HostsRemoved`]
+    pub fn check_hosts(&self, group: GroupId) -> Result<(), GroupsError> {
+        if let Some(known) = self.groups.get(&LogId::group(group))
+            && self.are_all_excluded(known.hosts())
+        {
+            let name = Some(known.row.name.clone());
+            return Err(GroupsError::HostsRemoved { name });
+        }
+        Ok(())
+    }
+
+    pub(super) fn are_all_excluded(&self, hosts: &[Did]) -> bool {
+        !hosts.is_empty() && hosts.iter().all(|host| self.excluded.contains(host))
     }
 
     /// Refuses a removed member's post. It also asks the hosts again, in case of a new invitation.

@@ -64,7 +64,7 @@ pub struct Group {
 /// # Groups
 impl Node {
     /// Creates a group that this node owns and hosts. `hosts` are additional hosts, which must
-    /// still join it.
+    /// still join it. Without one, the members' posts wait while this node is offline.
     ///
     /// # Cancel safety
     /// The group may be created anyway. Its name is then taken, and [`groups`](Self::groups) lists it.

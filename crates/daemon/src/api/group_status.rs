@@ -38,6 +38,9 @@ pub struct FullGroupReport {
     /// Whether this node takes no posts, because its disk is nearly full.
     #[serde(default)]
     pub no_room: bool,
+    /// Whether every host was removed from the private overlay, so that posts fail.
+    #[serde(default)]
+    pub hosts_removed: bool,
     /// The part of the log that this node fetches, unless that is all of it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fetch: Option<GroupFetchReport>,
@@ -92,6 +95,7 @@ impl FullGroupsReport {
             let status = by_name.get(&group.name)?;
             Some(FullGroupReport {
                 no_room: status.no_room,
+                hosts_removed: status.hosts_removed,
                 fetch: GroupFetchReport::of(status.fetch).filter(|_| !group.host),
                 group,
                 removed: status.removed,

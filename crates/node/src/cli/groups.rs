@@ -1,6 +1,7 @@
 //! The `group` commands: logs that several accounts write and read.
 
 mod cursor_file;
+pub(super) mod hosts;
 mod invite;
 mod join;
 mod log;
@@ -28,6 +29,10 @@ pub(super) use join::list_invitations;
 
 /// Runs a `group` command.
 pub(super) fn groups(home: &Home, asked: Groups, output: &Output) -> Result<Done, Failure> {
+    run(home, asked, output).map_err(|failure| hosts::explain_removal(failure, output))
+}
+
+fn run(home: &Home, asked: Groups, output: &Output) -> Result<Done, Failure> {
     match asked {
         Groups::Create { name, hosts } => {
             let asked = CreateGroupRequest { name, hosts };
@@ -43,6 +48,7 @@ pub(super) fn groups(home: &Home, asked: Groups, output: &Output) -> Result<Done
                     .append(how_to_use(&made.name, output));
                 text
             })?;
+            hosts::advise_second_host(home, &made, output);
         }
         Groups::List => {
             let report: overlane_node::api::FullGroupsReport = request::get(home, "/v1/groups")?;
@@ -91,6 +97,15 @@ pub(super) fn groups(home: &Home, asked: Groups, output: &Output) -> Result<Done
                 }
                 text
             })?;
+            for full in &report.groups {
+                if full.hosts_removed && !output.json {
+                    let name = &full.group.name;
+                    let remedy = hosts::how_to_leave(name, &output.overlane);
+                    notice(format_args!(
+                        "warning: every host of {name} was removed from the overlay; {remedy}"
+                    ));
+                }
+            }
             list_invitations(home, output);
         }
         Groups::Invite(args) => return invite::invite(home, args, output),
@@ -170,7 +185,11 @@ fn how_to_use(group: &str, output: &Output) -> Text {
 }
 
 pub(super) fn is_group(home: &Home, name: &str) -> bool {
-    listed(home).is_ok_and(|groups| find(groups, name).is_some())
+    look_up(home, name).is_some()
+}
+
+fn look_up(home: &Home, name: &str) -> Option<GroupReport> {
+    find(listed(home).ok()?, name)
 }
 
 /// Warns of a start that has yet to come, which is usually a local time without its offset.

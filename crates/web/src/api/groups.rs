@@ -96,7 +96,10 @@ impl WebNode {
                     .await?
                     .filter(|_| name.is_none())
                 {
-                    Some(view) => return Ok(values::group_reply(Reply::Group(Box::new(view)))),
+                    Some(view) => {
+                        node.check_group_hosts(view.group).await?;
+                        return Ok(values::group_reply(Reply::Group(Box::new(view))));
+                    }
                     None => node.find_group_ticket(&text, owner).await?,
                 },
             };

@@ -130,6 +130,7 @@ impl Node {
         }
         let lock = self.join_lock(ticket.group);
         let _turn = lock.lock().await;
+        self.check_group_hosts(ticket.group).await?;
         if let Some(known) = self.known_group(ticket.group).await? {
             return match name.is_none_or(|name| name == known.name) {
                 true => Ok(Reply::Group(Box::new(known))),
@@ -158,6 +159,11 @@ impl Node {
             },
         )
         .await
+    }
+
+    pub(crate) async fn check_group_hosts(&self, group: GroupId) -> Result {
+        self.query_groups(move |groups, _| groups.check_hosts(group))
+            .await
     }
 
     fn join_lock(&self, group: GroupId) -> Rc<Mutex<()>> {

@@ -80,6 +80,7 @@ pub(in crate::api) async fn join(
                 && let view = group.view().await?
                 && owner.is_none_or(|owner| owner == view.owner)
             {
+                group.status().await?.check_hosts()?;
                 return Ok(Json(report(&view)));
             }
             match daemon

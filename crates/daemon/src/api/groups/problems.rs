@@ -225,6 +225,13 @@ fn of_posting(view: &GroupView, status: &GroupStatus) -> Vec<GroupProblem> {
             is_failure: status.unsent > 0,
             ..problem(view, GroupProblemKind::Removed, &found)
         });
+    } else if let Err(error) = status.check_hosts() {
+        let found = with_unsent("every host was removed from the overlay");
+        problems.push(GroupProblem {
+            code: Some(error.code().to_owned()),
+            is_failure: status.unsent > 0,
+            ..problem(view, GroupProblemKind::HostsGone, &found)
+        });
     } else if let Some(code) = cause.filter(|_| is_cut_off) {
         let found = with_unsent(&format!("no host is available ({code})"));
         problems.push(GroupProblem {

@@ -5,6 +5,7 @@ use overlane_node::home::Home;
 
 use super::{Finding, Step};
 use crate::cli::explain::to_do;
+use crate::cli::groups::hosts;
 use crate::cli::output::Output;
 use crate::cli::{ask, shell_word};
 
@@ -40,6 +41,10 @@ fn step(problem: &GroupProblem, overlane: &str) -> Option<Step> {
         GroupProblemKind::Removed => (
             "it gets no new posts, and its own reach nobody",
             Some(format!("ask the owner for a new invitation, or `{overlane} group leave {name}`")),
+        ),
+        GroupProblemKind::HostsGone if problem.code.as_deref() == Some(hosts::REMOVED) => (
+            "no post arrives or leaves, and new posts fail",
+            Some(hosts::how_to_leave(&problem.name, overlane)),
         ),
         GroupProblemKind::HostsGone => (
             "no post arrives or leaves; unsent posts wait on this node for 31 days",

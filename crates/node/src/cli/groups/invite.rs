@@ -25,14 +25,16 @@ pub(super) fn invite(home: &Home, args: GroupInvite, output: &Output) -> Result<
         )),
         _ => failure,
     })?;
+    let group = super::look_up(home, &asked.group);
+    // Colleagues cannot join by the group's id.
+    let name = shell_word(group.as_ref().map_or(&asked.group, |group| &group.name));
     // Members join by name, so a person has no use for the ticket.
     if !(asked.all && output.is_terminal()) {
         output.answer(&report, |report| report.invitation.ticket.clone())?;
     }
     if asked.account.is_some() && output.is_terminal() && team::saved(home).is_some() {
-        let group = shell_word(&asked.group);
         notice(format_args!(
-            "a colleague can also join without the ticket: overlane group join {group}"
+            "a colleague can also join without the ticket: overlane group join {name}"
         ));
     }
     let (noun, remedy) = match asked.all {
@@ -51,15 +53,15 @@ pub(super) fn invite(home: &Home, args: GroupInvite, output: &Output) -> Result<
             report.already.len()
         ));
         if asked.all {
-            notice(format!(
-                "each joins with: overlane group join {}",
-                shell_word(&asked.group)
-            ));
+            notice(format!("each joins with: overlane group join {name}"));
         }
         for contact in &report.left_out {
             let line = format!("left out {}: {}", contact.account, contact.message);
             notice(names::in_message(&line));
         }
+    }
+    if let Some(group) = &group {
+        super::hosts::advise_second_host(home, group, output);
     }
     Ok(match report.left_out.is_empty() {
         true => Done::Yes,

@@ -1,9 +1,12 @@
 //! `group join`, and the groups that wait for it.
 
+use std::collections::BTreeSet;
+
 use overlane_core::Fault;
 use overlane_node::api::{GroupFetchReport, GroupReport, InvitedGroupsReport, counted, instant};
 use overlane_node::groups::Start;
 use overlane_node::home::Home;
+use overlane_node::peer::groups::NAME_MAX_BYTES;
 use serde_json::{Map, Value};
 
 use crate::cli::args::GroupJoin;
@@ -88,10 +91,18 @@ pub(in crate::cli) fn list_invitations(home: &Home, output: &Output) {
     else {
         return;
     };
+    let joined = super::listed(home)
+        .map(|report| report.groups)
+        .unwrap_or_default();
+    let mut taken = BTreeSet::from_iter(joined.into_iter().map(|group| group.name));
     for group in &groups {
         let owner = names::argument(&group.owner);
         let mut command = format!("{} group join", output.overlane);
-        if groups
+        let local = reserve_name(&group.name, &mut taken);
+        if local != group.name {
+            // The name alone would lead to the group that has it already.
+            command += &format!(" --owner {owner} --name={}", shell_word(&local));
+        } else if groups
             .iter()
             .any(|other| other.name == group.name && other != group)
         {
@@ -105,6 +116,22 @@ pub(in crate::cli) fn list_invitations(home: &Home, output: &Output) {
             "{owner} has invited you to {name}: {command} {name}"
         ));
     }
+}
+
+/// Returns `wanted`, with a number if it is taken, and adds the result to `taken`.
+fn reserve_name(wanted: &str, taken: &mut BTreeSet<String>) -> String {
+    let mut name = wanted.to_owned();
+    let mut number = 1_usize;
+    while !taken.insert(name.clone()) {
+        number += 1;
+        let suffix = format!("-{number}");
+        wanted.clone_into(&mut name);
+        while name.len() + suffix.len() > NAME_MAX_BYTES {
+            name.pop();
+        }
+        name += &suffix;
+    }
+    name
 }
 
 pub(super) fn part_in_words(fetch: GroupFetchReport) -> String {

@@ -84,9 +84,12 @@ pub(super) fn post(home: &Home, args: &Post, output: &Output) -> Result<Done, Fa
             (0, _) => "nothing posted".to_owned(),
             (1, Some(seq)) if totals.duplicates == 0 => format!("posted as number {seq}"),
             (_, Some(seq)) => format!("posted {posts}, up to number {seq}"),
-            (_, None) if output.is_terminal() => {
-                format!("posted {posts}; `group list` shows any that are still unsent")
-            }
+            (_, None) if output.is_terminal() => match super::hosts::awaited(home, &args.group) {
+                Some(hosts) => {
+                    format!("saved {posts}, still unsent; the node keeps trying to reach {hosts}")
+                }
+                None => format!("posted {posts}"),
+            },
             (_, None) => format!("posted {posts}; saved locally until a host confirms"),
         }
     })?;

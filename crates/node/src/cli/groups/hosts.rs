@@ -1,0 +1,97 @@
+//! Advice about a group's hosts: all were removed, the only one is no server, or none has taken a post.
+
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use overlane_node::api::{GroupReport, ServersReport, StatusReport};
+use overlane_node::home::Home;
+
+use crate::cli::depths::list;
+use crate::cli::explain::to_do;
+use crate::cli::output::{Failure, Output, names, notice};
+use crate::cli::{request, shell_word};
+
+pub(in crate::cli) const REMOVED: &str = "group/hosts_removed";
+
+/// How long a person at a terminal waits to learn that a host has a post.
+const CONFIRMED_WITHIN: Duration = Duration::from_secs(3);
+
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The remedy for a group whose hosts were all removed.
+pub(in crate::cli) fn how_to_leave(group: &str, overlane: &str) -> String {
+    let remedy = to_do(REMOVED, overlane).unwrap_or_default();
+    remedy.replace(" GROUP", &format!(" {}", shell_word(group)))
+}
+
+/// Puts the group's name into that remedy. The node's message quotes it, unless the node has not joined the group.
+pub(super) fn explain_removal(failure: Failure, output: &Output) -> Failure {
+    if failure.code() != REMOVED {
+        return failure;
+    }
+    let quoted = failure
+        .message()
+        .split_once('"')
+        .and_then(|(_, rest)| rest.rsplit_once('"'));
+    let remedy = match quoted {
+        Some((name, _)) => how_to_leave(name, &output.overlane),
+        None => "ask a member of the group for a newer ticket, or create a new group".to_owned(),
+    };
+    failure.with_remedy(remedy)
+}
+
+/// Suggests this node's server as a second host of a group that this node owns.
+pub(super) fn advise_second_host(home: &Home, group: &GroupReport, output: &Output) {
+    if output.json || group.hosts.len() > 1 {
+        return;
+    }
+    let Some(server) = server_of(home) else {
+        return;
+    };
+    // Following the advice must not let the server read a group that it is no member of.
+    let flag = if group.members.contains(&server) {
+        "--host"
+    } else {
+        "--host-only"
+    };
+    let name = shell_word(&group.name);
+    let server = names::argument(&server);
+    notice(format_args!(
+        "note: this node is the only host of {name}, so all posts wait while it is off; to add a host that stays on, \
+         run `{} group invite {name} {server} {flag}`, and let {server} join the group",
+        output.overlane
+    ));
+}
+
+/// The DID of the server that this node dials, or a placeholder for it. `None` if this node is a server itself.
+fn server_of(home: &Home) -> Option<String> {
+    let status: StatusReport = request::get(home, "/v1/status").ok()?;
+    let servers: ServersReport = request::get(home, "/v1/servers").ok()?;
+    // A test by a peer on the same LAN or machine also passes for a laptop.
+    let is_spare = servers.reachability == "reachable" && !servers.stated_urls.is_empty();
+    if status.peers.is_empty() || is_spare {
+        return None;
+    }
+    let server = status.peers.into_iter().find_map(|peer| peer.did);
+    Some(server.unwrap_or_else(|| "SERVER".to_owned()))
+}
+
+/// Waits briefly until a host has all of this node's posts. Otherwise it returns the hosts' names.
+pub(super) fn awaited(home: &Home, group: &str) -> Option<String> {
+    let began = Instant::now();
+    loop {
+        let Some(group) = super::look_up(home, group) else {
+            return Some("a host".to_owned());
+        };
+        if group.waiting == 0 {
+            return None;
+        }
+        if began.elapsed() >= CONFIRMED_WITHIN {
+            return Some(list(
+                group.hosts.iter().map(|host| names::label(host)),
+                " or ",
+            ));
+        }
+        sleep(POLL_INTERVAL);
+    }
+}
