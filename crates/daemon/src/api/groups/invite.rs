@@ -21,7 +21,7 @@ use crate::api::state::{Daemon, Shared};
 /// The accounts that are asked for their public keys at once.
 const KEY_LOOKUPS_MAX: usize = 32;
 
-/// A request to add accounts to a group. It has one of `account`, `tag` and `all`.
+/// A request to add accounts to a group. It has one of `account`, `accounts`, `tag` and `all`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
@@ -31,6 +31,9 @@ pub struct GroupInvitationRequest {
     /// One account: a contact's name, a DID or a `did:key:z…`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub account: Option<String>,
+    /// Several accounts, each given like `account`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub accounts: Vec<String>,
     /// Invites every contact that has this tag now.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tag: Option<String>,
@@ -52,7 +55,7 @@ pub struct GroupInvitationRequest {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct GroupInvitationReport {
-    /// The ticket, which serves all the accounts. With a tag, `account` is `tag:TAG`; with `all`, it is `all`.
+    /// The ticket, which serves all the accounts. With a tag, `account` is `tag:TAG`; with `all` or `accounts`, it is that word.
     #[serde(flatten)]
     pub invitation: InvitedReport,
     /// The accounts that got a new role.
@@ -166,6 +169,16 @@ async fn accounts_of(
     asked: &GroupInvitationRequest,
 ) -> Result<(String, Vec<Did>), ApiError> {
     match (&asked.account, &asked.tag) {
+        (None, None) if !asked.all && !asked.accounts.is_empty() => {
+            let mut dids = std::collections::BTreeSet::new();
+            for account in &asked.accounts {
+                dids.insert(invitee(daemon, account).await?);
+            }
+            Ok(("accounts".to_owned(), Vec::from_iter(dids)))
+        }
+        _ if !asked.accounts.is_empty() => Err(bad_request(
+            "give only one of account, accounts, tag and all",
+        )),
         (None, None) if asked.all => {
             daemon.node.members().ready().await;
             let audience = daemon.node.members().everyone()?;
@@ -173,12 +186,8 @@ async fn accounts_of(
         }
         _ if asked.all => Err(bad_request("give only one of account, tag and all")),
         (Some(account), None) => {
-            let did = daemon.destination(account).await?;
-            let contacts = daemon.node.contacts().list();
-            match contacts.get(did).is_some_and(|contact| contact.blocked) {
-                true => Err(ContactError::Blocked { did }.into()),
-                false => Ok((did.to_string(), vec![did])),
-            }
+            let did = invitee(daemon, account).await?;
+            Ok((did.to_string(), vec![did]))
         }
         (None, Some(tag)) => {
             let audience = daemon.node.members().with_tag(tag)?;
@@ -191,6 +200,15 @@ async fn accounts_of(
         }
         _ => Err(bad_request("give either account or tag")),
     }
+}
+
+async fn invitee(daemon: &Daemon, account: &str) -> Result<Did, ApiError> {
+    let did = daemon.destination(account).await?;
+    let contacts = daemon.node.contacts().list();
+    if contacts.get(did).is_some_and(|contact| contact.blocked) {
+        return Err(ContactError::Blocked { did }.into());
+    }
+    Ok(did)
 }
 
 /// The public key that the group's keys are sealed to.

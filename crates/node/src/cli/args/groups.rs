@@ -26,10 +26,10 @@ pub(in crate::cli) enum Groups {
     /// Add members to a group that you own, and print a ticket for them
     ///
     /// The ticket is not a secret: only accounts that you added can join. Without --history, a new
-    /// member can read only the posts made since the last removal. With --tag or --all, the exit code is 1 if an
-    /// account was left out.
+    /// member can read only the posts made since the last removal. With several accounts, --tag or --all, the exit code
+    /// is 1 if an account was left out.
     #[command(
-        after_help = "Example: overlane group invite team did:key:z6MkpTHR8VNsBxYAAWHut2Geadd9jSwuBV8xRoAnwWsdvktH\n         overlane group invite team --tag sensor --history\n         overlane group invite team --all"
+        after_help = "Example: overlane group invite team did:key:z6MkpTHR8VNsBxYAAWHut2Geadd9jSwuBV8xRoAnwWsdvktH\n         overlane group invite team ben cy\n         overlane group invite team --tag sensor --history\n         overlane group invite team --all"
     )]
     Invite(GroupInvite),
     /// Print a group's ticket again
@@ -154,9 +154,9 @@ pub(in crate::cli) enum Groups {
 pub(in crate::cli) struct GroupInvite {
     /// The group's local name or ID
     pub(in crate::cli) group: String,
-    /// The account: a contact name, or any identifier from `overlane id`
+    /// One or more accounts: contact names, or any identifiers from `overlane id`
     #[arg(required_unless_present_any = ["tag", "all"])]
-    pub(in crate::cli) account: Option<String>,
+    pub(in crate::cli) account: Vec<String>,
     /// Invite every contact that has this tag now; one ticket serves them all
     #[arg(long, conflicts_with = "account")]
     pub(in crate::cli) tag: Option<String>,

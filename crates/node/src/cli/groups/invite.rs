@@ -9,9 +9,20 @@ use crate::cli::{name_doubts, request, shell_word, team};
 
 /// Prints only the ticket on standard output, so that scripts can capture it.
 pub(super) fn invite(home: &Home, args: GroupInvite, output: &Output) -> Result<Done, Failure> {
-    name_doubts::warn(args.account.as_deref(), args.tag.as_deref(), output);
+    if args.account.is_empty() {
+        name_doubts::warn(None, args.tag.as_deref(), output);
+    }
+    for account in &args.account {
+        name_doubts::warn(Some(account), None, output);
+    }
+    let is_by_name = !args.account.is_empty();
     let mut asked = GroupInvitationRequest::default();
-    (asked.group, asked.account, asked.tag) = (args.group, args.account, args.tag);
+    match args.account.as_slice() {
+        [account] => asked.account = Some(account.clone()),
+        accounts => asked.accounts = accounts.to_vec(),
+    }
+    asked.group = args.group;
+    asked.tag = args.tag;
     asked.member = Some(!args.host_only);
     asked.host = args.host || args.host_only;
     asked.history = args.history;
@@ -32,16 +43,16 @@ pub(super) fn invite(home: &Home, args: GroupInvite, output: &Output) -> Result<
     if !(asked.all && output.is_terminal()) {
         output.answer(&report, |report| report.invitation.ticket.clone())?;
     }
-    if asked.account.is_some() && output.is_terminal() && team::saved(home).is_some() {
+    if is_by_name && output.is_terminal() && team::saved(home).is_some() {
         notice(format_args!(
             "a colleague can also join without the ticket: overlane group join {name}"
         ));
     }
-    let (noun, remedy) = match asked.all {
+    let (noun, remedy) = match asked.tag.is_none() {
         true => ("member", "remove it again"),
         false => ("contact", "remove and untag it"),
     };
-    for account in report.readmitted.iter().filter(|_| asked.account.is_none()) {
+    for account in report.readmitted.iter().filter(|_| !is_by_name) {
         notice(names::in_message(&format!(
             "warning: readmitted {account}, which had been removed or had left; to keep it out, {remedy}"
         )));
