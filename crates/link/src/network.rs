@@ -13,8 +13,12 @@ use super::stun::{StunMode, StunPeers};
 use crate::driver::lock;
 use crate::sdp::Reach;
 
+mod ranking;
 pub(crate) mod resolver;
 pub(crate) mod scope;
+
+pub use ranking::AddressKind;
+use ranking::Assigned;
 
 /// The most hosts that a node advertises.
 pub const ADVERTISED_MAX: usize = 4;
@@ -217,11 +221,36 @@ impl Network {
 /// The usable addresses of all interfaces but loopback: those of the default routes first, then
 /// IPv4 before IPv6. Sends nothing.
 pub fn local_addresses() -> Vec<IpAddr> {
-    let defaults = DEFAULT_ROUTE_KEYS.into_iter().filter_map(route_source);
-    let defaults: Vec<_> = defaults.filter(|ip| is_routable(*ip)).collect();
+    let defaults = default_sources();
     let mut others = interface_addresses();
     others.retain(|ip| !defaults.contains(ip));
     [defaults, others].concat()
+}
+
+fn default_sources() -> Vec<IpAddr> {
+    let sources = DEFAULT_ROUTE_KEYS.into_iter().filter_map(route_source);
+    sources.filter(|ip| is_routable(*ip)).collect()
+}
+
+/// The addresses of a socket that listens on a wildcard, with the best for a ticket first. It is empty for any other
+/// `listener`. Sends nothing.
+pub fn wildcard_addresses(listener: IpAddr) -> Vec<(IpAddr, AddressKind)> {
+    if !listener.is_unspecified() {
+        return Vec::new();
+    }
+    let defaults = default_sources();
+    let mut assigned = assigned_addresses();
+    // A sandbox may forbid the list of interfaces, and still reveal the routes.
+    for &ip in &defaults {
+        if assigned.iter().all(|address| address.ip != ip) {
+            assigned.push(Assigned {
+                ip,
+                interface: String::new(),
+            });
+        }
+    }
+    assigned.retain(|address| address.ip.is_ipv4() || listener.is_ipv6());
+    ranking::rank(&assigned, &defaults, &ranking::temporary_addresses())
 }
 
 /// The address at which others best reach a socket that listens on `listener`.
@@ -229,23 +258,41 @@ pub fn primary_address(listener: IpAddr) -> IpAddr {
     if !listener.is_unspecified() {
         return listener;
     }
-    let mut addresses = local_addresses().into_iter();
-    let served = addresses.find(|ip| ip.is_ipv4() || listener.is_ipv6());
-    served.unwrap_or(Ipv4Addr::LOCALHOST.into())
+    wildcard_addresses(listener)
+        .first()
+        .map_or(Ipv4Addr::LOCALHOST.into(), |(ip, _)| *ip)
 }
 
 fn interface_addresses() -> Vec<IpAddr> {
+    assigned_addresses()
+        .iter()
+        .map(|address| address.ip)
+        .collect()
+}
+
+fn assigned_addresses() -> Vec<Assigned> {
     let interfaces = netwatcher::list_interfaces()
         .inspect_err(|error| tracing::debug!(%error, "cannot list network interfaces"))
         .unwrap_or_default();
     let mut addresses: Vec<_> = interfaces
         .values()
-        .flat_map(|interface| interface.ips.iter().map(|it| (interface.index, it.ip)))
+        .flat_map(|interface| {
+            interface
+                .ips
+                .iter()
+                .map(move |record| (interface, record.ip))
+        })
         .filter(|(_, ip)| is_routable(*ip) && is_assigned(*ip))
         .collect();
     // Physical interfaces usually have lower indexes than bridges and tunnels.
-    addresses.sort_by_key(|&(index, ip)| (ip.is_ipv6(), index, ip));
-    addresses.into_iter().map(|(_, ip)| ip).collect()
+    addresses.sort_by_key(|&(interface, ip)| (ip.is_ipv6(), interface.index, ip));
+    addresses
+        .into_iter()
+        .map(|(interface, ip)| Assigned {
+            ip,
+            interface: interface.name.clone(),
+        })
+        .collect()
 }
 
 /// IPv6 link-local addresses need a zone, which a candidate cannot carry.

@@ -3,7 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 
 use overlane_core::ring::TICKET_URLS_MAX;
-use overlane_link::network::{Host, local_addresses};
+use overlane_link::network::{Host, wildcard_addresses};
 use overlane_link::{LinkId, WebConfig};
 
 use crate::{Node, NodeBuilder};
@@ -48,9 +48,12 @@ impl Node {
         else {
             return Vec::from_iter(url);
         };
-        let wildcard = self.interfaces().listener().filter(IpAddr::is_unspecified);
-        let mut others = local_addresses();
-        others.retain(|ip| wildcard.is_some_and(|it| it.is_ipv6() || ip.is_ipv4()));
+        let ranked = self
+            .interfaces()
+            .listener()
+            .into_iter()
+            .flat_map(wildcard_addresses);
+        let others = Vec::from_iter(ranked.map(|(ip, _)| ip));
         ticket_urls(&self.interfaces().advertised(), primary, &others)
     }
 

@@ -213,4 +213,4 @@ pub use types::{
     SendOutcome, SendReceipt, SendRequest, SendingReport, SlotReport, StatusReport, StoreReport,
     StreamsReport, TakeRequest, TakenMessage, UploadLine, UploadRequest, WayReport,
 };
-pub use urls::UrlsReport;
+pub use urls::{ListenAddressReport, UrlsReport};

@@ -1,6 +1,11 @@
 //! The URLs at which other nodes can dial this one.
 
+use std::net::SocketAddr;
+
 use axum::extract::State;
+use overlane_link::http::NodeUrl;
+use overlane_link::network::wildcard_addresses;
+use overlane_runtime::Node;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -16,6 +21,19 @@ pub struct UrlsReport {
     pub urls: Vec<String>,
     /// The name that the node's tickets give it.
     pub name: Option<String>,
+    /// If the node listens on every interface: all of its addresses, the best first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub addresses: Vec<ListenAddressReport>,
+}
+
+/// One address at which the node listens.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct ListenAddressReport {
+    /// Its URL.
+    pub url: String,
+    /// `lasting`, `temporary`, or `bridge` for one that only this machine's containers reach.
+    pub kind: String,
 }
 
 /// Lists the URLs at which other nodes can dial this one.
@@ -24,5 +42,20 @@ pub struct UrlsReport {
 pub(super) async fn urls(State(daemon): Shared) -> Json<UrlsReport> {
     let urls = daemon.node.urls();
     let name = daemon.node.contacts().list().name_for_tickets();
-    Json(UrlsReport { urls, name })
+    let addresses = addresses(&daemon.node).unwrap_or_default();
+    Json(UrlsReport {
+        urls,
+        name,
+        addresses,
+    })
+}
+
+fn addresses(node: &Node) -> Option<Vec<ListenAddressReport>> {
+    let port = NodeUrl::parse(node.url()?).ok()?.port();
+    let ranked = wildcard_addresses(node.interfaces().listener()?);
+    let reports = ranked.into_iter().map(|(ip, kind)| ListenAddressReport {
+        url: format!("http://{}", SocketAddr::new(ip, port)),
+        kind: kind.name().to_owned(),
+    });
+    Some(reports.collect())
 }

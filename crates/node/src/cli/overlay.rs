@@ -1,11 +1,13 @@
 //! `invite`, `peer ping`, `route`: tickets, and reaching other nodes.
 
+use std::io::{IsTerminal, stderr};
+
 use axum::http::Method;
 use overlane_core::Fault;
 use overlane_core::ring::Ticket;
 use overlane_node::api::{
-    Client, DestinationRequest, FullStatusReport, InviteReport, InviteRequest, PeerReport,
-    PingReport, RouteReport, UrlsReport, counted, instant,
+    Client, DestinationRequest, FullStatusReport, InviteReport, InviteRequest, ListenAddressReport,
+    PeerReport, PingReport, RouteReport, UrlsReport, counted, instant,
 };
 use overlane_node::contacts::{named_ticket, valid_name};
 use overlane_node::home::Home;
@@ -65,6 +67,10 @@ pub(super) fn invite(home: &Home, asked: &Invite, output: &Output) -> Result<Don
     // An older daemon lacks the route, and has one URL.
     let listed = ask(async { Ok(client.get::<UrlsReport>("/v1/urls").await) })?;
     let own_name = listed.as_ref().ok().and_then(|it| it.name.clone());
+    let addresses = listed
+        .as_ref()
+        .map(|report| report.addresses.clone())
+        .unwrap_or_default();
     let urls: Vec<String> = if given.is_empty() {
         listed.map_or_else(|_| Vec::from_iter(report.url), |it| it.urls)
     } else {
@@ -105,6 +111,9 @@ pub(super) fn invite(home: &Home, asked: &Invite, output: &Output) -> Result<Don
     output.answer(&invited, |invited| invited.ticket.clone())?;
     // A program gets the URLs, and often connects nodes on one machine.
     if !output.json {
+        if stderr().is_terminal() {
+            show_addresses(&invited.urls, &addresses, given.is_empty());
+        }
         warn_of_urls(&invited, &report.peers, &output.overlane);
     }
     if let Some(Terms {
@@ -122,6 +131,27 @@ pub(super) fn invite(home: &Home, asked: &Invite, output: &Output) -> Result<Don
         notice("next, on the newcomer's machine: overlane start TICKET");
     }
     Ok(Done::Yes)
+}
+
+/// Lists the ticket's URLs and, if the node has chosen them, the addresses that it left out.
+fn show_addresses(urls: &[String], addresses: &[ListenAddressReport], is_automatic: bool) {
+    let show = |url: &String| {
+        let address = addresses.iter().find(|address| address.url == *url);
+        let remark = match address.map(|address| address.kind.as_str()) {
+            Some("temporary") => " (temporary)",
+            Some("bridge") => " (container bridge)",
+            _ => "",
+        };
+        notice(format_args!("  {url}{remark}"));
+    };
+    notice("the ticket names:");
+    urls.iter().for_each(show);
+    let all = addresses.iter().map(|address| &address.url);
+    let left_out = Vec::from_iter(all.filter(|url| !urls.contains(url)));
+    if is_automatic && !left_out.is_empty() {
+        notice("left out; choose others with --url:");
+        left_out.into_iter().for_each(show);
+    }
 }
 
 /// Warns of a ticket with which no other machine can reach this node.
