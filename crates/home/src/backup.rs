@@ -49,6 +49,7 @@ const COPIED: &[&str] = &[
     crate::compatibility::MARKER,
     // Before the contacts, which have an invitation's guests once the membership drops it.
     "membership",
+    "membership.founded",
     "contacts.json",
     "replay",
     "references",

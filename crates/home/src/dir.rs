@@ -182,8 +182,13 @@ impl HomeDir {
 
     #[doc(hidden)]
     pub fn read_membership(&self) -> Result<Option<Membership>, MembershipError> {
-        let path = self.membership_path();
-        let cause = match std::fs::read(&path).map(|bytes| Membership::from_bytes(&bytes)) {
+        Self::read_membership_at(&self.membership_path())
+    }
+
+    /// As [`read_membership`](Self::read_membership), for another file of that format.
+    #[doc(hidden)]
+    pub fn read_membership_at(path: &Path) -> Result<Option<Membership>, MembershipError> {
+        let cause = match std::fs::read(path).map(|bytes| Membership::from_bytes(&bytes)) {
             Ok(Err(MembershipError::Unreadable(cause))) => cause,
             Ok(read) => return read.map(Some),
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),

@@ -13,7 +13,7 @@ pub const ENTRIES: &[Entry] = &[
     entry(
         "overlay/already_joined",
         "The node belongs to a different private overlay from the one in the invitation or `overlay.owner`. A node is in one overlay at a time.",
-        "use another home with --home, or stop the node and run `{overlane} member leave`",
+        "use another home with --home, or run `{overlane} stop`, `{overlane} member leave` and this command again; an owner with members cannot leave",
     ),
     entry(
         "overlay/already_owner",
@@ -57,7 +57,7 @@ pub const ENTRIES: &[Entry] = &[
     ),
     entry(
         "overlay/is_owner",
-        "An overlay cannot exist without its owner.",
+        "An overlay cannot exist without its owner. The owner can leave only when it has removed every other member, and has confirmed any restore.",
         "to run an open node as well, create another home with `overlane --home DIR init`",
     ),
     entry(

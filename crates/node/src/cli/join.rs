@@ -15,7 +15,7 @@ use serde_json::json;
 use super::config::config;
 use super::dials::{await_peers, code_in, has_failed, is_linked, remedy};
 use super::output::{Done, Failure, Output, Text, names, notice};
-use super::{ask, only_if_running, peers, team};
+use super::{ask, members, only_if_running, peers, team};
 
 #[derive(Serialize)]
 pub(super) struct Joined {
@@ -89,7 +89,8 @@ impl Joined {
         let was_member =
             ticket.invitation.is_some() && saved.is_some_and(|saved| saved.is_admitted());
         let answer = match &ticket.invitation {
-            Some(invitation) => accept(home, invitation)?,
+            Some(invitation) => accept(home, invitation)
+                .map_err(|failure| members::explain_refused_join(failure, home, output))?,
             None => peers::change(home, Method::POST, &PeerRequest { url: url.clone() })?,
         };
         let running = answer.is_some();

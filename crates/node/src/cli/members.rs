@@ -130,22 +130,72 @@ pub(super) fn member(home: &Home, command: &Member, output: &Output) -> Result<D
                 )
             })?;
         }
-        Member::Leave => {
-            let owner = home.leave_overlay()?.to_string();
-            output.answer(&json!({"left": owner}), |_| {
-                let overlane = &output.overlane;
-                Text::from_iter([
-                    format!(
-                        "left the private overlay of {owner}; anyone can link to this node now"
-                    ),
-                    format!(
-                        "its members refuse this node; stop dialling them: {overlane} peer drop URL"
-                    ),
-                ])
-            })?;
-        }
+        Member::Leave => leave(home, output)?,
     }
     Ok(Done::Yes)
+}
+
+fn leave(home: &Home, output: &Output) -> Result<(), Failure> {
+    let overlane = &output.overlane;
+    let own = home.account_key()?.0.did();
+    let owner = home
+        .leave_overlay()
+        .map_err(Failure::from)
+        .map_err(|failure| match failure.code() {
+            "overlay/is_owner" => failure.with_remedy(owners_way_out(home, overlane)),
+            _ => failure,
+        })?;
+    output.answer(&json!({"left": owner.to_string()}), |_| {
+        if owner == own {
+            return Text::new(
+                "ended this node's own overlay and its tickets; anyone can link to this node now",
+            );
+        }
+        Text::from_iter([
+            format!("left the private overlay of {owner}; anyone can link to this node now"),
+            format!("its members refuse this node; stop dialling them: {overlane} peer drop URL"),
+        ])
+    })
+}
+
+/// The node refuses a ticket of another overlay in the same words, whether it is a member or the owner.
+pub(super) fn explain_refused_join(failure: Failure, home: &Home, output: &Output) -> Failure {
+    const CODE: &str = "overlay/already_joined";
+    if failure.code() != CODE || !report(home).is_ok_and(|report| report.role == "owner") {
+        return failure;
+    }
+    let message = "this node owns a private overlay, and can be in only one";
+    Failure::new(CODE, Fault::Usage, message).with_remedy(owners_way_out(home, &output.overlane))
+}
+
+/// What an owner can do to be in another overlay, or in none.
+fn owners_way_out(home: &Home, overlane: &str) -> String {
+    const OTHER_HOME: &str = "use another home with --home";
+    let members = report(home)
+        .map(|report| report.members)
+        .unwrap_or_default();
+    let count = members
+        .iter()
+        .filter(|member| member.state == "member")
+        .count();
+    if count > 0 {
+        let members = counted(count, "other member");
+        format!(
+            "{OTHER_HOME}, because the overlay has {members}; its owner can leave only after removing them all"
+        )
+    } else if !home.membership_path().exists() {
+        format!(
+            "{OTHER_HOME}, or first run `{overlane} start`, so that the node learns of its members"
+        )
+    } else if home.restore_review().is_some() {
+        format!(
+            "{OTHER_HOME}; if nobody has joined since the backup, run `{overlane} restore --confirm` and this command again"
+        )
+    } else {
+        format!(
+            "it has no other member, so run `{overlane} stop`, `{overlane} member leave` and this command again"
+        )
+    }
 }
 
 /// The node's view of its overlay, from the daemon or else from the home.

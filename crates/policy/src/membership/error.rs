@@ -73,7 +73,9 @@ pub enum MembershipError {
     #[error("only the overlay's owner, {0}, and its administrators can invite and remove members")]
     NotOwner(Did),
     /// The owner was to be removed, or to leave.
-    #[error("the owner cannot leave its own overlay or be removed from it")]
+    #[error(
+        "the owner cannot be removed from its overlay, and cannot leave while it may have other members"
+    )]
     IsOwner,
     /// The account to remove is not a member.
     #[error("{0} is not a member of this overlay")]

@@ -8,8 +8,8 @@
 use std::path::{Path, PathBuf};
 
 use overlane_core::Did;
-use overlane_home::files;
 use overlane_home::internal::{save_locally, write_value};
+use overlane_home::{HomeDir, files};
 use zeroize::Zeroizing;
 
 use super::{Home, HomeError, Settings, Sources};
@@ -17,7 +17,7 @@ use crate::NodeError;
 use crate::contacts::{ContactList, save_guests};
 use crate::membership::{
     Invitation, MemberStatus, Membership, MembershipError, MembershipStore, RecoveryKey, at_start,
-    new_recovery_key, saved_members,
+    new_recovery_key, or_founded, saved_members,
 };
 use crate::runtime::Clock;
 
@@ -46,8 +46,10 @@ impl Home {
         let own = self.account_key()?.0.did();
         let home = self.lock_for_editing()?;
         let node = (settings.config.network, own);
-        if let Some(membership) = at_start(self.read_membership()?, Some(own), node)? {
-            MembershipFile::of(&home).save(&membership)?;
+        let mut file = MembershipFile::of(&home);
+        let saved = or_founded(self.read_membership()?, &file)?;
+        if let Some(membership) = at_start(saved, Some(own), node)? {
+            file.save(&membership)?;
         }
         Ok(())
     }
@@ -83,10 +85,10 @@ impl Home {
     }
 
     /// Makes a member's home an open one again, and returns the former overlay's owner. The node
-    /// must be stopped.
+    /// must be stopped. The owner can leave once it is the only member, which ends its invitations.
     ///
     /// # Errors
-    /// The home is in use, is open already, or is the owner's.
+    /// The home is in use, is open already, or owns an overlay that may have other members.
     pub fn leave_overlay(&self) -> Result<Did, NodeError> {
         let own = self.account_key()?.0.did();
         let home = self.lock_for_editing()?;
@@ -97,7 +99,7 @@ impl Home {
             (Err(error), None) => return Err(error.into()),
         };
         if owner == own {
-            return Err(MembershipError::IsOwner.into());
+            self.give_up_ownership()?;
         }
         save_guests(&home)?;
         crate::contacts::release_owner_name(&home, owner)?;
@@ -105,6 +107,31 @@ impl Home {
         home.save_file(&self.membership_path(), None)?;
         write_value(&self.config_path(), Some("overlay"), "owner", None)?;
         Ok(owner)
+    }
+
+    /// Checks that the owner is alone, and keeps its record of removals.
+    fn give_up_ownership(&self) -> Result<(), NodeError> {
+        // An owner that has lost the file, or was restored, may have members that it does not know of.
+        let mut saved = self.read_membership()?.ok_or(MembershipError::IsOwner)?;
+        let is_other_member = |account| account != saved.account() && saved.check(account).is_ok();
+        let has_members = saved
+            .roster()
+            .entries()
+            .any(|(account, _)| is_other_member(account));
+        if has_members || self.restore_review().is_some() {
+            return Err(MembershipError::IsOwner.into());
+        }
+        // An overlay is identified by its founder. If this account founds one again, the passes of the members
+        // that it has removed are therefore valid there, and only this roster keeps them out.
+        if saved.overlay().owner == saved.account() && saved.roster().entries().next().is_some() {
+            saved.close_invitations();
+            save_locally(&self.founded_path(), Some(&saved.to_bytes()))?;
+        }
+        Ok(())
+    }
+
+    fn founded_path(&self) -> PathBuf {
+        self.dir().join("membership.founded")
     }
 
     /// Generates a recovery key, and durably writes it to a new file that only its owner can read.
@@ -200,6 +227,10 @@ impl MembershipStore for MembershipFile {
         self.home.write_membership(membership).map_err(not_saved)?;
         self.home.mark_if_confined(membership);
         Ok(())
+    }
+
+    fn load_founded(&self) -> Result<Option<Membership>, MembershipError> {
+        HomeDir::read_membership_at(&self.home.founded_path())
     }
 
     fn is_confined(&self) -> bool {

@@ -68,6 +68,15 @@ pub trait MembershipStore: Send + 'static {
     /// [`MembershipError::NotSaved`]
     fn save(&mut self, membership: &Membership) -> Result<(), MembershipError>;
 
+    /// The last state of the overlay that this account has founded and left, if the store keeps it.
+    ///
+    /// # Errors
+    /// [`MembershipError::Unreadable`]
+    #[doc(hidden)]
+    fn load_founded(&self) -> Result<Option<Membership>, MembershipError> {
+        Ok(None)
+    }
+
     /// Whether the store knows that the node is [confined](Membership::is_confined), even if it has
     /// lost the membership.
     fn is_confined(&self) -> bool {
@@ -327,6 +336,17 @@ impl Members {
             revoked => Ok(revoked?),
         }
     }
+}
+
+/// What a node that is to own an overlay continues from: its present overlay, or else the one that it once founded.
+pub(crate) fn or_founded(
+    saved: Option<Membership>,
+    store: &dyn MembershipStore,
+) -> Result<Option<Membership>, MembershipError> {
+    if saved.as_ref().is_some_and(Membership::is_admitted) {
+        return Ok(saved);
+    }
+    Ok(store.load_founded()?.or(saved))
 }
 
 /// The membership that a node starts with, given what it saved and the configured owner.

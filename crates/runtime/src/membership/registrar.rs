@@ -131,7 +131,11 @@ impl Registrar {
             .store(settings.publishes_names, Ordering::SeqCst);
         let load = move |shared: &Shared, disk: &mut Disk| {
             let saved = disk.store.as_mut().map_or(Ok(None), |it| it.load())?;
-            if let Some(mut membership) = at_start(saved.clone(), owner, node)? {
+            let known = match disk.store.as_deref() {
+                Some(store) if owner == Some(node.1) => super::or_founded(saved.clone(), store)?,
+                _ => saved.clone(),
+            };
+            if let Some(mut membership) = at_start(known, owner, node)? {
                 if disk.store.as_ref().is_some_and(|store| store.is_confined()) {
                     membership.confine();
                 }

@@ -147,6 +147,7 @@ pub(in crate::cli) enum Member {
     /// Leave the private overlay and make this node an open one again
     ///
     /// The node must be stopped. Its account stays on the owner's list until the owner removes it.
+    /// The owner itself can leave once it has no other members.
     #[command(after_help = "Example: overlane member leave")]
     Leave,
 }
