@@ -96,7 +96,7 @@ pub const ENTRIES: &[Entry] = &[
     entry(
         "contact/name_in_use",
         "A member of the team has this name, or one that looks like it.",
-        "choose another name, or first free it with `{overlane} member rename` or `member remove`",
+        "a member that has joined needs no new ticket; for another node, choose another name, or first free it with `{overlane} member rename` or `member remove`",
     ),
     entry(
         "contact/name_moved",

@@ -196,6 +196,9 @@ pub struct InvitationReport {
     /// Whether they accept messages only from the owner and the administrators.
     #[serde(default)]
     pub confined: bool,
+    /// The name that it gives the first of them, until one has joined.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
     /// The tags that it gives them.
     #[serde(default)]
     pub tags: Vec<String>,
@@ -316,8 +319,10 @@ impl OverlayReport {
         self.owner_status = members.next().filter(|_| self.role != "owner");
         self.members = members.collect();
         for invitation in &mut self.invitations {
-            let tags = invitation.id.parse().map(|id| contacts.invitation_tags(id));
-            invitation.tags = tags.unwrap_or_default();
+            if let Ok(id) = invitation.id.parse() {
+                invitation.tags = contacts.invitation_tags(id);
+                invitation.name = contacts.invitation_name(id).map(str::to_owned);
+            }
         }
         self
     }
@@ -370,6 +375,7 @@ impl InvitationReport {
             uses: invitation.uses,
             shared: invitation.is_shared,
             confined: invitation.is_confining,
+            name: None,
             tags: Vec::new(),
             admitted: invitation
                 .admitted

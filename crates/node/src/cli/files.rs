@@ -1,12 +1,12 @@
 //! Files named on the command line, where `-` means standard input or output.
 
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, Read, Write};
+use std::io::{self, BufRead, BufReader, IsTerminal, Read, Write};
 use std::path::Path;
 
 use overlane_core::Fault;
 
-use super::output::Failure;
+use super::output::{Failure, notice};
 
 pub(super) const STANDARD: &str = "-";
 
@@ -16,6 +16,12 @@ pub(super) fn is_standard(path: &Path) -> bool {
 
 pub(super) fn open(path: &Path) -> Result<Box<dyn BufRead + Send>, Failure> {
     if is_standard(path) {
+        if io::stdin().is_terminal() {
+            let end = if cfg!(windows) { "Ctrl-Z" } else { "Ctrl-D" };
+            notice(format_args!(
+                "type the text, then press {end} on a new line; Ctrl-C cancels"
+            ));
+        }
         return Ok(Box::new(BufReader::new(io::stdin())));
     }
     let file = File::open(path).map_err(|cause| unreadable(path, &cause))?;

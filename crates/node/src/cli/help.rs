@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 
-use clap::error::ErrorKind;
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Command, CommandFactory};
 
 use super::args::Cli;
@@ -80,6 +80,36 @@ pub(super) fn requested(typed: &[OsString]) -> Option<clap::Error> {
         ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand if !has("--all") => Some(error),
         _ => None,
     }
+}
+
+/// For an unknown command, suggests the commands with that meaning instead of one with a similar spelling.
+pub(super) fn suggest(mut error: clap::Error, typed: &[OsString]) -> clap::Error {
+    if error.kind() == ErrorKind::InvalidSubcommand
+        && let Ok(parsed) = Cli::command()
+            .allow_external_subcommands(true)
+            .try_get_matches_from(typed)
+        && let Some(tip) = parsed.subcommand_name().and_then(tip_for)
+    {
+        error.remove(ContextKind::SuggestedSubcommand);
+        error.insert(
+            ContextKind::Suggested,
+            ContextValue::StyledStrs(vec![tip.into()]),
+        );
+    }
+    error
+}
+
+fn tip_for(word: &str) -> Option<String> {
+    if matches!(word, "restart" | "reload") {
+        return Some("run `overlane stop`, then `overlane start`".to_owned());
+    }
+    let program = Cli::command();
+    let parents = program
+        .get_subcommands()
+        .filter(|parent| parent.find_subcommand(word).is_some());
+    let commands =
+        Vec::from_iter(parents.map(|parent| format!("`overlane {} {word}`", parent.get_name())));
+    (!commands.is_empty()).then(|| format!("use {}", commands.join(" or ")))
 }
 
 /// The section `Commands:` has one command a line and no blank line, which scripts rely on. Subcommands are indented

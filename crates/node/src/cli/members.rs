@@ -34,7 +34,7 @@ pub(super) fn member(home: &Home, command: &Member, output: &Output) -> Result<D
             if output.is_terminal() && !output.verbose {
                 output.text(table::describe(&report, &output.overlane))?;
             } else {
-                output.answer(&report, describe)?;
+                output.answer(&report, |report| describe(report, output))?;
             }
         }
         Member::Rename { member, name } => {
@@ -450,7 +450,15 @@ fn invitation_row(issued: &InvitationReport) -> String {
     format!("invitation {id}  {state:<7}  {used} of {uses} uses, {expiry}{shared}{confined}{tags}")
 }
 
-fn describe(report: &OverlayReport) -> Text {
+fn guest_of(issued: &InvitationReport) -> String {
+    issued
+        .name
+        .as_ref()
+        .map(|name| format!(", for {name}"))
+        .unwrap_or_default()
+}
+
+fn describe(report: &OverlayReport, output: &Output) -> Text {
     let of_owner = report
         .owner_status
         .as_ref()
@@ -472,7 +480,14 @@ fn describe(report: &OverlayReport) -> Text {
             details(it, report)
         )
     }));
-    lines.extend(report.invitations.iter().map(invitation_row));
+    for issued in &report.invitations {
+        let mut row = invitation_row(issued);
+        // A script may search the list for a name to learn whether that member has joined.
+        if output.is_terminal() {
+            row += &guest_of(issued);
+        }
+        lines.push(row);
+    }
     lines.extend(
         report
             .recovery_key

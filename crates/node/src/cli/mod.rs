@@ -66,6 +66,7 @@ mod watch;
 
 use std::ffi::OsString;
 use std::future::{Future, poll_fn};
+use std::io::IsTerminal;
 use std::path::PathBuf;
 use std::pin::pin;
 use std::process::ExitCode;
@@ -94,7 +95,11 @@ pub(crate) fn main() -> ExitCode {
             };
             let hidden: Vec<_> = typed.iter().map(hide).collect();
             match Cli::try_parse_from(&hidden) {
-                Err(error) => not_understood(&help::requested(&hidden).unwrap_or(error), &hidden),
+                Err(error) => {
+                    let error =
+                        help::requested(&hidden).unwrap_or_else(|| help::suggest(error, &hidden));
+                    not_understood(&error, &hidden)
+                }
                 Ok(_) => not_understood(&clap::Error::new(error.kind()), &hidden),
             }
         }
@@ -316,6 +321,11 @@ fn not_understood(error: &clap::Error, typed: &[OsString]) -> ExitCode {
     };
     if has_two_bodies && output.is_terminal() && words.iter().any(|word| word == "send") {
         notice("note: a message is either one text, in quotes, or one --file");
+    }
+    // The parser does not wrap its text, which for a command without its subcommand is a whole page of help.
+    if !asked_for_text && !output.json && std::io::stderr().is_terminal() {
+        error.to_string().lines().for_each(notice);
+        return ExitCode::from(2);
     }
     if asked_for_text || !output.json {
         // The parser exits with 0 for requested help, and 2 for a usage error.

@@ -12,9 +12,10 @@ use std::sync::{Arc, PoisonError};
 use overlane_core::Did;
 use overlane_core::overlay::InvitationId;
 use overlane_home::{HomeDir, HomeError};
+use overlane_peer::membership::folded_name;
 use serde::{Deserialize, Serialize};
 
-use super::{ContactError, ContactList, Contacts, file};
+use super::{ContactError, ContactList, Contacts, file, valid_name};
 use crate::membership::{IssuedInvitation, Membership};
 
 /// The tags of an invitation.
@@ -84,6 +85,21 @@ impl ContactList {
     pub fn invitation_tags(&self, id: InvitationId) -> Vec<String> {
         let enrolment = self.enrolments.get(&id.to_string());
         enrolment.map(|it| it.tags.clone()).unwrap_or_default()
+    }
+
+    /// The name that an unused invitation of this node gives to the first account that it admits.
+    pub fn invitation_name(&self, id: InvitationId) -> Option<&str> {
+        self.guests.get(&id.to_string()).map(String::as_str)
+    }
+
+    /// Says so if this name waits for the holder of an invitation.
+    pub(super) fn invitation_hint(&self, text: &str) -> Option<String> {
+        let wanted = folded_name(&valid_name(text).ok()?);
+        let name = self
+            .guests
+            .values()
+            .find(|name| folded_name(name) == wanted)?;
+        Some(format!("{name} was invited, but has not joined yet"))
     }
 
     /// The tags that a ticket has been applied with to this member, as far as it is still on record.

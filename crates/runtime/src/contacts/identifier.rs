@@ -60,7 +60,7 @@ impl ContactList {
         let text = text.trim();
         let unknown = |hint: String| ContactError::Unknown {
             text: excerpt(text),
-            hint,
+            hint: self.invitation_hint(text).unwrap_or(hint),
         };
         if text.len() > TEXT_MAX_BYTES {
             return Err(unknown(EXPECTED.to_owned()));

@@ -59,8 +59,9 @@ pub(super) fn describe(report: &OverlayReport, overlane: &str) -> Text {
             }
             _ => issued.state.clone(),
         };
+        let guest = super::guest_of(issued);
         notes.push(format!(
-            "invitation {}  {} of {}, {state}",
+            "invitation {}  {} of {}, {state}{guest}",
             issued.id,
             issued.admitted.len(),
             counted(issued.uses, "use")

@@ -63,8 +63,7 @@ struct Running {
 }
 
 pub(super) fn start(home: &Home, args: &Start, output: &Output) -> Result<Done, Failure> {
-    let ticket = args.ticket.first().map(|it| NodeTicket::parse(it));
-    let ticket = ticket.transpose()?;
+    let ticket = ticket_of(home, args)?;
     let name = args.name.as_deref().map(valid_name).transpose()?;
     let listen = args.listen.map(|it| it.to_string());
     let chosen = [
@@ -133,6 +132,22 @@ fn team_settings(home: &Home, sources: &Sources) -> Vec<(&'static str, String)> 
     mail.chain([("overlay.names", "true")])
         .map(|(key, value)| (key, value.to_owned()))
         .collect()
+}
+
+/// An empty ticket is the output of an `invite` that failed, as it does for a name that has joined already.
+fn ticket_of(home: &Home, args: &Start) -> Result<Option<NodeTicket>, Failure> {
+    let Some(text) = args.ticket.first() else {
+        return Ok(None);
+    };
+    if text.is_empty()
+        && let Ok(Some(saved)) = home.read_membership()
+        && saved.is_admitted()
+        && !saved.is_owner()
+    {
+        notice("note: the ticket is empty, so this node stays in the overlay that it has joined");
+        return Ok(None);
+    }
+    NodeTicket::parse(text).map(Some)
 }
 
 /// Whether another process is creating, starting or stopping this node.
