@@ -34,7 +34,10 @@ pub(super) fn backup(home: &Home, to: &Path, output: &Output) -> Result<Done, Fa
     output.answer(&BackupReport::of(&backup, &to), |report| {
         Text::page(&format!(
             "Backed up {} to {}\n{}\nTo restore it: overlane --home DIR restore {}",
-            report.did, report.path, report.cost, report.path
+            report.did,
+            report.path,
+            report.cost,
+            super::shell_word(&report.path)
         ))
     })?;
     Ok(Done::Yes)

@@ -219,7 +219,7 @@ pub(super) fn check(home: &Home, ticket: &Ticket) -> Result<(), Failure> {
     if ticket.network != network {
         let message = format!(
             "the ticket is for network {0}, but this node is on network {network}; create a node \
-             with `overlane init --network {0}`",
+             with `overlane --home DIR init --network {0}`",
             ticket.network
         );
         return Err(Failure::new("ticket/other_network", Fault::Usage, message));

@@ -104,11 +104,11 @@ pub(super) fn check_name(home: &Home, output: &Output) {
         (Some(_), _) => {}
         // A program that has asked for no name does not miss one.
         (None, None) if output.json => {}
-        (None, wanted) => explain_missing_name(&team, wanted.as_deref()),
+        (None, wanted) => explain_missing_name(&team, wanted.as_deref(), output),
     }
 }
 
-fn explain_missing_name(team: &Membership, wanted: Option<&str>) {
+fn explain_missing_name(team: &Membership, wanted: Option<&str>, output: &Output) {
     let is_taken = |name: &&str| {
         team.names()
             .find(name)
@@ -125,7 +125,12 @@ fn explain_missing_name(team: &Membership, wanted: Option<&str>) {
         Some(name) => format!("{name} is reserved or looks like a present or former name"),
         None => "neither the ticket nor --name gave a free one".to_owned(),
     };
-    let rename = format!("  overlane member rename {}", team.account());
+    let program = if team.is_owner() {
+        output.overlane.as_str()
+    } else {
+        "overlane"
+    };
+    let rename = format!("  {program} member rename {}", team.account());
     notice("warning: you have no name in this team, so colleagues must use your DID");
     notice(format_args!("Cause: {cause}."));
     if !team.is_owner() && team.admins().next().is_some() {
@@ -136,7 +141,7 @@ fn explain_missing_name(team: &Membership, wanted: Option<&str>) {
     let is_owners = |name: &&str| team.names().name(team.owner()) == Some(name);
     if let Some(name) = wanted.filter(|name| is_taken(name) && !is_owners(name)) {
         notice(format_args!("Or, if this machine replaces that {name}:"));
-        notice(format_args!("  overlane member remove {name}"));
+        notice(format_args!("  {program} member remove {name}"));
         notice(format_args!("{rename} {name}"));
     }
 }

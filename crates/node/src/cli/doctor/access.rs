@@ -6,6 +6,7 @@ use overlane_node::api::{
 use overlane_node::home::{Home, RestoreReview};
 use serde::de::DeserializeOwned;
 
+use super::super::apps::declaration;
 use super::super::args::DAY_MS;
 use super::super::explain::to_do;
 use super::super::output::Output;
@@ -59,8 +60,9 @@ fn outside_subscriptions(app: &AppReport, output: &Output) -> Option<Step> {
         return Some(step);
     }
     let next = format!(
-        "`{} group unsubscribe {first}`, or give it the group with `app add`",
-        output.overlane
+        "`{} group unsubscribe {first}`, or give it the group with `{} --group GROUP`",
+        output.overlane,
+        declaration(app, &output.overlane)
     );
     Some(step.but(
         Finding::Warning,

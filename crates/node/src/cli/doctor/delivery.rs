@@ -7,6 +7,7 @@ use overlane_node::api::{AppReport, BacklogReport, Client, DeliveryReport, Depth
 use overlane_node::home::Home;
 
 use super::{Finding, Step};
+use crate::cli::apps::declaration;
 use crate::cli::depths::{self, backlog, depth, list};
 use crate::cli::explain::{meaning, to_do};
 use crate::cli::members::REMOVED;
@@ -267,7 +268,7 @@ fn make_room(report: &DeliveryReport, overlane: &str) -> String {
     if report.disk_full {
         return format!(
             "free some space, or drain the queues with `{overlane} recv` and `{overlane} outbox \
-             cancel`; delivery resumes by itself"
+             cancel --to PEER`; delivery resumes by itself"
         );
     }
     format!(
@@ -314,18 +315,26 @@ fn app(app: &AppReport, overlane: &str) -> Step {
     let (name, (outbox, queue)) = (&app.name, depths::of_app(app));
     let found = format!("application {name}: outbox {outbox}; receive queue {queue}");
     let step = Step::good("app", "measure an application's queues", found);
-    let raise = |flag| format!("or repeat its `{overlane} app add {name}` with a larger {flag}");
+    let mut larger = app.clone();
+    let raise = |larger: &AppReport| {
+        format!(
+            "or double its budget with `{}`",
+            declaration(larger, overlane)
+        )
+    };
     if !app.blocked_senders.is_empty() {
+        larger.queue.max_bytes = app.queue.max_bytes.saturating_mul(2);
         let meaning =
             "its senders wait, and so do the other messages of a sender that has not declared it";
         let next = format!(
             "consume with `{overlane} recv --namespace '{name}.*'`, {}",
-            raise("--queue-max-bytes")
+            raise(&larger)
         );
         step.but(Finding::Bad, meaning, next)
     } else if app.outbox_is_nearly_full() {
+        larger.outbox.max_bytes = app.outbox.max_bytes.saturating_mul(2);
         let meaning = "its outbox is full or nearly full; a message that does not fit is refused";
-        let next = format!("wait for deliveries, {}", raise("--outbox-max-bytes"));
+        let next = format!("wait for deliveries, {}", raise(&larger));
         step.but(Finding::Warning, meaning, next)
     } else {
         step

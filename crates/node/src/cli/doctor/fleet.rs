@@ -61,8 +61,15 @@ fn refused(code: &str, nodes: &[&RefusedNodeReport], overlane: &str) -> Step {
         list(names, ", ")
     );
     let next = match code {
-        _ if code.starts_with("overlay/invitation_") => Some(format!(
+        "overlay/invitation_expired" => Some(format!(
             "if they are yours, `{overlane} member extend ID --expires 365d` or `member readmit DID`"
+        )),
+        "overlay/invitation_used" => Some(format!(
+            "if they are yours, raise the total with `{overlane} member extend ID --expires 7d --uses NUMBER`, or `member readmit DID`"
+        )),
+        // A revoked ticket cannot be extended. One that a restore has closed has a step of its own.
+        "overlay/invitation_revoked" => Some(format!(
+            "if they are yours, `{overlane} member readmit DID`, or give them a new ticket"
         )),
         REMOVED | "overlay/not_member" | "overlay/other_overlay" => {
             Some("if they are yours, stop them or give them a new ticket".to_owned())

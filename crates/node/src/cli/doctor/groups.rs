@@ -76,11 +76,11 @@ fn step(problem: &GroupProblem, overlane: &str) -> Option<Step> {
         ),
         GroupProblemKind::SubscriptionMissed => (
             "retention overtook it, or this node lacks their keys or hides their authors",
-            Some(format!("to read what is available again, `{overlane} group unsubscribe {name}` and subscribe from the beginning")),
+            Some(format!("`{overlane} group log {}` shows the posts that remain; to clear this warning, let its consumers finish while nobody posts, then `{overlane} group unsubscribe {name}` and `{overlane} group subscribe {0} {name} --from now`", problem.group)),
         ),
         GroupProblemKind::SubscriptionBehind => (
             "its consumers are down or slow, and it misses the posts that retention evicts meanwhile",
-            Some(format!("run a consumer, such as `{overlane} recv --namespace {name}`, or raise the limits with `{overlane} group retention`")),
+            Some(format!("run a consumer, such as `{overlane} recv --namespace {name}`, or raise the limits with `{overlane} group retention {} --posts NUMBER`", problem.group)),
         ),
         GroupProblemKind::NoRoom => (
             "the remaining space is kept for messages; posts resume once there is room",

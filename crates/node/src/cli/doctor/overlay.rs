@@ -52,7 +52,10 @@ pub(super) fn own(home: &Home, has_links: bool, output: &Output) -> Option<Step>
         "owner" => {
             let mut found = format!("owner of a private overlay with {members}");
             if report.recovery_key.is_none() {
-                found += "; it has no recovery key yet (`overlane member recovery-key FILE`)";
+                found += &format!(
+                    "; it has no recovery key yet (`{} member recovery-key FILE`)",
+                    output.overlane
+                );
             }
             Step::good(STEP, tried, found)
         }

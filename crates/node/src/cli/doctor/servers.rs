@@ -5,7 +5,7 @@ use overlane_node::home::Home;
 use overlane_node::link::http::NodeUrl;
 
 use super::super::output::{Output, notice};
-use super::super::{ask, only_if_running};
+use super::super::{ask, only_if_running, shell_word};
 use super::{Finding, Step};
 
 const TEST_SPARE: &str = "ask each spare server for its identity";
@@ -19,7 +19,11 @@ pub(super) fn steps(home: &Home, status: &StatusReport, output: &Output) -> Vec<
         && report.reachability == "not_listening"
         && let Some(server) = report.spares.iter().find(|spare| spare.error.is_none())
     {
-        let next = format!("run `{} peer add {}`", output.overlane, server.url);
+        let next = format!(
+            "run `{} peer add {}`",
+            output.overlane,
+            shell_word(&server.url)
+        );
         let step = Step::good("spare", TEST_SPARE, "this node has no configured peer");
         return vec![step.but(Finding::Warning, "it learns of no new spare server", next)];
     }

@@ -320,7 +320,7 @@ fn listen(config: &Config, output: &Output) -> Step {
         Err(cause) => {
             let meaning = "the node cannot start";
             let next = format!(
-                "stop the program that uses this address, or choose another: {} run --listen ADDRESS:PORT",
+                "stop the program that uses this address, or choose another: {} start --listen ADDRESS:PORT",
                 output.overlane
             );
             let found = format!("cannot listen on {}: {cause}", config.listen);
@@ -399,8 +399,9 @@ fn peer(url: &str, client: &Client, output: &Output) -> Step {
         Err(cause) => {
             let meaning = "the peer is offline or behind a firewall; a running node keeps retrying";
             let next = format!(
-                "check that the peer is running; if it has moved: {} peer drop {url}",
-                output.overlane
+                "check that the peer is running; if it has moved: {} peer drop {}",
+                output.overlane,
+                crate::cli::shell_word(url)
             );
             let found = format!("{url} is unreachable: {}", cause.message());
             Step::good("peers", tried, found).but(Finding::Warning, meaning, next)

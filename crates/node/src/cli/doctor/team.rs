@@ -61,6 +61,11 @@ pub(super) fn steps(home: &Home, report: &OverlayReport, overlane: &str) -> Vec<
             && !is_confined(&member.did)
     });
     if let Some(first) = unnamed.first() {
+        let program = if membership.is_owner() {
+            overlane
+        } else {
+            "overlane"
+        };
         warn(
             format!(
                 "no name is published for {}",
@@ -68,7 +73,7 @@ pub(super) fn steps(home: &Home, report: &OverlayReport, overlane: &str) -> Vec<
             ),
             "a member gets none if it gave none, if its name is taken or hexadecimal, or if an administrator admitted it",
             format!(
-                "on the owner's node, `overlane member rename {} NAME`",
+                "on the owner's node, `{program} member rename {} NAME`",
                 first.did
             ),
         );
