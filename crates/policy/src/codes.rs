@@ -18,7 +18,7 @@ pub const ENTRIES: &[Entry] = &[
     entry(
         "overlay/already_owner",
         "A recovery moves the overlay to another account, and this node is the owner.",
-        "run `overlane member recover` on another member's node; a stolen account key cannot be made safe again",
+        "run `overlane member recover FILE` on another member's node; a stolen account key cannot be made safe again",
     ),
     entry(
         "overlay/backlog",
@@ -103,7 +103,7 @@ pub const ENTRIES: &[Entry] = &[
     entry(
         "overlay/removed",
         "The overlay's owner or an administrator removed the named account. Its links, messages and mail are refused.",
-        "the account needs a ticket issued after the removal, or `overlane member readmit`; or its operator can make it an open node with `overlane stop`, then `overlane member leave`",
+        "the account needs a ticket issued after the removal, or `overlane member readmit DID` on the owner's node; or its operator can make it an open node with `overlane stop`, then `overlane member leave`",
     ),
     entry(
         "overlay/too_many_admins",

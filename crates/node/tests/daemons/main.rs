@@ -8,6 +8,7 @@
     reason = "a test fails by panicking"
 )]
 
+mod advice;
 mod cli_api;
 mod cli_backup;
 mod cli_bench;

@@ -160,7 +160,7 @@ fn untagged(home: &Home, output: &Output) -> Option<Step> {
         Step::good("tags", "look for tags that a restore has lost", found).but(
             Finding::Warning,
             "`send --tag` leaves them out; tags given since the backup are lost",
-            format!("`{overlane} contact tag DID TAG`, `member extend` or `member adopt`; when all is right, `{overlane} restore --confirm`"),
+            format!("`{overlane} contact tag DID TAG`, or `member adopt ID --tag TAG` for all members of a shared ticket; when all is right, `{overlane} restore --confirm`"),
         )
     })
 }

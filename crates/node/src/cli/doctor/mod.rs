@@ -162,8 +162,8 @@ impl Step {
 
 fn renew_delegation(output: &Output) -> String {
     format!(
-        "run `{0} key request` here, `overlane key delegate` on the machine with the account key, \
-         then `{0} key accept` here",
+        "run `{0} key request` here, `overlane key delegate REQUEST` on the machine with the account key, \
+         then `{0} key accept DELEGATION` here",
         output.overlane
     )
 }

@@ -1,5 +1,6 @@
 //! A holder whose whole home lies on a disk that is full.
 
+mod advice;
 mod drain;
 mod full_sender;
 mod groups;

@@ -1,0 +1,190 @@
+//! Advice about members, names and tickets.
+
+use super::{User, hint};
+
+/// A node whose ticket is refused, with a message for the hub in its outbox.
+#[track_caller]
+fn turned_away(ticket: &str, code: &str) -> User {
+    let user = User::new();
+    user.refused(&format!("start --listen 127.0.0.1:0 {ticket}"), code);
+    user.run("send hub waiting --wait 0");
+    user
+}
+
+#[test]
+#[ignore = "slow"]
+fn cli_a_refused_node_gets_in_as_either_end_advises() {
+    let hub = User::hub();
+    let ticket = hub.ticket("");
+    let _first = User::started(&ticket);
+    let second = turned_away(&ticket, "overlay/invitation_used");
+    hub.paste(
+        &hub.prescribed("member extend")
+            .replace("NUMBER", "2")
+            .replace("ID", &ticket),
+    );
+    hub.gets(&second, &["waiting"]);
+
+    hub.ok(&format!("member revoke {ticket}"));
+    let third = turned_away(&ticket, "overlay/invitation_revoked");
+    hub.paste(
+        &hub.prescribed("member readmit")
+            .replace("DID", &third.did()),
+    );
+    hub.gets(&third, &["waiting"]);
+
+    let fourth = turned_away(&ticket, "overlay/invitation_revoked");
+    fourth.paste(&fourth.prescribed("join").replace("TICKET", &hub.ticket("")));
+    hub.gets(&fourth, &["waiting"]);
+    hub.is_rid_of("if they are yours");
+}
+
+#[test]
+#[ignore = "slow"]
+fn cli_an_expired_shared_ticket_is_extended_or_revoked() {
+    let hub = User::hub();
+    let ticket = hub.ticket("--uses 9 --shared");
+    let expire = format!("member extend {ticket} --expires 1s");
+    hub.ok(&expire);
+    hub.sees("member list", "expired");
+    let pump = turned_away(&ticket, "overlay/invitation_expired");
+    hub.paste(&hub.prescribed("member extend ID").replace("ID", &ticket));
+    hub.gets(&pump, &["waiting"]);
+    for command in ["member extend", "member revoke"] {
+        hub.ok(&expire);
+        hub.paste(&hub.prescribed(command));
+        hub.is_rid_of("the shared ticket");
+    }
+    hub.gets(&pump, &[]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn cli_a_removal_is_completed_or_undone_as_advised() {
+    let hub = User::hub();
+    let ticket = hub.ticket("--uses 9");
+    let [ann, ben] = [(); 2].map(|()| User::started(&ticket));
+    ann.ok("stop");
+    hub.ok(&format!("send {} dropped --wait 0", ann.did()));
+    let said = hub.ok(&format!("member remove {} --keep-ticket", ann.did()));
+    hub.follow(&said, "member revoke");
+    hub.follow(&said, "outbox cancel");
+    hub.is_rid_of("outbox move");
+    turned_away(&ticket, "overlay/invitation_revoked");
+    ben.gets(&hub, &[]);
+
+    ann.run("start");
+    ann.run("send hub waiting --wait 0");
+    hub.paste_from_afar(&ann.prescribed("member readmit").replace("DID", &ann.did()));
+    hub.gets(&ann, &["waiting"]);
+
+    hub.ok(&format!("member remove {}", ben.did()));
+    let said = ben.sees("doctor", "member leave");
+    ben.paste_from_afar(&hint(&said, "stop"));
+    ben.paste_from_afar(&hint(&said, "member leave"));
+    ben.refused("member list", "overlay/not_private");
+}
+
+#[test]
+#[ignore = "slow"]
+fn cli_a_new_laptop_takes_over_a_name_and_its_messages() {
+    let hub = User::hub();
+    let [ann, old] = ["ann", "cat"].map(|name| hub.colleague(name));
+    old.ok("stop");
+    ann.sees("member list", "cat ");
+    ann.ok("contact add cat cat");
+    ann.ok("send cat waiting --wait 0");
+    let new = User::started(&format!("--name cat {}", hub.ticket("")));
+    let said = new.sees("start", "if this machine replaces");
+    hub.paste_from_afar(&hint(&said, "member remove"));
+    hub.paste_from_afar(&hint(&said, &format!("member rename {} cat", new.did())));
+    let accepted = ann.paste(&ann.prescribed("member accept"));
+    ann.follow(&accepted, "contact remove");
+    ann.paste(&ann.prescribed("outbox move").replace("NEW", "cat"));
+    ann.ok("send cat direct");
+    new.gets(&ann, &["waiting", "direct"]);
+    ann.is_rid_of("has moved");
+}
+
+#[test]
+#[ignore = "needs script from util-linux"]
+fn cli_a_replacement_is_invited_to_the_team_and_its_groups() {
+    let hub = User::hub();
+    let old = hub.colleague("cat");
+    hub.room("ops", &[&old]);
+    hub.ok("group post ops earlier");
+    let said = hub.screen("member remove cat");
+    let new = User::started(hub.follow(&said, "invite").lines().next().unwrap());
+    hub.paste(&hint(&said, "group invite").replace("GROUP", "ops"));
+    new.ok("group join ops");
+    new.reads("ops", &["earlier"]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn cli_an_owner_follows_doctor_to_names_and_a_recovery_key() {
+    let hub = User::hub();
+    let ann = User::started(&hub.ticket(""));
+    hub.paste(&hub.prescribed("member recovery-key").replace("FILE", "key"));
+    hub.is_rid_of("no recovery key");
+    hub.ok("config set overlay.names false");
+    hub.restart();
+    let rename = hub.prescribed("member rename").replace("NAME", "ann");
+    let enable = hub.prescribed("config set overlay.names");
+    assert_eq!(hint(&hub.shell(&rename).err, "config set"), enable);
+    hub.paste(&enable);
+    hub.restart();
+    hub.paste(&rename);
+    hub.is_rid_of("no name is published");
+    hub.ok("send ann hello");
+    ann.gets(&hub, &["hello"]);
+
+    let said = hub.refused("member recover key", "overlay/already_owner");
+    ann.sees("member list", "recovery key");
+    let key = hub.0.dir.path().join("key");
+    ann.paste_from_afar(&hint(&said, "member recover").replace("FILE", key.to_str().unwrap()));
+    assert_eq!(ann.field("member list", "/role"), "owner");
+}
+
+#[test]
+#[ignore = "slow"]
+fn cli_a_contested_name_is_confirmed() {
+    let hub = User::started("--private --name hub");
+    let start = format!(
+        "--name pump {}",
+        hub.ticket("--uses 9 --shared --tag sensor")
+    );
+    let [first, _second] = [(); 2].map(|()| User::started(&start));
+    hub.paste(
+        &hub.prescribed("contact add")
+            .replace("NAME", "pump")
+            .replace("DID", &first.did()),
+    );
+    hub.is_rid_of("wrong device");
+    hub.ok("send pump hello");
+    first.gets(&hub, &["hello"]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn cli_a_lone_node_gains_peers_and_drops_one_that_is_gone() {
+    let [ann, ben, other] =
+        ["ann", "ben", "ben"].map(|name| User::started(&format!("--name {name}")));
+    ann.ok(&format!("send {} waiting --wait 0", ben.did()));
+    ann.paste(&ann.prescribed("join").replace("TICKET", &ben.ticket("")));
+    ben.gets(&ann, &["waiting"]);
+    other.paste(
+        &other
+            .prescribed("peer add")
+            .replace("URL", &ann.field("status", "/url")),
+    );
+    let said = ann.ok(&format!("start {}", other.ticket("")));
+    ann.paste(&hint(&said, "contact add").replace("NAME", "other"));
+    ben.ok("stop");
+    ann.ok("stop");
+    ann.paste(&ann.prescribed("peer drop"));
+    ann.is_rid_of("is unreachable");
+    ann.ok("start");
+    ann.ok("send other hello");
+    other.gets(&ann, &["hello"]);
+}

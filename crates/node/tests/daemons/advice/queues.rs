@@ -1,0 +1,110 @@
+//! The advice of `doctor` about the outbox and the receive queue.
+
+use super::{User, hint};
+
+#[test]
+#[ignore = "slow"]
+fn cli_expired_messages_are_retried_once_whichever_end_advises_it() {
+    let hub = User::hub();
+    let ann = hub.colleague("ann");
+    for adviser in [&ann, &hub] {
+        hub.ok("stop");
+        ann.run("send hub late --ttl 1ms --wait 0");
+        hub.ok("start");
+        hub.gets(&ann, &[]);
+        let retry = adviser.prescribed("outbox retry");
+        ann.paste(&retry);
+        ann.shell(&retry);
+        hub.gets(&ann, &["late"]);
+        ann.is_rid_of("outbox retry");
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn cli_delayed_and_parked_messages_are_retried_or_deleted() {
+    let ann = User::started("");
+    ann.ok("config set queue.max_failures 2");
+    ann.restart();
+    for (command, wanted) in [("queue retry", &["job"][..]), ("ack", &[])] {
+        ann.ok("send self job");
+        for remedy in ["queue retry", command] {
+            let id = ann.field("recv --no-ack --count 1 --timeout 60", "/id");
+            ann.ok(&format!("nack {id} --delay 10m"));
+            ann.paste(&ann.prescribed(remedy).replace("ID", &id));
+        }
+        ann.gets(&ann, wanted);
+        ann.is_rid_of("queue retry");
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn cli_full_queues_are_drained_as_advised() {
+    let hub = User::hub();
+    let ann = hub.colleague("ann");
+    hub.ok("config set queue.max_bytes 30000");
+    hub.restart();
+    ann.ok("config set outbox.max_bytes 40000");
+    ann.restart();
+    let bodies = ["a", "b", "c"].map(|letter| letter.repeat(11_000));
+    for body in &bodies {
+        ann.ok(&format!("send hub {body} --wait 0"));
+    }
+    let received = hub.paste(&(hub.prescribed("recv") + " --count 3 --timeout 90"));
+    assert!(received.lines().eq(&bodies));
+    hub.gets(&ann, &[]);
+
+    hub.ok("stop");
+    ann.ok("send hub kept --wait 0");
+    for body in &bodies {
+        ann.ok(&format!("send {} {body} --wait 0", "7".repeat(40)));
+    }
+    ann.paste(&ann.prescribed("outbox cancel"));
+    ann.is_rid_of("outbox is full");
+    hub.ok("start");
+    hub.gets(&ann, &["kept"]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn cli_advice_for_an_application_keeps_its_other_settings() {
+    let hub = User::hub();
+    let ann = hub.colleague("ann");
+    hub.room("ops", &[]);
+    hub.room("news", &[]);
+    hub.ok("app add feed --allow ann --group ops --messages --queue-max-bytes 30000 --outbox-max-bytes 40000");
+    let settings = || {
+        let list = hub.json("app list");
+        ["allow", "messages", "groups"].map(|field| list["apps"][0][field].clone())
+    };
+    let before = settings();
+    let bodies = ["a", "b"].map(|letter| letter.repeat(11_000));
+    for body in &bodies {
+        ann.ok(&format!("send hub {body} --namespace feed --wait 0"));
+    }
+    let said = hub.sees("doctor", "app add");
+    hub.follow(&said, "app add");
+    hub.sees("app list", "2 messages");
+    assert!(
+        hub.paste(&(hint(&said, "recv") + " --count 2 --timeout 60"))
+            .lines()
+            .eq(&bodies)
+    );
+    ann.ok("stop");
+    hub.ok(&format!(
+        "send ann {} --namespace feed --wait 0",
+        "c".repeat(33_000)
+    ));
+    hub.follow(&hub.sees("doctor", "its outbox is full"), "app add");
+    hub.is_rid_of("app add");
+    assert_eq!(settings(), before);
+
+    for command in ["group unsubscribe", "app add"] {
+        hub.ok("group subscribe news feed.news");
+        hub.paste(&hub.prescribed(command).replace("GROUP", "news"));
+        hub.is_rid_of("outside its groups");
+    }
+    assert_eq!(settings()[..2], before[..2]);
+    assert_eq!(settings()[2].as_array().unwrap().len(), 2);
+}
