@@ -127,9 +127,14 @@ impl TicketSearch {
     /// A search that asks all `nodes` at once for any group. [`found`](Self::found) has its result.
     pub fn for_any(nodes: Vec<Did>) -> Option<Self> {
         // A request needs a name, but that only orders the answer.
-        let mut search = Self::new("*", None, nodes)?;
-        search.asked = search.nodes.len();
-        Some(search)
+        Self::new("*", None, nodes).map(Self::asking_all)
+    }
+
+    /// Asks all nodes at once, so that the first one's group does not win over others of that name.
+    #[must_use]
+    pub fn asking_all(mut self) -> Self {
+        self.asked = self.nodes.len();
+        self
     }
 
     /// The tickets that have arrived so far, whatever their names.

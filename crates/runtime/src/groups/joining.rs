@@ -79,6 +79,15 @@ impl Members {
         let parts = self.0.parts();
         let mut search =
             TicketSearch::new(name, owner, self.possible_hosts()).ok_or(GroupsError::BadName)?;
+        // On the overlay's owner, the first member in the list is an arbitrary one.
+        if owner.is_none()
+            && self
+                .0
+                .membership()
+                .is_some_and(|membership| membership.is_owner())
+        {
+            search = search.asking_all();
+        }
         loop {
             search = parts
                 .groups
