@@ -60,8 +60,8 @@ pub const ENTRIES: &[Entry] = &[
         "group/hosts_removed",
         "Every host of the group was removed from the private overlay, as when a server is retired. This node can still \
          read its copy, but a post would reach nobody.",
-        "run `{overlane} group leave GROUP`, then create or join a new group; leaving deletes the old posts, so first \
-         save any that you need with `{overlane} group log GROUP --json`",
+        "save the posts that you need from `{overlane} group log GROUP --json`, delete this copy with \
+         `{overlane} group leave GROUP`, and then create or join a new group",
     ),
     entry(
         "group/in_already",
@@ -145,7 +145,7 @@ pub const ENTRIES: &[Entry] = &[
     entry(
         "group/not_known",
         "This node has not joined the group, or has left it.",
-        "join it with `{overlane} group join TICKET`",
+        "join it with `{overlane} group join TICKET`; after leaving, that needs a new invitation",
     ),
     entry(
         "group/not_owner",

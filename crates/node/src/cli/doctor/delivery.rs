@@ -39,6 +39,12 @@ pub(super) fn of_running(home: &Home, output: &Output) -> Result<Vec<Step>, Fail
             _ => None,
         };
         step.next = named.or(step.next.take());
+        if let Some(next) = &mut step.next
+            && matches!(step.step, "expired" | "skipped")
+            && next.contains("--unconfirmed")
+        {
+            *next += "; an unconfirmed message that did arrive then arrives twice";
+        }
     }
     steps.extend(super::consumers::check(
         home,

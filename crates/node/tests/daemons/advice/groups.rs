@@ -308,3 +308,23 @@ fn cli_a_full_backlog_of_posts_goes_to_the_other_host() {
         &Vec::from_iter(posts.iter().map(String::as_str).chain(["last"])),
     );
 }
+
+#[test]
+#[ignore = "slow"]
+fn cli_a_stuck_subscription_resumes_once_its_group_is_joined_again() {
+    let hub = User::hub();
+    let ann = hub.colleague("ann");
+    hub.room("ops", &[&ann]);
+    ann.ok("group subscribe ops feed");
+    ann.ok("group leave ops");
+    let rejoin = ann.prescribed("group join");
+    hub.sees("group list", "members    1");
+    let ticket = hub.field("group invite ops ann", "/ticket");
+    ann.paste(&rejoin.replace("TICKET", &ticket));
+    hub.ok("group post ops hello");
+    assert_eq!(
+        ann.texts("recv --namespace feed --count 1 --timeout 90"),
+        ["hello"]
+    );
+    ann.is_rid_of("is stuck");
+}

@@ -1,6 +1,7 @@
 //! Advice about restored, damaged and delegated homes.
 
 use super::{User, hint};
+use crate::support::{lines, text};
 
 #[test]
 #[ignore = "slow"]
@@ -24,7 +25,7 @@ fn cli_the_review_after_a_restore_takes_back_each_kind_of_access() {
     hub.paste(&hint(&said, "group remove").replace("GROUP DID", "ops ann"));
     ann.sees("doctor", "this node was removed");
     hub.paste(&hint(&said, "contact block").replace("DID", "ann"));
-    ann.refused("send hub blocked --wait 60", "refused");
+    ann.refused("send hub blocked --wait 60", "rejected");
     let blocked = hub.refused("group invite ops ann", "contact/blocked");
     hub.paste(&hint(&blocked, "contact unblock").replace("PEER", "ann"));
     hub.ok("group invite ops ann");
@@ -142,4 +143,51 @@ fn cli_a_missing_home_is_created_as_advised() {
         ann.ok("id");
         ann.paste("rm -r home");
     }
+}
+
+#[test]
+#[ignore = "slow"]
+fn cli_a_damaged_replay_record_is_cleared_and_the_node_runs_again() {
+    let hub = User::new();
+    hub.ok("init --store files");
+    let hub = hub.start("--team --name hub");
+    let ann = hub.colleague("ann");
+    hub.gets(&ann, &[]);
+    hub.ok("stop");
+    ann.ok("send hub waiting --wait 0");
+    let records = lines(&hub.run("replay list --json"));
+    let mut received = records
+        .iter()
+        .filter(|record| record["table"] == "receiver");
+    let record = received
+        .find(|record| text(&record["stream"]).ends_with("application"))
+        .unwrap();
+    let name = text(&record["record"]);
+    hub.paste(&format!("echo damaged >home/replay/{name}"));
+    let verified = hub.shell(&hub.prescribed("replay verify")).out;
+    let preview = hub
+        .shell(&hint(&verified, "replay clear").replace("NAME", name))
+        .out;
+    hub.follow(&preview, "replay clear");
+    hub.paste(&(hub.prescribed("run") + " >/dev/null 2>&1 &"));
+    hub.ok("health --wait 90");
+    hub.gets(&ann, &["waiting"]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn cli_a_copied_home_is_replaced_by_a_new_one() {
+    let hub = User::hub();
+    let ann = hub.colleague("ann");
+    let copy = User::new();
+    ann.ok("stop");
+    copy.paste(&format!("cp -rp '{}' home", ann.0.home().display()));
+    ann.ok("start");
+    let copy = copy.start("");
+    let init = copy.prescribed("--home DIR init");
+    copy.ok("stop");
+    copy.paste("mv home old");
+    copy.paste(&init.replace("DIR", "home"));
+    copy.start(&hub.ticket("")).gets(&hub, &[]);
+    ann.gets(&hub, &[]);
 }

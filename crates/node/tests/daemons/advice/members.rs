@@ -1,5 +1,7 @@
 //! Advice about members, names and tickets.
 
+use overlane_core::overlay::ADMINS_MAX;
+
 use super::{User, hint};
 
 /// A node whose ticket is refused, with a message for the hub in its outbox.
@@ -187,4 +189,49 @@ fn cli_a_lone_node_gains_peers_and_drops_one_that_is_gone() {
     ann.ok("start");
     ann.ok("send other hello");
     other.gets(&ann, &["hello"]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn cli_a_newcomer_gets_a_new_ticket_after_a_removal_has_revoked_the_old_one() {
+    let hub = User::hub();
+    let ann = User::started(&hub.ticket("--uses 9"));
+    let invited = hub.follow(&hub.ok(&format!("member remove {}", ann.did())), "invite");
+    hub.gets(&User::started(invited.lines().next().unwrap()), &[]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn cli_a_peer_of_another_overlay_is_dropped_and_a_stranger_is_invited() {
+    let [hub, other] = [User::hub(), User::hub()];
+    let url = hub.field("status", "/url");
+    other.run(&format!("peer add {url}"));
+    other.paste(&other.prescribed("peer drop").replace("URL", &url));
+    other.is_rid_of("overlay/other_overlay");
+
+    let ann = User::started("");
+    ann.run(&format!("peer add {url}"));
+    let said = ann.sees("doctor", "overlay/not_member");
+    let invited = hub.paste_from_afar(&hint(&said, "invite"));
+    ann.paste_from_afar(&hint(&said, "join").replace("TICKET", invited.lines().next().unwrap()));
+    hub.gets(&ann, &[]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn cli_a_dismissal_makes_room_for_another_administrator() {
+    let hub = User::hub();
+    let accounts =
+        Vec::from_iter((0..=ADMINS_MAX).map(|number| format!("{number:07}{}", "7".repeat(33))));
+    for account in &accounts {
+        hub.ok(&format!("member readmit {account}"));
+    }
+    for account in &accounts[1..] {
+        hub.ok(&format!("member appoint {account}"));
+    }
+    let appoint = format!("member appoint {}", accounts[0]);
+    let said = hub.refused(&appoint, "overlay/too_many_admins");
+    hub.paste(&hint(&said, "member dismiss").replace("DID", &accounts[1]));
+    hub.ok(&appoint);
+    assert!(!hub.ok("member list").contains("removed"));
 }

@@ -199,7 +199,12 @@ impl User {
     /// Checks that exactly these messages of `sender` arrive. A repeat would precede the marker that it sends last.
     #[track_caller]
     pub(crate) fn gets(&self, sender: &Self, wanted: &[&str]) {
-        sender.ok(&format!("send {} marker --wait 0", self.did()));
+        let to = if std::ptr::eq(self, sender) {
+            "self".to_owned()
+        } else {
+            self.did()
+        };
+        sender.ok(&format!("send {to} marker --wait 0"));
         let received = self.texts(&format!("recv --count {} --timeout 90", wanted.len() + 1));
         assert_eq!(received, [wanted, &["marker"]].concat());
     }

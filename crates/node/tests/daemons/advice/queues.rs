@@ -9,7 +9,9 @@ fn cli_expired_messages_are_retried_once_whichever_end_advises_it() {
     let ann = hub.colleague("ann");
     for adviser in [&ann, &hub] {
         hub.ok("stop");
-        ann.run("send hub late --ttl 1ms --wait 0");
+        // A retry gets the same lifetime, which must suffice for its delivery.
+        let id = ann.field("send hub late --ttl 10s --wait 0", "/id");
+        ann.sees("outbox list --failed", &id);
         hub.ok("start");
         hub.gets(&ann, &[]);
         let retry = adviser.prescribed("outbox retry");
