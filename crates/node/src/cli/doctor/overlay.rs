@@ -21,7 +21,11 @@ pub(super) fn own(home: &Home, has_links: bool, output: &Output) -> Option<Step>
         }
     };
     let owner = report.owner?;
-    if let Some(cause) = report.refusal.as_ref().filter(|_| !has_links) {
+    // A peer of another overlay has a step of its own, which ends when that peer is dropped.
+    if let Some(cause) = &report.refusal
+        && !has_links
+        && cause.error != "overlay/other_overlay"
+    {
         let found = format!("{} ({})", cause.message, cause.error);
         let (meaning, next) = (
             "the overlay refuses this node's links",
