@@ -34,6 +34,13 @@ impl DailyKeyFile {
         }
     }
 
+    /// The same file, through another handle to its home.
+    #[doc(hidden)]
+    pub fn in_home(self, home: &HomeDir) -> Self {
+        let home = home.clone();
+        Self { home, ..self }
+    }
+
     #[doc(hidden)]
     pub fn load(&self) -> Result<Option<Zeroizing<Vec<u8>>>, HomeError> {
         let (path, documents) = (self.home.daily_keys_path(), self.home.upstream.0.as_ref());
@@ -55,6 +62,7 @@ impl DailyKeyFile {
         let path = self.home.daily_keys_path();
         let file = sealed::seal_bytes(keys, &self.account, &self.lock);
         let file = file.map_err(HomeError::key(&path))?;
+        self.home.check_held()?;
         match &self.home.upstream.0 {
             Some(documents) => {
                 documents.put(NAME, Some(file.as_slice()))?;

@@ -197,6 +197,7 @@ impl HomeDir {
     /// Replaces or removes one of the home's small files, atomically and durably.
     #[doc(hidden)]
     pub fn save_file(&self, path: &Path, bytes: Option<&[u8]>) -> Result<(), HomeError> {
+        self.check_held()?;
         let Some(documents) = &self.upstream.0 else {
             self.require_embedded("changing a file without the database lease")?;
             return save_locally(path, bytes);

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use overlane_core::identity::{Account, AccountKey};
 use overlane_core::store::StoreError;
 use overlane_peer::membership::{Membership, MembershipError};
-use overlane_storage_native::vfs::{RealVfs, ReserveVfs};
+use overlane_storage_native::vfs::ReserveVfs;
 use overlane_storage_native::{LogsStore, QueuesStore, RefsStore, StoreAdmin, StoreKind};
 
 use crate::pending::Pending;
@@ -22,6 +22,7 @@ pub struct HomeDir {
     pub(crate) dir: PathBuf,
     pub(crate) upstream: database::Upstream,
     pub(crate) unlocked: encryption::Unlocked,
+    pub(crate) held: crate::held::Held,
 }
 
 impl HomeDir {
@@ -31,6 +32,7 @@ impl HomeDir {
             dir: dir.into(),
             upstream: Default::default(),
             unlocked: Default::default(),
+            held: Default::default(),
         }
     }
 
@@ -115,6 +117,7 @@ impl HomeDir {
     /// Creates that log if it is missing, readable only by its owner.
     #[doc(hidden)]
     pub fn create_log(&self) -> Result<(), HomeError> {
+        self.check_held()?;
         let path = self.log_path();
         files::create_empty(&path).map_err(HomeError::io("create", &path))
     }
@@ -140,6 +143,7 @@ impl HomeDir {
     /// Writes the API token, readable only by its owner.
     #[doc(hidden)]
     pub fn write_token(&self, token: &str) -> Result<(), HomeError> {
+        self.check_held()?;
         let line = zeroize::Zeroizing::new(format!("{token}\n"));
         files::replace(&self.token_path(), line.as_bytes(), 0o600)
     }
@@ -420,7 +424,7 @@ impl HomeDir {
     /// # Errors
     /// [`StoreError`]
     pub fn open_references(&self) -> Result<RefsStore, StoreError> {
-        RefsStore::open(&self.references_path())
+        RefsStore::open_on(self.vfs(), &self.references_path())
     }
 
     /// The size of the group store on disk; zero if there is none.
@@ -436,7 +440,7 @@ impl HomeDir {
     /// # Errors
     /// [`StoreError`]
     pub fn open_groups(&self) -> Result<LogsStore, StoreError> {
-        let vfs = ReserveVfs::new(Arc::new(RealVfs), &self.queues_path());
+        let vfs = ReserveVfs::new(self.vfs(), &self.queues_path());
         LogsStore::open_on(Arc::new(vfs.uncounted()), &self.groups_path())
     }
 
@@ -445,7 +449,7 @@ impl HomeDir {
     /// # Errors
     /// [`StoreError`]
     pub fn open_inbox(&self) -> Result<LogsStore, StoreError> {
-        LogsStore::open(&self.inbox_path())
+        LogsStore::open_on(self.vfs(), &self.inbox_path())
     }
 
     /// Opens the store of the outbox and the receive queue, creating it if there is none.
@@ -486,6 +490,7 @@ impl HomeDir {
         url: &str,
         there: bool,
     ) -> Result<bool, HomeError> {
+        self.check_held()?;
         let mut peers = self.config()?.peers;
         if peers.iter().any(|peer| peer == url) != there {
             return Ok(false);
@@ -500,6 +505,7 @@ impl HomeDir {
     /// # Errors
     /// [`HomeError::NotInitialised`] or [`HomeError::RestoreUnfinished`].
     pub fn require_account(&self) -> Result<(), HomeError> {
+        self.check_held()?;
         let there = self.is_initialised()?;
         there.then_some(()).ok_or_else(|| self.not_initialised())
     }

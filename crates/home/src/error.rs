@@ -203,6 +203,12 @@ pub enum HomeError {
         /// The operating system's error message.
         cause: String,
     },
+    /// The home of a running node is no longer at its path, so the node has stopped.
+    #[error("the home {} was deleted, moved or replaced while its node was running", path.display())]
+    Lost {
+        /// Where the home was.
+        path: PathBuf,
+    },
 }
 
 impl HomeError {
@@ -262,6 +268,7 @@ impl Coded for HomeError {
             Self::SecretUnreadable { .. } => "cli/read",
             Self::SecretMode { .. } => "key/secret_mode",
             Self::Io { .. } => "home/io",
+            Self::Lost { .. } => "home/lost",
         }
     }
 
@@ -295,6 +302,7 @@ impl Coded for HomeError {
             | Self::KeyMode { .. }
             | Self::KeyOwner { .. }
             | Self::KeyInvalid { .. }
+            | Self::Lost { .. }
             | Self::Io { .. } => Fault::StoreFailedClosed,
         }
     }

@@ -17,6 +17,7 @@ mod error;
 mod fatal_calls;
 pub mod files;
 mod gitignore;
+mod held;
 pub mod input;
 mod key;
 mod lock;

@@ -5,16 +5,19 @@ use std::fs::{File, TryLockError};
 use std::io::ErrorKind::{QuotaExceeded, StorageFull};
 use std::io::{Read, Write};
 use std::path::Path;
+use std::sync::Arc;
 
 use overlane_os::LockFile;
 
 use super::HomeError;
+use super::held::LockIdentity;
 
 /// An exclusive lock on a home, released on drop.
 #[derive(Debug)]
 #[must_use]
 pub struct HomeLock {
     _file: LockFile,
+    pub(super) identity: Arc<LockIdentity>,
 }
 
 impl HomeLock {
@@ -22,14 +25,22 @@ impl HomeLock {
         let mut file = overlane_os::open_private(path).map_err(HomeError::io("open", path))?;
         lock(&mut file, path, home)?;
         name_holder(&mut file).map_err(HomeError::io("write", path))?;
-        Ok(Self { _file: file.into() })
+        Self::of(file.into(), path)
     }
 
     /// Locks another user's home without writing to it.
     pub(super) fn take_existing(path: &Path, home: &Path) -> Result<Self, HomeError> {
         let mut file = File::open(path).map_err(HomeError::io("open", path))?;
         lock(&mut file, path, home)?;
-        Ok(Self { _file: file.into() })
+        Self::of(file.into(), path)
+    }
+
+    fn of(file: LockFile, path: &Path) -> Result<Self, HomeError> {
+        let identity = LockIdentity::of(path).map_err(HomeError::io("inspect", path))?;
+        Ok(Self {
+            _file: file,
+            identity: Arc::new(identity),
+        })
     }
 }
 

@@ -22,6 +22,7 @@ impl HomeDir {
     /// [`StoreError::Damaged`] if its directory was deleted or emptied, and
     /// [`StoreError::RolledBack`] for the replay store.
     pub fn check_present(&self, store: StoreName) -> Result<(), StoreError> {
+        self.check_held().map_err(|_| self.loss())?;
         let is_absent = |path: &Path| path.try_exists().is_ok_and(|exists| !exists);
         let folder = store.path(self);
         // The store itself reports the loss of one of these.

@@ -30,6 +30,7 @@ impl HomeDir {
     /// Replaces the saved servers.
     #[doc(hidden)]
     pub fn save_servers(&self, servers: &SavedServers) -> Result<(), HomeError> {
+        self.check_held()?;
         files::replace(&self.dir().join(FILE), &to_vec(servers), PRIVATE)
     }
 }

@@ -40,12 +40,12 @@ impl HomeDir {
     /// The file system, with access to the queue store's reserve.
     #[doc(hidden)]
     pub fn reserve_vfs(&self) -> Arc<dyn Vfs> {
-        Arc::new(ReserveVfs::new(Arc::new(RealVfs), &self.queues_path()))
+        Arc::new(ReserveVfs::new(self.vfs(), &self.queues_path()))
     }
 
     #[doc(hidden)]
     pub fn marker(&self) -> MarkerFile {
-        MarkerFile::at(Arc::new(RealVfs), self.marker_path())
+        MarkerFile::at(self.vfs(), self.marker_path())
     }
 }
 

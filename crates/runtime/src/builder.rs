@@ -48,6 +48,8 @@ pub struct NodeBuilder {
     pub(crate) restore_shares: bool,
     pub(crate) absence_limit: Option<Duration>,
     pub(crate) share_indexes: Option<std::path::PathBuf>,
+    /// The home whose loss ends the node.
+    pub(crate) held_home: Option<crate::home::Home>,
     pub(crate) home_stores: runtime::HomeStores,
     pub(crate) daily_keys: Option<overlane_home::internal::DailyKeyFile>,
     #[cfg(feature = "postgres")]
@@ -102,6 +104,7 @@ impl NodeBuilder {
             restore_shares: false,
             absence_limit: None,
             share_indexes: None,
+            held_home: None,
             home_stores: Default::default(),
             daily_keys: None,
             #[cfg(feature = "postgres")]
@@ -381,6 +384,10 @@ impl NodeBuilder {
 
     async fn start(mut self) -> Result<Node, NodeError> {
         let plan = std::mem::take(&mut self.plan);
+        let held_home = self.held_home.take();
+        if let Some(home) = &held_home {
+            home.check_held()?;
+        }
         if let Some((path, address)) = self.last_port.take().zip(self.listen) {
             self.listener = crate::home::bind_last_port(path, address).await;
         }
@@ -396,6 +403,9 @@ impl NodeBuilder {
         #[cfg(feature = "postgres")]
         if let Some(sql) = sql {
             sql.start(&node)?;
+        }
+        if let Some(home) = held_home {
+            crate::home::loss::end_with_home(&node, home);
         }
         node.watch_addresses();
         if let Some(port) = node.shared_port().filter(|_| node.url().is_some()) {

@@ -233,6 +233,13 @@ pub const ENTRIES: &[Entry] = &[
          cannot be reset",
     ),
     entry(
+        "home/lost",
+        "The home, or its `overlane.lock`, was deleted, moved or replaced while the node was running. \
+         The node has stopped.",
+        "if the home still exists, start it where it is now: `overlane --home DIR start`; otherwise restore a \
+         backup or create a new node",
+    ),
+    entry(
         "home/not_asked_for",
         "The delegation does not match this home's latest request, or comes from another account.",
         DELEGATE,

@@ -368,8 +368,8 @@ impl Node {
         let look = Command::host(move |host, _| drop(reply.send(look(host))));
         let commands = &self.parts().commands;
         let asked = commands.send(look).await;
-        asked.map_err(|_| NodeError::Closed)?;
-        answer.await.map_err(|_| NodeError::Closed)
+        asked.map_err(|_| crate::home::loss::closed(self))?;
+        answer.await.map_err(|_| crate::home::loss::closed(self))
     }
 
     /// The last part of a [`shutdown`](Self::shutdown): closes the links and the stores.
@@ -396,7 +396,7 @@ impl Node {
     /// Sends a command to the driver.
     pub(crate) async fn command(&self, command: Command) -> Result<(), NodeError> {
         let sent = self.parts().commands.send(command).await;
-        sent.map_err(|_| NodeError::Closed)
+        sent.map_err(|_| crate::home::loss::closed(self))
     }
 
     /// A weak handle: the function returns the node while another handle to it exists.

@@ -71,7 +71,7 @@ fn start(node: Node, hosted: Hosted) -> Result<BoxFuture<'static, ()>, NodeError
         still: hosted.stillness,
     };
     let api = LocalApi::start(listener, node, home.clone(), store, None);
-    api.renew_by(renewal(home, config));
+    api.renew_by(renewal(home.clone(), config));
     if let Some((listener, gate)) = tcp {
         api.serve_tcp(listener, gate);
     }
@@ -80,8 +80,8 @@ fn start(node: Node, hosted: Hosted) -> Result<BoxFuture<'static, ()>, NodeError
     }
     Ok(Box::pin(async move {
         api.shutdown().await;
-        // A stale socket is harmless. Once the lock is released, the file may be the next node's.
-        let _ = std::fs::remove_file(socket);
+        // Once the lock is released, the file may be the next node's.
+        home.remove_socket();
         drop(lock);
     }))
 }

@@ -59,6 +59,7 @@ pub(super) async fn share_copy(
 ) -> Answer<SharedContent> {
     let Query(params) = params?;
     let about = params.into_about()?;
+    daemon.home.check_held()?;
     share::check_room(&daemon.home, about.size)?;
     let mut id = [0; 16];
     getrandom::fill(&mut id).map_err(|cause| HomeError::Random {

@@ -28,6 +28,7 @@ const SOCKET_PATH_MAX_BYTES: usize = if cfg!(target_os = "linux") { 107 } else {
 /// # Errors
 /// [`HomeError::SocketPathTooLong`], or an I/O error.
 pub fn bind(home: &Home, _held: &HomeLock) -> Result<LocalListener, HomeError> {
+    home.check_held()?;
     let path = home.socket_path();
     let length = path.as_os_str().as_bytes().len();
     if length > SOCKET_PATH_MAX_BYTES && !cfg!(target_os = "linux") {

@@ -12,6 +12,7 @@ impl HomeDir {
     /// # Errors
     /// As [`HomeDir::config`], or if the file cannot be written.
     pub fn advertise(&self, host: Host) -> Result<bool, HomeError> {
+        self.check_held()?;
         let mut hosts = self.settings(&Sources::default())?.extended.advertised;
         if !hosts.contains(&host) {
             hosts.push(host);

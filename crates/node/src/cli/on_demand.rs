@@ -54,6 +54,7 @@ pub(super) async fn honour_older_stop(api: &LocalApi, home: &Home) {
         prober.wait_for(|pid| pid.is_some_and(runs_stop)),
     );
     if matches!(found.await, Ok(Ok(_)))
+        && home.check_held().is_ok()
         && let Err(error) = forbid_restarts(home)
     {
         tracing::warn!(%error, "the node's clients may start it again");

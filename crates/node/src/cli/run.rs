@@ -127,6 +127,10 @@ pub(super) fn run(home: &Home, run: Run, output: &Output) -> Result<Done, Failur
             Storage::Postgres(postgres, key_lock)
         }
     };
+    let home = &home.held_by(match &storage {
+        Storage::Embedded(opened) => &opened.lock,
+        Storage::Postgres(postgres, _) => postgres.lock(),
+    });
     let runtime = node_runtime();
     let runtime = runtime.map_err(no_runtime)?;
     runtime.block_on(async {
@@ -153,7 +157,7 @@ pub(super) fn run(home: &Home, run: Run, output: &Output) -> Result<Done, Failur
         match storage {
             Storage::Postgres(postgres, key_lock) => {
                 let ended = standby::run(&mut daemon, &postgres, &key_lock).await;
-                daemon.remove_socket();
+                home.remove_socket();
                 ended
             }
             Storage::Embedded(opened) => match daemon.serve(daemon.start(*opened).await?).await? {
@@ -213,7 +217,7 @@ impl Daemon<'_> {
         if let Some(group) = &self.api_group {
             let admitted = listener
                 .admit_group(self.home, group)
-                .inspect_err(|_| self.remove_socket());
+                .inspect_err(|_| self.home.remove_socket());
             admitted.map_err(HomeError::io(
                 "give api.group access to",
                 &self.home.socket_path(),
@@ -228,7 +232,7 @@ impl Daemon<'_> {
     pub(super) async fn start(&self, opened: OpenHome) -> Result<Started, NodeError> {
         let listener = self.bind(&opened.lock)?;
         let node = opened.builder.spawn().await;
-        let node = node.inspect_err(|_| self.remove_socket())?;
+        let node = node.inspect_err(|_| self.home.remove_socket())?;
         let (home, kind) = match opened.postgres {
             Some(active) => (active.home, OpenedStore::POSTGRES),
             None => (self.home.clone(), opened.replay.kind.name()),
@@ -309,7 +313,10 @@ impl Daemon<'_> {
             // A second signal skips the graceful shutdown.
             () = self.stop.asked() => ended = Ended::Asked,
         }
-        self.remove_socket();
+        self.home.remove_socket();
+        if ended == Ended::ByItself {
+            self.home.check_held()?;
+        }
         told.map(|()| ended)
     }
 
@@ -319,12 +326,6 @@ impl Daemon<'_> {
             true => Ok(()),
             false => told,
         }
-    }
-
-    /// Removes the socket. A failure is harmless, because a stale socket is replaced at the next
-    /// start.
-    pub(super) fn remove_socket(&self) {
-        let _ = std::fs::remove_file(self.home.socket_path());
     }
 
     pub(super) fn api_listener(&self) -> Result<Option<(TcpListener, Gate)>, Failure> {

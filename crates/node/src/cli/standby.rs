@@ -5,7 +5,7 @@ use std::time::Duration;
 use overlane_core::Coded;
 use overlane_node::NodeError;
 use overlane_node::api::{Cause, Client, ModeName, ModeReport, StandbyApi};
-use overlane_node::home::{Home, KeyLock, Mode, OpenHome, PostgresHome};
+use overlane_node::home::{Home, HomeError, KeyLock, Mode, OpenHome, PostgresHome};
 use overlane_node::overlane_storage_postgres::is_transient;
 use tokio::task::spawn_blocking;
 
@@ -26,7 +26,7 @@ pub(super) const REFUSAL: &str = "api/standby";
 /// Runs until a signal stops the daemon.
 ///
 /// Only an error of the first attempt that no retry can cure ends it. A daemon that has started
-/// reports later errors and keeps trying, because it may be the last one left.
+/// reports later errors and keeps trying, because it may be the last one left, unless it has lost its home.
 pub(super) async fn run(
     daemon: &mut Daemon<'_>,
     postgres: &PostgresHome,
@@ -52,6 +52,9 @@ pub(super) async fn run(
         };
         let pause = match &waiting {
             Err(NodeError::Store(error)) if is_transient(error) => POLL_EVERY,
+            Err(NodeError::Home(error @ HomeError::Lost { .. })) => {
+                return Err(error.clone().into());
+            }
             Err(error) if !daemon.has_started => return Err(error.clone().into()),
             Err(_) => RETRY_EVERY,
             Ok(_) => POLL_EVERY,

@@ -14,6 +14,7 @@ use overlane_delivery::{
     App, Compatibility, ConsumerId, DeliveryError, Disposition, Grant, MessageId, NewMessage,
     QueueStats, QueuedMessage, Request, RequestId, Response, SendStatus, Tally, matches,
 };
+use overlane_home::HomeDir;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
@@ -82,6 +83,7 @@ struct Shared {
     runtime: Handle,
     jobs: Jobs,
     turns: Turns,
+    lost_home: OnceLock<HomeDir>,
     answers: Mutex<Answers>,
     /// The node shares its runtime with a program's tasks, which may block.
     is_embedded: AtomicBool,
@@ -113,6 +115,7 @@ impl QueueClient {
             runtime: Handle::current(),
             jobs: Jobs::default(),
             turns,
+            lost_home: OnceLock::new(),
             answers: Mutex::default(),
             is_embedded: AtomicBool::new(false),
             next_id: AtomicU64::new(0),
@@ -147,6 +150,21 @@ impl QueueClient {
 
     pub(crate) fn jobs(&self) -> &Jobs {
         &self.0.jobs
+    }
+
+    /// Records that the node ends because it has lost `home`.
+    pub(crate) fn note_lost_home(&self, home: HomeDir) {
+        self.0.lost_home.get_or_init(|| home);
+    }
+
+    pub(crate) fn lost_home(&self) -> Option<&HomeDir> {
+        self.0.lost_home.get()
+    }
+
+    /// The error of a request to a node that has ended. Consumers take `Closed` for a regular end.
+    pub(super) fn closed(&self) -> DeliveryError {
+        self.lost_home()
+            .map_or(DeliveryError::Closed, |home| home.loss().into())
     }
 
     pub(super) fn answers(&self) -> MutexGuard<'_, Answers> {
@@ -398,7 +416,7 @@ impl<T> Future for Pending<T> {
                 true if self.uncertain => DeliveryError::Uncertain {
                     cause: "the node stopped".to_owned(),
                 },
-                true => DeliveryError::Closed,
+                true => self.client.closed(),
             })
         }))
     }

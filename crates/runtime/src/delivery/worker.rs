@@ -268,7 +268,7 @@ impl Running {
             }
             receiver.pause();
             client.jobs().shutdown_ended().await;
-            Err(DeliveryError::Closed)
+            Err(client.closed())
         })
     }
 

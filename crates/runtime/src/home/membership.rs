@@ -180,6 +180,7 @@ impl Home {
     }
 
     fn configure_owner(&self, owner: Did) -> Result<(), HomeError> {
+        self.check_held()?;
         if self.configured_owner()? == Some(owner) {
             return Ok(());
         }

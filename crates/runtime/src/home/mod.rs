@@ -43,6 +43,7 @@ mod forward;
 mod last_port;
 mod leftovers;
 pub(crate) mod log_store;
+pub(crate) mod loss;
 mod membership;
 mod open;
 #[cfg(feature = "postgres")]

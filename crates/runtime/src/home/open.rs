@@ -56,18 +56,19 @@ impl Home {
         #[cfg(not(feature = "postgres"))]
         self.refuse_postgres(settings)?;
         let (mut builder, queue_keys) = self.builder(settings, key_lock)?;
-        let (unlocked, kind) = (
-            Self(self.with_queue_keys(queue_keys)),
-            settings.config.store,
-        );
+        let kind = settings.config.store;
         let lock = Arc::new(self.lock()?);
         check_ripe(self)?;
         let stillness = Stillness::holding(Arc::clone(&lock));
-        let store = self.open_store(kind)?;
-        let replay = store.summary();
+        let home = Self(self.held_by(&lock).resolved());
+        let store = home.open_store(kind)?;
+        let mut replay = store.summary();
+        // Reports show the path as the caller wrote it.
+        replay.folder = self.store_path();
+        let unlocked = Self(home.with_queue_keys(queue_keys));
         builder.home_stores = unlocked.stores(store, kind, settings.extended.leaf, &stillness);
         Ok(OpenHome {
-            builder: self.with_files(builder, settings, ())?,
+            builder: home.with_files(builder, settings, ())?,
             lock,
             stillness,
             replay,
@@ -114,7 +115,9 @@ impl Home {
                 tracing::warn!(%error, "cannot save the addresses of neighbours");
             }
         });
-        builder.addresses.home = Some(overlane_home::HomeDir::at(self.dir()));
+        builder.addresses.home = Some(self.0.clone());
+        builder.daily_keys = builder.daily_keys.map(|file| file.in_home(self));
+        builder.held_home = Some(Self(self.resolved()));
         builder.restore_shares = true;
         builder.group_settings.restored_ms = self.unmarked_restore_ms();
         builder.share_indexes = Some(self.dir().join("share-indexes"));
@@ -157,7 +160,7 @@ impl Home {
             key_lock.map_or_else(|| self.configured_key_lock(&settings.config.key), Ok)?;
         let opened = self.open(&settings, &key_lock)?;
         turn.record(&opened.lock, claim);
-        let (home, store_kind) = (self.clone(), opened.replay.kind.name());
+        let (home, store_kind) = (self.held_by(&opened.lock), opened.replay.kind.name());
         #[cfg(feature = "postgres")]
         let (home, store_kind) = opened
             .postgres

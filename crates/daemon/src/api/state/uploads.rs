@@ -23,6 +23,9 @@ impl Uploads {
 
     /// Deletes the copies that are neither shared nor being uploaded, and unused indexes.
     pub(in crate::api) async fn sweep(&self, home: &Home, node: &Node) {
+        if home.check_held().is_err() {
+            return;
+        }
         Indexes::prune(node).await;
         let root = home.shares_path();
         let listed = spawn_blocking(move || fs::read_dir(root).map(|it| it.flatten().collect()));

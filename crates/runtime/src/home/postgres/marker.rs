@@ -73,6 +73,7 @@ impl PostgresHome {
             files_are_copies: files_are_copies || were_copies,
         };
         if saved.as_ref() != Some(&marker) {
+            self.0.home.check_held()?;
             let path = self.0.home.marker_path();
             let json = serde_json::to_string(&marker);
             let json = json.map_err(|error| HomeError::io("write", &path)(error.into()))?;

@@ -141,7 +141,7 @@ impl Home {
         let marker = read_marker(self)?;
         let witness = marker.as_ref().map(Marker::witness);
         Ok(Some(PostgresHome(Arc::new(Shared {
-            home: Self::at(self.dir()),
+            home: Self::at(self.dir()).held_by(&lock),
             settings: settings.clone(),
             database: Database::new(url.expose().parse()?, owner, witness),
             marker: Mutex::new(marker),
@@ -166,6 +166,7 @@ impl PostgresHome {
     /// # Errors
     /// The database cannot be reached or must not be used, or the key cannot be read.
     pub fn try_open(&self, key_lock: &KeyLock) -> Result<Mode, NodeError> {
+        self.0.home.check_held()?;
         match self.0.database.try_acquire(Purpose::Serve)? {
             Attempt::Acquired(lease) => Ok(Mode::Active(Box::new(self.serve(lease, key_lock)?))),
             Attempt::Held(holder) => {
