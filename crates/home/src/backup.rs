@@ -519,7 +519,12 @@ pub fn restore(
     let names = COPIED
         .iter()
         .filter(|name| !keeps_config || **name != CONFIG);
-    let is_repeat = Pending::Restore.is_in(home) && !home.is_initialised()?;
+    let is_repeat = home.is_half_restored()?;
+    if is_repeat {
+        refuse_other_key(home, from)?;
+        // The marker goes first, because it would show the copy as complete.
+        remove_marker(home)?;
+    }
     for there in names.clone().map(|name| home.dir().join(name)) {
         if is_repeat {
             // The interrupted restore found none of these, so it has written them.
@@ -529,6 +534,8 @@ pub fn restore(
         }
     }
     Pending::Restore.begin(home)?;
+    // An earlier node in this directory may have left one.
+    remove_marker(home)?;
     if keeps_config {
         managed::restore(&home.config_path(), &from.join(CONFIG))?;
     }
@@ -563,6 +570,25 @@ pub fn restore(
     Ok(backup)
 }
 
+/// A key that was put into a half-restored home by hand may be the only copy of another account's.
+fn refuse_other_key(home: &HomeDir, from: &Path) -> Result<(), BackupError> {
+    let read = |path: &Path| fs::read(path).ok().map(Zeroizing::new);
+    for name in KEYS {
+        let there = home.dir().join(name);
+        if files::exists(&there)?
+            && read(&there).is_none_or(|key| Some(key) != read(&from.join(name)))
+        {
+            return Err(BackupError::There(there));
+        }
+    }
+    Ok(())
+}
+
+fn remove_marker(home: &HomeDir) -> Result<(), HomeError> {
+    crate::database::save_locally(&home.marker_path(), None)?;
+    files::flush(home.dir())
+}
+
 fn remove_copy(path: &Path) -> Result<(), HomeError> {
     if path.is_dir() {
         return fs::remove_dir_all(path).map_err(HomeError::io("remove", path));
@@ -579,12 +605,13 @@ pub fn is_backup(home: &HomeDir) -> Result<bool, HomeError> {
 ///
 /// # Errors
 /// [`BackupError::IsCopy`] for a backup; [`BackupError::NotRipe`] for a home that version 0.1.0
-/// has just restored.
+/// has just restored; [`HomeError::RestoreUnfinished`].
 pub fn check_start(home: &HomeDir) -> Result<(), BackupError> {
     #[derive(Deserialize)]
     struct Until {
         until_ms: u64,
     }
+    home.check_restored()?;
     if is_backup(home)? {
         return Err(BackupError::IsCopy(home.dir().to_owned()));
     }
@@ -612,10 +639,6 @@ pub fn check_start(home: &HomeDir) -> Result<(), BackupError> {
 /// Those of [`check_start`], or an I/O error.
 pub fn check_ripe(home: &HomeDir) -> Result<(), BackupError> {
     check_start(home)?;
-    if home.is_initialised()? {
-        // The key completes a restore. Should it go missing later, no restore may take the stores for its own copy.
-        Pending::Restore.end(home)?;
-    }
     let path = home.dir().join(RESTORED);
     if files::exists(&path)? {
         fs::remove_file(&path).map_err(HomeError::io("remove", &path))?;

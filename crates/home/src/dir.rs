@@ -248,14 +248,12 @@ impl HomeDir {
         write_key: impl FnOnce() -> Result<(), HomeError>,
     ) -> Result<(), HomeError> {
         let _lock = self.create_and_lock()?;
+        // A new account would take over the stores of the backup's account.
+        self.check_restored()?;
         if self.is_initialised()? {
             return Err(HomeError::AlreadyInitialised {
                 path: self.dir.clone(),
             });
-        }
-        if Pending::Restore.is_in(self) {
-            // A new account would take over the stores of the backup's account.
-            return Err(self.not_initialised());
         }
         if !files::exists(&self.config_path())? {
             files::replace(
@@ -465,8 +463,17 @@ impl HomeDir {
     ///
     /// # Errors
     /// [`HomeError::InUse`] if another process has the lock, [`HomeError::NotInitialised`] if the
-    /// directory does not exist, and those of [`check_folder`](Self::check_folder).
+    /// directory does not exist, [`HomeError::RestoreUnfinished`], and those of [`check_folder`](Self::check_folder).
     pub fn lock(&self) -> Result<HomeLock, HomeError> {
+        let lock = self.lock_in_any_state()?;
+        self.check_restored()?;
+        // Should the key go missing later, no restore may take the stores for its own copy.
+        Pending::Restore.end(self)?;
+        Ok(lock)
+    }
+
+    /// Like [`lock`](Self::lock), but also for a half-restored home.
+    pub(super) fn lock_in_any_state(&self) -> Result<HomeLock, HomeError> {
         if !files::exists(&self.dir)? {
             return Err(self.not_initialised());
         }
@@ -506,15 +513,13 @@ impl HomeDir {
     /// [`HomeError::NotInitialised`] or [`HomeError::RestoreUnfinished`].
     pub fn require_account(&self) -> Result<(), HomeError> {
         self.check_held()?;
+        self.check_restored()?;
         let there = self.is_initialised()?;
         there.then_some(()).ok_or_else(|| self.not_initialised())
     }
 
     fn not_initialised(&self) -> HomeError {
         let path = self.dir.clone();
-        if Pending::Restore.is_in(self) {
-            return HomeError::RestoreUnfinished { path };
-        }
         HomeError::NotInitialised { path }
     }
 }

@@ -21,7 +21,7 @@ pub enum HomeError {
         /// The home.
         path: PathBuf,
     },
-    /// The home has no account, because its restore was interrupted or is still running.
+    /// The restore into the home was interrupted or is still running.
     #[error("the restore into {} is unfinished", path.display())]
     RestoreUnfinished {
         /// The home.

@@ -45,7 +45,7 @@ impl HomeDir {
     pub(super) fn create_and_lock(&self) -> Result<HomeLock, HomeError> {
         let is_new = !self.dir().exists();
         files::private_dir(self.dir())?;
-        let lock = self.lock()?;
+        let lock = self.lock_in_any_state()?;
         let path = self.dir().join(NAME);
         if self.is_initialised()? {
             return Ok(lock);

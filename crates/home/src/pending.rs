@@ -47,3 +47,30 @@ impl Pending {
         files::flush(home.dir())
     }
 }
+
+impl HomeDir {
+    /// Whether a restore was begun here, and its copy is not yet complete and fenced.
+    ///
+    /// Neither the key nor the restore's file decides that alone. An operator can copy the key by hand, and the file
+    /// outlasts a restore that is killed in its last step, after which an older release may run the home for months.
+    /// The replay marker does: no backup contains it, and the restore's recovery writes it after the copy.
+    pub(super) fn is_half_restored(&self) -> Result<bool, HomeError> {
+        if !Pending::Restore.is_in(self) {
+            return Ok(false);
+        }
+        let is_fenced = files::exists(&self.marker_path())?
+            && !Pending::Marks.is_in(self)
+            && !Pending::Fence.is_in(self);
+        Ok(!is_fenced || !self.is_initialised()?)
+    }
+
+    /// Fails with [`HomeError::RestoreUnfinished`] if only a restore may use this home.
+    #[doc(hidden)]
+    pub fn check_restored(&self) -> Result<(), HomeError> {
+        if self.is_half_restored()? {
+            let path = self.dir.clone();
+            return Err(HomeError::RestoreUnfinished { path });
+        }
+        Ok(())
+    }
+}

@@ -100,6 +100,7 @@ pub(super) fn configured_lock(config: &Config) -> Result<KeyLock, Failure> {
 
 /// Stores without a key belong to an account whose key is missing. That account must never be replaced.
 pub(super) fn refuse_orphaned_stores(home: &Home) -> Result<(), Failure> {
+    home.check_restored()?;
     if !home.store_path().exists() {
         return Ok(());
     }

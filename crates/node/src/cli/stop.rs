@@ -18,7 +18,10 @@ pub(super) fn stop(home: &Home, wait: Duration, output: &Output) -> Result<Done,
     let was_running = ask(async {
         let Some(pid) = only_if_running(Client::of(home).process_id().await)? else {
             // A node that is still starting holds the lock, but has no socket yet.
-            let _lock = home.lock()?;
+            let _lock = match home.lock() {
+                Err(HomeError::RestoreUnfinished { .. }) => return Ok(false),
+                locked => locked?,
+            };
             keep_down(home);
             return Ok(false);
         };

@@ -345,6 +345,7 @@ fn is_healthy(home: &Home, asked: &Health) -> Result<FullHealthReport, Failure> 
         FullHealthReport::from(HealthReport {
             healthy: false,
             why: super::embedded::description(home)
+                .or_else(|| Some(home.check_restored().err()?.to_string()))
                 .unwrap_or_else(|| "the node is not running".to_owned()),
             links: 0,
         })

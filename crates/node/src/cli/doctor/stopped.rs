@@ -3,7 +3,7 @@
 use std::net::{TcpListener, UdpSocket};
 use std::time::{Duration, SystemTime};
 
-use overlane_node::home::{Config, Home, Settings, Sources, check_start};
+use overlane_node::home::{Config, Home, HomeError, Settings, Sources, check_start};
 use overlane_node::link::http::{Client, NodeUrl};
 
 use super::super::args::DAY_MS;
@@ -76,7 +76,12 @@ fn key(home: &Home, output: &Output) -> Step {
             },
         ),
         Err(error) => {
-            let meaning = "the node cannot start without its account key";
+            let meaning = match error {
+                HomeError::RestoreUnfinished { .. } => {
+                    "the node cannot start until the restore is complete"
+                }
+                _ => "the node cannot start without its account key",
+            };
             Step::failed("key", tried, &Failure::from(error), meaning, output)
         }
     }
