@@ -146,6 +146,21 @@ pub enum NodeError {
     },
 }
 
+impl NodeError {
+    /// Classifies the failure of any TCP listener to bind `address`.
+    #[doc(hidden)]
+    pub fn of_listener(address: SocketAddr, error: &std::io::Error) -> Self {
+        let cause = match error.kind() {
+            std::io::ErrorKind::AddrInUse => return Self::ListenInUse { address },
+            std::io::ErrorKind::AddrNotAvailable => {
+                format!("this machine does not have that address, or not yet: {error}")
+            }
+            _ => error.to_string(),
+        };
+        Self::Listen { address, cause }
+    }
+}
+
 impl Coded for NodeError {
     fn code(&self) -> &'static str {
         match self {

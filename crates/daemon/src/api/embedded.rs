@@ -104,7 +104,7 @@ fn listen(address: SocketAddr) -> Result<(TcpListener, SocketAddr), NodeError> {
         let address = listener.local_addr()?;
         Ok((TcpListener::from_std(listener)?, address))
     });
-    bound.map_err(|cause| cannot_listen(address, &cause))
+    bound.map_err(|cause| NodeError::of_listener(address, &cause))
 }
 
 fn cannot_listen(address: SocketAddr, cause: &dyn std::error::Error) -> NodeError {

@@ -27,6 +27,7 @@ mod inbox;
 mod join;
 mod keep;
 mod keys;
+mod listeners;
 mod log;
 mod members;
 mod metrics;

@@ -22,6 +22,7 @@ use tokio::sync::oneshot;
 
 use super::args::Run;
 use super::config::sources_with;
+use super::listeners::{self, Bound, Listener};
 use super::on_demand::{self, InheritedOutput};
 use super::output::{Done, Failure, Output, Text, size};
 use super::service::{self, ReadyGuard};
@@ -65,8 +66,8 @@ struct Up {
 
 /// The TCP listeners, which are bound before the node starts.
 struct Tcp {
-    metrics: Option<std::net::TcpListener>,
-    api: Option<std::net::TcpListener>,
+    metrics: Option<Bound>,
+    api: Option<Bound>,
 }
 
 #[derive(Serialize)]
@@ -107,9 +108,14 @@ pub(super) fn run(home: &Home, run: Run, output: &Output) -> Result<Done, Failur
         true => super::start::background::key_lock(home, &config)?,
         false => keys::opening(home, &config)?,
     };
+    let is_service = run.enrol.enrol;
+    let bind = |listener: Listener, address: Option<SocketAddr>| {
+        let bound = address.map(listeners::bind).transpose();
+        bound.map_err(|error| listener.failure(error, is_service))
+    };
     let tcp = Tcp {
-        metrics: config.metrics.map(metrics_listener).transpose()?,
-        api: config.api.listen.map(api_listener).transpose()?,
+        metrics: bind(Listener::Metrics, config.metrics)?,
+        api: bind(Listener::Api, config.api.listen)?,
     };
     // Opening blocks, so it happens before the async runtime starts.
     let storage = match home.postgres(&settings)? {
@@ -142,6 +148,7 @@ pub(super) fn run(home: &Home, run: Run, output: &Output) -> Result<Done, Failur
             // Install the handlers before starting anything that needs a graceful shutdown.
             stop: Stop::listen()?.or_end_of_input(run.stop_on_eof || run.stop_when_unused)?,
             on_demand: run.stop_when_unused,
+            is_service,
             inherited_output,
             api_group: settings.extended.api_group.clone(),
             home,
@@ -160,10 +167,14 @@ pub(super) fn run(home: &Home, run: Run, output: &Output) -> Result<Done, Failur
                 home.remove_socket();
                 ended
             }
-            Storage::Embedded(opened) => match daemon.serve(daemon.start(*opened).await?).await? {
-                Ended::Asked => Ok(()),
-                Ended::ByItself => Err(NodeError::Broken.into()),
-            },
+            Storage::Embedded(opened) => {
+                let started = daemon.start(*opened).await;
+                let started = started.map_err(|error| daemon.start_failure(error))?;
+                match daemon.serve(started).await? {
+                    Ended::Asked => Ok(()),
+                    Ended::ByItself => Err(NodeError::Broken.into()),
+                }
+            }
         }
     })?;
     output.answer(&json!({"up": false}), |_| "node has stopped".to_owned())?;
@@ -185,6 +196,7 @@ pub(super) struct Daemon<'a> {
     /// Whether it has announced itself, as the active node or as a standby.
     pub(super) has_started: bool,
     on_demand: bool,
+    is_service: bool,
     inherited_output: Option<InheritedOutput>,
     api_group: Option<String>,
     config: Config,
@@ -285,8 +297,14 @@ impl Daemon<'_> {
                 let store = StoreUp::of(kind, &started.summary, status.replay.unrestorable_record);
                 let (config, tcp) = (&self.config, &self.tcp);
                 let up = Up {
-                    metrics: address(tcp.metrics.as_ref()).map(|it| format!("http://{it}/metrics")),
-                    api: address(tcp.api.as_ref()).map(|it| format!("http://{it}")),
+                    metrics: tcp
+                        .metrics
+                        .as_ref()
+                        .map(|bound| format!("http://{}/metrics", bound.address)),
+                    api: tcp
+                        .api
+                        .as_ref()
+                        .map(|bound| format!("http://{}", bound.address)),
                     ..Up::of(node, config.network, home, store, config.peers.clone())
                 };
                 self.announce(output.answer(&up, |up| up.in_words(output)))
@@ -329,30 +347,26 @@ impl Daemon<'_> {
     }
 
     pub(super) fn api_listener(&self) -> Result<Option<(TcpListener, Gate)>, Failure> {
-        let (listener, config) = (self.tcp.api.as_ref(), &self.config.api);
-        let Some((listener, at)) = listener.zip(address(listener)) else {
+        let Some(bound) = &self.tcp.api else {
             return Ok(None);
         };
-        let gate = Gate::new(self.home, at, &config.hosts, &config.origins)?;
-        Ok(Some((
-            share(listener).map_err(|cause| no_api(&cause))?,
-            gate,
-        )))
+        let config = &self.config.api;
+        let gate = Gate::new(self.home, bound.address, &config.hosts, &config.origins)?;
+        let listener = bound
+            .share()
+            .map_err(|error| Listener::Api.failure(error, self.is_service))?;
+        Ok(Some((listener, gate)))
     }
 
     pub(super) fn metrics_listener(&self) -> Result<Option<TcpListener>, Failure> {
-        let listener = self.tcp.metrics.as_ref().map(share).transpose();
-        listener.map_err(|cause| no_metrics(&cause))
+        let listener = self.tcp.metrics.as_ref().map(Bound::share).transpose();
+        listener.map_err(|error| Listener::Metrics.failure(error, self.is_service))
     }
-}
 
-fn address(listener: Option<&std::net::TcpListener>) -> Option<SocketAddr> {
-    listener?.local_addr().ok()
-}
-
-/// The port stays bound while the mode changes.
-fn share(listener: &std::net::TcpListener) -> std::io::Result<TcpListener> {
-    TcpListener::from_std(listener.try_clone()?)
+    /// The failure of a node that could not start.
+    pub(super) fn start_failure(&self, error: NodeError) -> Failure {
+        Listener::Node.failure(error, self.is_service)
+    }
 }
 
 /// Without `--metrics`, which may be what makes the settings invalid. Their other errors are reported later.
@@ -405,31 +419,6 @@ impl Run {
         flag("--log", "log", log.as_ref().map(|it| it.text().to_owned()));
         sources
     }
-}
-
-/// Binds before the node starts, so that an address in use is reported at once.
-fn metrics_listener(address: SocketAddr) -> Result<std::net::TcpListener, Failure> {
-    bound(address).map_err(|cause| no_metrics(&cause))
-}
-
-fn api_listener(address: SocketAddr) -> Result<std::net::TcpListener, Failure> {
-    bound(address).map_err(|cause| no_api(&cause))
-}
-
-fn bound(address: SocketAddr) -> std::io::Result<std::net::TcpListener> {
-    let listener = std::net::TcpListener::bind(address)?;
-    listener.set_nonblocking(true)?;
-    Ok(listener)
-}
-
-fn no_api(cause: &std::io::Error) -> Failure {
-    let message = format!("cannot listen on the api.listen address: {cause}");
-    Failure::new("cli/api_listen", Fault::Usage, message)
-}
-
-fn no_metrics(cause: &std::io::Error) -> Failure {
-    let message = format!("cannot listen on the metrics address: {cause}");
-    Failure::new("cli/metrics_listen", Fault::Usage, message)
 }
 
 async fn end(api: LocalApi, node: &Node) {

@@ -55,7 +55,7 @@ pub(super) async fn run(
             Err(NodeError::Home(error @ HomeError::Lost { .. })) => {
                 return Err(error.clone().into());
             }
-            Err(error) if !daemon.has_started => return Err(error.clone().into()),
+            Err(error) if !daemon.has_started => return Err(daemon.start_failure(error.clone())),
             Err(_) => RETRY_EVERY,
             Ok(_) => POLL_EVERY,
         };

@@ -397,13 +397,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
 }
 
 pub(crate) async fn listen(address: SocketAddr) -> Result<(TcpListener, SocketAddr), NodeError> {
-    let refused = |error: std::io::Error| match error.kind() {
-        std::io::ErrorKind::AddrInUse => NodeError::ListenInUse { address },
-        _ => NodeError::Listen {
-            address,
-            cause: error.to_string(),
-        },
-    };
+    let refused = |error| NodeError::of_listener(address, &error);
     let listener = TcpListener::bind(address).await.map_err(refused)?;
     let bound = listener.local_addr().map_err(refused)?;
     Ok((listener, bound))

@@ -1,6 +1,6 @@
 //! Checks that need no daemon: the home's files, and what a start would need.
 
-use std::net::{TcpListener, UdpSocket};
+use std::net::UdpSocket;
 use std::time::{Duration, SystemTime};
 
 use overlane_node::home::{Config, Home, HomeError, Settings, Sources, check_start};
@@ -8,6 +8,7 @@ use overlane_node::link::http::{Client, NodeUrl};
 
 use super::super::args::DAY_MS;
 use super::super::keys;
+use super::super::listeners::{self, Listener};
 use super::super::output::{Failure, Output, size, span};
 use super::super::replay::{Opened, now};
 use super::{Finding, Step, renew_delegation};
@@ -319,23 +320,28 @@ fn store(home: &Home, output: &Output) -> Step {
     }
 }
 
+/// Reports the first listener that cannot bind its address.
 fn listen(config: &Config, output: &Output) -> Step {
-    let tried = format!("listen on {}", config.listen);
-    match TcpListener::bind(config.listen) {
-        Err(cause) => {
-            let meaning = "the node cannot start";
+    for (listener, address, command) in [
+        (Listener::Node, Some(config.listen), "start --listen"),
+        (Listener::Api, config.api.listen, "config set api.listen"),
+        (Listener::Metrics, config.metrics, "config set metrics"),
+    ] {
+        if let Some(address) = address
+            && let Err(error) = listeners::bind(address)
+        {
+            let failure = listener.failure(error, false);
             let next = format!(
-                "stop the program that uses this address, or choose another: {} start --listen ADDRESS:PORT",
+                "make this address available, or choose another: {} {command} ADDRESS:PORT",
                 output.overlane
             );
-            let found = format!("cannot listen on {}: {cause}", config.listen);
-            Step::good("listen", tried, found).but(Finding::Bad, meaning, next)
+            let step = Step::good("listen", format!("listen on {address}"), failure.message());
+            return step.but(Finding::Bad, "the node cannot start", next);
         }
-        Ok(_) => reachable(
-            Step::good("listen", tried, format!("{} is available", config.listen)),
-            config,
-        ),
     }
+    let tried = format!("listen on {}", config.listen);
+    let found = format!("{} is available", config.listen);
+    reachable(Step::good("listen", tried, found), config)
 }
 
 /// Whether links find a UDP port.

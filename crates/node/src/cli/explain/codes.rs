@@ -28,7 +28,7 @@ pub(super) const ENTRIES: &[Entry] = &[
     entry(
         "cli/api_listen",
         "The local API cannot listen on the address in `api.listen`.",
-        "stop the program that uses the port, or choose another: `{overlane} run --set \
+        "use a free port on an address that this machine has, as in `{overlane} run --set \
          api.listen=127.0.0.1:7491`",
     ),
     entry(
@@ -61,7 +61,7 @@ pub(super) const ENTRIES: &[Entry] = &[
     entry(
         "cli/metrics_listen",
         "The metrics endpoint cannot listen on its address.",
-        "stop the program that uses the port, or choose another: `{overlane} run --metrics \
+        "use a free port on an address that this machine has, as in `{overlane} run --metrics \
          127.0.0.1:9465`",
     ),
     entry(

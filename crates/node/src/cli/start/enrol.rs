@@ -45,7 +45,6 @@ pub(in crate::cli) fn serve(home: &Home, mut args: Run, output: &Output) -> Resu
     let lacked_secret = lacks_secret(home, &args);
     let ended = prepare(home, &args, output).and_then(|()| run::run(home, args, output));
     ended.map_err(|failure| match failure.code() {
-        "node/listen" => transient(&failure),
         "cli/read" if lacked_secret => transient(&failure),
         _ => failure,
     })
@@ -63,7 +62,7 @@ fn lacks_secret(home: &Home, args: &Run) -> bool {
     })
 }
 
-/// During a boot, an address or a file may appear later. This exit code has a supervisor try again.
+/// During a boot, a file may appear later. This exit code has a supervisor try again.
 fn transient(failure: &Failure) -> Failure {
     Failure::reported(failure.code(), Fault::Unreachable, failure.message())
 }

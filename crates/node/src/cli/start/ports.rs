@@ -5,8 +5,7 @@
 //! names the port. Without that folder, only running nodes are avoided.
 
 use std::fs::{self, File};
-use std::io::ErrorKind;
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::ops::Range;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -100,14 +99,5 @@ impl Ports {
 }
 
 pub(super) fn check_free(address: SocketAddr) -> Result<(), NodeError> {
-    match TcpListener::bind(address) {
-        Ok(_) => Ok(()),
-        Err(error) if error.kind() == ErrorKind::AddrInUse => {
-            Err(NodeError::ListenInUse { address })
-        }
-        Err(error) => Err(NodeError::Listen {
-            address,
-            cause: error.to_string(),
-        }),
-    }
+    crate::cli::listeners::bind(address).map(drop)
 }
