@@ -20,6 +20,9 @@ pub struct DiagnosisReport {
     /// Whether new senders were refused, and the replay table still has no room for them.
     #[serde(default)]
     pub replay_table_full: bool,
+    /// Set if the log is blocked, or has dropped lines since the start.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub log_problem: Option<String>,
 }
 
 /// A peer whose clock is too far from this node's.
@@ -62,6 +65,7 @@ pub(super) async fn diagnosis(State(daemon): Shared) -> Answer<DiagnosisReport> 
     Ok(Json(DiagnosisReport {
         clock_offsets: offsets.collect(),
         duplicates: duplicates.collect(),
+        log_problem: crate::logs::log_problem(),
         replay_table_full: daemon
             .is_replay_table_full(daemon.node.status().await?.uptime_ms)
             .await?,

@@ -66,6 +66,9 @@ pub(super) async fn health(State(daemon): Shared) -> Answer<FullHealthReport> {
     if let Some(error) = daemon.capacity.exhausted().filter(|_| health.healthy) {
         (health.healthy, health.why) = (false, error.to_string());
     }
+    if let Some(problem) = crate::logs::log_problem() {
+        health.why = format!("{}; {problem}", health.why);
+    }
     // An idle store does not notice that its files were deleted.
     let check = |store: &StoreName| daemon.home.check_present(*store).err();
     if let Some(error) = StoreName::ALL.iter().find_map(check) {

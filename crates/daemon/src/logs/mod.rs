@@ -1,8 +1,10 @@
 //! The daemon's log. It goes to standard error, its latest lines stay in memory, and its filter can
-//! change at run time.
+//! change at run time. A blocked standard error loses lines, and does not stop the node.
 
 mod escape;
 mod redact;
+mod spool;
+mod streams;
 
 use std::collections::VecDeque;
 use std::io::{self, IsTerminal, Write};
@@ -20,6 +22,10 @@ use crate::home::{LogFilter, LogsConfig};
 use escape::EscapedFields;
 pub use escape::{escape_json, escape_line};
 pub use redact::Redactor;
+use streams::STDERR;
+pub(crate) use streams::log_problem;
+#[doc(hidden)]
+pub use streams::{print_notice, print_result};
 
 /// The maximum number of lines kept in memory.
 pub const LINES_KEPT_MAX: usize = 1_000;
@@ -125,8 +131,10 @@ impl Logs {
         };
         let lines = tracing_subscriber::fmt::layer().with_writer(writer);
         let lines = if config.json {
+            STDERR.mark_gaps_with(streams::json_gap);
             lines.json().with_ansi(false).boxed()
         } else {
+            STDERR.mark_gaps_with(streams::text_gap);
             let lines = lines.fmt_fields(EscapedFields);
             lines.with_ansi(io::stderr().is_terminal()).boxed()
         };
@@ -137,6 +145,13 @@ impl Logs {
             redactor,
         };
         (logs, lines.with_filter(level).boxed())
+    }
+
+    /// Waits for the lines that a slow standard error has yet to take: for at most 5 s, or 2 s if it takes none.
+    /// Call it before the program exits. While standard error keeps up, each line is written as it is logged.
+    pub fn flush() {
+        // There is nowhere to report a failed log write.
+        let _ = STDERR.flush();
     }
 
     /// The current filter.
@@ -214,13 +229,12 @@ impl Drop for Line<'_> {
             text = format!("{}\n", escape_json(text.trim_end())).into();
         }
         let redacted = self.of.redactor.redact(&text);
-        let shown = match self.of.shows_all {
-            true => text.as_bytes(),
-            false => redacted.as_bytes(),
-        };
-        // There is nowhere to report a failed log write.
-        let _ = io::stderr().lock().write_all(shown);
         held(&self.of.kept).keep(redacted.trim_end().to_owned());
+        STDERR.push(if self.of.shows_all {
+            text.into_owned()
+        } else {
+            redacted
+        });
     }
 }
 

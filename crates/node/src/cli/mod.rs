@@ -78,7 +78,7 @@ use clap::error::ErrorKind;
 use overlane_core::Fault;
 use overlane_node::api::ClientError;
 use overlane_node::home::{Home, HomeError};
-use overlane_node::logs::escape_line;
+use overlane_node::logs::{Logs, escape_line};
 
 use args::{CheckForks, Cli, Command, Config as Asked, Forks, Global, Receipt, Replay};
 use output::{Failure, Output, escape_around, hide_passwords, notice};
@@ -87,6 +87,12 @@ use output::{Failure, Output, escape_around, hide_passwords, notice};
 pub(crate) fn main() -> ExitCode {
     let typed: Vec<OsString> = std::env::args_os().collect();
     match Cli::try_parse_from(&typed) {
+        Ok(cli) if matches!(cli.command, Command::Run(_)) => {
+            output::streams::never_block();
+            let code = run(cli);
+            Logs::flush();
+            code
+        }
         Ok(cli) => run(cli),
         Err(error) => {
             // The parser quotes arguments in whole or in part, so it must not see their passwords.

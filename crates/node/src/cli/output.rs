@@ -7,13 +7,14 @@ pub(super) mod names;
 #[cfg(test)]
 mod password_spellings;
 mod passwords;
+pub(super) mod streams;
 mod text;
 mod units;
 mod wrap;
 
 use std::borrow::Cow;
 use std::fmt::Display;
-use std::io::{self, ErrorKind, IsTerminal, Write};
+use std::io::{self, ErrorKind, IsTerminal};
 use std::process::ExitCode;
 
 use console::Term;
@@ -26,6 +27,7 @@ use serde_json::{Value, json};
 
 use super::explain::to_do;
 pub(super) use passwords::hide_passwords;
+use streams::{to_stderr, to_stdout};
 use text::Render;
 pub(super) use text::{Text, escape_around};
 pub(super) use units::{size, span};
@@ -49,7 +51,7 @@ pub(super) struct Output {
 /// Prints one escaped line on standard error, if that is open.
 pub(super) fn notice(text: impl Display) {
     let text = wrap::fit(&escape_line(&text.to_string()), &Term::stderr());
-    drop(writeln!(io::stderr(), "{text}"));
+    drop(to_stderr(&text));
 }
 
 /// The result of a command that completed.
@@ -83,15 +85,15 @@ impl Output {
     }
 
     fn write_line(&self, text: &str) -> Result<(), Failure> {
-        let mut out: Box<dyn Write> = match self.to_stderr {
-            true => Box::new(io::stderr().lock()),
-            false => Box::new(io::stdout().lock()),
-        };
         let is_wrapped = self.is_prose && !self.json && !self.to_stderr;
         let wrapped = is_wrapped.then(|| wrap::fit(text, &Term::stdout()));
-        writeln!(out, "{}", wrapped.as_deref().unwrap_or(text))
-            .and_then(|()| out.flush())
-            .map_err(|cause| Failure::of_output(&cause))
+        let text = wrapped.as_deref().unwrap_or(text);
+        let written = if self.to_stderr {
+            to_stderr(text)
+        } else {
+            to_stdout(text)
+        };
+        written.map_err(|cause| Failure::of_output(&cause))
     }
 
     /// Prints one result: `value` as JSON, or the [`Text`] or `String` that `words` makes of it.
@@ -198,7 +200,7 @@ impl Output {
         if let Value::Object(object) = &mut object {
             object.extend(fields.iter().cloned());
         }
-        writeln!(io::stdout().lock(), "{}", escape_json(&object.to_string()))
+        to_stdout(&escape_json(&object.to_string()))
     }
 }
 

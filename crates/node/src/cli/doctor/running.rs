@@ -40,7 +40,26 @@ pub(super) fn steps(
     steps.push(neighbours(status, output));
     steps.push(queues(status, output));
     steps.push(refusals(status, diagnosis, output));
+    steps.extend(log(diagnosis, output));
     steps
+}
+
+fn log(diagnosis: &DiagnosisReport, output: &Output) -> Option<Step> {
+    let step = Step::good(
+        "log",
+        "check that the log is written",
+        diagnosis.log_problem.clone()?,
+    );
+    let next = format!(
+        "resume the terminal or program that reads the node's standard error, or free its disk; \
+         `{} log --lines` shows the latest lines",
+        output.overlane
+    );
+    Some(step.but(
+        Finding::Warning,
+        "the node works, but its log is incomplete",
+        next,
+    ))
 }
 
 /// Checks when the node's delegation expires.
