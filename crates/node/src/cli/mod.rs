@@ -64,6 +64,7 @@ mod team;
 mod tickets;
 mod waits;
 mod watch;
+mod watchdog;
 
 use std::ffi::OsString;
 use std::future::{Future, poll_fn};
@@ -165,6 +166,7 @@ fn run(
     {
         output.overlane = format!("overlane --home {}", shell_word(&dir.to_string_lossy()));
     }
+    watchdog::arm(&home, &command);
     if let Err(failure) = tickets::resolve(&mut command, &output) {
         return output.end(Err(failure));
     }
@@ -262,8 +264,13 @@ fn home(global: &Global) -> Result<Home, HomeError> {
     named.map_or_else(Home::default_for_user, |dir| Ok(Home::at(dir)))
 }
 
-/// Runs one request to the daemon on this thread.
+/// Runs one request to the daemon on this thread, and gives up if the daemon does not answer.
 fn ask<T>(question: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+    watchdog::ask_within(None, question)
+}
+
+/// Like [`ask`], for a request that brings its own watchdog.
+fn ask_unwatched<T>(question: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
     let mut question = pin!(question);
     let mut answer = None;
     block_on(&mut |context| {

@@ -45,6 +45,7 @@ pub(super) async fn run(
     limit: Option<Duration>,
     reply: Option<&mut Vec<u8>>,
 ) -> Result<Ended, Failure> {
+    let _running = crate::cli::watchdog::RunningHandler::begin();
     let body = body(message)?;
     let tempfile = || tempfile::tempfile().or_else(|_| tempfile::tempfile_in(home.dir()));
     let spawn = async {

@@ -11,11 +11,11 @@ use super::exclusion::name_exclusion;
 use super::notice;
 use super::outbox::{UNLESS_HOLDER_STAYS, problem, summary};
 use super::send::{file_name, not_accepted, request};
-use super::watchdog::send_within;
 use crate::cli::args::Send;
 use crate::cli::depths;
 use crate::cli::output::{Done, Failure, Output, Text, names};
 use crate::cli::send::body;
+use crate::cli::watchdog::ask_or;
 
 /// `send` lists this many of the recipients that do not have the message.
 const LISTED_MAX: usize = 20;
@@ -37,7 +37,7 @@ pub(in crate::cli) fn send_many(
         .optional("tag", args.tag.as_ref())
         .optional("file_name", file_name(&args).as_ref())
         .body(body(&args)?);
-    let status = send_within(home, args.wait, async {
+    let status = ask_or(Some(args.wait), super::send::unanswered, async {
         let mut connection = Client::of(home).connection();
         let mut status: MessageStatus = match connection.send(call).await {
             Err(error) if args.tag.is_some() && error.code() == "delivery/bad_audience" => {

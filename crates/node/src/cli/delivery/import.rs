@@ -150,7 +150,11 @@ impl Import {
         // `doubt` is the first failure after which the batch may have been accepted.
         let (mut away_since, mut doubt) = (None::<Instant>, None::<Failure>);
         loop {
-            let failure = match destination.submit(batch.clone(), self.accepted + 1).await {
+            // The watchdog may end the command while the batch is in flight.
+            self.uncertain = lines;
+            let submitted = destination.submit(batch.clone(), self.accepted + 1).await;
+            self.uncertain = 0;
+            let failure = match submitted {
                 Ok(()) => return Ok(()),
                 Err(error) if error.code() == D::FULL => return Err(failed(error)),
                 Err(error) => D::failure(error),
@@ -161,8 +165,8 @@ impl Import {
             let waits = NODE_AWAY.contains(&failure.code())
                 && (!is_uncertain || destination.can_repeat())
                 && away_since.get_or_insert_with(Instant::now).elapsed() < self.reconnect;
+            self.uncertain = lines * usize::from(is_uncertain || doubt.is_some());
             if !waits {
-                self.uncertain = lines * usize::from(is_uncertain || doubt.is_some());
                 return Err(doubt.unwrap_or(failure));
             }
             if is_first {

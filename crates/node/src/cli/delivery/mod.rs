@@ -18,7 +18,6 @@ mod save;
 mod send;
 mod stdin;
 mod stop;
-mod watchdog;
 
 use overlane_node::api::{Call, ClientError, Connection};
 use overlane_node::delivery::Compatibility;

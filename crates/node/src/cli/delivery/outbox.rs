@@ -14,11 +14,11 @@ use overlane_node::home::Home;
 
 use super::exclusion::{LEAF_FULL, name_exclusion};
 use super::fanout::{counts, recipient_row};
-use super::watchdog::ask_within;
 use super::{failed, notice};
 use crate::cli::args::Outbox;
 use crate::cli::members::REMOVED;
 use crate::cli::output::{Done, Failure, Output, Text};
+use crate::cli::watchdog::ask_within;
 
 const NO_ANSWER: &str = "delivery/no_answer";
 
@@ -34,7 +34,7 @@ pub(in crate::cli) fn outbox(home: &Home, args: &Outbox, output: &Output) -> Res
         Outbox::Show { wait, .. } => *wait,
         _ => None,
     };
-    ask_within(home, wait, async {
+    ask_within(wait, async {
         match args {
             Outbox::List {
                 failed: ended,

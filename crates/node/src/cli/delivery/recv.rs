@@ -15,11 +15,11 @@ use serde::Serialize;
 use super::consumer::lease;
 use super::prefetch::{Window, has_reader};
 use super::stop::Stop;
-use super::watchdog::ask_within;
 use super::{Consumer, SaveDir, exec, reading};
 use crate::cli::args::Recv;
 use crate::cli::no_runtime;
 use crate::cli::output::{Done, Failure, Output};
+use crate::cli::watchdog::ask_within;
 
 /// Batches grow while they are written within this time. A slow reader thus leases few messages,
 /// and leaves the rest to other consumers.
@@ -43,7 +43,7 @@ pub(in crate::cli) fn recv(home: &Home, args: &Recv, output: &Output) -> Result<
         terminal: io::stdout().is_terminal(),
     };
     let client = Client::of(home);
-    let as_0_2 = ask_within(home, args.timeout, async {
+    let as_0_2 = ask_within(args.timeout, async {
         Ok(super::behaves_as_0_2(&mut client.connection()).await)
     })?;
     let stop = match args.exec {
@@ -52,7 +52,7 @@ pub(in crate::cli) fn recv(home: &Home, args: &Recv, output: &Output) -> Result<
         _ => Stop::catch(args.exec.is_some()),
     };
     let stop = stop.map_err(no_runtime)?;
-    let done = ask_within(home, args.timeout, async {
+    let done = ask_within(args.timeout, async {
         let lease = args.no_ack.then(|| args.lease.unwrap_or(LEASE_DEFAULT));
         let params = |call| {
             let call = args.selection.apply(call).duration("lease", lease);

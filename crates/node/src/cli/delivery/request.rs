@@ -10,11 +10,11 @@ use overlane_node::home::Home;
 
 use super::failed;
 use super::recv::escape;
-use super::watchdog::frozen;
 use crate::cli::args::Request;
-use crate::cli::ask;
+use crate::cli::ask_unwatched;
 use crate::cli::output::{Done, Failure, Output};
 use crate::cli::send::body_of;
+use crate::cli::watchdog::frozen;
 
 /// How long after the timeout the local node may stay silent.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
@@ -31,7 +31,7 @@ pub(in crate::cli) fn request(
         .headers(&args.header)
         .key(args.id.as_deref())
         .body(body_of(args.body.as_deref(), args.file.as_deref())?);
-    let reply: ReplyMessage = ask(async {
+    let reply: ReplyMessage = ask_unwatched(async {
         let client = Client::of(home);
         let mut connection = client.connection();
         let sent = tokio::select! {

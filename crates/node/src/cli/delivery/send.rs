@@ -15,11 +15,11 @@ use super::exclusion::name_exclusion;
 use super::failed;
 use super::outbox::summary;
 use super::save::FILE_NAME_MAX_BYTES;
-use super::watchdog::send_within;
 use crate::cli::args::Send;
 use crate::cli::output::{Done, Failure, Output, Text};
 use crate::cli::receipts;
 use crate::cli::send::{bar_style, body};
+use crate::cli::watchdog::ask_or;
 
 /// The code of a send that may or may not have been accepted.
 pub(super) const UNCERTAIN: &str = "delivery/uncertain";
@@ -71,6 +71,12 @@ pub(super) fn file_name(args: &Send) -> Option<String> {
     Some(name)
 }
 
+/// The failure of a send to a node that does not answer.
+pub(super) fn unanswered() -> Failure {
+    let message = "the node does not answer, so the send may have been accepted; repeating it is safe only if it had an --id";
+    Failure::reported(UNCERTAIN, Fault::Unreachable, message)
+}
+
 /// Distinguishes a refusal from a lost response.
 pub(super) fn not_accepted(error: ClientError) -> Failure {
     match error {
@@ -88,7 +94,7 @@ pub(in crate::cli) fn send_durably(
     output: &Output,
 ) -> Result<Done, Failure> {
     let body = body(args)?;
-    let mut status = send_within(home, args.wait, async {
+    let mut status = ask_or(Some(args.wait), unanswered, async {
         let (mut connection, bytes) = (Client::of(home).connection(), body.len() as u64);
         let call = request("/v1/messages?alone=true", args)
             .optional("file_name", file_name(args).as_ref())

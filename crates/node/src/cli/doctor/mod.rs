@@ -39,7 +39,7 @@ use super::args::{Doctor, DoctorOf, Health};
 use super::dials::{await_peers, has_failed, is_linked};
 use super::explain::to_do;
 use super::output::{Done, Failure, Output, Text, hide_passwords, names, span};
-use super::{ask, only_if_running};
+use super::{ask, only_if_running, watchdog};
 pub(super) use problems::problem_check;
 pub(super) use servers::advise_server;
 
@@ -225,7 +225,19 @@ fn whole(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> {
         steps.extend(storage::unencrypted(home));
     }
     steps.extend(socket::receive_buffer());
-    match settled_status(home, output)? {
+    let status = match settled_status(home, output) {
+        Err(failure) if failure == watchdog::unanswered() => {
+            let step = Step::good("daemon", CHECK_DAEMON, failure.message());
+            steps.push(step.but(
+                Finding::Bad,
+                "nothing is sent or received",
+                watchdog::REMEDY.to_owned(),
+            ));
+            return Ok(steps);
+        }
+        status => status?,
+    };
+    match status {
         Some(status) => {
             // The running node reports the delegation that it uses.
             steps.retain(|step| step.step != "delegation");
@@ -309,7 +321,7 @@ fn running_status(home: &Home) -> Result<Option<StatusReport>, Failure> {
 pub(super) fn health(home: &Home, asked: &Health, output: &Output) -> Result<Done, Failure> {
     let until = Instant::now() + Duration::from_secs(asked.wait);
     let health = loop {
-        let answer = is_healthy(home, asked)?;
+        let answer = is_healthy(home, asked, until.saturating_duration_since(Instant::now()))?;
         if answer.health.healthy || Instant::now() >= until {
             break answer;
         }
@@ -338,18 +350,29 @@ pub(super) fn health(home: &Home, asked: &Health, output: &Output) -> Result<Don
 /// The polling interval while the node is not up yet.
 const HEALTH_EVERY: Duration = Duration::from_millis(50);
 
-fn is_healthy(home: &Home, asked: &Health) -> Result<FullHealthReport, Failure> {
+fn is_healthy(home: &Home, asked: &Health, left: Duration) -> Result<FullHealthReport, Failure> {
     let client = Client::of(home);
-    let answer = ask(async { only_if_running(client.get("/v1/health").await) })?;
-    let mut answer = answer.unwrap_or_else(|| {
+    let unhealthy = |why| {
         FullHealthReport::from(HealthReport {
             healthy: false,
-            why: super::embedded::description(home)
-                .or_else(|| Some(home.check_restored().err()?.to_string()))
-                .unwrap_or_else(|| "the node is not running".to_owned()),
+            why,
             links: 0,
         })
-    });
+    };
+    let request = async { only_if_running(client.get("/v1/health").await) };
+    // A node that is still opening its stores does not answer either, and gets the whole wait.
+    let mut answer = match watchdog::ask_within(Some(left), request) {
+        Ok(Some(answer)) => answer,
+        Ok(None) => unhealthy(
+            super::embedded::description(home)
+                .or_else(|| Some(home.check_restored().err()?.to_string()))
+                .unwrap_or_else(|| "the node is not running".to_owned()),
+        ),
+        Err(failure) if failure == watchdog::unanswered() => {
+            unhealthy(failure.message().to_owned())
+        }
+        Err(failure) => return Err(failure),
+    };
     let (health, links) = (&mut answer.health, asked.links);
     if asked.active && answer.mode == Some(ModeName::Standby) {
         health.healthy = false;
