@@ -184,6 +184,13 @@ fn interrupt_restore(original: &Place) {
                 place
                     .overlane(["init", "--json"])
                     .is_refused(2, "home/restore_unfinished");
+                // A key that is copied by hand completes only a restore that lacks nothing else.
+                fs::copy(backup.join("account.key"), home.key_path()).unwrap();
+                if home.require_account().is_ok() {
+                    assert!(fence_ms(&home).unwrap() > 0);
+                    assert_eq!(marks(&home), [true; 4]);
+                    fs::remove_file(home.key_path()).unwrap();
+                }
             }
             home::restore(&home, &backup).unwrap();
         }
