@@ -118,6 +118,13 @@ impl HomeDir {
         }
     }
 
+    /// Replaces or removes a small file that has no copy in a database. A running node must not write by a bare path.
+    #[doc(hidden)]
+    pub fn save_local_file(&self, name: &str, bytes: Option<&[u8]>) -> Result<(), HomeError> {
+        self.check_held()?;
+        crate::database::save_locally(&self.dir.join(name), bytes)
+    }
+
     /// Removes the API's socket, unless it may be another node's. A failure is harmless, because the next start
     /// replaces a stale socket.
     #[doc(hidden)]

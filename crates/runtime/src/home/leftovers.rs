@@ -1,6 +1,5 @@
 //! What a stop could not hand over. The node saves it, because `stop` reports it after the process has ended.
 
-use overlane_home::internal::save_locally;
 use serde::{Deserialize, Serialize};
 
 use super::{HomeDir, HomeError};
@@ -48,6 +47,6 @@ impl Leftovers {
             left: self,
         });
         let bytes = saved.and_then(|saved| serde_json::to_vec(&saved).ok());
-        save_locally(&home.dir().join(FILE), bytes.as_deref())
+        home.save_local_file(FILE, bytes.as_deref())
     }
 }

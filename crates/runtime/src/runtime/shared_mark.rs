@@ -1,7 +1,6 @@
 //! Saves which of this node's changes of membership another node has confirmed, so that a later run knows the rest.
 
 use overlane_home::HomeDir;
-use overlane_home::internal::save_locally;
 use overlane_host::Host;
 use overlane_host::lifecycle::SharedMark;
 use serde::{Deserialize, Serialize};
@@ -73,8 +72,9 @@ async fn save_changes(home: HomeDir, mut changes: watch::Receiver<Option<SharedM
             latest_ms,
         });
         let bytes = saved.and_then(|saved| serde_json::to_vec(&saved).ok());
-        let path = home.dir().join(FILE);
-        if let Ok(Err(error)) = spawn_blocking(move || save_locally(&path, bytes.as_deref())).await
+        let home = home.clone();
+        if let Ok(Err(error)) =
+            spawn_blocking(move || home.save_local_file(FILE, bytes.as_deref())).await
         {
             tracing::warn!(%error, "cannot record that another node has the changes of membership");
         }
