@@ -346,6 +346,17 @@ pub enum RequestError {
         /// Why it waited, as an error code.
         problem: &'static str,
     },
+    /// The private overlay has removed the destination, or this node.
+    #[error(
+        "{account} was removed from the private overlay; the handler {}",
+        if *may_have_run { "may have run" } else { "has not run" }
+    )]
+    Removed {
+        /// The removed account.
+        account: Did,
+        /// Whether the request may have arrived before the removal.
+        may_have_run: bool,
+    },
 }
 
 fn unsent_cause(problem: &str) -> String {
@@ -365,6 +376,10 @@ impl RequestError {
                 | Self::Undelivered { .. }
                 | Self::Repeated
                 | Self::Failed { .. }
+                | Self::Removed {
+                    may_have_run: true,
+                    ..
+                }
         )
     }
 }
@@ -377,6 +392,7 @@ impl Coded for RequestError {
             Self::TimedOut | Self::Undelivered { .. } | Self::NotSent { .. } => "request/timed_out",
             Self::Unsupported => "request/unsupported",
             Self::Refused => crate::REFUSED,
+            Self::Removed { .. } => crate::exclusion::REMOVED,
             Self::TooLarge => "request/too_large",
             Self::Failed { .. } => "request/failed",
             Self::Busy => "request/busy",

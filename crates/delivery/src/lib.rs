@@ -93,6 +93,7 @@ mod codec;
 #[doc(hidden)]
 pub mod codes;
 mod error;
+mod exclusion;
 mod fanout;
 mod features;
 mod hint;
@@ -126,6 +127,7 @@ pub use apps::{
     Grant, TokenHash, matches,
 };
 pub use error::{DeliveryError, RequestError};
+pub use exclusion::Exclusion;
 pub use fanout::{Audience, FanoutAction, FanoutStatus};
 #[doc(hidden)]
 pub use features::{CARD_TTL_MS, card_features};

@@ -166,6 +166,8 @@ impl Queues {
             now,
             linked: OrderedSet::new(),
             peers: Default::default(),
+            exclusions: Box::new(|_, _| None),
+            answers_probes: Box::new(|_| false),
             limits,
             counters: QueueCounters::default(),
             outbox_bytes: 0,
@@ -256,6 +258,21 @@ impl Queues {
     /// That saves disk writes; the later messages are `queued` instead of `held` until it has a link.
     pub fn spare_disk(&mut self) {
         self.cx.spares_disk = true;
+    }
+
+    /// From now on, statuses and failed requests name the exclusion that `lookup` finds. It gets a destination, and
+    /// whether this node has a link. It runs for each response, so no caller sees a state from before its own change.
+    pub fn explain_with(
+        &mut self,
+        lookup: impl Fn(Did, bool) -> Option<crate::Exclusion> + Send + Sync + 'static,
+    ) {
+        self.cx.exclusions = Box::new(lookup);
+    }
+
+    /// From now on, a request waits for a silent destination whose release is known to answer probes. Otherwise a
+    /// few seconds of silence count as a release without queues.
+    pub fn know_releases(&mut self, answers_probes: impl Fn(Did) -> bool + Send + Sync + 'static) {
+        self.cx.answers_probes = Box::new(answers_probes);
     }
 
     /// Gives consumers in other processes a moment to [resume](crate::Request::Resume) their leases.

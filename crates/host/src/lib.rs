@@ -22,6 +22,8 @@
 
 mod crypto;
 #[doc(hidden)]
+pub mod exclusion;
+#[doc(hidden)]
 pub mod lifecycle;
 mod output;
 pub mod parts;

@@ -56,6 +56,7 @@ impl Peer {
         let (has_stepped, expected_ms) = (self.has_clock_stepped(now), self.clock.expected_ms(now));
         self.clock.last = now;
         self.advance_keys(now);
+        self.share_leaf_refusals(now);
         if !has_stepped {
             return false;
         }

@@ -373,6 +373,8 @@ impl Peer {
         self.abandon_lanes(link, peer, now);
         if self.links.to(peer).is_none() {
             self.ring.routing_link_down(peer, now);
+            // A refused leaf closes its link.
+            self.share_leaf_refusals(now);
             for subsystem in SUBSYSTEMS {
                 subsystem.link_down(self, peer, now);
             }

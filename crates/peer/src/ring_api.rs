@@ -9,6 +9,9 @@ use overlane_core::ring::{Ring, Route, ServerAddress};
 use crate::ring::routing::{LinkOrigin, Release, RoutingOptions, Spares};
 use crate::{Ask, AskId, LeafStatus, Limits, NeighbourStatus, Now, OfferId, Peer, Relaying};
 
+/// A leaf that has not been refused again for this long counts as offline.
+const LEAF_REFUSAL_LIFE_MS: u64 = 3_600_000;
+
 impl Peer {
     // The ring and its links.
 
@@ -185,6 +188,21 @@ impl Peer {
     /// last refusal.
     pub fn refused_leaves(&self) -> Vec<(Did, u64)> {
         self.ring.refused_leaves()
+    }
+
+    /// Gives the gate the refusals of the leaf role, by which the outbox explains why messages wait.
+    pub(crate) fn share_leaf_refusals(&self, now: Now) {
+        let is_gateway_full = !self.is_detached()
+            && self.leaf_status().is_some_and(|leaf| {
+                leaf.gateway.is_none() && leaf.refused.iter().any(|(_, code)| *code == "leaf/full")
+            });
+        let refused = self.refused_leaves().into_iter();
+        let recent = refused
+            .filter(|(_, at_ms)| now.steady_ms.saturating_sub(*at_ms) < LEAF_REFUSAL_LIFE_MS);
+        let leaves = recent.map(|(leaf, _)| leaf).collect();
+        self.policies
+            .gate()
+            .note_leaf_refusals(is_gateway_full, leaves);
     }
 
     // Adaptive routing.

@@ -37,13 +37,11 @@ const PROBLEMS_NAMED_MAX: usize = 3;
     responses((status = 200, description = "success", body = FullHealthReport), Refused))]
 pub(super) async fn health(State(daemon): Shared) -> Answer<FullHealthReport> {
     let mut health = report::health(&daemon.full_status().await?);
-    let Json(overlay) = super::overlay::OverlayReport::of_running(&daemon);
-    if let Some(cause) = overlay.exclusion(health.links).filter(|_| health.healthy) {
+    if health.healthy
+        && let Some((code, message)) = daemon.node.members().exclusion()
+    {
         health.healthy = false;
-        health.why = format!(
-            "the private overlay refuses this node: {} ({})",
-            cause.message, cause.error
-        );
+        health.why = format!("the private overlay refuses this node: {message} ({code})");
     }
     let (group_problems, group_warnings) = super::groups::problems::of_node(&daemon.node).await;
     match group_problems.first() {

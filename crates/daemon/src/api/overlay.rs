@@ -35,6 +35,9 @@ pub struct OverlayReport {
     pub invitations: Vec<InvitationReport>,
     /// Why a member refused this node's latest dial, until a dial succeeds.
     pub refusal: Option<Cause>,
+    /// Whether that refusal keeps this node out of the overlay.
+    #[serde(default)]
+    pub excluded: bool,
     /// The DIDs of the administrators.
     #[serde(default)]
     pub admins: Vec<String>,
@@ -301,6 +304,7 @@ impl OverlayReport {
             members,
             invitations: invitations.map(InvitationReport::of).collect(),
             refusal: None,
+            excluded: false,
             admins: admins.map(|it| it.to_string()).collect(),
             recovery_key: recovery_key.map(|it| it.to_string()),
             mismatches: Vec::new(),
@@ -329,6 +333,8 @@ impl OverlayReport {
 
     /// The refusal that keeps this node out of its overlay, given its number of open links. Any
     /// dialled node can claim one, so it counts only without a link, and never for the owner.
+    /// A running node reports that as [`excluded`](Self::excluded).
+    #[doc(hidden)]
     pub fn exclusion(&self, links: usize) -> Option<&Cause> {
         let is_isolated =
             links == 0 && matches!(self.role.as_str(), "admin" | "member" | "invited");
@@ -352,6 +358,7 @@ impl OverlayReport {
         Json(Self {
             mismatches: mismatches.collect(),
             publishes_names: Some(daemon.node.members().publishes_names()),
+            excluded: daemon.node.members().exclusion().is_some(),
             refusal: refusal.map(|(error, message)| Cause { error, message }),
             ..report.detailed(members, &daemon.node.contacts().list())
         })

@@ -59,9 +59,6 @@ impl Daemon {
     pub(super) async fn full_status(&self) -> Result<FullStatusReport, ApiError> {
         let node = self.status().await?;
         let mut stats = self.queue_stats().await?;
-        for destination in stats.iter_mut().flat_map(|it| &mut it.destinations) {
-            destination.problem = self.removal(destination.to).or(destination.problem);
-        }
         if let Some(stats) = &mut stats {
             let senders = &mut stats.unplaced_mail_senders;
             senders.extend(self.node.seen(|peer| peer.lost_mail_senders()).await?);

@@ -65,13 +65,19 @@ impl Queues {
 
     fn release_staged(&mut self) {
         self.acks.iter_mut().for_each(OrderedSet::clear);
-        for output in self.cx.staged.drain(..) {
+        let mut staged = take(&mut self.cx.staged);
+        for mut output in staged.drain(..) {
+            if let Output::Response(_, Ok(response)) = &mut output {
+                self.cx.explain_response(response);
+            }
             if let Output::Response(id, _) = &output {
                 self.unanswered.remove(id);
                 self.confined.remove(id);
             }
             self.outputs.push_back(output);
         }
+        // The next round reuses the allocation.
+        self.cx.staged = staged;
     }
 
     /// Commits what the last [`flush`](Self::flush) left for later. Call it before a shutdown.

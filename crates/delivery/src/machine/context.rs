@@ -24,6 +24,10 @@ pub(crate) struct Context {
     /// The nodes that have a link to this one.
     pub(crate) linked: OrderedSet<Did>,
     pub(crate) peers: Peers,
+    /// See [`Queues::explain_with`](super::Queues::explain_with).
+    pub(crate) exclusions: crate::exclusion::Exclusions,
+    /// See [`Queues::know_releases`](super::Queues::know_releases).
+    pub(crate) answers_probes: Box<dyn Fn(Did) -> bool + Send + Sync>,
     pub(crate) limits: QueueLimits,
     pub(crate) apps: Apps,
     pub(crate) subscriptions: Subscriptions,

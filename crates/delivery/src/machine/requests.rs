@@ -319,6 +319,7 @@ impl Queues {
         self.queue.report(&self.cx, &mut stats);
         self.cx.peers.report(&mut stats);
         self.report_apps(&mut stats);
+        self.cx.explain_stats(&mut stats);
         Box::new(stats)
     }
 }

@@ -110,6 +110,13 @@ impl Outbox {
         if self.calls.waiting.len() >= CALLS_MAX {
             return Err(RequestError::Busy.into());
         }
+        if cx.removed_end(to) == Some(to) {
+            return Err(RequestError::Removed {
+                account: to,
+                may_have_run: false,
+            }
+            .into());
+        }
         message.role = Role::Request;
         let reports_unsent = message.reports_unsent;
         for status in self.accept(cx, to, vec![message], capable)? {
@@ -252,8 +259,15 @@ impl Outbox {
         if due.is_some() {
             for (id, mut call) in take(&mut self.calls.waiting) {
                 if let Some(error) = self.check_call(cx, id, &mut call)? {
-                    let is_unsent = self.withdraw_request(cx, id)? && call.reports_unsent;
-                    let error = match error {
+                    let may_have_run = !self.withdraw_request(cx, id)?;
+                    let is_unsent = !may_have_run && call.reports_unsent;
+                    let removal = cx
+                        .removed_end(call.to)
+                        .map(|account| RequestError::Removed {
+                            account,
+                            may_have_run,
+                        });
+                    let error = match removal.unwrap_or(error) {
                         RequestError::Offline if is_unsent => {
                             RequestError::NotSent { problem: OFFLINE }
                         }
@@ -301,7 +315,9 @@ impl Outbox {
             Some((SendState::Rejected, _)) => return Ok(Some(RequestError::Unsupported)),
             _ => {}
         }
-        let over = cx.clock.until_ms(call.deadline) == 0;
+        // This node's own removal ends no call early, because its next dial may find it readmitted.
+        let is_removed = cx.removed_end(call.to) == Some(call.to);
+        let over = is_removed || cx.clock.until_ms(call.deadline) == 0;
         let is_linked = cx.linked.contains(&call.to);
         if is_linked {
             call.linked_ms = cx.now.steady_ms;

@@ -409,6 +409,12 @@ impl Conversation {
         }
         let (older, answer_ms) = (self.is_older(cx)?, self.tx.probed_ms + ANSWER_MS);
         if record.is_call() {
+            let is_only_slow = (cx.answers_probes)(self.head.to);
+            let older = older && !is_only_slow;
+            if is_only_slow {
+                // Its queue is busy, so the pings that its transport answers say nothing about its release.
+                self.tx.singles.answers = 0;
+            }
             if !older && cx.now.steady_ms < answer_ms {
                 (self.tx.mode, self.tx.due_ms) = (Mode::Probing, Some(answer_ms));
             } else if older || self.tx.singles.answers > 0 {

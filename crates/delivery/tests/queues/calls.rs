@@ -433,3 +433,17 @@ fn an_error_says_whether_the_handler_may_have_run() {
         );
     }
 }
+
+#[test]
+fn a_slow_destination_of_a_known_release_is_not_called_old() {
+    let mut pair = Pair::strangers();
+    pair.a.queues.know_releases(|_| true);
+    // It answers pings, but its queue is silent.
+    pair.old_node = Some(Vec::new());
+    let call = call_to(&mut pair.a, B, "x", 60_000);
+    pair.run(20);
+    assert!(!pair.a.responses.contains_key(&call));
+    pair.old_node = None;
+    pair.run(10);
+    assert_eq!(result(&mut pair.a, call), Err("request/no_consumer"));
+}

@@ -13,15 +13,15 @@ use overlane_core::wire::bounds::{
 };
 use overlane_node::api::{
     ArrivedReport, ClassName, Client, ClientError, DestinationRequest, FullPeersReport,
-    OfferAgainRequest, PingReport, SendOutcome, SendReceipt, SendRequest, UploadLine,
-    UploadRequest, counted, instant,
+    OfferAgainRequest, OverlayReport, PingReport, SendOutcome, SendReceipt, SendRequest,
+    UploadLine, UploadRequest, counted, instant,
 };
 use overlane_node::home::Home;
 use serde::Serialize;
 use serde_json::Value;
 
 use super::args::Send;
-use super::delivery::{exclusion, notice, send_durably, send_lines, send_many};
+use super::delivery::{notice, send_durably, send_lines, send_many};
 use super::files;
 use super::keep::{Keep, check_output_files};
 use super::output::{Done, Failure, Output, Text, size};
@@ -86,7 +86,11 @@ pub(super) fn send(home: &Home, send: Send, output: &Output) -> Result<Done, Fai
 
 /// Warns if nothing leaves this node, because its private overlay refuses it.
 pub(super) fn warn_of_exclusion(home: &Home) {
-    if let Ok(Some(cause)) = ask(async { Ok(exclusion(home).await) }) {
+    // An error is left to the command's own request.
+    if let Ok(overlay) = super::request::get::<OverlayReport>(home, "/v1/overlay?brief=true")
+        && overlay.excluded
+        && let Some(cause) = overlay.refusal
+    {
         notice(format_args!(
             "warning: the private overlay refuses this node: {} ({})",
             cause.message, cause.error

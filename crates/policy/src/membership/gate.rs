@@ -15,6 +15,7 @@ pub struct Gate {
     current: Arc<RwLock<Option<Arc<Membership>>>>,
     /// At most one entry for each member.
     mismatches: Arc<Mutex<OrderedMap<Did, Mismatch>>>,
+    pub(super) refusals: Arc<Mutex<super::refusals::Refusals>>,
 }
 
 /// Why a member cannot follow the overlay's charter, as of its last handshake with this node.

@@ -21,6 +21,7 @@ mod gossip;
 mod governance;
 mod invitations;
 mod names;
+mod refusals;
 mod removals;
 mod rosters;
 mod shared;

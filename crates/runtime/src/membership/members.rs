@@ -16,9 +16,6 @@ use crate::{Node, NodeError};
 /// How long [`Members::list`] waits for a busy outbox.
 const BACKLOG_WITHIN: Duration = Duration::from_secs(5);
 
-/// A leaf that has not been refused again for this long counts as offline.
-const LEAF_REFUSAL_LIFE: Duration = Duration::from_secs(3_600);
-
 /// The members, invitations and administrators of a private overlay, from [`Node::members`].
 ///
 /// ```no_run
@@ -118,7 +115,8 @@ impl Members {
         let mut refused = self.0.parts().registrar.refused_nodes();
         for (did, steady_ms) in leaves {
             let age = self.0.parts().clock.at(steady_ms).elapsed();
-            if age < LEAF_REFUSAL_LIFE && refused.iter().all(|other| other.did != did) {
+            let is_recent = self.0.parts().registrar.gate().has_refused_leaf(did);
+            if is_recent && refused.iter().all(|other| other.did != did) {
                 refused.push(RefusedNode {
                     did,
                     claimed_name: None,

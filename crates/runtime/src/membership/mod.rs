@@ -31,7 +31,7 @@ mod tickets;
 use std::sync::Arc;
 use std::time::Duration;
 
-use overlane_core::{Did, NetworkId};
+use overlane_core::{Coded, Did, NetworkId};
 use zeroize::Zeroizing;
 
 pub use administration::{Administration, new_recovery_key};
@@ -290,6 +290,36 @@ impl Members {
     /// refusing node is not authenticated.
     pub fn own_refusal(&self) -> Option<(String, String)> {
         self.0.parts().registrar.refusal()
+    }
+
+    /// The [refusal](Self::own_refusal) that keeps this node out of its private overlay. It counts only while the node
+    /// has no link, and never for the owner.
+    pub fn exclusion(&self) -> Option<(String, String)> {
+        let parts = self.0.parts();
+        let has_links = !parts.up.borrow().is_empty();
+        parts.registrar.gate().own_refusal(has_links)?;
+        self.own_refusal()
+    }
+
+    /// Fails if the overlay has removed `account`. The outbox accepts messages to it all the same: they wait for a
+    /// readmission, with the problem `overlay/removed`.
+    ///
+    /// # Errors
+    /// [`Denied::Removed`]
+    pub fn refuse_removed(&self, account: Did) -> Result<(), NodeError> {
+        if self.0.parts().registrar.gate().is_removed(account) {
+            return Err(MembershipError::from(Denied::Removed(account)).into());
+        }
+        Ok(())
+    }
+
+    /// The removal of `peer` or of this node, after which waiting for `peer` is futile.
+    pub(crate) fn removal(&self, peer: Did) -> Option<NodeError> {
+        self.refuse_removed(peer).err().or_else(|| {
+            let own = Denied::Removed(self.0.did());
+            let (code, _) = self.exclusion()?;
+            (code == own.code()).then(|| MembershipError::from(own).into())
+        })
     }
 
     /// The first step of [`Node::join_ticket`]: saves the invitation for the next dial to its owner.

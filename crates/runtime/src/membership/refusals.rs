@@ -58,6 +58,10 @@ impl Refusals {
         self.0.remove(index)
     }
 
+    pub(super) fn code_of(&self, did: Did) -> Option<&'static str> {
+        Some(self.0.iter().find(|refused| refused.did == did)?.code)
+    }
+
     pub(super) fn all(&self) -> Vec<RefusedNode> {
         self.0.iter().cloned().collect()
     }

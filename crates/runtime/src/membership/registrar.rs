@@ -5,7 +5,7 @@
 //! saved, so that no slow or full disk holds up a removal, and saving it is retried.
 //! Admissions that arrive during a save share the next one.
 
-use std::collections::HashSet;
+use std::collections::{HashSet, VecDeque};
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -17,6 +17,7 @@ use overlane_core::overlay::{
     Certificate, Charter, Credential, Invitation, InvitationId, SignedNames, SignedRoster,
 };
 use overlane_core::{Coded, Did};
+use overlane_delivery::Exclusion;
 use overlane_link::Admission;
 use overlane_peer::Event;
 use overlane_peer::membership::{AcceptedOffer, Gate};
@@ -33,6 +34,9 @@ use crate::runtime::{Clock, Command, Identity};
 
 /// The delay before a failed save is retried.
 const SAVE_RETRY: Duration = Duration::from_secs(5);
+
+/// The nodes whose claim of a version is remembered. A further one evicts the oldest.
+const VERSIONED_MAX: usize = 4_096;
 
 /// A handle to the membership of a running node.
 #[derive(Clone)]
@@ -56,6 +60,8 @@ struct Shared {
     publishes_names: AtomicBool,
     refusal: Mutex<Option<(String, String)>>,
     refused_nodes: Mutex<Refusals>,
+    /// The nodes whose latest handshake claimed a version, oldest first.
+    versioned: Mutex<VecDeque<Did>>,
     /// Wakes [`Registrar::run`].
     wake: Notify,
 }
@@ -113,6 +119,7 @@ impl Registrar {
             publishes_names: AtomicBool::new(false),
             refusal: Mutex::default(),
             refused_nodes: Mutex::default(),
+            versioned: Mutex::default(),
             wake: Notify::new(),
         }))
     }
@@ -245,6 +252,29 @@ impl Registrar {
         lock(&self.0.refused_nodes).all()
     }
 
+    /// What keeps this node from `to`. Unlike a tab, it also refuses handshakes.
+    pub(crate) fn exclusion(&self, to: Did, has_links: bool) -> Option<Exclusion> {
+        overlane_host::exclusion::of(self.gate(), to, has_links).or_else(|| {
+            lock(&self.0.refused_nodes)
+                .code_of(to)
+                .map(Exclusion::Refused)
+        })
+    }
+
+    /// Whether the release of `peer` is known to have queues, as all have that know private overlays or claim a version.
+    pub(crate) fn has_queues(&self, peer: Did) -> bool {
+        self.gate().current().is_some() || lock(&self.0.versioned).contains(&peer)
+    }
+
+    fn note_version(&self, peer: Did, is_claimed: bool) {
+        let mut versioned = lock(&self.0.versioned);
+        versioned.retain(|&known| known != peer);
+        versioned.extend(is_claimed.then_some(peer));
+        if versioned.len() > VERSIONED_MAX {
+            versioned.pop_front();
+        }
+    }
+
     /// Applies a neighbour's charter at once, ahead of the rosters that follow it.
     pub(crate) fn receive_charter(&self, from: Did, charter: &Charter) {
         let adopted = self
@@ -354,6 +384,7 @@ impl Registrar {
             shared.commit(disk, |current| {
                 let next = Membership::invited(current, node, &invitation, Clock::wall_ms())?;
                 *lock(&shared.refusal) = None;
+                shared.gate.clear_own_refusal();
                 Ok(((), Some(next)))
             })
         })
@@ -626,10 +657,12 @@ impl Admission for Registrar {
             self.gate().note(peer, shown.as_ref());
         }
         *lock(&self.0.refusal) = None;
+        self.gate().clear_own_refusal();
         Ok(())
     }
 
     fn accepted(&self, peer: Did, version: Option<String>) {
+        self.note_version(peer, version.is_some());
         if self.gate().current().is_some() {
             self.sightings().handshake(peer, version);
             lock(&self.0.refused_nodes).forget(peer);
@@ -648,6 +681,7 @@ impl Admission for Registrar {
     }
 
     fn refused(&self, code: &str, message: &str) {
+        self.gate().note_own_refusal(code);
         if code.starts_with("overlay/") {
             *lock(&self.0.refusal) = Some((code.to_owned(), message.to_owned()));
         }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use overlane_core::{Coded, Fault};
+use overlane_core::{Coded, Did, Fault};
 use overlane_peer::Now;
 use overlane_peer::refs::{Ask, References, ticket_digest};
 
@@ -28,7 +28,7 @@ pub enum RedeemError {
     #[error("the ticket was issued by {wanted}, but {found} answers at its address")]
     OtherNode {
         /// The node that issued the ticket.
-        wanted: overlane_core::Did,
+        wanted: Did,
         /// The node that answered.
         found: overlane_core::Did,
     },
@@ -246,7 +246,8 @@ impl Node {
         let mut tries = 1;
         loop {
             if may_dial {
-                self.reach(ticket.peer, ticket.url.as_deref()).await?;
+                let reached = self.reach(ticket.peer, ticket.url.as_deref()).await;
+                reached.map_err(|error| self.explain_absence(ticket.peer, error))?;
             } else if !self.has_link_to(ticket.peer) && self.ping(ticket.peer).await.is_err() {
                 return Err(ReferenceError::Unreachable { peer: ticket.peer }.into());
             }
@@ -257,6 +258,17 @@ impl Node {
                 Err(ReferenceError::Unreachable { .. }) if tries < REACH_TRIES => tries += 1,
                 Err(error) => return Err(error.into()),
             }
+        }
+    }
+
+    /// Replaces the error of a ticket's address where that hides a removal.
+    fn explain_absence(&self, owner: overlane_core::Did, error: RedeemError) -> RedeemError {
+        match error.code() {
+            "link/unreachable" | "refs/unreachable" | "refs/other_node" => self
+                .members()
+                .removal(owner)
+                .map_or(error, RedeemError::Node),
+            _ => error,
         }
     }
 

@@ -140,6 +140,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         &identity,
         clock,
         group_events.clone(),
+        &registrar,
         workers.helpers(),
     );
     let (open_stores, stored_queues, outages) = match opened.await {

@@ -73,6 +73,7 @@ pub(super) struct QueueSetup {
     was_open: Arc<AtomicBool>,
     /// A leaf is often a device with flash storage.
     pub(super) is_leaf: bool,
+    pub(super) registrar: Option<crate::membership::Registrar>,
     driver: UnboundedSender<Output>,
 }
 
@@ -86,6 +87,7 @@ impl QueueSetup {
             linked: Linked::default(),
             was_open: Arc::default(),
             is_leaf: false,
+            registrar: None,
             driver,
         }
     }
@@ -126,6 +128,11 @@ impl QueueSetup {
     }
 
     fn machine(&self, mut queues: Queues, now: Now) -> QueueMachine {
+        if let Some(registrar) = self.registrar.clone() {
+            let releases = registrar.clone();
+            queues.know_releases(move |peer| releases.has_queues(peer));
+            queues.explain_with(move |to, has_links| registrar.exclusion(to, has_links));
+        }
         queues.use_allowance();
         queues.let_acks_wait();
         queues.always_isolate_suspects();

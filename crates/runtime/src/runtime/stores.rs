@@ -78,6 +78,7 @@ impl Stores {
         identity: &Arc<Identity>,
         clock: Clock,
         group_events: GroupEvents,
+        registrar: &crate::membership::Registrar,
         helpers: Arc<dyn Workers>,
     ) -> Result<(OpenStores, Option<StoredQueues>, Vec<Outage>), NodeError> {
         let home = std::mem::take(&mut builder.home_stores);
@@ -171,6 +172,7 @@ impl Stores {
         if let Some(source) = Source::of(builder.queue_store.take(), home.queues) {
             let mut setup = QueueSetup::new(own, builder.queue_limits, opening.workers.outputs());
             setup.is_leaf = builder.leaf;
+            setup.registrar = Some(registrar.clone());
             let (account, failed) = (Arc::clone(identity), setup.clone());
             let start = move |store, now| setup.open(store, account.nonce(), now);
             let stand_in = move |failure: &_, now| failed.stand_in(failure, now);

@@ -4,7 +4,6 @@ use bytes::Bytes;
 use futures_util::stream::{self, Stream, StreamExt};
 use overlane_core::wire::cbor::{from_slice, to_vec};
 use overlane_core::{Coded, Did};
-use overlane_peer::membership::{Denied, MembershipError};
 use overlane_peer::refs::files::{About, IS_FOLDER, Note, Wanted};
 use tokio::time::{Duration, sleep, timeout};
 
@@ -45,9 +44,7 @@ impl Fetch {
         let wait = known.as_ref().map_or(DIRECT_WAIT, |_| DIRECT_WAIT_AGAIN);
         let (file, token, about) = match known {
             Some(kept) => kept,
-            None => redeem(node, ticket, digest)
-                .await
-                .map_err(|error| explain(node, ticket.peer, error))?,
+            None => redeem(node, ticket, digest).await?,
         };
         if about.size >= DIRECT_MIN_BYTES {
             try_direct_link(node, ticket.peer, wait).await;
@@ -153,31 +150,6 @@ async fn redeem(
     Ok((file, token, about))
 }
 
-/// Replaces the error of a ticket's address where that hides why the owner was not reached.
-fn explain(node: &Node, peer: Did, error: ShareError) -> ShareError {
-    match error.code() {
-        "link/unreachable" | "refs/unreachable" | "refs/other_node" => {
-            removal(node, peer).unwrap_or(error)
-        }
-        _ => error,
-    }
-}
-
-/// The removal of either node from their overlay, after which waiting is futile.
-fn removal(node: &Node, owner: Did) -> Option<ShareError> {
-    let own = Denied::Removed(node.did());
-    let is_refused = node
-        .overlay_refusal()
-        .is_some_and(|(code, _)| code == own.code());
-    let denied = match node.membership()?.check(owner) {
-        Err(denied @ Denied::Removed(_)) => denied,
-        // A refusal is not authenticated, so it counts only while no member accepts this node.
-        _ if is_refused && node.parts().up.borrow().is_empty() => own,
-        _ => return None,
-    };
-    Some(RedeemError::Node(MembershipError::from(denied).into()).into())
-}
-
 /// Dials a node whenever it is not linked, until either is removed.
 async fn stay_linked(
     node: Node,
@@ -187,8 +159,8 @@ async fn stay_linked(
     let removed = async {
         loop {
             sleep(REMOVAL_CHECK).await;
-            if let Some(error) = removal(&node, peer) {
-                return error;
+            if let Some(error) = node.members().removal(peer) {
+                return RedeemError::Node(error).into();
             }
         }
     };

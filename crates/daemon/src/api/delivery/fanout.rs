@@ -134,11 +134,16 @@ impl Daemon {
             to_name: contacts.name(it.to).map(str::to_owned),
             to_published_name: contacts.published_name(it.to),
             state: it.state.name().to_owned(),
-            problem: self.problem_of(it),
+            problem: it.problem.map(str::to_owned),
             only_here: matches!(&it.held_by[..], [hold] if hold.by == self.node.did()),
             server_until_ms: it.server_until_ms,
             headers_dropped: it.headers_dropped,
         });
+        let exclusion = if status.state().is_final() {
+            None
+        } else {
+            self.node.members().exclusion()
+        };
         MessageStatus {
             id: id_text(status.id),
             to: status.audience.clone(),
@@ -146,7 +151,7 @@ impl Daemon {
             to_published_name: None,
             state: status.state().name().to_owned(),
             duplicate: status.duplicate,
-            problem: None,
+            problem: exclusion.map(|(code, _)| code),
             held_by: Vec::new(),
             server_until_ms: None,
             stream: String::new(),

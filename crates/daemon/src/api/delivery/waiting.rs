@@ -166,14 +166,8 @@ impl Daemon {
         }
     }
 
-    pub(super) fn problem_of(&self, status: &SendStatus) -> Option<String> {
-        let pending = Some(status.to).filter(|_| !status.state.is_final());
-        let removal = pending.and_then(|to| self.removal(to));
-        removal.or(status.problem).map(str::to_owned)
-    }
-
     pub(super) fn message_status(&self, status: SendStatus) -> MessageStatus {
-        let problem = self.problem_of(&status);
+        let problem = status.problem.map(str::to_owned);
         let mut stream = String::with_capacity(STREAM_BYTES);
         // Writing to a string cannot fail.
         let _ = write!(stream, "{}", self.stream_to(status.to));

@@ -14,10 +14,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use axum::extract::State;
+use overlane_core::Did;
 use overlane_core::identity::Signer;
 use overlane_core::wire::cbor::to_vec;
-use overlane_core::{Coded, Did};
-use overlane_runtime::membership::{Denied, MembershipError};
 use overlane_runtime::{Node, Outcome, Receipt, Sealing};
 use tokio::net::TcpListener;
 use tokio::sync::{Mutex, watch};
@@ -186,24 +185,11 @@ impl Daemon {
         }
     }
 
-    /// The error code, if the overlay has removed this account. To the outbox it only looks offline.
-    pub(super) fn removal(&self, account: Did) -> Option<&'static str> {
-        match self.node.membership()?.check(account) {
-            Err(denied @ Denied::Removed(_)) => Some(denied.code()),
-            _ => None,
-        }
-    }
-
     /// Resolves a request's destination. If the text contains a public key, the node learns it.
     pub(super) async fn destination(&self, text: &str) -> Result<Did, ApiError> {
         let peer = self.node.members().resolve(text).await?;
         super::name_doubts::note(self.node.contacts().list().doubt_about(text));
-        // An unknown account may be a new member whose admission has yet to arrive.
-        if let Some(membership) = self.node.membership()
-            && let Err(denied @ Denied::Removed(_)) = membership.check(peer.did)
-        {
-            return Err(ApiError::Node(MembershipError::from(denied).into()));
-        }
+        self.node.members().refuse_removed(peer.did)?;
         if let Some(account) = peer.key
             && !self.recent_keys.contains(peer.did)
         {

@@ -7,7 +7,6 @@ use overlane_node::api::delivery::{MessageStatus, RecipientStatus};
 use overlane_node::api::{Call, Client, counted};
 use overlane_node::home::Home;
 
-use super::exclusion::name_exclusion;
 use super::notice;
 use super::outbox::{UNLESS_HOLDER_STAYS, problem, summary};
 use super::send::{file_name, not_accepted, request};
@@ -55,7 +54,6 @@ pub(in crate::cli) fn send_many(
             }
             Err(error) => status.problem = Some(error.code().to_owned()),
         }
-        name_exclusion(home, std::slice::from_mut(&mut status)).await;
         Ok(status)
     })?;
     if !status.left_out.is_empty() {

@@ -3,7 +3,6 @@
 pub(super) mod activity;
 mod command;
 mod consumer;
-mod exclusion;
 mod exec;
 mod fanout;
 mod import;
@@ -26,7 +25,6 @@ use super::args::Selection;
 pub(super) use super::output::notice;
 use super::output::{Done, Failure};
 pub(super) use consumer::{Consumer, interrupted, stopped};
-pub(super) use exclusion::exclusion;
 pub(super) use fanout::send_many;
 pub(super) use import::{Destination, Import};
 pub(super) use lines::send_lines;

@@ -12,7 +12,6 @@ use overlane_node::api::{Call, Client, Connection, counted, instant};
 use overlane_node::delivery::{BACKLOG_FULL, BEHIND_SHARED, MessageId, REFUSED, SHARED_TOO_LARGE};
 use overlane_node::home::Home;
 
-use super::exclusion::{LEAF_FULL, name_exclusion};
 use super::fanout::{counts, recipient_row};
 use super::{failed, notice};
 use crate::cli::args::Outbox;
@@ -48,8 +47,7 @@ pub(in crate::cli) fn outbox(home: &Home, args: &Outbox, output: &Output) -> Res
                 let call = call
                     .optional("to", to.as_ref())
                     .optional("after", after.as_ref());
-                let mut list: OutboxList = connection.send(call).await.map_err(failed)?;
-                name_exclusion(home, &mut list.messages).await;
+                let list: OutboxList = connection.send(call).await.map_err(failed)?;
                 output.answer(&list, |list| match (list.messages.as_slice(), ended) {
                     ([], true) => Text::new("no message has failed in the last 7 days"),
                     ([], false) => Text::new("no messages are pending"),
@@ -68,8 +66,7 @@ pub(in crate::cli) fn outbox(home: &Home, args: &Outbox, output: &Output) -> Res
             }
             Outbox::Show { id, wait } => {
                 let call = Call::get(path(id)?).duration("wait", *wait);
-                let mut status: MessageStatus = connection.send(call).await.map_err(failed)?;
-                name_exclusion(home, std::slice::from_mut(&mut status)).await;
+                let status: MessageStatus = connection.send(call).await.map_err(failed)?;
                 output.answer(&status, details)?;
                 if wait.is_some() && status.state != "delivered" {
                     return Ok(Done::No);
@@ -203,6 +200,8 @@ pub(super) fn summary(status: &MessageStatus) -> String {
     }
     line
 }
+
+const LEAF_FULL: &str = "leaf/full";
 
 /// Whether the overlay or the gateway refuses one of the message's ends.
 fn is_excluded(status: &MessageStatus) -> bool {

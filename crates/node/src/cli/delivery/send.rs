@@ -11,7 +11,6 @@ use overlane_node::home::Home;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::exclusion::name_exclusion;
 use super::failed;
 use super::outbox::summary;
 use super::save::FILE_NAME_MAX_BYTES;
@@ -111,7 +110,6 @@ pub(in crate::cli) fn send_durably(
         if let Err(error) = follow(&mut connection, &mut status, args, bar).await {
             status.problem = Some(error.code().to_owned());
         }
-        name_exclusion(home, std::slice::from_mut(&mut status)).await;
         Ok(status)
     })?;
     if !status.local && crate::cli::output::names::is_refused(&status.to) {

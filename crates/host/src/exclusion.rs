@@ -1,0 +1,21 @@
+//! Decides whether a destination is refused rather than offline.
+
+use overlane_core::Did;
+use overlane_delivery::Exclusion;
+use overlane_peer::membership::Gate;
+
+const LEAF_FULL: &str = "leaf/full";
+
+/// What keeps this node from `to`, for [`Queues::explain_with`](overlane_delivery::Queues::explain_with).
+pub fn of(gate: &Gate, to: Did, has_links: bool) -> Option<Exclusion> {
+    if gate.is_removed(to) {
+        Some(Exclusion::Removed)
+    } else if let Some(code) = gate.own_refusal(has_links) {
+        Some(Exclusion::Isolated(code))
+    } else if gate.is_gateway_full() {
+        Some(Exclusion::Isolated(LEAF_FULL))
+    } else {
+        gate.has_refused_leaf(to)
+            .then_some(Exclusion::Refused(LEAF_FULL))
+    }
+}
