@@ -206,7 +206,11 @@ impl Node {
     /// As [`connect`](Self::connect), for the URL in the ticket of an object or group. That node introduces nobody.
     pub(crate) async fn connect_for_ticket(&self, url: &str) -> Result<Did, NodeError> {
         let url = crate::input::complete_url(url);
-        let dialed = self.parts().links.dial(&url).await?;
+        let dialed = tokio::select! {
+            biased;
+            dialed = self.parts().links.dial(&url) => dialed?,
+            () = self.ended() => return Err(NodeError::Closed),
+        };
         let (link, peer) = (dialed.link, dialed.peer);
         let mut up = self.parts().up.clone();
         // The link may also have been replaced by a newer one to the same peer.
@@ -287,7 +291,8 @@ impl Node {
 /// # Status and events
 impl Node {
     /// Subscribes to link, admission and refusal events. A receiver that lags by more than
-    /// [`EVENTS_KEPT_MAX`](crate::EVENTS_KEPT_MAX) events may miss some, and is told how many.
+    /// [`EVENTS_KEPT_MAX`](crate::EVENTS_KEPT_MAX) events may miss some, and is told how many. The channel
+    /// closes when the node has ended.
     pub fn events(&self) -> broadcast::Receiver<Event> {
         self.parts().events.subscribe()
     }

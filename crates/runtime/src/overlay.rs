@@ -56,7 +56,9 @@ impl Node {
         let (reply, dialed) = oneshot::channel();
         self.command(Command::Dial(peer, reply)).await?;
         dialed.await.map_err(|_| NodeError::Closed)??;
-        self.linked(peer).await;
+        if !self.linked(peer).await {
+            return Err(NodeError::Closed);
+        }
         Ok(())
     }
 

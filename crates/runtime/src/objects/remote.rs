@@ -99,7 +99,7 @@ impl Remote {
         Ok(self.0.revoke_soft(Reason::FIRST_FREE, reason).await?)
     }
 
-    /// Waits until the object is revoked or lost.
+    /// Waits until the object is revoked or lost, or this node has shut down.
     pub async fn lost(&self) -> RefState {
         self.0.lost().await
     }
@@ -109,7 +109,7 @@ impl Remote {
     /// running calls, unless it is a part of one.
     ///
     /// The `Remote` from `export` and its clones are not holders, so an owner can keep one for revoking. An object that
-    /// is never handed out is never released.
+    /// is never handed out is never released. The wait also ends when this node has shut down.
     pub async fn released(&self) {
         self.0.released().await;
     }

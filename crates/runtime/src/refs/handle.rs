@@ -129,29 +129,38 @@ impl Ref {
     }
 
     /// The reference's current state. A promise has the state of the object that it has resolved to, and is broken
-    /// after any other answer.
+    /// after any other answer. Once this node has shut down, no handle is live.
     pub fn state(&self) -> RefState {
-        self.inner
-            .resolved
-            .get()
-            .unwrap_or(self)
-            .inner
-            .state
-            .borrow()
-            .clone()
+        let inner = &self.inner.resolved.get().unwrap_or(self).inner;
+        let state = inner.state.borrow().clone();
+        if state == RefState::Live && inner.shared.inputs.is_closed() {
+            return RefState::Broken(TakenBack::new(
+                Reason::DISCONNECTED,
+                b"this node has shut down",
+            ));
+        }
+        state
     }
 
-    /// Waits until the reference is revoked or lost, and returns that state.
+    /// Waits until the reference is revoked or lost, or this node has shut down, and returns that state.
     pub async fn lost(&self) -> RefState {
         let mut next = Some(self);
-        while let Some(Self { inner, .. }) = next {
-            let is_over =
-                |state: &RefState| *state != RefState::Live || inner.resolved.get().is_some();
-            // This handle owns the sender, so the channel cannot close.
-            let _ = inner.state.subscribe().wait_for(is_over).await;
-            next = inner.resolved.get();
+        while let Some(handle) = next {
+            let resolved = &handle.inner.resolved;
+            handle.live_until(|| resolved.get().is_some()).await;
+            next = resolved.get();
         }
         self.state()
+    }
+
+    /// Waits until this handle is no longer live, or `is_over` holds after a change of its state.
+    async fn live_until(&self, is_over: impl Fn() -> bool) {
+        let mut states = self.inner.state.subscribe();
+        // This handle owns the sender, so only the driver's channel shows the node's end.
+        tokio::select! {
+            _ = states.wait_for(|state| *state != RefState::Live || is_over()) => {}
+            () = self.inner.shared.inputs.closed() => {}
+        }
     }
 
     /// Revokes the reference and notifies its holders. Calls then fail with `reason` and `text`.
@@ -209,10 +218,8 @@ impl Ref {
 
     /// Waits until a promise has resolved to an object, or is broken.
     pub(crate) async fn settled(&self) {
-        let is_settled = |state: &RefState| {
-            *state != RefState::Live || matches!(self.id().local, Local::Object(_))
-        };
-        let _ = self.inner.state.subscribe().wait_for(is_settled).await;
+        self.live_until(|| matches!(self.id().local, Local::Object(_)))
+            .await;
     }
 
     #[doc(hidden)]

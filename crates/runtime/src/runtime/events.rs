@@ -1,30 +1,66 @@
-//! The channel of a node's events.
+//! A channel of events that ends with its node, although the node's handles outlive that.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use overlane_peer::{Event, PIPELINE_MAX};
 use tokio::sync::broadcast;
 
 use super::EVENTS_KEPT_MAX;
 
-/// One commit reports all its admissions at once, and must not make a prompt receiver miss any.
-const CAPACITY: usize = EVENTS_KEPT_MAX + PIPELINE_MAX;
+#[derive(Debug, Clone)]
+pub(crate) struct Events<T = Event>(Arc<Mutex<Channel<T>>>);
 
-/// The buffer is large, so only the first subscription allocates it.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Events(Arc<OnceLock<broadcast::Sender<Event>>>);
+#[derive(Debug)]
+enum Channel<T> {
+    /// The buffer is large, so only the first subscription allocates it.
+    Unused {
+        capacity: usize,
+    },
+    Open(broadcast::Sender<T>),
+    Closed,
+}
 
-impl Events {
-    pub(crate) fn subscribe(&self) -> broadcast::Receiver<Event> {
-        self.0
-            .get_or_init(|| broadcast::Sender::new(CAPACITY))
-            .subscribe()
+impl Default for Events {
+    fn default() -> Self {
+        // One commit reports all its admissions at once, and must not make a prompt receiver miss any.
+        Self::new(EVENTS_KEPT_MAX + PIPELINE_MAX)
+    }
+}
+
+impl<T: Clone> Events<T> {
+    pub(super) fn new(capacity: usize) -> Self {
+        Self(Arc::new(Mutex::new(Channel::Unused { capacity })))
     }
 
-    pub(super) fn send(&self, event: Event) {
-        if let Some(sender) = self.0.get() {
+    pub(crate) fn subscribe(&self) -> broadcast::Receiver<T> {
+        let mut channel = self.lock();
+        if let Channel::Unused { capacity } = *channel {
+            *channel = Channel::Open(broadcast::Sender::new(capacity));
+        }
+        match &*channel {
+            Channel::Open(sender) => sender.subscribe(),
+            // A receiver without a sender is closed.
+            _ => broadcast::channel(1).1,
+        }
+    }
+
+    pub(super) fn send(&self, event: T) {
+        if let Channel::Open(sender) = &*self.lock() {
             // It fails only if every receiver has been dropped.
             let _ = sender.send(event);
         }
+    }
+
+    /// Receivers get the events that they have not read, and then the end.
+    pub(super) fn close(&self) {
+        *self.lock() = Channel::Closed;
+    }
+
+    pub(super) fn is_closed(&self) -> bool {
+        matches!(*self.lock(), Channel::Closed)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Channel<T>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -7,12 +7,13 @@ use overlane_core::group::GroupId;
 use overlane_peer::groups::GroupEvent;
 use tokio::sync::{broadcast, watch};
 
+use super::Events;
 use crate::EVENTS_KEPT_MAX;
 
 /// An event wakes no task of another group, so a post's cost does not grow with their number.
 #[derive(Clone)]
 pub(crate) struct GroupEvents {
-    all: broadcast::Sender<GroupEvent>,
+    all: Events<GroupEvent>,
     watched: Arc<Mutex<BTreeMap<GroupId, watch::Sender<()>>>>,
 }
 
@@ -22,7 +23,7 @@ pub(crate) struct GroupWatch(watch::Receiver<()>);
 impl GroupEvents {
     pub(crate) fn new() -> Self {
         Self {
-            all: broadcast::Sender::new(EVENTS_KEPT_MAX),
+            all: Events::new(EVENTS_KEPT_MAX),
             watched: Arc::default(),
         }
     }
@@ -45,10 +46,25 @@ impl GroupEvents {
         | GroupEvent::Keys { group }
         | GroupEvent::Roster { group, .. }
         | GroupEvent::PostRefused { group, .. }) = &event;
-        if let Some(sender) = self.watched().get(group) {
+        self.wake(*group);
+        self.all.send(event);
+    }
+
+    /// Makes the readers of a group look at it again.
+    pub(super) fn wake(&self, group: GroupId) {
+        if let Some(sender) = self.watched().get(&group) {
             sender.send_replace(());
         }
-        let _ = self.all.send(event);
+    }
+
+    /// Wakes every reader for the last time. Its next request fails.
+    pub(super) fn close(&self) {
+        self.all.close();
+        self.watched().clear();
+    }
+
+    pub(super) fn is_closed(&self) -> bool {
+        self.all.is_closed()
     }
 
     fn watched(&self) -> MutexGuard<'_, BTreeMap<GroupId, watch::Sender<()>>> {
@@ -57,9 +73,8 @@ impl GroupEvents {
 }
 
 impl GroupWatch {
-    /// Returns once there has been an event since the last call.
+    /// Returns once there has been an event since the last call, or the node has ended.
     pub(crate) async fn changed(&mut self) {
-        // The sender lives as long as the client that made this.
         let _ = self.0.changed().await;
     }
 }

@@ -211,7 +211,7 @@ impl GroupClient {
             .await
             .map_err(|_| GroupsError::Closed)?;
         let (reply, answer) = oneshot::channel();
-        if !worker.send(input(reply)) {
+        if self.events.is_closed() || !worker.send(input(reply)) {
             return Err(GroupsError::Closed);
         }
         answer.await.unwrap_or(Err(GroupsError::Closed))
@@ -283,6 +283,10 @@ impl<S: LogStore> GroupMachine<S> {
         let (id, groups) = (AskId(self.next_ask), &mut self.groups);
         self.next_ask += 1;
         self.asked.insert(id, reply);
+        if let GroupCommand::Ask(Ask::Leave { group }) = &command {
+            // Their next read comes after this command, and finds the group gone.
+            self.events.wake(*group);
+        }
         match command {
             GroupCommand::Ask(ask) => groups.ask(id, ask, now),
             GroupCommand::PostKeyed(group, bodies, PostKey { key, duplicates }) => {

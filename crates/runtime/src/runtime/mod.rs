@@ -359,10 +359,12 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         gate: registrar.gate().clone(),
         clock,
     }));
-    tokio::spawn(supervise_driver(
-        tokio::spawn(driver.run(inbox)),
-        messages.clone(),
-    ));
+    let supervised = supervise_driver(tokio::spawn(driver.run(inbox)), messages.clone());
+    let open_events = OpenEvents(events.clone(), group_events.clone());
+    tokio::spawn(async move {
+        supervised.await;
+        drop(open_events);
+    });
     let worker = groups.clone();
     let wake_groups = move || {
         if let Some(worker) = &worker {
@@ -422,6 +424,16 @@ fn serve(listener: TcpListener, router: axum::Router, links: Links) -> oneshot::
         link::signal::serve(listener, router, links, stopped).await;
     });
     stop
+}
+
+/// Closes the channels of events when the driver ends, also by a panic or with its runtime.
+struct OpenEvents(Events, GroupEvents);
+
+impl Drop for OpenEvents {
+    fn drop(&mut self) {
+        self.0.close();
+        self.1.close();
+    }
 }
 
 /// Closes the application's message stream when the driver ends, even by a panic, so that no reader waits
