@@ -19,6 +19,7 @@ use overlane_node::delivery::{DeliveryError, MessageId, SendStatus, Until};
 use overlane_node::prelude::*;
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpListener;
+use tokio::sync::watch;
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::prelude::*;
 
@@ -62,12 +63,16 @@ pub(crate) async fn run(
     if let Some(ticket) = ticket {
         node.join_ticket(&ticket).await?;
     }
-    let orders = tokio::spawn(Worker::new(node.receiver().namespace("orders")).run(fulfil));
-    let prices = tokio::spawn(
-        Worker::new(node.receiver().namespace("prices"))
-            .concurrency(16)
-            .run(quote),
-    );
+    let (stop_workers, stopping) = watch::channel(());
+    // It resolves when `stop_workers` is dropped.
+    let stopped = || {
+        let mut stopping = stopping.clone();
+        async move { stopping.changed().await }
+    };
+    let orders = Worker::new(node.receiver().namespace("orders"));
+    let orders = tokio::spawn(orders.run_until(stopped(), fulfil));
+    let prices = Worker::new(node.receiver().namespace("prices")).concurrency(16);
+    let prices = tokio::spawn(prices.run_until(stopped(), quote));
 
     let routes = Router::new()
         .route("/orders/{to}", post(send_order))
@@ -84,10 +89,13 @@ pub(crate) async fn run(
         .with_graceful_shutdown(stop)
         .await?;
 
-    // Running handlers finish first. Undelivered orders stay in the outbox for the next start.
+    // The workers end before the node, so that it records the result of a job of any length.
+    drop(stop_workers);
+    let (orders, prices) = tokio::join!(orders, prices);
+    // Undelivered orders stay in the outbox for the next start.
     node.shutdown().await;
-    orders.await??;
-    Ok(prices.await??)
+    orders??;
+    Ok(prices??)
 }
 
 /// Resolves on Ctrl-C, or on the SIGTERM of a service manager or of `overlane stop`.

@@ -255,6 +255,8 @@ impl Node {
     /// # Errors
     /// [`NodeError::PeersFull`].
     pub fn add_peer(&self, url: &str) -> Result<(), NodeError> {
+        // The caller may be a thread outside the runtime.
+        let _runtime = self.parts().queues.runtime().enter();
         if self.parts().supervisor.add(url) {
             return Ok(());
         }

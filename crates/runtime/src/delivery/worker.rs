@@ -3,8 +3,10 @@
 //! Invariant: a message is acknowledged only after its handler has returned, and no failure of a
 //! handler ends the worker.
 
+use std::any::Any;
 use std::error::Error;
 use std::fmt::Display;
+use std::iter::successors;
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;
 use std::time::Duration;
@@ -37,27 +39,76 @@ pub enum HandlerError {
 impl HandlerError {
     /// A retry with backoff.
     pub fn retry(reason: impl Display) -> Self {
-        Self::Retry(Nack::because(reason))
+        Self::Retry(Nack::because(with_causes(&reason)))
     }
 
     /// An error for the sender of a request.
     pub fn reject(reason: impl Display) -> Self {
-        Self::Reject(reason.to_string())
+        Self::Reject(final_reason(&reason))
     }
 
     /// Gives up on a message, such as a malformed one, so that its sender's later messages do not wait for its
     /// retries. [`ReceiveQueue::parked`](super::ReceiveQueue::parked) lists it, and
     /// [`peek_parked`](super::ReceiveQueue::peek_parked) also returns a body of up to 30 KiB.
+    ///
+    /// The reason includes the causes that `{:#}` shows, as for `anyhow`. The sender of a request does not get those.
     pub fn park(reason: impl Display) -> Self {
-        Self::Park(reason.to_string())
+        Self::Park(final_reason(&reason))
     }
 }
 
 // A bound of `Display` would also cover the `Send + Sync` box, but it would conflict with programs' own conversions.
 impl<'a, E: Into<Box<dyn Error + 'a>>> From<E> for HandlerError {
     fn from(error: E) -> Self {
-        Self::retry(error.into())
+        Self::retry(with_sources(&*error.into()))
     }
+}
+
+tokio::task_local! {
+    /// Whether the running handler's reason for a failure stays on this node, as it does unless it serves a request.
+    static IS_REASON_LOCAL: bool;
+}
+
+/// The sources of an error that a reason names. It also ends a chain that is a cycle.
+const SOURCES_MAX: usize = 16;
+
+fn with_sources(error: &dyn Error) -> String {
+    let mut reason = error.to_string();
+    for source in successors(error.source(), |&source| source.source()).take(SOURCES_MAX) {
+        let text = source.to_string();
+        // Many errors print their source themselves.
+        if !reason.contains(&text) {
+            reason = format!("{reason}: {text}");
+        }
+    }
+    reason
+}
+
+fn with_causes(reason: &dyn Display) -> String {
+    let brief = reason.to_string();
+    let full = format!("{reason:#}");
+    // For other types than errors, such as JSON values, the alternate form is another layout.
+    if full.starts_with(&brief) {
+        full
+    } else {
+        brief
+    }
+}
+
+/// Causes may name paths and queries, so they are logged instead if another node may get the reason.
+fn final_reason(reason: &dyn Display) -> String {
+    let full = with_causes(reason);
+    if IS_REASON_LOCAL
+        .try_with(|is_local| *is_local)
+        .unwrap_or(false)
+    {
+        return full;
+    }
+    let brief = reason.to_string();
+    if brief != full {
+        tracing::warn!(reason = full, "a handler failed");
+    }
+    brief
 }
 
 /// Adapts a handler that has its own error type, such as `anyhow::Error` or `Box<dyn Error + Send + Sync>`. Each of
@@ -279,8 +330,10 @@ impl Running {
         handler: &mut dyn FnMut(QueuedMessage) -> Work,
     ) {
         let start = AssertUnwindSafe(|| handler(QueuedMessage::clone(&message)));
-        let work =
-            std::panic::catch_unwind(start).unwrap_or_else(|_| Box::pin(async { Err(panicked()) }));
+        let is_local = !message.is_request();
+        let work = IS_REASON_LOCAL
+            .sync_scope(is_local, || std::panic::catch_unwind(start))
+            .unwrap_or_else(|panic| Box::pin(std::future::ready(Err(panicked(&*panic, &message)))));
         self.tasks
             .spawn(job.run(process(message, work, self.worker.time_limit)));
     }
@@ -305,14 +358,23 @@ impl Running {
     }
 }
 
-fn panicked() -> HandlerError {
+/// As with the causes of an error, the text of a request's panic goes only to the log.
+fn panicked(panic: &(dyn Any + Send), message: &QueuedMessage) -> HandlerError {
+    let formatted = panic.downcast_ref::<String>().map(String::as_str);
+    if let Some(text) = formatted.or_else(|| panic.downcast_ref::<&str>().copied()) {
+        if !message.is_request() {
+            return HandlerError::retry(format_args!("the handler panicked: {text}"));
+        }
+        tracing::warn!(id = %message.id, text, "a handler panicked");
+    }
     HandlerError::retry("the handler panicked")
 }
 
 async fn process(message: Received, work: Work, limit: Duration) {
+    let work = IS_REASON_LOCAL.scope(!message.is_request(), work);
     let result = match tokio::time::timeout(limit, AssertUnwindSafe(work).catch_unwind()).await {
         Ok(Ok(result)) => result,
-        Ok(Err(_)) => Err(panicked()),
+        Ok(Err(panic)) => Err(panicked(&*panic, &message)),
         Err(_) => Err(HandlerError::retry(format!(
             "exceeded its time limit of {limit:?}"
         ))),
