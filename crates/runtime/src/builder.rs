@@ -82,6 +82,9 @@ pub struct NodeBuilder {
     pub(crate) connector: Option<(Arc<dyn Connector>, Held)>,
     pub(crate) policies: Policies,
     pub(crate) overlay: crate::membership::OverlaySettings,
+    pub(crate) is_team: bool,
+    /// The settings with which the home was opened.
+    pub(crate) home_settings: Option<Arc<crate::home::Settings>>,
     pub(crate) relaying: crate::Relaying,
     pub(crate) holds_mail: bool,
     pub(crate) leaf: bool,
@@ -135,6 +138,8 @@ impl NodeBuilder {
             connector: None,
             policies: Policies::default(),
             overlay: Default::default(),
+            is_team: false,
+            home_settings: None,
             relaying: Default::default(),
             holds_mail: true,
             leaf: false,
@@ -391,6 +396,7 @@ impl NodeBuilder {
         if let Some((path, address)) = self.last_port.take().zip(self.listen) {
             self.listener = crate::home::bind_last_port(path, address).await;
         }
+        let is_team = self.is_team;
         let absence_limit = self.absence_limit;
         let (restore_shares, share_indexes) = (self.restore_shares, self.share_indexes.clone());
         #[cfg(feature = "postgres")]
@@ -420,6 +426,10 @@ impl NodeBuilder {
         }
         if restore_shares && let Err(error) = crate::share::restore(&node).await {
             tracing::error!(%error, "cannot resume sharing files");
+        }
+        if is_team && let Err(error) = crate::home::team::save_team(&node).await {
+            node.shutdown().await;
+            return Err(error);
         }
         plan.apply(node).await
     }

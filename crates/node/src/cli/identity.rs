@@ -22,10 +22,14 @@ struct Initialised {
 
 /// Creates an account and a configuration.
 pub(super) fn init(home: &Home, init: &Init, output: &Output) -> Result<Done, Failure> {
+    let is_private = init.private || init.team;
     if init.if_missing && home.is_initialised()? {
-        if init.private && members::report(home)?.owner.is_none() {
+        if is_private && members::report(home)?.owner.is_none() {
             let failure = Failure::from(MembershipError::NotPrivate);
             return Err(failure.and("--if-missing does not change an existing node"));
+        }
+        if init.team && members::report(home)?.role == "owner" {
+            home.save_team_settings(&Sources::of_process())?;
         }
         return id(home, output);
     }
@@ -56,8 +60,11 @@ pub(super) fn init(home: &Home, init: &Init, output: &Output) -> Result<Done, Fa
             account.key().clone()
         }
     };
-    if init.private {
+    if is_private {
         home.make_private(&home.settings(&Sources::of_process())?)?;
+    }
+    if init.team {
+        home.save_team_settings(&Sources::of_process())?;
     }
     // Report the effective configuration, as the next command will read it.
     let config = config::config(home)?;
@@ -68,14 +75,14 @@ pub(super) fn init(home: &Home, init: &Init, output: &Output) -> Result<Done, Fa
     };
     let next = match &init.delegated_by {
         Some(_) => "key request, then `overlane key delegate` on the machine with the account key",
-        None if init.private => "run, then `overlane invite` for each member",
+        None if is_private => "run, then `overlane invite` for each member",
         None if init.kind.as_deref() == Some("secp256k1") => {
             "run; or keep this home offline, and sign a node's `key request` here with `key delegate`"
         }
         None => "run",
     };
     output.answer(&made, |made| {
-        let what = match init.private {
+        let what = match is_private {
             true => "the owner of a private overlay",
             false => "a node",
         };

@@ -52,6 +52,7 @@ mod queue_stats;
 mod repair;
 mod restoring;
 mod stores;
+pub(crate) mod team;
 mod tenancy;
 
 use std::ops::Deref;

@@ -118,6 +118,7 @@ impl Home {
         builder.addresses.home = Some(self.0.clone());
         builder.daily_keys = builder.daily_keys.map(|file| file.in_home(self));
         builder.held_home = Some(Self(self.resolved()));
+        builder.home_settings = Some(Arc::new(settings.clone()));
         builder.restore_shares = true;
         builder.group_settings.restored_ms = self.unmarked_restore_ms();
         builder.share_indexes = Some(self.dir().join("share-indexes"));
@@ -251,8 +252,8 @@ pub(crate) fn random_account() -> Result<Account, HomeError> {
 impl NodeBuilder {
     /// Opens or creates a home as [`Node::open`] does, without starting the node.
     ///
-    /// Settings made on the returned builder override `config.toml` and are not saved. `OVERLANE_*`
-    /// environment variables are ignored.
+    /// Settings made on the returned builder override `config.toml` and are not saved, except for
+    /// [`private`](Self::private) and [`team`](Self::team). `OVERLANE_*` environment variables are ignored.
     ///
     /// # Errors
     /// Those of [`Home::open`], and [`NodeError::Home`] for an invalid `config.toml`.

@@ -17,6 +17,9 @@ pub(in crate::cli) struct Init {
     /// Create a private overlay: a network that only accounts invited by this node can use
     #[arg(long)]
     pub(in crate::cli) private: bool,
+    /// Create a private overlay with the settings of `start --team`; with --if-missing, an existing owner gets them too
+    #[arg(long)]
+    pub(in crate::cli) team: bool,
     /// The network number; only nodes with the same number can link [default: 1]
     #[arg(long, value_name = "NUMBER")]
     pub(in crate::cli) network: Option<u32>,

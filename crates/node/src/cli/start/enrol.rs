@@ -34,7 +34,7 @@ pub(in crate::cli) fn serve(home: &Home, mut args: Run, output: &Output) -> Resu
         args.name = args.name.and(Some(short));
     }
     if args.enrol.team {
-        let settings = super::team_settings(home, &args.sources());
+        let settings = home.team_settings(&args.sources());
         args.set.set.extend(
             settings
                 .into_iter()

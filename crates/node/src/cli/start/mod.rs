@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use overlane_core::Fault;
 use overlane_node::api::{Client, ModeName, StatusReport};
 use overlane_node::contacts::valid_name;
-use overlane_node::home::{Config, Home, Origin, Sources};
+use overlane_node::home::{Config, Home, Sources};
 use overlane_node::link::http::NodeUrl;
 use serde::Serialize;
 
@@ -31,9 +31,6 @@ const READY_WITHIN: Duration = Duration::from_secs(120);
 const BUSY_WITHIN: Duration = Duration::from_secs(15);
 
 const BUSY_POLL_INTERVAL: Duration = Duration::from_millis(100);
-
-/// A week of mail, with room for a message of the largest size.
-const TEAM_MAIL: [(&str, &str); 2] = [("inbox.lifetime_ms", "604800000"), ("inbox.copies", "4096")];
 
 #[derive(Serialize)]
 struct Started {
@@ -75,7 +72,7 @@ pub(super) fn start(home: &Home, args: &Start, output: &Output) -> Result<Done, 
     ];
     let team = args
         .team
-        .then(|| team_settings(home, &Sources::of_process()));
+        .then(|| home.team_settings(&Sources::of_process()));
     let steps = Steps {
         home,
         args,
@@ -114,24 +111,6 @@ pub(super) fn start(home: &Home, args: &Start, output: &Output) -> Result<Done, 
         super::doctor::advise_server(home, started.url.as_deref(), output);
     }
     Ok(started.joined.as_ref().map_or(Done::Yes, Joined::done))
-}
-
-/// The keys that `--team` sets. A mail setting that the operator has changed stays.
-fn team_settings(home: &Home, sources: &Sources) -> Vec<(&'static str, String)> {
-    let settings = home.settings(sources).ok();
-    let is_chosen = |key: &str| {
-        settings
-            .iter()
-            .flat_map(|settings| settings.all())
-            .any(|setting| {
-                setting.name == key
-                    && !matches!(setting.origin, Origin::Default | Origin::Profile { .. })
-            })
-    };
-    let mail = TEAM_MAIL.into_iter().filter(|(key, _)| !is_chosen(key));
-    mail.chain([("overlay.names", "true")])
-        .map(|(key, value)| (key, value.to_owned()))
-        .collect()
 }
 
 /// An empty ticket is the output of an `invite` that failed, as it does for a name that has joined already.
