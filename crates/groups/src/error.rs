@@ -189,6 +189,20 @@ pub enum GroupsError {
         /// The group's local name, or `None` if this node has not joined it.
         name: Option<String>,
     },
+    /// The group belongs to another network.
+    #[error("the ticket is for a group on network {invited}, but this node is on network {own}")]
+    OtherNetwork {
+        /// The group's network.
+        invited: overlane_core::NetworkId,
+        /// This node's network.
+        own: overlane_core::NetworkId,
+    },
+    /// The public key of an account is unknown, and the account does not answer.
+    #[error("inviting a member requires its public key: use its did:key instead of {account}")]
+    NoKey {
+        /// The account.
+        account: Did,
+    },
 }
 
 fn hosts_removed(name: Option<&str>) -> String {
@@ -236,6 +250,9 @@ impl Coded for GroupsError {
             Self::Diverged => "group/diverged",
             Self::Excluded { .. } => "group/excluded",
             Self::HostsRemoved { .. } => "group/hosts_removed",
+            // The HTTP API has released these two codes.
+            Self::OtherNetwork { .. } => "api/group_of_other_network",
+            Self::NoKey { .. } => "api/no_key",
             Self::LeafCannotHost => "leaf/cannot_host",
         }
     }

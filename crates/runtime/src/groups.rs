@@ -16,7 +16,6 @@ mod subscriptions;
 
 use overlane_core::Did;
 use overlane_core::identity::AccountKey;
-use overlane_core::seal::SealingKey;
 use overlane_peer::groups::{Ask, Reply};
 use tokio::sync::broadcast;
 use tokio::time::{Duration, Instant, timeout};
@@ -86,7 +85,7 @@ impl Node {
     ///
     /// # Cancel safety
     /// A join that is past its dial goes on in the background. A repeat waits for it, then fails with
-    /// [`GroupsError::KnownAlready`], and [`group`](Self::group) gives the handle.
+    /// [`GroupsError::KnownAlready`], unless it has [`JoinOptions::exist_ok()`].
     ///
     /// # Errors
     /// [`GroupsError`]
@@ -118,12 +117,7 @@ impl Node {
         ticket: &GroupTicket,
         options: JoinOptions,
     ) -> Result<Group, GroupsError> {
-        self.link_for(ticket).await;
-        let join = GroupCommand::Join(ticket.clone(), options.name, options.fetch);
-        match self.parts().groups.command(join).await? {
-            Reply::Group(view) => Ok(self.group(view.group)),
-            _ => Err(GroupsError::Closed),
-        }
+        self.join_by_ticket(ticket, options).await
     }
 
     /// Returns a handle to the group with this id, without checking that it exists.
@@ -224,7 +218,7 @@ impl Group {
 
     /// Adds an account as a member, and optionally as a host, and returns its ticket. The member
     /// can read posts from the current key epoch onwards; [`invite_all`](Self::invite_all) can
-    /// include the earlier ones.
+    /// include the earlier ones. A repeat returns the ticket again.
     ///
     /// # Errors
     /// [`GroupsError`] if this node is not the owner, or the account's type cannot receive group
@@ -234,8 +228,11 @@ impl Group {
         account: &AccountKey,
         hosts: bool,
     ) -> Result<GroupTicket, GroupsError> {
-        let key = SealingKey::of_account(account).ok_or(GroupsError::NoSealingKey)?;
-        self.invited(account.did(), Some(key), hosts).await
+        let mut invitation = GroupInvitation::new().member(account.clone());
+        if hosts {
+            invitation = invitation.host(account.did());
+        }
+        self.invite_all(invitation).await
     }
 
     /// Adds an account as a host only. It stores and serves posts but cannot decrypt them.
@@ -243,7 +240,7 @@ impl Group {
     /// # Errors
     /// Those of [`invite`](Self::invite).
     pub async fn invite_host(&self, account: Did) -> Result<GroupTicket, GroupsError> {
-        self.invited(account, None, true).await
+        self.invite_all(GroupInvitation::new().host(account)).await
     }
 
     /// Removes an account and rotates the group key, so that it cannot read later posts. Hosts stop
@@ -474,7 +471,7 @@ impl Group {
     }
 
     /// Leaves the group and deletes its local posts. The owner is notified once, and the account
-    /// stays on the roster unless that notice arrives.
+    /// stays on the roster unless that notice arrives. Waiting readers end with [`GroupsError::NotKnown`].
     ///
     /// # Errors
     /// [`GroupsError::OwnerStays`] if this node is the owner and others remain.
@@ -506,21 +503,6 @@ impl Group {
     async fn pin(&self, cursor: GroupCursor) -> Result<GroupCursor, GroupsError> {
         let pin = |reply| GroupQuery::Pin(self.id, cursor, reply);
         self.node.parts().groups.query(pin).await
-    }
-
-    async fn invited(
-        &self,
-        account: Did,
-        member: Option<SealingKey>,
-        hosts: bool,
-    ) -> Result<GroupTicket, GroupsError> {
-        let ask = Ask::Invite {
-            group: self.id,
-            account,
-            member,
-            hosts,
-        };
-        self.ticket_in(self.asked(ask).await?)
     }
 
     async fn page(&self, from: u64, most: usize) -> Result<Page, GroupsError> {

@@ -67,6 +67,17 @@ impl PartialEq for Overlay {
 impl Eq for Overlay {}
 
 impl ContactList {
+    /// Fails if the account is blocked. Call it before an invitation, which only logs a warning.
+    ///
+    /// # Errors
+    /// [`ContactError::Blocked`]
+    pub fn refuse_blocked(&self, did: Did) -> Result<(), ContactError> {
+        if self.get(did).is_some_and(|contact| contact.blocked) {
+            return Err(ContactError::Blocked { did });
+        }
+        Ok(())
+    }
+
     /// The entries, ordered by DID.
     pub fn iter(&self) -> impl Iterator<Item = &Contact> {
         self.entries.values()

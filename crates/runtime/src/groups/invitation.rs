@@ -44,6 +44,25 @@ impl GroupInvitation {
 }
 
 impl Group {
+    /// Finds the public key with which `account` can be [invited](Self::invite). If this node has not seen it, the
+    /// account must be online.
+    ///
+    /// # Errors
+    /// [`GroupsError::NoKey`], or [`GroupsError::NoSealingKey`] if the account's type cannot receive group keys.
+    pub async fn key_of(&self, account: Did) -> Result<AccountKey, GroupsError> {
+        let mut key = self.node.account_key(account).await;
+        if matches!(key, Ok(None)) {
+            // An account that is online shows its key in its answer.
+            let _ = self.node.ping(account).await;
+            key = self.node.account_key(account).await;
+        }
+        let key = key
+            .map_err(|_| GroupsError::Closed)?
+            .ok_or(GroupsError::NoKey { account })?;
+        SealingKey::of_account(&key).ok_or(GroupsError::NoSealingKey)?;
+        Ok(key)
+    }
+
     /// Adds all accounts of an invitation, or none, and returns the ticket that they all join with.
     /// Accounts that already have their roles are no error, so the call is safe to repeat.
     ///
@@ -71,12 +90,18 @@ impl Group {
         }
         admissions.hosts.extend(invitation.hosts);
         admissions.earlier_posts = invitation.history;
+        let contacts = self.node.contacts().list();
+        for &account in admissions.members.keys().chain(&admissions.hosts) {
+            if contacts.refuse_blocked(account).is_err() {
+                tracing::warn!(%account, "inviting a blocked account, whose posts this node hides");
+            }
+        }
         let invite = GroupCommand::Invite(self.id, admissions);
         self.ticket_in(self.node.parts().groups.command(invite).await?)
     }
 
     /// The ticket of a reply, with this node's address.
-    pub(super) fn ticket_in(&self, reply: Reply) -> Result<GroupTicket, GroupsError> {
+    fn ticket_in(&self, reply: Reply) -> Result<GroupTicket, GroupsError> {
         let Reply::Ticket(mut ticket) = reply else {
             return Err(GroupsError::Closed);
         };

@@ -8,10 +8,10 @@ use overlane_link::LinkStatus;
 use overlane_peer::groups::TicketSearch;
 use tokio::time::{Duration, Instant, sleep, timeout};
 
-use super::{FetchFrom, GroupTicket, GroupsError};
+use super::{FetchFrom, Group, GroupTicket, GroupsError};
 use crate::membership::Members;
 use crate::node::Node;
-use crate::runtime::GroupQuery;
+use crate::runtime::{GroupCommand, GroupQuery};
 
 /// How long joining a group waits for a link that is already being opened.
 const LINK_WITHIN: Duration = Duration::from_secs(2);
@@ -27,6 +27,8 @@ pub struct JoinOptions {
     pub name: Option<String>,
     /// The part of the log that this node fetches. A host fetches all of it.
     pub fetch: FetchFrom,
+    /// Whether a group that this node has already is returned, unless it has another local name than `name`.
+    pub exist_ok: bool,
 }
 
 impl JoinOptions {
@@ -34,6 +36,13 @@ impl JoinOptions {
     #[must_use]
     pub fn name(mut self, name: impl Into<String>) -> Self {
         self.name = Some(name.into());
+        self
+    }
+
+    /// Makes the join safe to repeat, as at every start of a program, also while the hosts are offline.
+    #[must_use]
+    pub fn exist_ok(mut self, exist_ok: bool) -> Self {
+        self.exist_ok = exist_ok;
         self
     }
 
@@ -58,6 +67,29 @@ impl TicketDials {
 }
 
 impl Members {
+    /// Joins the group `name`, whose ticket it finds as [`group_ticket`](Self::group_ticket) does. A group that this
+    /// node has under that name is returned without the network.
+    ///
+    /// # Errors
+    /// Those of [`group_ticket`](Self::group_ticket) and [`Node::join_group_with`].
+    pub async fn join_group(
+        &self,
+        name: &str,
+        owner: Option<Did>,
+        options: JoinOptions,
+    ) -> Result<Group, GroupsError> {
+        if options.name.is_none()
+            && let Some(group) = self.0.find_group(name.trim()).await?
+        {
+            let view = group.view().await?;
+            if owner.is_none_or(|owner| owner == view.owner) {
+                return group.rejoined(None).await;
+            }
+        }
+        let ticket = self.group_ticket(name, owner).await?;
+        self.0.join_group_with(&ticket, options).await
+    }
+
     /// Asks the members for the ticket of the group `name`, to which this node is invited. One of its hosts must be
     /// online. `owner` chooses among several groups of that name; without it, one that the overlay's owner hosts wins.
     ///
@@ -141,8 +173,42 @@ impl Members {
     }
 }
 
+impl Group {
+    /// The result of a repeated join, which asks for this local name.
+    async fn rejoined(self, name: Option<&str>) -> Result<Self, GroupsError> {
+        let view = self.view().await?;
+        if name.is_some_and(|name| name != view.name) {
+            return Err(GroupsError::KnownAlready { name: view.name });
+        }
+        Ok(self)
+    }
+}
+
 impl Node {
-    pub(super) async fn link_for(&self, ticket: &GroupTicket) {
+    pub(super) async fn join_by_ticket(
+        &self,
+        ticket: &GroupTicket,
+        options: JoinOptions,
+    ) -> Result<Group, GroupsError> {
+        if ticket.network != self.network() {
+            return Err(GroupsError::OtherNetwork {
+                invited: ticket.network,
+                own: self.network(),
+            });
+        }
+        let group = self.group(ticket.group);
+        // A repeat dials too, because the ticket's address may be this node's only way to the host.
+        self.link_for(ticket).await;
+        let join = GroupCommand::Join(ticket.clone(), options.name.clone(), options.fetch);
+        match self.parts().groups.command(join).await {
+            Err(GroupsError::KnownAlready { .. }) if options.exist_ok => {
+                group.rejoined(options.name.as_deref()).await
+            }
+            joined => joined.map(|_| group),
+        }
+    }
+
+    async fn link_for(&self, ticket: &GroupTicket) {
         self.parts().groups.first_syncs.forget(ticket.group);
         // The link that is opening may lead to a host, and a second dial would replace it.
         self.parts().waits.opened().await;

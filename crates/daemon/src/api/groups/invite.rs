@@ -2,11 +2,7 @@
 
 use axum::extract::State;
 use futures_util::stream::{StreamExt, iter};
-use overlane_core::identity::AccountKey;
-use overlane_core::seal::SealingKey;
 use overlane_core::{Coded, Did};
-use overlane_runtime::Node;
-use overlane_runtime::contacts::ContactError;
 use overlane_runtime::groups::{GroupInvitation, GroupsError};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -102,10 +98,10 @@ pub(in crate::api) async fn invite(
         ));
     }
     let (audience, accounts) = accounts_of(&daemon, &asked).await?;
-    let node = &daemon.node;
+    let group = &group;
     let lookups = iter(accounts).map(|account| async move {
         let key = match as_member {
-            true => member_key(node, account).await.map(Some),
+            true => group.key_of(account).await.map(Some),
             false => Ok(None),
         };
         (account, key)
@@ -137,7 +133,7 @@ pub(in crate::api) async fn invite(
         && already.is_empty()
         && let Some((_, error)) = left_out.pop()
     {
-        return Err(error);
+        return Err(error.into());
     }
     let mut readmitted = group.status().await?.former_members;
     readmitted.retain(|account| invited.contains(account));
@@ -204,28 +200,6 @@ async fn accounts_of(
 
 async fn invitee(daemon: &Daemon, account: &str) -> Result<Did, ApiError> {
     let did = daemon.destination(account).await?;
-    let contacts = daemon.node.contacts().list();
-    if contacts.get(did).is_some_and(|contact| contact.blocked) {
-        return Err(ContactError::Blocked { did }.into());
-    }
+    daemon.node.contacts().list().refuse_blocked(did)?;
     Ok(did)
-}
-
-/// The public key that the group's keys are sealed to.
-async fn member_key(node: &Node, account: Did) -> Result<AccountKey, ApiError> {
-    let contacts = node.contacts().list();
-    let mut key = contacts
-        .get(account)
-        .and_then(|contact| contact.key.clone());
-    if key.is_none() {
-        key = node.account_key(account).await?;
-    }
-    if key.is_none() {
-        // An account that is online shows its key in its answer.
-        let _ = node.ping(account).await;
-        key = node.account_key(account).await?;
-    }
-    let key = key.ok_or(ApiError::NoKey { account })?;
-    SealingKey::of_account(&key).ok_or(GroupsError::NoSealingKey)?;
-    Ok(key)
 }

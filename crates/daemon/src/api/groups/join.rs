@@ -1,13 +1,14 @@
 //! Lists the groups that this node may join, and joins one with its whole log or a part of it.
 
 use axum::extract::State;
+use overlane_peer::groups::TicketSearch;
 use overlane_runtime::groups::{FetchFrom, GroupTicket, GroupsError, JoinOptions};
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
 use super::{GroupReport, report};
 use crate::api::error::{ApiError, Refused};
-use crate::api::extract::{Answer, JsonRequest, bad_request};
+use crate::api::extract::{Answer, JsonRequest, Params, bad_request};
 use crate::api::json::Json;
 use crate::api::object::Object;
 use crate::api::state::Shared;
@@ -61,45 +62,45 @@ impl Join {
     }
 }
 
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(in crate::api) struct JoinParams {
+    /// Return a group that this node has already, unless it has another local name than `name`.
+    #[param(nullable = false)]
+    exist_ok: Option<bool>,
+}
+
 /// Joins a group with a ticket, or by its name.
-#[utoipa::path(post, path = "/v1/groups/join", request_body = Join,
+#[utoipa::path(post, path = "/v1/groups/join", params(JoinParams), request_body = Join,
     responses((status = 200, description = "success", body = GroupReport), Refused))]
 pub(in crate::api) async fn join(
     State(daemon): Shared,
+    params: Params<JoinParams>,
     asked: JsonRequest<Join>,
 ) -> Answer<GroupReport> {
     let Json(Object(asked)) = asked?;
     let mut options = JoinOptions::default().fetch(asked.fetch()?);
     options.name = asked.name;
-    let ticket = match asked.ticket.parse::<GroupTicket>() {
-        Err(malformed) if daemon.node.membership().is_some() => {
+    options.exist_ok = params?.exist_ok.unwrap_or_default();
+    let members = daemon.node.members();
+    let group = match asked.ticket.parse::<GroupTicket>() {
+        Err(malformed) if members.membership().is_some() => {
             let owner = daemon.resolve_optional(asked.owner.as_deref()).await?;
-            // A repeat needs no network.
-            if let Some(group) = daemon.node.find_group(asked.ticket.trim()).await?
-                && options.name.is_none()
-                && let view = group.view().await?
-                && owner.is_none_or(|owner| owner == view.owner)
-            {
-                group.status().await?.check_hosts()?;
-                return Ok(Json(report(&view)));
-            }
-            match daemon
-                .node
-                .members()
-                .group_ticket(&asked.ticket, owner)
-                .await
-            {
-                Err(GroupsError::BadName) => return Err(ApiError::GroupTicket(malformed)),
-                found => found?,
+            match members.join_group(&asked.ticket, owner, options).await {
+                // The text is no group's name either. The same error could also be about the local name.
+                Err(GroupsError::BadName)
+                    if TicketSearch::new(&asked.ticket, None, Vec::new()).is_none() =>
+                {
+                    return Err(ApiError::GroupTicket(malformed));
+                }
+                joined => joined?,
             }
         }
-        parsed => parsed.map_err(ApiError::GroupTicket)?,
+        parsed => {
+            let ticket = parsed.map_err(ApiError::GroupTicket)?;
+            daemon.node.join_group_with(&ticket, options).await?
+        }
     };
-    let (wanted, found) = (daemon.node.network(), ticket.network);
-    if wanted != found {
-        return Err(ApiError::GroupOfOtherNetwork { wanted, found });
-    }
-    let group = daemon.node.join_group_with(&ticket, options).await?;
     Ok(Json(report(&group.view().await?)))
 }
 
