@@ -11,6 +11,7 @@ mod addresses;
 mod builder;
 #[doc(hidden)]
 pub mod codes;
+mod config_edits;
 pub mod contacts;
 mod delegatees;
 mod diagnosis;

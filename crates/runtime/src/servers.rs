@@ -2,12 +2,14 @@
 
 use futures_util::future::join_all;
 use overlane_core::Did;
+use overlane_core::ring::Ticket;
 use overlane_link::LinkError;
 use overlane_link::http::NodeUrl;
-use overlane_link::network::Host;
+use overlane_link::network::{ADVERTISED_MAX, Host};
 pub use overlane_peer::driver::Reachability;
 use tokio::time::{Duration, Instant, sleep};
 
+use crate::config_edits::edit_config;
 use crate::runtime::{Command, PROBE_DEADLINE};
 use crate::{Node, NodeBuilder, NodeError};
 
@@ -68,6 +70,62 @@ impl Servers<'_> {
                 host.spares_mut().set_claim(claim, now)
             }))
             .await
+    }
+
+    /// [States](Self::add_urls) URLs of this node, and [advertises](NodeBuilder::advertise) their hosts, at once and in
+    /// the home's `config.toml`. Returns a warning for each host that was not added or not saved.
+    ///
+    /// # Errors
+    /// [`NodeError::Closed`].
+    pub async fn advertise(self, urls: Vec<NodeUrl>) -> Result<Vec<String>, NodeError> {
+        let mut warnings = Vec::new();
+        for url in &urls {
+            if let Some(host) = Host::of_url(&url.to_string()) {
+                warnings.extend(self.advertise_host(host).await.err());
+            }
+        }
+        self.add_urls(urls).await?;
+        Ok(warnings)
+    }
+
+    /// The hosts that this node offers to its peers besides its own addresses.
+    pub fn advertised(self) -> Vec<Host> {
+        self.0.interfaces().advertised()
+    }
+
+    /// Advertises the URLs of a ticket, except for the node's present addresses, which may change.
+    pub(crate) async fn advertise_ticket(self, ticket: &Ticket) -> Result<(), NodeError> {
+        let parse = |url: &String| NodeUrl::parse(url).ok();
+        let own = Vec::from_iter(self.0.urls().iter().filter_map(parse));
+        let mut stated = Vec::from_iter(ticket.urls.iter().filter_map(parse));
+        stated.retain(|url| !own.contains(url));
+        if !stated.is_empty() {
+            for warning in self.advertise(stated).await? {
+                tracing::warn!("{warning}");
+            }
+        }
+        Ok(())
+    }
+
+    async fn advertise_host(self, host: Host) -> Result<(), String> {
+        if self.advertised().contains(&host) {
+            return Ok(());
+        }
+        let full = format!(
+            "links.advertise already has {ADVERTISED_MAX} hosts: remove one and restart the node"
+        );
+        if !self.0.interfaces().advertise(host.clone()) {
+            return Err(format!("{host} is not advertised: {full}"));
+        }
+        let added = host.clone();
+        let cause = match edit_config(self.0, move |home| home.advertise(added)).await {
+            None | Some(Ok(true)) => return Ok(()),
+            Some(Ok(false)) => full,
+            Some(Err(error)) => error.to_string(),
+        };
+        Err(format!(
+            "{host} is advertised only until a restart: {cause}"
+        ))
     }
 
     /// Whether other members can use this node as a spare. It waits some seconds for a test that is in progress.

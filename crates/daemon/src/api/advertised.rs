@@ -2,9 +2,8 @@
 
 use axum::extract::State;
 use overlane_link::http::NodeUrl;
-use overlane_link::network::{ADVERTISED_MAX, Host};
+use overlane_link::network::Host;
 use serde::{Deserialize, Serialize};
-use tokio::task::spawn_blocking;
 use utoipa::ToSchema;
 
 use super::error::{ApiError, Refused};
@@ -37,34 +36,10 @@ pub(super) async fn advertise(
     let Json(Object(PeerRequest { url })) = asked?;
     let urls = peer_url(&url).map_err(|cause| ApiError::BadPeerUrl { cause })?;
     let _editing = daemon.editing.lock().await;
-    let (network, mut warnings) = (daemon.node.interfaces(), Vec::new());
-    for host in urls.split(',').filter_map(Host::of_url) {
-        if network.advertised().contains(&host) {
-            continue;
-        }
-        let full = format!(
-            "links.advertise already has {ADVERTISED_MAX} hosts: remove one and restart the node"
-        );
-        if !network.advertise(host.clone()) {
-            warnings.push(format!("{host} is not advertised: {full}"));
-            continue;
-        }
-        let (home, added) = (daemon.home.clone(), host.clone());
-        let saved = spawn_blocking(move || home.advertise(added)).await;
-        let cause = match saved.map_err(|_| ApiError::Stopping)? {
-            Ok(true) => continue,
-            Ok(false) => full,
-            Err(error) => error.to_string(),
-        };
-        warnings.push(format!(
-            "{host} is advertised only until a restart: {cause}"
-        ));
-    }
-    daemon
-        .node
-        .servers()
-        .add_urls(NodeUrl::parse_list(&urls).unwrap_or_default())
+    let servers = daemon.node.servers();
+    let warnings = servers
+        .advertise(NodeUrl::parse_list(&urls).unwrap_or_default())
         .await?;
-    let hosts = network.advertised().iter().map(Host::to_string).collect();
+    let hosts = servers.advertised().iter().map(Host::to_string).collect();
     Ok(Json(AdvertisedReport { hosts, warnings }))
 }

@@ -9,8 +9,8 @@ use overlane_runtime::{Node, NodeBuilder, NodeError};
 use tokio::net::TcpListener;
 
 use super::state::Renewal;
-use super::{Gate, LocalApi, OpenedStore, bind};
-use crate::home::{Config, Home, HomeError, Hosted};
+use super::{ApiError, Gate, LocalApi, OpenedStore, bind};
+use crate::home::{Config, Home, HomeError, Hosted, KeyLock};
 
 /// Adds [`serve_api`](Self::serve_api) to [`NodeBuilder`].
 pub trait ServeApi {
@@ -71,7 +71,7 @@ fn start(node: Node, hosted: Hosted) -> Result<BoxFuture<'static, ()>, NodeError
         still: hosted.stillness,
     };
     let api = LocalApi::start(listener, node, home.clone(), store, None);
-    api.renew_by(renewal(home.clone(), config));
+    api.renew_from(home.clone(), config);
     if let Some((listener, gate)) = tcp {
         api.serve_tcp(listener, gate);
     }
@@ -86,11 +86,24 @@ fn start(node: Node, hosted: Hosted) -> Result<BoxFuture<'static, ()>, NodeError
     }))
 }
 
-/// Loads the delegation that `overlane key accept` has installed.
+impl LocalApi {
+    /// Lets `/v1/key/renew` load the delegation that `overlane key accept` has installed in `home`.
+    pub fn renew_from(&self, home: Home, config: &Config) {
+        self.renew_by(renewal(home, config));
+    }
+}
+
 fn renewal(home: Home, config: &Config) -> Renewal {
     let (key, network) = (config.key.clone(), config.network);
     Arc::new(move || {
-        let lock = home.configured_key_lock(&key)?;
+        let lock = if home.is_delegated()? {
+            home.configured_key_lock(&key)
+                .map_err(|error| ApiError::KeyNotOpened {
+                    cause: error.to_string(),
+                })?
+        } else {
+            KeyLock::Open
+        };
         home.sync_delegation(&lock)?;
         let now_ms =
             u64::try_from(UNIX_EPOCH.elapsed().unwrap_or_default().as_millis()).unwrap_or(u64::MAX);

@@ -132,6 +132,9 @@ pub struct MemberReport {
     /// The id of the ticket that it proved when it last dialled this node.
     #[serde(default)]
     pub ticket: Option<String>,
+    /// For a removed member, the ids of this node's invitations with which it can join again under a new account.
+    #[serde(default)]
+    pub open_invitations: Vec<String>,
     /// Its tags as a contact.
     #[serde(default)]
     pub tags: Vec<String>,
@@ -163,6 +166,11 @@ impl From<MemberStatus> for MemberReport {
             claimed_name: member.claimed_name,
             name_doubt: member.name_doubt.map(str::to_owned),
             ticket: member.ticket.map(|id| id.to_string()),
+            open_invitations: member
+                .open_invitations
+                .iter()
+                .map(ToString::to_string)
+                .collect(),
             tags: member.tags,
             online: member.is_online,
             last_seen_ms: member.last_seen_ms,
@@ -217,7 +225,7 @@ pub struct InviteRequest {
     pub lifetime_ms: Option<u64>,
     /// How many accounts it admits: 1 by default, at most 1,024.
     pub uses: Option<u32>,
-    /// Where the invited node reaches this one; those of `GET /v1/urls` by default.
+    /// Where the invited node reaches this one; those of `GET /v1/urls` by default. Others are advertised.
     pub urls: Vec<String>,
     /// The contact name for the first account that it admits, unless that name is taken by then.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -444,6 +452,8 @@ pub(super) async fn invite_member(
     options.shared = request.shared.unwrap_or_default();
     options.confined = request.confined.unwrap_or_default();
     options.tags = request.tags;
+    // A URL is advertised in the configuration file.
+    let _editing = daemon.editing.lock().await;
     let invitation = daemon.node.invite(options).await?;
     Ok(Json(InviteReport {
         ticket: invitation.to_string(),

@@ -19,10 +19,10 @@ use utoipa::{IntoParams, ToSchema};
 
 use super::caller::Caller;
 use super::error::{ApiError, Refused};
-use super::extract::{Answer, JsonRequest, Params};
+use super::extract::{Answer, JsonRequest, Params, Period};
 use super::json::Json;
 use super::object::Object;
-use super::state::Shared;
+use super::state::{Shared, stopped};
 use super::streams::{line, lines};
 use super::types::Refusal;
 
@@ -229,6 +229,9 @@ pub(super) struct FetchParams {
     /// Send each block as the line `{"event":"raw","at":…,"length":…}` and then its bytes, which is much faster than hexadecimal.
     #[param(nullable = false)]
     raw: Option<bool>,
+    /// How long to try again while the share's owner is offline, such as `10m`.
+    #[param(value_type = Option<String>)]
+    wait: Option<Period>,
 }
 
 /// Lists the stored references.
@@ -350,7 +353,13 @@ pub(super) async fn fetch(
     let raw = params.raw.unwrap_or_default();
     let Json(Object(FetchRequest { ticket, from })) = asked?;
     let ticket: Ticket = ticket.parse().map_err(ApiError::Ticket)?;
-    let fetch = Fetch::of(&daemon.node, &ticket).await?;
+    let fetch = match params.wait {
+        None => Fetch::of(&daemon.node, &ticket).await?,
+        Some(Period(wait)) => tokio::select! {
+            fetch = Fetch::when_online(&daemon.node, &ticket, wait) => fetch?,
+            () = stopped(daemon.stopping.clone()) => return Err(ApiError::Stopping),
+        },
+    };
     let begin = FetchLine::File {
         number: fetch.token().0,
         from: fetch.from().to_string(),

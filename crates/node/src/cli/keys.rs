@@ -4,11 +4,10 @@ mod delegations;
 
 use std::io::IsTerminal;
 use std::path::Path;
-use std::sync::Arc;
 
 use overlane_core::Fault;
 use overlane_core::identity::Account;
-use overlane_node::api::{ApiError, DelegateeReport, Identity, Renewal, instant};
+use overlane_node::api::{DelegateeReport, Identity, instant};
 use overlane_node::home::{Config, Home, HomeError, KeyConfig, KeyLock, LockError};
 use serde_json::json;
 use zeroize::Zeroizing;
@@ -16,7 +15,7 @@ use zeroize::Zeroizing;
 use super::args::{Key, Lock};
 use super::config::config;
 use super::output::{Done, Failure, Output, Text, notice};
-use super::{replay, request};
+use super::request;
 
 /// Runs a `key` command.
 pub(super) fn key(home: &Home, asked: &Key, output: &Output) -> Result<Done, Failure> {
@@ -210,23 +209,6 @@ fn opened_by(home: &Home, key: &KeyConfig, asks: bool) -> Result<KeyLock, Failur
         KeyLock::Open if asks && home.account_key()?.1 == "a passphrase" => typed(),
         lock => Ok(lock),
     }
-}
-
-/// A callback with which a running node reloads its delegatee key and delegation from the home.
-pub(super) fn renewal(home: &Home, config: &Config) -> Renewal {
-    let (home, key, network) = (home.clone(), config.key.clone(), config.network);
-    Arc::new(move || {
-        let lock = match home.is_delegated()? {
-            true => opened_by(&home, &key, false),
-            false => Ok(KeyLock::Open),
-        };
-        let lock = lock.map_err(|failure| ApiError::KeyNotOpened {
-            cause: failure.message().to_owned(),
-        })?;
-        home.sync_delegation(&lock)?;
-        let delegated = home.delegated(&lock)?;
-        Ok(delegated.signer(network, replay::now().wall_ms)?)
-    })
 }
 
 impl Lock {

@@ -2,6 +2,8 @@
 
 mod table;
 
+use std::collections::BTreeSet;
+
 use overlane_core::Fault;
 use overlane_node::api::{
     Client, ClientError, InvitationReport, MemberReport, OverlayReport, counted, instant,
@@ -310,11 +312,8 @@ fn warn_of_tickets(before: &OverlayReport, after: &OverlayReport, overlane: &str
             issued.admitted.contains(&member.did) || member.ticket.as_ref() == Some(&issued.id)
         })
     };
-    for InvitationReport { id, .. } in after
-        .invitations
-        .iter()
-        .filter(|issued| issued.state == "open" && is_theirs(issued))
-    {
+    let open = removed.iter().flat_map(|member| &member.open_invitations);
+    for id in BTreeSet::from_iter(open) {
         notice(format_args!(
             "warning: the removed member's ticket is still open, so it can join again with a new account; \
              to prevent that: {overlane} member revoke {id}"

@@ -284,7 +284,7 @@ impl Daemon<'_> {
         }
         .shared();
         let unused = self.on_demand.then(|| api.unused(starter_gone.clone()));
-        api.renew_by(keys::renewal(home, &self.config));
+        api.renew_from(home.clone(), &self.config);
         api.check_problems_by(super::doctor::problem_check(home, output));
         if let Some((listener, gate)) = self.api_listener()? {
             api.serve_tcp(listener, gate);

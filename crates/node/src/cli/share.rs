@@ -7,6 +7,7 @@ mod target;
 use std::borrow::Cow;
 use std::io::{self, IsTerminal, Write};
 use std::path::Path;
+use std::time::Duration;
 
 use axum::http::Method;
 use overlane_core::Fault;
@@ -93,7 +94,9 @@ pub(super) fn fetch(home: &Home, fetch: &Fetch, output: &Output) -> Result<Done,
     let client = Client::of(home);
     let fetched = ask(async {
         let owner = Owner::of(&client, fetch);
-        let (_, number, from, file) = owner.reach(|| begin(&client, &fetch.ticket, None)).await?;
+        let (_, number, from, file) = owner
+            .reach(|wait| begin(&client, &fetch.ticket, None, wait))
+            .await?;
         let about = about(file)?;
         let target = match to_stdout {
             true => "-".into(),
@@ -200,7 +203,7 @@ impl Transfer<'_> {
         mut position: u64,
         mut write: impl FnMut(&[u8]) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
-        let (mut lines, ..) = begin(self.client, self.ticket, Some(position)).await?;
+        let (mut lines, ..) = begin(self.client, self.ticket, Some(position), None).await?;
         let progress = Progress::new(Some(self.about.size), position, self.output);
         while let Some((at, bytes)) = self.owner.watch(next_part(&mut lines)).await? {
             if at != position {
@@ -219,10 +222,13 @@ async fn begin(
     client: &Client,
     ticket: &str,
     from: Option<u64>,
+    wait: Option<Duration>,
 ) -> Result<(Lines, u64, String, FileReport), Failure> {
     let ticket = ticket.to_owned();
+    let mut path = "/v1/fetch?raw=true".to_owned();
+    path.extend(wait.map(|wait| format!("&wait={}ms", wait.as_millis())));
     let lines = client
-        .call_lines("/v1/fetch?raw=true", &FetchRequest { ticket, from })
+        .call_lines(&path, &FetchRequest { ticket, from })
         .await;
     let mut lines = lines.map_err(|error| Failure::of_daemon(&error))?;
     match next(&mut lines).await? {

@@ -95,7 +95,7 @@ impl ContactList {
         }
     }
 
-    pub(super) fn identify(&self, did: Did) -> Identifier {
+    pub(crate) fn identify(&self, did: Did) -> Identifier {
         let key = self.get(did).and_then(|contact| contact.key.clone());
         let key = key.or_else(|| self.published_key(did));
         Identifier { did, key }

@@ -1,7 +1,5 @@
 //! Tickets, and joining the node that issued one.
 
-use std::sync::{Mutex, PoisonError};
-
 use overlane_core::Did;
 use overlane_core::ring::Ticket;
 use overlane_home::peer_url;
@@ -9,11 +7,9 @@ use overlane_link::LinkError;
 use overlane_link::http::URL_SEPARATOR;
 
 use super::{Invitation, MembershipError};
+use crate::config_edits::edit_config;
 use crate::contacts::named_ticket;
 use crate::{Node, NodeError, PeerState};
-
-/// Held while a join reads and rewrites the peers in `config.toml`.
-static SAVING: Mutex<()> = Mutex::new(());
 
 impl Node {
     /// Without `urls`, the ticket has the node's own.
@@ -87,14 +83,8 @@ impl Node {
             }
             self.add_peer(&url)?;
         }
-        if let Some(home) = self.contacts().home().cloned() {
-            let saved = tokio::task::spawn_blocking(move || {
-                let _saving = SAVING.lock().unwrap_or_else(PoisonError::into_inner);
-                home.add_peer(&url)
-            });
-            if let Ok(Err(error)) = saved.await {
-                tracing::warn!(%error, "cannot save the joined peer, so the join must be repeated at the next start");
-            }
+        if let Some(Err(error)) = edit_config(self, move |home| home.add_peer(&url)).await {
+            tracing::warn!(%error, "cannot save the joined peer, so the join must be repeated at the next start");
         }
         self.members().catch_up().await;
         Ok(())

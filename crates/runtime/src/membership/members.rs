@@ -8,8 +8,8 @@ use overlane_home::HomeDir;
 use overlane_peer::Peer;
 
 use super::sightings::{Sighting, Sightings};
-use super::{Denied, Membership, MembershipError, RefusedNode};
-use crate::contacts::ContactList;
+use super::{Denied, InvitationId, Membership, MembershipError, RefusedNode};
+use crate::contacts::{ContactError, ContactList};
 use crate::runtime::Clock;
 use crate::{Node, NodeError};
 
@@ -54,7 +54,9 @@ pub struct MemberStatus {
     /// `shadowing`.
     pub name_doubt: Option<&'static str>,
     /// The ticket that it proved when it last dialled this node. Only the members of a shared one keep doing so.
-    pub ticket: Option<super::InvitationId>,
+    pub ticket: Option<InvitationId>,
+    /// For a removed member, this node's invitations with which it can join again under a new account.
+    pub open_invitations: Vec<InvitationId>,
     /// Its tags as a contact.
     pub tags: Vec<String>,
     /// Whether it has a direct link to this node, or is this node.
@@ -128,6 +130,28 @@ impl Members {
         Ok(refused)
     }
 
+    /// Like [`resolve`](Self::resolve), for an account that is to be removed. It refuses a contact's name that is published for
+    /// another account, because a warning would come too late.
+    ///
+    /// # Errors
+    /// Those of [`Node::resolve`], and [`ContactError::NameMoved`].
+    pub async fn resolve_for_removal(&self, text: &str) -> Result<Did, ContactError> {
+        let account = self.resolve(text).await?.did;
+        self.0.contacts().list().refuse_conflict(text)?;
+        Ok(account)
+    }
+
+    pub(super) fn warn_of_open_invitations(&self, removed: Did) {
+        let mut members = self.list_without_backlog().into_iter().flatten();
+        let member = members.find(|member| member.did == removed);
+        for id in member
+            .into_iter()
+            .flat_map(|member| member.open_invitations)
+        {
+            tracing::warn!(%removed, invitation = %id, "a removed member can join with a new account until its invitation is revoked");
+        }
+    }
+
     /// The owner and the members, without this node and blocked accounts, ordered by DID.
     ///
     /// # Errors
@@ -179,6 +203,21 @@ fn listed(membership: &Membership) -> impl Iterator<Item = Did> {
     std::iter::once(owner).chain(entries.map(|it| it.0).filter(move |&it| it != owner))
 }
 
+/// The open invitations that have admitted `account`, or that it has `proved`.
+fn open_invitations(
+    membership: &Membership,
+    account: Did,
+    proved: Option<InvitationId>,
+) -> Vec<InvitationId> {
+    membership
+        .invitations()
+        .iter()
+        .filter(|issued| issued.check(Clock::wall_ms()).is_ok())
+        .filter(|issued| issued.admitted.contains(&account) || Some(issued.id()) == proved)
+        .map(|issued| issued.id())
+        .collect()
+}
+
 fn statuses(
     membership: &Membership,
     contacts: &ContactList,
@@ -189,6 +228,9 @@ fn statuses(
     let status = |did: Did| {
         let (standing, seen) = (membership.roster().entry(did), seen.remove(&did));
         let is_removed = did != owner && standing.is_some_and(|it| it.removed);
+        let ticket = seen
+            .as_ref()
+            .and_then(|seen| seen.ticket.as_ref()?.parse().ok());
         MemberStatus {
             did,
             is_removed,
@@ -200,9 +242,12 @@ fn statuses(
             answers: None,
             claimed_name: seen.as_ref().and_then(|seen| seen.claimed_name.clone()),
             name_doubt: doubts.get(&did).map(|doubt| doubt.name()),
-            ticket: seen
-                .as_ref()
-                .and_then(|seen| seen.ticket.as_ref()?.parse().ok()),
+            ticket,
+            open_invitations: if is_removed {
+                open_invitations(membership, did, ticket)
+            } else {
+                Vec::new()
+            },
             tags: contacts.tags(did),
             is_online: !is_removed && seen.as_ref().is_some_and(|it| it.is_linked),
             last_seen_ms: seen.as_ref().map(|it| it.seen_ms),

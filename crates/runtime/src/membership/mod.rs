@@ -92,7 +92,7 @@ pub struct InviteOptions {
     pub lifetime: Duration,
     /// How many accounts it admits.
     pub uses: u32,
-    /// Where the invited node reaches this one; [`Node::urls`] if empty.
+    /// Where the invited node reaches this one; [`Node::urls`] if empty. The node [advertises](crate::servers::Servers::advertise) others.
     pub urls: Vec<String>,
     /// The contact name for the first account that it admits, unless that name is taken by then.
     pub name: Option<String>,
@@ -244,6 +244,7 @@ impl Node {
     pub async fn invite(&self, options: InviteOptions) -> Result<Invitation, NodeError> {
         let name = options.name.as_deref().map(valid_name).transpose()?;
         let tags = valid_tags(&options.tags)?;
+        let has_urls = !options.urls.is_empty();
         let ticket = self.ticket_at(options.urls)?;
         if let Some(name) = name
             .as_ref()
@@ -270,6 +271,9 @@ impl Node {
         if name.is_some() || !tags.is_empty() {
             let contacts = self.contacts();
             contacts.expect_guests(invitation.id(), name, tags).await?;
+        }
+        if has_urls {
+            self.servers().advertise_ticket(invitation.ticket()).await?;
         }
         Ok(invitation)
     }
@@ -336,6 +340,9 @@ impl Members {
     /// As the owner or an administrator, removes a member and revokes the invitation that admitted
     /// it, unless that is shared. Each member closes its links to it on learning of this.
     ///
+    /// An invitation that [stays open](MemberStatus::open_invitations) is logged. To remove a member by its name, use
+    /// [`resolve_for_removal`](Self::resolve_for_removal).
+    ///
     /// # Errors
     /// [`NodeError::Membership`]
     pub async fn remove(&self, account: Did) -> Result<(), NodeError> {
@@ -343,7 +350,9 @@ impl Members {
         let registrar = &self.0.parts().registrar;
         let removed =
             registrar.edit(move |it, signer| it.remove(account, signer, Clock::wall_ms()));
-        Ok(removed.await?)
+        removed.await?;
+        self.warn_of_open_invitations(account);
+        Ok(())
     }
 
     /// Revokes an invitation, or ends its [adoption](Members::adopt_invitation). The accounts that it admitted

@@ -166,7 +166,7 @@ impl Registrar {
         &self.0.gate
     }
 
-    pub(super) fn contacts(&self) -> &Contacts {
+    pub(crate) fn contacts(&self) -> &Contacts {
         &self.0.contacts
     }
 

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use overlane_core::identity::Signer;
 use overlane_core::ring::{RingAnswer, RingError, ServerAddress};
 use overlane_core::{Class, Did, TransactionDigest};
+use overlane_delivery::{Action, Route};
 use overlane_host::lifecycle::Dial;
 use overlane_host::{
     self as host, Host, Job, JobResult, LinkCommand, NewLink, Notice, Report, StoreInput,
@@ -354,7 +355,26 @@ impl Driver {
                 if let Some(allowance) = output.allowance {
                     self.host.handle_report(Report::Allowance(allowance), now);
                 }
+                self.learn_contact_keys(&output.actions, now);
                 self.host.handle_queue_actions(output.actions, now);
+            }
+        }
+    }
+
+    /// Mail is sealed to its recipient's key, which only a contact or a published name may have.
+    fn learn_contact_keys(&mut self, actions: &[Action], now: Now) {
+        for action in actions {
+            if let Action::Sign { to, .. }
+            | Action::Ping(to)
+            | Action::Send {
+                to,
+                route: Route::Mail | Route::LiveOrMail,
+                ..
+            } = *action
+                && self.host.account_key(to).is_none()
+                && let Some(key) = self.registrar.contacts().list().identify(to).key
+            {
+                self.host.learn(&key, now);
             }
         }
     }

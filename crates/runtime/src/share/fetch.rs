@@ -5,12 +5,14 @@ use futures_util::stream::{self, Stream, StreamExt};
 use overlane_core::wire::cbor::{from_slice, to_vec};
 use overlane_core::{Coded, Did};
 use overlane_peer::refs::files::{About, IS_FOLDER, Note, Wanted};
-use tokio::time::{Duration, sleep, timeout};
+use tokio::time::{Duration, Instant, sleep, timeout};
 
 use super::ShareError;
 use super::parts::parts;
 use crate::node::Node;
-use crate::refs::{CallError, Reason, RedeemError, Ref, RefState, Reply, Ticket, Token};
+use crate::refs::{
+    CallError, Reason, RedeemError, Ref, RefState, ReferenceError, Reply, Ticket, Token,
+};
 
 /// How long a file of at least [`DIRECT_MIN_BYTES`] waits for a link through NATs, before it takes the relays.
 const DIRECT_WAIT: Duration = Duration::from_secs(3);
@@ -21,6 +23,22 @@ const DIRECT_WAIT_AGAIN: Duration = Duration::from_millis(200);
 
 /// How often a download checks that the overlay has removed neither node.
 const REMOVAL_CHECK: Duration = Duration::from_secs(2);
+
+/// The errors of an owner that is offline, falling asleep, stopping or starting. Another node may have its address, as
+/// every laptop has 127.0.0.1.
+const ABSENCE_CODES: [&str; 8] = [
+    "refs/unreachable",
+    "link/unreachable",
+    "refs/other_node",
+    "refs/no_answer",
+    "link/not_opened",
+    "link/handshake_timeout",
+    "link/transport_ended",
+    "link/shutting_down",
+];
+
+/// The delay between two attempts to open the share of an absent owner.
+const ABSENCE_RETRY: Duration = Duration::from_secs(2);
 
 /// A download. Its reference is stored, so that it can be resumed and a revocation is noticed.
 #[derive(Debug)]
@@ -57,6 +75,30 @@ impl Fetch {
             from: ticket.peer,
             url: ticket.url.clone(),
         })
+    }
+
+    /// Like [`of`](Self::of), but tries again for `wait` while the owner is offline.
+    ///
+    /// # Errors
+    /// Those of [`of`](Self::of), and `refs/unreachable` if an attempt fails after that time.
+    pub async fn when_online(
+        node: &Node,
+        ticket: &Ticket,
+        wait: Duration,
+    ) -> Result<Self, ShareError> {
+        let started = Instant::now();
+        loop {
+            match Self::of(node, ticket).await {
+                Err(error) if ABSENCE_CODES.contains(&error.code()) => {}
+                opened => return opened,
+            }
+            if started.elapsed() >= wait {
+                return Err(ReferenceError::Unreachable { peer: ticket.peer }.into());
+            }
+            if timeout(ABSENCE_RETRY, node.ended()).await.is_ok() {
+                return Err(ReferenceError::Closed.into());
+            }
+        }
     }
 
     /// The file's metadata.

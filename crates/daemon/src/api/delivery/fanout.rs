@@ -78,14 +78,6 @@ pub(super) async fn send_many(
     let mut message = new_message(body?, params.namespace, params.ttl)?;
     (message.file_name, message.headers) = (params.file_name, message_headers);
     message.key = idempotency_key(&headers)?;
-    // Mail is sealed to its recipient's key, which may be known only from the contact.
-    for &did in &audience.recipients {
-        if daemon.node.link_disturbed(did).is_none()
-            && let Some(key) = contacts.get(did).and_then(|it| it.key.clone())
-        {
-            daemon.node.learn(key).await?;
-        }
-    }
     let status = daemon.node.outbox().send_many(audience, message).await?;
     let wait = params.wait.unwrap_or_default().0;
     let mut status = daemon.follow_fanout(status, goal, wait).await;

@@ -151,9 +151,7 @@ impl Daemon {
 
     /// The account to remove from the overlay or from a group, for which a warning would come too late.
     pub(super) async fn resolve_for_removal(&self, text: &str) -> Result<Did, ApiError> {
-        let account = self.resolve(text).await?;
-        self.node.contacts().list().refuse_conflict(text)?;
-        Ok(account)
+        Ok(self.node.members().resolve_for_removal(text).await?)
     }
 
     /// An account's name, if it is a contact.

@@ -15,19 +15,10 @@ use crate::cli::output::{Failure, notice};
 /// The errors that an offline owner causes. Another node may have its address, as every laptop has 127.0.0.1.
 const OFFLINE_CODES: [&str; 3] = ["refs/unreachable", "link/unreachable", "refs/other_node"];
 
-/// The errors of an owner that is falling asleep, stopping or starting.
-const PASSING_CODES: [&str; 5] = [
-    "refs/no_answer",
-    "link/not_opened",
-    "link/handshake_timeout",
-    "link/transport_ended",
-    "link/shutting_down",
-];
-
 const OFFLINE: &str = "the share's owner is offline or cannot be reached";
 
-/// The delay between two attempts to open the share.
-const RETRY: Duration = Duration::from_secs(2);
+/// How long the node tries for `--wait` without a limit.
+const UNLIMITED: Duration = Duration::from_secs(365 * 86_400);
 
 /// An owner that has sent nothing for this long is pinged.
 const SILENCE: Duration = Duration::from_secs(10);
@@ -50,30 +41,39 @@ impl<'a> Owner<'a> {
         }
     }
 
-    /// Makes the opening request. With `--wait`, repeats it while the owner is offline.
-    pub(super) async fn reach<T, F>(&self, open: impl Fn() -> F) -> Result<T, Failure>
+    /// Makes the opening request. `open` gets the time for which the node is to wait for an offline owner.
+    pub(super) async fn reach<T, F>(
+        &self,
+        open: impl Fn(Option<Duration>) -> F,
+    ) -> Result<T, Failure>
     where
         F: Future<Output = Result<T, Failure>>,
     {
-        loop {
-            let failure = match self.watch(open()).await {
-                Ok(opened) => return Ok(opened),
-                Err(failure) => failure,
-            };
-            let (code, waits) = (failure.code(), self.fetch.wait.is_some());
-            let is_offline = OFFLINE_CODES.contains(&code);
-            if waits && (is_offline || PASSING_CODES.contains(&code)) {
+        let is_offline = |failure: &Failure| OFFLINE_CODES.contains(&failure.code());
+        // The first attempt does not wait, so that the user soon learns why nothing happens.
+        let mut opened = self.watch(open(None)).await;
+        if let (Err(failure), Some(limit)) = (&opened, self.fetch.wait) {
+            if is_offline(failure) {
                 self.note_offline()?;
-                sleep(RETRY).await;
-            } else if is_offline {
+            }
+            let left = limit
+                .unwrap_or(UNLIMITED)
+                .saturating_sub(self.seen.get().elapsed());
+            opened = self.watch(open(Some(left))).await;
+            if opened.as_ref().is_err_and(is_offline) {
+                self.note_offline()?;
+            }
+        }
+        match opened {
+            Err(failure) if is_offline(&failure) => {
                 let message = format!("{OFFLINE} ({})", failure.message());
                 let remedy = "fetch it again when the owner is online, or add --wait";
-                return Err(
-                    Failure::reported(code, Fault::Unreachable, message).with_remedy(remedy)
-                );
-            } else {
-                return Err(failure);
+                Err(
+                    Failure::reported(failure.code(), Fault::Unreachable, message)
+                        .with_remedy(remedy),
+                )
             }
+            opened => opened,
         }
     }
 

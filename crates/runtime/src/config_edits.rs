@@ -1,0 +1,23 @@
+//! Changes that a running node saves in its `config.toml`.
+
+use std::sync::{Mutex, PoisonError};
+
+use overlane_home::HomeDir;
+
+use crate::Node;
+
+/// Held while the file is read and rewritten.
+static EDITING: Mutex<()> = Mutex::new(());
+
+/// Runs `edit` on a blocking thread. `None` if the node has no home, or its runtime is ending.
+pub(crate) async fn edit_config<T: Send + 'static>(
+    node: &Node,
+    edit: impl FnOnce(&HomeDir) -> T + Send + 'static,
+) -> Option<T> {
+    let home = node.contacts().home()?.clone();
+    let edited = tokio::task::spawn_blocking(move || {
+        let _editing = EDITING.lock().unwrap_or_else(PoisonError::into_inner);
+        edit(&home)
+    });
+    edited.await.ok()
+}
