@@ -101,6 +101,7 @@ mod group_status;
 mod groups;
 mod handlers;
 mod inbox;
+mod join_status;
 mod json;
 mod member_names;
 mod metrics;
@@ -174,6 +175,7 @@ pub use inbox::{
     EndedReport, HeldInboxReport, HeldReport, HolderReport, InboxReport, ProbeReport, ProbedReport,
     TakeMailRequest, WaitingReport,
 };
+pub use join_status::JoinStatusReport;
 pub use json::to_json;
 pub use metrics::STANDBY_METRICS;
 pub use metrics::{METRICS_CONTENT_TYPE, metrics_page, metrics_text};

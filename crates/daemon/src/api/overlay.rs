@@ -463,7 +463,7 @@ pub(super) async fn invite_member(
     }))
 }
 
-/// Accept an invitation and add its issuer as a peer. `GET /v1/peers` shows the result of the dial.
+/// Accept an invitation and add its issuer as a peer. `POST /v1/overlay/await-join` gives the result.
 #[utoipa::path(post, path = "/v1/overlay/join", request_body = JoinOverlayRequest,
     responses((status = 200, description = "The node is dialling the owner", body = PeerChanged), Refused))]
 pub(super) async fn join_overlay(

@@ -259,6 +259,7 @@ fn routes() -> OpenApiRouter<Arc<Daemon>> {
         .routes(routes!(super::overlay::show_overlay))
         .routes(routes!(super::overlay::invite_member))
         .routes(routes!(super::overlay::join_overlay))
+        .routes(routes!(super::join_status::await_join))
         .routes(routes!(super::overlay::remove_member))
         .routes(routes!(super::member_names::rename_member))
         .routes(routes!(super::member_names::accept_name))

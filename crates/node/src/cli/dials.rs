@@ -23,23 +23,35 @@ pub(super) fn await_peers(
     done: impl Fn(&[PeerReport]) -> bool,
 ) -> Result<Vec<PeerReport>, Failure> {
     let (client, started) = (Client::of(home), Instant::now());
-    let mut announce = !output.json;
-    ask(async {
+    ask(announcing(wait, output, async {
         loop {
             let report = client.get::<PeersReport>("/v1/peers").await;
             let peers = report.map_err(|error| Failure::of_daemon(&error))?.peers;
             if done(&peers) || started.elapsed() >= wait {
                 return Ok(peers);
             }
-            if started.elapsed() >= ANNOUNCE_AFTER && std::mem::take(&mut announce) {
-                notice(format_args!(
-                    "connecting; waiting up to {} s for a link",
-                    wait.as_secs()
-                ));
-            }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
-    })
+    }))
+}
+
+/// Awaits a dial that takes up to `wait`, and says so if it is slow.
+pub(super) async fn announcing<T>(
+    wait: Duration,
+    output: &Output,
+    dial: impl Future<Output = T>,
+) -> T {
+    let mut dial = std::pin::pin!(dial);
+    if let Ok(result) = tokio::time::timeout(ANNOUNCE_AFTER, &mut dial).await {
+        return result;
+    }
+    if !output.json && wait > ANNOUNCE_AFTER {
+        notice(format_args!(
+            "connecting; waiting up to {} s for a link",
+            wait.as_secs()
+        ));
+    }
+    dial.await
 }
 
 pub(super) fn is_linked(peer: &PeerReport) -> bool {

@@ -6,16 +6,19 @@ use axum::http::Method;
 use overlane_core::Fault;
 use overlane_core::overlay::Invitation;
 use overlane_core::ring::Ticket;
-use overlane_node::api::{Cause, Client, ContactChanged, PeerChanged, PeerReport, PeerRequest};
+use overlane_node::api::{
+    Cause, Client, ContactChanged, JoinStatusReport, PeerChanged, PeerRequest,
+};
 use overlane_node::contacts::{ticket_name, valid_name};
 use overlane_node::home::{Home, Sources};
+use overlane_node::membership::{MembershipError, check_ticket};
 use serde::Serialize;
 use serde_json::json;
 
 use super::config::config;
-use super::dials::{await_peers, code_in, has_failed, is_linked, remedy};
+use super::dials::{announcing, code_in, remedy};
 use super::output::{Done, Failure, Output, Text, names, notice};
-use super::{ask, members, only_if_running, peers, team};
+use super::{ask, members, only_if_running, peers, request, team};
 
 #[derive(Serialize)]
 pub(super) struct Joined {
@@ -29,6 +32,11 @@ pub(super) struct Joined {
     was_member: bool,
     /// `None` if no daemon runs or the caller did not wait.
     linked: Option<bool>,
+    /// Whether it is linked, or had joined before and the other node is only unreachable.
+    pub(super) joined: bool,
+    /// The ticket without its secret.
+    #[serde(skip)]
+    ticket: String,
     /// Whether the overlay may publish names to this node.
     #[serde(skip)]
     may_get_names: bool,
@@ -107,6 +115,8 @@ impl Joined {
             private: ticket.invitation.is_some(),
             was_member,
             linked: None,
+            joined: false,
+            ticket: ticket.node.to_string(),
             may_get_names: ticket
                 .invitation
                 .as_ref()
@@ -126,18 +136,21 @@ impl Joined {
         if wait_s == 0 {
             return Ok(());
         }
-        let url = self.urls.join(",");
-        let is_inviter =
-            |peer: &PeerReport| is_linked(peer) && peer.did.as_ref() == Some(&self.did);
-        let has_result =
-            |peer: &PeerReport| peer.url == url && (is_linked(peer) || has_failed(peer));
-        let peers = await_peers(home, Duration::from_secs(wait_s), output, |peers| {
-            peers.iter().any(|it| is_inviter(it) || has_result(it))
-        })?;
-        let linked = peers.iter().any(is_inviter);
-        let failed = peers.iter().find(|it| !linked && it.url == url);
+        let client = Client::of(home);
+        let body = json!({"ticket": self.ticket, "wait_ms": wait_s.saturating_mul(1_000)});
+        let call = client.call(Method::POST, "/v1/overlay/await-join", &body);
+        let status: JoinStatusReport =
+            match request::wait_for(announcing(Duration::from_secs(wait_s), output, call)) {
+                // A daemon that has run since before an upgrade dials too, but cannot report the result.
+                Err(failure) if failure.code() == "api/no_such_request" => return Ok(()),
+                status => status?,
+            };
+        let linked = status.failure.is_none();
         self.linked = Some(linked);
-        self.failure = failed.map(|it| failed_dial(it, wait_s, output));
+        self.joined = status.joined;
+        self.failure = status
+            .failure
+            .map(|cause| failed_dial(self.urls.join(","), &cause, output));
         if linked && self.may_get_names {
             team::await_names(home, &self.did, output);
         }
@@ -216,48 +229,26 @@ fn accept(home: &Home, invitation: &Invitation) -> Result<Option<PeerChanged>, F
 pub(super) fn check(home: &Home, ticket: &Ticket) -> Result<(), Failure> {
     home.require_account()?;
     let (own, network) = (home.account_key()?.0.did(), config(home)?.network);
-    if ticket.network != network {
-        let message = format!(
-            "the ticket is for network {0}, but this node is on network {network}; create a node \
-             with `overlane --home DIR init --network {0}`",
-            ticket.network
-        );
-        return Err(Failure::new("ticket/other_network", Fault::Usage, message));
-    }
-    if ticket.did == own {
-        let message = "this node issued the ticket itself; give it to another node";
-        return Err(Failure::new("ticket/own", Fault::Usage, message));
-    }
-    Ok(())
+    check_ticket(ticket, network, own).map_err(|error| match error {
+        MembershipError::OtherNetwork { invited, .. } => Failure::from(error).and(format_args!(
+            "create a node with `overlane --home DIR init --network {invited}`"
+        )),
+        error => error.into(),
+    })
 }
 
-fn failed_dial(peer: &PeerReport, wait_s: u64, output: &Output) -> FailedDial {
-    let url = peer.url.clone();
-    let (error, message, next) = match (&peer.error, &peer.did) {
-        (Some(cause @ Cause { error, message, .. }), _) => {
-            // A private overlay's reason says more than that the peer refused.
-            let reason = code_in(message).filter(|it| it.starts_with("overlay/"));
-            (
-                reason.unwrap_or(error),
-                message.clone(),
-                remedy(cause, output),
-            )
-        }
-        (None, Some(other)) if is_linked(peer) => (
-            "link/other_signer",
-            format!("another node, {other}, answers at this address"),
-            Some("remove it with `peer drop`, and ask for a new ticket".to_owned()),
-        ),
-        (None, _) => (
-            "link/not_opened",
-            format!("the dial did not complete within {wait_s} s"),
-            Some(format!("{} doctor", output.overlane)),
-        ),
+fn failed_dial(url: String, cause: &Cause, output: &Output) -> FailedDial {
+    // A private overlay's reason says more than that the peer refused.
+    let reason = code_in(&cause.message).filter(|code| code.starts_with("overlay/"));
+    let next = if cause.error == "link/other_signer" {
+        Some("remove it with `peer drop`, and ask for a new ticket".to_owned())
+    } else {
+        remedy(cause, output)
     };
     FailedDial {
         url,
-        error: error.to_owned(),
-        message,
+        error: reason.unwrap_or(&cause.error).to_owned(),
+        message: cause.message.clone(),
         next,
     }
 }

@@ -37,13 +37,7 @@ impl Node {
                 .map(|()| invitation.ticket().did);
         }
         let ticket: Ticket = ticket.parse().map_err(MembershipError::from)?;
-        let (invited, own) = (ticket.network, self.network());
-        if invited != own {
-            return Err(MembershipError::OtherNetwork { invited, own }.into());
-        }
-        if ticket.did == self.did() {
-            return Err(MembershipError::OwnInvitation.into());
-        }
+        super::check_ticket(&ticket, self.network(), self.did())?;
         self.stay_linked(&ticket, false).await?;
         self.name_from(&ticket).await;
         Ok(ticket.did)

@@ -18,6 +18,7 @@
 mod administration;
 mod guests;
 mod join;
+mod join_status;
 mod members;
 mod names;
 mod presence;
@@ -35,6 +36,7 @@ use overlane_core::{Coded, Did, NetworkId};
 use zeroize::Zeroizing;
 
 pub use administration::{Administration, new_recovery_key};
+pub use join_status::{JoinStatus, check_ticket};
 pub(crate) use members::other_members;
 pub(crate) use members::saved_members;
 pub use members::{MemberStatus, Members};

@@ -110,7 +110,9 @@ pub(super) fn start(home: &Home, args: &Start, output: &Output) -> Result<Done, 
     if is_server && args.wait > 0 && !started.was_running {
         super::doctor::advise_server(home, started.url.as_deref(), output);
     }
-    Ok(started.joined.as_ref().map_or(Done::Yes, Joined::done))
+    // A start script repeats its ticket, also while the other node is offline.
+    let unjoined = started.joined.as_ref().filter(|join| !join.joined);
+    Ok(unjoined.map_or(Done::Yes, Joined::done))
 }
 
 /// An empty ticket is the output of an `invite` that failed, as it does for a name that has joined already.

@@ -1,0 +1,70 @@
+//! The result of a join.
+
+use std::time::Duration;
+
+use axum::extract::State;
+use overlane_runtime::NodeError;
+use overlane_runtime::membership::{Invitation, MembershipError};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::error::{ApiError, Refused};
+use super::extract::{Answer, JsonRequest};
+use super::json::Json;
+use super::object::Object;
+use super::state::{Shared, stopped};
+use super::types::Cause;
+
+const WAIT_DEFAULT: Duration = Duration::from_secs(60);
+
+/// A join to wait for.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct AwaitJoinRequest {
+    /// The invitation, or an open node's ticket.
+    ticket: String,
+    /// How long to wait for the dial: a minute by default.
+    #[serde(default, deserialize_with = "super::duration::optional_millis")]
+    wait_ms: Option<u64>,
+}
+
+/// The result of a join.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct JoinStatusReport {
+    /// Whether the ticket's node is linked, or is only unreachable and this node had joined before.
+    pub joined: bool,
+    /// Why the ticket's node is not linked. The node keeps dialling.
+    pub failure: Option<Cause>,
+}
+
+/// Wait for the result of `POST /v1/overlay/join`, or of `POST /v1/peers` with a ticket's URLs.
+#[utoipa::path(post, path = "/v1/overlay/await-join", request_body = AwaitJoinRequest,
+    responses((status = 200, description = "The dial has ended, or the time is up", body = JoinStatusReport), Refused))]
+pub(super) async fn await_join(
+    State(daemon): Shared,
+    asked: JsonRequest<AwaitJoinRequest>,
+) -> Answer<JoinStatusReport> {
+    let Json(Object(AwaitJoinRequest { ticket, wait_ms })) = asked?;
+    let ticket = if Invitation::is_invitation(&ticket) {
+        ticket
+            .parse()
+            .map(|invitation: Invitation| invitation.ticket().clone())
+    } else {
+        ticket.parse()
+    };
+    let ticket = ticket.map_err(|error| NodeError::from(MembershipError::Malformed(error)))?;
+    let members = daemon.node.members();
+    let wait = wait_ms.map_or(WAIT_DEFAULT, Duration::from_millis);
+    let status = tokio::select! {
+        status = members.await_join(&ticket, wait) => status?,
+        () = stopped(daemon.stopping.clone()) => return Err(ApiError::Stopping),
+    };
+    Ok(Json(JoinStatusReport {
+        joined: status.has_joined,
+        failure: status.failure.map(|(code, message)| Cause {
+            error: code.to_owned(),
+            message,
+        }),
+    }))
+}
