@@ -75,20 +75,17 @@ impl NodeBuilder {
 
 impl Node {
     /// How links use the machine's interfaces; it lists and adds advertised hosts.
-    #[doc(hidden)]
     pub fn interfaces(&self) -> &Network {
         self.parts().links.ice_servers().network()
     }
 
     /// The UDP port on which it accepts links; `None` over a custom transport. A node that does not
     /// listen binds it for the first link that it accepts.
-    #[doc(hidden)]
     pub fn shared_port(&self) -> Option<&SharedPort> {
         self.parts().links.shared_port()
     }
 
     /// As [`url`](Self::url), which is fixed at startup, but follows address changes.
-    #[doc(hidden)]
     pub fn current_url(&self) -> Option<String> {
         let url = self.url()?;
         let moved = || {

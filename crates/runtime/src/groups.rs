@@ -161,7 +161,6 @@ impl Node {
     ///
     /// # Errors
     /// [`GroupsError::StoreFailed`], [`GroupsError::Closed`].
-    #[doc(hidden)]
     pub async fn group_numbers(&self) -> Result<GroupNumbers, GroupsError> {
         if !self.parts().groups.is_open() {
             return Ok(GroupNumbers::default());
@@ -176,7 +175,6 @@ impl Node {
     ///
     /// # Errors
     /// [`GroupsError::StoreFailed`], [`GroupsError::Closed`].
-    #[doc(hidden)]
     pub async fn group_statuses(&self) -> Result<Vec<GroupStatus>, GroupsError> {
         match self.parts().groups.is_open() {
             true => self.parts().groups.query(GroupQuery::Statuses).await,

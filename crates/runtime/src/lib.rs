@@ -57,7 +57,6 @@ pub use lifecycle::SHUTDOWN_GRACE_DEFAULT;
 pub use mail::{Mailbox, SentMail};
 pub use messages::Messages;
 pub use node::Node;
-#[doc(hidden)]
 pub use outcome::{Outcome, Outcomes};
 #[doc(hidden)]
 pub use overlane_home::words;

@@ -237,7 +237,6 @@ impl Node {
 
     /// Waits until any link is open, so that messages to `peer` can be sent directly or through the
     /// ring. Returns `false` if the node shuts down first.
-    #[doc(hidden)]
     pub async fn reachable(&self, peer: Did) -> bool {
         let mut up = self.parts().up.clone();
         let some = up.wait_for(|links| !links.is_empty());
@@ -284,7 +283,6 @@ impl Node {
     }
 
     /// Whether the open link to `peer` is disturbed, if there is one.
-    #[doc(hidden)]
     pub fn link_disturbed(&self, peer: Did) -> Option<bool> {
         self.parts().links.is_disturbed(peer)
     }
@@ -365,6 +363,8 @@ impl Node {
         Diagnosis::of(self)
     }
 
+    /// Internal: the protocol's state is not a stable interface. Programs use [`status`](Self::status).
+    ///
     /// Runs `look` on the driver's current protocol state, and returns its result.
     #[doc(hidden)]
     pub async fn seen<T: Send + 'static>(
@@ -395,7 +395,6 @@ impl Node {
     }
 
     /// The time since the node started, in milliseconds.
-    #[doc(hidden)]
     pub fn uptime_ms(&self) -> u64 {
         self.parts().clock.now().steady_ms
     }
@@ -428,7 +427,6 @@ impl Node {
     }
 
     /// The application that this handle is confined to.
-    #[doc(hidden)]
     pub fn grant(&self) -> Option<&Grant> {
         self.grant.as_deref()
     }

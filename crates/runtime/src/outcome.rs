@@ -47,7 +47,6 @@ pub struct Outcomes {
 
 impl Node {
     /// Starts observing the outcome of the next send.
-    #[doc(hidden)]
     pub fn outcomes(&self) -> Outcomes {
         Outcomes {
             node: self.clone(),

@@ -65,7 +65,6 @@ impl Node {
     ///
     /// # Errors
     /// [`NodeError::Closed`].
-    #[doc(hidden)]
     pub async fn learn(&self, account: AccountKey) -> Result<(), NodeError> {
         self.command(Command::host(move |it, now| it.learn(&account, now)))
             .await?;
@@ -74,7 +73,7 @@ impl Node {
         self.seen(|_| ()).await
     }
 
-    /// The runs that this node has signed, for benchmarks.
+    /// Internal: the runs that this node has signed, for benchmarks.
     #[doc(hidden)]
     pub async fn run_counts(&self) -> Result<overlane_peer::RunCounts, NodeError> {
         self.seen(|peer| peer.run_counts()).await

@@ -143,46 +143,55 @@ impl Node {
 
 // These have only moved, so their callers get no warning.
 impl Node {
+    /// Use [`refs().export`](crate::refs::Refs::export).
     #[doc(hidden)]
     pub async fn export(&self, service: impl Service) -> Result<Ref, ReferenceError> {
         self.refs().export(service).await
     }
 
+    /// Use [`refs().attach`](crate::refs::Refs::attach).
     #[doc(hidden)]
     pub async fn attach(&self, token: Token, service: impl Service) -> Result<Ref, ReferenceError> {
         self.refs().attach(token, service).await
     }
 
+    /// Use [`refs().restore`](crate::refs::Refs::restore).
     #[doc(hidden)]
     pub async fn restore(&self, token: Token) -> Result<Ref, ReferenceError> {
         self.refs().restore(token).await
     }
 
+    /// Use [`refs().forget`](crate::refs::Refs::forget).
     #[doc(hidden)]
     pub async fn forget(&self, token: Token) -> Result<(), ReferenceError> {
         self.refs().forget(token).await
     }
 
+    /// Use [`refs().ticket`](crate::refs::Refs::ticket).
     #[doc(hidden)]
     pub async fn ticket(&self, token: Token) -> Result<Ticket, ReferenceError> {
         self.refs().ticket(token).await
     }
 
+    /// Use [`refs().redeem`](crate::refs::Refs::redeem).
     #[doc(hidden)]
     pub async fn redeem(&self, ticket: &Ticket) -> Result<Ref, RedeemError> {
         self.refs().redeem(ticket).await
     }
 
+    /// Use [`refs().kept`](crate::refs::Refs::kept).
     #[doc(hidden)]
     pub async fn kept(&self) -> Result<Vec<KeptView>, ReferenceError> {
         self.refs().kept().await
     }
 
+    /// Use [`refs().status`](crate::refs::Refs::status).
     #[doc(hidden)]
     pub async fn references(&self) -> Result<ReferenceStatus, ReferenceError> {
         self.refs().status().await
     }
 
+    /// Use [`mailbox().take`](crate::Mailbox::take).
     #[doc(hidden)]
     pub async fn take_mail(
         &self,
@@ -191,16 +200,19 @@ impl Node {
         self.mailbox().take(digest).await
     }
 
+    /// Use [`mailbox().fetch`](crate::Mailbox::fetch).
     #[doc(hidden)]
     pub async fn fetch_mail(&self) -> Result<(), NodeError> {
         self.mailbox().fetch().await
     }
 
+    /// Use [`mailbox().open`](crate::Mailbox::open).
     #[doc(hidden)]
     pub fn open_mail(&self, delivery: &Delivery) -> Result<Data, SealError> {
         self.mailbox().open(delivery)
     }
 
+    /// Use [`mailbox().probe`](crate::Mailbox::probe).
     #[doc(hidden)]
     pub async fn probe_inbox(
         &self,
@@ -209,46 +221,55 @@ impl Node {
         self.mailbox().probe(within).await
     }
 
+    /// Use [`mailbox().status`](crate::Mailbox::status).
     #[doc(hidden)]
     pub async fn mail(&self) -> Result<MailStatus, NodeError> {
         self.mailbox().status().await
     }
 
+    /// Use [`members().own_refusal`](crate::membership::Members::own_refusal).
     #[doc(hidden)]
     pub fn overlay_refusal(&self) -> Option<(String, String)> {
         self.members().own_refusal()
     }
 
+    /// Use [`members().accept_invitation`](crate::membership::Members::accept_invitation).
     #[doc(hidden)]
     pub async fn accept_invitation(&self, invitation: &Invitation) -> Result<(), NodeError> {
         self.members().accept_invitation(invitation).await
     }
 
+    /// Use [`members().remove`](crate::membership::Members::remove).
     #[doc(hidden)]
     pub async fn remove_member(&self, account: Did) -> Result<(), NodeError> {
         self.members().remove(account).await
     }
 
+    /// Use [`members().revoke_invitation`](crate::membership::Members::revoke_invitation).
     #[doc(hidden)]
     pub async fn revoke_invitation(&self, id: InvitationId) -> Result<(), NodeError> {
         self.members().revoke_invitation(id).await
     }
 
+    /// Use [`members().administration`](crate::membership::Members::administration).
     #[doc(hidden)]
     pub fn administration(&self) -> Administration {
         self.members().administration()
     }
 
+    /// Use [`delegatees().current`](crate::Delegatees::current).
     #[doc(hidden)]
     pub fn delegatee(&self) -> (DelegateeKey, u64) {
         self.delegatees().current()
     }
 
+    /// Use [`delegatees().rotate`](crate::Delegatees::rotate).
     #[doc(hidden)]
     pub async fn rotate_delegatee(&self) -> Result<(), NodeError> {
         self.delegatees().rotate().await
     }
 
+    /// Use [`delegatees().renew`](crate::Delegatees::renew).
     #[doc(hidden)]
     pub async fn renew_delegatee(&self, signer: Signer) -> Result<(), NodeError> {
         self.delegatees().renew(signer).await

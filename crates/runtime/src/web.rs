@@ -58,7 +58,6 @@ impl Node {
     }
 
     /// Whether one of [`links`](Self::links) runs over a WebSocket instead of WebRTC.
-    #[doc(hidden)]
     pub fn is_websocket(&self, link: LinkId) -> bool {
         self.parts().links.is_websocket(link)
     }

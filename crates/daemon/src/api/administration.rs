@@ -62,7 +62,12 @@ pub(super) async fn appoint_admin(
 ) -> Answer<OverlayReport> {
     let Json(Object(MemberRequest { member })) = asked?;
     let member = daemon.resolve(&member).await?;
-    daemon.node.administration().appoint(member).await?;
+    daemon
+        .node
+        .members()
+        .administration()
+        .appoint(member)
+        .await?;
     Ok(OverlayReport::of_running(&daemon))
 }
 
@@ -75,7 +80,12 @@ pub(super) async fn dismiss_admin(
 ) -> Answer<OverlayReport> {
     let Json(Object(MemberRequest { member })) = asked?;
     let member = daemon.resolve(&member).await?;
-    daemon.node.administration().dismiss(member).await?;
+    daemon
+        .node
+        .members()
+        .administration()
+        .dismiss(member)
+        .await?;
     Ok(OverlayReport::of_running(&daemon))
 }
 
@@ -88,7 +98,12 @@ pub(super) async fn readmit_member(
 ) -> Answer<OverlayReport> {
     let Json(Object(MemberRequest { member })) = asked?;
     let member = daemon.resolve(&member).await?;
-    daemon.node.administration().readmit(member).await?;
+    daemon
+        .node
+        .members()
+        .administration()
+        .readmit(member)
+        .await?;
     Ok(OverlayReport::of_running(&daemon))
 }
 
@@ -109,6 +124,7 @@ pub(super) async fn set_recovery_key(
     };
     daemon
         .node
+        .members()
         .administration()
         .set_recovery_key(anchor)
         .await?;
@@ -125,6 +141,6 @@ pub(super) async fn recover_overlay(
 ) -> Answer<OverlayReport> {
     let Json(Object(RecoverOverlayRequest { key })) = asked?;
     let key: RecoveryKey = Zeroizing::new(key).parse().map_err(malformed)?;
-    daemon.node.administration().recover(&key).await?;
+    daemon.node.members().administration().recover(&key).await?;
     Ok(OverlayReport::of_running(&daemon))
 }

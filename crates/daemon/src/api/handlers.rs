@@ -112,7 +112,7 @@ pub(super) async fn rotate(
     asked: JsonRequest<Nothing>,
 ) -> Answer<DelegateeReport> {
     let Json(Object(Nothing {})) = asked?;
-    daemon.node.rotate_delegatee().await?;
+    daemon.node.delegatees().rotate().await?;
     Ok(Json(delegatee(&daemon)))
 }
 
@@ -129,7 +129,7 @@ pub(super) async fn renew(
 }
 
 fn delegatee(daemon: &Daemon) -> DelegateeReport {
-    let (delegatee, ends_ms) = daemon.node.delegatee();
+    let (delegatee, ends_ms) = daemon.node.delegatees().current();
     DelegateeReport {
         delegatee: hex::encode(delegatee.as_bytes()),
         ends_ms,

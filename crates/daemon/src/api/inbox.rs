@@ -173,7 +173,7 @@ pub(super) fn arrived(arrived: &Result<Arrived, InboxError>, own: Did) -> Arrive
     responses((status = 200, description = "success", body = InboxReport), Refused))]
 pub(super) async fn show(State(daemon): Shared) -> Answer<InboxReport> {
     Ok(Json(InboxReport::of(
-        &daemon.node.mail().await?,
+        &daemon.node.mailbox().status().await?,
         daemon.node.did(),
     )))
 }
@@ -182,8 +182,8 @@ pub(super) async fn show(State(daemon): Shared) -> Answer<InboxReport> {
 #[utoipa::path(post, path = "/v1/inbox/fetch", operation_id = "fetch_mail",
     responses((status = 200, description = "success", body = InboxReport), Refused))]
 pub(super) async fn fetch(State(daemon): Shared) -> Answer<InboxReport> {
-    daemon.node.fetch_mail().await?;
-    let status = daemon.node.mail().await?;
+    daemon.node.mailbox().fetch().await?;
+    let status = daemon.node.mailbox().status().await?;
     if let Some(cause) = status.failure {
         return Err(InboxError::StoreFailed { cause }.into());
     }
@@ -206,7 +206,7 @@ pub(super) async fn take(
     )
     .await?;
     // The mail is already taken, so return it encrypted if decryption fails.
-    let opened = daemon.node.open_mail(&delivery).ok();
+    let opened = daemon.node.mailbox().open(&delivery).ok();
     let mut taken = report::message(&delivery);
     if let Some(Message::Application { namespace, body }) = opened.as_ref().map(Data::message) {
         taken.namespace = Some(namespace.as_str().to_owned());
@@ -228,7 +228,7 @@ async fn take_within(
     let mut stopping = daemon.stopping.clone();
     let until = Instant::now().checked_add(within);
     loop {
-        let taken = daemon.node.take_mail(digest).await;
+        let taken = daemon.node.mailbox().take(digest).await;
         let nothing = matches!(
             taken,
             Err(InboxError::Empty | InboxError::NotWaiting { .. })
@@ -257,7 +257,7 @@ fn is_come(event: &Event) -> bool {
 #[utoipa::path(post, path = "/v1/inbox/probe",
     responses((status = 200, description = "success", body = ProbeReport), Refused))]
 pub(super) async fn probe(State(daemon): Shared) -> Answer<ProbeReport> {
-    let probed = daemon.node.probe_inbox(PROBE_WITHIN).await?;
+    let probed = daemon.node.mailbox().probe(PROBE_WITHIN).await?;
     let holders = probed.into_iter().map(|(did, taken)| ProbedReport {
         did: did.to_string(),
         taken_ms: taken.map(|it| u64::try_from(it.as_millis()).unwrap_or(u64::MAX)),

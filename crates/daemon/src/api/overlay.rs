@@ -356,9 +356,14 @@ impl OverlayReport {
     }
 
     fn with_members(daemon: &Daemon, members: Vec<MemberStatus>) -> Json<Self> {
-        let report = Self::of(daemon.node.membership().as_deref());
-        let refusal = daemon.node.overlay_refusal();
-        let mismatches = daemon.node.administration().mismatches().into_iter();
+        let report = Self::of(daemon.node.members().membership().as_deref());
+        let refusal = daemon.node.members().own_refusal();
+        let mismatches = daemon
+            .node
+            .members()
+            .administration()
+            .mismatches()
+            .into_iter();
         let mismatches = mismatches.map(|(did, mismatch)| {
             let (did, error) = (did.to_string(), mismatch.code().to_owned());
             MismatchReport { did, error }
@@ -476,7 +481,7 @@ pub(super) async fn join_overlay(
     let url = peer_url(&invitation.ticket().urls.join(URL_SEPARATOR));
     let url = url.map_err(|cause| ApiError::BadPeerUrl { cause })?;
     let _editing = daemon.editing.lock().await;
-    daemon.node.accept_invitation(&invitation).await?;
+    daemon.node.members().accept_invitation(&invitation).await?;
     daemon.node.add_peer(&url)?;
     let changed = daemon.edit_peers(url.clone(), Edit::Add).await?;
     Ok(Json(PeerChanged { url, changed }))
@@ -494,11 +499,12 @@ pub(super) async fn remove_member(
     let node = &daemon.node;
     match request.keep_invitation {
         true => {
-            node.administration()
+            node.members()
+                .administration()
                 .remove_keeping_invitation(member)
                 .await?
         }
-        false => node.remove_member(member).await?,
+        false => node.members().remove(member).await?,
     }
     Ok(OverlayReport::of_running(&daemon))
 }
@@ -512,6 +518,6 @@ pub(super) async fn revoke_invitation(
 ) -> Answer<OverlayReport> {
     let Json(Object(RevokeInvitationRequest { id })) = asked?;
     let id = super::tickets::parse_id(&id)?;
-    daemon.node.revoke_invitation(id).await?;
+    daemon.node.members().revoke_invitation(id).await?;
     Ok(OverlayReport::of_running(&daemon))
 }

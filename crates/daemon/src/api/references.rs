@@ -238,7 +238,7 @@ pub(super) struct FetchParams {
 #[utoipa::path(get, path = "/v1/refs", operation_id = "list_references",
     responses((status = 200, description = "success", body = ReferencesReport), Refused))]
 pub(super) async fn list(State(daemon): Shared) -> Answer<ReferencesReport> {
-    let references = reports(&daemon.node, daemon.node.kept().await?).await?;
+    let references = reports(&daemon.node, daemon.node.refs().kept().await?).await?;
     Ok(Json(ReferencesReport { references }))
 }
 
@@ -250,7 +250,7 @@ pub(super) async fn revoke(
     asked: JsonRequest<RevokeRequest>,
 ) -> Answer<ReferenceReport> {
     let Json(Object(asked)) = asked?;
-    let of = daemon.node.restore(Token(asked.number)).await?;
+    let of = daemon.node.refs().restore(Token(asked.number)).await?;
     if asked.hard {
         of.revoke_hard(Reason::FIRST_FREE, &asked.reason).await?;
     } else {
@@ -270,7 +270,7 @@ pub(super) async fn drop(
 ) -> Answer<ReferenceReport> {
     let Json(Object(DropRequest { number })) = asked?;
     let was = one(&daemon.node, number).await?;
-    daemon.node.forget(Token(number)).await?;
+    daemon.node.refs().forget(Token(number)).await?;
     daemon.sweep_copies().await;
     Ok(Json(was))
 }
@@ -462,7 +462,7 @@ pub(super) fn numbers(status: &ReferenceStatus) -> (Option<String>, BTreeMap<Str
 }
 
 async fn one(node: &Node, number: u64) -> Result<ReferenceReport, ApiError> {
-    let mut kept = node.kept().await?;
+    let mut kept = node.refs().kept().await?;
     kept.retain(|kept| kept.id == Token(number));
     Ok(reports(node, kept)
         .await?

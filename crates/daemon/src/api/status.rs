@@ -21,12 +21,12 @@ impl Daemon {
         let home = self.home.dir().display().to_string();
         let account = self.node.account();
         let links = report::links(&self.node);
-        let (failed, mut numbers) = references::numbers(&self.node.references().await?);
+        let (failed, mut numbers) = references::numbers(&self.node.refs().status().await?);
         numbers.extend(reference_peers::numbers(
             &self.node.objects().load().await.unwrap_or_default(),
         ));
         let (groups_failed, groups) = groups::numbers(self.node.group_numbers().await);
-        let (mail_failed, mail) = inbox::numbers(&self.node.mail().await?);
+        let (mail_failed, mail) = inbox::numbers(&self.node.mailbox().status().await?);
         Ok(StatusReport {
             references_failed: failed,
             references: numbers,

@@ -56,7 +56,7 @@ pub(super) fn parse_id(id: &str) -> Result<InvitationId, ApiError> {
 
 /// Counts the node's shared tickets by their warning.
 pub(super) fn warnings(node: &Node) -> BTreeMap<String, u64> {
-    let (membership, mut counts) = (node.membership(), BTreeMap::new());
+    let (membership, mut counts) = (node.members().membership(), BTreeMap::new());
     let issued = membership
         .iter()
         .flat_map(|membership| membership.invitations());

@@ -274,7 +274,6 @@ impl Node {
     }
 
     /// The accounts of the linked and configured peers.
-    #[doc(hidden)]
     pub fn known_peers(&self) -> Vec<Did> {
         let linked = self.links().into_iter().map(|link| link.peer);
         let configured = self.peers().into_iter().filter_map(|peer| peer.did);

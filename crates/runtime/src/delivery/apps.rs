@@ -42,7 +42,6 @@ impl Node {
     }
 
     /// The application with this API token, and a handle that stops working when the token is replaced.
-    #[doc(hidden)]
     pub async fn app_of_token(
         &self,
         token: &str,

@@ -43,7 +43,7 @@ impl Node {
         Ok(ticket.did)
     }
 
-    /// Joins a private overlay, as [`join_ticket`](Self::join_ticket) does with the invitation's text.
+    /// Use [`join_ticket`](Self::join_ticket) with the invitation's text.
     ///
     /// From here on the node links only to members, also if the owner refuses the invitation.
     ///

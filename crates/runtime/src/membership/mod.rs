@@ -206,7 +206,7 @@ impl NodeBuilder {
 
 /// # Invitations and members
 impl Node {
-    /// This node's view of its private overlay; `None` in an open network.
+    /// Use [`members().membership`](Members::membership).
     #[doc(hidden)]
     pub fn membership(&self) -> Option<Arc<Membership>> {
         self.parts().registrar.gate().current()

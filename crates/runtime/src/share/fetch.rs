@@ -146,18 +146,18 @@ async fn try_direct_link(node: &Node, peer: Did, wait: Duration) {
 
 /// The reference stored by an earlier fetch of this ticket, if it is still usable.
 async fn kept(node: &Node, digest: [u8; 32]) -> Result<Option<(Ref, Token, About)>, ShareError> {
-    for kept in node.kept().await? {
+    for kept in node.refs().kept().await? {
         if let Some(Note::Fetched { ticket, about, .. }) = Note::read(&kept.note)
             && ticket == digest
         {
             match kept.state {
                 RefState::Live => {
-                    let file = node.restore(kept.id).await?;
+                    let file = node.refs().restore(kept.id).await?;
                     return Ok(Some((file, kept.id, about)));
                 }
                 // Only the connection was lost, so the ticket can be redeemed again.
                 RefState::Broken(why) if why.reason == Reason::DISCONNECTED => {
-                    node.forget(kept.id).await?;
+                    node.refs().forget(kept.id).await?;
                 }
                 RefState::Revoked(why) | RefState::Broken(why) => {
                     return Err(CallError::Broken(why).into());

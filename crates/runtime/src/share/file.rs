@@ -55,7 +55,7 @@ pub async fn share_with_summary(
     let secret = node.parts().identity.nonce();
     let (about, bytes) = (note.about().clone(), note.to_bytes_with(&secret));
     let service = Shared::of(note.clone(), &node.parts().refs).ok_or(ReferenceError::Closed)?;
-    let token = node.export(service).await?.token(&bytes).await?;
+    let token = node.refs().export(service).await?.token(&bytes).await?;
     let summary = folder.as_ref().map(|it| it.summary);
     if let Some(Inspected { index, .. }) = folder {
         let indexes = Indexes::of(node);
@@ -83,14 +83,19 @@ pub async fn share_with_summary(
 /// The reference is unknown, revoked, or not a share of this node.
 pub async fn ticket(node: &Node, token: Token) -> Result<Ticket, ShareError> {
     let number = token.0;
-    let kept = node.kept().await?.into_iter().find(|kept| kept.id == token);
+    let kept = node
+        .refs()
+        .kept()
+        .await?
+        .into_iter()
+        .find(|kept| kept.id == token);
     let kept = kept.ok_or(ReferenceError::NotKept { number })?;
     let Some((Note::Shared { .. }, secret)) = Note::read_with_secret(&kept.note) else {
         return Err(ShareError::NotShared { number });
     };
     Ok(match (kept.state, secret) {
         (RefState::Revoked(why) | RefState::Broken(why), _) => Err(CallError::Broken(why))?,
-        (RefState::Live, None) => node.ticket(token).await?,
+        (RefState::Live, None) => node.refs().ticket(token).await?,
         // The node stopped in the middle of `share`.
         (RefState::Live, Some(secret)) if kept.tickets == 0 => {
             node.admit_ticket(token, secret).await?
@@ -105,11 +110,11 @@ pub async fn ticket(node: &Node, token: Token) -> Result<Ticket, ShareError> {
 /// [`ReferenceError`]
 pub async fn restore(node: &Node) -> Result<usize, ReferenceError> {
     let mut restored = 0;
-    for kept in node.kept().await? {
+    for kept in node.refs().kept().await? {
         let live = kept.own && kept.state == RefState::Live && !kept.attached;
         let note = Note::read(&kept.note).filter(|_| live);
         if let Some(shared) = note.and_then(|note| Shared::of(note, &node.parts().refs)) {
-            node.attach(kept.id, shared).await?;
+            node.refs().attach(kept.id, shared).await?;
             restored += 1;
         }
     }

@@ -101,7 +101,7 @@ impl Indexes {
             Ok(Ok(stored)) => stored,
             _ => return,
         };
-        let Ok(kept) = node.kept().await else {
+        let Ok(kept) = node.refs().kept().await else {
             return;
         };
         let live = kept.iter().filter(|it| it.state == RefState::Live);

@@ -158,7 +158,7 @@ impl Session {
             return Ok(reference);
         }
         let service = export.into_service(false)?;
-        let reference = self.node.export(service).await?;
+        let reference = self.node.refs().export(service).await?;
         self.bind_export(number, &reference, false);
         Ok(reference)
     }

@@ -76,7 +76,7 @@ impl Session {
         let service = self.use_export(number).into_service(true)?;
         self.check_name(name)?;
         let (objects, mut names) = (self.node.objects(), self.all.names.lock().await);
-        let stored = self.node.kept().await?;
+        let stored = self.node.refs().kept().await?;
         match find(&stored, name) {
             None => self.check_room_for_name(&stored)?,
             Some(kept) if !kept.attached || kept.state != RefState::Live => {}
@@ -102,7 +102,7 @@ impl Session {
             },
         );
         if !is_bound {
-            let stored = self.node.kept().await?;
+            let stored = self.node.refs().kept().await?;
             self.bind_published(number, find(&stored, name)).await?;
         }
         Ok(ticket)
@@ -114,7 +114,7 @@ impl Session {
         kept: Option<&KeptView>,
     ) -> Result<bool, SessionError> {
         if let Some(kept) = kept {
-            self.bind_export(number, &self.node.restore(kept.id).await?, true);
+            self.bind_export(number, &self.node.refs().restore(kept.id).await?, true);
         }
         Ok(kept.is_some())
     }
@@ -150,7 +150,7 @@ impl Session {
         let own: Vec<_> = names
             .extract_if(|_, publisher| publisher.is(self))
             .collect();
-        let (stored, mut waiting) = (self.node.kept().await, HashSet::new());
+        let (stored, mut waiting) = (self.node.refs().kept().await, HashSet::new());
         for (name, publisher) in own {
             if stored.as_ref().is_ok_and(|stored| {
                 find(stored, &name).is_none_or(|kept| kept.state != RefState::Live)

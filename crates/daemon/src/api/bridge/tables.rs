@@ -285,6 +285,7 @@ mod tests {
     async fn handles_are_bounded() {
         let (node, mut tables) = (Node::in_memory().await.unwrap(), Tables::default());
         let object = node
+            .refs()
             .export(|_: Call| async { Answer::bytes("") })
             .await
             .unwrap();

@@ -145,7 +145,7 @@ pub(in crate::api) async fn invite(
     asked: JsonRequest<Nothing>,
 ) -> Answer<NodeTicketReport> {
     let Json(Object(Nothing {})) = asked?;
-    if daemon.node.membership().is_some() {
+    if daemon.node.members().membership().is_some() {
         let invitation = daemon.node.invite(InviteOptions::default()).await?;
         let ticket = invitation.to_string();
         return Ok(Json(NodeTicketReport { ticket }));

@@ -256,7 +256,7 @@ impl Daemon {
         let renewal = self.renewal.get().ok_or(ApiError::NoSuchRequest)?.clone();
         let signer = spawn_blocking(move || renewal());
         let signer = signer.await.map_err(|_| ApiError::Stopping)??;
-        Ok(self.node.renew_delegatee(signer).await?)
+        Ok(self.node.delegatees().renew(signer).await?)
     }
 
     /// Edits the configured peers on a blocking thread. Returns whether the list changed.

@@ -35,7 +35,7 @@ impl Uploads {
         };
         // In this order, an upload that ends meanwhile is seen as an upload or as a reference.
         let mut used = self.lock().clone();
-        let Ok(kept) = node.kept().await else {
+        let Ok(kept) = node.refs().kept().await else {
             return;
         };
         for kept in kept.iter().filter(|it| it.state == RefState::Live) {

@@ -178,7 +178,7 @@ async fn run(
 ) -> Result<(), Failure> {
     let sync = disk::sync_time(nodes.folder).await?;
     let node = nodes.start("client", |it| it).await?;
-    node.join(invitation).await.map_err(|error| {
+    node.join_ticket(&invitation.to_string()).await.map(drop).map_err(|error| {
         Failure::from(error).with_remedy(
             "check that the `overlane bench --serve` that printed this ticket still runs, and that its TCP port is open",
         )
