@@ -1,5 +1,6 @@
 //! Private overlays, and nodes that hold no mail, with real daemons.
 
+mod joins;
 mod mail;
 mod members;
 mod runbook;

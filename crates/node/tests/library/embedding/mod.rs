@@ -1,10 +1,12 @@
 //! The messaging API as a program uses it.
 
 mod cancellation;
+mod ended;
 #[cfg(all(unix, feature = "daemon"))]
 mod examples;
 mod life_cycle;
 mod messaging;
+mod rules;
 mod superseded;
 
 use std::time::Duration;
