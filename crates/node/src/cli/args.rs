@@ -91,7 +91,8 @@ pub(super) enum Command {
     ///
     /// Creates the home if need be, saves --listen and --name in its configuration, and returns when the
     /// node is ready. With a ticket it also waits for the link; exit code 1 if that fails, while the node
-    /// keeps dialling. Repeating the command is safe. The log is overlane.log in the home.
+    /// keeps dialling. Repeating the command is safe, and once
+    /// the node has joined, it succeeds while the other node is offline. The log is overlane.log in the home.
     #[command(after_help = START_HELP)]
     Start(Start),
     /// Create an account and a configuration in the home directory
