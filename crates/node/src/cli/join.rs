@@ -151,9 +151,6 @@ impl Joined {
         self.failure = status
             .failure
             .map(|cause| failed_dial(self.urls.join(","), &cause, output));
-        if linked && self.may_get_names {
-            team::await_names(home, &self.did, output);
-        }
         Ok(())
     }
 

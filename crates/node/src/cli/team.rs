@@ -3,18 +3,13 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use overlane_node::api::{DestinationRequest, PingReport};
 use overlane_node::home::{Home, Sources};
 use overlane_node::membership::Membership;
 use overlane_node::peer::membership::{folded_name, is_publishable};
 
 use super::output::{Output, Text, names, notice};
-use super::request;
 
-/// The round trips after which a new link has carried the names: their offer, the request, and one to spare.
-const ROUND_TRIPS: usize = 3;
-
-/// How long the node then has to save them. A join of an overlay without names takes this much longer.
+/// How long the node has to save a name.
 const SAVED_WITHIN: Duration = Duration::from_millis(500);
 
 /// How long the owner has to publish a newcomer's name.
@@ -48,27 +43,6 @@ pub(super) fn name_field(home: &Home, output: &Output) -> Text {
         text.field("name", own_name(&team).unwrap_or("(none is published)"));
     }
     text
-}
-
-/// Waits briefly for the names after a join. Nothing but their arrival shows that an overlay has any.
-pub(super) fn await_names(home: &Home, inviter: &str, output: &Output) {
-    let ping = DestinationRequest {
-        destination: inviter.to_owned(),
-    };
-    for _ in 0..ROUND_TRIPS {
-        if saved(home).is_some() || request::post::<PingReport>(home, "/v1/ping", &ping).is_err() {
-            break;
-        }
-    }
-    // A program needs the names in the node, but no report on them.
-    let limit = if output.json {
-        Duration::ZERO
-    } else {
-        SAVED_WITHIN
-    };
-    if wait_until(home, limit, |_| true) {
-        await_own_name(home);
-    }
 }
 
 /// Waits briefly until the owner has published this node's name, or an entry without one.

@@ -66,8 +66,7 @@ impl Node {
     }
 
     async fn stay_linked(&self, ticket: &Ticket, is_member: bool) -> Result<(), NodeError> {
-        let urls = ticket.urls.join(URL_SEPARATOR);
-        let url = peer_url(&urls).unwrap_or(urls);
+        let url = super::join_status::url_of(ticket);
         let is_repeat = is_member || self.peers().iter().any(|peer| peer.url == url);
         if !is_repeat || self.is_refused_at(&url, ticket.did).await? {
             let (wanted, found) = (ticket.did, self.connect(&url).await?);

@@ -53,6 +53,7 @@ pub(super) fn url_of(ticket: &Ticket) -> String {
 impl Members {
     /// Waits up to `within` for the dial of a ticket whose peer is [configured](crate::Node::add_peer), as it is after
     /// `overlane join`. [`Node::join_ticket`](crate::Node::join_ticket) needs no such call.
+    /// Once linked, it waits for the members and their names, as that does.
     ///
     /// # Errors
     /// Those of [`check_ticket`], and [`NodeError::Closed`].
@@ -64,7 +65,10 @@ impl Members {
         check_ticket(ticket, self.0.network(), self.0.did())?;
         let failure = self.dial_failure(ticket, within).await?;
         let has_joined = match &failure {
-            None => true,
+            None => {
+                self.catch_up().await;
+                true
+            }
             Some((code, _)) => {
                 *code == "link/unreachable" && self.has_joined_before(ticket.did).await
             }
@@ -76,7 +80,7 @@ impl Members {
     }
 
     /// Waits for the supervisor's dial, because a second one beside it would replace its link.
-    pub(super) async fn dial_failure(
+    async fn dial_failure(
         &self,
         ticket: &Ticket,
         within: Duration,
