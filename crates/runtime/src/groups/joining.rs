@@ -180,6 +180,7 @@ impl Group {
         if name.is_some_and(|name| name != view.name) {
             return Err(GroupsError::KnownAlready { name: view.name });
         }
+        self.status().await?.check_hosts()?;
         Ok(self)
     }
 }
