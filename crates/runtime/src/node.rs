@@ -10,6 +10,7 @@ use overlane_core::{Class, Did, NetworkId, replay};
 use overlane_link::{LinkError, LinkId, LinkStatus, Links};
 use overlane_peer::{Counters, Event, NeighbourStatus, Peer, SlotUse, bounds};
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
+use tokio::task::JoinSet;
 use tokio::time::{Duration, timeout};
 
 use crate::builder::NodeBuilder;
@@ -206,9 +207,17 @@ impl Node {
     /// As [`connect`](Self::connect), for the URL in the ticket of an object or group. That node introduces nobody.
     pub(crate) async fn connect_for_ticket(&self, url: &str) -> Result<Did, NodeError> {
         let url = crate::input::complete_url(url);
+        // A shutdown waits for the dial's socket, which a future that is no longer polled would hold for ever.
+        // Dropping the set cancels the dial.
+        let mut dialling = JoinSet::new();
+        let links = self.parts().links.clone();
+        dialling.spawn_on(
+            async move { links.dial(&url).await },
+            self.parts().queues.runtime(),
+        );
         let dialed = tokio::select! {
             biased;
-            dialed = self.parts().links.dial(&url) => dialed?,
+            Some(dialed) = dialling.join_next() => dialed.map_err(|_| NodeError::Closed)??,
             () = self.ended() => return Err(NodeError::Closed),
         };
         let (link, peer) = (dialed.link, dialed.peer);

@@ -100,7 +100,10 @@ async fn every_public_wait_ends_with_its_node() -> Result<()> {
     let early = first.ok().map(|((), index, _)| index);
     assert_eq!(early.map(|index| running[index].0), None, "it did not wait");
 
-    node.shutdown().await;
+    // None of them is polled meanwhile, as after another branch of a `select!`.
+    timeout(PATIENCE, node.shutdown())
+        .await
+        .context("shutdown")?;
     // A wait that begins after the end returns too.
     for (name, wait) in running.into_iter().chain(all()) {
         timeout(PATIENCE, wait).await.context(name)?;
