@@ -74,9 +74,10 @@
 //! takes longer runs again after a restart. For long jobs, await [`Worker::run_until`](delivery::Worker::run_until)
 //! with the stop signal before `shutdown`: it waits for every running handler.
 //!
-//! Only a running node delivers, so a short program first calls [`Outbox::flush`](delivery::Outbox::flush). That also
-//! succeeds if a message expires or is rejected, whereas [`SendHandle::delivered`](delivery::SendHandle::delivered)
-//! fails.
+//! `shutdown` then hands messages, replies, posts and changes of membership to the peers that are answering, within
+//! 10 seconds, and logs what is left for the next start. It does not wait for an absent recipient:
+//! [`Outbox::flush`](delivery::Outbox::flush) does. That also succeeds if a message expires or is rejected, whereas
+//! [`SendHandle::delivered`](delivery::SendHandle::delivered) fails.
 //!
 //! Each of these calls can be a branch of `select!`. Its section "Cancel safety", or that of its type, says whether it
 //! keeps its progress.
