@@ -120,3 +120,39 @@ fn a_sender_is_told_whether_it_may_leave() {
         "{stopped:?}"
     );
 }
+
+#[test]
+#[ignore = "slow"]
+fn stop_warns_of_a_removal_until_its_advice_has_spread_it() {
+    let [hub, ann, ben] = [Place::new(), Place::with_node(), Place::with_node()];
+    out(&hub, "init --team --listen 127.0.0.1:0");
+    let [mut server, _ann, mut leaver] = [&hub, &ann, &ben].map(Place::daemon);
+    for (member, name) in [(&ben, "ben"), (&ann, "ann")] {
+        let invitation = object(&hub, &format!("invite {name}"));
+        out(
+            member,
+            &format!("join {} --wait 90", text(&invitation["ticket"])),
+        );
+    }
+    assert_eq!(leaver.running.terminate(), Some(0));
+    out(&hub, "member appoint ann");
+    assert_eq!(server.running.terminate(), Some(0));
+
+    out(&ann, "member remove ben");
+    // The second run learns from the home that the removal is still unshared.
+    for _ in 0..2 {
+        out(&ann, "start");
+        let stopped = run(&ann, "stop");
+        assert!(
+            stopped
+                .err
+                .contains("no other node has confirmed the removal of ben"),
+            "{stopped:?}"
+        );
+        assert!(stopped.err.contains(" start`"), "{stopped:?}");
+    }
+    let _server = hub.daemon();
+    out(&ann, "start");
+    assert_eq!(run(&ann, "stop").err, "");
+    assert!(out(&hub, "member list").contains("removed"));
+}

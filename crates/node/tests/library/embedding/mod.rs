@@ -7,6 +7,7 @@ mod examples;
 mod life_cycle;
 mod messaging;
 mod rules;
+mod short_runs;
 mod superseded;
 
 use std::time::Duration;

@@ -1,0 +1,182 @@
+//! Calls straight after a start and straight before a stop. The conformance suite repeats the common ones over a slow line.
+
+use std::net::TcpListener;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use futures_util::FutureExt;
+use futures_util::future::try_join_all;
+use overlane_node::delivery::NewMessage;
+use overlane_node::home::{Home, Leftovers};
+use overlane_node::prelude::*;
+use tokio::time::timeout;
+
+use super::PATIENCE;
+use crate::support::temp_dir;
+
+async fn open_hub(dir: &Path) -> Result<Node> {
+    let builder = NodeBuilder::open(dir.join("hub")).await?;
+    Ok(builder
+        .private()
+        .publish_names(true)
+        .name("hub")
+        .spawn()
+        .await?)
+}
+
+async fn join(hub: &Node, dir: &Path, name: &str) -> Result<Node> {
+    let node = Node::open(dir.join(name)).await?;
+    let invitation = hub.invite(InviteOptions::default().name(name)).await?;
+    node.join_ticket(&invitation.to_string()).await?;
+    Ok(node)
+}
+
+#[tokio::test]
+async fn sends_keep_their_order_while_a_name_is_awaited() -> Result<()> {
+    let dir = temp_dir()?;
+    let hub = open_hub(dir.path()).await?;
+    join(&hub, dir.path(), "ann").await?.shutdown().await;
+    let ben = join(&hub, dir.path(), "ben").await?;
+
+    let ann = Node::open(dir.path().join("ann")).await?;
+    let mut sends = Vec::from_iter((0..8_u8).map(|number| {
+        if number % 2 == 0 {
+            ann.message_to("ben", vec![number])
+        } else {
+            ann.message(ben.did(), vec![number])
+        }
+        .into_future()
+    }));
+    // A send whose caller gives up keeps its place too.
+    assert!(sends.remove(0).now_or_never().is_none());
+    try_join_all(sends).await?;
+    ann.shutdown().await;
+
+    let mut receiver = ben.receiver();
+    for number in 0..8 {
+        let message = timeout(PATIENCE, receiver.recv()).await??;
+        assert_eq!(message.body, vec![number]);
+        message.ack().await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_narrowed_audience_loses_removed_members_and_gains_nobody() -> Result<()> {
+    let dir = temp_dir()?;
+    let hub = open_hub(dir.path()).await?;
+    let ben = join(&hub, dir.path(), "ben").await?;
+    let leaver = join(&hub, dir.path(), "leaver").await?;
+    join(&hub, dir.path(), "ann").await?.shutdown().await;
+    hub.members().remove(leaver.did()).await?;
+    let newcomer = join(&hub, dir.path(), "newcomer").await?;
+
+    let ann = Node::open(dir.path().join("ann")).await?;
+    let all = ann.members().everyone()?;
+    assert!(
+        all.recipients.contains(&leaver.did()),
+        "the saved roster is stale"
+    );
+    let mut narrowed = all.clone();
+    narrowed.recipients.retain(|&did| did != hub.did());
+    for (audience, mut expected) in [
+        (narrowed, vec![ben.did()]),
+        (all, vec![hub.did(), ben.did(), newcomer.did()]),
+    ] {
+        let sent = ann
+            .outbox()
+            .send_many(audience, NewMessage::new("hello"))
+            .await?;
+        expected.sort_unstable();
+        assert_eq!(
+            Vec::from_iter(sent.recipients.iter().map(|status| status.to)),
+            expected
+        );
+    }
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_request_outlasts_one_redial() -> Result<()> {
+    let dir = temp_dir()?;
+    let hub = open_hub(dir.path()).await?;
+    join(&hub, dir.path(), "ann").await?.shutdown().await;
+    hub.shutdown().await;
+
+    let ann = Node::open(dir.path().join("ann")).await?;
+    assert!(!ann.members().ready().await, "the first dial is refused");
+    let reply = ann.request("hub", "ping").timeout(PATIENCE).into_future();
+    let hub = open_hub(dir.path()).await?;
+    tokio::spawn(Worker::new(hub.receiver()).run(async |request| Ok(request.body)));
+    assert_eq!(reply.await?.text(), Some("ping"));
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_silent_server_is_awaited_once_and_the_stop_says_what_is_left() -> Result<()> {
+    let dir = temp_dir()?;
+    let hub = open_hub(dir.path()).await?;
+    let ann = join(&hub, dir.path(), "ann").await?;
+    let ticket = hub
+        .create_group("log", &[])
+        .await?
+        .invite(&ann.account(), false)
+        .await?;
+    ann.join_group(&ticket, None).await?;
+    ann.shutdown().await;
+    hub.shutdown().await;
+    let _never_answers =
+        TcpListener::bind(hub.url().context("no URL")?.trim_start_matches("http://"))?;
+
+    let ann = Node::open(dir.path().join("ann")).await?;
+    assert_eq!(ann.members().ready().now_or_never(), None);
+    let request = ann
+        .request("hub", "ping")
+        .timeout(Duration::from_millis(100));
+    assert_eq!(request.await.unwrap_err().code(), "request/offline");
+    ann.message_to("hub", "by the saved name").await?;
+    assert_eq!(ann.members().ready().now_or_never(), Some(false));
+    ann.group(ticket.group)
+        .post(vec!["one".into(), "two".into()])
+        .await?;
+    ann.shutdown().await;
+    let left = Leftovers::read(&Home::at(dir.path().join("ann")));
+    assert_eq!((left.messages, left.posts, left.membership), (1, 2, false));
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_host_hands_its_posts_to_its_members() -> Result<()> {
+    let dir = temp_dir()?;
+    let hub = open_hub(dir.path()).await?;
+    let ann = join(&hub, dir.path(), "ann").await?;
+    let ticket = ann
+        .create_group("log", &[])
+        .await?
+        .invite(&hub.account(), false)
+        .await?;
+    let mut posts = hub.join_group(&ticket, None).await?.follow(0);
+    ann.shutdown().await;
+
+    let ann = Node::open(dir.path().join("ann")).await?;
+    ann.group(ticket.group)
+        .post(vec!["reading".into(); 100])
+        .await?;
+    ann.shutdown().await;
+    assert_eq!(
+        Leftovers::read(&Home::at(dir.path().join("ann"))),
+        Leftovers::default()
+    );
+    for _ in 0..100 {
+        assert_eq!(
+            timeout(PATIENCE, posts.next()).await??.text(),
+            Some("reading")
+        );
+    }
+    Ok(())
+}
