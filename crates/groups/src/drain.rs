@@ -9,7 +9,7 @@ use overlane_relay::log::{LogId, LogStore};
 
 use super::state::Stage;
 use super::wire::WireMessage;
-use super::{Groups, Now, PAUSE_MS};
+use super::{GONE_MS, Groups, Now, PAUSE_MS};
 
 /// The state of the posts that a stop should hand over.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -92,7 +92,7 @@ impl<S: LogStore> Groups<S> {
         }
         for log in Vec::from_iter(self.groups.keys().copied()) {
             let unsent = self.unsent(&log).unwrap_or(0);
-            let host = self.primary_host(&log);
+            let (host, seeks_spare) = (self.primary_host(&log), self.seeks_spare(&log));
             let Some(group) = self.groups.get(&log).filter(|group| !group.is_removed) else {
                 continue;
             };
@@ -113,6 +113,15 @@ impl<S: LogStore> Groups<S> {
                     }
                     _ => state.awaited.push((host, now.steady_ms)),
                 }
+            }
+            if seeks_spare {
+                let spares = group
+                    .syncs
+                    .iter()
+                    .filter(|(spare, _)| Some(**spare) != host);
+                state
+                    .awaited
+                    .extend(spares.map(|(spare, sync)| (*spare, began_ms.max(sync.ended_ms))));
             }
             if group.quiet.followers().next().is_some() {
                 state.posts += group.unfetched.posts;
@@ -139,6 +148,20 @@ impl<S: LogStore> Groups<S> {
         Some(state)
     }
 
+    /// Whether a stop would leave posts behind because the primary host is silent. A short run never lasts the
+    /// [`GONE_MS`] of an ordinary failover. A longer configured time asks the node to keep its host.
+    pub(super) fn seeks_spare(&mut self, log: &LogId) -> bool {
+        if self.draining_ms.is_none() || self.host_gone_ms > GONE_MS {
+            return false;
+        }
+        let sync = self
+            .primary_host(log)
+            .and_then(|host| self.sync(log, &host));
+        sync.is_some_and(|sync| {
+            sync.failing_since_ms.is_some() || matches!(sync.stage, Stage::Greeting(_))
+        }) && self.unsent(log).is_ok_and(|posts| posts > 0)
+    }
+
     /// Repeats what may have found no route. Any new link may lead to the other node, through relays.
     pub(super) fn hurry_drain(&mut self, now: Now) {
         if self.draining_ms.is_none() || self.failure.is_some() {
@@ -148,6 +171,9 @@ impl<S: LogStore> Groups<S> {
             leaving.due_ms = now.steady_ms;
         }
         for log in Vec::from_iter(self.groups.keys().copied()) {
+            if self.seeks_spare(&log) {
+                self.update_syncs(log, now);
+            }
             let has_unsent = self.unsent(&log).is_ok_and(|posts| posts > 0);
             let Some(group) = self.groups.get_mut(&log) else {
                 continue;

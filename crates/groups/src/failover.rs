@@ -35,11 +35,12 @@ impl<S: LogStore> Groups<S> {
     /// changed.
     pub(super) fn update_syncs(&mut self, log: LogId, now: Now) {
         let home = self.primary_host(&log);
-        let own = self.did;
+        let (own, seeks_spare) = (self.did, self.seeks_spare(&log));
         let Some(group) = self.groups.get_mut(&log) else {
             return;
         };
-        let wanted = group.counterparts(&own, home, self.host_gone_ms, now);
+        let gone = home.is_some_and(|home| group.is_gone(&home, self.host_gone_ms, now));
+        let wanted = group.counterparts(&own, home, gone || seeks_spare);
         let (kept, gone): (OrderedMap<_, _>, OrderedMap<_, _>) = std::mem::take(&mut group.syncs)
             .into_iter()
             .partition(|(host, _)| wanted.contains(host));
@@ -124,6 +125,7 @@ impl<S: LogStore> Groups<S> {
     pub(super) fn answered(&mut self, log: LogId, from: Did, now: Now) {
         let home = self.primary_host(&log);
         let (own, gone_ms) = (self.did, self.host_gone_ms);
+        let seeks_spare = self.seeks_spare(&log);
         let Some(group) = self.groups.get_mut(&log) else {
             return;
         };
@@ -137,9 +139,14 @@ impl<S: LogStore> Groups<S> {
             .requests
             .iter()
             .any(|it| matches!(it, HostRequest::Sync(_)));
-        if stands_in && (gone || wanted) {
+        // A spare host must answer twice, so that it cannot displace a primary that is merely further away.
+        let stood_by = std::mem::replace(&mut sync.stands_by, stands_in && seeks_spare);
+        if stands_in && (gone || wanted || (stood_by && seeks_spare)) {
             self.fail_over(log, from, now);
         } else if !stands_in {
+            for sync in group.syncs.values_mut() {
+                sync.stands_by = false;
+            }
             // The possible replacements are no longer needed.
             self.update_syncs(log, now);
         }

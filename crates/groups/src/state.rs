@@ -80,6 +80,8 @@ pub(super) struct HostSync {
     pub(super) error: Option<String>,
     /// Since when the host has not answered, on the monotonic clock.
     pub(super) failing_since_ms: Option<u64>,
+    /// Whether this host has answered a stopping node while the primary host has not.
+    pub(super) stands_by: bool,
     /// When the last attempt ended, on the monotonic clock.
     pub(super) ended_ms: u64,
     /// When the last sync completed, on the wall clock.
@@ -200,15 +202,8 @@ impl Group {
     /// The nodes to greet: hosts to reconcile with or to give the roster to, nodes that may have
     /// the first roster, replacements for a failed primary host, and hosts that the user's requests
     /// name.
-    pub(super) fn counterparts(
-        &self,
-        own: &Did,
-        home: Option<Did>,
-        gone_ms: u64,
-        now: Now,
-    ) -> OrderedSet<Did> {
+    pub(super) fn counterparts(&self, own: &Did, home: Option<Did>, gone: bool) -> OrderedSet<Did> {
         let owner = self.row.owner;
-        let gone = home.is_some_and(|home| self.is_gone(&home, gone_ms, now));
         let all = *own == owner || self.is_host(own) || self.roster.is_none() || gone;
         let mut them: OrderedSet<Did> = match all {
             true => self.hosts().iter().copied().collect(),

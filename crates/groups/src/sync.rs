@@ -25,6 +25,9 @@ const RETRY_PAUSE_MAX_MS: u64 = overlane_relay::log::bounds::NO_ROOM_RETRY_MS;
 /// The wait for the answer to a greeting doubles after each late answer, at most this often.
 const GREETING_DOUBLINGS_MAX: u32 = 3;
 
+/// How much later than a spare host the primary may answer a node that is stopping, in milliseconds.
+const STAND_BY_MS: u64 = 750;
+
 impl Group {
     /// When this group next has work, on the monotonic clock.
     pub(super) fn due_ms(&self) -> Option<u64> {
@@ -202,7 +205,14 @@ impl<S: LogStore> Groups<S> {
         };
         sync.there = there;
         if own == 0 || !(reconciles || sync.plans()) {
-            sync.go_idle(now, pause_ms);
+            sync.go_idle(
+                now,
+                if sync.stands_by {
+                    STAND_BY_MS
+                } else {
+                    pause_ms
+                },
+            );
             sync.failures = 0;
             sync.error = None;
             return;

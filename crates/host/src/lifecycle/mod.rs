@@ -222,6 +222,21 @@ pub fn first_sync_host(group: &GroupView, readiness: Readiness) -> Option<Did> {
         .or(group.courses.first().map(|course| course.with))
 }
 
+/// The linked host that a first read turns to if the member's own is absent.
+///
+/// A short run never lasts until an ordinary failover. A node that has synced in this run waits for that one, because its
+/// host may only be rebooting.
+pub fn spare_host(group: &GroupView, is_linked: impl Fn(Did) -> bool) -> Option<Did> {
+    if group
+        .courses
+        .iter()
+        .any(|course| course.settled_ms.is_some())
+    {
+        return None;
+    }
+    group.hosts.iter().copied().find(|&host| is_linked(host))
+}
+
 /// Whether another node decides what this one's names mean.
 pub fn follows_names(membership: &Membership) -> bool {
     !membership.is_owner() && !membership.is_confined()

@@ -6,8 +6,8 @@ use std::sync::{Mutex, PoisonError};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
 use overlane_core::Did;
-use overlane_host::lifecycle::{FIRST_SYNC_MS, first_sync_host};
-use overlane_peer::groups::GROUPS_MAX;
+use overlane_host::lifecycle::{FIRST_SYNC_MS, first_sync_host, spare_host};
+use overlane_peer::groups::{GONE_MS, GROUPS_MAX};
 use tokio::time::{Duration, timeout};
 
 use super::{End, Group, GroupId, GroupView};
@@ -43,7 +43,7 @@ impl Group {
                 if let Ok(view) = group.view().await
                     && let Some(host) = first_sync_host(&view, readiness)
                 {
-                    group.syncs_with(Some(host)).await;
+                    group.syncs_with(&view, Some(host)).await;
                 }
             });
             task.map(drop).boxed()
@@ -85,23 +85,30 @@ impl Group {
         {
             return true;
         }
-        let has_synced = self.syncs_with(view.asks).await;
+        let has_synced = self.syncs_with(view, view.asks).await;
         // The read that follows need not wait for the same host again.
         drop(self.first_sync(|| async {}.boxed()));
         has_synced
     }
 
     /// Whether a sync completes in time. A relay reports an absent `host` to a ping at once, but not to a sync.
-    async fn syncs_with(&self, host: Option<Did>) -> bool {
+    async fn syncs_with(&self, view: &GroupView, host: Option<Did>) -> bool {
         let parts = self.node.parts();
         parts.waits.ready().await;
-        let unlinked = host.filter(|host| parts.up.borrow().values().all(|linked| linked != host));
-        let ping = async { Some(self.node.ping(unlinked?).await) };
-        tokio::select! {
-            synced = timeout(Duration::from_millis(FIRST_SYNC_MS), self.sync(None)) => {
-                matches!(synced, Ok(Ok((_, report))) if report.end == Some(End::Settled))
+        let is_linked = |host| parts.up.borrow().values().any(|&linked| linked == host);
+        let ping = async { Some(self.node.ping(host.filter(|&host| !is_linked(host))?).await) };
+        let synced = async {
+            tokio::select! {
+                Ok(synced) = self.sync(None) => return Some(synced),
+                Some(Err(_)) = ping => {}
+                else => return None,
             }
-            Some(Err(_)) = ping => false,
-        }
+            // A longer configured time asks the node to keep its host.
+            let may_fail_over = parts.groups.host_gone <= Duration::from_millis(GONE_MS);
+            let spare = spare_host(view, is_linked).filter(|_| may_fail_over)?;
+            self.sync(Some(spare)).await.ok()
+        };
+        let synced = timeout(Duration::from_millis(FIRST_SYNC_MS), synced).await;
+        matches!(synced, Ok(Some((_, report))) if report.end == Some(End::Settled))
     }
 }

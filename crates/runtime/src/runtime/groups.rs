@@ -155,6 +155,7 @@ pub(crate) struct GroupClient {
     pub(crate) events: GroupEvents,
     /// The limits of a group that has none of its own.
     pub(crate) retention: Retention,
+    pub(crate) host_gone: Duration,
     pub(crate) dials: TicketDials,
     pub(crate) first_syncs: FirstSyncs,
 }
@@ -163,13 +164,14 @@ impl GroupClient {
     pub(super) fn new(
         worker: Option<Worker<GroupInput>>,
         events: GroupEvents,
-        retention: Retention,
+        settings: GroupSettings,
     ) -> Self {
         Self {
             worker,
             asks: Semaphore::new(GROUP_ASKS_MAX),
             events,
-            retention,
+            retention: settings.retention,
+            host_gone: settings.host_gone,
             dials: TicketDials::default(),
             first_syncs: FirstSyncs::default(),
         }

@@ -134,7 +134,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     })?;
     let (store_workers, stored) = StoreWorkers::new(clock);
     let mut stores = Stores::new(store_workers);
-    let (group_events, group_retention) = (GroupEvents::new(), builder.group_settings.retention);
+    let (group_events, group_settings) = (GroupEvents::new(), builder.group_settings);
     let opened = stores.open(
         &mut builder,
         &identity,
@@ -385,7 +385,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         queues,
         events,
         refs,
-        groups: Arc::new(GroupClient::new(groups, group_events, group_retention)),
+        groups: Arc::new(GroupClient::new(groups, group_events, group_settings)),
         contacts,
         up,
         watches,

@@ -180,3 +180,44 @@ async fn a_host_hands_its_posts_to_its_members() -> Result<()> {
     }
     Ok(())
 }
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn short_runs_post_and_read_through_a_spare_host() -> Result<()> {
+    let dir = temp_dir()?;
+    let hub = open_hub(dir.path()).await?;
+    let spare = join(&hub, dir.path(), "spare").await?;
+    let group = hub.create_group("log", &[]).await?;
+    let ticket = group.invite(&spare.account(), true).await?;
+    let at_spare = spare.join_group(&ticket, None).await?;
+    for name in ["writer", "reader"] {
+        let node = join(&hub, dir.path(), name).await?;
+        let ticket = group.invite(&node.account(), false).await?;
+        let joined = node.join_group(&ticket, None).await?;
+        joined.sync(Some(hub.did())).await?;
+        node.shutdown().await;
+    }
+    at_spare.sync(None).await?;
+    hub.shutdown().await;
+
+    let open = async |name| {
+        let builder = NodeBuilder::open(dir.path().join(name)).await?;
+        anyhow::Ok(builder.peer(spare.url().context("no URL")?).spawn().await?)
+    };
+    let writer = open("writer").await?;
+    writer
+        .group(ticket.group)
+        .post(vec!["reading".into()])
+        .await?;
+    writer.shutdown().await;
+    let page = open("reader")
+        .await?
+        .group(ticket.group)
+        .read(0, 10)
+        .await?;
+    assert_eq!(
+        Vec::from_iter(page.posts.iter().map(|post| post.text())),
+        [Some("reading")]
+    );
+    Ok(())
+}
