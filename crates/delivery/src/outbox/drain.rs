@@ -3,6 +3,7 @@
 use super::Outbox;
 use super::conversation::Conversation;
 use super::transmit::Mode;
+use crate::Exclusion;
 use crate::machine::Context;
 use crate::rows::Stored;
 
@@ -41,7 +42,8 @@ impl Outbox {
         let mut state = OutboxDrain::default();
         for conversation in self.remote_pending() {
             let tx = &conversation.tx;
-            let is_refused = tx.mode == Mode::Blocked && tx.problem.is_some();
+            let is_refused = (tx.mode == Mode::Blocked && tx.problem.is_some())
+                || cx.exclusion(conversation.head.to) == Some(Exclusion::Removed);
             if is_refused || conversation.progress().messages > DRAINED_MESSAGES_MAX {
                 continue;
             }
