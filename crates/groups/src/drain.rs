@@ -7,7 +7,8 @@ use overlane_core::Did;
 use overlane_core::ordered::OrderedMap;
 use overlane_relay::log::{LogId, LogStore};
 
-use super::state::Stage;
+use super::regreet::REGREET_MS;
+use super::state::{HostSync, Stage};
 use super::wire::WireMessage;
 use super::{GONE_MS, Groups, Now, PAUSE_MS};
 
@@ -18,6 +19,14 @@ pub struct GroupDrain {
     pub posts: u64,
     /// The nodes that lack something, each with the monotonic time since which it is that node's turn.
     pub awaited: Vec<(Did, u64)>,
+}
+
+/// The monotonic times of a drain.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Draining {
+    /// When it began, or last got a new link.
+    since_ms: u64,
+    hurried_ms: u64,
 }
 
 /// At a host: how far its followers have fetched the changes that it made itself in this run.
@@ -71,13 +80,27 @@ impl Unfetched {
     }
 }
 
+impl HostSync {
+    /// Since when it is the host's turn. An attempt that has failed gives it no more time.
+    fn turn_ms(&self, began_ms: u64) -> u64 {
+        if self.failures > 0 {
+            began_ms
+        } else {
+            began_ms.max(self.ended_ms)
+        }
+    }
+}
+
 impl<S: LogStore> Groups<S> {
     /// The node is about to stop, so the work that [`drain_state`](Self::drain_state) reports waits for no backoff.
     #[doc(hidden)]
     pub fn begin_drain(&mut self, now: Now) {
         self.note(now);
-        if self.draining_ms.is_none() {
-            self.draining_ms = Some(now.steady_ms);
+        if self.draining.is_none() {
+            self.draining = Some(Draining {
+                since_ms: now.steady_ms,
+                hurried_ms: now.steady_ms,
+            });
             self.hurry_drain(now);
         }
     }
@@ -85,7 +108,7 @@ impl<S: LogStore> Groups<S> {
     /// What is left to hand over; `None` before [`begin_drain`](Self::begin_drain). Call it after a flush.
     #[doc(hidden)]
     pub fn drain_state(&mut self, now: Now) -> Option<GroupDrain> {
-        let began_ms = self.draining_ms?;
+        let began_ms = self.draining?.since_ms;
         let mut state = GroupDrain::default();
         if self.failure.is_some() {
             return Some(state);
@@ -109,7 +132,7 @@ impl<S: LogStore> Groups<S> {
                     // The host has refused the posts for now.
                     Stage::Idle if is_resting => {}
                     Stage::Idle | Stage::Greeting(_) => {
-                        state.awaited.push((host, began_ms.max(sync.ended_ms)))
+                        state.awaited.push((host, sync.turn_ms(began_ms)))
                     }
                     _ => state.awaited.push((host, now.steady_ms)),
                 }
@@ -121,7 +144,7 @@ impl<S: LogStore> Groups<S> {
                     .filter(|(spare, _)| Some(**spare) != host);
                 state
                     .awaited
-                    .extend(spares.map(|(spare, sync)| (*spare, began_ms.max(sync.ended_ms))));
+                    .extend(spares.map(|(spare, sync)| (*spare, sync.turn_ms(began_ms))));
             }
             if group.quiet.followers().next().is_some() {
                 state.posts += group.unfetched.posts;
@@ -151,7 +174,7 @@ impl<S: LogStore> Groups<S> {
     /// Whether a stop would leave posts behind because the primary host is silent. A short run never lasts the
     /// [`GONE_MS`] of an ordinary failover. A longer configured time asks the node to keep its host.
     pub(super) fn seeks_spare(&mut self, log: &LogId) -> bool {
-        if self.draining_ms.is_none() || self.host_gone_ms > GONE_MS {
+        if self.draining.is_none() || self.host_gone_ms > GONE_MS {
             return false;
         }
         let sync = self
@@ -162,11 +185,33 @@ impl<S: LogStore> Groups<S> {
         }) && self.unsent(log).is_ok_and(|posts| posts > 0)
     }
 
-    /// Repeats what may have found no route. Any new link may lead to the other node, through relays.
-    pub(super) fn hurry_drain(&mut self, now: Now) {
-        if self.draining_ms.is_none() || self.failure.is_some() {
+    /// Any new link may lead to the other nodes through relays, so their time to answer begins again.
+    pub(super) fn note_drain_link(&mut self, now: Now) {
+        let Some(draining) = &mut self.draining else {
             return;
+        };
+        draining.since_ms = now.steady_ms;
+        for group in self.groups.values_mut() {
+            let changed_ms = group.unfetched.changed_ms.as_mut();
+            if let Some(changed_ms) =
+                changed_ms.filter(|ms| now.steady_ms < **ms + super::GREETING_MS)
+            {
+                *changed_ms = now.steady_ms;
+            }
         }
+        self.hurry_drain(now);
+    }
+
+    pub(super) fn drain_due_ms(&self) -> Option<u64> {
+        Some(self.draining?.hurried_ms + REGREET_MS)
+    }
+
+    /// Repeats what may have found no route.
+    pub(super) fn hurry_drain(&mut self, now: Now) {
+        let Some(draining) = self.draining.as_mut().filter(|_| self.failure.is_none()) else {
+            return;
+        };
+        draining.hurried_ms = now.steady_ms;
         for leaving in self.leaving.values_mut() {
             leaving.due_ms = now.steady_ms;
         }
@@ -178,12 +223,11 @@ impl<S: LogStore> Groups<S> {
             let Some(group) = self.groups.get_mut(&log) else {
                 continue;
             };
-            for sync in group
-                .syncs
-                .values_mut()
-                .filter(|sync| has_unsent && sync.failures > 0)
-            {
-                sync.due_ms = now.steady_ms;
+            for sync in group.syncs.values_mut().filter(|_| has_unsent) {
+                sync.regreetings.is_wanted = true;
+                if sync.failures > 0 {
+                    sync.due_ms = now.steady_ms;
+                }
             }
             let mut followers = Vec::from_iter(group.quiet.followers());
             followers.retain(|&follower| {
@@ -217,7 +261,7 @@ impl<S: LogStore> Groups<S> {
         } else if *fetch == Fetch::Greeted {
             *fetch = Fetch::Syncing;
             unfetched.posts = 0;
-            if self.draining_ms.is_some() && unfetched.changed_ms.is_some() {
+            if self.draining.is_some() && unfetched.changed_ms.is_some() {
                 self.send(from, &WireMessage::News(log));
             }
         }

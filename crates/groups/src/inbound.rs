@@ -143,6 +143,9 @@ impl<S: LogStore> Groups<S> {
             }
             self.rearm_follower(log, from);
             self.note_sync_frame(log, from, now);
+            if let Some(sync) = self.sync(&log, &from) {
+                sync.regreetings.note_progress(now);
+            }
             self.remind_at_once(log, from);
             if self.handle_offer_answer(log, from, frame, now) {
                 continue;

@@ -131,6 +131,7 @@ mod range;
 mod read;
 mod refused;
 mod regained;
+mod regreet;
 mod repair;
 mod requests;
 mod restored;
@@ -322,8 +323,7 @@ pub struct Groups<S: LogStore> {
     lines: OrderedMap<Did, SendQueue>,
     strays: usize,
     searches: discovery::Searches,
-    /// When a stop began to hand posts over, on the monotonic clock.
-    draining_ms: Option<u64>,
+    draining: Option<drain::Draining>,
     /// Requests that wait for other nodes.
     waiting: usize,
     /// Effects that wait for the next commit.
@@ -381,13 +381,14 @@ impl<S: LogStore> Groups<S> {
                 sync.failures = 0;
                 sync.give_back.due_ms = 0;
                 sync.resumes_ms = None;
+                sync.regreetings.is_wanted = true;
                 sync.search.answered_ms = None;
                 sync.progress.interrupt();
                 sync.due_ms = now.steady_ms;
             }
         }
         self.wake_all();
-        self.hurry_drain(now);
+        self.note_drain_link(now);
         for log in self.owned(|it| it.has(&peer) && !it.members.contains_key(&peer)) {
             self.ask_for_keys(log, Some(peer));
         }
@@ -426,6 +427,13 @@ impl<S: LogStore> Groups<S> {
         }
         self.logs.handle_timeout(now.wall_ms);
         self.greetings_late(now);
+        if self
+            .drain_due_ms()
+            .is_some_and(|due_ms| due_ms <= now.steady_ms)
+        {
+            self.hurry_drain(now);
+        }
+        self.repeat_greetings(now);
         self.resume_with_room(now);
         if self.maintain_ms <= now.steady_ms {
             self.maintain_ms = now.steady_ms.saturating_add(MAINTAIN_MS);
@@ -516,6 +524,7 @@ impl<S: LogStore> Groups<S> {
         let due = [
             Some(self.maintain_ms),
             self.room_due_ms,
+            self.drain_due_ms(),
             logs,
             self.groups.values().filter_map(Group::due_ms).min(),
             left,

@@ -104,7 +104,7 @@ impl<S: LogStore> Groups<S> {
             lines: OrderedMap::new(),
             strays: 0,
             searches: Default::default(),
-            draining_ms: None,
+            draining: None,
             waiting: 0,
             held: Vec::new(),
             out: VecDeque::new(),

@@ -44,6 +44,10 @@ enum First {
 }
 
 impl Search {
+    pub(super) fn is_unanswered(&self) -> bool {
+        self.wanted.is_some() && self.located.is_none()
+    }
+
     pub(super) fn is_partial(&self) -> bool {
         matches!(self.first, First::Part(_))
     }

@@ -17,6 +17,7 @@ use super::order::{Order, ProgressSync};
 use super::partial::Part;
 use super::quiet::Quiet;
 use super::range::Search;
+use super::regreet::Regreetings;
 use super::retention::GroupRetention;
 use super::returns::Returns;
 use super::rows::GroupRow;
@@ -87,6 +88,7 @@ pub(super) struct HostSync {
     /// When the last sync completed, on the wall clock.
     pub(super) settled_ms: Option<u64>,
     pub(super) requests: Vec<HostRequest>,
+    pub(super) regreetings: Regreetings,
     pub(super) direct: Direct,
     pub(super) give_back: GiveBack,
     pub(super) search: Search,

@@ -6,6 +6,7 @@ use overlane_relay::log::{
     LogId, LogStore, LogsError, NO_ROOM, Numbering, Refusal, is_numbered_anew, is_passing,
 };
 
+use super::regreet::Regreetings;
 use super::state::{Group, HostRequest, HostSync, Stage};
 use super::wire::WireMessage;
 use super::{
@@ -40,7 +41,11 @@ impl Group {
             // A ready sync starts when another ends, not on a timer.
             Stage::Ready | Stage::Planning | Stage::Syncing => None,
         });
-        syncs.chain(self.keyring.search.due_ms()).min()
+        let regreetings = self.syncs.values().filter_map(HostSync::regreeting_due_ms);
+        syncs
+            .chain(regreetings)
+            .chain(self.keyring.search.due_ms())
+            .min()
     }
 }
 
@@ -97,9 +102,10 @@ impl<S: LogStore> Groups<S> {
         began
     }
 
-    fn greet(&mut self, log: LogId, host: Did, now: Now) {
+    /// Returns whether the greeting was queued.
+    pub(super) fn send_greeting(&mut self, log: LogId, host: Did) -> bool {
         let Some(group) = self.groups.get(&log) else {
-            return;
+            return false;
         };
         // Revision 0 makes the other host send its roster first.
         let asks_first = group.is_host(&self.did) && !group.compared.contains(&host);
@@ -108,11 +114,16 @@ impl<S: LogStore> Groups<S> {
             revision: if asks_first { 0 } else { group.revision() },
             follows: !group.part.only_publishes(),
         };
+        self.send(host, &greet)
+    }
+
+    fn greet(&mut self, log: LogId, host: Did, now: Now) {
         self.ask_progress(log, host, now);
         self.ask_start(log, host, now);
-        let said = self.send(host, &greet);
+        let said = self.send_greeting(log, host);
         if let Some(sync) = self.sync(&log, &host) {
             sync.stage = Stage::Greeting(now.steady_ms);
+            sync.regreetings = Regreetings::default();
             sync.again = false;
             if sync.direct.stop() {
                 sync.resumes_ms = None;
@@ -147,6 +158,7 @@ impl<S: LogStore> Groups<S> {
                     self.logs.send_only(log, host, own);
                 }
                 if let Some(sync) = self.sync(&log, &host) {
+                    sync.regreetings.note_progress(now);
                     sync.stage = match plans {
                         true => Stage::Planning,
                         false => Stage::Syncing,
@@ -234,6 +246,7 @@ impl<S: LogStore> Groups<S> {
     }
 
     pub(super) fn handle_news(&mut self, from: Did, log: LogId, now: Now) {
+        self.note_news(log, from, now);
         let pause_ms = self.news_pause_ms(&log, &from);
         let Some(sync) = self.sync(&log, &from).filter(|sync| !sync.lacks_room) else {
             return;

@@ -87,6 +87,11 @@ pub(super) struct Confirmed {
 }
 
 impl ProgressSync {
+    /// The question or its answer may have been lost.
+    pub(crate) fn withdraw(&mut self) {
+        self.running = None;
+    }
+
     /// The host was out of reach, and may have evicted posts meanwhile.
     pub(crate) fn interrupt(&mut self) {
         self.compared_hole = None;
