@@ -3,6 +3,7 @@
 mod lock_owner;
 mod room_guest;
 mod room_owner;
+mod short;
 
 use std::io;
 use std::path::Path;
@@ -61,6 +62,7 @@ fn main() -> MethodResult<()> {
         Some("lock-owner") => lock_owner::main(),
         Some("room-owner") => room_owner::main(),
         Some("room-guest") => room_guest::main(),
+        Some("short") => short::main(),
         _ => consume(),
     }
 }

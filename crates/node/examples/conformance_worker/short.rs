@@ -1,0 +1,74 @@
+//! The short program of the conformance suite, whose `team.py` defines its arguments.
+
+use std::io::{self, Write};
+use std::time::Duration;
+
+use overlane_node::Node;
+use overlane_node::delivery::NewMessage;
+use overlane_node::objects::MethodResult;
+
+async fn take(node: &Node, text: &str, step: &str) -> MethodResult<()> {
+    let body = text.to_owned();
+    match step.split_once('=') {
+        Some(("join", ticket)) => {
+            node.join_ticket(ticket).await?;
+        }
+        Some(("join-group", ticket)) => {
+            node.join_group(&ticket.parse()?, None).await?;
+        }
+        Some(("send", name)) => {
+            node.message_to(name, body).namespace(text).await?;
+        }
+        Some(("all", _)) => {
+            let mut message = NewMessage::new(body);
+            message.namespace = text.into();
+            let everyone = node.members().everyone()?;
+            let sent = node.outbox().send_many(everyone, message).await?;
+            for recipient in sent.recipients {
+                writeln!(io::stdout(), "{}", recipient.to)?;
+            }
+        }
+        Some(("post", name)) => {
+            let group = node.find_group(name).await?.ok_or("no such group")?;
+            group.post(vec![body.into()]).await?;
+        }
+        Some(("last", name)) => {
+            let group = node.find_group(name).await?.ok_or("no such group")?;
+            let cursor = group.cursor_at_last().await?;
+            for post in group.read_after(cursor, 10, Duration::ZERO).await?.posts {
+                writeln!(io::stdout(), "{}", post.text().ok_or("unreadable post")?)?;
+            }
+        }
+        Some(("request", name)) => {
+            let request = node.request(name, body).namespace(text);
+            let reply = request.timeout(Duration::from_secs(30)).await?;
+            io::stdout().write_all(&reply.body)?;
+        }
+        Some(("reply", size)) => {
+            let mut receiver = node.receiver().namespace(text);
+            let request = receiver.recv().await?;
+            request.reply(vec![0; size.parse()?]).await?;
+        }
+        Some(("remove", name)) => {
+            let member = node.members().resolve(name).await?;
+            node.members().remove(member.did).await?;
+        }
+        _ => return Err(format!("unknown step {step}").into()),
+    }
+    Ok(())
+}
+
+#[tokio::main]
+pub(crate) async fn main() -> MethodResult<()> {
+    let args: Vec<_> = std::env::args().skip(2).collect();
+    let [home, text, steps @ ..] = args.as_slice() else {
+        return Err("usage: conformance_worker short HOME TEXT STEP=ARGUMENT...".into());
+    };
+    tracing_subscriber::fmt().with_writer(io::stderr).init();
+    let node = Node::open(home).await?;
+    for step in steps {
+        take(&node, text, step).await?;
+    }
+    node.shutdown().await;
+    Ok(())
+}

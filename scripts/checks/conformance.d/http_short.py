@@ -1,0 +1,70 @@
+"""The short program of team.py, with plain HTTP calls to a daemon that it ends with SIGTERM."""
+
+import json
+import os
+import socket
+import subprocess
+import sys
+from contextlib import closing
+from http.client import HTTPConnection
+from typing import Any
+from urllib.parse import urlencode
+
+home, text, *steps = sys.argv[1:]
+
+
+def post(path: str, body: bytes | dict[str, object], **query: str) -> Any:
+    with closing(HTTPConnection("overlane")) as connection:
+        connection.sock = socket.socket(socket.AF_UNIX)
+        connection.sock.connect(f"{home}/overlane.sock")
+        target = f"/v1/{path}?{urlencode(query)}"
+        if isinstance(body, bytes):
+            connection.request("POST", target, body)
+        else:
+            connection.request("POST", target, json.dumps(body), {"Content-Type": "application/json"})
+        response = connection.getresponse()
+        report = json.load(response)
+    assert response.status < 300, report
+    return report
+
+
+def take(step: str) -> None:
+    match step.split("=", 1):
+        case ["join", ticket]:
+            post("overlay/join", {"ticket": ticket})
+            # That route only starts the dial. A later step must wait for it by itself.
+            if step == steps[-1]:
+                assert post("overlay/await-join", {"ticket": ticket})["joined"]
+        case ["join-group", ticket]:
+            post("groups/join", {"ticket": ticket})
+        case ["send", name]:
+            post("messages", text.encode(), to=name, namespace=text)
+        case ["all", _]:
+            print(post("messages/many", text.encode(), all="true", namespace=text)["recipients"])
+        case ["post", group]:
+            post("groups/post", {"group": group, "bodies": [text.encode().hex()]})
+        case ["last", group]:
+            page = post("groups/read", {"group": group}, cursor="last")
+            print(*(bytes.fromhex(entry["body"]).decode() for entry in page["posts"]))
+        case ["request", name]:
+            print(post("request", text.encode(), to=name, namespace=text, timeout="30s")["text"])
+        case ["reply", size]:
+            [request] = post("receive", b"", namespace=text, wait="30s")["messages"]
+            post("reply", bytes(int(size)), id=request["lease"])
+        case ["remove", name]:
+            post("overlay/remove", {"member": name})
+        case _:
+            sys.exit(f"unknown step {step}")
+
+
+program = [os.environ["PROGRAM"], f"--home={home}", "--json"]
+subprocess.run([*program, "init", "--if-missing", "--listen=127.0.0.1:0"], stdout=subprocess.DEVNULL, check=True)
+with subprocess.Popen([*program, "run"], stdout=subprocess.PIPE) as daemon:
+    try:
+        assert daemon.stdout and json.loads(daemon.stdout.readline())["up"]
+        for step in steps:
+            take(step)
+    finally:
+        daemon.terminate()
+        daemon.communicate()
+sys.exit(daemon.returncode)

@@ -1,0 +1,30 @@
+"""The short program of team.py, with the Python client."""
+
+import os
+import sys
+
+import overlane
+
+home, text, *steps = sys.argv[1:]
+with overlane.Node(home, program=os.environ["PROGRAM"]) as node:
+    for step in steps:
+        match step.split("=", 1):
+            case ["join", ticket]:
+                node.join(ticket)
+            case ["join-group", ticket]:
+                node.join_group(ticket)
+            case ["send", name]:
+                node.send(name, text, namespace=text)
+            case ["all", _]:
+                print(*(recipient.to for recipient in node.send_many(text, all=True, namespace=text).recipients))
+            case ["post", group]:
+                node.group(group).post(text)
+            case ["last", group]:
+                print(*(post.text for post in node.group(group).read_after(start="last").posts))
+            case ["request", name]:
+                print(node.request(name, text, namespace=text, timeout=30).text)
+            case ["reply", size]:
+                [request] = node.receive(namespace=text, wait=30)
+                node.reply(request, bytes(int(size)))
+            case _:
+                sys.exit(f"unknown step {step}")

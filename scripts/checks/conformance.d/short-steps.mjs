@@ -1,0 +1,40 @@
+// The steps of the short program of team.py in JavaScript. They use nothing that only Node.js has.
+
+/**
+ * Takes the steps, closes the node, and resolves to the program's output.
+ * @param {import("../../../clients/javascript/daemon/index.js").OverlaneNode} node
+ * @param {string} text
+ * @param {string[]} steps
+ */
+export async function takeSteps(node, text, steps) {
+  /** @type {(string | undefined)[]} */
+  const lines = [];
+  /** @type {Record<string, (argument: string) => Promise<unknown>>} */
+  const actions = {
+    join: (ticket) => node.join(ticket),
+    "join-group": (ticket) => node.joinGroup(ticket),
+    send: (name) => node.send(name, text, { namespace: text }),
+    async all() {
+      const { recipients = [] } = await node.sendMany({ all: true }, text, { namespace: text });
+      lines.push(...recipients.map((recipient) => recipient.to));
+    },
+    post: async (group) => (await node.group(group)).post(text),
+    async last(group) {
+      const { posts } = await (await node.group(group)).readAfter(undefined, { from: "last" });
+      lines.push(...posts.map((post) => post.text()));
+    },
+    async request(name) {
+      lines.push((await node.request(name, text, { namespace: text, timeoutMs: 30_000 })).text());
+    },
+    reply: (size) => node.consume(() => new Uint8Array(Number(size)), { namespace: text, count: 1 }).then((consumer) => consumer.wait()),
+  };
+  try {
+    for (const step of steps) {
+      const [name, argument] = step.split(/=(.*)/);
+      await actions[name](argument);
+    }
+  } finally {
+    await node.close();
+  }
+  return lines.join("\n");
+}

@@ -1,0 +1,23 @@
+#!/usr/bin/env bash
+# The short program of team.py, on the command line.
+set -euo pipefail
+export OVERLANE_HOME=$1
+text=$2
+
+"$PROGRAM" start --listen 127.0.0.1:0 >&2
+for step in "${@:3}"; do
+  argument=${step#*=}
+  case ${step%%=*} in
+    join) "$PROGRAM" join "$argument" >&2 ;;
+    join-group) "$PROGRAM" group join "$argument" >&2 ;;
+    send) "$PROGRAM" send "$argument" "$text" --namespace "$text" --wait 0 ;;
+    all) "$PROGRAM" send --all "$text" --namespace "$text" --wait 0 --json ;;
+    post) "$PROGRAM" group post "$argument" "$text" ;;
+    last) "$PROGRAM" group log "$argument" --from last ;;
+    request) "$PROGRAM" request "$argument" "$text" --namespace "$text" --timeout 30s ;;
+    reply) "$PROGRAM" recv --namespace "$text" --count 1 --reply --exec "head -c $argument /dev/zero" ;;
+    remove) "$PROGRAM" member remove "$argument" ;;
+    *) echo "unknown step $step" >&2; exit 2 ;;
+  esac
+done
+"$PROGRAM" stop >&2

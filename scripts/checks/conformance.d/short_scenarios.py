@@ -1,0 +1,117 @@
+"""Programs that open a node, do one thing and close it, at a round trip of 100 ms from their team.
+
+The team changes while the program's node is off, and each effect is checked after that node has ended.
+"""
+
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+
+from stage import PATIENCE_SECONDS, until
+from team import Team
+
+import overlane
+
+ShortScenario = Callable[[Team], None]
+# This takes several round trips, so a node that closes at once cuts it short.
+REPLY_BYTES = 300_000
+
+
+def expect_message(node: overlane.Node, text: str) -> None:
+    messages = node.receive(namespace=text, limit=10, wait=PATIENCE_SECONDS)
+    assert [message.text for message in messages] == [text], f"received {messages}"
+
+
+def join_group(team: Team) -> overlane.Group:
+    """The server hosts the group `news`, whose first post the program reads as it joins."""
+    team.join()
+    group = team.hub.create_group("news")
+    ticket = group.invite("app")
+    group.post("stale")
+    assert "stale" in team.run("hello", f"join-group={ticket}", "last=news")
+    return group
+
+
+def short_join(team: Team) -> None:
+    ben = team.admit("ben")
+    team.join("send=ben")
+    expect_message(ben, "first")
+
+
+def short_write_by_name(team: Team) -> None:
+    team.join()
+    newcomer = team.admit("newcomer")
+    team.run("hello", "send=newcomer")
+    expect_message(newcomer, "hello")
+
+
+def short_write_to_all(team: Team) -> None:
+    former = team.admit("former")
+    assert former.did in team.join("all="), "a member was left out after the join"
+    team.cli("hub", "member", "remove", "former")
+    newcomer = team.admit("newcomer")
+    recipients = team.run("hello", "all=")
+    assert newcomer.did in recipients, "the newcomer was left out"
+    assert former.did not in recipients, "the removed member was addressed"
+    expect_message(newcomer, "hello")
+    expect_message(team.hub, "hello")
+
+
+def short_post(team: Team) -> None:
+    group = join_group(team)
+    team.run("hello", "post=news")
+    until(lambda: [post.text for post in group.read()] == ["stale", "hello"], "the post")
+
+
+def short_read_of_the_last_post(team: Team) -> None:
+    join_group(team).post("current")
+    posts = team.run("hello", "last=news")
+    assert "current" in posts and "stale" not in posts, posts
+
+
+def short_request(team: Team) -> None:
+    team.join()
+    team.admit("newcomer").consume(lambda request: request.text.upper(), namespace="hello")
+    assert team.run("hello", "request=newcomer").strip() == "HELLO"
+
+
+def short_reply(team: Team) -> None:
+    def is_answered() -> bool:
+        try:
+            reply = team.hub.request("app", "report", namespace="hello", timeout=PATIENCE_SECONDS)
+        except overlane.OverlaneError as error:
+            # The caller cannot know when the program begins to receive.
+            if error.code in ("request/offline", "request/no_consumer") and not program.done():
+                return False
+            raise
+        assert len(reply.body) == REPLY_BYTES
+        return True
+
+    team.join()
+    until(lambda: not team.is_online("app"), "the end of the first link")
+    with ThreadPoolExecutor() as pool:
+        program = pool.submit(team.run, "hello", f"reply={REPLY_BYTES}")
+        until(lambda: team.is_online("app"), "the program's link")
+        until(is_answered, "the reply")
+        program.result()
+
+
+def short_removal(team: Team) -> None:
+    former = team.admit("former")
+    team.join()
+    team.cli("hub", "member", "appoint", "app")
+    team.run("hello", "remove=former")
+    until(lambda: (former.did, "removed") in [(each.did, each.state) for each in team.hub.members()], "the removal")
+
+
+INTERFACES = ["command", "HTTP", "Rust", "Python", "Node.js"]
+# Each scenario, with the interfaces that have its call.
+SHORT_PROGRAMS: dict[ShortScenario, list[str]] = {
+    short_join: INTERFACES,
+    short_write_by_name: INTERFACES,
+    short_write_to_all: ["command", "HTTP", "Rust", "Python", "Node.js"],
+    short_post: INTERFACES,
+    short_read_of_the_last_post: INTERFACES,
+    short_request: INTERFACES,
+    short_reply: INTERFACES,
+    short_removal: ["command", "HTTP", "Rust"],
+}
