@@ -1,6 +1,5 @@
 """Cursors, parts of a log, and a group's limits."""
 
-import time
 from pathlib import Path
 
 import pytest
@@ -46,5 +45,4 @@ def test_a_member_joins_with_the_last_posts(tmp_path: Path) -> None:
         joined = pump.join_group(ticket, last=2)
         joined.subscribe("settings", start="last")
         assert [message.text for message in pump.receive(namespace="settings", limit=3, wait=60)] == ["3"]
-        while texts(joined.read_after()) != ["2", "3"]:
-            time.sleep(0.05)
+        assert texts(joined.read_after()) == ["2", "3"]

@@ -81,7 +81,7 @@ def tag_is_invited_with_history(stage: Stage) -> None:
     invitation = owner.call("group.invite_tag", "sensors", history=True)
     assert invitation["invited"] == [stage.node.did] and set(invitation["left_out"]) <= {absent}
     member.call("node.join_group", invitation["ticket"])
-    until(lambda: await_posts(member, 1) == [b"early".hex()], "the earlier key")
+    assert [post.get("body") for post in member.call("group.read")] == [b"early".hex()]
 
 
 @scenario

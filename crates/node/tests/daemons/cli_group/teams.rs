@@ -47,7 +47,7 @@ fn cli_tagged_devices_join_a_group_with_its_history() {
     valve.run("start");
     for device in [&pump, &valve] {
         device.run(&format!("group join {}", text(&invited["ticket"])));
-        eventually(|| device.posts() == json!(["early"]));
+        assert_eq!(device.posts(), json!(["early"]));
     }
     pump.run("group post team pressure");
     eventually(|| valve.posts() == json!(["early", "pressure"]));

@@ -210,7 +210,7 @@ fn the_http_api_generates_and_uses_a_recovery_key() {
     until("the recovery key spreads", || {
         ann.ok(&["member", "list"])["recovery_key"] == created["public_key"]
     });
-    ann.learns(&ann, "member");
+    assert_eq!(ann.state_of(&ann), "member");
     let recovered = ann.post("/v1/overlay/recover", &json!({"key": created["key"]}));
     assert_eq!(recovered["owner"], *ann.did);
 }

@@ -51,9 +51,7 @@ impl Host {
 #[test]
 fn cli_colleagues_write_to_each_other_by_name_and_join_a_room() {
     let hub = Host::team();
-    let [ann, ben] = ["ann", "ben"].map(|name| Host::colleague(&hub.invite(&[name]), &[]));
-    ann.lists(&ben, "published_name", "ben");
-    ben.lists(&ann, "published_name", "ann");
+    let [ben, ann] = ["ben", "ann"].map(|name| Host::colleague(&hub.invite(&[name]), &[]));
     assert_eq!(
         ann.ok(&["send", "Ben", "hello"])["to_published_name"],
         "ben"
@@ -96,7 +94,7 @@ fn cli_a_published_name_grants_nothing_and_never_moves_silently() {
     let mut ann = Host::colleague(&ticket, &["--name", "ann", "--set", "accept=contacts"]);
     let ben = Host::colleague(&ticket, &["--name", "ben"]);
     ann.lists(&ben, "published_name", "ben");
-    ben.lists(&ann, "published_name", "ann");
+    assert_eq!(ben.row(&ann, &[])["published_name"], "ann");
     ben.prints(&["send", "ann", "hello"], "rejected");
 
     let other = Host::colleague(&ticket, &["--name", "b\u{435}n"]);
@@ -141,8 +139,8 @@ fn cli_a_published_name_grants_nothing_and_never_moves_silently() {
 #[ignore = "slow"]
 fn cli_the_name_in_a_ticket_moves_no_published_name() {
     let hub = Host::team();
-    let [ann, ben] = ["ann", "ben"].map(|name| Host::colleague(&hub.invite(&[name]), &[]));
-    ann.lists(&ben, "published_name", "ben");
+    let [ben, ann] = ["ben", "ann"].map(|name| Host::colleague(&hub.invite(&[name]), &[]));
+    assert_eq!(ann.row(&ben, &[])["published_name"], "ben");
     hub.ok(&["member", "remove", "ben"]);
     let mut admin = Host::init(&[]);
     admin.start(&["--name", "ben"]);
@@ -203,7 +201,7 @@ fn cli_a_member_invites_an_offline_colleague_whom_it_has_never_met() {
     hub.tells(&ben, "welcome");
     ben.stop();
     let ann = Host::member_of(&hub);
-    ann.lists(&ben, "published_name", "ben");
+    assert_eq!(ann.row(&ben, &[])["published_name"], "ben");
     assert_eq!(ann.row(&ben, &["--ping"])["answers"], false);
     for owner in [&ann, &hub] {
         owner.ok(&["group", "create", "lunch"]);
@@ -213,7 +211,6 @@ fn cli_a_member_invites_an_offline_colleague_whom_it_has_never_met() {
         );
     }
     ben.start(&["--leaf"]);
-    until("a route", || ben.row(&ann, &["--ping"])["answers"] == true);
     assert_eq!(
         ben.ok(&["group", "join", "lunch", "--owner", &ann.did])["owner"],
         *ann.did

@@ -16,7 +16,7 @@ fn after_a_move() -> [Host; 3] {
     let laptop = Host::colleague(&office.invite(&["hub"]), &[]);
     office.lists(&laptop, "published_name", "hub");
     let cem = Host::colleague(&old_ticket, &[]);
-    cem.lists(&laptop, "moved_name", "hub");
+    assert_eq!(cem.row(&laptop, &[])["moved_name"], "hub");
     [office, laptop, cem]
 }
 
