@@ -104,6 +104,8 @@ export interface SendStatus {
   problem?: string;
   /** The nodes that hold a copy while the destination is offline. */
   heldBy?: { did: string; untilMs: number }[];
+  /** Set once a server has confirmed a `held` message, so that this node may go offline. The server keeps it until this Unix time. */
+  serverUntilMs?: number;
   /** Set if the destination gets the body without its headers, as one older than 0.3.0 does. */
   headersDropped?: true;
   /** Set while that is unknown, because the destination has not answered. */

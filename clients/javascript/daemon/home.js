@@ -129,10 +129,11 @@ export class Home {
    * Creates the account if there is none.
    * @param {OpenOptions} options
    */
-  async create({ listen, private: isPrivate }) {
+  async create({ listen, private: isPrivate, team }) {
     const isNew = !existsSync(join(this.path, "config.toml"));
+    const flags = [...(isPrivate ? ["--private"] : []), ...(team ? ["--team"] : [])];
     // The port is saved, so that tickets outlive a restart.
-    await this.run(["init", "--if-missing", `--listen=${listen ?? (await freeAddress())}`, ...(isPrivate ? ["--private"] : [])]);
+    await this.run(["init", "--if-missing", `--listen=${listen ?? (await freeAddress())}`, ...flags]);
     this.created ||= isNew;
   }
 

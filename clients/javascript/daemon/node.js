@@ -119,8 +119,8 @@ export class OverlaneNode {
    */
   async join(ticket, { signal, ...unknown } = {}) {
     warnOfUnknown("join", unknown);
-    const { did, changed, failure } = await this.#command(["join", "-"], { input: ticket, signal });
-    if (failure && (changed || failure.error !== "link/unreachable")) throw new OverlaneError(failure.error, "unreachable", failure.message);
+    const { did, changed, joined, failure } = await this.#command(["join", "-"], { input: ticket, signal });
+    if (failure && !joined && (changed || failure.error !== "link/unreachable")) throw new OverlaneError(failure.error, "unreachable", failure.message);
     return did;
   }
 
@@ -274,11 +274,13 @@ export class OverlaneNode {
   }
 
   /**
-   * Resolves to a sent message's state.
+   * Resolves to a sent message's state. `waitMs` waits for a final one, or with `settled`, for the first attempt's result.
    * @param {string} id
+   * @param {{ waitMs?: number, until?: "final" | "settled" }} [options]
    */
-  async sendStatus(id) {
-    return reports.sendStatus(await this.#api.call("GET", outboxPath(id)));
+  async sendStatus(id, { waitMs, until, ...unknown } = {}) {
+    warnOfUnknown("sendStatus", unknown);
+    return reports.sendStatus(await this.#api.call("GET", outboxPath(id), { query: { until }, waitMs }));
   }
 
   /**
@@ -524,13 +526,12 @@ export class OverlaneNode {
     warnOfUnknown("joinGroup", unknown);
     const start = joinStart({ from, last, publishOnly });
     const json = { ticket, name, owner, from: start.from, since_ms: start.sinceMs, last: start.last, publish_only: start.publishOnly };
-    const joining = this.#api.call("POST", "/v1/groups/join", { json, signal }).catch(needs("joins from a later point", "0.6.0"));
+    const joining = this.#api.call("POST", "/v1/groups/join", { query: { exist_ok: true }, json, signal })
+      .catch(needs("joins from a later point", "0.6.0"));
     return new Group(this.#groups, await joining.catch(async (error) => {
       if (!hasCode(error, "group/known_already")) throw error;
-      // A ticket contains its group's id.
-      const joined = (await this.#groups.list()).find((report) => (
-        ticket.toLowerCase().includes(report.group) || (report.name === name && error.message.includes(`"${name}"`))
-      ));
+      // A daemon older than 0.10.0 refuses a repeat. A ticket contains its group's id.
+      const joined = (await this.#groups.list()).find((report) => ticket.toLowerCase().includes(report.group));
       return joined && (name ?? joined.name) === joined.name ? joined : Promise.reject(error);
     }));
   }

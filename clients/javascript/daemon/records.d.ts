@@ -10,6 +10,8 @@ export interface OpenOptions {
   listen?: string | undefined;
   /** Makes a new home the owner of a private overlay. */
   private?: boolean | undefined;
+  /** Like `private`, with published names and a week of held mail. A started daemon's home saves it, like `--team`. */
+  team?: boolean | undefined;
   /** Configuration keys of a started daemon, as for `overlane run --set`. A running daemon keeps its own. */
   settings?: Record<string, string> | undefined;
   /** The `overlane` program, if it is not on the path. */

@@ -20,7 +20,7 @@ export const body = ({ text, hex }) => (hex == null ? encoder.encode(text ?? "")
 
 /**
  * @param {any} report
- * @returns {SendStatus & { recipients?: Pick<SendStatus, "id" | "to" | "state" | "problem">[] }}
+ * @returns {SendStatus & { recipients?: Pick<SendStatus, "id" | "to" | "state" | "problem" | "serverUntilMs">[] }}
  */
 export const sendStatus = (report) => present({
   id: report.id,
@@ -30,13 +30,16 @@ export const sendStatus = (report) => present({
   duplicate: report.duplicate,
   problem: report.problem,
   heldBy: report.held_by.length ? report.held_by.map((/** @type {any} */ it) => ({ did: it.did, untilMs: it.until_ms })) : undefined,
+  serverUntilMs: report.server_until_ms,
   headersDropped: report.headers_dropped || undefined,
   headersInDoubt: report.headers_in_doubt || undefined,
   namespace: report.pending?.namespace,
   fileName: report.pending?.file_name,
   bytes: report.pending?.bytes,
   ackedBytes: report.pending?.acked_bytes,
-  recipients: report.recipients?.map((/** @type {any} */ { id, to, state, problem }) => present({ id, to, state, problem })),
+  recipients: report.recipients?.map((/** @type {any} */ { id, to, state, problem, server_until_ms: serverUntilMs }) => (
+    present({ id, to, state, problem, serverUntilMs })
+  )),
 });
 
 /**

@@ -1,5 +1,7 @@
 """Published names, and groups without tickets."""
 
+import subprocess
+import sys
 import time
 from pathlib import Path
 
@@ -10,14 +12,12 @@ from overlane import Node, OverlaneError
 
 def test_members_of_a_team_know_each_other(tmp_path: Path) -> None:
     with (
-        Node(tmp_path / "hub", private=True, settings={"overlay.names": "true"}) as hub,
+        Node(tmp_path / "hub", team=True) as hub,
         Node(tmp_path / "ann") as ann,
         Node(tmp_path / "ben") as ben,
     ):
-        ann.join(hub.invite("ann"))
         ben.join(hub.invite("ben"))
-        while sum(bool(member.published_name) for node in (ann, ben) for member in node.members()) < 4:
-            time.sleep(0.05)
+        ann.join(hub.invite("ann"))
         ann.send("ben", "hello")
         [message] = ben.receive(wait=60)
         assert (message.sender_name, message.sender_published_name) == (None, "ann")
@@ -27,7 +27,7 @@ def test_members_of_a_team_know_each_other(tmp_path: Path) -> None:
         assert sorted(lunch.invite_all().invited) == sorted([hub.did, ben.did])
         lunch.post("noon?")
         assert ben.join_group("lunch", owner="ann").id == lunch.id
-        assert ben.join_group("lunch").read_after(wait=60).posts[0].author_published_name == "ann"
+        assert ben.join_group("lunch").read_after().posts[0].author_published_name == "ann"
 
         hub.add_contact("anna", ann.did)
         hub.add_contact("ann", ben.did)
@@ -37,3 +37,24 @@ def test_members_of_a_team_know_each_other(tmp_path: Path) -> None:
             ann.send("ann", "hello")
         ann.accept_name("ann")
         assert ann.send("ann", "hello").to == ben.did
+
+
+def test_a_team_is_saved_and_its_server_lets_a_sender_leave(tmp_path: Path) -> None:
+    Node(tmp_path / "hub", team=True).close()
+    with Node(tmp_path / "ann") as ann:
+        with Node(tmp_path / "hub") as hub:
+            with Node(tmp_path / "ben") as ben:
+                ben.join(hub.invite("ben"))
+            ann.join(ticket := hub.invite("ann"))
+            in_six_days_ms = (time.time() + 6 * 86_400) * 1000
+            sent = ann.send_status(ann.send("ben", "hello").id, wait=60, until="settled")
+            assert sent.state == "held" and (sent.server_until_ms or 0) > in_six_days_ms, sent
+            recipients = ann.send_status(ann.send_many("hello", all=True).id, wait=60, until="settled").recipients
+            assert {each.to: bool(each.server_until_ms) for each in recipients} == {hub.did: False, ben.did: True}
+        assert ann.send("ben", "later").server_until_ms is None
+        assert ann.join(ticket) == hub.did
+
+
+def test_the_guide_s_team_works(tmp_path: Path) -> None:
+    example = Path(__file__).with_name("python.md").read_text().split("# team.py\n")[1].split("```")[0]
+    assert subprocess.check_output([sys.executable, "-c", example], cwd=tmp_path) == b"ann lunch?\n"

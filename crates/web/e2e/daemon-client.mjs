@@ -231,7 +231,7 @@ test("a member joins from a point, reads the latest values and limits what it ke
   await assert.rejects(member.joinGroup(ticket, { from: "now", last: 2 }), TypeError);
   await assert.rejects(member.joinGroup(ticket, { from: new Date(NaN) }), RangeError);
   const joined = await member.joinGroup(ticket, { last: 2 });
-  assert.deepEqual(texts((await joined.readAfter(undefined, { waitMs: 60_000 })).posts), ["2", "3"]);
+  assert.deepEqual(texts((await joined.readAfter()).posts), ["2", "3"]);
   assert.deepEqual(texts((await group.readAfter(undefined, { from: "last" })).posts), ["3"]);
   await group.subscribe("latest", { from: "last" });
   assert.equal((await owner.receive({ namespace: "latest" })).text(), "3");
@@ -326,12 +326,12 @@ test("a refused batch is sent singly, unless it may have arrived", async () => {
 });
 
 test("members of a team know each other by name", LIMIT, async (context) => {
-  const hub = await open(join(root, "team-hub"), { private: true, settings: { "overlay.names": "true" } });
+  const hub = await open(join(root, "team-hub"), { team: true });
   const [ann, ben] = [await open(join(root, "team-ann")), await open(join(root, "team-ben"))];
   context.after(() => Promise.all([hub, ann, ben].map((node) => node.close())));
-  await ann.join(await hub.invite({ name: "ann" }));
   await ben.join(await hub.invite({ name: "ben" }));
-  for (const node of [ann, ben]) while ((await node.names()).length < 2) await sleep(50);
+  await ann.join(await hub.invite({ name: "ann" }));
+  assert.equal((await ann.names()).length, 2);
   await ann.send("ben", "hello");
   const message = await ben.receive();
   assert.deepEqual([message.fromName, message.fromPublishedName], [undefined, "ann"]);
@@ -341,7 +341,7 @@ test("members of a team know each other by name", LIMIT, async (context) => {
   assert.equal((await lunch.inviteAll()).invited.length, 2);
   await lunch.post("noon?");
   await ben.joinGroup("lunch", { name: "food", owner: "ann" });
-  const { posts } = await (await ben.joinGroup("lunch", { name: "food" })).readAfter(undefined, { waitMs: 60_000 });
+  const { posts } = await (await ben.joinGroup("lunch", { name: "food" })).readAfter();
   assert.equal(posts[0].authorPublishedName, "ann");
 
   await hub.addContact("anna", ann.did);
@@ -350,4 +350,18 @@ test("members of a team know each other by name", LIMIT, async (context) => {
   await assert.rejects(ann.send("ann", "hello"), { code: "contact/name_moved" });
   await ann.acceptName("ann");
   assert.equal((await ann.send("ann", "hello")).to, ben.did);
+});
+
+test("the guide's team is saved, and its server lets a sender leave", LIMIT, async (context) => {
+  const example = readFileSync("docs/guides/node.md", "utf8").split("// team.mjs\n")[1].split("```")[0];
+  assert.equal(await run(process.execPath, "--input-type=module", "-e", example), "ann lunch?\n");
+  const hub = await open(join(root, "team/hub"));
+  const ann = await open(join(root, "team/ann"));
+  context.after(() => Promise.all([hub.close(), ann.close()]));
+  const settled = (/** @type {{ id: string }} */ { id }) => ann.sendStatus(id, { waitMs: 60_000, until: "settled" });
+  const { state, serverUntilMs = 0 } = await ann.send("ben", "hello").then(settled);
+  assert.equal(state, "held");
+  assert.ok(serverUntilMs > Date.now() + 6 * 86_400_000);
+  const { recipients = [] } = await ann.sendMany({ all: true }, "hello").then(settled);
+  assert.deepEqual(recipients.map((each) => [each.state, "serverUntilMs" in each]).sort(), [["delivered", false], ["held", true]]);
 });

@@ -142,11 +142,18 @@ def _too_old(feature: str, release: str) -> OverlaneError:
 
 
 async def _call_new(
-    node: "AsyncNode", feature: str, method: str, path: str, body: object = None, *, release: str = "0.5.0"
+    node: "AsyncNode",
+    feature: str,
+    method: str,
+    path: str,
+    body: object = None,
+    *,
+    release: str = "0.5.0",
+    **query: bool,
 ) -> Any:
     """Makes a call that a daemon older than `release` does not know."""
     try:
-        return await node._api.call(method, path, None, body)
+        return await node._api.call(method, path, query, body)
     except OverlaneError as error:
         if error.code != "api/no_such_request" and not any(text in error.message for text in UNKNOWN_INPUT):
             raise
@@ -176,7 +183,8 @@ async def request_join(
     part = {} if start == "beginning" else _position(start)
     part |= ({} if last is None else {"last": last}) | ({"publish_only": True} if publish_only else {})
     body = {**group, **part}
-    return await _call_new(node, "joins with a part of the log", "POST", "/v1/groups/join", body, release="0.6.0")
+    feature = "joins with a part of the log"
+    return await _call_new(node, feature, "POST", "/v1/groups/join", body, release="0.6.0", exist_ok=True)
 
 
 async def _statuses(node: "AsyncNode") -> list[Any]:

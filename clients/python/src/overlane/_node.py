@@ -3,7 +3,7 @@
 import asyncio
 import os
 from collections.abc import Callable, Coroutine, Iterable, Mapping
-from typing import Any, Self, Unpack
+from typing import Any, Literal, Self, Unpack
 from urllib.parse import quote
 
 from . import _files, _fork
@@ -179,9 +179,11 @@ class AsyncNode:
         options = {"key": _key(key, id), "headers": headers, "wait": wait}
         return parse(Batch, await self._api.call("POST", "/v1/messages/batch", query, {"messages": batch}, **options))
 
-    async def send_status(self, id: str, *, wait: float | None = None) -> SendStatus:
-        """A sent message's state. `wait` waits for a final one."""
-        return parse_status(await self._api.call("GET", _outbox_path(id), wait=wait))
+    async def send_status(
+        self, id: str, *, wait: float | None = None, until: Literal["final", "settled"] = "final"
+    ) -> SendStatus:
+        """A sent message's state. `wait` waits for a final one, or with `settled`, for the first attempt's result."""
+        return parse_status(await self._api.call("GET", _outbox_path(id), {"until": until}, wait=wait))
 
     async def cancel(self, id: str) -> SendStatus:
         """Stops retransmitting a message. If it had been transmitted, its state is `cancelled_unconfirmed`."""
@@ -398,9 +400,12 @@ class AsyncNode:
         return str(report["ticket"])
 
     async def join(self, ticket: str) -> str:
-        """Links to a ticket's node and returns its DID. The peer is saved and redialled even if this raises."""
+        """Links to a ticket's node and returns its DID. The peer is saved and redialled even if this raises.
+
+        After a successful join, a repeat also returns while that node is offline.
+        """
         report = await self._command("join", "-", stdin=ticket)
-        if failure := report["failure"]:
+        if (failure := report["failure"]) and not report.get("joined"):
             raise OverlaneError(failure["error"], "unreachable", failure["message"])
         return str(report["did"])
 
@@ -432,10 +437,9 @@ class AsyncNode:
             wanted = {"ticket": ticket, "name": name} | ({} if owner is None else {"owner": owner})
             report = await request_join(self, wanted, start, last, publish_only)
         except OverlaneError as error:
+            # A daemon older than 0.10.0 refuses a repeat. A ticket contains its group's id.
             for group in await self.groups() if error.code == "group/known_already" else []:
-                # A ticket contains its group's id.
-                is_same = group.id in ticket.lower() or f'"{group.name}"' in error.message
-                if is_same and name in (None, group.name):
+                if group.id in ticket.lower() and name in (None, group.name):
                     return group
             raise
         return AsyncGroup(self, report)

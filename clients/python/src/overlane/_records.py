@@ -60,6 +60,8 @@ class Recipient:
     problem: str | None = None
     headers_dropped: bool = False
     to_published_name: str | None = None
+    server_until_ms: int | None = None
+    """As in `SendStatus`."""
 
 
 @dataclass(slots=True)
@@ -78,6 +80,11 @@ class SendStatus:
     """Of a message to many, whose own `state` is pending while any is, and `delivered` only if all are."""
     left_out: list[str] = field(default_factory=list)
     """The contacts with the tag that were removed from the overlay."""
+    server_until_ms: int | None = None
+    """Set once a server has confirmed a `held` message, so that this node may go offline.
+
+    The server keeps it until this Unix time. A message to many has it in each of its `recipients`.
+    """
 
 
 @dataclass(slots=True)

@@ -34,6 +34,8 @@ class NodeOptions(TypedDict, total=False):
     """`HOST:PORT` of a started daemon. A new home gets a free loopback port by default."""
     private: bool
     """Makes a new home the owner of a private overlay."""
+    team: bool
+    """Like `private`, with published names and a week of held mail. A started daemon's home saves it, like `--team`."""
     settings: Mapping[str, str]
     """Configuration keys of a started daemon, as for `overlane run --set`. A running daemon keeps its own."""
     program: str | os.PathLike[str]
@@ -124,8 +126,7 @@ class Session:
                 if time.monotonic() > deadline + HOME_IN_USE_WAIT_SECONDS:
                     raise
             try:
-                options = self._options
-                await asyncio.to_thread(self.home.create, options.get("listen"), options.get("private", False))
+                await asyncio.to_thread(self._create)
                 await asyncio.to_thread(self._start)
             except OverlaneError as error:
                 # Another process has the home, such as a daemon that is starting or stopping.
@@ -144,6 +145,10 @@ class Session:
             if error.code != "app/forbidden":
                 raise
             return error
+
+    def _create(self) -> None:
+        options = self._options
+        self.home.create(options.get("listen"), options.get("private", False), options.get("team", False))
 
     def _start(self) -> None:
         self.home.start(self._options.get("listen"), self._options.get("settings", {}))
