@@ -377,6 +377,9 @@ impl<S: LogStore> Groups<S> {
         self.note(now);
         for group in self.groups.values_mut() {
             group.keyring.search.note_reachable(peer, now);
+            for sync in group.syncs.values_mut() {
+                sync.regreetings.has_new_route = true;
+            }
             if let Some(sync) = group.syncs.get_mut(&peer) {
                 sync.failures = 0;
                 sync.give_back.due_ms = 0;
