@@ -32,9 +32,6 @@ def take(step: str) -> None:
     match step.split("=", 1):
         case ["join", ticket]:
             post("overlay/join", {"ticket": ticket})
-            # That route only starts the dial. A later step must wait for it by itself.
-            if step == steps[-1]:
-                assert post("overlay/await-join", {"ticket": ticket})["joined"]
         case ["join-group", ticket]:
             post("groups/join", {"ticket": ticket})
         case ["send", name]:

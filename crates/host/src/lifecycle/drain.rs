@@ -111,12 +111,8 @@ impl Drain {
             return true;
         };
         if sources.readiness.dials.is_opening {
-            // An invitation takes effect only once the inviter has answered.
-            let is_joining = turn
-                .peer
-                .membership()
-                .is_some_and(|membership| !membership.is_admitted());
-            return is_joining
+            // The inviter admits this node when it answers, but learns its key only from the link.
+            return sources.is_joining
                 || outbox.is_moving
                 || outbox.is_stalled
                 || changes.is_unshared()

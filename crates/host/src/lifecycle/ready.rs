@@ -54,6 +54,8 @@ pub(super) struct Sources {
     pub(super) readiness: Readiness,
     /// Whether a caller is waiting.
     pub(super) is_wanted: bool,
+    /// Whether the node has accepted an invitation, and has had no link to a source since.
+    pub(super) is_joining: bool,
     /// The time of the last turn.
     last: Option<Now>,
     failed_redials: u32,
@@ -183,6 +185,11 @@ impl Sources {
         if is_linked && !was_linked {
             self.linked_ms = now.steady_ms;
         }
+        let is_invited = turn
+            .peer
+            .membership()
+            .is_some_and(|membership| !membership.is_admitted());
+        self.is_joining = (self.is_joining || is_invited) && !is_linked;
         let is_stale = has_resumed || (was_linked && !is_linked);
         self.readiness = Readiness {
             is_ready: !is_awaited
