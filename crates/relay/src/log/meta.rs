@@ -41,7 +41,7 @@ pub(super) struct LogMeta {
     /// No entry has a lower number.
     pub(super) first_seq: u64,
     pub(super) whole: Share,
-    authors: OrderedMap<Did, Share>,
+    pub(super) authors: OrderedMap<Did, Share>,
     /// For each author, where to resume the search for its oldest entry. Below this number it has only
     /// [late](super::late) ones.
     oldest: OrderedMap<Did, u64>,

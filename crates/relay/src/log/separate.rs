@@ -1,9 +1,11 @@
 //! Logs with a [separate budget](Rules::separate_bytes), which never take room from the other logs of their store.
+//! When one is full, it declines new envelopes and evicts none.
 
+use overlane_core::Did;
 use overlane_recon::Limits;
 
 use super::id::LogId;
-use super::logs::Logs;
+use super::logs::{Closing, Logs};
 use super::refusal::Refusal;
 use super::rules::Rules;
 use super::store::LogStore;
@@ -20,6 +22,19 @@ const ROUND_ENVELOPES: usize = 64;
 impl<S: LogStore, R: Rules> Logs<S, R> {
     pub(super) fn separate_bytes_held(&self) -> u64 {
         self.slots.get(&SEPARATE_SLOT).copied().unwrap_or(0)
+    }
+
+    /// The number of an author's envelopes in a log, including staged changes.
+    pub(crate) fn entries_by(&mut self, log: &LogId, author: &Did) -> Closing<u64, S> {
+        let share = self.meta(log)?.authors.get(author);
+        Ok(share.map_or(0, |share| share.entries))
+    }
+
+    /// The authors that have any, ascending.
+    pub(crate) fn present_authors(&mut self, log: &LogId) -> Closing<Vec<Did>, S> {
+        let shares = self.meta(log)?.authors.iter();
+        let present = shares.filter(|(_, share)| share.entries > 0);
+        Ok(present.map(|(&author, _)| author).collect())
     }
 
     /// Checks that an envelope fits in the budget, and in half of the room that the store has for other logs.

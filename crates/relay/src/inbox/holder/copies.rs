@@ -1,6 +1,7 @@
 //! A server's copies: a second log per recipient, with the receipts, removals and outcomes of an inbox.
 //!
-//! Invariant: copies have limits of their own, so they never displace the mail that the ring assigns to this node.
+//! Invariant: a copy displaces nothing. Copies have limits of their own, beside those of the mail that the ring assigns
+//! to this node, and a full log declines new ones.
 
 use overlane_core::identity::{Signer, Verified};
 use overlane_core::mail::{MAIL_LIFE_DEFAULT_MS, MAIL_LIFE_MAX_MS};
@@ -16,9 +17,18 @@ use crate::log::{
     Entry, EnvelopeId, LogId, LogStore, LogsError, Peer, Refusal, Rules, SEPARATE_SLOT, mail_id,
 };
 
-/// One part in this many of a recipient's room is reserved for senders with few copies. Their mail then need not evict
-/// a part of a large message.
+/// One part in this many of a recipient's room is reserved for senders with few copies. A large message then does not
+/// shut out everybody else.
 const RESERVE_ONE_IN: u64 = 32;
+
+/// How much of a recipient's `room` may be in use before a sender that has `own` copies there is declined.
+fn usable_room(room: u64, own: u64) -> u64 {
+    if own < INBOX_MAILS.min(room / 2) {
+        room
+    } else {
+        room - room / RESERVE_ONE_IN
+    }
+}
 
 /// The sequence of an encoded held mail.
 fn sequence_of(mail: &[u8]) -> Option<u64> {
@@ -78,6 +88,15 @@ impl<S: LogStore> Inboxes<S> {
         }
     }
 
+    /// The senders of an account's copies, ascending.
+    pub fn copy_senders(&mut self, owner: &Did) -> Result<Vec<Did>, S> {
+        let log = LogId::copies(owner);
+        if !self.logs.rules().is_copies(&log) {
+            return Ok(Vec::new());
+        }
+        Ok(self.logs.present_authors(&log)?)
+    }
+
     /// Opens an account's log of copies, which these other servers may then reconcile.
     pub fn open_copies(&mut self, owner: Did, servers: &[Did]) -> Result<LogId, S> {
         let log = LogId::copies(&owner);
@@ -106,16 +125,12 @@ impl<S: LogStore> Inboxes<S> {
             payload.origin(),
         );
         let room = self.logs.rules().retention(&log).entries;
-        if self.logs.size(&log)?.0 >= room - room / RESERVE_ONE_IN {
-            let entries = self.entries(&log)?;
-            if entries
-                .iter()
-                .filter(|entry| entry.author == author)
-                .count() as u64
-                >= INBOX_MAILS
-            {
-                return Err(Refusal::ShareFull { log, author }.into());
-            }
+        let own = self.logs.entries_by(&log, &author)?;
+        // A repeated deposit needs no room, and gets its receipt again.
+        if self.logs.size(&log)?.0 >= usable_room(room, own)
+            && self.logs.entry_of(&log, &mail_id(payload.digest()))?.is_none()
+        {
+            return Err(Refusal::ShareFull { log, author }.into());
         }
         self.deposit_in(log, payload, by, server, now_ms)
     }
@@ -211,11 +226,7 @@ impl<S: LogStore> Inboxes<S> {
             0 => self.logs.rules().retention.entries,
             mails => mails,
         };
-        let reserve = if present.len() as u64 >= INBOX_MAILS {
-            room / RESERVE_ONE_IN
-        } else {
-            0
-        };
+        let has_room = (entries.len() as u64) < usable_room(room, present.len() as u64);
         for outcome in self
             .outcomes
             .get(&origin)
@@ -227,7 +238,7 @@ impl<S: LogStore> Inboxes<S> {
             }
         }
         let missing = mails.iter().copied().find(|mail| !present.contains(mail));
-        Ok((missing, (entries.len() as u64) < room - reserve))
+        Ok((missing, has_room))
     }
 
     /// A durable copy, as held mail.
