@@ -147,7 +147,7 @@ pub use outbox::{BACKLOG_FULL, BEHIND_SHARED, HEADERS_DROPPED, SHARED_TOO_LARGE}
 pub use outbox::{BacklogMessage, PipePosition};
 pub use overlane_core::store::queue::{Changes, Flush, QueueStore, Row};
 pub use port::{Action, Arrival, Input, Outcome, Route, Stock};
-pub use queue::{Activity, Allowance, ConsumerActivity, RunningJob};
+pub use queue::{Activity, Allowance, ConsumerActivity, MailRequest, RunningJob};
 pub use repair::{QueueLosses, QueueRepair, repair};
 pub use request::{ConsumerId, Disposition, Request, RequestId, Response, Tally, Until};
 #[cfg(feature = "serde")]

@@ -89,6 +89,8 @@ pub struct Queues {
     confined: OrderedMap<RequestId, Grant>,
     /// This round's arrivals that their senders retransmit.
     retransmittable: Vec<u64>,
+    /// The last flush's part of the [`allowance`](Self::allowance).
+    mail_requests: Vec<crate::MailRequest>,
     /// When the first of the current links came up.
     linked_ms: u64,
     /// [`Request::MailAcks`](crate::Request::MailAcks) that wait for a handoff.
@@ -195,6 +197,7 @@ impl Queues {
             unanswered: OrderedSet::new(),
             confined: OrderedMap::new(),
             retransmittable: Vec::new(),
+            mail_requests: Vec::new(),
             linked_ms: 0,
             stopping: Vec::new(),
             round_bytes: 0,
@@ -295,10 +298,12 @@ impl Queues {
 
     /// What the receive queue can take as of the last [`flush`](Self::flush).
     pub fn allowance(&self) -> crate::Allowance {
-        let allowance = self.queue.singles.allowance.clone();
+        let mut allowance = match (&self.queue.singles.allowance, &self.failure) {
+            (Some(allowance), None) => allowance.clone(),
+            _ => crate::Allowance::default(),
+        };
+        allowance.mail_requests.clone_from(&self.mail_requests);
         allowance
-            .filter(|_| self.failure.is_none())
-            .unwrap_or_default()
     }
 
     /// One part of a large received message. `index` counts from zero, and must be within the body.

@@ -108,7 +108,7 @@ pub struct QueueStats {
     pub blocked_senders: Vec<Did>,
     /// Those of them that are held back in undeclared namespaces.
     pub blocked_undeclared: Vec<Did>,
-    /// Senders of [discarded mail](QueueCounters::unplaced_mails) that have not sent it again.
+    /// Senders of [unplaced mail](QueueCounters::unplaced_mails) whose messages are still missing.
     pub unplaced_mail_senders: Vec<Did>,
     /// Senders whose [restore gaps](QueueCounters::restore_gaps) were found since the node started.
     pub restore_gap_senders: Vec<Did>,

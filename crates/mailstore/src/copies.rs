@@ -80,6 +80,7 @@ impl<S: LogStore> Keeper<S> {
         match note {
             CopyNote::Servers(servers) => self.copies.servers = servers,
             CopyNote::Silent(server) => self.drain.forget_server(&server),
+            CopyNote::Deferred(digest) => self.drain.handle_deferred(digest),
             // A metered leaf requests a listing only when it is asked to.
             CopyNote::Linked(node) => {
                 let Copies {

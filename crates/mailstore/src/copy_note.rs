@@ -1,7 +1,7 @@
 //! The frames about copies between a peer and its own mail store. No other node sees them, and they are not stored.
 
-use overlane_core::Did;
 use overlane_core::wire::cbor::{CborError, Reader, Writer};
+use overlane_core::{Did, TransactionDigest};
 use overlane_relay::inbox::CopyFrame;
 use overlane_relay::inbox::bounds::SERVERS_MAX;
 
@@ -23,6 +23,9 @@ pub enum CopyNote {
     Processed(Did, CopyFrame),
     /// To the peer: the number of copies that are here for this account.
     Count(Did, u64),
+    /// To the store: this fetched mail stays with its holders, and is not fetched again before a
+    /// [`Job::NotKept`](crate::Job::NotKept).
+    Deferred(TransactionDigest),
 }
 
 impl CopyNote {
@@ -36,6 +39,7 @@ impl CopyNote {
             Self::Linked(node) => writer.array(2).uint(2).value(node),
             Self::Processed(server, frame) => writer.array(3).uint(3).value(server).value(frame),
             Self::Count(owner, mails) => writer.array(3).uint(4).value(owner).uint(*mails),
+            Self::Deferred(digest) => writer.array(2).uint(5).value(digest),
         };
         writer.into_bytes()
     }
@@ -53,6 +57,7 @@ impl CopyNote {
             (KIND, 2, 2) => Self::Linked(reader.value()?),
             (KIND, 3, 3) => Self::Processed(reader.value()?, reader.value()?),
             (KIND, 3, 4) => Self::Count(reader.value()?, reader.uint()?),
+            (KIND, 2, 5) => Self::Deferred(reader.value()?),
             _ => return Err(Reader::invalid(0, "copy note")),
         })
     }

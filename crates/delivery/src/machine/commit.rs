@@ -8,7 +8,7 @@ use overlane_core::store::StoreError;
 
 use super::{Output, Queues, Submission, UNTRACKED};
 use crate::rows::Stored;
-use crate::{Action, DeliveryError, Response, Route};
+use crate::{Action, DeliveryError, MailRequest, Response, Route};
 
 /// Timers that fire in one round, at most.
 const ROUND_TIMERS_MAX: usize = 64;
@@ -54,6 +54,16 @@ impl Queues {
         {
             self.fail(error);
         }
+        self.mail_requests = if self.failure.is_none() {
+            self.queue.take_mail_requests(&self.cx)
+        } else {
+            // None of the arrivals that are released below was stored.
+            self.retransmittable
+                .iter()
+                .copied()
+                .map(MailRequest::Leave)
+                .collect()
+        };
         if self.commit_at_ms.is_none() || self.failure.is_some() {
             self.release_staged();
         } else if self.acks.is_some() && self.retransmittable.len() <= RELEASES_DELAYED_MAX {
@@ -279,7 +289,7 @@ impl Queues {
         let due = [
             timer,
             self.outbox.due_ms(cx),
-            self.queue.due_ms(),
+            self.queue.due_ms(cx),
             self.queue.requests.due_ms(cx),
             (!cx.loopback.is_empty()).then_some(cx.now.steady_ms),
             self.stop_at_ms(),

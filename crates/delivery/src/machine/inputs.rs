@@ -136,7 +136,7 @@ impl Queues {
         {
             self.outbox.handle_reply(cx, from, &reply)?;
         }
-        self.queue.report_unplaced(cx);
+        self.queue.conclude_bundle(cx, &arrival);
         cx.staged.retain(|output| {
             !matches!(output, Output::Action(Action::Stored { ticket, .. }) if *ticket == arrival.ticket)
         });
@@ -223,7 +223,7 @@ impl Queues {
                         .queue
                         .take_bundle(cx, &arrival, bundle, lineage.as_ref(), hint)?,
                 };
-                self.queue.report_unplaced(cx);
+                self.queue.conclude_bundle(cx, &arrival);
                 for reply in replies {
                     self.outbox.handle_reply(cx, from, &reply)?;
                 }

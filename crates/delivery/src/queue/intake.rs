@@ -1,5 +1,6 @@
 //! Stores arriving messages once and in order, and acknowledges them.
 
+mod deferred;
 pub(crate) mod dormant;
 mod mail;
 mod records;
@@ -30,6 +31,8 @@ use crate::{
     Action, Arrival, CONVERSATION_IDLE_MS, CONVERSATIONS_MAX, EPOCHS_MAX, Hint, MailInfo,
     MessageId, PART_BYTES, Route,
 };
+pub use deferred::MailRequest;
+use deferred::{DeferredMail, Obstacle};
 use records::{Denied, Share, take_records};
 
 /// When space is short, a large message that has stalled this long must start again.
@@ -133,6 +136,7 @@ pub(super) struct Intake {
     refusals: Refusals,
     histories: Histories,
     pub(super) unplaced: unplaced::Unplaced,
+    pub(super) deferred: DeferredMail,
     /// Conversations that a bundle has extended in this round.
     extended: OrderedSet<Key>,
     /// Single transactions that were stored beyond their sender's share and hold it back.
@@ -476,7 +480,9 @@ impl ReceiveQueue {
             .mail
             .and(bundle.records.last())
             .map(|last| (key, last.offset + 1));
+        let offsets = bundle.from..mailed.map_or(0, |(_, end)| end);
         let Some(incoming) = intake.conversations.get_mut(&key) else {
+            intake.deferred.obstacle = Some(Obstacle::TooManyConversations);
             intake.unplaced.current = mailed;
             return Ok(());
         };
@@ -494,6 +500,11 @@ impl ReceiveQueue {
             intake.gaps.extend((!is_old).then_some(key));
             intake.unplaced.current =
                 mailed.filter(|_| !is_old || !intake.histories.may_be_copy(key, &bundle));
+            // No earlier mail can help a part of a rejected message, or a bundle that only counts as following a gap.
+            let is_rejected = incoming.rejected == bundle.records.last().map(Record::start);
+            if bundle.from > incoming.next && bundle.from != u64::MAX && !is_rejected {
+                intake.deferred.obstacle = Some(Obstacle::Gap(key, offsets));
+            }
             return Ok(());
         }
         incoming.report_loss(cx, bundle.acked, &mut intake.restore_gaps);
@@ -552,7 +563,10 @@ impl ReceiveQueue {
                 .note_progress(key, incoming.next, source.mail.is_none());
             intake.blocked.remove(&key);
         }
-        intake.blocked.extend(taken.needed.map(|it| (key, it)));
+        if let Some(needed) = taken.needed {
+            intake.blocked.insert(key, needed);
+            intake.deferred.obstacle = Some(Obstacle::Full(key, offsets));
+        }
         incoming.active = cx.clock.now();
         incoming.promise_room(cx);
         let id = incoming.id(cx);

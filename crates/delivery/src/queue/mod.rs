@@ -38,6 +38,7 @@ use consume::Consumers;
 pub(crate) use consume::Demand;
 use extended::Intact;
 use intake::Intake;
+pub use intake::MailRequest;
 pub(crate) use intake::{dormant, may_hold_headers};
 use mailed_acks::MailedAcks;
 use pages::Pages;
@@ -143,12 +144,13 @@ impl ReceiveQueue {
         self.acknowledge(cx)
     }
 
-    pub(crate) fn due_ms(&self) -> Option<u64> {
+    pub(crate) fn due_ms(&self, cx: &Context) -> Option<u64> {
         [
             self.consumers.due_ms(),
             (!self.trials.interrupted.is_empty()).then_some(0),
             self.retries.next().map(|(due_ms, _)| due_ms),
             self.mailed_acks.due_ms(),
+            self.intake.deferred.due_ms(cx.now),
             self.recheck_ms,
         ]
         .into_iter()

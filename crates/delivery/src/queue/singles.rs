@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use overlane_core::Did;
 use overlane_core::ordered::OrderedMap;
 
-use super::ReceiveQueue;
+use super::{MailRequest, ReceiveQueue};
 use crate::Arrival;
 use crate::machine::Context;
 use crate::rows::Stored;
@@ -27,16 +27,23 @@ const OVERHEAD_BYTES: u64 = 1_024;
 /// can still use the store's reserved space to drain the queue.
 const OVERDRAFT_MAX_BYTES: u64 = 512 << 10;
 
-/// How much the receive queue can take in single transactions. The default takes none.
+/// How much the receive queue can take in single transactions, and which mail it can take. The default takes none.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Allowance {
     free_bytes: u64,
     budget_bytes: u64,
     /// The queued bytes of each large sender. The others are far from their limit and count as 0.
     held_bytes: OrderedMap<Did, u64>,
+    pub(crate) mail_requests: Vec<MailRequest>,
 }
 
 impl Allowance {
+    /// Removes the last flush's requests about mail that the queue could not store.
+    #[doc(hidden)]
+    pub fn take_mail_requests(&mut self) -> Vec<MailRequest> {
+        std::mem::take(&mut self.mail_requests)
+    }
+
     /// Whether a sender holds less than `percent` of the remaining space. 100 is its share.
     pub fn is_within(&self, from: Did, percent: u64) -> bool {
         let held = self.held_bytes.get(&from).copied().unwrap_or_default();
@@ -121,6 +128,7 @@ impl ReceiveQueue {
                 free_bytes,
                 budget_bytes: cx.limits.queue_bytes,
                 held_bytes: senders.map(|&(held, from)| (from, held)).collect(),
+                mail_requests: Vec::new(),
             };
         }
     }

@@ -30,10 +30,12 @@ pub(crate) enum Fit {
 impl Peer {
     /// Takes the receive queue's [`allowance`](overlane_delivery::Queues::allowance). Call it before
     /// passing on the actions of the same round.
-    pub fn handle_queue_allowance(&mut self, allowance: Allowance, now: Now) {
-        if self.inbound.allowance.as_ref() == Some(&allowance) {
+    pub fn handle_queue_allowance(&mut self, mut allowance: Allowance, now: Now) {
+        let requests = allowance.take_mail_requests();
+        if requests.is_empty() && self.inbound.allowance.as_ref() == Some(&allowance) {
             return;
         }
+        self.mail_service(now).handle_mail_requests(requests);
         self.resume_senders(&allowance);
         self.inbound.allowance = Some(allowance);
         for lane in std::mem::take(&mut self.inbound.undecided) {

@@ -462,7 +462,6 @@ impl MailContext<'_> {
         let mail = self.state();
         mail.next_tick_ms = now.steady_ms.saturating_add(TICK_MS);
         mail.ticks = mail.ticks.wrapping_add(1);
-        mail.copies.fetch.expire(now.steady_ms);
         self.review_servers();
         self.submit_mail_job(Job::Maintain, false);
         if self.state().ticks % ROUND_TICKS == 1 {

@@ -187,15 +187,15 @@ impl MailContext<'_> {
                 Ok(Box::new(admitted))
             }
             Outcome::Admitted(admitted) => {
-                self.state().counters.taken += 1;
                 if id.is_some() {
                     self.note_step(trace_key(admitted.item()), Step::Taken);
                 }
-                self.release_mail(digest);
+                self.release_if_stored(digest);
                 Ok(Box::new(admitted))
             }
             Outcome::Refused { refusal, .. } => {
                 // It has left custody, or the store failed. Its holders keep it.
+                self.state().copies.deferred.unstored.remove(&digest);
                 self.submit_mail_job(Job::NotKept(digest), false);
                 Err(refusal.into())
             }
@@ -204,6 +204,23 @@ impl MailContext<'_> {
         if let Some(id) = id {
             self.emit(PeerEffect::Mail(Effect::Taken(id, result)));
         }
+        self.use_freed_room();
+    }
+
+    /// The receive queue has dealt with a mail that came again after its custody.
+    pub(crate) fn end_repeated_mail(&mut self, digest: TransactionDigest) {
+        self.release_if_stored(digest);
+        self.use_freed_room();
+    }
+
+    fn release_if_stored(&mut self, digest: TransactionDigest) {
+        if !self.state().copies.deferred.unstored.remove(&digest) {
+            self.state().counters.taken += 1;
+            self.release_mail(digest);
+        }
+    }
+
+    fn use_freed_room(&mut self) {
         self.admit_fetched();
         if self.state().recipient.left_some && self.state().recipient.fetched.is_empty() {
             self.state().recipient.left_some = false;
@@ -365,8 +382,9 @@ impl MailContext<'_> {
                 let entry = record.custody.iter().find(|it| it.sequence == sequence);
                 entry.is_some_and(|it| it.digest == digest)
             });
-            // The engine's count includes the mails that it is admitting.
-            let room = self.engine().custody() < CUSTODY_CAPACITY;
+            // The engine's count includes the mails that it is admitting, but not those that come again.
+            let in_flight = self.view().admitting() + self.queues().mails;
+            let room = self.engine().custody().max(in_flight) < CUSTODY_CAPACITY;
             let fetched = self.view().recipient.fetched.get(&key);
             let fits = || fetched.is_none_or(|it| self.mail_fits(it.payload()));
             // A later mail must not overtake one that waits.
@@ -422,10 +440,17 @@ impl MailContext<'_> {
                 if let Some(item) = &item {
                     let (of, holder) = (trace_key(item), hold.signer());
                     self.note_step(of, Step::CameAsMail { holder });
+                    if self.may_be_deferred(item, &refusal) && self.enqueue_again(item, &hold) {
+                        return;
+                    }
                     let code = refusal.code();
                     self.note_step(of, Step::Refused { code });
                 }
                 self.mail_refused(digest, &refusal, item);
+                if self.view().admitting() == 0 {
+                    // Further mail may have waited behind a batch that was refused whole.
+                    self.admit_fetched();
+                }
             }
             other => tracing::error!(
                 ?other,
@@ -438,7 +463,6 @@ impl MailContext<'_> {
     /// the floor or the fence this is unknown: it may have left custody untaken, as when a home is
     /// restored.
     fn had_before(&self, mail: &impl Candidate, refusal: &replay::Refusal) -> bool {
-        let stream = mail.stream();
         let admitted = match refusal {
             replay::Refusal::Replay { .. } => true,
             // A sequence outside every gap proves nothing: the origin may have signed another
@@ -446,8 +470,23 @@ impl MailContext<'_> {
             replay::Refusal::Stale { .. } => self.view().is_confirmed(&mail.digest()),
             _ => false,
         };
-        admitted
-            && mail.issued_ms() > self.engine().fence().until_ms(&stream)
+        admitted && self.is_remembered(mail)
+    }
+
+    /// Whether a refused mail may have left custody without being stored, also in an earlier run.
+    fn may_be_deferred(&self, mail: &impl Candidate, refusal: &replay::Refusal) -> bool {
+        matches!(
+            refusal,
+            replay::Refusal::Replay { .. } | replay::Refusal::Stale { .. }
+        ) && self.uses_copies()
+            && self.is_remembered(mail)
+            && !self.view().is_confirmed(&mail.digest())
+    }
+
+    /// Whether a mail is above the fence and the floor, so that the stores know its fate.
+    fn is_remembered(&self, mail: &impl Candidate) -> bool {
+        let stream = mail.stream();
+        mail.issued_ms() > self.engine().fence().until_ms(&stream)
             && replay::spent_ms(stream.class, mail.last_ms()) >= self.engine().floor().mail_ms
     }
 

@@ -39,6 +39,25 @@ enum Holds {
     Slot(InboundLane, Charge),
     /// A mail in custody. Its holders keep it until it is stored here.
     Custody(Box<Custodial<Verified<Payload>>>),
+    /// A mail that has come again after its custody.
+    Repeat,
+}
+
+impl Ticket {
+    fn of_mail(payload: &Verified<Payload>, verdict: Verdict) -> Self {
+        Self {
+            of: Admission::of(payload),
+            verdict,
+            link_local: false,
+            hint: hint_of(payload),
+            holds: Holds::Repeat,
+            undecided: false,
+        }
+    }
+
+    fn is_mail(&self) -> bool {
+        !matches!(self.holds, Holds::Slot(..))
+    }
 }
 
 pub(crate) fn is_link_local(payload: &Verified<Payload>) -> bool {
@@ -58,6 +77,12 @@ impl QueuePort {
     /// Whether the receive queue has committed every arrival that it can.
     pub(crate) fn has_stored_all(&self) -> bool {
         self.tickets.is_empty() || self.failure.is_some()
+    }
+
+    /// The mail that has this ticket. `None` for a live arrival.
+    pub(crate) fn mail_of(&self, ticket: u64) -> Option<TransactionDigest> {
+        let ticket = self.tickets.get(&ticket)?;
+        ticket.is_mail().then_some(ticket.of.digest)
     }
 
     /// Whether this transaction is on its way into the receive queue.
@@ -115,7 +140,8 @@ impl DeliveryContext<'_> {
 
     /// Without daily keys, a mail that does not open is queued as it came.
     pub(crate) fn enqueue_mail(&mut self, mail: Custodial<Verified<Payload>>, hold: &HoldProof) {
-        let (payload, verdict, holder) = (mail.item(), mail.verdict(), hold.signer());
+        let payload = mail.item();
+        let verdict = mail.verdict();
         let origin = payload.origin();
         self.note_delegation(payload.origin_delegation());
         let opened = self.open_now(payload);
@@ -133,6 +159,42 @@ impl DeliveryContext<'_> {
             self.count_unclaimed();
             return self.end_custody(mail);
         }
+        let (input, arrival) = self.mail_arrival(payload, verdict, opened, hold);
+        let mut ticket = Ticket::of_mail(payload, verdict);
+        ticket.holds = Holds::Custody(Box::new(mail));
+        self.enqueue(input, arrival, ticket);
+        // The acknowledgement may have to be mailed after a restart.
+        self.report_key(origin);
+    }
+
+    /// Queues a mail that was admitted before, if offsets guard it against a repeat. Returns whether it did.
+    pub(crate) fn enqueue_again(&mut self, payload: &Verified<Payload>, hold: &HoldProof) -> bool {
+        let Some(opened) = self.open_now(payload) else {
+            return false;
+        };
+        let message = opened.message();
+        let has_offsets = if is_reserved(&message) {
+            self.view().is_own(&message) && mailed_card(&message).is_none()
+        } else {
+            self.view().attached && Position::of(payload.transaction().tx_id()).is_some()
+        };
+        if has_offsets {
+            self.note_delegation(payload.origin_delegation());
+            let (input, arrival) = self.mail_arrival(payload, Verdict::Replay, Some(message), hold);
+            self.enqueue(input, arrival, Ticket::of_mail(payload, Verdict::Replay));
+            self.report_key(payload.origin());
+        }
+        has_offsets
+    }
+
+    fn mail_arrival(
+        &mut self,
+        payload: &Verified<Payload>,
+        verdict: Verdict,
+        opened: Option<Message<'_>>,
+        hold: &HoldProof,
+    ) -> (AsInput, Arrival) {
+        let holder = hold.signer();
         let mut input: AsInput = Input::Arrival;
         if let Some(refusal) = self.screen(
             payload.origin(),
@@ -146,22 +208,7 @@ impl DeliveryContext<'_> {
             holder,
             held_ms: hold.held_ms(),
         });
-        let hint = hint_of(payload);
-        let (of, holds) = (Admission::of(payload), Holds::Custody(Box::new(mail)));
-        self.enqueue(
-            input,
-            arrival,
-            Ticket {
-                of,
-                verdict,
-                link_local: false,
-                hint,
-                holds,
-                undecided: false,
-            },
-        );
-        // The acknowledgement may have to be mailed after a restart.
-        self.report_key(origin);
+        (input, arrival)
     }
 
     fn arrival(
@@ -201,7 +248,7 @@ impl DeliveryContext<'_> {
     fn enqueue(&mut self, input: AsInput, arrival: Arrival, mut ticket: Ticket) {
         let port = self.state();
         port.next_ticket += 1;
-        port.mails += usize::from(matches!(ticket.holds, Holds::Custody(_)));
+        port.mails += usize::from(ticket.is_mail());
         let positioned = arrival.source.sealed && Position::of(arrival.tx_id).is_some();
         ticket.undecided = !positioned && arrival.namespace != DELIVERY_NAMESPACE;
         let hint = ticket.hint.filter(|_| !ticket.undecided);
@@ -245,6 +292,10 @@ impl DeliveryContext<'_> {
             Holds::Custody(mail) => {
                 self.state().mails -= 1;
                 self.end_custody(*mail);
+            }
+            Holds::Repeat => {
+                self.state().mails -= 1;
+                self.end_repeated_mail(ticket.of.digest);
             }
         }
     }

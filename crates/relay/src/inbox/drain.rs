@@ -62,6 +62,8 @@ pub struct Drain {
     log: LogId,
     /// Mail that is fetched and awaits admission, or is in custody and not yet taken.
     in_hand: OrderedSet<EnvelopeId>,
+    /// Mail that stays with its holders until the caller, which bounds it, wants it again.
+    deferred: OrderedSet<EnvelopeId>,
     /// Mail that can no longer be admitted, oldest first.
     lost: VecDeque<EnvelopeId>,
     discards: Discards,
@@ -86,6 +88,7 @@ impl Drain {
             own,
             log: LogId::inbox(&own),
             in_hand: OrderedSet::new(),
+            deferred: OrderedSet::new(),
             lost: VecDeque::new(),
             discards: Discards::default(),
             copies: copies::Copies::default(),
@@ -134,6 +137,7 @@ impl Drain {
         let known = known
             .chain(removing)
             .chain(discarded)
+            .chain(self.deferred.iter().copied().take(IN_HAND_MAX))
             .chain(self.copies.skipped());
         let mut set: ItemSet = known.map(item).collect();
         let limits = Limits::default().push_ids(usize::try_from(INBOX_MAILS).unwrap_or(64));
@@ -203,6 +207,15 @@ impl Drain {
     /// Records that custody refused a fetched mail. It stays with its holders, to be fetched again.
     pub fn handle_not_kept(&mut self, digest: TransactionDigest) {
         self.in_hand.remove(&mail_id(digest));
+        self.deferred.remove(&mail_id(digest));
+    }
+
+    /// Records that a fetched mail cannot be taken yet. It stays with its holders, and is not fetched again before
+    /// [`handle_not_kept`](Self::handle_not_kept). It leaves its slot to other mail, which may be what it waits for.
+    #[doc(hidden)]
+    pub fn handle_deferred(&mut self, digest: TransactionDigest) {
+        self.in_hand.remove(&mail_id(digest));
+        self.deferred.insert(mail_id(digest));
     }
 
     /// Records that a fetched mail can no longer be admitted. It stops counting as in hand, and is
@@ -357,7 +370,10 @@ impl Drain {
                     let mut holders = self.holders.clone();
                     holders.insert(from);
                     self.discards.schedule(digest, holders);
-                } else if !self.lost.contains(&id) && self.in_hand.insert(id) {
+                } else if !self.lost.contains(&id)
+                    && !self.deferred.contains(&id)
+                    && self.in_hand.insert(id)
+                {
                     self.events.push_back(DrainEvent::Fetched(Box::new(mail)));
                 }
             }

@@ -4,7 +4,7 @@
 //! that from the acknowledgement, and sends them again in a new epoch. The sender of mail may be offline, so the
 //! receive queue derives that epoch itself and stores the bundle there.
 
-use super::ReceiveQueue;
+use super::{MailRequest, ReceiveQueue};
 use crate::lineage::{BRANCHES_MAX, Lineage};
 use crate::machine::Context;
 use crate::rows::Stored;
@@ -12,9 +12,23 @@ use crate::wire::{Bundle, Record};
 use crate::{Arrival, Hint};
 
 impl ReceiveQueue {
-    /// Counts and logs the latest bundle if it came as mail and could not be stored in any epoch.
-    pub(crate) fn report_unplaced(&mut self, cx: &mut Context) {
+    /// Reports and defers the latest bundle if it came as mail and could not be stored in any epoch.
+    pub(crate) fn conclude_bundle(&mut self, cx: &mut Context, arrival: &Arrival) {
         self.intake.unplaced.conclude(cx);
+        self.intake.deferred.conclude(arrival, cx.now);
+    }
+
+    /// Returns the requests about unstored mail since the last call.
+    pub(crate) fn take_mail_requests(&mut self, cx: &Context) -> Vec<MailRequest> {
+        let intake = &mut self.intake;
+        intake.deferred.request_due(cx.now, |key| {
+            let next = intake
+                .conversations
+                .get(&key)
+                .map_or(0, |incoming| incoming.next);
+            (!intake.blocked.contains_key(&key)).then_some(next)
+        });
+        std::mem::take(&mut intake.deferred.requests)
     }
 
     /// Stores a mailed bundle, and returns the replies in it. Missing mail before it is skipped once that has expired.
@@ -27,10 +41,12 @@ impl ReceiveQueue {
         // The chain is tried first, because the earlier mail may have moved to another epoch.
         let mut replies = self.place_mail(cx, arrival, (bundle.clone(), lineage.clone()))?;
         let age_ms = lineage.age_ms(&arrival.source);
-        let follows_expired = lineage
-            .life_before(bundle.from)
-            .is_some_and(|left_ms| left_ms <= age_ms);
-        if follows_expired && self.intake.unplaced.current.take().is_some() {
+        let life_ms = lineage.life_before(bundle.from);
+        let left_ms = life_ms.map(|life_ms| life_ms.saturating_sub(age_ms));
+        if left_ms != Some(0) {
+            self.intake.deferred.gap_life_ms = left_ms;
+        } else if self.intake.unplaced.current.take().is_some() {
+            self.intake.deferred.obstacle = None;
             // A large message that began in the missing mail has expired too.
             bundle
                 .records
@@ -57,8 +73,9 @@ impl ReceiveQueue {
         let mut replies = Vec::new();
         for _ in 0..=BRANCHES_MAX {
             let conversation = (arrival.source.from, bundle.epoch);
-            // Only the last attempt decides whether the mail is reported as discarded.
+            // Only the last attempt decides whether the mail is reported and deferred.
             self.intake.unplaced.current = None;
+            self.intake.deferred.obstacle = None;
             replies.extend(self.take_bundle(
                 cx,
                 arrival,

@@ -1,4 +1,5 @@
-//! Reports mail that was fetched but could not be queued. Its holders delete it, so only its sender still has it.
+//! Reports mail that was fetched but could not be queued. Unless it is [deferred](super::deferred), only its sender
+//! still has it.
 
 use overlane_core::Did;
 use overlane_core::ordered::OrderedMap;
@@ -9,7 +10,7 @@ use crate::machine::Context;
 
 #[derive(Default)]
 pub(crate) struct Unplaced {
-    /// The end of the discarded records of at most [`CONVERSATIONS_MAX`] conversations.
+    /// The end of the unplaced records of at most [`CONVERSATIONS_MAX`] conversations.
     missing: OrderedMap<Key, u64>,
     /// The same for the current mail, which another epoch may still take.
     pub(super) current: Option<(Key, u64)>,
@@ -26,7 +27,7 @@ impl Unplaced {
             *known = end.max(*known);
         } else if self.missing.len() < CONVERSATIONS_MAX {
             self.missing.insert(key, end);
-            tracing::warn!(from = %key.0, "discarded mail that does not follow the stored messages; its sender must come online to send it again");
+            tracing::warn!(from = %key.0, "mail does not follow the stored messages; the mail before it must arrive, or its sender must come online");
         }
     }
 

@@ -387,11 +387,14 @@ fn rollbacks(report: &DeliveryReport, overlane: &str) -> impl Iterator<Item = St
 
 fn unplaced_mail(report: &DeliveryReport) -> Option<Step> {
     let senders = &report.unplaced_mail_senders;
-    let found = format!("mail from {} was discarded", list(senders.clone(), ", "));
+    let found = format!(
+        "mail from {} could not be queued",
+        list(senders.clone(), ", ")
+    );
     let step = Step::good("unplaced", "look for mail that could not be queued", found);
-    let meaning =
-        "an earlier mail is missing, a home was reverted or restored, or a clock was wrong";
-    let next = "bring the sender online before it is reverted or the messages expire; it then sends them again"
+    let meaning = "an earlier mail is missing or has no room, a home was reverted or restored, or a clock was wrong";
+    let next = "mail at a server follows by itself once the earlier mail is queued or has expired; otherwise \
+                bring the sender online before it is reverted or the messages expire; it then sends them again"
         .to_owned();
     (!senders.is_empty()).then(|| step.but(Finding::Warning, meaning, next))
 }

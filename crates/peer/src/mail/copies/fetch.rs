@@ -1,19 +1,16 @@
 //! Fetches the listed copies a few at a time, each from one server.
 //!
-//! Invariant: no mail is admitted, whatever its source, while a listing is expected or a listed mail of the same origin
-//! with a lower sequence is missing. The receive queue would discard it as out of order.
+//! Invariant: no mail is admitted, whatever its source, while a linked server's listing is expected, or while a server
+//! that answers has an earlier mail of the same origin. Nothing waits for an absent server.
 
 use std::ops::Bound;
 
 use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::{Did, TransactionDigest};
-use overlane_relay::inbox::bounds::{REQUESTED_MAX, SERVERS_MAX};
+use overlane_relay::inbox::bounds::REQUESTED_MAX;
 use overlane_relay::inbox::{CopyFrame, Listed, Listing};
 
 use crate::mail::MailContext;
-
-/// How long later mail waits for the copies of a server that has fallen silent.
-const ABANDONED_MS: u64 = 300_000;
 
 /// The most holders whose fetch waits for a listing. Further ones are asked at once.
 const DEFERRED_MAX: usize = 8;
@@ -24,8 +21,6 @@ pub(in crate::mail) struct Fetch {
     wanted: OrderedMap<Listed, Vec<Did>>,
     /// The unanswered requests, each with its server.
     requested: OrderedMap<Listed, Did>,
-    /// The silent servers with missing copies, and until when those delay later mail.
-    abandoned: OrderedMap<Did, u64>,
     /// The ring's holders that are asked once the listings have come, so that they do not send the same mail.
     deferred: OrderedSet<Did>,
     /// Whether fetched mail may have become admissible.
@@ -60,7 +55,6 @@ impl Fetch {
     }
 
     fn forget(&mut self, server: Did) {
-        self.abandoned.remove(&server);
         self.wanted.retain(|_, servers| {
             servers.retain(|other| *other != server);
             !servers.is_empty()
@@ -95,14 +89,6 @@ impl Fetch {
             .is_some_and(|(item, _)| item.sequence < sequence)
     }
 
-    pub(in crate::mail) fn expire(&mut self, now_ms: u64) {
-        for (server, until_ms) in self.abandoned.clone() {
-            if until_ms <= now_ms {
-                self.forget(server);
-            }
-        }
-    }
-
     /// The origins of the missing copies.
     fn origins(&self) -> impl Iterator<Item = Did> {
         let first = self.wanted.keys().next().map(|item| item.origin);
@@ -118,8 +104,7 @@ impl Fetch {
 impl MailContext<'_> {
     /// Whether all fetched mail must wait for a listing, or for the fetch from the ring that follows it.
     pub(in crate::mail) fn awaits_listing(&self) -> bool {
-        let copies = &self.view().copies;
-        copies.servers.listing().next().is_some() || !copies.fetch.deferred.is_empty()
+        self.awaits_linked_server() || !self.view().copies.fetch.deferred.is_empty()
     }
 
     fn awaits_linked_server(&self) -> bool {
@@ -241,22 +226,15 @@ impl MailContext<'_> {
 
     /// Turns to the other servers and the ring for the copies of a server that does not answer.
     pub(super) fn abandon_copies(&mut self, server: Did) {
-        let until_ms = self.now().steady_ms.saturating_add(ABANDONED_MS);
         let fetch = &mut self.state().copies.fetch;
         fetch.cancel_requests(server);
-        fetch.has_advanced = true;
-        if fetch.abandoned.contains_key(&server)
-            || !fetch
-                .wanted
-                .values()
-                .any(|sources| sources.contains(&server))
-        {
-            return;
+        let had_copies = fetch
+            .wanted
+            .values()
+            .any(|sources| sources.contains(&server));
+        fetch.forget(server);
+        if had_copies {
+            self.fetch_mail();
         }
-        fetch.abandoned.insert(server, until_ms);
-        if fetch.abandoned.len() > SERVERS_MAX {
-            fetch.forget(server);
-        }
-        self.fetch_mail();
     }
 }

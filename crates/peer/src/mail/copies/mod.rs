@@ -2,9 +2,10 @@
 //!
 //! A sender gives a copy to one server (`sender::copy`), which replicates it to the others (`overlane_mailstore`). A
 //! recipient requests a listing from each of its servers (`servers`), and fetches each copy once, in order (`fetch`).
-//! The sender verifies its copies with `checks`. This file routes their frames.
+//! A copy that comes early is `deferred`. The sender verifies its copies with `checks`. This file routes their frames.
 
 mod checks;
+mod deferred;
 mod fetch;
 mod servers;
 
@@ -25,6 +26,7 @@ pub(super) struct Copies {
     is_disabled: bool,
     pub(super) servers: servers::Servers,
     pub(super) fetch: fetch::Fetch,
+    pub(super) deferred: deferred::Deferred,
     /// By nonce and server.
     checks: OrderedMap<(u64, Did), checks::Check>,
     /// On a server, the number of copies for each recipient that has any.
@@ -36,6 +38,7 @@ impl Copies {
     pub(super) fn reset(&mut self) {
         *self = Self {
             is_disabled: self.is_disabled,
+            deferred: std::mem::take(&mut self.deferred),
             ..Self::default()
         };
     }

@@ -138,6 +138,11 @@ impl DeliveryContext<'_> {
         self.peer.mail_service(self.now).stage_take(None, mail);
     }
 
+    /// The same for a mail that came again, and so has no custody.
+    pub(crate) fn end_repeated_mail(&mut self, digest: TransactionDigest) {
+        self.peer.mail_service(self.now).end_repeated_mail(digest);
+    }
+
     /// Notifies the sender of a single transaction that its application does not allow.
     pub(crate) fn refuse_single(&mut self, of: Admission, in_custody: bool) {
         let mut mail = self.peer.mail_service(self.now);

@@ -197,6 +197,12 @@ impl MailContext<'_> {
             .enqueue_mail(mail, hold);
     }
 
+    pub(crate) fn enqueue_again(&mut self, mail: &Verified<Payload>, hold: &HoldProof) -> bool {
+        self.peer
+            .delivery_service(self.now)
+            .enqueue_again(mail, hold)
+    }
+
     pub(crate) fn is_opening_from(&self, origin: Did) -> bool {
         self.peer.sealing.is_opening_from(origin)
     }

@@ -124,7 +124,7 @@ impl Drain {
             if earlier < INBOX_MAILS && server.in_ring.len() < LISTING_MAX {
                 server.in_ring.insert(digest);
             }
-            !self.in_hand.contains(&id)
+            !self.in_hand.contains(&id) && !self.deferred.contains(&id)
         });
     }
 
@@ -135,7 +135,10 @@ impl Drain {
         let has_ended = self.taken.contains(&digest)
             || self.discards.contains(digest)
             || self.lost.contains(&id);
-        let is_new = !has_ended && self.in_hand.len() < IN_HAND_MAX && self.in_hand.insert(id);
+        let is_new = !has_ended
+            && !self.deferred.contains(&id)
+            && self.in_hand.len() < IN_HAND_MAX
+            && self.in_hand.insert(id);
         Ok(is_new.then_some(mail))
     }
 

@@ -128,7 +128,10 @@ impl<S: LogStore> Inboxes<S> {
         let own = self.logs.entries_by(&log, &author)?;
         // A repeated deposit needs no room, and gets its receipt again.
         if self.logs.size(&log)?.0 >= usable_room(room, own)
-            && self.logs.entry_of(&log, &mail_id(payload.digest()))?.is_none()
+            && self
+                .logs
+                .entry_of(&log, &mail_id(payload.digest()))?
+                .is_none()
         {
             return Err(Refusal::ShareFull { log, author }.into());
         }
