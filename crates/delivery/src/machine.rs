@@ -21,7 +21,7 @@ use overlane_core::{Did, TransactionDigest};
 
 use crate::apps::{Apps, Grant};
 use crate::codec::Field;
-use crate::outbox::Outbox;
+use crate::outbox::{Outbox, Return};
 use crate::queue::ReceiveQueue;
 use crate::rows::{Rows, Table};
 use crate::subscriptions::Subscriptions;
@@ -93,6 +93,8 @@ pub struct Queues {
     mail_requests: Vec<crate::MailRequest>,
     /// When the first of the current links came up.
     linked_ms: u64,
+    /// Whether a suspend was counted since the clocks were last read.
+    was_suspended: bool,
     /// [`Request::MailAcks`](crate::Request::MailAcks) that wait for a handoff.
     stopping: Vec<RequestId>,
     round_bytes: usize,
@@ -170,6 +172,7 @@ impl Queues {
             peers: Default::default(),
             exclusions: Box::new(|_, _| None),
             answers_probes: Box::new(|_| false),
+            latest_return: None,
             limits,
             counters: QueueCounters::default(),
             outbox_bytes: 0,
@@ -199,6 +202,7 @@ impl Queues {
             retransmittable: Vec::new(),
             mail_requests: Vec::new(),
             linked_ms: 0,
+            was_suspended: false,
             stopping: Vec::new(),
             round_bytes: 0,
             committed_ms: now.steady_ms,
@@ -278,6 +282,19 @@ impl Queues {
         self.cx.answers_probes = Box::new(answers_probes);
     }
 
+    /// From now on, a node that was offline reads its waiting confirmations before a transmitted message expires. The
+    /// transport must report [`InboxRead`](crate::Input::InboxRead). Call it before the first [`flush`](Self::flush).
+    #[doc(hidden)]
+    pub fn await_confirmations(&mut self) {
+        self.cx.latest_return = Some(Return::after_start(self.cx.now.steady_ms));
+    }
+
+    /// Whether expiry may be waiting for those confirmations.
+    #[doc(hidden)]
+    pub fn is_returning(&self) -> bool {
+        self.cx.is_returning()
+    }
+
     /// Gives consumers in other processes a moment to [resume](crate::Request::Resume) their leases.
     /// Only requests that wait are delayed. Call it before the first request.
     pub fn await_returning_consumers(&mut self) {
@@ -339,9 +356,17 @@ impl Queues {
     /// Otherwise that time looks like a step of the wall clock, which expires nothing.
     pub fn count_suspend(&mut self, ms: u64) {
         self.cx.clock.pass(ms);
+        self.was_suspended |= ms > 0;
     }
 
     fn set_time(&mut self, now: Now) {
+        // On some systems the monotonic clock runs on during a suspend, and only the missed timers reveal it.
+        let has_missed_timers = now.steady_ms > self.cx.after(2 * commit::TIMER_CHECK_MS);
+        if (std::mem::take(&mut self.was_suspended) || has_missed_timers)
+            && let Some(latest) = &mut self.cx.latest_return
+        {
+            latest.restart(now.steady_ms);
+        }
         self.cx.now = now;
         if let Some(step) = self.cx.clock.tick(now) {
             self.outbox.handle_step(step);

@@ -85,6 +85,9 @@ pub enum Input {
     Features(Did, u64),
     /// Like [`Arrival`](Self::Arrival), for a transaction whose lifetime carries a hint.
     Hinted(Box<Arrival>, Hint),
+    /// Since the latest link, all mail at the holders that answer has been passed on.
+    #[doc(hidden)]
+    InboxRead,
     /// A server that keeps copies of mail has become reachable.
     #[doc(hidden)]
     ServerReady {

@@ -14,7 +14,7 @@ use crate::{Action, DeliveryError, MailRequest, Response, Route};
 const ROUND_TIMERS_MAX: usize = 64;
 
 /// The monotonic clock stands still during a suspend, so timers are looked at at least this often.
-const TIMER_CHECK_MS: u64 = 60_000;
+pub(super) const TIMER_CHECK_MS: u64 = 60_000;
 
 /// The store is compacted after this long without a commit, once it has shrunk to half of its peak
 /// and by at least [`COMPACT_MIN_BYTES`].

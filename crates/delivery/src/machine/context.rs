@@ -9,6 +9,7 @@ use super::Output;
 use super::calls::LOOPBACK;
 use crate::apps::Apps;
 use crate::clock::Clock;
+use crate::outbox::Return;
 use crate::peers::Peers;
 use crate::rows::Rows;
 use crate::subscriptions::Subscriptions;
@@ -28,6 +29,8 @@ pub(crate) struct Context {
     pub(crate) exclusions: crate::exclusion::Exclusions,
     /// See [`Queues::know_releases`](super::Queues::know_releases).
     pub(crate) answers_probes: Box<dyn Fn(Did) -> bool + Send + Sync>,
+    /// `None` unless [`Queues::await_confirmations`](super::Queues::await_confirmations) was called.
+    pub(crate) latest_return: Option<Return>,
     pub(crate) limits: QueueLimits,
     pub(crate) apps: Apps,
     pub(crate) subscriptions: Subscriptions,
@@ -86,6 +89,11 @@ impl Context {
         let mut bytes = [0; 8];
         self.random.fill(&mut bytes);
         u64::from_be_bytes(bytes)
+    }
+
+    pub(crate) fn is_returning(&self) -> bool {
+        self.latest_return
+            .is_some_and(|latest| latest.lasts(self.now.steady_ms))
     }
 
     /// A number greater than all earlier ones.

@@ -28,6 +28,7 @@ impl Queues {
     pub fn handle(&mut self, input: Input, now: Now) {
         self.set_time(now);
         self.round_bytes += INPUT_BYTES;
+        self.follow_return(&input);
         match &input {
             // A link that is reported again after a step proves nothing about the new time.
             Input::Linked(peer) if !self.cx.linked.contains(peer) => {
@@ -87,6 +88,26 @@ impl Queues {
         };
         if let Err(error) = handled {
             self.fail(error);
+        }
+    }
+
+    fn follow_return(&mut self, input: &Input) {
+        let now_ms = self.cx.now.steady_ms;
+        let Some(latest) = &mut self.cx.latest_return else {
+            return;
+        };
+        match input {
+            Input::Linked(_) if self.cx.linked.is_empty() => latest.restart(now_ms),
+            Input::Unlinked(peer) if self.cx.linked.iter().eq([peer]) => {
+                latest.note_isolated(now_ms)
+            }
+            Input::Arrival(arrival) | Input::Hinted(arrival, _)
+                if arrival.source.mail.is_some() =>
+            {
+                latest.note_progress(now_ms);
+            }
+            Input::InboxRead => latest.note_inbox_read(now_ms),
+            _ => {}
         }
     }
 

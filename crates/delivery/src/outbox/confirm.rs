@@ -92,6 +92,14 @@ impl Conversation {
                 {
                     self.correct_states(cx, &proof, at..end, named)?;
                 }
+                // In a closed conversation, a term may name the messages of two histories.
+                if named
+                    && extent.fate == Fate::Stored
+                    && at < self.progress().ended_to
+                    && !proof.closed
+                {
+                    expired::release_arrived(cx, self.id, at..end)?;
+                }
                 if extent.fate == Fate::Skipped && end > self.progress().low {
                     self.expire_skipped(cx, end)?;
                 }

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use super::conversation::Conversation;
 use super::page::Page;
-use super::shared;
+use super::{expired, shared};
 use crate::Hint;
 use crate::codec::record;
 use crate::lineage::{
@@ -30,13 +30,21 @@ record! {
 }
 
 impl EndedContact {
-    /// Whether they account for this part of a checksum, if the destination skipped one run of them.
-    fn explain(&self, rest: u64) -> bool {
+    /// Those that the destination has stored, if they account for this part of a checksum. It may have skipped one run.
+    fn explain(&self, rest: u64) -> Option<Vec<u64>> {
         let sum = |records: &[(u64, u64)]| records.iter().fold(0, |sum, record| sum ^ record.1);
-        let skipped = (rest ^ self.checksum ^ sum(&self.unconfirmed)) & !CHECKSUM_BIT;
+        let missing = (rest ^ self.checksum ^ sum(&self.unconfirmed)) & !CHECKSUM_BIT;
         let mut runs =
             (1..=self.unconfirmed.len()).flat_map(|length| self.unconfirmed.windows(length));
-        skipped == 0 || runs.any(|run| sum(run) & !CHECKSUM_BIT == skipped)
+        let skipped = match missing {
+            0 => &[],
+            _ => runs.find(|run| sum(run) & !CHECKSUM_BIT == missing)?,
+        };
+        let stored = self
+            .unconfirmed
+            .iter()
+            .filter(|record| !skipped.contains(record));
+        Some(stored.map(|&(offset, _)| offset).collect())
     }
 }
 
@@ -122,11 +130,14 @@ impl Conversation {
         }
         if let Some(checksum) = ack.too_large().filter(|sum| *sum >= CHECKSUM_BIT) {
             let pending = self.fingerprints(cx, ack.next)?.into_iter();
-            if self
+            if let Some(stored) = self
                 .terms
                 .ended()
                 .explain(pending.fold(checksum, |sum, record| sum ^ record.1))
             {
+                for offset in stored {
+                    expired::release_arrived(cx, self.id, offset..offset + 1)?;
+                }
                 self.update_ended(cx, |ended| {
                     ended.checksum = checksum;
                     ended.unconfirmed.retain(|record| record.0 >= ack.next);
@@ -184,6 +195,13 @@ impl Conversation {
                             Identity::OtherTerm | Identity::OtherBody => {}
                         }
                     }
+                }
+                let has_ended = self.terms.ended().unconfirmed.iter().any(|&(offset, own)| {
+                    offset == extent.first
+                        && blinding.is_some_and(|blinding| blind(blinding, own) == extent.digest)
+                });
+                if has_ended {
+                    expired::release_arrived(cx, self.id, extent.first..extent.end)?;
                 }
                 extent = resolved;
             }

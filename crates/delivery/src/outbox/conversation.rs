@@ -12,6 +12,7 @@ use super::copies::Copies;
 use super::expired;
 use super::order::Scope;
 use super::page::{Page, stubs};
+use super::returning::Inquiry;
 use super::shared::{self, BodyId};
 use super::singles::Stranger;
 use super::stall::Stall;
@@ -124,6 +125,7 @@ pub(super) struct Conversation {
     pub(super) copies: Copies,
     pub(super) stranger: Stranger,
     pub(super) stall: Stall,
+    pub(super) inquiry: Inquiry,
     /// Whether this process has made sure of its [anchor](super::anchor).
     pub(super) anchored: bool,
     /// Whether the destination has a link to this node.
@@ -170,6 +172,7 @@ impl Conversation {
             copies: Copies::default(),
             stranger: Stranger::default(),
             stall: Stall::default(),
+            inquiry: Inquiry::default(),
             anchored: false,
             linked: false,
             in_doubt: false,
@@ -504,7 +507,11 @@ impl Conversation {
 
     /// Answers the queries whose message is now held, or waits for a known reason.
     pub(super) fn answer_settled(&mut self, cx: &mut Context) -> Stored {
-        if self.tx.checks.expects_answer() || self.is_paused(cx) {
+        if self.waiters.is_empty()
+            || self.tx.checks.expects_answer()
+            || self.is_paused(cx)
+            || self.is_held_up_by_return(cx)?
+        {
             return Ok(());
         }
         let awaits_upload = cx.peers.uploads.waiting.contains(&self.head.to);

@@ -139,6 +139,26 @@ pub(super) fn release(cx: &mut Context, id: ConversationId, offsets: Range<u64>)
     Ok(())
 }
 
+/// Deletes the bodies of the expired messages whose last record the destination has stored. Their state is final, but no
+/// retry can repeat them.
+pub(super) fn release_arrived(cx: &mut Context, id: ConversationId, stored: Range<u64>) -> Stored {
+    let mut from = stored.start;
+    while from < stored.end
+        && let Some((last, row)) = cx.rows.seek::<ExpiredPage>(Table::Expired, &id, from)?
+    {
+        let has_arrived = |record: &&Record| stored.contains(&(record.end() - 1));
+        let mut arrived = row.page.records.iter().filter(has_arrived);
+        if row.state == SendState::ExpiredUnconfirmed
+            && let Some(first) = arrived.next()
+        {
+            let end = arrived.next_back().unwrap_or(first).end();
+            release(cx, id, first.start()..end)?;
+        }
+        from = last + 1;
+    }
+    Ok(())
+}
+
 /// Deletes the body of a message that a repeat of its key has replaced.
 pub(super) fn discard(cx: &mut Context, id: MessageId) -> Stored {
     let row = (cx.rows).seek::<ExpiredPage>(Table::Expired, &id.conversation, id.offset)?;

@@ -25,6 +25,7 @@ mod page;
 mod pipes;
 mod repair;
 mod resend;
+mod returning;
 mod servers;
 mod shared;
 mod singles;
@@ -67,11 +68,12 @@ pub use headers::HEADERS_DROPPED;
 use page::Page;
 pub use pipes::PipePosition;
 pub(crate) use repair::repair;
+pub(crate) use returning::Return;
 pub use servers::MailLoad;
 pub(crate) use transmit::{OFFLINE, REDEPOSIT};
 pub(crate) use uploads::Uploads;
 
-/// An expiry that waits for the mail store is looked at this often.
+/// An expiry that waits for the mail store or a confirmation is looked at this often.
 const RECALL_CHECK_MS: u64 = 250;
 
 #[derive(Default)]
@@ -474,6 +476,7 @@ impl Outbox {
             | Input::Hinted(..)
             | Input::Refused(_)
             | Input::Key(_)
+            | Input::InboxRead
             | Input::LinkAck(..)
             | Input::LinkProof(..) => {
                 return Ok(());
@@ -575,7 +578,7 @@ impl Outbox {
             && let Some(first) = page.records.first()
         {
             let starts = first.start()..last + 1;
-            if !conversation.recall(&starts) {
+            if !conversation.recall(&starts) || conversation.awaits_confirmation(cx, &page) {
                 return Ok(false);
             }
             if cx.clock.may_have_aged_early(page.expires) {

@@ -445,6 +445,9 @@ impl Conversation {
         let standing = self.confirm(cx, &ack, proof)?;
         self.terms.compared |= !by_mail;
         self.terms.probed |= resumes && !by_mail;
+        if resumes && !by_mail && standing == Standing::Proved {
+            self.inquiry.answered_ms = Some(cx.now.steady_ms);
+        }
         match standing {
             Standing::Parted => return Ok(()),
             Standing::Unproved if !refused => {

@@ -15,6 +15,7 @@
 
 mod commands;
 mod copies;
+mod first_read;
 #[cfg(test)]
 mod fixture;
 mod handoff;
@@ -131,6 +132,7 @@ pub(crate) struct MailState {
     fetching: OrderedMap<Did, u64>,
     chains: Chains,
     copies: copies::Copies,
+    first_read: first_read::FirstRead,
     sender: Sender,
     handoffs: Handoffs,
     /// Messages that were sent, and whose confirmation has yet to be requested.

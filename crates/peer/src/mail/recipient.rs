@@ -86,6 +86,11 @@ impl Recipient {
         self.asked.clear();
     }
 
+    /// Whether any mail is on its way from the ring's holders to the receive queue.
+    pub(super) fn is_busy(&self) -> bool {
+        self.gather_until_ms.is_some() || !self.fetched.is_empty() || !self.admitting.is_empty()
+    }
+
     pub(super) fn fetched(&self) -> usize {
         self.fetched.len()
     }

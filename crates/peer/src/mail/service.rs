@@ -37,6 +37,7 @@ impl Service for MailState {
     fn link_up(cx: &mut MailContext<'_>, remote: Did) {
         cx.submit_mail_job(Job::Met(remote), false);
         cx.copies_link_up(remote);
+        cx.begin_first_read();
     }
 
     fn link_down(cx: &mut MailContext<'_>, remote: Did) {
@@ -49,6 +50,7 @@ impl Service for MailState {
         let tick_ms = self.open.then_some(self.next_tick_ms);
         let due = [
             tick_ms,
+            self.first_read.discovery_ms,
             self.sender.due_ms(),
             self.recipient.due_ms(),
             self.copies.servers.due_ms(),
@@ -61,7 +63,11 @@ impl Service for MailState {
     }
 
     fn settle(cx: &mut MailContext<'_>) -> bool {
-        cx.serve_mail()
+        let has_worked = cx.serve_mail();
+        if !has_worked {
+            cx.finish_first_read();
+        }
+        has_worked
     }
 
     fn send_done(&mut self, _: SendId, to: Did, result: &SendResult) -> Option<Effect> {

@@ -120,6 +120,7 @@ impl Peer {
         self.mail_service(now).report_servers();
         // Holders still have the mail that was refused meanwhile.
         self.mail_service(now).fetch_deferred();
+        self.mail_service(now).begin_first_read();
         self.fetch(now);
     }
 }

@@ -134,6 +134,7 @@ impl QueueSetup {
             queues.explain_with(move |to, has_links| registrar.exclusion(to, has_links));
         }
         queues.use_allowance();
+        queues.await_confirmations();
         queues.let_acks_wait();
         queues.always_isolate_suspects();
         queues.await_returning_consumers();

@@ -25,7 +25,13 @@ impl World<'_> {
         let mut sent = self.delivery.checks.sent.iter();
         let overdue = sent.find(|(_, it)| {
             let since_ms = working.get(it.from).copied().flatten();
-            since_ms.is_some_and(|since_ms| it.is_overdue(since_ms, self.now_ms))
+            since_ms.is_some_and(|since_ms| {
+                it.is_overdue(
+                    since_ms,
+                    self.returning_ms(it.from).unwrap_or(0),
+                    self.now_ms,
+                )
+            })
         });
         if let Some((serial, Sent { from, to, .. })) = overdue {
             let text = format!("message {serial} from node {from} to node {to} does not expire");
@@ -42,6 +48,11 @@ impl World<'_> {
         for text in self.delivery.checks.flows.watch(flows, self.now_ms) {
             self.record_violation(STALL, text);
         }
+    }
+
+    fn returning_ms(&self, node: usize) -> Option<u64> {
+        let running = self.nodes.get(node)?.running.as_ref()?;
+        Some(running.queues.as_ref()?.returning_ms)
     }
 
     /// Since when a node's queues have run without a fault.

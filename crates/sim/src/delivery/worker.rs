@@ -59,6 +59,8 @@ pub(crate) struct Worker {
     failed: bool,
     /// When it last began to work without a pause; `None` during a stalled commit or after a failure.
     pub(super) working_since_ms: Option<u64>,
+    /// When its outbox last waited for confirmations after a return.
+    pub(super) returning_ms: u64,
     wake_ms: Option<u64>,
     overdue_rounds: u32,
     /// When each action that still needs a result began, by token.
@@ -113,6 +115,7 @@ impl World<'_> {
             })
             .ok()?;
         queues.use_allowance();
+        queues.await_confirmations();
         queues.always_isolate_suspects();
         if node.is_multiple_of(2) {
             queues.spare_disk();
@@ -140,6 +143,7 @@ impl World<'_> {
             committing: false,
             failed: false,
             working_since_ms: Some(now_ms),
+            returning_ms: now_ms,
             wake_ms: None,
             overdue_rounds: 0,
             awaited: BTreeMap::new(),
@@ -242,6 +246,9 @@ impl World<'_> {
         worker
             .queues
             .flush_announcing(now, &mut |bundle| announced = Some(bundle.clone()));
+        if worker.queues.is_returning() {
+            worker.returning_ms = now_ms;
+        }
         let overdue = worker
             .queues
             .poll_timeout()

@@ -174,6 +174,7 @@ impl Stores {
         queues.always_isolate_suspects();
         queues.excuse_restarts();
         queues.use_allowance();
+        queues.await_confirmations();
         let receiptable = queues.receiptable()?;
         let mut mail = Keeper::open(image.mail, network, did, INBOX_MAILS, now.wall_ms)
             .map_err(|error| Error::new("store/damaged", Fault::StoreFailedClosed, error))?;

@@ -68,6 +68,7 @@ impl QueueWorker {
         let store = Box::new(self.rows.clone());
         let mut queues = Queues::open(store, own, QueueLimits::default(), seed, now).unwrap();
         queues.use_allowance();
+        queues.await_confirmations();
         let stored = StoredQueues {
             receiptable: queues.receiptable().unwrap(),
             account_keys: queues.account_keys().unwrap(),

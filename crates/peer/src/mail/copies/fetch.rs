@@ -70,7 +70,7 @@ impl Fetch {
         self.requested.values().any(|asked| *asked == server)
     }
 
-    pub(super) fn is_running(&self) -> bool {
+    pub(in crate::mail) fn is_running(&self) -> bool {
         !self.requested.is_empty()
     }
 

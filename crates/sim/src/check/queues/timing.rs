@@ -43,11 +43,12 @@ impl Sent {
             .then(|| format!("it expired after {age_ms} of {ttl_ms} ms"))
     }
 
-    /// Whether it should have expired, given that its sender has worked since `since_ms`.
-    pub(crate) fn is_overdue(&self, since_ms: u64, now_ms: u64) -> bool {
+    /// Whether it should have expired, given that its sender has worked since `since_ms`, and has read the
+    /// confirmations from its last absence until `returning_ms`.
+    pub(crate) fn is_overdue(&self, since_ms: u64, returning_ms: u64, now_ms: u64) -> bool {
         let ttl_ms = self.lifetime_ms();
         let due_ms = since_ms.max(self.accepted_ms) + ttl_ms + ttl_ms / DRIFT_ONE_IN;
-        self.is_pending() && now_ms > due_ms + EXPIRY_DELAY_MS
+        self.is_pending() && now_ms > due_ms.max(returning_ms) + EXPIRY_DELAY_MS
     }
 }
 
