@@ -39,6 +39,8 @@ pub(crate) struct Copies {
     /// The unregistered nodes that were asked to register since the start.
     invited: OrderedSet<Did>,
     held: OrderedMap<Did, Held>,
+    /// The senders of each recipient's copies, as the peer knows them.
+    senders: OrderedMap<Did, Vec<Did>>,
     /// Queued reconciliations, and the one that is running: the recipient, and the other server.
     waiting: OrderedSet<(Did, Did)>,
     running: Option<(Did, Did)>,
@@ -94,7 +96,7 @@ impl<S: LogStore> Keeper<S> {
                     self.send(node, &CopyFrame::Offer);
                 }
             }
-            CopyNote::Processed(..) | CopyNote::Count(..) => {}
+            CopyNote::Processed(..) | CopyNote::Count(..) | CopyNote::Senders(..) => {}
         }
     }
 
@@ -390,7 +392,7 @@ impl<S: LogStore> Keeper<S> {
 
     // Outputs.
 
-    /// Reports the numbers of copies that have changed.
+    /// Reports the numbers and senders of copies that have changed.
     pub(crate) fn report_copies(&mut self) -> Fatal<S::Error> {
         let mut owners = self.touched.clone();
         if self.reports_holdings {
@@ -405,6 +407,13 @@ impl<S: LogStore> Keeper<S> {
                     _ => self.copies.held.insert(owner, Held { mails, age: 0 }),
                 };
                 self.notify_peer(&CopyNote::Count(owner, mails));
+            }
+            let senders = self.inboxes.copy_senders(&owner)?;
+            if self.copies.senders.remove(&owner).unwrap_or_default() != senders {
+                self.notify_peer(&CopyNote::Senders(owner, senders.clone()));
+            }
+            if !senders.is_empty() {
+                self.copies.senders.insert(owner, senders);
             }
         }
         Ok(())

@@ -3,7 +3,7 @@
 use overlane_core::wire::cbor::{CborError, Reader, Writer};
 use overlane_core::{Did, TransactionDigest};
 use overlane_relay::inbox::CopyFrame;
-use overlane_relay::inbox::bounds::SERVERS_MAX;
+use overlane_relay::inbox::bounds::{COPIES_MAX, SERVERS_MAX};
 
 /// No inbox frame has this kind.
 const KIND: u64 = 66;
@@ -26,6 +26,8 @@ pub enum CopyNote {
     /// To the store: this fetched mail stays with its holders, and is not fetched again before a
     /// [`Job::NotKept`](crate::Job::NotKept).
     Deferred(TransactionDigest),
+    /// To the peer: the senders of the copies that are here for this account.
+    Senders(Did, Vec<Did>),
 }
 
 impl CopyNote {
@@ -40,6 +42,7 @@ impl CopyNote {
             Self::Processed(server, frame) => writer.array(3).uint(3).value(server).value(frame),
             Self::Count(owner, mails) => writer.array(3).uint(4).value(owner).uint(*mails),
             Self::Deferred(digest) => writer.array(2).uint(5).value(digest),
+            Self::Senders(owner, senders) => writer.array(3).uint(6).value(owner).list(senders),
         };
         writer.into_bytes()
     }
@@ -58,6 +61,7 @@ impl CopyNote {
             (KIND, 3, 3) => Self::Processed(reader.value()?, reader.value()?),
             (KIND, 3, 4) => Self::Count(reader.value()?, reader.uint()?),
             (KIND, 2, 5) => Self::Deferred(reader.value()?),
+            (KIND, 3, 6) => Self::Senders(reader.value()?, reader.list(COPIES_MAX as usize)?),
             _ => return Err(Reader::invalid(0, "copy note")),
         })
     }

@@ -13,7 +13,7 @@ use super::error::Refused;
 use super::extract::{Answer, JsonRequest};
 use super::json::Json;
 use super::object::Object;
-use super::overlay::OverlayReport;
+use super::overlay::{DeletedMailReport, OverlayReport};
 use super::state::Shared;
 
 /// An account to appoint, dismiss or readmit.
@@ -141,6 +141,20 @@ pub(super) async fn recover_overlay(
 ) -> Answer<OverlayReport> {
     let Json(Object(RecoverOverlayRequest { key })) = asked?;
     let key: RecoveryKey = Zeroizing::new(key).parse().map_err(malformed)?;
+    let deleted_mail = match daemon
+        .node
+        .membership()
+        .map(|membership| membership.owner())
+    {
+        Some(owner) if owner != daemon.node.did() => {
+            Some(DeletedMailReport::of(&daemon, owner).await?)
+        }
+        _ => None,
+    };
     daemon.node.members().administration().recover(&key).await?;
-    Ok(OverlayReport::of_running(&daemon))
+    let Json(report) = OverlayReport::of_running(&daemon);
+    Ok(Json(OverlayReport {
+        deleted_mail,
+        ..report
+    }))
 }

@@ -182,8 +182,8 @@ pub use metrics::{METRICS_CONTENT_TYPE, metrics_page, metrics_text};
 pub use mode::{FullHealthReport, ModeName, ModeReport};
 pub use names::{ClassName, FaultName};
 pub use overlay::{
-    InvitationReport, InviteReport, InviteRequest, MemberReport, MismatchReport, OverlayReport,
-    RefusedNodeReport,
+    DeletedMailReport, InvitationReport, InviteReport, InviteRequest, MemberReport, MismatchReport,
+    OverlayReport, RefusedNodeReport,
 };
 pub use queue_status::{
     AppDepthReport, AppReport, BacklogReport, DeliveryReport, DepthReport, FullStatusReport,

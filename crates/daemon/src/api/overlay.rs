@@ -3,6 +3,7 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use axum::extract::{Query, State};
+use overlane_core::Did;
 use overlane_link::http::URL_SEPARATOR;
 use overlane_runtime::NodeError;
 use overlane_runtime::contacts::ContactList;
@@ -60,6 +61,33 @@ pub struct OverlayReport {
     /// Whether this node publishes its members' names; null unless it runs.
     #[serde(default)]
     pub publishes_names: Option<bool>,
+    /// The mail that a removal deletes. Only the responses to a removal and to a recovery have it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deleted_mail: Option<DeletedMailReport>,
+}
+
+/// The uncollected mail of a removed member, which every holder deletes.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct DeletedMailReport {
+    /// The removed member's DID.
+    pub from: String,
+    /// The DIDs for which this node kept its messages or confirmations as a server. Other nodes may have held more.
+    pub to: Vec<String>,
+}
+
+impl DeletedMailReport {
+    /// Call it before the removal, while the mail is still there.
+    pub(super) async fn of(daemon: &Daemon, member: Did) -> Result<Self, NodeError> {
+        let recipients = daemon
+            .node
+            .seen(move |peer| peer.recipients_of_copies(member))
+            .await?;
+        Ok(Self {
+            from: member.to_string(),
+            to: recipients.iter().map(Did::to_string).collect(),
+        })
+    }
 }
 
 /// A node whose latest attempt to link was refused.
@@ -320,6 +348,7 @@ impl OverlayReport {
             confined: membership.is_some_and(Membership::is_confined),
             refused: Vec::new(),
             publishes_names: None,
+            deleted_mail: None,
         }
     }
 
@@ -497,6 +526,7 @@ pub(super) async fn remove_member(
     let Json(Object(request)) = asked?;
     let member = daemon.resolve_for_removal(&request.member).await?;
     let node = &daemon.node;
+    let deleted_mail = Some(DeletedMailReport::of(&daemon, member).await?);
     match request.keep_invitation {
         true => {
             node.members()
@@ -506,7 +536,11 @@ pub(super) async fn remove_member(
         }
         false => node.members().remove(member).await?,
     }
-    Ok(OverlayReport::of_running(&daemon))
+    let Json(report) = OverlayReport::of_running(&daemon);
+    Ok(Json(OverlayReport {
+        deleted_mail,
+        ..report
+    }))
 }
 
 /// Revoke an invitation. The accounts that it admitted stay members.

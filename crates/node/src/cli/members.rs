@@ -68,6 +68,7 @@ pub(super) fn member(home: &Home, command: &Member, output: &Output) -> Result<D
                     "note: a ticket that another node issued stays valid only if it is --shared",
                 );
             }
+            warn_of_deleted_mail(&report, did.trim());
             stranded_notes(home, output).into_iter().for_each(notice);
             explain_replacement(home, did.trim(), output);
             warn_of_older_members(&report);
@@ -289,6 +290,24 @@ fn explain_replacement(home: &Home, name: &str, output: &Output) {
             "for a new machine: `{} invite {name}`; after its join, colleagues run `member accept {name}`, and each \
              group's owner `group invite GROUP {name} --history`",
             output.overlane
+        ));
+    }
+}
+
+/// Says whose mail a removal deletes. Its sender may have been told that it can leave.
+pub(super) fn warn_of_deleted_mail(report: &OverlayReport, member: &str) {
+    let Some(deleted) = &report.deleted_mail else {
+        return;
+    };
+    if deleted.to.is_empty() {
+        notice(format_args!(
+            "note: any mail from {member} that has not been collected is deleted"
+        ));
+    } else {
+        let recipients = Vec::from_iter(deleted.to.iter().map(|did| names::label(did))).join(", ");
+        notice(format_args!(
+            "warning: this deletes the uncollected mail (messages or confirmations) from {member} to {recipients}; \
+             on the removed node, `outbox list` shows the messages that were not delivered"
         ));
     }
 }

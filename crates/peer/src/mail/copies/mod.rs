@@ -31,6 +31,8 @@ pub(super) struct Copies {
     checks: OrderedMap<(u64, Did), checks::Check>,
     /// On a server, the number of copies for each recipient that has any.
     pub(super) held: OrderedMap<Did, u64>,
+    /// The senders of those copies.
+    senders: OrderedMap<Did, Vec<Did>>,
 }
 
 impl Copies {
@@ -45,6 +47,14 @@ impl Copies {
 }
 
 impl Peer {
+    /// The recipients for which this server keeps mail from `sender`. A removal of that sender deletes it.
+    #[doc(hidden)]
+    pub fn recipients_of_copies(&self, sender: Did) -> Vec<Did> {
+        let all = self.services.mail.copies.senders.iter();
+        let waiting = all.filter(|(_, senders)| senders.contains(&sender));
+        waiting.map(|(&recipient, _)| recipient).collect()
+    }
+
     /// Leaves all mail to the ring's holders, as releases before 0.8.0 do. Tests use it.
     #[doc(hidden)]
     pub fn disable_mail_copies(&mut self) {
@@ -173,6 +183,12 @@ impl MailContext<'_> {
                     self.handle_copy_answer(server, digest, false)
                 }
                 CopyNote::Count(owner, mails) => self.note_copies(owner, mails),
+                CopyNote::Senders(owner, senders) if senders.is_empty() => {
+                    self.state().copies.senders.remove(&owner);
+                }
+                CopyNote::Senders(owner, senders) => {
+                    self.state().copies.senders.insert(owner, senders);
+                }
                 _ => {}
             }
             return true;
