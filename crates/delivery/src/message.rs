@@ -206,6 +206,9 @@ pub struct SendStatus {
     /// arrives if its destination reaches a server before this Unix time in milliseconds, and before it expires.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
     pub server_until_ms: Option<u64>,
+    /// That server. In an overlay without a dedicated one, it is any member that listens, and it may go offline too.
+    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
+    pub server: Option<Did>,
     /// The latest transaction of a message that travels [alone](NewMessage::alone).
     pub carrier: Option<Carrier>,
     /// Details of a pending message, in answers to queries.

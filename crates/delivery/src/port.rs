@@ -101,7 +101,7 @@ pub enum Input {
         to: Did,
         /// The mail.
         digest: overlane_core::TransactionDigest,
-        /// All of this node's servers.
+        /// The servers that have confirmed it.
         servers: Vec<Did>,
         /// Whether that server is configured for more mail than the ring holds.
         is_ample: bool,

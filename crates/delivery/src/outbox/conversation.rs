@@ -585,6 +585,7 @@ impl Conversation {
             problem,
             held_by: Vec::new(),
             server_until_ms: None,
+            server: None,
             carrier: None,
             info: None,
             retried_as: None,
@@ -667,6 +668,7 @@ impl Conversation {
             status.problem = self.problem();
             status.held_by.clone_from(&deposit.holds);
             status.server_until_ms = self.server_until_ms(deposit);
+            status.server = status.server_until_ms.and(self.tx.checks.server);
         }
     }
 

@@ -111,6 +111,7 @@ pub(super) fn forgotten(to: Did, id: MessageId) -> SendStatus {
         problem: Some("delivery/unknown_message"),
         held_by: Vec::new(),
         server_until_ms: None,
+        server: None,
         carrier: None,
         info: None,
         retried_as: None,

@@ -24,6 +24,8 @@ const REPAIRS_MAX: u32 = 2;
 pub(super) struct Checks {
     /// A server has every pending record below this offset.
     confirmed_to: u64,
+    /// The server that has confirmed the last of them.
+    pub(super) server: Option<Did>,
     next: Option<Start>,
     running: Option<Check>,
     repairs: u32,
@@ -51,6 +53,7 @@ impl Checks {
     pub(super) fn restart(&mut self, has_server: bool) {
         *self = Self {
             confirmed_to: if has_server { 0 } else { self.confirmed_to },
+            server: self.server,
             next: Some(Start::Now),
             ..Self::default()
         };
@@ -79,7 +82,12 @@ impl Checks {
 
 impl Conversation {
     /// Notes that a server has these offsets. Returns `false` if an earlier pending record is unconfirmed.
-    pub(super) fn confirm_copy(&mut self, cx: &mut Context, offsets: Range<u64>) -> Stored<bool> {
+    pub(super) fn confirm_copy(
+        &mut self,
+        cx: &mut Context,
+        server: Did,
+        offsets: Range<u64>,
+    ) -> Stored<bool> {
         let confirmed_to = self.tx.checks.confirmed_to;
         if offsets.start > confirmed_to
             && self
@@ -88,7 +96,10 @@ impl Conversation {
         {
             return Ok(false);
         }
-        self.tx.checks.confirmed_to = confirmed_to.max(offsets.end);
+        if offsets.end > confirmed_to {
+            self.tx.checks.confirmed_to = offsets.end;
+            self.tx.checks.server = Some(server);
+        }
         if offsets.end >= self.progress().next {
             self.tx.checks.repairs = 0;
         }
@@ -204,7 +215,7 @@ impl Conversation {
         };
         let present = deposits.iter().take(missing.unwrap_or(usize::MAX));
         for offsets in Vec::from_iter(present.map(|deposit| deposit.first..deposit.end)) {
-            self.confirm_copy(cx, offsets)?;
+            self.confirm_copy(cx, server, offsets)?;
         }
         check.awaited.retain(|other| *other != server);
         check.has_room |= has_room;

@@ -1,7 +1,7 @@
 //! Adapts a conversation's mail to servers, which can hold far more of it than the ring.
 
 use bytes::Bytes;
-use overlane_core::TransactionDigest;
+use overlane_core::{Did, TransactionDigest};
 
 use super::Outbox;
 use super::conversation::{Conversation, Deposit};
@@ -58,8 +58,8 @@ impl Record {
 /// The volatile state of a conversation's copies.
 #[derive(Default)]
 pub(super) struct ServerMail {
-    /// The latest mails to the destination that a server has kept.
-    copied: Vec<TransactionDigest>,
+    /// The latest mails to the destination that a server has kept, each with that server.
+    copied: Vec<(TransactionDigest, Did)>,
     /// Whether a server has kept the conversation's latest mail. `None` if the servers have changed since.
     pub(super) took_latest: Option<bool>,
     pub(super) fetch: Fetch,
@@ -75,12 +75,12 @@ pub(super) enum Fetch {
 }
 
 impl ServerMail {
-    pub(super) fn note_copied(&mut self, digest: TransactionDigest) {
+    pub(super) fn note_copied(&mut self, digest: TransactionDigest, server: Did) {
         // The other conversations with the destination may each have a mail in flight.
         if self.copied.len() >= crate::EPOCHS_MAX + WINDOW_MAX {
             self.copied.remove(0);
         }
-        self.copied.push(digest);
+        self.copied.push((digest, server));
     }
 }
 
@@ -108,12 +108,14 @@ impl Conversation {
 
     /// Notes a new deposit, and returns whether a server has kept it.
     pub(super) fn note_deposit(&mut self, cx: &mut Context, deposit: &Deposit) -> Stored<bool> {
-        let is_copied = self.tx.at_server.copied.contains(&deposit.digest);
-        self.tx.at_server.took_latest = Some(is_copied);
-        if !(is_copied && self.confirm_copy(cx, deposit.first..deposit.end)?) {
-            self.tx.checks.schedule();
+        let mut copied = self.tx.at_server.copied.iter().copied();
+        let copy = copied.find(|(digest, _)| *digest == deposit.digest);
+        self.tx.at_server.took_latest = Some(copy.is_some());
+        match copy {
+            Some((_, server)) if self.confirm_copy(cx, server, deposit.first..deposit.end)? => {}
+            _ => self.tx.checks.schedule(),
         }
-        Ok(is_copied)
+        Ok(copy.is_some())
     }
 
     /// Handles a live acknowledgement while the destination fetches a large backlog, which live bundles would duplicate.

@@ -552,8 +552,12 @@ impl Conversation {
             self.seal_again(cx, has_queue);
             return Ok(());
         }
-        if let Input::Copied { digest, .. } = input {
-            self.tx.at_server.note_copied(*digest);
+        if let Input::Copied {
+            digest, servers, ..
+        } = input
+            && let Some(&server) = servers.first()
+        {
+            self.tx.at_server.note_copied(*digest, server);
         }
         if let Input::Checked {
             server,

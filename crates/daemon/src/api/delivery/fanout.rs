@@ -129,6 +129,7 @@ impl Daemon {
             problem: it.problem.map(str::to_owned),
             only_here: matches!(&it.held_by[..], [hold] if hold.by == self.node.did()),
             server_until_ms: it.server_until_ms,
+            server: it.server.map(|server| server.to_string()),
             headers_dropped: it.headers_dropped,
         });
         let exclusion = if status.state().is_final() {
@@ -146,6 +147,7 @@ impl Daemon {
             problem: exclusion.map(|(code, _)| code),
             held_by: Vec::new(),
             server_until_ms: None,
+            server: None,
             stream: String::new(),
             sequence: None,
             digest: None,

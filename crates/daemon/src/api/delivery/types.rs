@@ -39,6 +39,9 @@ pub struct MessageStatus {
     /// destination reaches a server before this Unix time in milliseconds, and before it expires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub server_until_ms: Option<u64>,
+    /// The DID of that server, which must be online when the destination returns.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub server: Option<String>,
     /// The replay stream to the destination.
     pub stream: String,
     /// The sequence of its latest transaction, if it travels alone and has been signed.
@@ -97,6 +100,9 @@ pub struct RecipientStatus {
     /// As for any message: set once a server has confirmed it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub server_until_ms: Option<u64>,
+    /// The DID of that server, which must be online when the destination returns.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub server: Option<String>,
     /// Whether it gets the body without the headers, as a node older than 0.3.0 does.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub headers_dropped: bool,

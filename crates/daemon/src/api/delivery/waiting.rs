@@ -186,6 +186,7 @@ impl Daemon {
             problem,
             held_by: held_by.collect(),
             server_until_ms: status.server_until_ms,
+            server: status.server.map(|server| server.to_string()),
             stream,
             sequence: status.carrier.map(|it| it.sequence),
             digest: status.carrier.map(|it| it.digest.to_string()),

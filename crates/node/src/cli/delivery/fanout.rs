@@ -135,9 +135,12 @@ fn advice(status: &MessageStatus) -> Option<String> {
             "no server has confirmed {unconfirmed}: {UNLESS_HOLDER_STAYS}"
         ))
     } else {
-        held()
-            .next()
-            .map(|_| "stored at a server: you may leave".to_owned())
+        held().next()?;
+        let servers = held().flat_map(|recipient| &recipient.server);
+        Some(format!(
+            "stored at a server: {}",
+            super::outbox::may_leave(servers)
+        ))
     }
 }
 

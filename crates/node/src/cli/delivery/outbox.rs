@@ -16,7 +16,7 @@ use super::fanout::{counts, recipient_row};
 use super::{failed, notice};
 use crate::cli::args::Outbox;
 use crate::cli::members::REMOVED;
-use crate::cli::output::{Done, Failure, Output, Text};
+use crate::cli::output::{Done, Failure, Output, Text, names};
 use crate::cli::watchdog::ask_within;
 
 const NO_ANSWER: &str = "delivery/no_answer";
@@ -230,9 +230,23 @@ fn custody(status: &MessageStatus) -> String {
         _ if others == 0 => "only this node has a copy: keep it running".to_owned(),
         Some(until_ms) => {
             let until = instant(until_ms.min(expires_ms));
-            format!("{stored}, and a server has it until {until}: you may leave")
+            let advice = may_leave(status.server.iter());
+            format!("{stored}, and a server has it until {until}: {advice}")
         }
         None => format!("{stored}, but no server has confirmed it: {UNLESS_HOLDER_STAYS}"),
+    }
+}
+
+/// Names the servers, because in an office without a dedicated one they are colleagues' laptops.
+pub(super) fn may_leave<'a>(servers: impl Iterator<Item = &'a String>) -> String {
+    let mut labels = Vec::from_iter(servers.map(|did| names::label(did)));
+    labels.sort_unstable();
+    labels.dedup();
+    match labels.as_slice() {
+        // An older daemon does not name them.
+        [] => "you may leave".to_owned(),
+        [server] => format!("you may leave while {server} stays online"),
+        servers => format!("you may leave while {} stay online", servers.join(" and ")),
     }
 }
 

@@ -415,7 +415,7 @@ impl MailContext<'_> {
         let input = Input::Copied {
             to,
             digest,
-            servers: servers.order.clone(),
+            servers: vec![server],
             is_ample: servers.is_ample(server),
         };
         self.queues_mut().report(input);
