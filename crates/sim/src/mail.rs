@@ -193,6 +193,7 @@ impl World<'_> {
                 self.drop_inbox(node, *owner);
             }
         }
+        self.break_full_server(node, &work.job);
         // A mailed bundle is on no link before it is fetched.
         if let Job::Deposit { payload, by, .. } = &work.job
             && let Some(signed) = super::drive::signed(payload)
@@ -256,8 +257,9 @@ impl World<'_> {
     }
 
     /// Passes the mail worker's output to the peer.
-    fn handle_mail_worker_output(&mut self, incarnation: Incarnation, told: Vec<Told>) {
+    fn handle_mail_worker_output(&mut self, incarnation: Incarnation, mut told: Vec<Told>) {
         let node = incarnation.node;
+        self.delay_first_mail(node, &mut told);
         let mut failed = false;
         for told in &told {
             match told {

@@ -6,7 +6,7 @@ use std::path::Path;
 use overlane_core::{Did, TransactionDigest};
 use overlane_peer::SendId;
 use overlane_peer::inbox::{Job, Keeper, TakeId, Told, Work};
-use overlane_relay::log::{LogId, LogStore as _};
+use overlane_relay::log::{LogId, LogStore as _, SEPARATE_SLOT};
 use overlane_storage_native::disk::{Disk, Image, Seeded};
 use overlane_storage_native::{LogsStore, RefsStore};
 
@@ -98,8 +98,15 @@ impl MailWorker {
                     .find_map(|log| logs.entry_of(log, &overlane_recon::Id(digest.0)).ok()?)
             {
                 let until_ms = entry.expires_ms;
-                self.deposited
-                    .push((digest, StoredMail { owner, until_ms }));
+                let is_copy = entry.slot == SEPARATE_SLOT;
+                self.deposited.push((
+                    digest,
+                    StoredMail {
+                        owner,
+                        until_ms,
+                        is_copy,
+                    },
+                ));
             }
         }
         let told = self.keeper.flush(now_ms);
@@ -126,7 +133,15 @@ impl MailWorker {
             let entries = store.entries(&log, 0, usize::MAX).ok()?;
             mails.extend(entries.into_iter().map(|it| {
                 let until_ms = it.expires_ms;
-                (TransactionDigest(it.id.0), StoredMail { owner, until_ms })
+                let is_copy = it.slot == SEPARATE_SLOT;
+                (
+                    TransactionDigest(it.id.0),
+                    StoredMail {
+                        owner,
+                        until_ms,
+                        is_copy,
+                    },
+                )
             }));
         }
         Some(mails)

@@ -36,6 +36,12 @@ pub struct Nights {
     pub has_chained_expiry: bool,
     /// A deliberate defect for the holiday: a sender takes any receipt for a copy at a server.
     pub has_unchecked_copies: bool,
+    /// A deliberate defect for the holiday: a full server evicts a copy for another sender's mail.
+    pub has_evicting_servers: bool,
+    /// A deliberate defect for the holiday: mail that comes before its predecessor counts as taken.
+    pub has_discarded_early_mail: bool,
+    /// A deliberate defect for the holiday: a returning sender's messages expire before it has read its inbox.
+    pub has_hasty_expiry: bool,
 }
 
 impl Nights {
@@ -47,6 +53,11 @@ impl Nights {
             (true, true) => " --nights --holiday --broken ring-mail-only",
             _ if self.has_chained_expiry => " --nights --holiday --broken chained-expiry",
             _ if self.has_unchecked_copies => " --nights --holiday --broken unchecked-copies",
+            _ if self.has_evicting_servers => " --nights --holiday --broken evicting-servers",
+            _ if self.has_discarded_early_mail => {
+                " --nights --holiday --broken discarded-early-mail"
+            }
+            _ if self.has_hasty_expiry => " --nights --holiday --broken hasty-expiry",
             _ => " --nights --holiday",
         }
     }

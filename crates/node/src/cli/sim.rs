@@ -18,14 +18,31 @@ use super::output::{Done, Failure, Output, Text, span};
 /// The number of violations printed per run. All are counted, and the JSON lists more.
 const VIOLATIONS_SHOWN: usize = 5;
 
+type BreakNights = fn(&mut Nights);
+
+/// The defects that need `--holiday`.
+const HOLIDAY_DEFECTS: [(&str, BreakNights); 5] = [
+    ("chained-expiry", |nights| nights.has_chained_expiry = true),
+    ("unchecked-copies", |nights| {
+        nights.has_unchecked_copies = true
+    }),
+    ("evicting-servers", |nights| {
+        nights.has_evicting_servers = true
+    }),
+    ("discarded-early-mail", |nights| {
+        nights.has_discarded_early_mail = true
+    }),
+    ("hasty-expiry", |nights| nights.has_hasty_expiry = true),
+];
+
 /// A value of `--broken`.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Defect {
     Network(Broken),
     PlainChord,
     RingMailOnly,
-    ChainedExpiry,
-    UncheckedCopies,
+    /// One of [`HOLIDAY_DEFECTS`].
+    Holiday(BreakNights),
     UntestedServers,
     Delivery(BrokenDelivery),
     Retention(BrokenRetention),
@@ -45,11 +62,8 @@ impl std::str::FromStr for Defect {
         if name == "ring-mail-only" {
             return Ok(Self::RingMailOnly);
         }
-        if name == "chained-expiry" {
-            return Ok(Self::ChainedExpiry);
-        }
-        if name == "unchecked-copies" {
-            return Ok(Self::UncheckedCopies);
+        if let Some(&(_, apply)) = HOLIDAY_DEFECTS.iter().find(|(known, _)| *known == name) {
+            return Ok(Self::Holiday(apply));
         }
         if name == "plain-chord" {
             return Ok(Self::PlainChord);
@@ -82,11 +96,12 @@ impl std::str::FromStr for Defect {
                 .map(|broken| broken.name())
                 .collect();
             let turnover = turnover.join(", ");
+            let holiday = HOLIDAY_DEFECTS.map(|(name, _)| name).join(", ");
             format!(
                 "{unknown}; with --slow-relays also eager-retransmission; with --short-runs also hasty-runs; \
                  with --deliveries also {names}; with --tiny-limits also {tiny}; \
                  with --access also {access}; with --turnover also {turnover}; \
-                 with --nights also ring-mail-only; with --holiday also chained-expiry, unchecked-copies; \
+                 with --nights also ring-mail-only; with --holiday also {holiday}; \
                  with --internet also plain-chord, untested-servers"
             )
         })
@@ -213,9 +228,10 @@ fn run(config: SimConfig, asked: &args::Sim, output: &Output) -> Result<Report, 
         && asked.holiday
     {
         nights.has_holiday = true;
-        nights.has_chained_expiry = matches!(asked.broken, Some(Defect::ChainedExpiry));
-        nights.has_unchecked_copies = matches!(asked.broken, Some(Defect::UncheckedCopies));
-    } else if let Some(Defect::ChainedExpiry | Defect::UncheckedCopies) = asked.broken {
+        if let Some(Defect::Holiday(apply)) = asked.broken {
+            apply(nights);
+        }
+    } else if let Some(Defect::Holiday(_)) = asked.broken {
         return Err(cannot(
             "this defect only shows in a long absence: add --holiday".to_owned(),
         ));

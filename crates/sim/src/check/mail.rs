@@ -1,7 +1,8 @@
 //! Invariants **mail is kept** and **mail is let go of when taken**. An honest holder deletes mail only
 //! when the recipient's application has taken it or the recipient has rightly rejected it,
 //! when it expires or is evicted, or when every honest
-//! replica in the holder's view has had it. A restart never deletes mail, and all stored mail is
+//! replica in the holder's view has had it. A server's copy is never evicted. A restart never deletes mail,
+//! and all stored mail is
 //! eventually taken. Rejected mail leaves every honest holder.
 //!
 //! The checker inspects stores after each step and each start. One step may span several views of a
@@ -34,6 +35,8 @@ pub(crate) struct StoredMail {
     pub(crate) owner: Did,
     /// The expiry time, on the holder's clock.
     pub(crate) until_ms: u64,
+    /// Whether it is a server's copy.
+    pub(crate) is_copy: bool,
 }
 
 impl StoredMail {
@@ -353,7 +356,7 @@ impl MailChecker {
             if self.gone.contains(&digest) || self.reported.contains(&digest) {
                 inspection.let_go += 1;
             } else if mail.may_expire(stored.true_ms)
-                || full
+                || (full && !mail.is_copy)
                 || self.withdrawn.contains(&(*node, digest))
             {
                 self.over.insert(digest);
@@ -481,6 +484,7 @@ mod tests {
         let kept = StoredMail {
             owner: OWNER,
             until_ms,
+            is_copy: false,
         };
         StoreSnapshot {
             node: did(node),
@@ -597,6 +601,21 @@ mod tests {
         assert!(mails.end().is_err() && mails.check_taken(did(1), MAIL).is_err());
         assert_eq!(mails.inspect(stored(1, false)).failures, []);
         assert_eq!(mails.end(), Ok(()));
+    }
+
+    #[test]
+    fn a_full_inbox_excuses_no_deleted_copy() {
+        for is_copy in [false, true] {
+            let mut mails = MailChecker::default();
+            mails.set_capacity(did(1), 1);
+            let mut before = stored(1, true);
+            before.mails.get_mut(&MAIL).unwrap().is_copy = is_copy;
+            mails.inspect(before);
+            assert_eq!(
+                mails.inspect(stored(1, false)).failures.len(),
+                usize::from(is_copy)
+            );
+        }
     }
 
     #[test]

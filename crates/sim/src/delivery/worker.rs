@@ -115,7 +115,9 @@ impl World<'_> {
             })
             .ok()?;
         queues.use_allowance();
-        queues.await_confirmations();
+        if !self.night.settings.has_hasty_expiry {
+            queues.await_confirmations();
+        }
         queues.always_isolate_suspects();
         if node.is_multiple_of(2) {
             queues.spare_disk();
@@ -321,7 +323,10 @@ impl World<'_> {
             self.sync_queues(node);
         }
         self.read_clock(node);
-        if let Some(allowance) = self.worker(node).map(|it| it.queues.allowance()) {
+        if let Some(mut allowance) = self.worker(node).map(|it| it.queues.allowance()) {
+            if self.night.settings.has_discarded_early_mail {
+                allowance.take_mail_requests();
+            }
             self.report_store(node, Report::Allowance(allowance));
             self.dirty_nodes.insert(node);
         }

@@ -7,12 +7,12 @@ use crate::catch;
 fn team(seed: u64, faults: Faults, has_ring_mail_only: bool) -> Sim<'static> {
     let mut nights = Nights::default();
     nights.has_ring_mail_only = has_ring_mail_only;
-    team_with(seed, faults, nights)
+    team_with(8, seed, faults, nights)
 }
 
-fn team_with(seed: u64, faults: Faults, nights: Nights) -> Sim<'static> {
+fn team_with(nodes: usize, seed: u64, faults: Faults, nights: Nights) -> Sim<'static> {
     let config = SimConfig {
-        nodes: 8,
+        nodes,
         minutes: 1,
         seed,
         faults,
@@ -52,9 +52,31 @@ fn sim_the_sender_may_leave_unless_expiry_is_chained_or_copies_are_unchecked() {
         broken.has_chained_expiry = variant == "chained-expiry";
         broken.has_unchecked_copies = variant == "unchecked-copies";
         let seed = catch(variant, pinned, &["the sender may leave"], |seed| {
-            team_with(seed, Faults::none(), broken)
+            team_with(8, seed, Faults::none(), broken)
         });
-        let report = team_with(seed, Faults::none(), holiday).run(|_| ());
+        let report = team_with(8, seed, Faults::none(), holiday).run(|_| ());
+        assert_eq!(report.first, [], "seed {seed}");
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn sim_the_sender_may_leave_unless_copies_end_early_or_expiry_is_hasty() {
+    let mut holiday = Nights::default();
+    holiday.has_holiday = true;
+    for (variant, pinned, invariant) in [
+        ("evicting-servers", 1, "mail is let go of when taken"),
+        ("discarded-early-mail", 1, "the sender may leave"),
+        ("hasty-expiry", 1, "the sender may leave"),
+    ] {
+        let mut broken = holiday;
+        broken.has_evicting_servers = variant == "evicting-servers";
+        broken.has_discarded_early_mail = variant == "discarded-early-mail";
+        broken.has_hasty_expiry = variant == "hasty-expiry";
+        let seed = catch(variant, pinned, &[invariant], |seed| {
+            team_with(6, seed, Faults::none(), broken)
+        });
+        let report = team_with(6, seed, Faults::none(), holiday).run(|_| ());
         assert_eq!(report.first, [], "seed {seed}");
     }
 }
