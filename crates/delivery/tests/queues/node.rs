@@ -115,6 +115,9 @@ pub(crate) struct Node {
     pub(crate) queues: Queues,
     pub(crate) now: Now,
     pub(crate) actions: Vec<Action>,
+    pub(crate) mail_requests: Vec<MailRequest>,
+    /// Whether its next runs read their confirmations before anything expires.
+    pub(crate) awaits_confirmations: bool,
     pub(crate) responses: BTreeMap<RequestId, Result<Response, DeliveryError>>,
     /// What the lifetimes of the transactions for it would say, by ticket.
     pub(crate) hints: BTreeMap<u64, Hint>,
@@ -139,6 +142,8 @@ impl Node {
             queues,
             now,
             actions: Vec::new(),
+            mail_requests: Vec::new(),
+            awaits_confirmations: false,
             responses: BTreeMap::new(),
             hints: BTreeMap::new(),
             count: 0,
@@ -158,6 +163,9 @@ impl Node {
             self.now,
         )
         .unwrap();
+        if self.awaits_confirmations {
+            self.queues.await_confirmations();
+        }
         self.flush();
     }
 
@@ -187,6 +195,8 @@ impl Node {
 
     pub(crate) fn flush(&mut self) {
         self.queues.flush(self.now);
+        self.mail_requests
+            .extend(self.queues.allowance().take_mail_requests());
         while let Some(output) = self.queues.poll_output() {
             match output {
                 Output::Action(mut action) => {

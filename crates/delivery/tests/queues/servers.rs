@@ -91,6 +91,7 @@ fn an_upload_fills_a_distant_line_and_spares_a_slow_one() {
             (80, Some(&window))
         );
         assert!(pair.a.status(id).server_until_ms.is_some());
+        assert_eq!(pair.a.status(id).server, Some(HOLDER));
     }
 }
 

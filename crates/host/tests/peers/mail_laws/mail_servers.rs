@@ -434,3 +434,86 @@ fn the_ring_alone_holds_the_mail_if_any_party_is_older() {
         assert_eq!(team.morning(), notes(1));
     }
 }
+
+#[test]
+fn law_a_full_server_declines_other_senders_and_evicts_nothing() {
+    let mut team = Team::new(3, 1, |team| team.copies = 4);
+    team.send(&notes(4));
+    team.mesh.mail(team.laptops[0], BEN, b"hello");
+    team.run(10_000);
+    assert_eq!(
+        team.mesh.mail_of(team.servers[0]).counters.turned_away["inbox/copies_full"],
+        1
+    );
+    team.sleep();
+    assert_eq!(team.morning(), notes(4));
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_default_room_has_a_reserve_for_other_senders() {
+    let mut team = Team::new(3, 1, |team| team.copies = 0);
+    team.send(&file(70));
+    team.mesh.mail(team.laptops[0], BEN, b"hello");
+    team.run(10_000);
+    team.sleep();
+    assert_eq!(team.morning(), [b"hello"]);
+}
+
+/// The server lacks the first mail when the recipient returns, and gets it from a replica later.
+fn early_mail_stays_at_its_server(later: &[Vec<u8>], restarts: bool) {
+    let mut team = Team::new(3, 1, |_| ());
+    let server = team.servers[0];
+    let bodies = [&[b"first".to_vec()], later].concat();
+    team.send(&bodies);
+    team.sleep();
+    let ben = team.mesh.nodes[BEN].did;
+    let log = LogId::copies(&ben);
+    let now_ms = team.mesh.now(server).wall_ms;
+    let inboxes = team.mesh.nodes[server].mail.keeper().inboxes();
+    let first = inboxes.logs().store().entries(&log, 0, 1).unwrap()[0];
+    let mail = inboxes
+        .logs()
+        .store()
+        .envelope(&log, first.seq)
+        .unwrap()
+        .unwrap();
+    inboxes.logs().remove(&log, &first.id).unwrap();
+    inboxes.flush(now_ms).unwrap();
+
+    let copies = team.copies_at(0);
+    assert_eq!(team.morning(), notes(0));
+    let waiting_bytes = team.traffic(BEN, |team| team.run(2 * MINUTE_MS));
+    assert!(
+        waiting_bytes < 10 * PART_BYTES,
+        "it is fetched repeatedly: {waiting_bytes} bytes"
+    );
+    assert_eq!(team.copies_at(0), copies);
+    assert_eq!(team.mesh.mail_of(BEN).custody, 0);
+
+    let inboxes = team.mesh.nodes[server].mail.keeper().inboxes();
+    inboxes.keep_replica(log, &mail, ben, now_ms).unwrap();
+    inboxes.flush(now_ms).unwrap();
+    if restarts {
+        team.stop(&[BEN]);
+        team.start(BEN);
+    }
+    team.run(MINUTE_MS);
+    let queued = &team.mesh.nodes[BEN].mail.queued;
+    assert!(queued.iter().map(|(_, body)| body).eq(&bodies));
+    assert_eq!(team.copies_at(0), 0);
+    assert!(team.mesh.mail_of(BEN).counters.lost.is_empty());
+}
+
+#[test]
+fn law_early_mail_stays_at_its_server() {
+    early_mail_stays_at_its_server(&notes(2), false);
+}
+
+#[test]
+#[ignore = "slow"]
+fn law_more_early_mail_than_custody_holds_arrives_also_after_a_restart() {
+    for restarts in [false, true] {
+        early_mail_stays_at_its_server(&file(140), restarts);
+    }
+}

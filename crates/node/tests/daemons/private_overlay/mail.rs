@@ -40,3 +40,31 @@ fn cli_a_file_beyond_a_ring_inbox_outlasts_its_sender_and_a_restart_of_the_serve
             .contains(&ben.did)
     });
 }
+
+#[test]
+#[ignore = "slow"]
+fn cli_a_removal_says_whose_mail_it_deletes() {
+    let mut hub = Host::init(&[]);
+    hub.start(TEAM);
+    let [mut ben, mut ann] = [(); 2].map(|()| Host::member_of(&hub));
+    hub.ok(&["member", "rename", &ben.did, "ben"]);
+    ann.tells(&ben, "hello");
+    ben.stop();
+    ann.ok(&["send", &ben.did, "handover notes"]);
+    let outbox = |ann: &Host| ann.place.overlane(["outbox", "list"]).out;
+    until("the server has it", || {
+        outbox(&ann).contains("you may leave while hub stays online")
+    });
+    ann.stop();
+
+    let warning = hub.place.overlane(["member", "remove", &ann.did]).err;
+    assert!(
+        warning.contains("deletes the uncollected mail") && warning.contains("to ben;"),
+        "{warning}"
+    );
+    ann.start(&[]);
+    assert_eq!(ann.ok(&["outbox", "list"])["messages"][0]["to"], *ben.did);
+
+    let deleted = &hub.ok(&["member", "remove", "ben"])["deleted_mail"];
+    assert_eq!(deleted["from"], *ben.did);
+}

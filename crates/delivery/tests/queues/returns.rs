@@ -1,0 +1,126 @@
+//! A sender that returns after its mailed message has both arrived and run out of time.
+
+use overlane_delivery::*;
+
+use crate::pair::{A, B, DAY_MS, HOLDER, Pair};
+
+const TTL_MS: u64 = 600_000;
+
+fn mail(pair: &mut Pair, bytes: usize) -> MessageId {
+    let mut message = NewMessage::new(vec![7; bytes]);
+    message.ttl_ms = TTL_MS;
+    let id = pair.a.statuses(Request::Send(B, vec![message])).unwrap()[0].id;
+    pair.run(5);
+    id
+}
+
+/// The confirmation of the returned message waits with the holder.
+fn arrived(has_card: bool, bytes: usize) -> (Pair, MessageId) {
+    let mut pair = Pair::strangers();
+    pair.linked = false;
+    pair.a.awaits_confirmations = true;
+    pair.a.restart();
+    if has_card {
+        pair.show_card();
+    }
+    pair.a.input(Input::Linked(HOLDER));
+    let id = mail(&mut pair, bytes);
+    pair.fetch(B);
+    pair.run(2);
+    assert_eq!(pair.b.drain().len(), 1);
+    (pair, id)
+}
+
+fn switch_off(pair: &mut Pair, ms: u64) {
+    pair.a.now.wall_ms += ms;
+    pair.a.restart();
+}
+
+#[test]
+fn law_waiting_confirmations_are_read_before_anything_expires() {
+    let absences: [fn(&mut Pair); 4] = [
+        |pair| switch_off(pair, 8 * DAY_MS),
+        // A short downtime counts before there is a link.
+        |pair| switch_off(pair, 2 * TTL_MS),
+        |pair| {
+            pair.a.now.wall_ms += DAY_MS;
+            pair.a.queues.count_suspend(DAY_MS);
+            pair.a.flush();
+        },
+        |pair| pair.a.pass(DAY_MS),
+    ];
+    for (number, absence) in absences.into_iter().enumerate() {
+        for has_card in [true, false] {
+            let (mut pair, id) = arrived(has_card, 5);
+            absence(&mut pair);
+            pair.run(2);
+            pair.a.input(Input::Linked(HOLDER));
+            pair.run(20);
+            assert!(
+                !pair.mails.contains_key(&B),
+                "an overdue message is not sent"
+            );
+            pair.fetch(A);
+            assert_eq!(
+                pair.a.status(id).state,
+                SendState::Delivered,
+                "absence {number}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_destination_is_asked_if_its_confirmation_has_expired() {
+    for (is_online, state) in [
+        (true, SendState::Delivered),
+        (false, SendState::ExpiredUnconfirmed),
+    ] {
+        let (mut pair, id) = arrived(true, 5);
+        switch_off(&mut pair, 14 * DAY_MS);
+        pair.a.input(Input::Linked(HOLDER));
+        pair.run(9);
+        pair.linked = is_online;
+        pair.a.input(Input::InboxRead);
+        pair.run(1);
+        assert_eq!(pair.a.status(id).state, state);
+    }
+}
+
+#[test]
+fn law_the_wait_ends_without_a_link_or_an_answer() {
+    for (has_link, seconds) in [(false, 11), (true, 61)] {
+        let (mut pair, id) = arrived(true, 5);
+        switch_off(&mut pair, 2 * TTL_MS);
+        if has_link {
+            pair.a.input(Input::Linked(HOLDER));
+        }
+        pair.run(seconds);
+        assert_eq!(pair.a.status(id).state, SendState::ExpiredUnconfirmed);
+    }
+}
+
+#[test]
+fn law_a_retry_skips_what_a_late_confirmation_covers() {
+    for (has_card, bytes) in [(true, 5), (true, 3 * PART_BYTES), (false, 5)] {
+        let (mut pair, id) = arrived(has_card, bytes);
+        let unfetched = mail(&mut pair, 9);
+        switch_off(&mut pair, 2 * TTL_MS);
+        pair.run(11);
+        pair.fetch(A);
+        assert_eq!(pair.a.status(id).state, SendState::ExpiredUnconfirmed);
+        assert!(matches!(
+            pair.a.ask(Request::Retry(id)),
+            Err(DeliveryError::NotRetryable { .. })
+        ));
+        pair.a
+            .ask(Request::RetryAll {
+                to: B,
+                unconfirmed: true,
+            })
+            .unwrap();
+        let retried = [id, unfetched].map(|id| pair.a.status(id).retried_as.is_some());
+        assert_eq!(retried, [false, true]);
+        assert_eq!(pair.a.stats().expired_bytes, 0);
+    }
+}
