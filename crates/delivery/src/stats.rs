@@ -60,7 +60,7 @@ pub struct QueueCounters {
     pub redelivered: u64,
     /// Malformed frames, and acknowledgements in conversations that this node never began.
     pub invalid_frames: u64,
-    /// Mails that were discarded because they did not follow the stored messages of their conversation.
+    /// Mails that were deferred or discarded because they did not follow the stored messages of their conversation.
     pub unplaced_mails: u64,
     /// Conversations in which this node had acknowledged more than its restored store knows.
     pub restore_gaps: u64,
