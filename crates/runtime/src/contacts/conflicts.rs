@@ -55,6 +55,18 @@ impl ContactList {
         self.origins.get(&contact) == Some(&Origin::Derived) && self.rival(contact).is_some()
     }
 
+    /// Whether the contact's name is derived from a published one that the owner has changed since.
+    pub(super) fn is_renamed(&self, contact: Did) -> bool {
+        if self.origins.get(&contact) == Some(&Origin::Derived)
+            && let Some((name, team)) = self.name(contact).zip(self.team())
+            && let Some(published) = self.published_name(contact)
+        {
+            return team.names().find(name).is_none()
+                && team.names().renamed(name) == Some(&published);
+        }
+        false
+    }
+
     /// The account whose published name this contact hides, if the contact's origin is unknown.
     pub(super) fn shadowed(&self, contact: Did) -> Option<Did> {
         if self.origins.contains_key(&contact) {

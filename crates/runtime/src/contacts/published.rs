@@ -89,9 +89,9 @@ impl ContactList {
             .collect()
     }
 
-    /// The name to show to people: the contact's unless that has moved, or else the published one.
+    /// The name to show to people: the contact's unless that has moved or was renamed, or else the published one.
     pub fn display_name(&self, did: Did) -> Option<String> {
-        if self.is_outdated(did) {
+        if self.is_outdated(did) || self.is_renamed(did) {
             return self.published_name(did);
         }
         self.name(did)

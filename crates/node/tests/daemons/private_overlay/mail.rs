@@ -68,3 +68,20 @@ fn cli_a_removal_says_whose_mail_it_deletes() {
     let deleted = &hub.ok(&["member", "remove", "ben"])["deleted_mail"];
     assert_eq!(deleted["from"], *ben.did);
 }
+
+#[test]
+#[ignore = "slow"]
+fn cli_a_tagged_recipient_is_shown_under_its_new_name() {
+    let mut hub = Host::init(&[]);
+    hub.start(TEAM);
+    let [mut ben, ann] = [(); 2].map(|()| Host::member_of(&hub));
+    ben.stop();
+    ann.ok(&["send", &ben.did, "hello", "--wait", "0"]);
+    for name in ["ben", "carol"] {
+        hub.ok(&["member", "rename", &ben.did, name]);
+        until("the outbox shows the name", || {
+            ann.place.overlane(["outbox", "list"]).out.contains(name)
+        });
+        ann.ok(&["contact", "tag", name, "sales"]);
+    }
+}
