@@ -8,6 +8,8 @@ use overlane_core::lane::bounds::{FIN_DEADLINE_MS, HANDSHAKE_DEADLINE_MS, NODE_Q
 
 use super::connection::ConnectionConfig;
 
+#[doc(inline)]
+pub use overlane_signal::dialling::DIAL_ATTEMPTS;
 pub use overlane_signal::{HANDSHAKES_DEFAULT_MAX, PEERS_DEFAULT_MAX, SIGNAL_DEADLINE_MS};
 
 /// The maximum number of sockets, and so file descriptors, that links use by default.
@@ -15,9 +17,6 @@ pub const SOCKETS_DEFAULT_MAX: usize = PEERS_DEFAULT_MAX + 2 * HANDSHAKES_DEFAUL
 
 /// How long a channel may refuse data while its link makes no progress.
 pub const SEND_DEADLINE_MS: u64 = 10_000;
-
-/// The number of dial attempts, each with a new offer. About 1 in 20 fails at 2 % packet loss.
-pub const DIAL_ATTEMPTS: u32 = 2;
 
 /// The capacity of the node's event queue. Further events wait in their links, bounded by credit.
 pub const EVENTS_WAITING_MAX: usize = 256;

@@ -1,9 +1,12 @@
 //! Dialling by URL: choosing among a node's URLs, and between WebRTC and a WebSocket.
 
+mod concurrent;
+
 use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use overlane_signal::dialling::Route;
 use overlane_signal::fallback::{
     WEBRTC_RETRY, fallback_delay, is_webrtc_failure, repeated_fallback_delay, with_fallback_cause,
 };
@@ -14,11 +17,13 @@ use tokio::time::{Instant, sleep};
 use super::driver::lock;
 use super::error::LinkError;
 use super::handshake::{HandshakeSlot, Target};
-use super::http::client::within;
+use super::http::client::{Destination, within};
 use super::http::{NodeUrl, Posted};
 use super::links::{LinkUp, Links};
 use super::web::WebSocketMode;
 use super::{LinkId, websocket};
+
+pub(super) use concurrent::{UrlDial, UrlDials};
 
 /// How long WebRTC may take after the answer, given the duration of signalling.
 type Patience = fn(Duration) -> Duration;
@@ -28,7 +33,8 @@ impl Links {
     ///
     /// `url` is `http[s]://HOST[:PORT][/PREFIX]`, or several such URLs of one node separated by
     /// commas. If WebRTC does not connect, the link uses a WebSocket ([`WebSocketMode`]). If the peer
-    /// dials at the same time, both nodes keep the same link, and that one is returned.
+    /// dials at the same time, both nodes keep the same link, and that one is returned. Concurrent
+    /// dials to one node also share a link.
     ///
     /// # Errors
     /// [`LinkError`].
@@ -45,7 +51,10 @@ impl Links {
     /// As [`dial`](Self::dial), for a URL that may be restricted.
     #[doc(hidden)]
     pub fn dial_url<'a>(&'a self, url: &'a NodeUrl) -> BoxFuture<'a, Result<LinkUp, LinkError>> {
-        Box::pin(async move { self.dial_at(&url.to_string(), url, fallback_delay).await })
+        Box::pin(async move {
+            self.dial_at(&url.to_string(), &url.into(), fallback_delay)
+                .await
+        })
     }
 
     /// Erases the future's type, so that callers in other crates do not compile the dialler again.
@@ -61,16 +70,16 @@ impl Links {
     async fn dial_any(&self, url: &str, patience: Patience) -> Result<LinkUp, LinkError> {
         let mut untried = NodeUrl::parse_list(url)?;
         if let [only] = untried.as_slice() {
-            return Box::pin(self.dial_at(url, only, patience)).await;
+            return Box::pin(self.dial_at(url, &only.into(), patience)).await;
         }
         let (client, deadline) = (&self.web().client, self.config().signal_deadline());
         let mut peer_error = None;
         loop {
-            let at = match client.first_reachable(&untried, deadline).await {
+            let at = match client.race(&untried, deadline).await {
                 Ok(at) => at,
                 Err(error) => return Err(peer_error.unwrap_or(error.into())),
             };
-            untried.retain(|it| *it != at);
+            untried.retain(|other| *other != at.url);
             match Box::pin(self.dial_at(url, &at, patience)).await {
                 Ok(up) => return Ok(up),
                 Err(error) if untried.is_empty() => return Err(peer_error.unwrap_or(error)),
@@ -85,31 +94,40 @@ impl Links {
     async fn dial_at(
         &self,
         dialled: &str,
-        at: &NodeUrl,
+        at: &Destination,
         patience: Patience,
     ) -> Result<LinkUp, LinkError> {
+        let dial = self.shared.url_dials.begin();
+        let target = Target::Url(dialled, &dial);
         if self.is_metered() {
-            return self.dial_websocket(dialled, at).await;
+            // It dials its peers one at a time, and would pay for a probe.
+            return self.dial_websocket(target, &at.url).await;
         }
-        self.ice_servers().network().dialing(&at.to_string());
+        self.ice_servers().network().dialing(&at.url.to_string());
+        let earlier = self.link_of_earlier_dial(&dial, &at.url);
+        if let Some(up) = self.unless_stopping(earlier).await? {
+            return Ok(up);
+        }
         match self.web().websocket {
-            WebSocketMode::Always => self.dial_websocket(dialled, at).await,
+            WebSocketMode::Always => self.dial_websocket(target, &at.url).await,
             WebSocketMode::Off => {
-                let attempts = self.config().dial_attempts;
-                self.dial_by(Target::Url(dialled), attempts, |offer| self.post(at, offer))
+                let post = |offer| self.post(at, offer);
+                let offer = || self.dial_once(target, &post);
+                self.run_dial(Route::Url, self.config().dial_attempts, offer)
                     .await
             }
-            _ => self.dial_with_fallback(dialled, at, patience).await,
+            _ => self.dial_with_fallback(target, at, patience).await,
         }
     }
 
     async fn dial_with_fallback(
         &self,
-        dialled: &str,
-        at: &NodeUrl,
+        target: Target<'_>,
+        at: &Destination,
         patience: Patience,
     ) -> Result<LinkUp, LinkError> {
-        let (target, started, answered) = (Target::Url(dialled), Instant::now(), Notify::new());
+        let started = Instant::now();
+        let answered = Notify::new();
         let post = |offer| async {
             self.post(at, offer)
                 .await
@@ -117,10 +135,12 @@ impl Links {
         };
         let overdue = async {
             answered.notified().await;
-            sleep(patience(started.elapsed())).await;
+            // An offer on the probe's connection takes one round trip, which would make the path seem shorter.
+            sleep(patience(started.elapsed().max(at.probe_time))).await;
         };
-        let mut webrtc = pin!(self.dial_by(target, 1, post));
-        let websocket = self.dial_websocket(dialled, at);
+        let offer = || self.dial_once(target, &post);
+        let mut webrtc = pin!(self.run_dial(Route::UrlBesideFallback, 1, offer));
+        let websocket = self.dial_websocket(target, &at.url);
         let results = tokio::select! {
             result = &mut webrtc => match result {
                 Err(error) if is_webrtc_failure(&error) => (Err(error), websocket.await),
@@ -128,7 +148,7 @@ impl Links {
             },
             // The newer offer replaces the WebRTC attempt only if the peer accepts it. On loopback
             // a slow handshake means a busy machine, so WebRTC gets its full deadline there.
-            () = overdue, if !at.is_local() => tokio::join!(webrtc, websocket),
+            () = overdue, if !at.url.is_local() => tokio::join!(webrtc, websocket),
         };
         let (error, fallback_error) = match results {
             (_, Ok(up)) | (Ok(up), _) => return Ok(up),
@@ -138,22 +158,28 @@ impl Links {
         let retries = self.config().dial_attempts.saturating_sub(1);
         let result = match &error {
             LinkError::NotOpened { reason, .. } if retries > 0 && reason.may_pass() => {
-                Box::pin(self.dial_by(target, retries, post)).await
+                Box::pin(self.run_dial(Route::UrlBesideFallback, retries, offer)).await
             }
             _ => Err(error),
         };
         result.map_err(|error| with_fallback_cause(error, &fallback_error))
     }
 
-    async fn post(&self, at: &NodeUrl, offer: Vec<u8>) -> Result<Vec<u8>, LinkError> {
+    async fn post(&self, at: &Destination, offer: Vec<u8>) -> Result<Vec<u8>, LinkError> {
         let deadline = self.config().signal_deadline();
         match self.web().client.post_offer(at, offer, deadline).await? {
             Posted::Answer(answer) => Ok(answer),
-            Posted::Refused(refusal) => Err(refusal.into_error(&at.to_string())),
+            Posted::Refused(refusal) => Err(refusal.into_error(&at.url.to_string())),
         }
     }
 
-    async fn dial_websocket(&self, dialled: &str, at: &NodeUrl) -> Result<LinkUp, LinkError> {
+    async fn dial_websocket(&self, target: Target<'_>, at: &NodeUrl) -> Result<LinkUp, LinkError> {
+        let offer = || self.offer_websocket(target, at);
+        self.run_dial(Route::UrlBesideFallback, 1, offer).await
+    }
+
+    async fn offer_websocket(&self, target: Target<'_>, at: &NodeUrl) -> Result<LinkUp, LinkError> {
+        let dialled = target.url().map_or_else(|| at.to_string(), str::to_owned);
         let place = HandshakeSlot::begin(&self.shared, Direction::Outbound)?;
         let link = place.id;
         let (opened, pump) = websocket::open(&self.shared)?;
@@ -163,10 +189,7 @@ impl Links {
             let signalled = reply.map_err(|refusal| refusal.into_error(&at.to_string()))?;
             let answer = signalled.answer.clone();
             let retries = self.web().websocket == WebSocketMode::Fallback && !self.is_metered();
-            let retry = Box::pin(
-                self.clone()
-                    .retry_webrtc(link, dialled.to_owned(), at.clone()),
-            );
+            let retry = Box::pin(self.clone().retry_webrtc(link, dialled, at.into()));
             let run = Box::pin(pump.run_dialled(signalled, self.clone(), at.clone()));
             tokio::spawn(async move {
                 tokio::select! {
@@ -176,8 +199,7 @@ impl Links {
             });
             Ok(answer)
         };
-        let attempt = self.dial_over(place, opened, Target::Url(dialled), carry);
-        self.or_winning_link(attempt.await).await
+        self.dial_over(place, opened, target, carry).await
     }
 
     /// The WebRTC attempt in progress for a WebSocket link. It must be closed with that link, or it
@@ -195,7 +217,7 @@ impl Links {
 
     /// Dials WebRTC beside a WebSocket link until cancelled. A link that opens replaces the
     /// WebSocket link, as any newer link to the same peer does.
-    async fn retry_webrtc(self, link: LinkId, dialled: String, at: NodeUrl) {
+    async fn retry_webrtc(self, link: LinkId, dialled: String, at: Destination) {
         let mut retries = 0;
         loop {
             sleep(Duration::from_millis(WEBRTC_RETRY.next_ms(&mut retries))).await;
@@ -208,7 +230,8 @@ impl Links {
             };
             let Some(peer) = peer else { continue };
             let target = Target::PeerAt(peer, &dialled);
-            if let Err(error) = self.dial_by(target, 1, |offer| self.post(&at, offer)).await {
+            let post = |offer| self.post(&at, offer);
+            if let Err(error) = self.dial_once(target, &post).await {
                 tracing::debug!(%peer, %error, "WebRTC still fails; keeping the WebSocket link");
             }
         }

@@ -7,23 +7,23 @@
 //! and its socket.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use overlane_core::Did;
 use overlane_core::lane::bounds::PROBE_IDLE_MS;
 use overlane_core::lane::{Session, SessionConfig, Windows};
-use overlane_core::ring::RingError;
 use overlane_core::signal::Source;
 use overlane_signal::LinkId;
+use overlane_signal::dialling::{Dial, Route, Step};
 use overlane_signal::handshake::{Signing, mark};
 use overlane_signal::listening;
-use overlane_signal::registry::{Direction, Stage};
-use overlane_signal::rule::{CROSSING_MS, Mark};
+use overlane_signal::registry::Direction;
+use overlane_signal::rule::Mark;
 use overlane_signal::transport::tunnel_key;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 
+use super::dial::UrlDial;
 use super::driver::{Driver, Link, PeerFacts, lock};
 use super::error::{DownReason, LinkError};
 use super::links::{ClockWitness, LinkUp, Links, Shared, Stopping};
@@ -36,9 +36,6 @@ const PROBE_RESTING_MS: u64 = 120_000;
 
 /// The time between lane probes on a metered link.
 const PROBE_METERED_MS: u64 = 3_600_000;
-
-/// How long a dial by account waits for a link to that peer that is already opening, which its offer would replace.
-const OPENING_WAIT: Duration = Duration::from_secs(3);
 
 impl Links {
     /// Like [`dial`](Self::dial), but to the node of an account. `carry` delivers the offer and
@@ -54,80 +51,40 @@ impl Links {
     where
         F: Future<Output = Result<Vec<u8>, LinkError>>,
     {
-        if self.is_opening(peer)
-            && let Ok(Ok(up)) = timeout(OPENING_WAIT, self.wait_for(peer)).await
-        {
-            return Ok(up);
-        }
-        let attempts_max = self.shared.config.dial_attempts;
-        let earlier = lock(&self.shared.registry).up_to(peer);
-        let dialled = self.dial_by(Target::Peer(peer), attempts_max, carry).await;
-        // A competing offer may have replaced the link that carried the answer.
-        if let Err(LinkError::Ring(RingError::NoAnswer { .. })) = dialled
-            && let Some(link) = lock(&self.shared.registry).up_to(peer)
-            && Some(link) != earlier
-        {
-            return Ok(LinkUp { link, peer });
-        }
-        dialled
+        let attempts = self.shared.config.dial_attempts;
+        let offer = || self.dial_once(Target::Peer(peer), &carry);
+        self.run_dial(Route::Overlay(peer), attempts, offer).await
     }
 
-    fn is_opening(&self, peer: Did) -> bool {
-        let links = lock(&self.shared.registry).links();
-        links
-            .iter()
-            .any(|(link, stage)| link.peer == peer && *stage == Stage::Opening)
-    }
-
-    pub(super) async fn dial_by<F>(
+    /// Carries out the dialling policy. Each call of `offer` makes one attempt.
+    pub(super) async fn run_dial<F>(
         &self,
-        target: Target<'_>,
-        attempts_max: u32,
-        carry: impl Fn(Vec<u8>) -> F,
+        route: Route,
+        attempts: u32,
+        offer: impl Fn() -> F,
     ) -> Result<LinkUp, LinkError>
     where
-        F: Future<Output = Result<Vec<u8>, LinkError>>,
+        F: Future<Output = Result<LinkUp, LinkError>>,
     {
-        let mut attempts = 1;
-        // A dial by URL has the WebSocket fallback, whose offer a second one could replace.
-        let mut may_offer_again = target.url().is_none();
+        let registry = &self.shared.registry;
+        let now = || self.shared.epoch.elapsed();
+        let deadline = self.shared.config.handshake_deadline();
+        let mut changes = self.shared.changes.subscribe();
+        let mut dial = Dial::new(route, attempts, deadline, &lock(registry), now());
         loop {
-            match self.dial_once(target, &carry).await {
-                Err(LinkError::NotOpened { peer, reason })
-                    if attempts < attempts_max && reason.may_pass() =>
-                {
-                    tracing::debug!(%peer, %reason, attempts, "dialling again");
-                    attempts += 1;
-                }
-                // A firewall may admit only the direction that lost. If this node waited for the winner
-                // to time out, both would redial together, and the same offer would win again.
-                Err(LinkError::Crossed { peer }) if may_offer_again => {
-                    may_offer_again = false;
-                    let patience = self.shared.config.handshake_deadline() / 2;
-                    if let Ok(Ok(up)) = timeout(patience, self.wait_for(peer)).await {
-                        return Ok(up);
+            let step = dial.next_step(&lock(registry), now());
+            match step {
+                Step::Offer => match offer().await {
+                    Ok(up) => return Ok(up),
+                    Err(error) => {
+                        tracing::debug!(%error, "an offer led to no link");
+                        dial.handle_failure(error, now());
                     }
-                    tracing::debug!(%peer, "the winning offer has not connected; offering again");
-                }
-                dialled => return self.or_winning_link(dialled).await,
-            }
-        }
-    }
-
-    /// If a dial lost to another link with the same peer, waits for that link.
-    pub(super) async fn or_winning_link(
-        &self,
-        dialled: Result<LinkUp, LinkError>,
-    ) -> Result<LinkUp, LinkError> {
-        match dialled {
-            Err(
-                LinkError::Crossed { peer }
-                | LinkError::NotOpened {
-                    peer,
-                    reason: DownReason::Replaced { .. },
                 },
-            ) => self.wait_for(peer).await,
-            _ => dialled,
+                Step::Wait(limit) => _ = timeout(limit, changes.changed()).await,
+                Step::Linked(link, peer) => return Ok(LinkUp { link, peer }),
+                Step::Failed(error) => return Err(error),
+            }
         }
     }
 
@@ -230,7 +187,7 @@ impl Links {
         }
     }
 
-    async fn dial_once<F>(
+    pub(super) async fn dial_once<F>(
         &self,
         target: Target<'_>,
         carry: &impl Fn(Vec<u8>) -> F,
@@ -290,13 +247,8 @@ impl Links {
             }
         };
         let (peer, opened) = running?;
-        let crossing_ends = Instant::now() + Duration::from_millis(CROSSING_MS);
         match opened.await {
             Ok(Ok(())) => Ok(LinkUp { link: id, peer }),
-            // A crossing offer can also arrive just after the answer.
-            Ok(Err(DownReason::Replaced { .. })) if Instant::now() < crossing_ends => {
-                Err(LinkError::Crossed { peer })
-            }
             Ok(Err(reason)) => Err(LinkError::NotOpened { peer, reason }),
             Err(_) => Err(LinkError::ShuttingDown),
         }
@@ -323,7 +275,8 @@ impl Links {
             .signing()
             .verify_answer(&answer, &offer, target.peer())?;
         let peer = answer.signer();
-        if target.peer().is_none() {
+        if let Target::Url(_, dial) = target {
+            dial.note_reached(peer);
             self.may_connect(peer, true)?;
         }
         self.admit_answer(peer, answer.sdp()).await?;
@@ -344,32 +297,8 @@ impl Links {
         Ok((asked, answer.sdp().to_owned()))
     }
 
-    /// Waits for the link to `peer` that replaced this attempt.
-    async fn wait_for(&self, peer: Did) -> Result<LinkUp, LinkError> {
-        let mut changes = self.shared.changes.subscribe();
-        let stands = async {
-            loop {
-                {
-                    let registry = lock(&self.shared.registry);
-                    if let Some(link) = registry.up_to(peer) {
-                        return Ok(LinkUp { link, peer });
-                    }
-                    if !registry.may_reach(peer) {
-                        return Err(LinkError::Crossed { peer });
-                    }
-                }
-                if changes.changed().await.is_err() {
-                    return Err(LinkError::ShuttingDown);
-                }
-            }
-        };
-        let deadline = self.shared.config.handshake_deadline();
-        let waited = timeout(deadline, stands).await;
-        waited.unwrap_or(Err(LinkError::Crossed { peer }))
-    }
-
     /// Runs a handshake, unless the node shuts down first.
-    async fn unless_stopping<T>(
+    pub(super) async fn unless_stopping<T>(
         &self,
         handshake: impl Future<Output = Result<T, LinkError>>,
     ) -> Result<T, LinkError> {
@@ -461,7 +390,7 @@ fn run_boxed(driver: Driver) -> BoxFuture<'static, ()> {
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Target<'a> {
     /// Whichever node answers at this URL.
-    Url(&'a str),
+    Url(&'a str, &'a UrlDial),
     /// The node of this account.
     Peer(Did),
     /// The node of this account, at this URL.
@@ -469,16 +398,16 @@ pub(super) enum Target<'a> {
 }
 
 impl<'a> Target<'a> {
-    const fn url(self) -> Option<&'a str> {
+    pub(super) const fn url(self) -> Option<&'a str> {
         match self {
-            Self::Url(url) | Self::PeerAt(_, url) => Some(url),
+            Self::Url(url, _) | Self::PeerAt(_, url) => Some(url),
             Self::Peer(_) => None,
         }
     }
 
     const fn peer(self) -> Option<Did> {
         match self {
-            Self::Url(_) => None,
+            Self::Url(..) => None,
             Self::Peer(peer) | Self::PeerAt(peer, _) => Some(peer),
         }
     }

@@ -11,10 +11,11 @@ use overlane_core::Did;
 
 use super::error::LinkError;
 use super::http::client::{Call, within};
-use super::http::{Failure, NodeUrl, OFFER_PATH, Posted};
+use super::http::{Failure, HttpError, NodeUrl, OFFER_PATH, Posted};
 use super::links::Links;
 
-/// Marks the request, so that the node does not count it as a refused offer.
+/// Marks the request, so that the node does not count it as a refused offer. On an OPTIONS request, it asks the
+/// node to keep the connection open for an offer.
 pub(crate) const PROBE_HEADER: HeaderName = HeaderName::from_static("overlane-probe");
 
 impl Links {
@@ -26,6 +27,20 @@ impl Links {
         url: &'a NodeUrl,
         deadline: Duration,
     ) -> BoxFuture<'a, Result<(), LinkError>> {
+        Box::pin(async move {
+            match self.identify(url, deadline).await? {
+                found if found == wanted => Ok(()),
+                found => Err(LinkError::OtherSigner { wanted, found }),
+            }
+        })
+    }
+
+    /// The account that the node at `url` claims.
+    pub(super) async fn identify(
+        &self,
+        url: &NodeUrl,
+        deadline: Duration,
+    ) -> Result<Did, HttpError> {
         let mut call = Call::new(Method::POST, OFFER_PATH);
         call.headers
             .insert(PROBE_HEADER, HeaderValue::from_static("1"));
@@ -38,11 +53,6 @@ impl Links {
                 Posted::Answer(_) => Err(Failure::Status(StatusCode::OK)),
             }
         };
-        Box::pin(async move {
-            match within(url, deadline, request).await? {
-                found if found == wanted => Ok(()),
-                found => Err(LinkError::OtherSigner { wanted, found }),
-            }
-        })
+        within(url, deadline, request).await
     }
 }

@@ -20,6 +20,7 @@ use super::admission::Admission;
 use super::config::{EVENTS_WAITING_MAX, LinkConfig, SHUTDOWN_DEADLINE};
 use super::connection::WebRtc;
 use super::count::Held;
+use super::dial::UrlDials;
 use super::driver::{Link, lock};
 use super::error::{DownReason, LinkError};
 use super::ice::{IceServers, LinkPath};
@@ -151,6 +152,7 @@ pub struct LinkStatus {
 pub(super) struct Shared {
     pub(super) config: LinkConfig,
     pub(super) registry: Mutex<Registry<Arc<Link>>>,
+    pub(super) url_dials: UrlDials,
     pub(super) events: mpsc::Sender<LinkEvent>,
     pub(super) held: Held,
     pub(super) identity: Arc<dyn LinkIdentity>,
@@ -335,6 +337,7 @@ impl Links {
             nat: Arc::new(NatState::new(config.peers_max)),
             config,
             registry: Mutex::new(registry),
+            url_dials: UrlDials::default(),
             events,
             held,
             identity,

@@ -1,7 +1,7 @@
 //! An HTTP listener for unauthenticated clients, with limits on the number and duration of
 //! connections.
 //!
-//! Invariant (slots come back): a connection serves one request and ends within
+//! Invariant (slots come back): a connection serves one request, which may follow a probe, and ends within
 //! [`CONNECTION_DEADLINE`], whatever its client sends or leaves unread.
 //!
 //! Invariant (share): a [`Source`] that holds as many connections as remain free has further ones
@@ -10,12 +10,13 @@
 use std::collections::HashMap;
 use std::io;
 use std::net::IpAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use axum::Router;
-use axum::http::{HeaderValue, StatusCode, header};
-use axum::middleware::map_response;
+use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::response::Response;
+use futures_util::TryFutureExt;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::{Service, service_fn};
@@ -27,6 +28,7 @@ use tokio::task::{Id, JoinSet};
 use tokio::time::timeout;
 
 use super::config::SIGNAL_DEADLINE_MS;
+use super::identify::PROBE_HEADER;
 
 /// The maximum number of open connections to an offer listener. Further ones wait to be accepted.
 pub const CONNECTIONS_MAX: usize = 64;
@@ -97,7 +99,7 @@ pub(super) async fn serve_sources(
     stop: impl Future<Output = ()>,
 ) {
     // Giving it a state builds each route once, instead of for every request.
-    let router: Router = router.layer(map_response(close_after)).with_state(());
+    let router: Router = router.with_state(());
     let listener_port = listener.local_addr().map_or(0, |it| it.port());
     let mut open: HashMap<Id, Source> = HashMap::new();
     // Dropping the set, by return or by cancellation, ends every connection.
@@ -149,9 +151,9 @@ fn is_of_one_connection(error: &io::Error) -> bool {
     )
 }
 
-/// Ends a connection after one request, so that no client keeps its slot. Disabling hyper's
+/// Ends a connection after this response, so that no client keeps its slot. Disabling hyper's
 /// keep-alive instead would also overwrite `Connection: Upgrade`.
-async fn close_after(mut response: Response) -> Response {
+fn close_after(mut response: Response) -> Response {
     if response.status() != StatusCode::SWITCHING_PROTOCOLS {
         response
             .headers_mut()
@@ -165,9 +167,20 @@ async fn connection(stream: TcpStream, router: Router, remote: Remote, limits: S
     let _ = stream.set_nodelay(true);
     // A layer would copy every route for each connection.
     let router = TowerToHyperService::new(router);
+    let is_first = AtomicBool::new(true);
     let service = service_fn(move |mut request: hyper::Request<Incoming>| {
         request.extensions_mut().insert(remote);
-        router.call(request)
+        // A dialler that has probed several URLs sends its offer next, and saves a round trip.
+        let stays_open = is_first.swap(false, Ordering::Relaxed)
+            && request.method() == Method::OPTIONS
+            && request.headers().contains_key(PROBE_HEADER);
+        router.call(request).map_ok(move |response| {
+            if stays_open {
+                response
+            } else {
+                close_after(response)
+            }
+        })
     });
     let served = http1::Builder::new()
         .timer(TokioTimer::new())

@@ -6,6 +6,8 @@ mod budget;
 #[doc(hidden)]
 pub mod codes;
 pub mod credential;
+#[doc(hidden)]
+pub mod dialling;
 pub mod error;
 pub mod fallback;
 pub mod handshake;

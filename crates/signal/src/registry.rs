@@ -282,6 +282,14 @@ impl<H: Handle + Clone> Registry<H> {
         self.by_peer.get(&peer)?.iter().copied().find(is_up)
     }
 
+    /// The direction of the handshake with `peer` that is in progress.
+    pub(crate) fn opening_to(&self, peer: Did) -> Option<Direction> {
+        let ids = self.by_peer.get(&peer)?;
+        let mut entries = ids.iter().filter_map(|id| self.entries.get(id));
+        let opening = entries.find(|entry| entry.stage == Stage::Opening)?;
+        Some(opening.direction)
+    }
+
     /// Whether some link to `peer` is up or may come up.
     pub fn may_reach(&self, peer: Did) -> bool {
         self.entries.values().any(|entry| {

@@ -5,6 +5,8 @@ use overlane_core::Class;
 use overlane_core::lane::{CloseReason, SessionEvent};
 use overlane_core::wire::frame::{BATCH_MARKER, CONTROL_MARKER, PAYLOAD_MARKER};
 use overlane_host::NewLink;
+use overlane_peer::driver::link::error::LinkError;
+use overlane_peer::driver::link::transport::Ended;
 
 use super::check::Observation;
 use super::link::End;
@@ -387,7 +389,6 @@ impl World<'_> {
             self.net.latency_ms(node, state.node(1 - side)),
         );
         state.drop_outgoing(side);
-        let by_ring = state.by_ring;
         let Some(end) = state.ends.get_mut(side).and_then(Option::take) else {
             return;
         };
@@ -406,7 +407,10 @@ impl World<'_> {
                 });
             }
         }
-        let words = end.fate.unwrap_or_else(|| reason.to_string());
+        let words = end
+            .fate
+            .as_ref()
+            .map_or_else(|| reason.to_string(), ToString::to_string);
         let far_did = self.nodes.get(far).map(|far| far.did);
         if let Some(running) = self.running(node) {
             running.registry.remove(end.id);
@@ -418,9 +422,12 @@ impl World<'_> {
             }
         }
         // Side 0 dialled.
-        match far_did {
+        match far_did.zip(end.dial) {
             _ if end.notified || side != 0 => {}
-            Some(far) if by_ring => self.connect_failed(node, far, "link/not_opened"),
+            Some((peer, policy)) => {
+                let reason = end.fate.map_or(Ended::Lost.into(), Into::into);
+                self.offer_failed(node, peer, policy, LinkError::NotOpened { peer, reason });
+            }
             _ => self.retry_dial(node, far),
         }
     }
@@ -434,14 +441,13 @@ impl World<'_> {
             .unwrap_or_default();
         for (at, cut, reason) in ended {
             if let Some(end) = self.end(at) {
-                let words = reason.to_string();
                 if cut {
                     end.session
-                        .handle_transport_closed(words.clone(), steady_ms);
+                        .handle_transport_closed(reason.to_string(), steady_ms);
                 } else {
                     end.session.close(steady_ms);
                 }
-                end.fate.get_or_insert(words);
+                end.fate.get_or_insert(reason);
                 self.dirty_ends.insert(at);
             }
         }

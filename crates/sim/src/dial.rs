@@ -426,7 +426,8 @@ impl World<'_> {
         let round_ms = 2 * self.net.latency_ms(one, other);
         let is_routed = self.links.get(&at.0).is_some_and(|link| link.by_ring);
         // Without a path no channel opens, and the handshake times out.
-        let has_path = !is_routed || self.can_link(one, other);
+        let has_path =
+            !is_routed || (self.can_link(one, other) && self.net.firewalled != Some(one));
         for class in Class::ALL.into_iter().filter(|_| has_path) {
             let wait_ms = round_ms + self.between(0, 100);
             self.after(wait_ms, Event::OpenChannel(at, class));

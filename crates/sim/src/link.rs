@@ -6,6 +6,8 @@ use overlane_core::Class;
 use overlane_core::lane::{ControlFrame, Numbered, PerLane, Session, SessionConfig};
 use overlane_core::wire::frame::CONTROL_MARKER;
 use overlane_peer::LinkId;
+use overlane_peer::driver::link::dialling::Dial;
+use overlane_peer::driver::registry::EndReason;
 
 /// The capacity of a channel's send buffer, in messages.
 const SEND_BUFFER: usize = 64;
@@ -40,7 +42,9 @@ pub(super) struct End {
     /// A sample of the peer's wall clock, and the local monotonic time of its receipt.
     pub(super) witness: Option<(u64, u64)>,
     /// Why the node closed this end.
-    pub(super) fate: Option<String>,
+    pub(super) fate: Option<EndReason>,
+    /// The dial through the ring that continues if this end does not open.
+    pub(super) dial: Option<Box<Dial>>,
 }
 
 /// One class's channel in one direction.
@@ -66,6 +70,7 @@ impl End {
             wake_ms: None,
             witness: None,
             fate: None,
+            dial: None,
         }
     }
 }

@@ -33,6 +33,8 @@ pub(super) struct Net {
     pub(super) distant: Option<(usize, u64)>,
     /// The slow lines, by direction.
     lines: BTreeMap<(usize, usize), Line>,
+    /// A node whose firewall admits only its shared port, so that no WebRTC link opens that it has dialled.
+    pub(super) firewalled: Option<usize>,
 }
 
 /// One direction of a slow line. It carries one message at a time, in the order of sending.
@@ -65,6 +67,7 @@ impl Net {
             near_paths: false,
             distant: None,
             lines: BTreeMap::new(),
+            firewalled: None,
         }
     }
 

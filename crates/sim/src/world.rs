@@ -14,6 +14,7 @@ use overlane_core::signal::{Answer, Offer, OfferDigest};
 use overlane_core::transaction::Transaction;
 use overlane_core::{Class, Did, StreamKey, TransactionDigest};
 use overlane_peer::LinkId;
+use overlane_peer::driver::link::dialling::Dial;
 use overlane_peer::driver::rule::Mark;
 use overlane_peer::{Now, VerifyTicket};
 use overlane_storage_native::disk::Seeded;
@@ -89,8 +90,8 @@ pub(super) enum Event {
     Connect(Incarnation, Did),
     /// A node handles an offer that was routed over the ring.
     RoutedOfferArrives(Incarnation, Box<RoutedOffer>),
-    /// After simultaneous offers, a node checks for the winning link until this deadline.
-    Crossed(Incarnation, Did, u64),
+    /// A dial that waits for another link checks for it.
+    ContinueDial(Incarnation, Did, Box<Dial>),
     /// A leaving node closes its links.
     EndLinks(Incarnation),
     /// A hostile node acts.
@@ -369,8 +370,8 @@ impl<'t> World<'t> {
             Event::DialFails(incarnation, id, to) => self.dial_fails(incarnation, id, to),
             Event::Connect(incarnation, peer) => self.connect(incarnation, peer),
             Event::RoutedOfferArrives(incarnation, carried) => self.carried(incarnation, *carried),
-            Event::Crossed(incarnation, peer, until_ms) => {
-                self.crossed(incarnation, peer, until_ms)
+            Event::ContinueDial(incarnation, peer, policy) => {
+                self.continue_dial(incarnation, peer, policy)
             }
             Event::EndLinks(incarnation) => self.end_links(incarnation),
             Event::Act(node) => self.act(node),

@@ -1,7 +1,7 @@
 //! The HTTP client for signalling: forward proxies, TLS and redirects around hyper.
 
 use std::net::{IpAddr, SocketAddr};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use axum::http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header};
@@ -14,13 +14,15 @@ use overlane_core::wire::bounds::SIGNAL_MAX_BYTES;
 use overlane_signal::url::is_local;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::task::JoinSet;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::proxies::Proxies;
 use super::redirect::redirected;
 use super::{
     CONTENT_TYPE, Failure, HttpError, NodeUrl, OFFER_PATH, Posted, Roots, eyeballs, judge,
 };
+use crate::driver::lock;
+use crate::identify::PROBE_HEADER;
 
 /// The most redirects that one request follows.
 pub const REDIRECTS_MAX: usize = 5;
@@ -39,7 +41,26 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
 
 pub(crate) type Stream = Box<dyn Io>;
 
-/// Sends requests to other nodes, each on a connection of its own.
+/// A URL to post offers to.
+pub(crate) struct Destination {
+    pub(crate) url: NodeUrl,
+    /// How long its probe took; zero without one.
+    pub(crate) probe_time: Duration,
+    /// The reply to the probe, whose connection the first offer reuses.
+    probe: Mutex<Option<Reply>>,
+}
+
+impl From<&NodeUrl> for Destination {
+    fn from(url: &NodeUrl) -> Self {
+        Self {
+            url: url.clone(),
+            probe_time: Duration::ZERO,
+            probe: Mutex::default(),
+        }
+    }
+}
+
+/// Sends requests to other nodes. Only a probe and the offer after it share a connection.
 #[derive(Debug, Clone)]
 pub struct Client {
     roots: Roots,
@@ -80,6 +101,15 @@ impl Client {
         urls: &[NodeUrl],
         deadline: Duration,
     ) -> Result<NodeUrl, HttpError> {
+        Ok(self.race(urls, deadline).await?.url)
+    }
+
+    /// As [`first_reachable`](Self::first_reachable), and keeps the winner's connection.
+    pub(crate) async fn race(
+        &self,
+        urls: &[NodeUrl],
+        deadline: Duration,
+    ) -> Result<Destination, HttpError> {
         let probes = urls
             .iter()
             .map(|url| within(url, deadline, self.probe(url)))
@@ -96,17 +126,29 @@ impl Client {
         })
     }
 
-    async fn probe(&self, url: &NodeUrl) -> Result<NodeUrl, Failure> {
-        let reply = self
-            .send(url, &Call::new(Method::OPTIONS, OFFER_PATH))
-            .await?;
-        Failure::of_proxy(reply.response.status()).map_or_else(|| Ok(url.clone()), Err)
+    async fn probe(&self, url: &NodeUrl) -> Result<Destination, Failure> {
+        let started = Instant::now();
+        let mut call = Call::new(Method::OPTIONS, OFFER_PATH);
+        call.headers
+            .insert(PROBE_HEADER, HeaderValue::from_static("1"));
+        let reply = self.send(url, &call).await?;
+        let status = reply.response.status();
+        if let Some(failure) = Failure::of_proxy(status) {
+            return Err(failure);
+        }
+        // An unread body would block the connection.
+        let is_reusable = reply.is_direct && status == StatusCode::NO_CONTENT;
+        Ok(Destination {
+            url: url.clone(),
+            probe_time: started.elapsed(),
+            probe: Mutex::new(is_reusable.then_some(reply)),
+        })
     }
 
     /// Posts a signed offer.
     pub(crate) async fn post_offer(
         &self,
-        url: &NodeUrl,
+        to: &Destination,
         offer: Vec<u8>,
         deadline: Duration,
     ) -> Result<Posted, HttpError> {
@@ -114,7 +156,18 @@ impl Client {
         call.headers
             .insert(header::CONTENT_TYPE, HeaderValue::from_static(CONTENT_TYPE));
         call.body = offer.into();
+        let url = &to.url;
+        let probe = lock(&to.probe).take();
         within(url, deadline, async {
+            // An older node or a reverse proxy may have closed the connection.
+            if let Some(probe) = probe
+                && let Ok(reply) = probe
+                    .follow_with(call.request(url, url.path(call.route))?)
+                    .await
+                && reply.location().is_none()
+            {
+                return reply.read().await;
+            }
             self.send(url, &call).await?.read().await
         })
         .await
@@ -140,7 +193,10 @@ impl Client {
                 None => {
                     let (stream, local) = self.connect(&url, first, allow_local).await?;
                     allow_local = is_local(local);
-                    exchange(stream, local, call.request(&url, url.path(call.route))?).await?
+                    let request = call.request(&url, url.path(call.route))?;
+                    let mut reply = exchange(stream, local, request).await?;
+                    reply.is_direct = url == *first;
+                    reply
                 }
             };
             let Some(location) = reply.location() else {
@@ -314,10 +370,20 @@ pub(crate) struct Reply {
     pub(crate) response: Response<Incoming>,
     /// This machine's address on the connection.
     pub(crate) local: IpAddr,
+    /// Whether the connection leads to the requested URL, without a redirect or a forward proxy.
+    is_direct: bool,
+    sender: http1::SendRequest<Full<Bytes>>,
     _connection: JoinSet<hyper::Result<()>>,
 }
 
 impl Reply {
+    /// Sends another request on the same connection.
+    async fn follow_with(mut self, request: Request<Full<Bytes>>) -> hyper::Result<Self> {
+        self.sender.ready().await?;
+        self.response = self.sender.send_request(request).await?;
+        Ok(self)
+    }
+
     fn location(&self) -> Option<&str> {
         let redirects = matches!(
             self.response.status(),
@@ -374,6 +440,8 @@ async fn exchange(
     Ok(Reply {
         response,
         local,
+        is_direct: false,
+        sender,
         _connection: task,
     })
 }

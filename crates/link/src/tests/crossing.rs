@@ -1,5 +1,7 @@
 //! Two links between the same two nodes.
 
+use std::task::Poll;
+
 use overlane_core::Coded;
 use overlane_core::ring::RingError;
 use overlane_core::signal::Source;
@@ -140,4 +142,31 @@ async fn a_later_dial_from_either_end_replaces_the_link() {
             assert_eq!(links, [new]);
         }
     }
+}
+
+#[tokio::test]
+async fn law_concurrent_dials_to_one_node_make_one_offer() {
+    let member = Node::new(1).await;
+    let server = Node::new(2).await;
+    let other = Node::new(3).await;
+    let by_name = server.url.replace("127.0.0.1", "localhost");
+    // The first dial is suspended after its answer, so the others find it running however slow the machine is.
+    let mut first = Box::pin(member.links.dial(&server.url));
+    let answered = std::future::poll_fn(|context| {
+        assert!(first.as_mut().poll(context).is_pending());
+        if member.links.status().is_empty() {
+            Poll::Pending
+        } else {
+            Poll::Ready(())
+        }
+    });
+    must("an answer", answered).await;
+    let elsewhere = must("another link", member.links.dial(&other.url)).await;
+    assert_eq!(elsewhere.unwrap().peer, other.did());
+    member.identity.advance(1);
+    let (second, first) = tokio::join!(biased; member.links.dial(&by_name), first);
+    assert_eq!(second.unwrap(), first.unwrap());
+    let links = Vec::from_iter(server.links.status().iter().map(|link| link.link));
+    assert_eq!(links, [LinkId(1)]);
+    assert!(server.links.offers_refused().is_empty());
 }

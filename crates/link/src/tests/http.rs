@@ -368,3 +368,15 @@ async fn law_a_probe_identifies_a_node_and_a_restricted_url_reaches_no_private_a
     }
     assert!(server.links.offers_refused().is_empty() && server.links.status().is_empty());
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_the_first_probe_keeps_a_connection_open() {
+    let address = listener(patient(|_| {}), &Arc::new(Semaphore::new(3))).await;
+    let mut stream = TcpStream::connect(address).await.unwrap();
+    let probe = b"OPTIONS /v1/offer HTTP/1.1\r\nhost: x\r\noverlane-probe: 1\r\n\r\n";
+    stream.write_all(&probe.repeat(3)).await.unwrap();
+    let mut responses = String::new();
+    let read = stream.read_to_string(&mut responses);
+    must("the end of the connection", read).await.unwrap();
+    assert_eq!(responses.matches("HTTP/1.1 ").count(), 2);
+}

@@ -237,3 +237,21 @@ async fn proxied_clients_and_web_pages_get_only_their_share() {
         }
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_offer_reuses_the_connection_of_the_probe() {
+    let member = Node::new(1).await;
+    let server = Node::new(2).await;
+    let (listener, url) = listen().await;
+    let address = server.url.trim_start_matches("http://").to_owned();
+    // This forwarder takes only one connection.
+    tokio::spawn(async move {
+        let (mut near, _) = listener.accept().await.unwrap();
+        drop(listener);
+        let mut far = tokio::net::TcpStream::connect(address).await.unwrap();
+        let _ = tokio::io::copy_bidirectional(&mut near, &mut far).await;
+    });
+    let (_silent, silent_url) = listen().await;
+    let up = must("a link", member.links.dial(&format!("{url},{silent_url}"))).await;
+    assert_eq!(up.unwrap().peer, server.did());
+}

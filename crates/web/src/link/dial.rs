@@ -6,36 +6,27 @@ use std::time::Duration;
 use futures_channel::oneshot;
 use futures_util::future::{Either, join, select};
 use overlane_core::Did;
-use overlane_core::ring::RingError;
+use overlane_core::lane::bounds::HANDSHAKE_DEADLINE_MS;
+use overlane_peer::driver::link::dialling::{DIAL_ATTEMPTS, Dial, Route, Step};
 use overlane_peer::driver::link::error::LinkError;
 use overlane_peer::driver::link::fallback::{
     WebSocketMode, fallback_delay, is_webrtc_failure, with_fallback_cause,
 };
 use overlane_peer::driver::link::http::HttpError;
 use overlane_peer::driver::link::url::NodeUrl;
-use overlane_peer::driver::rule::CROSSING_MS;
 
 use super::Links;
 use super::handshake::Target;
 use super::http::{first_reachable, post_offer};
-use super::platform::{sleep, steady_ms};
+use super::platform::{sleep, steady_ms, timeout};
 use super::webrtc::Gather;
 
 impl Links {
     /// Opens a direct link to `peer` through overlay signalling, and waits until the node has it.
     pub(crate) async fn link_to(&self, peer: Did) -> Result<(), LinkError> {
         let link = async {
-            if self.link_to_peer(peer).is_none()
-                && let Err(error) = self.dial_overlay(peer).await
-            {
-                // For a competing offer, the peer closes this link, or the one that carries its answer.
-                let may_be_replaced = matches!(
-                    error,
-                    LinkError::NotOpened { .. } | LinkError::Ring(RingError::NoAnswer { .. })
-                );
-                if !may_be_replaced || !self.becomes_linked(peer).await {
-                    return Err(error);
-                }
+            if self.link_to_peer(peer).is_none() {
+                self.dial_overlay(peer).await?;
             }
             self.fed().await
         };
@@ -47,8 +38,40 @@ impl Links {
             did: Some(peer),
             has_url: false,
         };
-        let carry = async |offer| self.ask(peer, offer).await;
-        self.dial_webrtc(target, Gather::Full, carry).await
+        let mut dial = self.begin_dial(Route::Overlay(peer), 1);
+        loop {
+            if let Some(result) = self.result_before_offer(&mut dial).await {
+                return result;
+            }
+            let carry = async |offer| self.ask(peer, offer).await;
+            match self.dial_webrtc(target, Gather::Full, carry).await {
+                Ok(peer) => return Ok(peer),
+                Err(error) => dial.handle_failure(error, now()),
+            }
+        }
+    }
+
+    fn begin_dial(&self, route: Route, attempts: u32) -> Dial {
+        let deadline = Duration::from_millis(HANDSHAKE_DEADLINE_MS);
+        Dial::new(route, attempts, deadline, &self.0.registry.borrow(), now())
+    }
+
+    /// Follows the dialling policy until the dial has a result, or needs an offer.
+    async fn result_before_offer(&self, dial: &mut Dial) -> Option<Result<Did, LinkError>> {
+        loop {
+            let step = dial.next_step(&self.0.registry.borrow(), now());
+            match step {
+                Step::Offer => return None,
+                Step::Wait(limit) => {
+                    // The second poll follows a change of the registry, or a harmless other wake-up.
+                    let mut is_woken = false;
+                    let woken = self.until(|| std::mem::replace(&mut is_woken, true).then_some(()));
+                    timeout(limit.as_millis() as u64, woken).await;
+                }
+                Step::Linked(_, peer) => return Some(Ok(peer)),
+                Step::Failed(error) => return Some(Err(error)),
+            }
+        }
     }
 
     /// Links to the node that has these URLs. Returns it and the URL that worked.
@@ -87,17 +110,25 @@ impl Links {
             self.0.uses_loopback.set(true);
         }
         let has_fallback = self.0.options.websocket != WebSocketMode::Off;
-        let attempt = async |gather| match has_fallback {
-            true => self.dial_or_fall_back(target, url).await,
-            false => self.dial_by_post(target, url, gather).await,
-        };
-        match attempt(Gather::Quick).await {
-            // After a reload, the peer's offer to the previous page wins for a moment.
-            Err(LinkError::Crossed { .. }) => sleep(CROSSING_MS).await,
-            Err(LinkError::NotOpened { reason, .. }) if !has_fallback && reason.may_pass() => {}
-            result => return result,
+        // The WebSocket takes the place of a second attempt.
+        let attempts = if has_fallback { 1 } else { DIAL_ATTEMPTS };
+        let mut dial = self.begin_dial(Route::Url, attempts);
+        let mut gather = Gather::Quick;
+        loop {
+            if let Some(result) = self.result_before_offer(&mut dial).await {
+                return result;
+            }
+            let result = if has_fallback {
+                self.dial_or_fall_back(target, url).await
+            } else {
+                self.dial_by_post(target, url, gather).await
+            };
+            match result {
+                Ok(peer) => return Ok(peer),
+                Err(error) => dial.handle_failure(error, now()),
+            }
+            gather = Gather::Full;
         }
-        attempt(Gather::Full).await
     }
 
     /// Dials WebRTC with HTTP signalling.
@@ -141,6 +172,8 @@ impl Links {
         };
         match results {
             (_, Ok(peer)) | (Ok(peer), _) => Ok(peer),
+            // The dialling policy waits for the link that has won.
+            (_, Err(error @ LinkError::Crossed { .. })) => Err(error),
             (Err(error @ LinkError::NotOpened { .. }), Err(fallback_error)) => {
                 Err(with_fallback_cause(error, &fallback_error))
             }
@@ -148,4 +181,8 @@ impl Links {
             (Err(LinkError::Transport(_)), Err(error)) | (Err(error), Err(_)) => Err(error),
         }
     }
+}
+
+fn now() -> Duration {
+    Duration::from_millis(steady_ms())
 }

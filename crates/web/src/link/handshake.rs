@@ -11,7 +11,7 @@ use overlane_core::lane::bounds::HANDSHAKE_DEADLINE_MS;
 use overlane_core::signal::{Answer, Source};
 use overlane_peer::LinkId;
 use overlane_peer::driver::SIGNAL_DEADLINE_MS;
-use overlane_peer::driver::link::error::{DownReason, LinkError};
+use overlane_peer::driver::link::error::LinkError;
 use overlane_peer::driver::link::handshake::{Signing, mark};
 use overlane_peer::driver::link::sdp::Description;
 use overlane_peer::driver::link::transport::{Ended, TransportError, tunnel_key};
@@ -56,15 +56,12 @@ impl Links {
         gather: Gather,
         carry: impl AsyncFnOnce(Vec<u8>) -> Result<Vec<u8>, LinkError>,
     ) -> Result<Did, LinkError> {
-        let dial = async {
-            let slot = self.begin(Direction::Outbound)?;
-            let connection = WebRtc::open(&self.0.options)?;
-            let sdp = negotiated(connection.offer(gather)).await?;
-            let (remote, _, answer) = self.exchange(&slot, target, sdp, carry).await?;
-            negotiated(connection.conclude(&self.read(answer.sdp())?)).await?;
-            self.open(slot, remote, Box::new(connection)).await
-        };
-        self.or_winning_link(dial.await).await
+        let slot = self.begin(Direction::Outbound)?;
+        let connection = WebRtc::open(&self.0.options)?;
+        let sdp = negotiated(connection.offer(gather)).await?;
+        let (remote, _, answer) = self.exchange(&slot, target, sdp, carry).await?;
+        negotiated(connection.conclude(&self.read(answer.sdp())?)).await?;
+        self.open(slot, remote, Box::new(connection)).await
     }
 
     /// Dials over a WebSocket, and returns the peer once the link is open.
@@ -73,25 +70,22 @@ impl Links {
         target: Target,
         url: &NodeUrl,
     ) -> Result<Did, LinkError> {
-        let dial = async {
-            let slot = self.begin(Direction::Outbound)?;
-            let keys = websocket::keys()?;
-            let mut socket = within(url, Socket::connect(url)).await?;
-            let carry = async |offer: Vec<u8>| within(url, socket.offer(url, &offer)).await;
-            let exchanged = self.exchange(&slot, target, keys.description(), carry);
-            let (remote, offer, answer) = exchanged.await?;
-            let (key, answer) = (tunnel_key(answer.sdp())?, answer.to_bytes());
-            let secured = socket.secure(keys, key, &offer, &answer);
-            let secured = timeout(HANDSHAKE_DEADLINE_MS, secured).await;
-            match secured.unwrap_or(Err(Ended::Lost)) {
-                Ok(transport) => self.open(slot, remote, Box::new(transport)).await,
-                Err(ended) => Err(LinkError::NotOpened {
-                    peer: remote.did,
-                    reason: ended.into(),
-                }),
-            }
-        };
-        self.or_winning_link(dial.await).await
+        let slot = self.begin(Direction::Outbound)?;
+        let keys = websocket::keys()?;
+        let mut socket = within(url, Socket::connect(url)).await?;
+        let carry = async |offer: Vec<u8>| within(url, socket.offer(url, &offer)).await;
+        let exchanged = self.exchange(&slot, target, keys.description(), carry);
+        let (remote, offer, answer) = exchanged.await?;
+        let (key, answer) = (tunnel_key(answer.sdp())?, answer.to_bytes());
+        let secured = socket.secure(keys, key, &offer, &answer);
+        let secured = timeout(HANDSHAKE_DEADLINE_MS, secured).await;
+        match secured.unwrap_or(Err(Ended::Lost)) {
+            Ok(transport) => self.open(slot, remote, Box::new(transport)).await,
+            Err(ended) => Err(LinkError::NotOpened {
+                peer: remote.did,
+                reason: ended.into(),
+            }),
+        }
     }
 
     /// Answers an offer that `from` sent through the overlay, and that the neighbour `by` delivered.
@@ -179,27 +173,8 @@ impl Links {
         self.start(slot, remote, transport, Some(opened))?;
         match result.await.unwrap_or(Err(CloseReason::Local.into())) {
             Ok(()) => Ok(peer),
-            Err(DownReason::Replaced { .. }) => Err(LinkError::Crossed { peer }),
             Err(reason) => Err(LinkError::NotOpened { peer, reason }),
         }
-    }
-
-    /// If a dial lost to another link with the same peer, waits for that link.
-    async fn or_winning_link(&self, dialled: Result<Did, LinkError>) -> Result<Did, LinkError> {
-        match dialled {
-            Err(LinkError::Crossed { peer }) if self.becomes_linked(peer).await => Ok(peer),
-            _ => dialled,
-        }
-    }
-
-    /// Waits for the handshakes that may lead to `peer`, and returns whether it has a link.
-    pub(super) async fn becomes_linked(&self, peer: Did) -> bool {
-        let is_linked = self.until(|| {
-            let registry = self.0.registry.borrow();
-            let is_linked = registry.up_to(peer).is_some();
-            (is_linked || !registry.may_reach(peer)).then_some(is_linked)
-        });
-        timeout(HANDSHAKE_DEADLINE_MS, is_linked).await == Some(true)
     }
 }
 
