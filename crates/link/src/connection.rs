@@ -400,6 +400,12 @@ async fn watch_state(
                 let path = taken.map(|it| it.path);
                 if let Some(taken) = taken {
                     far.relayed.set(taken.by_own_relay);
+                    // After a quick handshake only checks have been sent, and those do not show the chosen path.
+                    if !taken.by_own_relay
+                        && let Some(address) = taken.candidate
+                    {
+                        far.end.sent_to(address);
+                    }
                     if let Some(remote) = taken.remote {
                         // As with the path, the first value is kept.
                         let _ = far.host.set(remote.ip());
@@ -507,6 +513,8 @@ struct SelectedPath {
     path: LinkPath,
     /// Whether this node's own TURN server relays it.
     by_own_relay: bool,
+    /// The address of the peer's candidate, which may be on its TURN server.
+    candidate: Option<SocketAddr>,
     /// The peer's own address, unless it is relayed.
     remote: Option<SocketAddr>,
 }
@@ -525,15 +533,16 @@ async fn taken(peer_connection: &dyn PeerConnection) -> Option<SelectedPath> {
     };
     let far = pair.remote();
     let own = far.typ != RTCIceCandidateType::Relay;
+    let candidate = far
+        .address
+        .parse()
+        .ok()
+        .map(|ip| SocketAddr::new(ip, far.port));
     Some(SelectedPath {
         path,
         by_own_relay: pair.local().typ == RTCIceCandidateType::Relay,
-        remote: far
-            .address
-            .parse()
-            .ok()
-            .filter(|_| own)
-            .map(|ip| SocketAddr::new(ip, far.port)),
+        candidate,
+        remote: if own { candidate } else { None },
     })
 }
 

@@ -18,7 +18,7 @@ use webrtc::runtime::{AsyncUdpSocket, Transmit};
 
 use super::driver::lock;
 
-/// A shorter datagram is not full, so it is the last of its message.
+/// A shorter datagram starts no run. It ends a message or is an acknowledgement, whose trains loss recovery thins out.
 const SEGMENT_MIN_BYTES: usize = 1_000;
 
 /// The most bytes that are collected for one call.

@@ -5,8 +5,11 @@ use std::time::Duration;
 
 use overlane_core::lane::bounds::{LINK_WINDOW_WIDE_BYTES, WINDOW_SCALE_MAX};
 use overlane_core::wire::bounds::FRAME_MAX_BYTES;
+use rtc::dtls::cipher_suite::CipherSuiteId;
 use rtc::ice::mdns::MulticastDnsMode;
-use rtc::peer_connection::configuration::setting_engine::SctpMaxMessageSize;
+use rtc::peer_connection::configuration::setting_engine::{
+    IceSpedMode, SctpMaxMessageSize, SctpSnapMode,
+};
 use webrtc::peer_connection::{RTCIceServer, SettingEngineBuilder};
 
 use super::ice::{ICE_SERVERS_MAX, IceServer, IceServers};
@@ -22,11 +25,19 @@ pub(super) const SCTP_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 const _: () = assert!(LINK_WINDOW_WIDE_BYTES * WINDOW_SCALE_MAX as u32 <= SCTP_WINDOW_BYTES);
 
 /// SCTP's retransmission timeout on a link with loss recovery. A timeout would shrink SCTP's window for minutes,
-/// although nothing is lost. The monitor closes a stalled link well before this.
+/// although the record is being repaired. A record can still be lost above loss recovery, because ICE discards those
+/// from an address that it has not authenticated. The link then stalls, and is closed and dialled again.
 const SCTP_QUIET_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long a path through a NAT waits for one between the hosts' own addresses. Traffic is relayed meanwhile.
 const REFLEXIVE_ACCEPTED_AFTER: Duration = Duration::from_millis(200);
+
+/// Loss recovery recognises SCTP's acknowledgements by their length under AES-GCM. Every WebRTC endpoint has the
+/// first suite (RFC 8827, section 6.5).
+const CIPHER_SUITES: [CipherSuiteId; 2] = [
+    CipherSuiteId::Tls_Ecdhe_Ecdsa_With_Aes_128_Gcm_Sha256,
+    CipherSuiteId::Tls_Ecdhe_Rsa_With_Aes_128_Gcm_Sha256,
+];
 
 /// The settings of WebRTC connections.
 #[derive(Debug, Clone)]
@@ -127,8 +138,13 @@ pub(super) fn settings(config: &ConnectionConfig, recovery: Recovery) -> Setting
         // The socket paces and limits the checks.
         .with_ice_connection_attempts(ms(config.check_interval_ms), Some(u16::MAX - 1))
         .with_srflx_acceptance_min_wait(Some(REFLEXIVE_ACCEPTED_AFTER))
+        .with_prflx_acceptance_min_wait(Some(REFLEXIVE_ACCEPTED_AFTER))
         .with_relay_acceptance_min_wait(Some(RELAY_ACCEPTED_AFTER))
         .with_turn_allocation_refresh_interval_cap(ALLOCATION_REFRESH)
+        // The library sees the peer's consent to these two only through `sdp::quick`.
+        .with_ice_sped(IceSpedMode::Negotiated)
+        .with_sctp_snap(SctpSnapMode::Enabled)
+        .with_dtls_cipher_suites(CIPHER_SUITES.to_vec())
         .with_include_loopback_candidate(true)
         .with_multicast_dns_mode(MulticastDnsMode::Disabled)
         .with_dtls_replay_protection_window(REPLAY_WINDOW_RECORDS)

@@ -8,7 +8,8 @@
 //! - A connection that is dropped without being closed leaves its driver running. Drivers and
 //!   sockets are counted, which exposes leaks and bounds file descriptors.
 //! - It repairs loss slowly and does not pace (`flow`).
-//! - It binds a socket for every connection (`shared`), and wakes an idle one often (`idle`).
+//! - Its own shared socket offers only host candidates, so it cannot cross a NAT (`shared`).
+//! - It wakes an idle connection often (`idle`).
 //! - It sends the datagrams of a message one by one (`segments.rs`).
 //! - Its TURN client has several faults (`relay.rs`), and it omits the brackets of a TURN server's
 //!   IPv6 address.
@@ -49,6 +50,8 @@ pub(crate) use checks::{CheckPacer, TransactionId};
 use datagrams::LinkSocket;
 pub(crate) use datagrams::PeerPath;
 use endpoint::Endpoint;
+#[cfg(test)]
+pub(crate) use flow::sacks::SACK_RECORD_BYTES;
 pub(crate) use flow::{Flow, REPLAY_WINDOW_RECORDS};
 use idle::Idle;
 pub(crate) use keepalive::Keepalives;
@@ -140,6 +143,8 @@ pub(crate) struct Cable {
     remote: Arc<std::sync::atomic::AtomicBool>,
     /// The loss period in reads, and the number of reads so far.
     loss: Arc<Mutex<Option<(usize, usize)>>>,
+    /// The datagrams that the library has sent to the peer, once a test has asked for them.
+    tapped: Arc<Mutex<Option<Vec<Vec<u8>>>>>,
 }
 
 #[cfg(test)]
@@ -176,6 +181,23 @@ impl Cable {
 
     pub(crate) fn lose_every(&self, reads: usize) {
         *lock(&self.loss) = Some((reads, 0));
+    }
+
+    /// Loses only the read with this number, counted from 1.
+    pub(crate) fn lose_once(&self, read: usize) {
+        let period = usize::MAX / 2;
+        *lock(&self.loss) = Some((period, period - read));
+    }
+
+    /// Returns the datagrams that the library has sent since the previous call.
+    pub(crate) fn tap(&self) -> Vec<Vec<u8>> {
+        lock(&self.tapped).replace(Vec::new()).unwrap_or_default()
+    }
+
+    fn note_sent<'a>(&self, datagrams: impl Iterator<Item = &'a [u8]>) {
+        if let Some(tapped) = &mut *lock(&self.tapped) {
+            tapped.extend(datagrams.map(<[u8]>::to_vec));
+        }
     }
 
     fn allows_incoming(&self, bytes: usize) -> bool {
@@ -238,7 +260,7 @@ impl FarEnd {
         *lock(&self.last)
     }
 
-    fn sent_to(&self, address: SocketAddr) {
+    pub(super) fn sent_to(&self, address: SocketAddr) {
         *self.last.lock().unwrap_or_else(PoisonError::into_inner) = Some(address);
     }
 }

@@ -18,6 +18,8 @@ use overlane_core::{Coded, Fault};
 use super::listening;
 
 mod description;
+#[doc(hidden)]
+pub mod quick;
 
 pub use description::{CANDIDATES_MAX, Description};
 #[doc(hidden)]

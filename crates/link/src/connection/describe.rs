@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
+use overlane_signal::sdp::quick;
 use tokio::time::timeout;
 use webrtc::peer_connection::{RTCConfigurationBuilder, RTCSessionDescription};
 use webrtc::runtime::AsyncUdpSocket;
@@ -137,7 +138,7 @@ impl Connection {
             let _ = self.far_name.set(name);
         }
         self.expected.send_replace(Some(remote.fingerprint()));
-        Ok((remote.to_sdp(), reach))
+        Ok((quick::accept(sdp, remote.to_sdp()), reach))
     }
 
     async fn apply(
@@ -283,7 +284,7 @@ impl Connection {
         }
         servers.judge(gathering, |server| self.asks(server, reach));
         let local = self.peer_connection.local_description().await;
-        let local = local.ok_or(TransportError::Closed)?.sdp;
+        let local = quick::announce(&local.ok_or(TransportError::Closed)?.sdp);
         let mut gathered = Candidate::all_in(&local);
         gathered.extend(
             mapped

@@ -43,6 +43,16 @@ pub(crate) struct PeerPath {
     pub(crate) flow_via: Option<(SocketAddr, Route)>,
 }
 
+impl PeerPath {
+    /// Notes a received datagram if it is a connectivity check or the answer to one.
+    fn note_binding(&mut self, route: Route, datagram: &[u8]) {
+        if let Some(binding) = Binding::of(datagram) {
+            self.pacer.answered(route.peer);
+            self.keepalives.receive(&binding, Instant::now());
+        }
+    }
+}
+
 type Queue = Mutex<VecDeque<(SocketAddr, Vec<u8>)>>;
 
 #[derive(Debug)]
@@ -193,6 +203,8 @@ impl LinkSocket {
         };
         let segment_bytes = segment_bytes.unwrap_or(contents.len());
         let datagrams = contents.chunks(segment_bytes.max(1));
+        #[cfg(test)]
+        self.cable.note_sent(datagrams.clone());
         let has_records = path.flow.is_some() && datagrams.clone().any(flow::is_record);
         let fits = !has_records && segment_bytes <= mtu.limit();
         for datagram in datagrams.filter(|_| !fits) {
@@ -230,17 +242,18 @@ impl LinkSocket {
             return self.receive_in_flow(&mut path, route, data);
         }
         if !mtu::is_packet(data) {
-            if let Some(binding) = Binding::of(data) {
-                path.pacer.answered(route.peer);
-                path.keepalives.receive(&binding, Instant::now());
-            }
+            path.note_binding(route, data);
             return lock(&self.inbound).push_back((from, datagram.to_vec()));
         }
         match path.mtu.as_mut().and_then(|mtu| mtu.receive(data)) {
             Some(Received::Datagram(whole)) if flow::is_packet(&whole) => {
                 self.receive_in_flow(&mut path, route, &whole);
             }
-            Some(Received::Datagram(whole)) => lock(&self.inbound).extend(route.inbound(whole)),
+            Some(Received::Datagram(whole)) => {
+                // A check that carries a DTLS certificate is long enough to be fragmented.
+                path.note_binding(route, &whole);
+                lock(&self.inbound).extend(route.inbound(whole));
+            }
             Some(Received::Reply(reply)) => {
                 let mut outbound = lock(&self.outbound);
                 if outbound.len() < REPLIES_QUEUED_MAX {
@@ -255,6 +268,10 @@ impl LinkSocket {
         if let Some(flow) = &mut path.flow {
             let deliver = |record| lock(&self.inbound).extend(route.inbound(record));
             flow.receive(packet, Instant::now(), deliver);
+            // Without SCTP's handshake, an acknowledgement can be due before this end has sent any record.
+            if path.flow_via.is_none() && flow.poll_timeout().is_some() {
+                path.flow_via = Some((self.endpoint.address, route));
+            }
         }
     }
 

@@ -24,8 +24,8 @@ use crate::transport::{
 };
 
 /// One end of a connection.
-struct End {
-    connection: Arc<Connection>,
+pub(super) struct End {
+    pub(super) connection: Arc<Connection>,
     events: mpsc::Receiver<TransportEvent>,
     held: Held,
 }
@@ -35,7 +35,7 @@ impl End {
         Self::with(config, Recovery::Sctp).await
     }
 
-    async fn with(config: &ConnectionConfig, recovery: Recovery) -> Self {
+    pub(super) async fn with(config: &ConnectionConfig, recovery: Recovery) -> Self {
         let held = Held::default();
         let (connection, events) = WebRtc::new(config.clone(), held.clone())
             .connect_with(Some(recovery))
@@ -60,7 +60,7 @@ impl End {
         }
     }
 
-    async fn next(&mut self) -> TransportEvent {
+    pub(super) async fn next(&mut self) -> TransportEvent {
         must("a transport event", self.events.recv()).await.unwrap()
     }
 
@@ -73,7 +73,7 @@ impl End {
         told
     }
 
-    async fn message(&mut self) -> (Class, Vec<u8>) {
+    pub(super) async fn message(&mut self) -> (Class, Vec<u8>) {
         match self.next().await {
             TransportEvent::Message(class, bytes) => (class, bytes.into()),
             other => panic!("expected a message, got {other:?}"),
@@ -88,7 +88,7 @@ impl End {
         }
     }
 
-    async fn send(&self, class: Class, bytes: Vec<u8>) {
+    pub(super) async fn send(&self, class: Class, bytes: Vec<u8>) {
         let sent = self.connection.send(class, bytes, super::DEADLINE).await;
         sent.unwrap();
     }
@@ -111,7 +111,7 @@ async fn connected(config: &ConnectionConfig) -> (End, End) {
     opened(introduced(config).await).await
 }
 
-async fn opened((mut a, mut b): (End, End)) -> (End, End) {
+pub(super) async fn opened((mut a, mut b): (End, End)) -> (End, End) {
     for end in [&mut a, &mut b] {
         // The path is reported before any channel opens, so a path policy covers every channel.
         assert_eq!(end.next().await, TransportEvent::Path(LinkPath::Host));
@@ -531,7 +531,7 @@ async fn law_every_connection_has_a_fingerprint_of_its_own() {
 
 /// The peer's DTLS certificate must match the signed fingerprint. The WebRTC library checks this
 /// too, but the link does not rely on that check alone.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test] // On one thread, the handshake cannot end before the fingerprint is replaced.
 async fn law_the_proved_certificate_is_held_against_the_signed_one() {
     let (mut a, b) = introduced(&ConnectionConfig::default()).await;
     a.connection.expect_fingerprint(Fingerprint([0; 32]));
@@ -548,7 +548,7 @@ async fn an_aborted_handshake_is_no_certificate_error() {
     let config = ConnectionConfig::default();
     let (mut a, b) = (End::new(&config).await, End::new(&config).await);
     // The first DTLS messages and an alert pass, but no certificate does.
-    b.connection.cable().limit(300);
+    b.connection.cable().limit(400);
     let offer = a.connection.offer().await.unwrap();
     let answer = b.connection.answer(&offer).await.unwrap();
     a.connection.conclude(&answer).await.unwrap();

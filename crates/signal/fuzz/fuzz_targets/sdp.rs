@@ -22,7 +22,8 @@ libfuzzer_sys::fuzz_target!(|input: &[u8]| {
         return;
     };
     let text = first.to_sdp();
-    for text in [&text, &first.to_browser_sdp(true)] {
+    let quick = link::sdp::quick::accept(&String::from_utf8_lossy(input), text.clone());
+    for text in [&text, &quick, &first.to_browser_sdp(true)] {
         let mut bytes = text.split("\r\n").flat_map(str::bytes);
         assert!(bytes.all(|byte| matches!(byte, b' '..=b'~')));
     }

@@ -7,11 +7,12 @@
 //!
 //! Invariant: every record that [`Flow::send`] accepts is delivered once and in order, if the path
 //! eventually passes packets in both directions. SCTP still repairs a record that is not accepted. Only
-//! its acknowledgements may overtake other records ([`Flow::allow_reordering`]).
+//! its acknowledgements may overtake other records ([`Flow::allow_reordering`]), or supersede each other ([`sacks`]).
 
 mod model;
 mod packet;
 mod receiver;
+pub(super) mod sacks;
 mod sender;
 #[cfg(test)]
 mod tests;
@@ -21,6 +22,7 @@ use std::time::{Duration, Instant};
 use packet::{Packet, Tag};
 pub(crate) use packet::{is_packet, is_record};
 use receiver::Receiver;
+use sacks::Sacks;
 use sender::Sender;
 
 /// The fewest bytes that DTLS and SCTP add to the user data in a record.
@@ -47,6 +49,7 @@ pub(crate) struct Flow {
     peer_tag: Tag,
     sender: Sender,
     receiver: Receiver,
+    sacks: Sacks,
     /// Message bytes that SCTP has accepted and not yet sent. Errs on the low side, so that it
     /// always returns to zero.
     expected_bytes: usize,
@@ -61,6 +64,7 @@ impl Flow {
             peer_tag: short(peer_tag),
             sender: Sender::new(short(peer_tag), now),
             receiver: Receiver::default(),
+            sacks: Sacks::new(now),
             expected_bytes: 0,
         }
     }
@@ -89,6 +93,13 @@ impl Flow {
     pub(crate) fn send(&mut self, record: &[u8]) {
         let user_bytes = record.len().saturating_sub(RECORD_OVERHEAD_MIN_BYTES);
         self.expected_bytes = self.expected_bytes.saturating_sub(user_bytes);
+        if let Ok(sack) = record.try_into() {
+            return self.sacks.hold(sack);
+        }
+        // Records keep their order, because DTLS drops one that has fallen behind its replay window.
+        if let Some(sack) = self.sacks.take() {
+            self.sender.push(&sack);
+        }
         self.sender.push(record);
     }
 
@@ -107,6 +118,9 @@ impl Flow {
     /// The next packet to send. Call it until it returns `None`, after every input and at
     /// [`poll_timeout`](Self::poll_timeout).
     pub(crate) fn poll_transmit(&mut self, now: Instant) -> Option<Vec<u8>> {
+        if let Some(sack) = self.sacks.poll(now) {
+            self.sender.push(&sack);
+        }
         match self.receiver.poll_ack(now) {
             Some((next, bitmap)) => Some(packet::ack(self.peer_tag, next, &bitmap)),
             None => self.sender.poll_transmit(now),
@@ -115,7 +129,11 @@ impl Flow {
 
     /// `None` while the connection is idle.
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
-        let due = [self.receiver.poll_timeout(), self.sender.poll_timeout()];
+        let due = [
+            self.receiver.poll_timeout(),
+            self.sender.poll_timeout(),
+            self.sacks.poll_timeout(),
+        ];
         due.into_iter().flatten().min()
     }
 }

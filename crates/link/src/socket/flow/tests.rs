@@ -6,6 +6,7 @@ use std::time::Duration;
 use proptest::prelude::*;
 
 use super::packet::WINDOW_PACKETS;
+use super::sacks::{SACK_INTERVAL, SACK_RECORD_BYTES};
 use super::*;
 
 const RECORD_BYTES: usize = 1_225;
@@ -440,7 +441,7 @@ fn law_acks_overtake_data_within_the_replay_window() {
             (1, RECORD_BYTES),
             (2, 65),
             (3, 73),
-            (window, 65),
+            (window, 69),
             (window + 1, 65),
         ] {
             a.send(&numbered(sequence, bytes));
@@ -456,6 +457,32 @@ fn law_acks_overtake_data_within_the_replay_window() {
         }
         assert_eq!(arrived, expected);
     }
+}
+
+#[test]
+fn law_the_newest_sack_leaves_within_the_interval_and_before_later_records() {
+    let start = Instant::now();
+    let [mut near, mut far] = ends(start);
+    let mut exchange = |records: &[(u64, usize)], now| {
+        for &(number, bytes) in records {
+            near.send(&record(number)[..bytes]);
+        }
+        let mut arrived = Vec::new();
+        while let Some(packet) = near.poll_transmit(now) {
+            far.receive(&packet, now, |record| arrived.push(record[12]));
+        }
+        (arrived, near.poll_timeout())
+    };
+    let sack = |number| (number, SACK_RECORD_BYTES);
+    let due = start + SACK_INTERVAL;
+    assert_eq!(exchange(&[sack(1)], start).0, [1]);
+    assert_eq!(exchange(&[sack(2), sack(3)], start), (vec![], Some(due)));
+    assert_eq!(exchange(&[], due).0, [3]);
+    assert_eq!(
+        exchange(&[sack(4), sack(5), (6, 69), (7, 61), sack(8)], due).0,
+        [5, 6, 7]
+    );
+    assert_eq!(exchange(&[], due + SACK_INTERVAL).0, [8]);
 }
 
 #[test]
