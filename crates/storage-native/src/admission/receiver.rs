@@ -17,9 +17,6 @@ use super::{Error, Options, stored};
 /// The most frames that one caller stages at once.
 const STAGED_MAX: usize = 1_024;
 
-/// The delegations in each of the cache's two generations. Each takes 1 to 3 kB, and a miss costs two signature checks.
-const GENERATION_MAX: usize = 8_192;
-
 /// Admits each signed request at most once, across crashes and clock steps. Share it between threads.
 ///
 /// For each sender it remembers the latest [`GAPS_MAX`](overlane_core::replay::GAPS_MAX) runs of missing requests, and
@@ -142,7 +139,7 @@ impl Receiver {
         Ok(Self {
             did,
             senders,
-            delegations: Mutex::new(Cache::new()),
+            delegations: Mutex::new(Cache::new(options.capacity)),
             committer: Committer::open(open, options)?,
         })
     }
@@ -274,13 +271,16 @@ impl fmt::Debug for Senders {
 
 /// The recently used delegations. The older generation is evicted when the newer one is full.
 struct Cache<T> {
+    /// The receiver's capacity, so that no sender misses while all take turns. A miss costs two signature checks.
+    generation_max: usize,
     newer: HashMap<DelegationDigest, T>,
     older: HashMap<DelegationDigest, T>,
 }
 
 impl<T: Clone> Cache<T> {
-    fn new() -> Self {
+    fn new(generation_max: usize) -> Self {
         Self {
+            generation_max,
             newer: HashMap::new(),
             older: HashMap::new(),
         }
@@ -297,7 +297,7 @@ impl<T: Clone> Cache<T> {
         self.newer
             .entry(digest)
             .or_insert_with(|| delegation.clone());
-        if self.newer.len() >= GENERATION_MAX {
+        if self.newer.len() >= self.generation_max {
             self.older = std::mem::take(&mut self.newer);
         }
     }
@@ -307,10 +307,32 @@ impl<T: Clone> Cache<T> {
 mod tests {
     use super::*;
 
+    const GENERATION_MAX: usize = 8_192;
+
+    fn digest(number: usize) -> DelegationDigest {
+        DelegationDigest(RecordName::of(&number.to_be_bytes()).0)
+    }
+
+    #[test]
+    fn senders_within_the_capacity_miss_only_once() {
+        for (capacity, senders) in [
+            (1, 1),
+            (100, 99),
+            (100, 100),
+            (Options::default().capacity, 20_000),
+        ] {
+            let mut cache = Cache::new(capacity);
+            for turn in 0..3 * senders {
+                let sender = digest(turn % senders);
+                assert_eq!(cache.get(sender).is_some(), turn >= senders);
+                cache.keep(sender, &());
+            }
+        }
+    }
+
     #[test]
     fn the_cache_is_bounded_and_keeps_a_delegation_in_use() {
-        let digest = |number: usize| DelegationDigest(RecordName::of(&number.to_be_bytes()).0);
-        let mut cache = Cache::new();
+        let mut cache = Cache::new(GENERATION_MAX);
         for number in 1..5 * GENERATION_MAX {
             if number % 1_000 == 1 {
                 cache.keep(digest(0), &0);
