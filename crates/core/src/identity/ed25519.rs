@@ -2,18 +2,12 @@
 //!
 //! Invariant (strict): [`Strict`] accepts exactly what `VerifyingKey::verify_strict` accepts.
 
-use std::sync::LazyLock;
-
-use curve25519_dalek::constants::EIGHT_TORSION;
 use ed25519_dalek::VerifyingKey;
 
-use super::key_table::{KeyTable, Table};
+use super::comb::{SMALL_ORDER, Table};
+use super::key_table::KeyTable;
 use super::run::RunSignature;
 use super::{Delegation, Signature};
-
-/// The encodings of all points of small order.
-static SMALL_ORDER: LazyLock<[[u8; 32]; 8]> =
-    LazyLock::new(|| EIGHT_TORSION.map(|point| point.compress().to_bytes()));
 
 /// Verifies Ed25519 signatures: [`Strict`] in a node, a cache in front of it in a simulation.
 pub(crate) trait Verifier: Sized {
@@ -59,7 +53,7 @@ impl Verifier for Strict {
         message: &[u8],
         signature: &Signature,
     ) -> bool {
-        Self::check((key, table.of(key)), message, signature)
+        table.verify(key, |table| Self::check((key, table), message, signature))
     }
 }
 
@@ -72,12 +66,12 @@ impl Strict {
         signature: &Signature,
     ) -> bool {
         let signature = ed25519_dalek::Signature::from_bytes(&signature.0);
+        if let Some(table) = table {
+            return table.verifies(key, message, &signature);
+        }
         !SMALL_ORDER.contains(signature.r_bytes())
-            && !table.map_or_else(|| key.is_weak(), |table| table.is_weak)
-            && match table {
-                Some(table) => table.verifies(key, message, &signature),
-                None => ed25519_dalek::Verifier::verify(key, message, &signature).is_ok(),
-            }
+            && !key.is_weak()
+            && ed25519_dalek::Verifier::verify(key, message, &signature).is_ok()
     }
 }
 
@@ -102,6 +96,7 @@ impl Verifier for StrictBesides<'_> {
 
 #[cfg(test)]
 mod tests {
+    use curve25519_dalek::constants::EIGHT_TORSION;
     use curve25519_dalek::{EdwardsPoint, Scalar};
     use sha2::{Digest, Sha512};
 

@@ -1,132 +1,189 @@
-//! Precomputed multiples of the keys that sign most, which halve the time of a verification.
+//! Decides which keys get a [`Table`], which shortens a verification by about a third.
 //!
-//! A table changes only how `[s]B - [k]A` is computed, and never the result. All of its inputs are
-//! public, so it need not take constant time, as the library's own tables do.
+//! This crate has no clock, so time is counted in the valid signatures that the process has verified.
+//!
+//! Invariant (paid for): only valid signatures earn or keep a table, and verifying them costs more than building it.
+//!
+//! Invariant (budget): the tables of a process never exceed [`TABLES_MAX_BYTES`].
 
 use std::fmt;
-use std::iter::successors;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{LazyLock, OnceLock};
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex, OnceLock, RwLock, Weak};
 
-use curve25519_dalek::constants::ED25519_BASEPOINT_POINT;
-use curve25519_dalek::{EdwardsPoint, Scalar};
 use ed25519_dalek::VerifyingKey;
-use sha2::{Digest, Sha512};
 
-/// Verifications after which a key gets a table. Building it takes as long as about ten.
+use super::comb::Table;
+
+const IS_TAB: bool = cfg!(target_family = "wasm");
+
+/// The memory for the tables of one process, at 15 KiB each. Further keys are verified without one.
+const TABLES_MAX_BYTES: usize = if IS_TAB { 1 << 20 } else { 64 << 20 };
+
+/// The signatures that earn a key its table.
 const USES_BEFORE_TABLE: usize = 128;
 
-/// The tables of one process. Each takes 220 KB, until its delegation is dropped.
-const TABLES_MAX: usize = 48;
+/// The same in a busy process. A tab or an idle node would gain nothing for the memory.
+const BUSY_USES_BEFORE_TABLE: usize = 8;
 
-static TABLES: AtomicUsize = AtomicUsize::new(0);
-static BASE: LazyLock<Multiples<8>> = LazyLock::new(|| Multiples::of(ED25519_BASEPOINT_POINT));
+/// The signatures after which a native process counts as busy.
+const BUSY_AFTER: usize = 8_192;
 
-/// For each digit of a scalar in base `2^BITS`, the multiples of a point up to half of that base.
-struct Multiples<const BITS: usize>(Vec<EdwardsPoint>);
+/// The signatures in one period. A key that signs nothing for a whole period loses its table.
+const PERIOD: usize = 32_768;
 
-impl<const BITS: usize> Multiples<BITS> {
-    const HALF: usize = 1 << (BITS - 1);
-    /// A reduced scalar has 253 bits, and the last digit needs room for a carry.
-    const DIGITS: usize = 255_usize.div_ceil(BITS);
+const _: () = assert!(
+    PERIOD > 4 * TABLES_MAX_BYTES / Table::BYTES,
+    "keys that take turns keep their tables"
+);
 
-    fn of(mut unit: EdwardsPoint) -> Self {
-        let mut points = Vec::with_capacity(Self::DIGITS * Self::HALF);
-        for _ in 0..Self::DIGITS {
-            points.extend(successors(Some(unit), |point| Some(point + unit)).take(Self::HALF));
-            unit = points.last().map_or(unit, |half| half + half);
-        }
-        Self(points)
-    }
+static POOL: Pool = Pool::new(TABLES_MAX_BYTES / Table::BYTES);
 
-    /// The multiples whose sum is the point times `scalar`, each with whether to subtract it. A digit
-    /// above half of the base becomes a negative digit and a carry.
-    fn terms(&self, scalar: &Scalar) -> Vec<(EdwardsPoint, bool)> {
-        let byte = |index: usize| {
-            scalar
-                .as_bytes()
-                .get(index)
-                .map_or(0, |&byte| usize::from(byte))
-        };
-        let (mut terms, mut carry) = (Vec::with_capacity(Self::DIGITS), false);
-        for (bit, row) in (0..).step_by(BITS).zip(self.0.chunks_exact(Self::HALF)) {
-            let bits = (byte(bit / 8) | byte(bit / 8 + 1) << 8) >> (bit % 8);
-            let digit = bits % (2 * Self::HALF) + usize::from(carry);
-            carry = digit > Self::HALF;
-            let magnitude = digit.min(2 * Self::HALF - digit);
-            let point = magnitude.checked_sub(1).and_then(|index| row.get(index));
-            terms.extend(point.map(|point| (*point, carry)));
-        }
-        terms
-    }
-
-    /// Adds the point times `scalar` to `sum`. Copying the terms first lets their cache misses overlap.
-    fn add_to(&self, sum: &mut EdwardsPoint, scalar: &Scalar) {
-        for (point, is_negative) in &self.terms(scalar) {
-            match is_negative {
-                true => *sum -= point,
-                false => *sum += point,
-            }
-        }
-    }
+/// The tables that share one budget.
+struct Pool {
+    free_tables: AtomicUsize,
+    signatures: AtomicUsize,
+    /// The slots that hold a table. Those of dropped delegations are removed at the end of a period.
+    slots: Mutex<Vec<Weak<Slot>>>,
 }
 
-/// The multiples of a negated key. It counts against [`TABLES_MAX`].
-pub(super) struct Table {
-    multiples: Multiples<6>,
-    pub(super) is_weak: bool,
+/// The part of a [`KeyTable`] that the pool can empty.
+#[derive(Default)]
+struct Slot {
+    table: RwLock<Option<(Table, Permit)>>,
+    last_period: AtomicUsize,
 }
 
-impl Table {
-    pub(super) fn new(key: &VerifyingKey) -> Self {
-        TABLES.fetch_add(1, Ordering::Relaxed);
-        Self {
-            multiples: Multiples::of(-key.to_edwards()),
-            is_weak: key.is_weak(),
-        }
-    }
+/// One table's share of the budget, which is returned when this is dropped.
+struct Permit(&'static Pool);
 
-    /// Whether `s` is reduced, and `R` is the encoding of `[s]B - [k]A`.
-    pub(super) fn verifies(
-        &self,
-        key: &VerifyingKey,
-        message: &[u8],
-        signature: &ed25519_dalek::Signature,
-    ) -> bool {
-        let Some(s) = Scalar::from_canonical_bytes(*signature.s_bytes()).into_option() else {
-            return false;
-        };
-        let hash = Sha512::new_with_prefix(signature.r_bytes())
-            .chain_update(key)
-            .chain_update(message);
-        let k = Scalar::from_bytes_mod_order_wide(&hash.finalize().into());
-        let mut sum = EdwardsPoint::default();
-        BASE.add_to(&mut sum, &s);
-        self.multiples.add_to(&mut sum, &k);
-        sum.compress().as_bytes() == signature.r_bytes()
-    }
-}
-
-impl Drop for Table {
+impl Drop for Permit {
     fn drop(&mut self) {
-        TABLES.fetch_sub(1, Ordering::Relaxed);
+        self.0.free_tables.fetch_add(1, Relaxed);
     }
+}
+
+impl Pool {
+    const fn new(tables_max: usize) -> Self {
+        Self {
+            free_tables: AtomicUsize::new(tables_max),
+            signatures: AtomicUsize::new(0),
+            slots: Mutex::new(Vec::new()),
+        }
+    }
+
+    fn permit(&'static self) -> Option<Permit> {
+        // If another thread is quicker, the key asks again with its next signature.
+        let free = self.free_tables.load(Relaxed);
+        self.free_tables
+            .compare_exchange(free, free.checked_sub(1)?, Relaxed, Relaxed)
+            .ok()?;
+        Some(Permit(self))
+    }
+
+    /// Drops the tables that were not used in the period before this one.
+    fn evict_quiet(&self, period: usize) {
+        let Ok(mut slots) = self.slots.lock() else {
+            return;
+        };
+        slots.retain(|slot| {
+            let Some(slot) = slot.upgrade() else {
+                return false;
+            };
+            let is_quiet = is_quiet(slot.last_period.load(Relaxed), period);
+            if is_quiet && let Ok(mut table) = slot.table.write() {
+                *table = None;
+            }
+            !is_quiet
+        });
+    }
+}
+
+/// Whether a whole period lies between the two. Another thread may be ahead, and the count may wrap.
+fn is_quiet(last_period: usize, period: usize) -> bool {
+    period.abs_diff(last_period) > 1
 }
 
 /// The place for one key's table. It is a cache, so a clone is empty and all compare equal.
 #[derive(Default)]
 pub(crate) struct KeyTable {
+    /// The signatures since the key was last quiet or got a table.
     uses: AtomicUsize,
-    table: OnceLock<Box<Table>>,
+    last_period: AtomicUsize,
+    slot: OnceLock<Arc<Slot>>,
 }
 
 impl KeyTable {
-    /// Counts a verification. Every call must name the same key.
-    pub(super) fn of(&self, key: &VerifyingKey) -> Option<&Table> {
-        let has_table = self.table.get().is_some()
-            || self.uses.fetch_add(1, Ordering::Relaxed) >= USES_BEFORE_TABLE
-                && TABLES.load(Ordering::Relaxed) < TABLES_MAX;
-        has_table.then(|| &**self.table.get_or_init(|| Box::new(Table::new(key))))
+    /// Returns the verdict of `check`, which gets the table if there is one. Every call must name the same key.
+    pub(super) fn verify(
+        &self,
+        key: &VerifyingKey,
+        check: impl FnOnce(Option<&Table>) -> bool,
+    ) -> bool {
+        self.verify_in(&POOL, key, check)
+    }
+
+    fn verify_in(
+        &self,
+        pool: &'static Pool,
+        key: &VerifyingKey,
+        check: impl FnOnce(Option<&Table>) -> bool,
+    ) -> bool {
+        let guard = self.slot.get().and_then(|slot| slot.table.read().ok());
+        let held = guard.as_deref().and_then(Option::as_ref);
+        let has_table = held.is_some();
+        if !check(held.map(|(table, _)| table)) {
+            return false;
+        }
+        // Evicting and building both write to slots.
+        drop(guard);
+        let signatures = pool.signatures.fetch_add(1, Relaxed);
+        let period = signatures / PERIOD;
+        if let Some(slot) = self.slot.get() {
+            slot.last_period.store(period, Relaxed);
+        }
+        if signatures.is_multiple_of(PERIOD) {
+            pool.evict_quiet(period);
+        }
+        if !has_table
+            && self.earns_table(signatures)
+            && let Some(permit) = pool.permit()
+        {
+            self.build(key, permit, period);
+        }
+        true
+    }
+
+    /// Counts a signature that was verified without a table.
+    fn earns_table(&self, signatures: usize) -> bool {
+        let period = signatures / PERIOD;
+        if is_quiet(self.last_period.swap(period, Relaxed), period) {
+            self.uses.store(0, Relaxed);
+        }
+        let is_busy = !IS_TAB && signatures >= BUSY_AFTER;
+        let needed = if is_busy {
+            BUSY_USES_BEFORE_TABLE
+        } else {
+            USES_BEFORE_TABLE
+        };
+        self.uses.fetch_add(1, Relaxed) >= needed - 1
+    }
+
+    fn build(&self, key: &VerifyingKey, permit: Permit, period: usize) {
+        // Of the threads that arrive here together, only one finds the count.
+        if self.uses.swap(0, Relaxed) < BUSY_USES_BEFORE_TABLE {
+            return;
+        }
+        let pool = permit.0;
+        let built = Table::new(key);
+        let slot = self.slot.get_or_init(Arc::default);
+        slot.last_period.store(period, Relaxed);
+        if let Ok(mut slots) = pool.slots.lock()
+            && let Ok(mut table) = slot.table.write()
+            && table.replace((built, permit)).is_none()
+        {
+            slots.push(Arc::downgrade(slot));
+        }
     }
 }
 
@@ -152,41 +209,68 @@ impl fmt::Debug for KeyTable {
 
 #[cfg(test)]
 mod tests {
-    use curve25519_dalek::constants::EIGHT_TORSION;
+    use std::sync::LazyLock;
+
+    use curve25519_dalek::constants::ED25519_BASEPOINT_POINT;
 
     use super::*;
 
-    #[test]
-    fn law_a_table_multiplies_as_the_library_does() {
-        let point = EdwardsPoint::mul_base(&Scalar::from(7_u8)) + EIGHT_TORSION[1];
-        let multiples = Multiples::<6>::of(point);
-        let bytes = (0..=u8::MAX).flat_map(|byte| {
-            let mut repeated = [byte; 32];
-            repeated[31] &= 0x0f;
-            [repeated, blake3::derive_key("scalar", &[byte])]
-        });
-        for scalar in bytes
-            .map(Scalar::from_bytes_mod_order)
-            .chain([-Scalar::ONE])
-        {
-            let mut sum = EdwardsPoint::default();
-            multiples.add_to(&mut sum, &scalar);
-            BASE.add_to(&mut sum, &scalar);
-            assert_eq!(sum, point * scalar + EdwardsPoint::mul_base(&scalar));
+    static KEY: LazyLock<VerifyingKey> = LazyLock::new(|| ED25519_BASEPOINT_POINT.into());
+
+    /// Verifies `count` signatures, and returns how many of them had a table.
+    fn hits(pool: &'static Pool, signer: &KeyTable, count: usize, is_valid: bool) -> usize {
+        let mut hits = 0;
+        for _ in 0..count {
+            let verdict = signer.verify_in(pool, &KEY, |table| {
+                hits += usize::from(table.is_some());
+                is_valid
+            });
+            assert_eq!(verdict, is_valid);
         }
+        hits
+    }
+
+    #[test]
+    fn law_only_valid_signatures_earn_a_table() {
+        static POOL: Pool = Pool::new(2);
+        let [first, second] = [(); 2].map(|()| KeyTable::default());
+        assert_eq!(hits(&POOL, &first, BUSY_AFTER, false), 0);
+        assert_eq!(
+            hits(&POOL, &first, BUSY_AFTER, true),
+            BUSY_AFTER - USES_BEFORE_TABLE
+        );
+        assert_eq!(hits(&POOL, &second, BUSY_USES_BEFORE_TABLE + 1, true), 1);
     }
 
     #[test]
     fn only_a_limited_number_of_busy_keys_get_tables() {
-        let key = VerifyingKey::from(ED25519_BASEPOINT_POINT);
-        let is_built = |place: &KeyTable| {
-            assert!((0..USES_BEFORE_TABLE).all(|_| place.of(&key).is_none()));
-            place.of(&key).is_some()
-        };
-        let places = vec![KeyTable::default(); 2 * TABLES_MAX];
-        let built = places.iter().filter(|place| is_built(place)).count();
-        assert!((1..=TABLES_MAX).contains(&built), "{built}");
-        drop(places);
-        assert!(is_built(&KeyTable::default()));
+        static POOL: Pool = Pool::new(2);
+        let earn = |signer: &KeyTable| hits(&POOL, signer, USES_BEFORE_TABLE + 1, true);
+        let signers = vec![KeyTable::default(); 3];
+        assert_eq!(Vec::from_iter(signers.iter().map(earn)), [1, 1, 0]);
+        drop(signers);
+        assert_eq!(earn(&KeyTable::default()), 1);
+    }
+
+    #[test]
+    fn a_quiet_key_gives_its_table_up_and_a_slow_one_keeps_it() {
+        static POOL: Pool = Pool::new(2);
+        let [quiet, slow, newcomer, rare] = [(); 4].map(|()| KeyTable::default());
+        for signer in [&quiet, &slow, &rare] {
+            hits(&POOL, signer, USES_BEFORE_TABLE, true);
+        }
+        for has_table in [false, true] {
+            assert_eq!(hits(&POOL, &quiet, 1, false), 1);
+            assert_eq!(hits(&POOL, &newcomer, PERIOD, true) > 0, has_table);
+            assert_eq!(hits(&POOL, &slow, 1, true), 1);
+        }
+        drop((newcomer, slow));
+        for signer in [&quiet, &rare] {
+            assert_eq!(
+                hits(&POOL, signer, BUSY_USES_BEFORE_TABLE + 1, true),
+                1,
+                "it earns one anew"
+            );
+        }
     }
 }

@@ -14,6 +14,7 @@
 mod account;
 #[cfg(feature = "sim")]
 mod cache;
+mod comb;
 mod delegatee;
 mod delegation;
 mod did_key;
