@@ -25,17 +25,24 @@ use overlane_storage_native::admission::{Options, Receiver, Sender, Senders};
 const RECEIVER: Did = Did([2; 20]);
 const BODY: [u8; 100] = [b'x'; 100];
 
-/// The senders of the rows that have more than one.
+/// So many senders all get a key table.
 const MANY: usize = 4_096;
 
+/// Most of so many senders get none.
+const CROWD: usize = 20_000;
+
+/// The requests after which a sender has earned its key table. The first comes before its delegation is cached.
+const WARM_UP_REQUESTS: usize = 9;
+
 /// Each row's name, its senders, the requests that a sender signs together, and those of one call.
-const ROWS: [(&str, usize, usize, usize); 6] = [
+const ROWS: [(&str, usize, usize, usize); 7] = [
     ("runs", 1, 512, 512),
     ("runs", 1, 64, 64),
     ("single", 1, 1, 64),
     ("single", 1, 1, 1),
     ("senders_4096_runs", MANY, 64, 512),
     ("senders_4096_single", MANY, 1, 512),
+    ("senders_20000_single", CROWD, 1, 512),
 ];
 
 /// The store of a sender, whose work is not measured. Thousands of journals would exceed the limit on open files.
@@ -68,7 +75,7 @@ fn admit(receiver: &Receiver, frames: &[Vec<u8>]) {
     assert!(receiver.admit_all(frames).iter().all(Result::is_ok));
 }
 
-/// Opens a receiver on disk that has already admitted one request from each of its senders.
+/// Opens a receiver on disk that has already admitted requests from each of its senders.
 fn warm_receiver(folder: &Path, senders: usize) -> (Receiver, Vec<Sender>) {
     let senders = Vec::from_iter((0..senders).map(sender));
     let receiver = Receiver::open(
@@ -77,8 +84,13 @@ fn warm_receiver(folder: &Path, senders: usize) -> (Receiver, Vec<Sender>) {
         Senders::only(senders.iter().map(Sender::did)),
     )
     .expect("the receiver's store needs a writable disk with free space");
-    let first = Vec::from_iter(senders.iter().flat_map(|sender| sign(sender, 1)));
-    admit(&receiver, &first);
+    for round in 0..WARM_UP_REQUESTS {
+        let active = senders.iter().take(if round == 0 { CROWD } else { MANY });
+        admit(
+            &receiver,
+            &Vec::from_iter(active.flat_map(|sender| sign(sender, 1))),
+        );
+    }
     (receiver, senders)
 }
 
@@ -110,16 +122,22 @@ fn print_summary(rows: &[(String, usize, f64)], yardstick: Option<f64>) {
         return;
     }
     println!(
-        "{:<24}{:>8}{:>14}{:>22}",
+        "{:<26}{:>8}{:>14}{:>22}",
         "Row", "Senders", "Admissions/s", "Ratio to yardstick"
     );
     for (name, senders, rate) in rows {
         let ratio = yardstick.map_or("-".to_owned(), |checks| format!("{:.2}", rate / checks));
-        println!("{name:<24}{senders:>8}{rate:>14.0}{ratio:>22}");
+        println!("{name:<26}{senders:>8}{rate:>14.0}{ratio:>22}");
     }
     if let Some(checks) = yardstick {
         println!(
-            "\nThe yardstick only checks two signatures for each request, and reaches {checks:.0}/s."
+            "\nThe yardstick makes two strict signature checks for each request, and reaches {checks:.0}/s."
+        );
+        println!(
+            "A receiver needs one check for a request that is signed singly, so one plain check has the ratio 2."
+        );
+        println!(
+            "A run needs one check in all. The number in a row's name is the admissions that share a sync."
         );
     }
     println!("To measure a whole node over WebRTC, which takes longer to build, run:");
@@ -133,7 +151,7 @@ fn standalone(criterion: &mut Criterion) {
     group.sampling_mode(SamplingMode::Flat).sample_size(20);
     group
         .warm_up_time(Duration::from_secs(1))
-        .measurement_time(Duration::from_secs(4));
+        .measurement_time(Duration::from_secs(3));
     let mut rows = Vec::new();
     for (name, sender_count, signed_together, admitted_together) in ROWS {
         let folder =

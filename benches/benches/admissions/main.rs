@@ -116,12 +116,12 @@ fn durable(c: &mut Criterion) {
     }
 }
 
-/// A real node with one origin and with many, each after its baseline, with single signatures and with runs. Many
-/// origins always sign singly, and only their relays sign runs.
+/// A real node with one origin, 200 direct links and 4,096 relayed origins, each after its baseline, with single
+/// signatures and with runs. Relayed origins always sign singly, and only their relays sign runs.
 fn real_node(c: &mut Criterion) {
     let mut group = node_group(c, "admissions/node");
     let mut run_length = None;
-    for origins in [1, 4_096] {
+    for origins in [1, node::DIRECT_MAX, 4_096] {
         group.bench_function(BenchmarkId::new("two_strict_checks", origins), |bencher| {
             bencher.iter_custom(|iters| node::verify_strict(count(iters)));
         });

@@ -35,10 +35,14 @@ pub(crate) const NETWORK: NetworkId = NetworkId(1);
 /// introduce.
 const RELAYS: usize = 32;
 
+/// Up to this many origins have a link each. It is the number of members that a server takes by default.
+pub(crate) const DIRECT_MAX: usize = 200;
+
 /// A node that delivers nothing for this long has stopped. A whole sample can take longer on a busy machine.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
-/// The baseline: two calls of the library's strict check, `count` times, on every core.
+/// The baseline: two calls of the library's strict check, `count` times, on every core. A node needs one check
+/// for a transaction that comes directly, and two for a relayed one, unless they are signed in runs.
 pub(crate) fn verify_strict(count: usize) -> Duration {
     let (signer, message) = (SigningKey::from_bytes(&[1; 32]), [7; 32]);
     let (key, signature) = (signer.verifying_key(), signer.sign(&message));
@@ -173,7 +177,7 @@ pub(crate) struct Loaded {
 }
 
 impl Loaded {
-    /// One origin uses its own link. More of them are forwarded by [`RELAYS`] links, for which the
+    /// Up to [`DIRECT_MAX`] origins use their own links. More of them are forwarded by [`RELAYS`] links, for which the
     /// node's link limit is raised; all its other settings are the defaults.
     pub(crate) async fn start(
         builder: NodeBuilder,
@@ -181,7 +185,7 @@ impl Loaded {
         run_length: Option<usize>,
     ) -> Result<Self> {
         let (builder, hops) = match origins {
-            1 => (builder, 0..1),
+            ..=DIRECT_MAX => (builder, 0..origins),
             _ => (builder.links_max(2 * RELAYS), origins..origins + RELAYS),
         };
         let node = builder.spawn().await?;
