@@ -15,11 +15,14 @@ use sha2::{Digest, Sha512};
 /// The bits of a reduced scalar.
 const SCALAR_BITS: usize = 253;
 
-/// A key's comb is small, because there are thousands. It takes 45 additions and 14 doublings.
-type KeyComb = Comb<3, 6, 15>;
+/// Each column but the last costs a doubling, which the key and the base point share.
+const COLUMNS: usize = 11;
 
-/// The base point's comb has 640 KiB and takes 22 additions. It has fewer columns, so it can share a key's doublings.
-static BASE: LazyLock<Comb<2, 12, 11>> = LazyLock::new(|| Comb::of(ED25519_BASEPOINT_POINT));
+/// A key's comb is small, because there are thousands. It takes 44 additions.
+type KeyComb = Comb<4, 6>;
+
+/// The base point's comb has 640 KiB and takes 22 additions.
+static BASE: LazyLock<Comb<2, 12>> = LazyLock::new(|| Comb::of(ED25519_BASEPOINT_POINT));
 
 /// The encodings of all points of small order.
 pub(super) static SMALL_ORDER: LazyLock<[[u8; 32]; 8]> =
@@ -29,7 +32,7 @@ pub(super) static SMALL_ORDER: LazyLock<[[u8; 32]; 8]> =
 ///
 /// An odd scalar is written with the binary digits +1 and -1, in `BLOCKS * TEETH` rows of `COLUMNS` digits. The `TEETH`
 /// digits in one column of a block select a precomputed sum. Inverting them negates that sum, so only half are stored.
-struct Comb<const BLOCKS: usize, const TEETH: usize, const COLUMNS: usize> {
+struct Comb<const BLOCKS: usize, const TEETH: usize> {
     point: EdwardsPoint,
     /// For each block, the sums whose top digit is -1. Bit `n` of the index is set if digit `n` is +1.
     sums: Vec<EdwardsPoint>,
@@ -40,7 +43,7 @@ struct Term {
     is_negative: bool,
 }
 
-impl<const BLOCKS: usize, const TEETH: usize, const COLUMNS: usize> Comb<BLOCKS, TEETH, COLUMNS> {
+impl<const BLOCKS: usize, const TEETH: usize> Comb<BLOCKS, TEETH> {
     const ROWS: usize = BLOCKS * TEETH;
     const BLOCK_SUMS: usize = 1 << (TEETH - 1);
     const SUMS: usize = BLOCKS * Self::BLOCK_SUMS;

@@ -17,8 +17,8 @@ use super::comb::Table;
 
 const IS_TAB: bool = cfg!(target_family = "wasm");
 
-/// The memory for the tables of one process, at 15 KiB each. Further keys are verified without one.
-const TABLES_MAX_BYTES: usize = if IS_TAB { 1 << 20 } else { 64 << 20 };
+/// The memory for the tables of one process, at 20 KiB each. Further keys are verified without one.
+const TABLES_MAX_BYTES: usize = if IS_TAB { 1 << 20 } else { 84 << 20 };
 
 /// The signatures that earn a key its table.
 const USES_BEFORE_TABLE: usize = 128;

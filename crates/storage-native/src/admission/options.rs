@@ -62,8 +62,8 @@ impl Options {
     /// memory, and counts until five minutes after its requests expire. Further ones get `replay/stream_share_full`.
     /// A new folder preallocates 32 MiB at the default, and in proportion otherwise.
     ///
-    /// The receiver also caches up to twice as many delegations, at 1 to 3 kB each. A busy sender gets a table of 15 KiB
-    /// that speeds up its signature checks; a process keeps at most 64 MiB of those.
+    /// The receiver also caches up to twice as many delegations, at 1 to 3 kB each. A busy sender gets a table of 20 KiB
+    /// that speeds up its signature checks; a process keeps at most 84 MiB of those.
     pub fn capacity(self, senders: usize) -> Self {
         Self {
             capacity: senders.clamp(1, CAPACITY_MAX),
