@@ -68,8 +68,9 @@ impl Links {
             Err(_) => return Ok(None),
         };
         dial.note_reached(peer);
-        // A dial that is still unanswered after twice the probe's time leads elsewhere, probably to a dead server.
-        let answers_due = Instant::now() + started.elapsed().max(ANSWER_WAIT_MIN);
+        // An earlier offer to this node needs the same round trips as the probe. One that takes much longer
+        // leads elsewhere, probably to a dead server.
+        let answers_due = Instant::now() + (started.elapsed() / 4).max(ANSWER_WAIT_MIN);
         // That leaves time for WebRTC and then for a WebSocket.
         let links_due = answers_due + 2 * self.config().handshake_deadline();
         for mut reached in dial.earlier.iter().cloned() {
