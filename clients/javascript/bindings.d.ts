@@ -54,7 +54,7 @@ export interface WebNode {
   postGroupOnce(call: CallId, ...args: Parameters<WebNode["postGroup"]>): ReturnType<WebNode["postGroup"]>;
   forgetCalls(before: CallId): void;
   suspend(): void;
-  close(): Promise<void>;
+  close(hasSuccessor?: boolean): Promise<void>;
   send(to: string, messages: Outgoing[]): Promise<SendStatus[]>;
   ask(to: string, message: Outgoing, signal?: AbortSignal): Promise<Omit<Reply, "text">>;
   reply(id: string, message: Outgoing & { failed?: boolean }): Promise<SendStatus[]>;

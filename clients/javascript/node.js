@@ -69,7 +69,8 @@ export class OverlaneNode {
   }
 
   /**
-   * Links to a daemon and resolves to its DID. The node saves the peer and redials it, also after a reload.
+   * Links to a daemon and resolves to its DID, in a team once it has the members' names.
+   * The node saves the peer and redials it, also after a reload.
    * For a saved peer, it resolves within two seconds unless that peer refuses this node. A new peer that is full is saved, although this rejects.
    * @param {string} ticket The output of `overlane invite`, or the daemon's URL.
    * @param {Abortable} [options]
@@ -406,7 +407,8 @@ export class OverlaneNode {
   }
 
   /**
-   * Lets running handlers finish, commits pending writes, closes the links and lets another tab open the node. It waits
+   * Lets running handlers finish, hands pending messages and posts to a peer that is answering, closes the links and
+   * lets another tab open the node. It waits
    * for a handler at most a second, and `closed` then tells of the end. A shared node goes on in the other tabs.
    */
   async close() {

@@ -264,6 +264,8 @@ export interface PublishedName {
   did: string;
   /** This node knew another account by the name, and refuses it until `acceptName`. */
   moved: boolean;
+  /** The member was removed. It keeps the name until the owner gives it to another. */
+  removed?: boolean;
 }
 
 export interface JoinGroupOptions extends Abortable {

@@ -342,7 +342,8 @@ export class Leader {
   /** Shuts the node down gracefully. */
   async close() {
     await this.#opening;
+    const hasSuccessor = [...this.#sessions.keys()].some((tab) => tab !== this.#tab);
     this.#endSessions();
-    await this.#node?.close();
+    await this.#node?.close(hasSuccessor);
   }
 }

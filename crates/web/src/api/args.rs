@@ -11,7 +11,7 @@ use wasm_bindgen::prelude::*;
 
 use super::values::key;
 use crate::error::{Error, Result};
-use crate::node::Node;
+use crate::node::Destination;
 use crate::stores::CallId;
 
 /// The largest whole number that JavaScript represents exactly.
@@ -114,10 +114,12 @@ impl Arg {
         Ok(JsString::from(self.text()?).normalize("NFC").into())
     }
 
-    /// An account by its address or its published name, and its public key if that comes with it.
-    pub(super) fn peer(&self, node: &Node) -> Result<(Did, Option<AccountKey>)> {
-        self.address()
-            .or_else(|unknown| node.resolve_name(&self.name()?, unknown))
+    /// An account by its address or its published name.
+    pub(super) fn peer(&self) -> Result<Destination> {
+        Ok(match self.address() {
+            Ok((did, key)) => Destination::Address(did, key),
+            Err(unknown) => Destination::Name(self.name()?, unknown),
+        })
     }
 
     pub(super) fn address(&self) -> Result<(Did, Option<AccountKey>)> {
@@ -132,10 +134,6 @@ impl Arg {
             let what = "a DID of 40 hexadecimal digits, a did:key or a peer ID";
             Error::usage("api/bad_destination", self.expected(what).message)
         })
-    }
-
-    pub(super) fn did(&self, node: &Node) -> Result<Did> {
-        Ok(self.peer(node)?.0)
     }
 
     pub(super) fn call_id(&self) -> Result<CallId> {

@@ -2,8 +2,8 @@
 
 use js_sys::Promise;
 use overlane_delivery::{
-    BATCH_MAX, ConsumerId, DELAY_MAX_MS, Disposition, Filter, Nack, NewMessage, Request, Response,
-    Until,
+    BATCH_MAX, ConsumerId, DELAY_MAX_MS, DeliveryError, Disposition, Filter, Nack, NewMessage,
+    REQUEST_TIMEOUT_MAX_MS, Request, RequestError, Response, Until,
 };
 use wasm_bindgen::prelude::*;
 use wasm_bindgen_futures::future_to_promise;
@@ -12,7 +12,7 @@ use super::abort::abortable;
 use super::args::Arg;
 use super::{WebNode, values};
 use crate::error::{Error, Result};
-use crate::node::Node;
+use crate::node::Draft;
 
 /// The default number of messages in a batch or a listing.
 const LIMIT_DEFAULT: usize = 256;
@@ -22,16 +22,16 @@ const RECEIVE_MAX: usize = 1_024;
 
 impl WebNode {
     /// Only the wait can be aborted: once messages are leased, they reach the caller.
-    fn request(&self, request: Result<Request>, signal: JsValue) -> Promise {
-        self.request_once(request, signal, JsValue::UNDEFINED)
+    fn request(&self, draft: Result<impl Into<Draft>>, signal: JsValue) -> Promise {
+        self.request_once(draft.map(Into::into), signal, JsValue::UNDEFINED)
     }
 
-    fn request_once(&self, request: Result<Request>, signal: JsValue, call: JsValue) -> Promise {
+    fn request_once(&self, draft: Result<Draft>, signal: JsValue, call: JsValue) -> Promise {
         let call = Arg("call", call).optional(Arg::call_id);
         let node = self.node.clone();
         future_to_promise(async move {
             node.check_open()?;
-            let request = request?;
+            let request = abortable(signal.clone(), node.complete(draft?)).await?;
             let is_receive = matches!(request, Request::Receive { .. } | Request::Inspect { .. });
             let is_single = matches!(
                 request,
@@ -62,12 +62,9 @@ impl WebNode {
     #[wasm_bindgen(js_name = sendOnce)]
     pub fn send_once(&self, call: JsValue, to: JsValue, messages: JsValue) -> Promise {
         let request = || {
-            let (to, key) = Arg("to", to).peer(&self.node)?;
-            key.into_iter().for_each(|key| self.node.learn(key));
-            Ok(Request::Send(
-                to,
-                Arg("messages", messages).list(new_message)?,
-            ))
+            let to = Arg("to", to).peer()?;
+            let messages = Arg("messages", messages).list(new_message)?;
+            Ok(Draft::to(to, |to| Request::Send(to, messages)))
         };
         self.request_once(request(), JsValue::UNDEFINED, call)
     }
@@ -75,11 +72,17 @@ impl WebNode {
     /// Sends a request, whose `ttlMs` is its timeout, and resolves to the reply.
     pub fn ask(&self, to: JsValue, message: JsValue, signal: JsValue) -> Promise {
         let request = || {
-            let (to, key) = Arg("to", to).peer(&self.node)?;
-            key.into_iter().for_each(|key| self.node.learn(key));
+            let to = Arg("to", to).peer()?;
             let mut message = new_message(&Arg("options", message))?;
             message.reports_unsent = true;
-            Ok(Request::Call(to, message))
+            if !(1..=REQUEST_TIMEOUT_MAX_MS).contains(&message.ttl_ms) {
+                return Err(DeliveryError::from(RequestError::BadTimeout).into());
+            }
+            Ok(Draft::Addressed {
+                to,
+                timeout_ms: Some(message.ttl_ms),
+                complete: Box::new(|to| Request::Call(to, message)),
+            })
         };
         self.request(request(), signal)
     }
@@ -100,7 +103,7 @@ impl WebNode {
                 let key = std::mem::replace(&mut reply, failure).key;
                 reply.key = key;
             }
-            Ok(Request::Reply(Arg("id", id).parsed()?, reply))
+            Ok(Request::Reply(Arg("id", id).parsed()?, reply).into())
         };
         self.request_once(request(), JsValue::UNDEFINED, call)
     }
@@ -129,7 +132,9 @@ impl WebNode {
     /// Cancels every pending message to a destination.
     #[wasm_bindgen(js_name = cancelAll)]
     pub fn cancel_all(&self, to: JsValue) -> Promise {
-        let request = Arg("to", to).did(&self.node).map(Request::CancelAll);
+        let request = Arg("to", to)
+            .peer()
+            .map(|to| Draft::to(to, Request::CancelAll));
         self.request(request, JsValue::UNDEFINED)
     }
 
@@ -144,10 +149,10 @@ impl WebNode {
     pub fn retry_all(&self, to: JsValue, options: JsValue) -> Promise {
         let request = || {
             let unconfirmed = Arg("options", options).get("unconfirmed");
-            Ok(Request::RetryAll {
-                to: Arg("to", to).did(&self.node)?,
-                unconfirmed: unconfirmed.optional(Arg::flag)? == Some(true),
-            })
+            let unconfirmed = unconfirmed.optional(Arg::flag)? == Some(true);
+            Ok(Draft::to(Arg("to", to).peer()?, move |to| {
+                Request::RetryAll { to, unconfirmed }
+            }))
         };
         self.request(request(), JsValue::UNDEFINED)
     }
@@ -156,12 +161,16 @@ impl WebNode {
     pub fn outbox(&self, options: JsValue) -> Promise {
         let options = Arg("options", options);
         let request = || {
-            Ok(Request::ListOutbox {
-                to: options.get("to").optional(|to| to.did(&self.node))?,
-                failed: options.get("failed").optional(Arg::flag)? == Some(true),
-                after: options.get("after").optional(Arg::parsed)?,
-                limit: limit(&options, BATCH_MAX)?,
-            })
+            let to = options.get("to").optional(Arg::peer)?;
+            let failed = options.get("failed").optional(Arg::flag)? == Some(true);
+            let after = options.get("after").optional(Arg::parsed)?;
+            let limit = limit(&options, BATCH_MAX)?;
+            Ok(Draft::selecting(to, move |to| Request::ListOutbox {
+                to,
+                failed,
+                after,
+                limit,
+            }))
         };
         self.request(request(), JsValue::UNDEFINED)
     }
@@ -177,12 +186,16 @@ impl WebNode {
     pub fn receive(&self, options: JsValue, signal: JsValue) -> Promise {
         let options = Arg("options", options);
         let request = || {
-            Ok(Request::Receive {
-                consumer: ConsumerId(options.get("consumer").number()?),
-                filter: filter(&self.node, &options)?,
-                limit: limit(&options, RECEIVE_MAX)?,
-                lease_ms: options.get("leaseMs").optional(positive)?,
-                wait: options.get("wait").optional(Arg::flag)? != Some(false),
+            let consumer = ConsumerId(options.get("consumer").number()?);
+            let limit = limit(&options, RECEIVE_MAX)?;
+            let lease_ms = options.get("leaseMs").optional(positive)?;
+            let wait = options.get("wait").optional(Arg::flag)? != Some(false);
+            with_filter(&options, move |filter| Request::Receive {
+                consumer,
+                filter,
+                limit,
+                lease_ms,
+                wait,
             })
         };
         self.request(request(), signal)
@@ -271,8 +284,9 @@ impl WebNode {
     /// The time until the next retry that these options select, if there is one.
     #[wasm_bindgen(js_name = nextRetry)]
     pub fn next_retry(&self, options: JsValue) -> Promise {
-        let filter = filter(&self.node, &Arg("options", options));
-        let request = filter.map(|filter| Request::Outlook(ConsumerId(0), filter));
+        let request = with_filter(&Arg("options", options), |filter| {
+            Request::Outlook(ConsumerId(0), filter)
+        });
         self.request(request, JsValue::UNDEFINED)
     }
 
@@ -281,9 +295,10 @@ impl WebNode {
     pub fn list_queue(&self, options: JsValue) -> Promise {
         let options = Arg("options", options);
         let request = || {
-            let (filter, limit) = (filter(&self.node, &options)?, limit(&options, BATCH_MAX)?);
+            let limit = limit(&options, BATCH_MAX)?;
             let parked = options.get("parked").optional(Arg::flag)? == Some(true);
-            Ok(match options.get("bodies").optional(Arg::flag)? {
+            let bodies = options.get("bodies").optional(Arg::flag)?;
+            with_filter(&options, move |filter| match bodies {
                 Some(true) if parked => Request::PeekParked(filter, limit),
                 Some(true) => Request::Peek(filter, limit),
                 _ => Request::ListQueue {
@@ -315,13 +330,16 @@ fn new_message(arg: &Arg) -> Result<NewMessage> {
     Ok(message)
 }
 
-fn filter(node: &Node, options: &Arg) -> Result<Filter> {
+fn with_filter(options: &Arg, complete: impl FnOnce(Filter) -> Request + 'static) -> Result<Draft> {
     let mut filter = Filter::default();
-    filter.from = options.get("from").optional(|from| from.did(node))?;
+    let from = options.get("from").optional(Arg::peer)?;
     filter.namespace = options.get("namespace").optional(Arg::text)?;
     filter.unordered = options.get("unordered").optional(Arg::flag)? == Some(true);
     filter.max_unacked = options.get("prefetch").optional(positive)?;
-    Ok(filter)
+    Ok(Draft::selecting(from, |from| {
+        filter.from = from;
+        complete(filter)
+    }))
 }
 
 fn positive<T: TryFrom<u64>>(arg: &Arg) -> Result<T> {

@@ -82,13 +82,15 @@ impl WebNode {
         let options = Arg("options", options);
         let args = || {
             let ticket = Arg("ticket", ticket).text()?;
-            let owner = options
-                .get("owner")
-                .optional(|owner| owner.did(&self.node))?;
+            let owner = options.get("owner").optional(Arg::peer)?;
             let name = options.get("name").optional(Arg::text)?;
             Ok((ticket, owner, name, fetch_from(&options)?))
         };
         self.promise((args(), signal), async |node, (text, owner, name, from)| {
+            let owner = match owner {
+                Some(owner) => Some(node.resolve(&owner).await?),
+                None => None,
+            };
             let ticket = match text.parse::<GroupTicket>() {
                 Ok(ticket) => ticket,
                 Err(_) => match node

@@ -95,21 +95,26 @@ impl WebNode {
 
     /// Opens a direct link through overlay signalling.
     pub fn connect(&self, peer: JsValue, signal: JsValue) -> Promise {
-        self.promise(
-            (Arg("peer", peer).did(&self.node), signal),
-            async |node, peer| {
-                node.links.link_to(peer).await.map_err(Error::from)?;
-                Ok(JsValue::UNDEFINED)
-            },
-        )
+        self.promise((Arg("peer", peer).peer(), signal), async |node, peer| {
+            let peer = node.resolve(&peer).await?;
+            node.opened().await?;
+            node.links.link_to(peer).await.map_err(Error::from)?;
+            Ok(JsValue::UNDEFINED)
+        })
     }
 
     /// The published names of the overlay's members.
     pub fn names(&self) -> Promise {
         self.promise((Ok(()), JsValue::UNDEFINED), async |node, ()| {
-Ok(values::list(node.published_names(), |held| {
-object! {"did": text(held.account), "moved": held.moved_from.is_some(), "name": held.name}
-})) })
+            Ok(values::list(node.published_names().await?, |held| {
+                object! {
+                    "did": text(held.account),
+                    "moved": held.moved_from.is_some(),
+                    "removed": node.gate().is_removed(held.account).then_some(true),
+                    "name": held.name,
+                }
+            }))
+        })
     }
 
     /// Accepts that a published name has moved to another account.
@@ -178,11 +183,12 @@ object! {"did": text(held.account), "moved": held.moved_from.is_some(), "name": 
         self.node.suspend();
     }
 
-    /// Shuts down gracefully, and releases the lock.
-    pub fn close(&self) -> Promise {
+    /// Shuts down gracefully, and releases the lock. Unless another tab takes the node over, it first hands over its
+    /// pending messages and posts.
+    pub fn close(&self, has_successor: Option<bool>) -> Promise {
         let node = self.node.clone();
         future_to_promise(async move {
-            node.close().await;
+            node.close(has_successor == Some(true)).await;
             Ok(JsValue::UNDEFINED)
         })
     }

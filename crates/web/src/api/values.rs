@@ -233,6 +233,7 @@ pub(super) fn send_status(status: SendStatus) -> JsValue {
         "duplicate": status.duplicate,
         "problem": status.problem,
         "heldBy": holds,
+        "serverUntilMs": status.server_until_ms.map(number),
         "headersDropped": status.headers_dropped.then_some(true),
         "headersInDoubt": status.headers_in_doubt.then_some(true),
     };

@@ -18,6 +18,7 @@ use overlane_peer::driver::link::url::NodeUrl;
 use super::Links;
 use super::handshake::Target;
 use super::http::{first_reachable, post_offer};
+use super::join::Address;
 use super::platform::{sleep, steady_ms, timeout};
 use super::webrtc::Gather;
 
@@ -36,7 +37,7 @@ impl Links {
     pub(super) async fn dial_overlay(&self, peer: Did) -> Result<Did, LinkError> {
         let target = Target {
             did: Some(peer),
-            has_url: false,
+            address: None,
         };
         let mut dial = self.begin_dial(Route::Overlay(peer), 1);
         loop {
@@ -77,11 +78,14 @@ impl Links {
     /// Links to the node that has these URLs. Returns it and the URL that worked.
     pub(super) async fn dial(
         &self,
-        urls: &[NodeUrl],
+        address: &Address,
         did: Option<Did>,
     ) -> Result<(Did, NodeUrl), LinkError> {
-        let target = Target { did, has_url: true };
-        let (mut untried, mut first_error, mut offline) = (urls.to_vec(), None, None);
+        let target = Target {
+            did,
+            address: Some(&address.text),
+        };
+        let (mut untried, mut first_error, mut offline) = (address.urls.clone(), None, None);
         while let Some((first, others)) = untried.split_first() {
             let url = match others.is_empty() {
                 true => first.clone(),
@@ -105,7 +109,7 @@ impl Links {
         Err(first_error.or(offline).unwrap_or(LinkError::ShuttingDown))
     }
 
-    async fn dial_at(&self, target: Target, url: &NodeUrl) -> Result<Did, LinkError> {
+    async fn dial_at(&self, target: Target<'_>, url: &NodeUrl) -> Result<Did, LinkError> {
         if url.is_local() {
             self.0.uses_loopback.set(true);
         }
@@ -134,7 +138,7 @@ impl Links {
     /// Dials WebRTC with HTTP signalling.
     pub(super) async fn dial_by_post(
         &self,
-        target: Target,
+        target: Target<'_>,
         url: &NodeUrl,
         gather: Gather,
     ) -> Result<Did, LinkError> {
@@ -142,7 +146,7 @@ impl Links {
         self.dial_webrtc(target, gather, post).await
     }
 
-    async fn dial_or_fall_back(&self, target: Target, url: &NodeUrl) -> Result<Did, LinkError> {
+    async fn dial_or_fall_back(&self, target: Target<'_>, url: &NodeUrl) -> Result<Did, LinkError> {
         let websocket = Box::pin(self.dial_websocket(target, url));
         if self.0.options.websocket == WebSocketMode::Always {
             return websocket.await;

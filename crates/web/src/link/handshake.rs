@@ -9,6 +9,7 @@ use overlane_core::identity::Verified;
 use overlane_core::lane::CloseReason;
 use overlane_core::lane::bounds::HANDSHAKE_DEADLINE_MS;
 use overlane_core::signal::{Answer, Source};
+use overlane_host::lifecycle::Dial;
 use overlane_peer::LinkId;
 use overlane_peer::driver::SIGNAL_DEADLINE_MS;
 use overlane_peer::driver::link::error::LinkError;
@@ -28,10 +29,11 @@ use super::websocket::{self, Socket};
 
 /// The target of a dial.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Target {
+pub(super) struct Target<'a> {
     /// The account that must sign the answer, if it is known.
     pub(super) did: Option<Did>,
-    pub(super) has_url: bool,
+    /// Its URLs in canonical form, unless it is dialled through the overlay.
+    pub(super) address: Option<&'a str>,
 }
 
 /// An entry in the registry, which is released when this is dropped.
@@ -52,7 +54,7 @@ impl Links {
     /// peer and returns its answer; it need not be trusted.
     pub(super) async fn dial_webrtc(
         &self,
-        target: Target,
+        target: Target<'_>,
         gather: Gather,
         carry: impl AsyncFnOnce(Vec<u8>) -> Result<Vec<u8>, LinkError>,
     ) -> Result<Did, LinkError> {
@@ -67,7 +69,7 @@ impl Links {
     /// Dials over a WebSocket, and returns the peer once the link is open.
     pub(super) async fn dial_websocket(
         &self,
-        target: Target,
+        target: Target<'_>,
         url: &NodeUrl,
     ) -> Result<Did, LinkError> {
         let slot = self.begin(Direction::Outbound)?;
@@ -144,7 +146,7 @@ impl Links {
     async fn exchange(
         &self,
         slot: &Slot,
-        target: Target,
+        target: Target<'_>,
         sdp: String,
         carry: impl AsyncFnOnce(Vec<u8>) -> Result<Vec<u8>, LinkError>,
     ) -> Result<(Remote, Vec<u8>, Verified<Answer>), LinkError> {
@@ -154,10 +156,13 @@ impl Links {
         let remote = Remote {
             did: answer.signer(),
             account: answer.account().clone(),
-            is_pinned: target.has_url,
+            is_pinned: target.address.is_some(),
             witness_ms: Some((answer.life().issued_ms, steady_ms())),
         };
         self.admit_answer(remote.did, answer.sdp())?;
+        if let Some(address) = target.address {
+            self.report(address, Dial::Answered(remote.did));
+        }
         let mut registry = self.0.registry.borrow_mut();
         registry.admit(slot.id, remote.did, mark)?;
         Ok((remote, offer.to_bytes(), answer))

@@ -59,6 +59,7 @@ impl Links {
         saved.map_err(MembershipError::NotSaved)?;
         // A roster may have arrived meanwhile. Its own save follows this one.
         registrar.gate.publish(invited()?);
+        registrar.gate.clear_own_refusal();
         self.push(Input::MembershipChanged);
         Ok(())
     }
@@ -85,7 +86,13 @@ impl Links {
     /// Checks the membership in the verified answer `sdp`.
     pub(super) fn admit_answer(&self, peer: Did, sdp: &str) -> Result<(), PolicyRefusal> {
         self.update(|it| it.handle_answer(peer, extract(sdp).as_ref()))?;
+        self.0.registrar.gate.clear_own_refusal();
         Ok(())
+    }
+
+    /// A dialled node has refused this one, so pending messages can name that cause.
+    pub(super) fn note_refusal(&self, code: &str) {
+        self.0.registrar.gate.note_own_refusal(code);
     }
 
     pub(crate) fn adopt_charter(&self, from: Did, charter: &Charter) {

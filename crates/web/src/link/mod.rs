@@ -29,6 +29,7 @@ use overlane_core::Did;
 use overlane_core::identity::Signer;
 use overlane_core::lane::QuotaHint;
 use overlane_core::signal::OfferGuard;
+use overlane_host::lifecycle::Dial;
 use overlane_peer::LinkId;
 use overlane_peer::driver::registry::{Registry, Stage};
 use overlane_peer::driver::{HANDSHAKES_DEFAULT_MAX, PEERS_DEFAULT_MAX};
@@ -55,6 +56,9 @@ pub(crate) trait Host {
 
     /// Durably replaces the saved membership, or returns why it cannot. Calls never overlap.
     fn save_membership(&self, bytes: Vec<u8>) -> LocalBoxFuture<'static, Result<(), String>>;
+
+    /// The progress of a dial to a joined node, which decides how long calls wait for it.
+    fn report_dial(&self, url: &str, dial: Dial);
 
     /// A background dial of `url` failed, and will be retried.
     fn dial_failed(&self, _url: &str, _error: &JoinError) {}

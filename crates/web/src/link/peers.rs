@@ -7,6 +7,7 @@ use std::rc::Rc;
 use futures_util::future::{AbortHandle, Abortable};
 use overlane_core::Did;
 use overlane_core::lane::CloseReason;
+use overlane_host::lifecycle::Dial;
 use overlane_peer::driver::link::error::LinkError;
 use overlane_peer::driver::link::fallback::{WEBRTC_RETRY, WebSocketMode};
 use overlane_peer::driver::link::url::NodeUrl;
@@ -40,6 +41,8 @@ pub(super) struct JoinedPeer {
     is_dialling: bool,
     /// Whether the current backoff is to end early.
     is_hurried: bool,
+    /// Whether its link looks open, but has been silent since a suspend.
+    is_link_dead: bool,
     /// How long the node asked not to be dialled, when it last refused this leaf.
     holdoff_ms: u64,
     task: AbortHandle,
@@ -68,6 +71,7 @@ impl Links {
             let mut registry = self.0.registry.borrow_mut();
             registry.leave(link.id(), CloseReason::Local.into());
         }
+        self.report(url, Dial::Removed);
         self.0.kept.borrow_mut().remove(url).is_some()
     }
 
@@ -88,11 +92,45 @@ impl Links {
 
     /// Ends the backoff of every joined node that is not linked.
     pub(crate) fn redial_now(&self) {
-        self.0.is_frozen.set(false);
-        for kept in self.0.kept.borrow_mut().values_mut() {
+        let was_frozen = self.0.is_frozen.replace(false);
+        for (url, kept) in self.0.kept.borrow_mut().iter_mut() {
             kept.is_hurried = true;
+            // A frozen page has not dialled, so the time since its links ended says nothing about the node.
+            if was_frozen {
+                self.0.host.report_dial(url, Dial::Added);
+            }
         }
         self.changed();
+    }
+
+    /// Dials a joined node although its link still looks open.
+    pub(crate) fn replace_link(&self, url: &str) {
+        self.with_kept(url, |kept| kept.is_link_dead = true);
+        self.changed();
+    }
+
+    /// Reports the progress of a dial, if it is to a joined node.
+    pub(super) fn report(&self, url: &str, dial: Dial) {
+        self.with_kept(url, |_| self.0.host.report_dial(url, dial));
+    }
+
+    async fn dial_and_report(
+        &self,
+        address: &Address,
+        did: Option<Did>,
+    ) -> Result<(Did, NodeUrl), LinkError> {
+        self.report(&address.text, Dial::Began);
+        let result = self.dial(address, did).await;
+        if let Err(LinkError::RefusedByPeer { code, .. }) = &result {
+            self.note_refusal(code);
+        }
+        self.report(
+            &address.text,
+            result
+                .as_ref()
+                .map_or(Dial::Failed, |(peer, _)| Dial::Answered(*peer)),
+        );
+        result
     }
 
     /// Delays the next background dial of `peer`, whose link has just ended.
@@ -152,7 +190,7 @@ impl Links {
             Some((peer, url)) if did.is_none_or(|it| it == peer) && self.is_linked(peer) => {
                 Ok((peer, url))
             }
-            _ => self.dial(&address.urls, did).await,
+            _ => self.dial_and_report(address, did).await,
         }
     }
 
@@ -170,12 +208,17 @@ impl Links {
                 return Err(LinkError::LinksFull { max: KEPT_MAX }.into());
             }
             Entry::Vacant(entry) => {
+                let dial = dialled
+                    .as_ref()
+                    .map_or(Dial::Added, |(peer, _)| Dial::Answered(*peer));
+                self.0.host.report_dial(&address.text, dial);
                 let (task, registration) = AbortHandle::new_pair();
                 entry.insert(JoinedPeer {
                     is_dialling: dialled.is_none(),
                     dialled,
                     last_error: None,
                     is_hurried: false,
+                    is_link_dead: false,
                     holdoff_ms: 0,
                     task,
                 });
@@ -193,13 +236,15 @@ impl Links {
         let linked = || self.dialled(url).filter(|(did, _)| self.is_linked(*did));
         loop {
             self.until(|| (!self.0.is_frozen.get()).then_some(())).await;
-            if linked().is_none() {
+            let is_dead = self.with_kept(url, |kept| std::mem::take(&mut kept.is_link_dead));
+            if linked().is_none() || is_dead == Some(true) {
                 self.redial(address, &mut backoff).await;
             }
             if let Some((did, at)) = linked() {
                 let since_ms = steady_ms();
-                let lost = self.until(|| linked().is_none().then_some(()));
-                race(lost, self.retry_webrtc(did, &at)).await;
+                let is_dead = || self.with_kept(url, |kept| kept.is_link_dead) == Some(true);
+                let lost = self.until(|| (linked().is_none() || is_dead()).then_some(()));
+                race(lost, self.retry_webrtc(did, url, &at)).await;
                 // The node reports a holdoff when it is fed the end of the link.
                 let _ = self.fed().await;
                 let holdoff_ms = self.with_kept(url, |it| std::mem::take(&mut it.holdoff_ms));
@@ -224,7 +269,7 @@ impl Links {
 
     async fn redial(&self, address: &Address, backoff: &mut Redial) {
         self.with_kept(&address.text, |it| it.is_dialling = true);
-        let result = self.dial(&address.urls, None).await;
+        let result = self.dial_and_report(address, None).await;
         if let Err(error) = &result {
             backoff.failed(error);
         }
@@ -241,10 +286,10 @@ impl Links {
 
     /// Dials WebRTC while the link to `peer` is a WebSocket. A link that opens replaces it. Never
     /// returns.
-    async fn retry_webrtc(&self, peer: Did, url: &NodeUrl) {
+    async fn retry_webrtc(&self, peer: Did, address: &str, url: &NodeUrl) {
         let target = Target {
             did: Some(peer),
-            has_url: true,
+            address: Some(address),
         };
         let is_websocket = |it: super::Link| it.status().transport == websocket::NAME;
         let mut retries = 0;

@@ -45,6 +45,16 @@ impl<F: FnOnce(&mut Driver) + 'static> Drop for OnEnd<'_, F> {
 }
 
 impl Driver {
+    /// Leases nothing more to the waiting consumers, which could not settle it while the node closes.
+    pub(super) fn abandon_receives(&mut self) {
+        for (&id, requester) in self.requests.iter() {
+            if requester.consumer.is_some() {
+                self.stores
+                    .push(Input::Request(UNAWAITED, Request::Abandon(id)));
+            }
+        }
+    }
+
     /// Answers a request. Messages that were leased for a caller who has gone return to the queue.
     pub(super) fn respond(&mut self, id: RequestId, response: Result<Response, DeliveryError>) {
         let Some(Requester { reply, consumer }) = self.requests.remove(&id) else {

@@ -82,7 +82,8 @@ impl Node {
         };
         driver.sign_with(shared.current_signer());
         let has_stepped = driver.host.handle_clock(now());
-        let has_more = driver.run(self);
+        let mut has_more = driver.run(self);
+        has_more |= driver.advance(self);
         driver.run_watchers();
         let due_ms = if has_more { 0 } else { driver.due_ms() };
         shared.scheduler.wake_at(due_ms, now().steady_ms);
@@ -174,7 +175,11 @@ impl Driver {
     }
 
     fn due_ms(&self) -> u64 {
-        let due = [self.host.poll_timeout(), self.stores.poll_timeout()];
+        let due = [
+            self.host.poll_timeout(),
+            self.host.advance_due_ms(),
+            self.stores.poll_timeout(),
+        ];
         let check_ms = now().steady_ms.saturating_add(CLOCK_CHECK_MS);
         due.into_iter().flatten().fold(check_ms, u64::min)
     }
@@ -206,6 +211,24 @@ impl Driver {
                 return false;
             }
         }
+    }
+
+    /// Updates the readiness and the drain. Returns whether that has made more work.
+    fn advance(&mut self, node: &Node) -> bool {
+        let now = now();
+        let mut has_more = false;
+        // The queues must learn of a link before a woken call sends on it.
+        while self.host.advance(now) {
+            self.do_outputs(node, now);
+            has_more = true;
+        }
+        while let Some(url) = self.host.poll_redial() {
+            node.links.replace_link(&url);
+        }
+        node.shared
+            .readiness
+            .set((self.host.readiness(), now.wall_ms));
+        has_more
     }
 
     /// Does a small piece of work, if there is any. Work that is further along goes first.
@@ -253,6 +276,10 @@ impl Driver {
                 self.respond(id, response);
             }
             Output::Groups(effect) => self.do_group_effect(effect, now),
+            Output::Drain(outbox, groups) => {
+                self.host.handle_outbox_drain(outbox);
+                self.host.handle_group_drain(groups);
+            }
             Output::Handover(handover) => handover.0(),
             Output::Saved(DAILY_KEYS_SAVE) => self.host.handle_daily_keys_saved(Ok(()), now),
             Output::Saved(id) => {

@@ -65,6 +65,10 @@ impl Node {
 
     /// Waits until `owner` is linked or answers through relays.
     async fn reach(&self, owner: Did, url: Option<&str>) -> Result<Option<Dialled>> {
+        if !self.links.is_linked(owner) {
+            // The link that is opening may lead to the owner.
+            self.opened().await?;
+        }
         // The link may exist only for another fetch, which closes it when it ends.
         if self.links.is_linked(owner) {
             return Ok(self.share_link(owner));
@@ -80,7 +84,15 @@ impl Node {
                 None => ReferenceError::Unreachable { peer: owner }.into(),
             };
             let is_reached = self.links.link_to(owner).await.is_ok() || self.ping(owner).await?;
-            is_reached.then_some(None).ok_or(error)
+            if is_reached {
+                return Ok(None);
+            }
+            // The server between the two may be restarting.
+            self.redialled().await?;
+            self.links
+                .is_linked(owner)
+                .then(|| self.share_link(owner))
+                .ok_or(error)
         };
         let relayed = async {
             loop {

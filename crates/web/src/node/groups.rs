@@ -122,11 +122,13 @@ impl Node {
         name: Option<String>,
         from: FetchFrom,
     ) -> Result<Reply> {
-        let (found, own) = (ticket.network, self.identity().network);
-        if found != own {
-            let message =
-                format_args!("the group is on network {found}, but this node is on network {own}");
-            return Err(Error::usage("api/group_of_other_network", message));
+        let own = self.identity().network;
+        if ticket.network != own {
+            return Err(GroupsError::OtherNetwork {
+                invited: ticket.network,
+                own,
+            }
+            .into());
         }
         let lock = self.join_lock(ticket.group);
         let _turn = lock.lock().await;
@@ -137,6 +139,9 @@ impl Node {
                 false => Err(GroupsError::KnownAlready { name: known.name }.into()),
             };
         }
+        self.forget_first_syncs(|group| group == ticket.group);
+        // The link that is opening may lead to a host.
+        self.opened().await?;
         if let Some(url) = &ticket.url {
             let host = ticket.hosts.first().copied().unwrap_or(ticket.owner);
             let has_peers = !self.links.peers().is_empty();
@@ -204,12 +209,14 @@ impl Node {
 
     /// The number of a group's next post.
     pub(crate) async fn group_end(&self, group: GroupId) -> Result<u64> {
+        self.await_first_sync(group).await?;
         self.query_groups(move |groups, now| Ok(groups.backlog(group, u64::MAX, now)?.end))
             .await
     }
 
     pub(crate) async fn leave_group(&self, group: GroupId) -> Result {
         self.ask_groups(Ask::Leave { group }).await?;
+        self.forget_first_syncs(|other| other == group);
         self.shared.post(move |it| it.group_changed(group));
         Ok(())
     }
@@ -221,6 +228,7 @@ impl Node {
         (from, most): (u64, usize),
         wait: bool,
     ) -> Result<Page> {
+        self.await_first_sync(group).await?;
         loop {
             let changed = self.next_change(group);
             let page = self.read_page(group, (from, most), true).await?;
@@ -239,6 +247,7 @@ impl Node {
         most: usize,
         wait: bool,
     ) -> Result<CursorPage> {
+        self.await_first_sync(group).await?;
         loop {
             let changed = self.next_change(group);
             let read =

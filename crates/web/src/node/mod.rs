@@ -10,6 +10,8 @@ mod delivery;
 mod driver;
 mod fetch;
 mod groups;
+mod lifecycle;
+mod line;
 mod names;
 mod open;
 mod peers;
@@ -28,6 +30,7 @@ use futures_util::lock::Mutex;
 use overlane_core::group::GroupId;
 use overlane_core::identity::Signer;
 use overlane_core::{Did, Fault};
+use overlane_host::lifecycle::{Dial, Readiness};
 use overlane_peer::Peer;
 use overlane_peer::driver::is_rotation_due;
 use overlane_peer::membership::Gate;
@@ -42,6 +45,8 @@ use crate::scheduler::Scheduler;
 use crate::stores::{CallId, Input};
 use driver::Driver;
 pub(crate) use fetch::Fetch;
+pub(crate) use line::Draft;
+pub(crate) use names::Destination;
 pub(crate) use open::Options;
 pub(crate) use transfer::import;
 
@@ -93,6 +98,10 @@ struct Shared {
     kept: RefCell<BTreeMap<String, peers::LinkReasons>>,
     /// The groups that are being joined, each with the lock that its calls take in turn.
     joining: RefCell<Vec<(GroupId, Weak<Mutex<()>>)>>,
+    /// The readiness after the driver's last turn, and that turn's Unix time.
+    readiness: Cell<(Readiness, u64)>,
+    first_syncs: RefCell<Vec<lifecycle::FirstSync>>,
+    line: RefCell<VecDeque<line::Waiting>>,
     on_event: Box<dyn Fn(Event)>,
     /// Asked before each turn. After a refusal, the node waits for [`Node::proceed`].
     may_run: Box<dyn Fn() -> bool>,
@@ -151,6 +160,11 @@ impl Host for Shared {
     fn save_membership(&self, bytes: Vec<u8>) -> LocalBoxFuture<'static, Result<(), String>> {
         let saved = self.save(open::MEMBERSHIP.to_owned(), Some(bytes));
         Box::pin(async { saved.await.map_err(|_| Error::closed().message) })
+    }
+
+    fn report_dial(&self, url: &str, dial: Dial) {
+        let url = url.to_owned();
+        self.post(move |driver| driver.host.handle_dial(&url, dial, now()));
     }
 
     fn dial_failed(&self, url: &str, error: &JoinError) {
@@ -214,16 +228,23 @@ impl Node {
         self.ask(|driver, reply| driver.watch(check, reply)).await
     }
 
-    /// Finishes the calls made so far, closes the links and releases the stores.
-    pub(crate) async fn close(&self) {
+    /// Finishes the calls made so far, hands over what only this node has, closes the links and releases the stores.
+    /// A tab that `has_successor` leaves the handing over, and the calls that wait for names, to that one.
+    pub(crate) async fn close(&self, has_successor: bool) {
         if !self.shared.is_closing.replace(true) {
+            let stop_by_ms = if has_successor {
+                u64::MAX
+            } else {
+                self.drain().await.unwrap_or(0)
+            };
+            let left_ms = || stop_by_ms.saturating_sub(now().steady_ms);
             self.shared.post(|driver| driver.stores.push(Input::Close));
             let is_durable = |it: &Driver| it.is_durable().then_some(());
-            timeout(CLOSE_STEP_MS, self.until(is_durable)).await;
+            timeout(CLOSE_STEP_MS.min(left_ms()), self.until(is_durable)).await;
             self.shared.post(|driver| driver.host.leave_ring(now()));
             let has_left = self.until(|it| it.host.has_left().then_some(()));
-            timeout(CLOSE_STEP_MS, has_left).await;
-            self.links.shutdown().await;
+            timeout(CLOSE_STEP_MS.min(left_ms()), has_left).await;
+            timeout(left_ms(), self.links.shutdown()).await;
             // Nothing arrives any more, so only the disk can delay this.
             let _ = self.until(is_durable).await;
             self.stop(Error::closed());

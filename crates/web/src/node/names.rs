@@ -2,17 +2,83 @@
 
 use overlane_core::Did;
 use overlane_core::identity::AccountKey;
+use overlane_host::lifecycle::{NAME_WAIT_MS, expects_names, follows_names};
 use overlane_peer::groups::{BadGroupTicket, GroupTicket, GroupView, TicketSearch};
 use overlane_peer::membership::{PublishedName, folded_name};
 
 use super::Node;
 use crate::error::{Error, Result};
-use crate::link::platform::sleep;
+use crate::link::platform::{sleep, timeout, wall_ms};
 
 /// The most names that an error suggests.
 const SUGGESTIONS_MAX: usize = 5;
 
+/// An account as the application gave it.
+pub(crate) enum Destination {
+    Address(Did, Option<AccountKey>),
+    /// With the error for the case that no member has this name.
+    Name(String, Error),
+}
+
 impl Node {
+    /// The account by the current names, or by the saved ones if no peer is answering.
+    pub(crate) async fn resolve(&self, to: &Destination) -> Result<Did> {
+        if let Destination::Name(name, _) = to {
+            self.await_names().await?;
+            if self.may_be_spreading(name) {
+                let name = name.clone();
+                let arrived = self.until(move |driver| {
+                    let is_known = driver.host.membership()?.names().find(&name).is_some();
+                    (is_known || driver.host.is_drained()).then_some(())
+                });
+                timeout(NAME_WAIT_MS, arrived).await.transpose()?;
+            }
+        }
+        self.resolve_now(to)
+    }
+
+    /// Whether [`resolve`](Self::resolve) would wait.
+    pub(super) fn awaits_name(&self, to: &Destination) -> bool {
+        let Destination::Name(name, _) = to else {
+            return false;
+        };
+        self.follows_names() && (!self.readiness().is_ready || self.may_be_spreading(name))
+    }
+
+    /// The account by the names that the node has. If a public key comes with it, the node learns that.
+    pub(super) fn resolve_now(&self, to: &Destination) -> Result<Did> {
+        let (did, key) = match to {
+            Destination::Address(did, key) => (*did, key.clone()),
+            Destination::Name(name, unknown) => self.resolve_name(name, unknown.clone())?,
+        };
+        if let Some(key) = key {
+            self.learn(key);
+        }
+        Ok(did)
+    }
+
+    fn follows_names(&self) -> bool {
+        self.gate()
+            .current()
+            .is_some_and(|membership| follows_names(&membership))
+    }
+
+    async fn await_names(&self) -> Result {
+        if self.follows_names() {
+            self.ready().await?;
+        }
+        Ok(())
+    }
+
+    /// Whether `name` is unknown, and may be that of a member that has only just joined.
+    fn may_be_spreading(&self, name: &str) -> bool {
+        self.gate().current().is_some_and(|membership| {
+            membership.names().find(name).is_none()
+                && expects_names(&membership, wall_ms())
+                && !self.readiness().is_offline
+        })
+    }
+
     /// The name to show for an account.
     pub(crate) fn published_name(&self, account: Did) -> Option<String> {
         self.gate()
@@ -23,19 +89,16 @@ impl Node {
     }
 
     /// All names, including those that have moved.
-    pub(crate) fn published_names(&self) -> Vec<PublishedName> {
+    pub(crate) async fn published_names(&self) -> Result<Vec<PublishedName>> {
+        self.await_names().await?;
         let current = self.gate().current();
-        current.map_or_else(Vec::new, |current| {
+        Ok(current.map_or_else(Vec::new, |current| {
             current.names().iter().cloned().collect()
-        })
+        }))
     }
 
     /// The account and key behind a name. `unknown` is the error without one, which gains a hint.
-    pub(crate) fn resolve_name(
-        &self,
-        name: &str,
-        mut unknown: Error,
-    ) -> Result<(Did, Option<AccountKey>)> {
+    fn resolve_name(&self, name: &str, mut unknown: Error) -> Result<(Did, Option<AccountKey>)> {
         let Some(membership) = self
             .gate()
             .current()
@@ -104,6 +167,7 @@ impl Node {
         name: &str,
         owner: Option<Did>,
     ) -> Result<GroupTicket> {
+        self.ready().await?;
         let search = self.gate().current().and_then(|membership| {
             let others = membership
                 .roster()

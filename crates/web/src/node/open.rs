@@ -118,6 +118,9 @@ impl Node {
             releases: RefCell::new(Some(Vec::new())),
             kept: RefCell::default(),
             joining: RefCell::default(),
+            readiness: Cell::default(),
+            first_syncs: RefCell::default(),
+            line: RefCell::default(),
             on_event: options.on_event,
             may_run: options.holds_lock.unwrap_or_else(|| Box::new(|| true)),
         });

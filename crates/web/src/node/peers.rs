@@ -76,7 +76,8 @@ impl Driver {
 }
 
 impl Node {
-    /// Links to the node of a ticket, an invitation or a URL, and saves it as a peer.
+    /// Links to the node of a ticket, an invitation or a URL, and saves it as a peer. It then waits for the
+    /// overlay's members and names.
     ///
     /// A page joins at every load, so a saved peer may be offline or full. A new one that is full is saved and
     /// redialled, although the call fails.
@@ -118,6 +119,9 @@ impl Node {
             self.save_peer(&url, Some(peer)).await?;
         }
         let Some(code) = refusal else {
+            self.ready_anew().await?;
+            // A host that was absent may be reachable now.
+            self.forget_first_syncs(|_| true);
             return Ok((peer, url));
         };
         let remedy = match code {
@@ -174,7 +178,7 @@ impl Node {
     }
 
     /// Notes a public key, so that the first message can be sealed while its node is offline.
-    pub(crate) fn learn(&self, key: AccountKey) {
+    pub(super) fn learn(&self, key: AccountKey) {
         self.shared.post(move |it| it.host.learn(&key, now()));
     }
 

@@ -100,6 +100,8 @@ pub(crate) enum Input {
     ForgetCalls(CallId),
     /// Saves or deletes a setting, and is answered with [`Output::Saved`] and this number.
     Setting(u64, String, Option<Vec<u8>>),
+    /// From now on each round ends with [`Output::Drain`].
+    Drain,
     /// From now on the queues defer no commit.
     Close,
 }
@@ -121,6 +123,8 @@ pub(crate) enum Output {
     Response(RequestId, Result<Response, DeliveryError>),
     Groups(groups::Effect),
     Saved(u64),
+    /// What the closing node has yet to hand over.
+    Drain(delivery::OutboxDrain, groups::GroupDrain),
     Handover(Handover),
 }
 
@@ -175,6 +179,9 @@ impl Stores {
         queues.excuse_restarts();
         queues.use_allowance();
         queues.await_confirmations();
+        let gate = setup.policies.gate().clone();
+        queues
+            .explain_with(move |to, has_links| overlane_host::exclusion::of(&gate, to, has_links));
         let receiptable = queues.receiptable()?;
         let mut mail = Keeper::open(image.mail, network, did, INBOX_MAILS, now.wall_ms)
             .map_err(|error| Error::new("store/damaged", Fault::StoreFailedClosed, error))?;
@@ -283,6 +290,10 @@ impl Stores {
                 effect => self.outputs.push_back(Output::Groups(effect)),
             }
         }
+        if let Some(groups) = self.groups.drain_state(now) {
+            self.outputs
+                .push_back(Output::Drain(self.queues.drain_state(), groups));
+        }
         let rows = self.groups.logs().store().take_unsaved();
         for (_, value) in &rows {
             let bytes = value.as_ref().map_or(0, Vec::len);
@@ -331,6 +342,7 @@ impl Stores {
                 None => self.handle(*input, now),
             },
             Input::ForgetCalls(call) => self.calls.forget_before(&call),
+            Input::Drain => self.groups.begin_drain(now),
             Input::Close => self.is_closing = true,
             Input::Setting(id, name, value) => {
                 self.journal.record(Table::Settings, [(name, value)]);
