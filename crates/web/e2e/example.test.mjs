@@ -14,10 +14,10 @@ const HOSTILE = '<img src=x onerror="document.title=1"> <b>bold?</b>';
 
 /**
  * @param {import("./world.mjs").World} world
- * @param {{ home?: string, port?: number }} [options]
+ * @param {{ home?: string, port?: number, args?: string[] }} [options]
  */
-async function startExample(world, { home = join(scratch(), "home"), port = 7481 } = {}) {
-  const child = spawn(process.execPath, [join(import.meta.dirname, "../example/start.mjs")], {
+async function startExample(world, { home = join(scratch(), "home"), port = 7481, args = [] } = {}) {
+  const child = spawn(process.execPath, [join(import.meta.dirname, "../example/start.mjs"), ...args], {
     env: { ...process.env, EXAMPLE_HOME: home, PORT: String(port) },
     stdio: ["ignore", "pipe", "inherit"],
   });
@@ -183,6 +183,36 @@ export default [
       await narrow.evaluate(() => dispatchEvent(new Event("online")));
       await narrow.waitForFunction(() => !document.querySelector(".waiting"), { polling: 50 });
       assert.equal((await daemon.text(["group", "log", "lobby", "--from", "60"])).split("No signal here").length, 2);
+    },
+  },
+  {
+    name: "the example: a team's names and rooms",
+    async run(world) {
+      const { hub, ben } = await world.team();
+      const { url } = await startExample(world, { port: 7495, args: [await hub.invite("ann")] });
+      const { page } = await world.page(url);
+      await page.setViewport({ width: 1000, height: 680 });
+      await shows(page, "me", "ann");
+      await shows(page, "peers", "ben");
+      /** @type {(input: string, name: string) => Promise<void>} */
+      const choose = async (input, name) => {
+        await page.click("#open-settings");
+        await page.type(input, `${name}\n`);
+        await shows(page, "title", name.toLowerCase());
+      };
+      await choose("#address", "Ben");
+      await page.type("#text", "hello\n");
+      assert.equal((await ben.receive(1))[0].text, "hello");
+
+      await hub.json("group", "create", "lunch");
+      await hub.json("group", "invite", "lunch", "--all");
+      await hub.json("group", "post", "lunch", "noon?");
+      await choose("#ticket", "lunch");
+      await shows(page, "log", "hub");
+      await page.type("#text", "yes\n");
+      await shows(page, "log", "sent");
+      assert.equal((await hub.json("group", "log", "lunch", "--from", "2")).text, "yes");
+      await inspect(page, "team");
     },
   },
 ];

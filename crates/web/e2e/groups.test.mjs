@@ -154,7 +154,7 @@ export default [
 
       await daemon.start();
       await tab.join(daemon.url);
-      await until("the posts are readable", () => tab.run(async (node) => (await (await node.group("team")).read()).length === 3));
+      assert.equal(await tab.run(async (node) => (await (await node.group("team")).read()).length), 3);
       assert.deepEqual(await post(), { ids, unsent: [] });
 
       // A host refuses a post that has waited for more than a month.

@@ -19,7 +19,14 @@ export default [
     async run(world) {
       const [daemon, tab] = await Promise.all([world.daemon(), world.tab("my-app")]);
       await daemon.json("group", "create", "team");
+      const [{ hub, ben }, member] = await Promise.all([world.team(), world.tab("my-team")]);
+      await hub.json("group", "create", "lunch");
+      const invitation = await hub.invite("ann");
+      await member.run((node, ticket) => node.join(ticket).then(() => node.close()), invitation);
+      await member.close();
+      await hub.json("group", "invite", "lunch", "--all");
       const given = {
+        invitation,
         ticket: await daemon.invite(),
         groupTicket: (await daemon.json("group", "invite", "team", tab.didKey)).ticket,
         fileTicket: await daemon.text(["share", randomFile("plan", 1000).path]),
@@ -30,6 +37,7 @@ export default [
       const scenes = {
         "Send and receive": { act: () => daemon.receive(1).then(() => answer()), logs: `${daemon.did} welcome` },
         "Consume with a handler": { act: () => answer("--namespace", "notices"), logs: "notice: welcome" },
+        "Teams": { act: () => ben.receive(1), logs: "members: ann, ben, hub" },
         "Several tabs": { logs: tab.did },
         "Groups": { logs: `${tab.did} hello` },
         "Shared files": { logs: "plan 1000" },

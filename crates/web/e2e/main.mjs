@@ -6,6 +6,7 @@ import faults from "./faults.test.mjs";
 import groups from "./groups.test.mjs";
 import guide from "./guide.test.mjs";
 import identity from "./identity.test.mjs";
+import lifecycle from "./lifecycle.test.mjs";
 import links from "./links.test.mjs";
 import messages from "./messages.test.mjs";
 import names from "./names.test.mjs";
@@ -23,7 +24,7 @@ import { World } from "./world.mjs";
 const filters = process.argv.slice(2);
 const all = [
   messages, links, services, stores, faults, shared, starts, quota, groups, names, guide, identity, pages, packaging, released,
-  example,
+  example, lifecycle,
 ].flat();
 const selected = all.filter(({ name, core }) => (filters.length > 0 ? filters.some((it) => name.includes(it)) : core || !FIREFOX));
 if (selected.length === 0) {

@@ -120,6 +120,7 @@ export default [
       await owner.json("member", "remove", member.did);
       await until("the tab reports its removal", () =>
         member.run((node) => node.status().peers.some(({ error }) => error?.code === "overlay/removed")));
+      await assert.rejects(member.run((node, to) => node.request(to, "hello"), owner.did), { code: "overlay/removed" });
     },
   },
   {

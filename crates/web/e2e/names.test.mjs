@@ -7,21 +7,11 @@ export default [
   {
     name: "names: a tab uses the team's names, joins a room, and refuses a name that has moved",
     async run(world) {
-      const [hub, ben, tab] = await Promise.all([world.daemon(), world.daemon(), world.tab("ann")]);
-      await hub.kill("SIGTERM");
-      await hub.start("--enrol", "--team", "--name", "hub");
-      await ben.text(["join", await hub.invite("ben")]);
-      await tab.join(await hub.invite("ann"));
+      const [{ hub, ben }, tab] = await Promise.all([world.team(), world.tab("ann")]);
+      await tab.run((node, ticket) => node.join(ticket).then(() => node.send("Ben", "hello")), await hub.invite("ann"));
       const names = () => tab.run((node) => node.names());
-      await until("the tab has the names", async () => (await names()).length === 3);
-
-      await tab.run((node) => node.send("Ben", "hello"));
+      assert.equal((await names()).length, 3);
       assert.equal((await ben.receive(1))[0].from, tab.did);
-      await until("ben has the tab's name", async () => {
-        /** @type {{ members: { published_name?: string }[] }} */
-        const { members } = await ben.json("member", "list");
-        return members.some((member) => member.published_name === "ann");
-      });
       await ben.json("send", "ann", "welcome");
       const sender = await tab.run(async (node) => (await node.receive({ from: "ben" })).fromPublishedName);
       assert.equal(sender, "ben");
@@ -33,15 +23,14 @@ export default [
       await ben.json("group", "invite", "lunch", "--all");
       await ben.json("group", "post", "lunch", "noon?");
       assert.deepEqual([await join(), await join()], ["lunch", "lunch"]);
-      await until("the post has its author's name", () =>
-        tab.run(async (node) => (await (await node.group("lunch")).read())[0]?.authorPublishedName === "ben"));
+      assert.equal(await tab.run(async (node) => (await (await node.group("lunch")).read())[0]?.authorPublishedName), "ben");
 
       await hub.json("member", "rename", "ben", "benjamin");
       await hub.json("member", "rename", "self", "ben");
       await until("the name has moved", async () => (await names()).some(({ moved }) => moved));
       await tab.run((node) => node.close());
       await tab.open("ann");
-      await until("the move is remembered", async () => (await names()).some(({ moved }) => moved));
+      assert.ok((await names()).some(({ moved }) => moved));
       await assert.rejects(tab.run((node) => node.send("ben", "hello")), { code: "contact/name_moved" });
       await tab.run((node) => node.acceptName("ben"));
       assert.equal(await tab.run(async (node) => (await node.send("ben", "hello")).to), hub.did);

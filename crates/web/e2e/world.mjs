@@ -98,6 +98,15 @@ export class World {
     return { daemon, tab };
   }
 
+  /** Starts a team of the server `hub` and the member `ben`. */
+  async team() {
+    const [hub, ben] = await Promise.all([this.daemon(), this.daemon()]);
+    await hub.kill("SIGTERM");
+    await hub.start("--enrol", "--team", "--name", "hub");
+    await ben.text(["join", await hub.invite("ben")]);
+    return { hub, ben };
+  }
+
   /** Checks what every test must satisfy: no page had an uncaught error. */
   verify() {
     assert.deepEqual(this.#tabs.flatMap((tab) => tab.uncaught), []);

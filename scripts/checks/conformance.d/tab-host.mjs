@@ -1,4 +1,4 @@
-// Runs the command in its arguments, and opens a tab for each tab-worker.mjs that it starts. The tabs share one node.
+// Runs the command in its arguments, and opens a tab for each tab-worker.mjs that it starts. Workers share one node.
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { createServer } from "node:net";
@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { launch, Tab } from "../../../crates/web/e2e/browser.mjs";
 import { scratch } from "../../../crates/web/e2e/support.mjs";
-import { MOUNTS } from "../../../crates/web/e2e/world.mjs";
+import { MOUNTS, sha256 } from "../../../crates/web/e2e/world.mjs";
 import { serve } from "../../../crates/web/example/server.mjs";
 
 const OPTIONS = { shared: true, retryMs: 5 };
@@ -26,12 +26,30 @@ async function work(node, options) {
   window.kept = running.then((/** @type {any[]} */ consumers) => Promise.all(consumers.map((consumer) => consumer.wait())));
 }
 
+/**
+ * Runs in the page, as the short program of team.py.
+ * @param {unknown} _
+ * @param {string[]} args
+ */
+async function runShort(_, [name, text, ...steps]) {
+  const module = "/conformance/short-steps.mjs";
+  const { takeSteps } = await import(module);
+  return takeSteps(await window.overlane.open(name), text, steps);
+}
+
 /** @param {import("node:net").Socket} worker */
 async function serveWorker(worker) {
   const lines = createInterface(worker.on("error", () => {}))[Symbol.asyncIterator]();
   const reply = (/** @type {object} */ message) => `${JSON.stringify(message)}\n`;
-  const { ticket, ...options } = JSON.parse((await lines.next()).value);
+  const { ticket, short, ...options } = JSON.parse((await lines.next()).value);
   const tab = await Tab.at(browser, server.url);
+  if (short) {
+    const [home, ...rest] = short;
+    const name = sha256(Buffer.from(home)).slice(0, 16);
+    const outcome = await tab.run(runShort, [name, ...rest]).then((result) => ({ result }), (error) => ({ log: String(error) }));
+    await tab.close();
+    return void worker.end(reply(outcome));
+  }
   await tab.open("tab", OPTIONS);
   // The tab that joins stays open, so that the node runs between two workers.
   if (ticket) return void worker.end(reply({ result: await tab.join(ticket).then(() => tab.did) }));

@@ -4,7 +4,8 @@ import { connect } from "node:net";
 import { createInterface } from "node:readline";
 
 const host = connect(String(process.env.TAB_HOST));
-host.write(`${process.argv[2]}\n`);
+const [options, ...short] = process.argv.slice(2);
+host.write(`${options === "short" ? JSON.stringify({ short }) : options}\n`);
 process.once("SIGTERM", () => host.write("stop\n"));
 const watcher = setInterval(() => existsSync("release") && (clearInterval(watcher), host.write("release\n")), 20).unref();
 

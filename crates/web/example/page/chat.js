@@ -1,10 +1,11 @@
 // Chat, rooms and file drop. With a bundler, import from "overlane".
 import { describeTicket, open, OverlaneError } from "/package/index.js";
 import { openHistory } from "./history.js";
-import { cleanName, ownName, saveOwnName } from "./names.js";
+import { cleanName, ownName, publishedNames, saveOwnName } from "./names.js";
 import { Room } from "./room.js";
 import {
-  element, lastSelected, select, selectedPeer, settings, showDaemons, showEntry, showList, showOwnName, showProblem,
+  element, lastSelected, select, selectedPeer, settings, showColleagues, showDaemons, showEntry, showList, showOwnName,
+  showProblem,
 } from "./view.js";
 
 /** @import { Message } from "/package/index.js" */
@@ -63,7 +64,26 @@ async function updateRooms(id) {
   }
 }
 
-/** @param {string} ticket */
+/** Shows the team's names, and resolves to them. A name that has moved to another account is left out. */
+async function updateNames() {
+  const members = (await node.names()).filter(({ moved }) => !moved);
+  const ownBefore = publishedNames.get(node.did);
+  publishedNames.clear();
+  for (const { did, name } of members) publishedNames.set(did, name);
+  showColleagues(members.filter(({ did, removed }) => did !== node.did && !removed).map(({ did }) => did));
+  if (publishedNames.get(node.did) !== ownBefore) showOwnName(node.did, ownName(node.did));
+  return members;
+}
+
+/** @param {string} text An address or a published name, in lower case. */
+async function didOf(text) {
+  if (/^[0-9a-f]{40}$/.test(text)) return text;
+  const member = (await updateNames()).find(({ name }) => name === text.normalize());
+  if (!member) throw new Error("No member has this name. An address has 40 hexadecimal digits. Paste the whole link or address.");
+  return member.did;
+}
+
+/** @param {string} ticket Or, in a team, the room's name. */
 async function joinRoom(ticket) {
   const { id } = await node.joinGroup(ticket);
   await updateRooms(id);
@@ -133,7 +153,7 @@ function contentOf(message) {
 
 async function receive() {
   for await (const message of node.messages()) {
-    const name = cleanName(message.headers?.name), content = contentOf(message);
+    const name = message.fromPublishedName ?? cleanName(message.headers?.name), content = contentOf(message);
     const entry = { id: message.id, peer: message.from, name, own: false, timeMs: nextTimeMs(), content };
     // Saving before the ack means that a crash repeats the message instead of losing it.
     await record(entry);
@@ -156,6 +176,7 @@ function showStatus() {
 
 async function watch() {
   for await (const event of node.events()) {
+    if (event.type === "link_up") void updateNames();
     if (event.type === "group") void updateRooms(event.group);
     else if (event.type !== "closed") showStatus();
     else {
@@ -168,15 +189,17 @@ async function watch() {
 
 /** @param {URLSearchParams} link */
 async function follow(link) {
-  const [ticket, to] = [link.get("join"), link.get("to")?.toLowerCase()];
+  const [ticket, address] = [link.get("join"), link.get("to")?.toLowerCase()];
   showProblem();
-  if (to && !/^[0-9a-f]{40}$/.test(to)) throw new Error("An address has 40 hexadecimal digits. Paste the whole link or address.");
+  const to = address && await didOf(address);
   if (Number(link.get("network") ?? node.network) !== node.network) throw new Error("That link is for another network. Open it in a private window.");
   if (to && to !== node.did) select(to);
   if (!ticket) return;
-  if (ticket.startsWith("group:")) return select(await joinRoom(ticket));
+  const isRoomName = publishedNames.size > 0 && !/:|^overlane\w{32}/.test(ticket);
+  if (isRoomName || ticket.startsWith("group:")) return select(await joinRoom(ticket));
   element("status").textContent = "Joining…";
   await node.join(ticket).finally(showStatus);
+  void updateNames();
   if (rooms.size === 0) await joinLobby();
   selectFirst();
 }
@@ -266,6 +289,7 @@ if (latest) select(latest);
 else if (!firstLink.has("join")) selectFirst();
 // Without a network, the page needs a ticket first.
 if (!selectedPeer() && !firstLink.has("join")) settings.showModal();
+void updateNames();
 void receive();
 void follow(firstLink);
 

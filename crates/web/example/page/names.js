@@ -1,4 +1,5 @@
-// Display names. Anyone can choose any name, so the page always shows one beside its account's short DID.
+// Display names. A team's owner publishes them. Elsewhere anyone can choose any name, so the page always shows one
+// beside its account's short DID.
 
 const NAME_MAX_CHARACTERS = 32;
 const POST_VERSION = 1;
@@ -15,8 +16,14 @@ export function cleanName(name) {
 /** @param {string} did */
 const nameKey = (did) => `overlane-chat/name/${did}`;
 
-/** @param {string} did This node's. */
-export const ownName = (did) => localStorage.getItem(nameKey(did)) ?? "";
+/** @type {Map<string, string>} The team's names, by DID. */
+export const publishedNames = new Map();
+
+/**
+ * The name that this node sends along. A member with a published name needs none.
+ * @param {string} did This node's.
+ */
+export const ownName = (did) => (publishedNames.has(did) ? "" : localStorage.getItem(nameKey(did)) ?? "");
 
 /** @type {(did: string, name: string) => void} */
 export const saveOwnName = (did, name) => localStorage.setItem(nameKey(did), cleanName(name));

@@ -64,13 +64,13 @@ export class Room {
   }
 
   /**
-   * @param {UnsentPost} post
+   * @param {UnsentPost & Pick<Post, "authorPublishedName">} post
    * @param {string} author
    * @param {string | undefined} outcome
    * @returns {Entry}
    */
-  #entry({ id, writtenMs, body, text }, author, outcome) {
+  #entry({ id, writtenMs, body, text, authorPublishedName }, author, outcome) {
     const { name, content } = decodePost(body ? text() : "(You cannot read this post.)");
-    return { id, peer: this.#group.id, author, name, own: author === this.#did, timeMs: writtenMs, content, outcome };
+    return { id, peer: this.#group.id, author, name: authorPublishedName ?? name, own: author === this.#did, timeMs: writtenMs, content, outcome };
   }
 }

@@ -1,4 +1,5 @@
 // Renders conversations. Text from peers reaches the page only through `textContent`.
+import { publishedNames } from "./names.js";
 
 /** @import { Entry } from "./history.js" */
 
@@ -73,12 +74,12 @@ export function lastSelected() {
 }
 
 /**
- * An account's chosen name beside its short DID.
+ * An account's published or chosen name beside its short DID.
  * @param {string} did
  * @param {string | undefined} chosen
  */
 function person(did, chosen) {
-  const name = chosen || (daemons.has(did) ? "Server" : "Guest");
+  const name = publishedNames.get(did) || chosen || (daemons.has(did) ? "Server" : "Guest");
   const shown = create("span", { className: "person", title: did });
   shown.dataset.initial = [...name][0].toUpperCase();
   shown.style.setProperty("--hue", String(parseInt(short(did), 16) % 360));
@@ -89,8 +90,9 @@ function person(did, chosen) {
 /** @type {(did: string, name: string) => void} */
 export function showOwnName(did, name) {
   element("me").replaceChildren(person(did, name));
-  element("introduce").hidden = name !== "";
-  element("name").value = name;
+  element("introduce").hidden = name !== "" || publishedNames.has(did);
+  element("name").disabled = publishedNames.has(did);
+  element("name").value = publishedNames.get(did) ?? name;
 }
 
 /** @param {string} peer */
@@ -130,6 +132,12 @@ function conversationWith(peer, room) {
 /** @param {string[]} dids The daemons that this tab has joined. */
 export function showDaemons(dids) {
   daemons = new Set(dids);
+  for (const did of dids) conversationWith(did);
+  renderLabels();
+}
+
+/** @param {string[]} dids The other members of the team. */
+export function showColleagues(dids) {
   for (const did of dids) conversationWith(did);
   renderLabels();
 }

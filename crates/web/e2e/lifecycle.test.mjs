@@ -1,0 +1,106 @@
+// A tab's first and last seconds. The conformance suite runs its short programs over a delayed line.
+import assert from "node:assert/strict";
+import { numbered, until } from "./support.mjs";
+
+/**
+ * A team with the tab `ann`, which has joined the server's group `news` and closed its node.
+ * @param {import("./world.mjs").World} world
+ */
+async function returningMember(world) {
+  const [{ hub, ben }, tab] = await Promise.all([world.team(), world.tab("ann")]);
+  await tab.join(await hub.invite("ann"));
+  await hub.json("group", "create", "news");
+  await hub.json("group", "invite", "news", "--all");
+  await tab.run((node) => node.joinGroup("news").then(() => node.close()));
+  return { hub, ben, tab };
+}
+
+/** @type {import("./world.mjs").Test[]} */
+export default [
+  {
+    name: "lifecycle: unawaited sends between open and close use the current names, and arrive in order",
+    core: true,
+    async run(world) {
+      const { hub, ben, tab } = await returningMember(world);
+      for (const [name, shared] of Object.entries({ benjamin: false, benny: true })) {
+        await hub.json("member", "rename", ben.did, name);
+        const texts = numbered(name, 12);
+        await tab.run(async (_, shared, destinations, texts) => {
+          const node = await window.overlane.open("ann", { shared });
+          await Promise.all([...texts.map((text, index) => node.send(destinations[index % 2], text)), node.close()]);
+        }, shared, [name, ben.did], texts);
+        assert.deepEqual((await ben.receive(texts.length)).map(({ text }) => text), texts);
+      }
+    },
+  },
+  {
+    name: "lifecycle: a silent server holds up neither saved names, reads nor close",
+    async run(world) {
+      const { hub, ben, tab } = await returningMember(world);
+      hub.signal("SIGSTOP");
+      const seen = await tab.run(async () => {
+        const node = await window.overlane.open("ann");
+        const hurried = await node.request("ben", "now?", { timeoutMs: 50 }).catch(({ code }) => code);
+        const { to } = await node.send("ben", "later");
+        const posts = await (await node.group("news")).read();
+        await node.close();
+        return [hurried, to, posts];
+      });
+      assert.deepEqual(seen, ["request/offline", ben.did, []]);
+      hub.signal("SIGCONT");
+      await tab.open("ann");
+      assert.equal((await ben.receive(1))[0].text, "later");
+    },
+  },
+  {
+    name: "lifecycle: a server's copy lets the sender leave, and a removed member is not called offline",
+    async run(world) {
+      const { hub, ben, tab } = await returningMember(world);
+      await ben.kill("SIGTERM");
+      await tab.open("ann");
+      const { id } = await tab.run((node) => node.send("ben", "for tomorrow"));
+      const status = () => tab.run((node, id) => node.sendStatus(id), id);
+      assert.ok(await until("the server has a copy", async () => (await status()).serverUntilMs) > Date.now());
+      await tab.run((node) => node.close());
+
+      await hub.json("member", "remove", "ben");
+      const request = tab.run(async () => (window.node = await window.overlane.open("ann")).request("ben", "there?", { timeoutMs: 60_000 }));
+      await assert.rejects(request, { code: "overlay/removed" });
+      assert.equal((await status()).problem, "overlay/removed");
+      assert.deepEqual((await tab.run((node) => node.names())).filter(({ removed }) => removed).map(({ name }) => name), ["ben"]);
+    },
+  },
+  {
+    name: "lifecycle: every wait ends with its node, and a group's readers end at leave",
+    async run(world) {
+      const { hub, ben, tab } = await returningMember(world);
+      hub.signal("SIGSTOP");
+      const ends = await tab.run(async (_, to) => {
+        /** @type {(waits: Promise<unknown>[]) => Promise<string[]>} */
+        const outcomes = (waits) => Promise.all(waits.map((wait) => wait.then(() => "ended", ({ code }) => code)));
+        /** @param {import("../../../clients/javascript/index.js").Group} group */
+        const readers = (group) => outcomes([group.posts().next(), group.readAfter(undefined, { waitMs: 3_600_000 }), group.synced()]);
+        let node = await window.overlane.open("ann");
+        const { id } = await node.send(to, "unsent", { receipt: true });
+        const consumer = await node.consume(() => {});
+        const [read, loops, calls] = await Promise.all([
+          readers(await node.group("news")),
+          outcomes([node.messages({ from: "ben" }).next(), node.events().next(), consumer.wait(), node.closed]),
+          outcomes([node.receive(), node.outcome(id), node.receipt(id), node.request("ben", "there?", { timeoutMs: 3_600_000 })]),
+          outcomes([node.names(), node.connect("ben"), node.joinGroup("other")]),
+          node.close(),
+        ]);
+        node = await window.overlane.open("ann");
+        const group = await node.group("news");
+        const [left] = await Promise.all([readers(group), group.leave()]);
+        return { read, loops, calls, left };
+      }, ben.did);
+      assert.deepEqual(ends, {
+        read: ["ended", "node/closed", "node/closed"],
+        loops: Array(4).fill("ended"),
+        calls: Array(4).fill("node/closed"),
+        left: Array(3).fill("group/not_known"),
+      });
+    },
+  },
+];
