@@ -7,7 +7,7 @@ use overlane_core::Fault;
 use overlane_core::overlay::Invitation;
 use overlane_core::ring::Ticket;
 use overlane_node::api::{
-    Cause, Client, ContactChanged, JoinStatusReport, PeerChanged, PeerRequest,
+    Cause, Client, ContactChanged, JoinStatusReport, PeerChanged, PeerReport, PeerRequest,
 };
 use overlane_node::contacts::{ticket_name, valid_name};
 use overlane_node::home::{Home, Sources};
@@ -16,7 +16,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::config::config;
-use super::dials::{announcing, code_in, remedy};
+use super::dials::{announcing, await_peers, code_in, has_failed, is_linked, remedy};
 use super::output::{Done, Failure, Output, Text, names, notice};
 use super::{ask, members, only_if_running, peers, request, team};
 
@@ -141,8 +141,9 @@ impl Joined {
         let call = client.call(Method::POST, "/v1/overlay/await-join", &body);
         let status: JoinStatusReport =
             match request::wait_for(announcing(Duration::from_secs(wait_s), output, call)) {
-                // A daemon that has run since before an upgrade dials too, but cannot report the result.
-                Err(failure) if failure.code() == "api/no_such_request" => return Ok(()),
+                Err(failure) if failure.code() == "api/no_such_request" => {
+                    return self.poll_older_daemon(home, wait_s, output);
+                }
                 status => status?,
             };
         let linked = status.failure.is_none();
@@ -151,6 +152,30 @@ impl Joined {
         self.failure = status
             .failure
             .map(|cause| failed_dial(self.urls.join(","), &cause, output));
+        Ok(())
+    }
+
+    /// A daemon that has run since before an upgrade shows the result only in its list of peers.
+    fn poll_older_daemon(
+        &mut self,
+        home: &Home,
+        wait_s: u64,
+        output: &Output,
+    ) -> Result<(), Failure> {
+        let url = self.urls.join(",");
+        let is_inviter =
+            |peer: &PeerReport| is_linked(peer) && peer.did.as_ref() == Some(&self.did);
+        let peers = await_peers(home, Duration::from_secs(wait_s), output, |peers| {
+            peers
+                .iter()
+                .any(|peer| is_inviter(peer) || (peer.url == url && has_failed(peer)))
+        })?;
+        self.joined = peers.iter().any(is_inviter);
+        self.linked = Some(self.joined);
+        let failed = peers
+            .into_iter()
+            .find(|peer| !self.joined && peer.url == url);
+        self.failure = failed.and_then(|peer| Some(failed_dial(url, &peer.error?, output)));
         Ok(())
     }
 
