@@ -9,7 +9,7 @@ use super::super::args::Cli;
 use super::{COMMAND, entries};
 
 /// Endings of file names, which look like configuration keys.
-const FILE_ENDINGS: [&str; 5] = [".toml", ".json", ".token", ".key", ".marker"];
+const FILE_ENDINGS: [&str; 6] = [".toml", ".json", ".token", ".key", ".marker", ".lock"];
 
 fn program() -> Command {
     let mut program = Cli::command();
