@@ -1,6 +1,7 @@
 //! A node's account, and the rotating delegatee that signs for it.
 
 use std::fmt;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use overlane_core::identity::{
@@ -19,6 +20,12 @@ use zeroize::Zeroizing;
 
 use super::clock::Clock;
 use crate::error::NodeError;
+
+/// More probes than a node can sign in a millisecond.
+const PROBE_SEQUENCES_PER_MS: u64 = 1_000;
+
+/// Keeps concurrent probes from signing the same sequence.
+static NEXT_PROBE_SEQUENCE: AtomicU64 = AtomicU64::new(0);
 
 pub(crate) struct Identity {
     own: Own,
@@ -182,19 +189,17 @@ impl Identity {
         seal::open(&self.sealing, context, sealed)
     }
 
-    /// Creates `count` sealed mails to this node from a throwaway account.
+    /// Creates `count` sealed mails from this node to itself. Those of another account could be refused by the overlay
+    /// or the contacts, and would be handed to consumers.
     pub(crate) fn probes(
         &self,
         count: usize,
     ) -> Result<Vec<(TransactionDigest, Vec<u8>)>, NodeError> {
         let refused = |cause: String| NodeError::Delegation { cause };
-        let mut secret = Zeroizing::new([0; 32]);
-        super::random(&mut *secret)?;
-        let origin = Account::ed25519(secret).map_err(|error| refused(error.to_string()))?;
-        let signer = issue(&origin, self.network, PROOF_TTL_DEFAULT_MS)?;
+        let signer = self.signer();
         let context = SealContext {
             network: self.network,
-            origin: origin.did(),
+            origin: self.did(),
             destination: self.did(),
         };
         let key = self.sealing.key();
@@ -228,7 +233,11 @@ impl Identity {
             Ok((digest, payload.to_frame(|_| false)))
         };
         let count = u64::try_from(count).unwrap_or(u64::MAX);
-        (0..count).map(one).collect()
+        // Only probes use the stream from a node to itself, so it has no lease. The clock orders them across restarts.
+        let earliest = life.issued_ms.saturating_mul(PROBE_SEQUENCES_PER_MS);
+        NEXT_PROBE_SEQUENCE.fetch_max(earliest, Ordering::Relaxed);
+        let first = NEXT_PROBE_SEQUENCE.fetch_add(count, Ordering::Relaxed);
+        (first..first.saturating_add(count)).map(one).collect()
     }
 
     /// Whether the account's key is here to sign delegations.

@@ -212,7 +212,14 @@ fn probe(client: &Client, output: &Output) -> Step {
         format!("{back} of {all} holders returned a test item"),
     );
     match back {
-        0 => step.but(Finding::Bad, "mail for this node is not arriving", None),
+        0 => {
+            let next = "after a restore or a recovery, test items are refused for five minutes; try again then";
+            step.but(
+                Finding::Bad,
+                "mail for this node may not be arriving",
+                next.to_owned(),
+            )
+        }
         _ if back < all => {
             let meaning =
                 "mail still arrives through the other holders; the rest may be offline or full";
