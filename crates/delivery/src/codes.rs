@@ -297,7 +297,7 @@ pub const ENTRIES: &[Entry] = &[
     entry(
         "subscription/publish_only",
         "This node has joined the subscription's group again with `--publish-only`, so it fetches no posts.",
-        "leave the group and join it without that option, or run `{overlane} group unsubscribe NAME`",
+        "leave the group, get a new invitation and join without that option, or run `{overlane} group unsubscribe NAME`",
     ),
     entry(
         "subscription/unknown",

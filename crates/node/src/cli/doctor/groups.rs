@@ -29,6 +29,18 @@ pub(super) fn steps(home: &Home, output: &Output) -> Vec<Step> {
     steps.chain(warnings).collect()
 }
 
+/// Puts a stuck subscription's name into the remedy for its cause, and offers to delete it.
+fn for_subscription(remedy: &str, name: &str, overlane: &str) -> String {
+    let unsubscribe = format!("group unsubscribe {name}");
+    let remedy = remedy
+        .replace("--namespace NAME", &format!("--namespace {name}"))
+        .replace("group unsubscribe NAME", &unsubscribe);
+    if remedy.contains(&unsubscribe) {
+        return remedy;
+    }
+    format!("{remedy}; or delete it with `{overlane} {unsubscribe}`")
+}
+
 fn step(problem: &GroupProblem, overlane: &str) -> Option<Step> {
     let name = shell_word(&problem.name);
     let remedy = problem
@@ -72,7 +84,7 @@ fn step(problem: &GroupProblem, overlane: &str) -> Option<Step> {
         ),
         GroupProblemKind::SubscriptionStuck => (
             "its consumers get no new posts",
-            remedy.map(|remedy| format!("{remedy}; or delete it with `{overlane} group unsubscribe {name}`")),
+            remedy.map(|remedy| for_subscription(&remedy, &name, overlane)),
         ),
         GroupProblemKind::SubscriptionMissed => (
             "retention overtook it, or this node lacks their keys or hides their authors",

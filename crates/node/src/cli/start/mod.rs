@@ -137,13 +137,16 @@ fn is_busy(failure: &Failure) -> bool {
 }
 
 fn with_start_remedy(failure: Failure, output: &Output) -> Failure {
-    match failure.code() {
-        "node/listen" | "node/listen_in_use" => failure.with_remedy(format!(
-            "choose a free port on an address of this machine: {} start --listen HOST:PORT",
-            output.overlane
-        )),
-        _ => failure,
-    }
+    let command = match failure.code() {
+        "node/listen" | "node/listen_in_use" => "start --listen",
+        "cli/api_listen" => "config set api.listen",
+        "cli/metrics_listen" => "config set metrics",
+        _ => return failure,
+    };
+    failure.with_remedy(format!(
+        "choose a free port on an address of this machine: {} {command} HOST:PORT",
+        output.overlane
+    ))
 }
 
 struct Steps<'a> {
