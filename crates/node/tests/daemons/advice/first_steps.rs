@@ -287,3 +287,21 @@ fn cli_invite_names_lasting_addresses_first_and_shows_the_others() {
         "{said}"
     );
 }
+
+#[test]
+#[ignore = "slow"]
+fn cli_a_taken_port_of_the_api_or_the_metrics_is_replaced_for_good() {
+    let ann = User::started("");
+    ann.ok("send self kept");
+    let taken = TcpListener::bind("127.0.0.1:0").unwrap();
+    for key in ["api.listen", "metrics"] {
+        ann.ok("stop");
+        let set = format!("config set {key}");
+        ann.ok(&format!("{set} {}", taken.local_addr().unwrap()));
+        let free = reserved_address();
+        ann.paste(&hint(&ann.said("start"), &set).replace("HOST:PORT", &free.to_string()));
+        ann.ok("start");
+        std::net::TcpStream::connect(free).unwrap();
+    }
+    ann.gets(&ann, &["kept"]);
+}

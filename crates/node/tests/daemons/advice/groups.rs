@@ -328,3 +328,93 @@ fn cli_a_stuck_subscription_resumes_once_its_group_is_joined_again() {
     );
     ann.is_rid_of("is stuck");
 }
+
+#[test]
+#[ignore = "slow"]
+fn cli_a_sync_after_an_eviction_repeats_no_post_and_hides_no_loss() {
+    let hub = User::hub();
+    let [ann, ben] = ["ann", "ben"].map(|name| hub.colleague(name));
+    ann.ok("config set groups.keep_posts 256");
+    ann.restart();
+    // Only a member that has changed hosts can evict an unconfirmed post.
+    ben.room("ops", &[&hub, &ann]);
+    ben.ok("group invite ops hub --host");
+    hub.sees("group list", "member and host");
+    ann.ok("group sync ops");
+    ann.sees("group sync ops --host hub", "synchronised with hub");
+    ben.ok("stop");
+    hub.ok("stop");
+    ann.ok("group post ops evicted");
+    ann.paste(&format!("seq 256 | {PROGRAM}group post ops --lines"));
+    let code = "group/evicted_unconfirmed";
+    ann.sees("group refused ops", code);
+    let explained = ann.paste(&ann.prescribed("explain CODE").replace("CODE", code));
+    hub.ok("start");
+    ann.sees("doctor", "1 link up");
+    ann.paste_from_afar(&hint(&explained, "group sync").replace("GROUP", "ops"));
+    hub.sees("group list", "posts      256");
+    ann.refused("group refused ops", code);
+}
+
+#[test]
+#[ignore = "slow"]
+fn cli_a_publish_only_subscription_is_deleted_or_revived() {
+    let hub = User::hub();
+    let ann = hub.colleague("ann");
+    hub.room("ops", &[&ann]);
+    for name in ["feed", "unwanted"] {
+        ann.ok(&format!("group subscribe ops {name}"));
+    }
+    let rejoin = |flags: &str| {
+        ann.ok("group leave ops");
+        hub.sees("group list", "members    1");
+        let ticket = hub.field("group invite ops ann", "/ticket");
+        ann.ok(&format!("group join {ticket} {flags}"));
+        ann.sees("group sync ops --json", "\"settled\":true");
+    };
+    rejoin("--publish-only");
+    hub.ok("group post ops meanwhile");
+    let said = ann.sees("doctor", "get a new invitation");
+    assert!(!said.contains("unsubscribe NAME"), "{said}");
+    ann.follow(&said, "group unsubscribe unwanted");
+    ann.is_rid_of("subscription unwanted");
+    rejoin("");
+    hub.ok("group post ops later");
+    assert_eq!(
+        ann.texts("recv --namespace feed --count 2 --timeout 90"),
+        ["meanwhile", "later"]
+    );
+    ann.is_rid_of("is stuck");
+}
+
+#[test]
+#[ignore = "slow"]
+fn cli_a_full_subscription_resumes_once_its_parked_posts_are_retried() {
+    let ann = User::started("");
+    ann.ok("config set queue.max_failures 1");
+    ann.restart();
+    ann.ok("group create ops");
+    ann.ok("group subscribe ops feed");
+    ann.paste(&format!(
+        "printf '%050000d\\n' $(seq 350) | {PROGRAM}group post ops --lines"
+    ));
+    let fail_all = "recv --namespace feed --exec false --concurrency 8 --timeout 1";
+    let said = ann.sees(
+        &format!("{fail_all} 2>/dev/null; {PROGRAM}doctor"),
+        "subscription/full",
+    );
+    let parked = ann
+        .shell(&(hint(&said, "queue list --parked --namespace") + " --json"))
+        .json();
+    assert_eq!(parked["messages"][0]["namespace"], "feed");
+    ann.ok("queue retry --all");
+    let handled = ann.ok("recv --namespace feed --count 350 --timeout 90");
+    assert!(
+        handled
+            .lines()
+            .map(|line| line.parse::<u32>().unwrap())
+            .eq(1..=350)
+    );
+    ann.is_rid_of("is stuck");
+    assert!(ann.texts("recv --namespace feed --timeout 0").is_empty());
+}

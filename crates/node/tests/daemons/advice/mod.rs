@@ -4,6 +4,9 @@
 mod first_steps;
 mod groups;
 mod homes;
+mod keys;
+mod limits;
+mod mail;
 mod members;
 mod queues;
 
@@ -12,6 +15,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
+use overlane_node::Node;
 use serde_json::Value;
 
 use crate::ports::reserved_address;
@@ -27,7 +31,7 @@ impl User {
         Self(Place::new())
     }
 
-    fn started(flags: &str) -> Self {
+    pub(crate) fn started(flags: &str) -> Self {
         Self::new().start(flags)
     }
 
@@ -144,7 +148,7 @@ impl User {
 
     /// Waits until `doctor` has stopped saying this.
     #[track_caller]
-    fn is_rid_of(&self, finding: &str) {
+    pub(crate) fn is_rid_of(&self, finding: &str) {
         self.repeat("doctor", |said| !said.contains(finding));
     }
 
@@ -182,6 +186,17 @@ impl User {
     #[track_caller]
     fn paste_from_afar(&self, line: &str) -> String {
         self.paste(&format!("OVERLANE_HOME=home {line}"))
+    }
+
+    /// Opens the home in this process, for a state that would take thousands of commands.
+    fn embedded(&self, prepare: impl AsyncFnOnce(&Node)) {
+        self.ok("stop");
+        tokio::runtime::Runtime::new().unwrap().block_on(async {
+            let node = Node::open(self.0.home()).await.unwrap();
+            prepare(&node).await;
+            node.shutdown().await;
+        });
+        self.ok("start");
     }
 
     fn restart(&self) {

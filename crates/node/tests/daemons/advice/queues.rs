@@ -1,6 +1,6 @@
 //! The advice of `doctor` about the outbox and the receive queue.
 
-use super::{User, hint};
+use super::{PROGRAM, User, hint};
 
 #[test]
 #[ignore = "slow"]
@@ -109,4 +109,29 @@ fn cli_advice_for_an_application_keeps_its_other_settings() {
     }
     assert_eq!(settings()[..2], before[..2]);
     assert_eq!(settings()[2].as_array().unwrap().len(), 2);
+}
+
+#[test]
+#[ignore = "needs libfaketime"]
+fn cli_a_message_that_a_corrected_clock_has_expired_is_retried_once() {
+    let hub = User::started("");
+    let ann = User::new();
+    let found = ann.shell("ls /usr/lib*/*/faketime/libfaketimeMT.so.1").out;
+    let Some(library) = found.lines().next() else {
+        eprintln!("skipped: libfaketime is not installed");
+        return;
+    };
+    ann.paste(&format!(
+        "LD_PRELOAD={library} FAKETIME=-9d FAKETIME_DONT_FAKE_MONOTONIC=1 NO_FAKE_STAT=1 \
+         {PROGRAM}start --listen 127.0.0.1:0"
+    ));
+    let id = ann.field(&format!("send {} early --wait 0", hub.did()), "/id");
+    ann.ok("stop");
+    ann.ok(&format!("start {}", hub.ticket("")));
+    let retry = ann.prescribed("outbox retry ID").replace("ID", &id);
+    let retry_all = ann.prescribed("outbox retry --to");
+    ann.paste(&retry);
+    ann.shell(&retry);
+    ann.shell(&retry_all);
+    hub.gets(&ann, &["early"]);
 }

@@ -1,5 +1,6 @@
 //! Daemons whose stores are in PostgreSQL. `scripts/postgres test` runs these tests.
 
+mod advice;
 mod failover;
 mod homes;
 mod manual;
