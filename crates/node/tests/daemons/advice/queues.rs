@@ -118,8 +118,7 @@ fn cli_a_message_that_a_corrected_clock_has_expired_is_retried_once() {
     let ann = User::new();
     let found = ann.shell("ls /usr/lib*/*/faketime/libfaketimeMT.so.1").out;
     let Some(library) = found.lines().next() else {
-        eprintln!("skipped: libfaketime is not installed");
-        return;
+        return crate::support::skip("libfaketime is not installed");
     };
     ann.paste(&format!(
         "LD_PRELOAD={library} FAKETIME=-9d FAKETIME_DONT_FAKE_MONOTONIC=1 NO_FAKE_STAT=1 \
