@@ -103,7 +103,7 @@ def short_removal(team: Team) -> None:
     until(lambda: (former.did, "removed") in [(each.did, each.state) for each in team.hub.members()], "the removal")
 
 
-INTERFACES = ["command", "HTTP", "Rust", "Python", "Node.js"]
+INTERFACES = ["command", "HTTP", "Rust", "Python", "Node.js", "tab"]
 # Each scenario, with the interfaces that have its call.
 SHORT_PROGRAMS: dict[ShortScenario, list[str]] = {
     short_join: INTERFACES,

@@ -36,6 +36,7 @@ def short_program(client: str, rust_worker: str) -> list[str]:
         "Rust": [rust_worker, "short"],
         "Python": [sys.executable, str(HERE / "python_short.py")],
         "Node.js": ["node", str(HERE / "node-short.mjs")],
+        "tab": ["node", str(HERE / "tab-worker.mjs"), "short"],
     }[client]
 
 
