@@ -53,6 +53,25 @@ export default [
     },
   },
   {
+    name: "lifecycle: a first read turns to the spare host if the group's owner is offline",
+    async run(world) {
+      const { hub, ben, tab } = await returningMember(world);
+      await ben.json("group", "create", "lunch");
+      await hub.json("group", "join", (await ben.json("group", "invite", "lunch", "hub", "--host")).ticket);
+      const { ticket } = await ben.json("group", "invite", "lunch", tab.didKey);
+      await tab.open("ann");
+      await tab.run(async (node, ticket) => (await node.joinGroup(ticket)).synced().then(() => node.close()), ticket);
+      await ben.json("group", "post", "lunch", "noon?");
+      await hub.json("group", "sync", "lunch");
+      await ben.kill("SIGTERM");
+      const texts = await tab.run(async () => {
+        const group = await (await window.overlane.open("ann")).group("lunch");
+        return (await group.read()).map((post) => post.text());
+      });
+      assert.deepEqual(texts, ["noon?"]);
+    },
+  },
+  {
     name: "lifecycle: a server's copy lets the sender leave, and a removed member is not called offline",
     async run(world) {
       const { hub, ben, tab } = await returningMember(world);

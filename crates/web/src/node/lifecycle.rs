@@ -6,7 +6,9 @@ use futures_channel::oneshot;
 use futures_util::FutureExt;
 use futures_util::future::Shared;
 use overlane_core::group::GroupId;
-use overlane_host::lifecycle::{Dials, FIRST_SYNC_MS, Readiness, SUSPEND_MS, first_sync_host};
+use overlane_host::lifecycle::{
+    Dials, FIRST_SYNC_MS, Readiness, SUSPEND_MS, first_sync_host, spare_host,
+};
 use overlane_peer::groups::Ask;
 use overlane_storage_web::now;
 use wasm_bindgen_futures::spawn_local;
@@ -106,19 +108,23 @@ impl Node {
         let Some(host) = first_sync_host(&view, self.readiness()) else {
             return Ok(());
         };
-        let synced = async {
-            self.ask_groups(Ask::Sync { group, with: None })
-                .await
-                .map(drop)
-        };
+        let sync = |with| self.ask_groups(Ask::Sync { group, with });
+        let is_linked = |host| self.links.is_linked(host);
         // A relay reports an absent host to a ping at once, but not to a sync.
-        let is_absent = async {
-            if self.links.is_linked(host) || self.ping(host).await? {
+        let unless_absent = async {
+            if is_linked(host) || self.ping(host).await == Ok(true) {
                 std::future::pending::<()>().await;
             }
-            Ok(())
+            false
         };
-        race(synced, is_absent).await
+        let has_synced = race(sync(None).map(|result| result.is_ok()), unless_absent).await;
+        if !has_synced
+            && !is_linked(host)
+            && let Some(spare) = spare_host(&view, is_linked)
+        {
+            sync(Some(spare)).await?;
+        }
+        Ok(())
     }
 
     /// Makes the next read of these groups a first one.
