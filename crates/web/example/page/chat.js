@@ -60,7 +60,8 @@ async function record(entry) {
 async function updateRooms(id) {
   for (const group of await node.groups()) {
     if (!rooms.has(group.id)) rooms.set(group.id, new Room(group, node.did));
-    if (group.id === (id ?? group.id)) await rooms.get(group.id)?.update();
+    // A first read waits for the room's host, which must not hold up the rest of the page.
+    if (group.id === (id ?? group.id)) void rooms.get(group.id)?.update();
   }
 }
 

@@ -24,6 +24,7 @@ export class Room {
   constructor(group, did) {
     this.#group = group;
     this.#did = did;
+    showRoom(group, { entries: [], note: "", isLoading: true, showEarlier: undefined });
     void group.synced().finally(() => {
       this.#isLoading = false;
       return this.update();
