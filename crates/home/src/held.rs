@@ -62,7 +62,11 @@ fn file_id(path: &Path) -> io::Result<FileId> {
 
 /// A path that does not depend on the working directory, unless this user may not search that directory's parents.
 fn resolved(path: &Path) -> PathBuf {
-    path.canonicalize().unwrap_or_else(|_| path.to_owned())
+    // The text of a link into another mount namespace, such as `/proc/PID/root`, names another directory in this one.
+    path.canonicalize()
+        .ok()
+        .filter(|resolved| file_id(resolved).ok() == file_id(path).ok())
+        .unwrap_or_else(|| path.to_owned())
 }
 
 /// The lock under which a [`HomeDir`] is used. Homes are equal if their directories are.
