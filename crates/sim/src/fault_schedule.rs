@@ -392,10 +392,8 @@ impl World<'_> {
                 missing.push(format!("node {} is down", node.number));
             }
             let linked = node.linked();
-            // A leaf's spare link is neither wanted nor part of the ring, but it carries messages.
-            for far in self.nodes.iter().filter(|far| {
-                self.sites.is_some() || self.leaf(node.number).or(self.leaf(far.number)).is_some()
-            }) {
+            // A link that is neither wanted nor needed by the ring still carries messages.
+            for far in &self.nodes {
                 if linked.contains(&far.did) && !far.linked().contains(&node.did) {
                     missing.push(format!(
                         "node {} has a dead link to node {}",
