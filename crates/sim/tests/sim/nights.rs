@@ -66,8 +66,8 @@ fn sim_the_sender_may_leave_unless_copies_end_early_or_expiry_is_hasty() {
     holiday.has_holiday = true;
     for (variant, pinned, invariant) in [
         ("evicting-servers", 1, "mail is let go of when taken"),
-        ("discarded-early-mail", 4, "the sender may leave"),
-        ("hasty-expiry", 1, "the sender may leave"),
+        ("discarded-early-mail", 6, "the sender may leave"),
+        ("hasty-expiry", 2, "the sender may leave"),
     ] {
         let mut broken = holiday;
         broken.has_evicting_servers = variant == "evicting-servers";
