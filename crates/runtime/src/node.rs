@@ -415,7 +415,6 @@ impl Node {
     }
 
     /// A weak handle: the function returns the node while another handle to it exists.
-    #[cfg(feature = "postgres")]
     pub(crate) fn downgrade(&self) -> impl Fn() -> Option<Self> + Send + use<> {
         let weak = Arc::downgrade(&self.parts);
         move || {
