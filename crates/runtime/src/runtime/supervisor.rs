@@ -460,12 +460,12 @@ impl Supervisor {
         self.report(url, Dial::Began);
         let mut dial = std::pin::pin!(dial);
         tokio::select! {
-                   result = &mut dial => return result,
-                   peer = self.links.answered(url) => {
-        self.note(url, |status| status.did = Some(peer));
-        self.report(url, Dial::Answered(peer));
+            result = &mut dial => return result,
+            peer = self.links.answered(url) => {
+                self.note(url, |status| status.did = Some(peer));
+                self.report(url, Dial::Answered(peer));
+            }
         }
-               }
         dial.await
     }
 
