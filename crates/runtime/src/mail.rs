@@ -144,6 +144,17 @@ impl Mailbox {
         Ok(left.into_iter().map(|it| (it.0, it.2)).collect())
     }
 
+    /// The accounts for which this node, as a server, keeps uncollected mail from `sender`. A
+    /// [removal](crate::membership::Members::remove) of that sender deletes it.
+    ///
+    /// # Errors
+    /// [`NodeError::Closed`].
+    pub async fn recipients_of(&self, sender: Did) -> Result<Vec<Did>, NodeError> {
+        self.0
+            .seen(move |peer| peer.recipients_of_copies(sender))
+            .await
+    }
+
     /// Returns the unread mail, the mail that others hold, and the mail held here.
     ///
     /// # Errors

@@ -141,17 +141,14 @@ pub(super) async fn recover_overlay(
 ) -> Answer<OverlayReport> {
     let Json(Object(RecoverOverlayRequest { key })) = asked?;
     let key: RecoveryKey = Zeroizing::new(key).parse().map_err(malformed)?;
-    let deleted_mail = match daemon
-        .node
-        .membership()
-        .map(|membership| membership.owner())
-    {
+    let members = daemon.node.members();
+    let deleted_mail = match members.membership().map(|membership| membership.owner()) {
         Some(owner) if owner != daemon.node.did() => {
             Some(DeletedMailReport::of(&daemon, owner).await?)
         }
         _ => None,
     };
-    daemon.node.members().administration().recover(&key).await?;
+    members.administration().recover(&key).await?;
     let Json(report) = OverlayReport::of_running(&daemon);
     Ok(Json(OverlayReport {
         deleted_mail,

@@ -79,10 +79,7 @@ pub struct DeletedMailReport {
 impl DeletedMailReport {
     /// Call it before the removal, while the mail is still there.
     pub(super) async fn of(daemon: &Daemon, member: Did) -> Result<Self, NodeError> {
-        let recipients = daemon
-            .node
-            .seen(move |peer| peer.recipients_of_copies(member))
-            .await?;
+        let recipients = daemon.node.mailbox().recipients_of(member).await?;
         Ok(Self {
             from: member.to_string(),
             to: recipients.iter().map(Did::to_string).collect(),

@@ -3,15 +3,13 @@
 use overlane_core::Did;
 use overlane_delivery::OutboxDrain;
 use overlane_host::Host;
-use overlane_peer::Now;
 use overlane_peer::groups::GroupDrain;
-use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 use tokio::time::{Duration, timeout_at};
 
 use crate::Node;
 use crate::home::Leftovers;
-use crate::runtime::{Command, GroupQuery};
+use crate::runtime::GroupQuery;
 
 /// The part of a stop's time that references and acknowledgements leave for closing the links.
 const CLOSING_MS: u64 = 750;
@@ -19,26 +17,26 @@ const CLOSING_MS: u64 = 750;
 /// Hands over what only this node has. Handlers have taken `spent` of the grace period. `None` if the node has ended.
 pub(super) async fn hand_over(node: &Node, grace: Duration, spent: Duration) -> Option<()> {
     let parts = node.parts();
-    on_host(node, move |host, now| {
-        host.begin_drain(millis(grace), millis(spent), now)
-    })
-    .await?;
+    parts
+        .waits
+        .on_host(move |host, now| host.begin_drain(millis(grace), millis(spent), now))
+        .await?;
     // The end of the drain releases these sends at the latest.
     parts.queues.turns().passed().await;
     if !parts.queues.begin_drain() {
-        on_host(node, |host, _| {
-            host.handle_outbox_drain(OutboxDrain::default())
-        })
-        .await?;
+        parts
+            .waits
+            .on_host(|host, _| host.handle_outbox_drain(OutboxDrain::default()))
+            .await?;
     }
     if parts.groups.query(GroupQuery::Drain).await.is_err() {
-        on_host(node, |host, _| {
-            host.handle_group_drain(GroupDrain::default())
-        })
-        .await?;
+        parts
+            .waits
+            .on_host(|host, _| host.handle_group_drain(GroupDrain::default()))
+            .await?;
     }
     parts.waits.until(Host::is_drained).await;
-    let stop_by_ms = on_host(node, |host, _| host.stop_by_ms()).await??;
+    let stop_by_ms = parts.waits.on_host(|host, _| host.stop_by_ms()).await??;
     let notices = async {
         node.close_references(grace).await;
         parts.queues.mail_acks().await;
@@ -61,7 +59,10 @@ async fn report(node: &Node) -> Option<()> {
         .query(GroupQuery::Drain)
         .await
         .map_or(0, |groups| groups.posts);
-    let removals = on_host(node, |host, _| host.unshared_removals()).await?;
+    let removals = parts
+        .waits
+        .on_host(|host, _| host.unshared_removals())
+        .await?;
     let left = Leftovers {
         messages,
         posts,
@@ -91,17 +92,6 @@ async fn report(node: &Node) -> Option<()> {
         tracing::warn!(%error, "cannot save that report for `overlane stop`");
     }
     Some(())
-}
-
-async fn on_host<T: Send + 'static>(
-    node: &Node,
-    call: impl FnOnce(&mut Host, Now) -> T + Send + 'static,
-) -> Option<T> {
-    let (reply, result) = oneshot::channel();
-    node.command(Command::host(|host, now| drop(reply.send(call(host, now)))))
-        .await
-        .ok()?;
-    result.await.ok()
 }
 
 fn millis(duration: Duration) -> u64 {

@@ -260,9 +260,9 @@ impl Node {
         let invitation = Invitation::new(ticket, now_ms.saturating_add(lifetime_ms), seed);
         let invitation = invitation.confining(options.confined);
         let issued = invitation.clone();
-        let registrar = &self.parts().registrar;
-        registrar
-            .edit(move |membership, _| {
+        self.members()
+            .administration()
+            .edit(move |membership, _, _| {
                 membership.invite(&issued, options.uses, now_ms)?;
                 match options.shared {
                     true => membership.share_invitation(issued.id()),
@@ -342,17 +342,18 @@ impl Members {
     /// As the owner or an administrator, removes a member and revokes the invitation that admitted
     /// it, unless that is shared. Each member closes its links to it on learning of this.
     ///
-    /// An invitation that [stays open](MemberStatus::open_invitations) is logged. To remove a member by its name, use
-    /// [`resolve_for_removal`](Self::resolve_for_removal).
+    /// The log names each invitation that [stays open](MemberStatus::open_invitations), and the
+    /// [recipients](crate::Mailbox::recipients_of) of the mail that the removal deletes. To remove a member by its name,
+    /// use [`resolve_for_removal`](Self::resolve_for_removal).
     ///
     /// # Errors
     /// [`NodeError::Membership`]
     pub async fn remove(&self, account: Did) -> Result<(), NodeError> {
-        self.await_member(account).await;
-        let registrar = &self.0.parts().registrar;
-        let removed =
-            registrar.edit(move |it, signer| it.remove(account, signer, Clock::wall_ms()));
-        removed.await?;
+        self.administration()
+            .remove_by(account, move |membership, signer, now_ms| {
+                membership.remove(account, signer, now_ms)
+            })
+            .await?;
         self.warn_of_open_invitations(account);
         Ok(())
     }

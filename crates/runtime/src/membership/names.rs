@@ -49,6 +49,7 @@ impl Members {
     /// This node does not [publish names](NodeBuilder::publish_names), the account is no member, or the name is
     /// invalid, in use or like one in use.
     pub async fn rename(&self, member: Did, name: &str) -> Result<(), NodeError> {
+        self.await_member(member).await;
         let (registrar, contacts) = (&self.0.parts().registrar, self.0.contacts());
         let membership = self.0.membership().ok_or(MembershipError::NotPrivate)?;
         if !membership.is_owner() {

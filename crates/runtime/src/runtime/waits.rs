@@ -19,7 +19,7 @@ pub(crate) struct Waiter {
 }
 
 /// The readiness after the driver's last turn, and that turn's Unix time.
-#[derive(Clone, Default)]
+#[derive(Debug, Clone, Default)]
 struct Published(Arc<Mutex<(Readiness, u64)>>);
 
 impl Published {
@@ -60,7 +60,7 @@ impl Waiters {
 }
 
 /// The tasks' end. It does not keep the node alive.
-#[derive(Clone)]
+#[derive(Debug, Clone)]
 pub(crate) struct Waits {
     driver: mpsc::WeakSender<Command>,
     published: Published,
@@ -104,6 +104,17 @@ impl Waits {
     /// Waits until the host meets a condition, which the driver checks after each of its turns.
     pub(crate) async fn until(&self, is_met: impl FnMut(&Host) -> bool + Send + 'static) {
         self.wait(false, Box::new(is_met)).await;
+    }
+
+    /// Calls the host on the driver's task. `None` if the driver has ended.
+    pub(crate) async fn on_host<T: Send + 'static>(
+        &self,
+        call: impl FnOnce(&mut Host, Now) -> T + Send + 'static,
+    ) -> Option<T> {
+        let (reply, result) = oneshot::channel();
+        let command = Command::host(|host, now| drop(reply.send(call(host, now))));
+        self.driver.upgrade()?.send(command).await.ok()?;
+        result.await.ok()
     }
 
     async fn wait(&self, wants_ready: bool, is_met: Box<dyn FnMut(&Host) -> bool + Send>) {

@@ -9,6 +9,7 @@ use futures_util::FutureExt;
 use futures_util::future::try_join_all;
 use overlane_node::delivery::NewMessage;
 use overlane_node::home::{Home, Leftovers};
+use overlane_node::membership::new_recovery_key;
 use overlane_node::prelude::*;
 use tokio::time::timeout;
 
@@ -95,6 +96,57 @@ async fn a_narrowed_audience_loses_removed_members_and_gains_nobody() -> Result<
             expected
         );
     }
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn an_administrator_acts_on_what_changed_while_it_was_off() -> Result<()> {
+    let dir = temp_dir()?;
+    let hub = open_hub(dir.path()).await?;
+    let mut admins = Vec::new();
+    for name in ["ann", "ben", "cat"] {
+        let node = join(&hub, dir.path(), name).await?;
+        node.shutdown().await;
+        admins.push(node.did());
+    }
+    let early = join(&hub, dir.path(), "early").await?;
+    let late = join(&hub, dir.path(), "late").await?;
+    for admin in admins {
+        hub.members().administration().appoint(admin).await?;
+    }
+
+    let ann = Node::open(dir.path().join("ann")).await?;
+    ann.invite(InviteOptions::default()).await?;
+    let ben = Node::open(dir.path().join("ben")).await?;
+    ben.members().remove(early.did()).await?;
+    let cat = Node::open(dir.path().join("cat")).await?;
+    cat.members()
+        .administration()
+        .remove_keeping_invitation(late.did())
+        .await?;
+    ben.shutdown().await;
+    cat.shutdown().await;
+    for removed in [early, late] {
+        assert!(hub.members().refuse_removed(removed.did()).is_err());
+    }
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_recovery_keeps_the_members_that_joined_while_the_node_was_off() -> Result<()> {
+    let dir = temp_dir()?;
+    let hub = open_hub(dir.path()).await?;
+    let key = new_recovery_key()?;
+    let administration = hub.members().administration();
+    administration.set_recovery_key(key.anchor()).await?;
+    join(&hub, dir.path(), "ann").await?.shutdown().await;
+    let newcomer = join(&hub, dir.path(), "newcomer").await?;
+
+    let ann = Node::open(dir.path().join("ann")).await?;
+    ann.members().administration().recover(&key).await?;
+    assert_eq!(ann.members().accounts()?, [newcomer.did()]);
     Ok(())
 }
 
