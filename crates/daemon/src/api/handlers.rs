@@ -400,6 +400,6 @@ fn asked_url(asked: JsonRequest<PeerRequest>) -> Result<String, ApiError> {
 #[utoipa::path(get, path = "/v1/admissions",
     responses((status = 200, description = "success", body = AdmissionsReport), Refused))]
 pub(super) async fn admissions(State(daemon): Shared) -> Answer<AdmissionsReport> {
-    let counters = daemon.node.seen(|peer| *peer.engine().counters()).await?;
+    let counters = daemon.node.status().await?.replay;
     Ok(Json(daemon.admissions.report(&counters)))
 }

@@ -58,14 +58,7 @@ impl Daemon {
 
     pub(super) async fn full_status(&self) -> Result<FullStatusReport, ApiError> {
         let node = self.status().await?;
-        let mut stats = self.queue_stats().await?;
-        if let Some(stats) = &mut stats {
-            let senders = &mut stats.unplaced_mail_senders;
-            senders.extend(self.node.seen(|peer| peer.lost_mail_senders()).await?);
-            senders.sort_unstable();
-            senders.dedup();
-        }
-        let mut delivery = stats.map(DeliveryReport::from);
+        let mut delivery = self.queue_stats().await?.map(DeliveryReport::from);
         if let Some(delivery) = &mut delivery {
             let keys = self.node.seen(|peer| peer.daily_keys()).await?;
             delivery.daily_keys_failed = keys.and_then(|it| it.failure);

@@ -68,9 +68,20 @@ impl Node {
     /// # Errors
     /// The node has no queue store, or has shut down.
     pub async fn queue_stats(&self) -> Result<QueueStats, DeliveryError> {
-        self.queues()
+        let mut stats = self
+            .queues()
             .ask_with(Request::Stats, |stats: Box<QueueStats>| *stats)
-            .await
+            .await?;
+        // Mail that cannot be admitted or decrypted never reaches the receive queue. It belongs to no application.
+        if self.grant().is_none()
+            && let Ok(lost) = self.seen(|peer| peer.lost_mail_senders()).await
+        {
+            let senders = &mut stats.unplaced_mail_senders;
+            senders.extend(lost);
+            senders.sort_unstable();
+            senders.dedup();
+        }
+        Ok(stats)
     }
 
     /// Inspects and tests the mail that other nodes hold while this one is offline.

@@ -156,10 +156,10 @@ impl Admissions {
                 _ = next.tick() => {}
                 _ = stopping.wait_for(|stopping| *stopping) => return,
             }
-            let Ok(counters) = node.seen(|peer| *peer.engine().counters()).await else {
+            let Ok(status) = node.status().await else {
                 return;
             };
-            let sample = self.sample(&counters);
+            let sample = self.sample(&status.replay);
             self.locked(|history| history.handle_sample(sample));
         }
     }
