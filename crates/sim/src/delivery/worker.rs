@@ -98,9 +98,9 @@ impl World<'_> {
         disk.lock().roll_back();
         let mut limits = QueueLimits::default();
         (limits.outbox_bytes, limits.failures_max) = (self.delivery.budgets.outbox_bytes, 2);
-        if self.delivery.config.per_minute > 0
-            && !self.delivery.is_broken(BrokenDelivery::UnboundedQueue)
-        {
+        // The files of a holiday can exceed the small budget, which the checker assumes.
+        let fills_queues = self.delivery.config.per_minute > 0 || self.night.settings.has_holiday;
+        if fills_queues && !self.delivery.is_broken(BrokenDelivery::UnboundedQueue) {
             limits.queue_bytes = self.delivery.budgets.queue_bytes;
         }
         let now = self.now_at(node);
