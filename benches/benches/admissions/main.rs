@@ -5,6 +5,7 @@
 //! Throughput is in admissions (elements) a second. Every row of a single layer runs on 16,384 receiver
 //! streams, visited in turn: few streams would share records within a batch and flatter any store.
 //! Stores live under the target folder, or in `OVERLANE_BENCH_DIR`; a RAM disk measures nothing.
+//! A node that takes signed transactions listens on loopback, or on the address in `OVERLANE_BENCH_HOST`.
 
 #![allow(
     clippy::panic,

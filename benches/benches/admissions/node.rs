@@ -6,6 +6,7 @@
 
 use std::collections::VecDeque;
 use std::hint::black_box;
+use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -57,6 +58,15 @@ pub(crate) fn verify_strict(count: usize) -> Duration {
         }
     });
     started.elapsed()
+}
+
+/// The address that the node listens on. Links on loopback have no loss recovery, and so hide its cost.
+fn host() -> Result<IpAddr> {
+    let Ok(host) = std::env::var("OVERLANE_BENCH_HOST") else {
+        return Ok(Ipv4Addr::LOCALHOST.into());
+    };
+    host.parse()
+        .context("OVERLANE_BENCH_HOST must be an IP address of this machine")
 }
 
 fn now_ms() -> u64 {
@@ -177,18 +187,20 @@ pub(crate) struct Loaded {
 }
 
 impl Loaded {
-    /// Up to [`DIRECT_MAX`] origins use their own links. More of them are forwarded by [`RELAYS`] links, for which the
-    /// node's link limit is raised; all its other settings are the defaults.
+    /// Up to [`DIRECT_MAX`] origins use their own links. More of them are forwarded by [`RELAYS`] links. The node's link
+    /// limit is raised to fit; all its other settings are the defaults.
     pub(crate) async fn start(
         builder: NodeBuilder,
         origins: usize,
         run_length: Option<usize>,
     ) -> Result<Self> {
         let (builder, hops) = match origins {
-            ..=DIRECT_MAX => (builder, 0..origins),
+            1 => (builder, 0..1),
+            // Except on loopback, one address gets only half of a node's links.
+            ..=DIRECT_MAX => (builder.links_max(2 * origins), 0..origins),
             _ => (builder.links_max(2 * RELAYS), origins..origins + RELAYS),
         };
-        let node = builder.spawn().await?;
+        let node = builder.listen((host()?, 0).into()).spawn().await?;
         let url = node.url().context("the node is not listening")?.to_string();
         let mut senders = Vec::new();
         for hop in hops {

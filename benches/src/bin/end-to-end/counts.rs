@@ -1,6 +1,7 @@
 //! Counts the work of two daemons. Unlike times, counts differ little between runs and machines.
 
 use std::fs;
+use std::net::Ipv4Addr;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::thread::sleep;
@@ -44,7 +45,7 @@ pub(crate) fn per_message(
         ("LD_PRELOAD", library),
         ("ALLOCATION_COUNTS", counts.clone()),
     ];
-    let pair = Pair::with_environments(program, &environment, &environment)?;
+    let pair = Pair::with_environments(program, Ipv4Addr::LOCALHOST, &environment, &environment)?;
     let pids @ [sender, receiver] = [pair.sender.pid()?, pair.receiver.pid()?];
     let mut perf = Command::new("perf");
     perf.args([

@@ -214,17 +214,18 @@ impl Pair {
         program: &Path,
         environment: &[(&'static str, String)],
     ) -> Result<Self> {
-        Self::with_environments(program, &[], environment)
+        Self::with_environments(program, Ipv4Addr::LOCALHOST, &[], environment)
     }
 
     pub(crate) fn with_environments(
         program: &Path,
+        host: Ipv4Addr,
         sender: &[(&'static str, String)],
         receiver: &[(&'static str, String)],
     ) -> Result<Self> {
         let (sender, receiver) = (
-            Daemon::new(program, Ipv4Addr::LOCALHOST, &[], sender)?,
-            Daemon::new(program, Ipv4Addr::LOCALHOST, &[], receiver)?,
+            Daemon::new(program, host, &[], sender)?,
+            Daemon::new(program, host, &[], receiver)?,
         );
         receiver.run(&["peer", "add", &format!("http://{}", sender.address)])?;
         until(|| sender.run(&["peer", "ping", &receiver.did]))?;

@@ -94,7 +94,8 @@ struct Options {
     /// Set `links.metered` on the fleet's leaves
     #[arg(long)]
     metered: bool,
-    /// The fleet's local address. Except on loopback, the collector limits it as it does a NAT's
+    /// The daemons' address for rates and fleets. Except on loopback, links have loss recovery, and a collector limits
+    /// the address as it does a NAT's
     #[arg(long, default_value_t = Ipv4Addr::LOCALHOST)]
     host: Ipv4Addr,
     /// How long the fleet idles. Its slowest timer has a period of a minute
@@ -114,6 +115,10 @@ type Run = Vec<(&'static str, f64)>;
 impl Options {
     fn duration(&self) -> Duration {
         Duration::from_secs(self.seconds)
+    }
+
+    fn pair(&self, program: &Path) -> Result<Pair> {
+        Pair::with_environments(program, self.host, &[], &[])
     }
 
     fn print(&self, name: &str, figures: Value) {
@@ -155,7 +160,7 @@ fn rounded(value: f64) -> f64 {
 fn window_run(options: &Options, row: Row) -> Result<Run> {
     let duration = options.duration();
     let overlane = |program: &Path, encoding| {
-        window::overlane(&Pair::start(program)?, row, duration, encoding)
+        window::overlane(&options.pair(program)?, row, duration, encoding)
     };
     let ours = overlane(&options.program, options.encoding)?;
     let mut run = vec![
@@ -251,7 +256,12 @@ fn in_postgres(options: &Options) -> Result<()> {
 fn main() -> Result<()> {
     let options = Options::parse();
     let runs = |part| options.only.is_none_or(|only| only == part);
-    let pair = || Pair::start(&options.program);
+    let pair = || options.pair(&options.program);
+    if options.baseline.is_some() && options.host.is_loopback() {
+        eprintln!(
+            "warning: loopback hides the cost of loss recovery; compare builds with --host ADDRESS"
+        );
+    }
     if options.only == Some(Part::Postgres) {
         return in_postgres(&options);
     }
@@ -267,8 +277,9 @@ fn main() -> Result<()> {
     if runs(Part::Pipes) {
         for recv in [&["recv"][..], &["recv", "--json"]] {
             let name = format!("100 B, send --lines to {}", recv.join(" "));
-            let rate =
-                |program: &Path| pipes::rate(&Pair::start(program)?, recv, 100, options.duration());
+            let rate = |program: &Path| {
+                pipes::rate(&options.pair(program)?, recv, 100, options.duration())
+            };
             options.repeat(&name, || with_baseline(&options, rate))?;
         }
     }
