@@ -380,12 +380,11 @@ impl Node {
         &self,
         look: impl FnOnce(&Peer) -> T + Send + 'static,
     ) -> Result<T, NodeError> {
-        let (reply, answer) = oneshot::channel();
-        let look = Command::host(move |host, _| drop(reply.send(look(host))));
-        let commands = &self.parts().commands;
-        let asked = commands.send(look).await;
-        asked.map_err(|_| crate::home::loss::closed(self))?;
-        answer.await.map_err(|_| crate::home::loss::closed(self))
+        self.parts()
+            .waits
+            .on_host(move |host, _| look(host))
+            .await
+            .ok_or_else(|| crate::home::loss::closed(self))
     }
 
     /// The last part of a [`shutdown`](Self::shutdown): closes the links and the stores.
