@@ -142,6 +142,8 @@ pub(super) async fn recover_overlay(
     let Json(Object(RecoverOverlayRequest { key })) = asked?;
     let key: RecoveryKey = Zeroizing::new(key).parse().map_err(malformed)?;
     let members = daemon.node.members();
+    // The report must name the owner that the recovery removes, which may have changed while this node was off.
+    members.ready().await;
     let deleted_mail = match members.membership().map(|membership| membership.owner()) {
         Some(owner) if owner != daemon.node.did() => {
             Some(DeletedMailReport::of(&daemon, owner).await?)

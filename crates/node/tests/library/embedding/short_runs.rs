@@ -11,10 +11,15 @@ use overlane_node::delivery::NewMessage;
 use overlane_node::home::{Home, Leftovers};
 use overlane_node::membership::new_recovery_key;
 use overlane_node::prelude::*;
-use tokio::time::timeout;
+use tokio::io::copy_bidirectional;
+use tokio::net::TcpStream;
+use tokio::time::{sleep, timeout};
 
 use super::PATIENCE;
 use crate::support::temp_dir;
+
+/// Far longer than a call that does not wait, and shorter than the wait for a silent server.
+const DIAL_DELAY: Duration = Duration::from_millis(500);
 
 async fn open_hub(dir: &Path) -> Result<Node> {
     let builder = NodeBuilder::open(dir.join("hub")).await?;
@@ -30,6 +35,26 @@ async fn join(hub: &Node, dir: &Path, name: &str) -> Result<Node> {
     let node = Node::open(dir.join(name)).await?;
     let invitation = hub.invite(InviteOptions::default().name(name)).await?;
     node.join_ticket(&invitation.to_string()).await?;
+    Ok(node)
+}
+
+/// Joins through a proxy that delays each connection, so that after a start no news arrives before the first call.
+async fn join_from_afar(hub: &Node, dir: &Path, name: &str) -> Result<Node> {
+    let proxy = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
+    let options = InviteOptions::default().url(format!("http://{}", proxy.local_addr()?));
+    let server = hub.url().context("no URL")?.replace("http://", "");
+    tokio::spawn(async move {
+        while let Ok((mut client, _)) = proxy.accept().await {
+            let server = server.clone();
+            tokio::spawn(async move {
+                sleep(DIAL_DELAY).await;
+                copy_bidirectional(&mut client, &mut TcpStream::connect(server).await?).await
+            });
+        }
+    });
+    let node = Node::open(dir.join(name)).await?;
+    node.join_ticket(&hub.invite(options).await?.to_string())
+        .await?;
     Ok(node)
 }
 
@@ -106,7 +131,7 @@ async fn an_administrator_acts_on_what_changed_while_it_was_off() -> Result<()> 
     let hub = open_hub(dir.path()).await?;
     let mut admins = Vec::new();
     for name in ["ann", "ben", "cat"] {
-        let node = join(&hub, dir.path(), name).await?;
+        let node = join_from_afar(&hub, dir.path(), name).await?;
         node.shutdown().await;
         admins.push(node.did());
     }
@@ -141,12 +166,51 @@ async fn a_recovery_keeps_the_members_that_joined_while_the_node_was_off() -> Re
     let key = new_recovery_key()?;
     let administration = hub.members().administration();
     administration.set_recovery_key(key.anchor()).await?;
-    join(&hub, dir.path(), "ann").await?.shutdown().await;
+    let ann = join_from_afar(&hub, dir.path(), "ann").await?;
+    ann.shutdown().await;
     let newcomer = join(&hub, dir.path(), "newcomer").await?;
 
     let ann = Node::open(dir.path().join("ann")).await?;
+    assert_eq!(ann.members().accounts()?, [hub.did()]);
     ann.members().administration().recover(&key).await?;
     assert_eq!(ann.members().accounts()?, [newcomer.did()]);
+    Ok(())
+}
+
+#[cfg(all(unix, feature = "daemon"))]
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_recovery_reports_the_owner_that_took_over_while_the_node_was_off() -> Result<()> {
+    use axum::http::Method;
+    use overlane_node::api::{Client, ServeApi};
+    use serde_json::{Value, json};
+
+    let dir = temp_dir()?;
+    let hub = open_hub(dir.path()).await?;
+    let key = new_recovery_key()?;
+    let administration = hub.members().administration();
+    administration.set_recovery_key(key.anchor()).await?;
+    let ben = join(&hub, dir.path(), "ben").await?;
+    administration.appoint(ben.did()).await?;
+    ben.shutdown().await;
+    let ben = Node::open(dir.path().join("ben")).await?;
+    let ann = join_from_afar(&ben, dir.path(), "ann").await?;
+    ann.shutdown().await;
+    hub.shutdown().await;
+    ben.members().administration().recover(&key).await?;
+
+    let home = dir.path().join("ann");
+    let ann = NodeBuilder::open(&home).await?.serve_api().spawn().await?;
+    let saved = ann.members().membership().context("no membership")?;
+    assert_eq!(saved.owner(), hub.did());
+    let report: Value = Client::of(&Home::at(home))
+        .call(
+            Method::POST,
+            "/v1/overlay/recover",
+            &json!({"key": key.to_string()}),
+        )
+        .await?;
+    assert_eq!(report["deleted_mail"]["from"], ben.did().to_string());
     Ok(())
 }
 
