@@ -184,3 +184,23 @@ fn cli_keys_that_cannot_be_read_or_saved_stop_no_message() {
     until(|| !is_stuck());
     assert_eq!(steal(&receiving.home()).len(), 2);
 }
+
+#[test]
+#[ignore = "slow"]
+fn cli_status_names_the_sender_of_mail_for_a_lost_key() {
+    let [sending, holding, receiving] = [(); 3].map(|()| Place::with_node());
+    let holder = holding.daemon();
+    let (mut sender, mut recipient) = (join(&sending, &holder), join(&receiving, &holder));
+    let to = recipient.did().to_owned();
+    until(|| steal(&receiving.home()).len() == 2);
+    ok(&sending, &["send", &to, "hello"]);
+    receive(&receiving, "hello");
+    assert_eq!(recipient.running.terminate(), Some(0));
+    let sent = ok(&sending, &["send", &to, "sealed", "--wait", "60s"]);
+    assert_eq!(sent["state"], "held", "{sent}");
+    assert_eq!(sender.running.terminate(), Some(0));
+
+    fs::remove_file(receiving.home().join("daily.keys")).expect("removed");
+    let _recipient = join(&receiving, &holder);
+    until(|| ok(&receiving, &["status"])["delivery"]["unplaced_mail_senders"][0] == sender.did());
+}

@@ -62,6 +62,8 @@ fn cli_a_removal_says_whose_mail_it_deletes() {
         warning.contains("deletes the uncollected mail") && warning.contains("to ben;"),
         "{warning}"
     );
+    let log = hub.place.overlane(["log", "--lines"]).out;
+    assert_eq!(log.matches("the removal deletes mail").count(), 1, "{log}");
     ann.start(&[]);
     assert_eq!(ann.ok(&["outbox", "list"])["messages"][0]["to"], *ben.did);
 
