@@ -752,6 +752,15 @@ impl<S: LogStore> Inboxes<S> {
         if self.logs.rules().is_copies(&log) {
             return Ok(());
         }
+        // The peer has sent the removal of any mail that was taken, so what remains here was discarded. Only the owner
+        // can repeat a discard, and a leaf may not know of this holder or poll it for hours.
+        for refused in report.refused_by_peer.iter().filter(removed) {
+            if self.logs.entry_of(&log, &refused.id)?.is_some() {
+                let frame = Frame::Announce(owner).to_bytes();
+                self.due.push_back(Transmit { to: owner, frame });
+                break;
+            }
+        }
         let end = report.end.clone();
         let hand_off = self.hand_offs.get_mut(&log);
         let asked = hand_off.and_then(|it| Some((it.asked.remove(&with)?, it)));

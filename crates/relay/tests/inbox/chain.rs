@@ -62,6 +62,23 @@ fn mail_is_not_revived_by_a_stale_holder() {
 }
 
 #[test]
+fn rejected_mail_leaves_a_holder_that_its_owner_does_not_know() {
+    let mut world = World::of(&[1, 2, 3]);
+    world.deposit(1, mail(20, 1, T0_MS), 20);
+    world.reconcile(&[1, 2, 3]);
+    world.drain.set_holders([did(1), did(2)]);
+    for digest in world.drain_from(&[1, 2]) {
+        world.drain.handle_rejected(digest);
+    }
+    world.take(&[]);
+    assert_eq!([1, 2, 3].map(|holder| world.held(holder).len()), [0, 0, 1]);
+
+    world.reconcile(&[1, 2, 3]);
+    world.take(&[]);
+    assert_eq!([1, 2, 3].map(|holder| world.held(holder).len()), [0, 0, 0]);
+}
+
+#[test]
 fn mail_handoff_keeps_a_racing_write() {
     let mut world = World::of(&[1, 2, 3]);
     for number in 0..20 {

@@ -11,7 +11,7 @@ use overlane_core::transaction::{
     Draft, Message, Namespace, PROOF_TTL_DEFAULT_MS, Payload, RelayFields, Transaction,
 };
 use overlane_core::{Coded, Did, NetworkId, TransactionDigest, TxId};
-use overlane_relay::inbox::{Drain, DrainEvent, Event, Inboxes};
+use overlane_relay::inbox::{Drain, DrainEvent, Event, Frame, Inboxes};
 use overlane_relay::log::testkit::MemoryLogs;
 use overlane_relay::log::{LogId, LogStore, Peer, Transmit};
 use zeroize::Zeroizing;
@@ -250,6 +250,9 @@ impl World {
         if transmit.to == did(OWNER) {
             match of_log {
                 true => self.drain.handle_log_frame(from, &transmit.frame, now_ms),
+                false if transmit.frame == Frame::Announce(transmit.to).to_bytes() => {
+                    self.drain.start(from, now_ms);
+                }
                 false => self.drain.handle_frame(from, &transmit.frame),
             }
             return;
