@@ -196,10 +196,11 @@ impl Ring {
         fitting.max_by_key(|&node| Distance::between(self.own, node))
     }
 
-    /// The first node at or after `place` among the linked peers, the first successor and this
-    /// node.
+    /// The first node at or after `place` among the linked peers, the two neighbours and this
+    /// node. A node that is joining adopts it, and so would skip a predecessor whose link is still opening.
     fn first_known_at(&self, place: Did, but: Did) -> Option<Did> {
         let known = self.linked.iter().copied().chain(self.members.first());
+        let known = known.chain(self.members.predecessor());
         let known = known.chain([self.own]).filter(|&node| node != but);
         known.min_by_key(|&node| Distance::between(place, node))
     }

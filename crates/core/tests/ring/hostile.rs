@@ -131,6 +131,20 @@ fn law_false_successors_are_refused() {
 }
 
 #[test]
+fn a_hint_does_not_skip_a_predecessor_without_a_link() {
+    let mut node = Node::joined();
+    node.hears(80, RingMessage::Notify).unwrap();
+    let (id, place) = (RequestId(1), did(60));
+    node.hears(50, RingMessage::Find { id, place }).unwrap();
+    let nearer = RingMessage::Nearer {
+        id,
+        node: did(150),
+        after: Some(did(80)),
+    };
+    assert!(node.drain().contains(&(did(50), nearer)));
+}
+
+#[test]
 fn law_a_lookup_goes_nearer_or_ends() {
     let mut node = Node::joined();
     node.ring.handle_linked(did(10), node.now_ms);
