@@ -166,7 +166,8 @@ fn in_words(report: &InboxReport, output: &Output) -> Text {
 /// Whether fetched mail waits for a slot, or for room in the receive queue.
 pub(super) fn is_full(report: &InboxReport) -> bool {
     let answered = report.holders.iter().all(|holder| holder.drained);
-    report.full_until_ms.is_some() || report.fetched > 0 && report.custody == 0 && answered
+    let waits = report.waits_until_ms.is_some();
+    report.full_until_ms.is_some() || waits && report.custody == 0 && answered
 }
 
 /// Explains why mail stays with its holders.

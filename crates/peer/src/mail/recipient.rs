@@ -62,6 +62,8 @@ pub(super) struct Recipient {
     came: u64,
     /// Some mail did not fit, so the holders are asked again once there is room.
     left_some: bool,
+    /// Whether the last admission left fetched mail for lack of room. Other mail only awaits its turn.
+    lacks_room: bool,
     sign_at_ms: Option<u64>,
 }
 
@@ -98,7 +100,7 @@ impl Recipient {
     /// When the first fetched mail that waits for room expires at its holder.
     pub(super) fn waits_until_ms(&self) -> Option<u64> {
         let until = self.fetched.values().map(|it| it.hold_proof().until_ms());
-        until.min()
+        until.min().filter(|_| self.lacks_room)
     }
 
     /// Whether mail waits at its holders for room here.
@@ -381,6 +383,7 @@ impl MailContext<'_> {
         }
         let keys: Vec<_> = self.state().recipient.fetched.keys().copied().collect();
         let mut blocked = OrderedSet::new();
+        self.state().recipient.lacks_room = false;
         for key in keys {
             let (stream, sequence, digest) = key;
             let known = self.engine().receiver(&stream).is_some_and(|record| {
@@ -396,6 +399,7 @@ impl MailContext<'_> {
             let is_early = blocked.contains(&stream)
                 || self.view().copies.fetch.delays(stream.origin, sequence);
             if !known && (!room || is_early || !fits()) {
+                self.state().recipient.lacks_room |= !room || !is_early;
                 blocked.insert(stream);
                 continue;
             }
@@ -616,6 +620,15 @@ mod tests {
                 (0, admitted)
             );
         }
+    }
+
+    #[test]
+    fn mail_that_awaits_the_end_of_a_fetch_does_not_wait_for_room() {
+        let mut peer = peer();
+        peer.mail_service(NOW).fetch_from(vec![Did([4; 20])]);
+        fetched(&mut peer);
+        let status = peer.mail();
+        assert_eq!((status.fetched, status.waits_until_ms), (1, None));
     }
 
     #[test]
