@@ -189,6 +189,9 @@ impl World<'_> {
 
     fn send_script_messages(&mut self, sender: usize, receiver: usize) {
         self.delivery.turns.strangers = false;
+        // Messages for a node without queues may fill a small volume for good, and the outbox then rightly refuses more.
+        let room_bytes = self.delivery.budgets.queue_bytes / 4;
+        self.disk_of(sender).lock().ensure_room(room_bytes);
         let first = self.delivery.checks.next_serial();
         let count = self.between(1, 3);
         let mut batch: Vec<_> = (0..count)
