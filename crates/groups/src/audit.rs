@@ -183,7 +183,13 @@ impl<S: LogStore> Groups<S> {
     ) -> Option<()> {
         let sync = self.sync(&log, &host)?;
         let has_compared_all = !sync.search.is_partial();
-        for id in std::mem::take(&mut sync.doubts.posts) {
+        let mut doubted = std::mem::take(&mut sync.doubts.posts);
+        if !listed.is_empty() {
+            // The sync itself may have evicted a post, and no later one lists it again.
+            let reported = self.posts_in(REFUSED_ROWS, &log)?.into_iter();
+            doubted.extend(reported.filter(|id| listed.contains_key(id)));
+        }
+        for id in doubted {
             if listed.contains_key(&id) || has_compared_all && self.logs.is_only_at(&log, &host, id)
             {
                 self.logs.put_row(key(AUDIT_ROWS, &log, &id.0), None);

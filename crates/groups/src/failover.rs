@@ -192,6 +192,7 @@ impl<S: LogStore> Groups<S> {
         };
         group.numbers_waiting = true;
         if followed {
+            group.fetched_from = None;
             group.order.note_failover();
         }
         if followed && trusts_acks {

@@ -5,7 +5,7 @@
 
 use overlane_core::group::GroupId;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
-use overlane_relay::log::{EnvelopeId, Event, LogId, LogStore, LogsError};
+use overlane_relay::log::{Entry, EnvelopeId, Event, LogId, LogStore, LogsError};
 
 use super::audit::LOST;
 use super::rows::{REFUSED_ROWS, key, of_key};
@@ -86,7 +86,9 @@ impl<S: LogStore> Groups<S> {
         for event in staged {
             match event {
                 Event::PostRefused { log, id, code } => self.record_refusal(log, id, &code, now),
-                Event::LetGo { log, entry, .. } if self.is_unconfirmed(&log, entry.seq) => {
+                Event::LetGo { log, entry, .. }
+                    if self.is_unconfirmed(&log, entry.seq) && !self.came_back(&log, &entry) =>
+                {
                     self.refuse_post(log, entry.id, UNCONFIRMED, now);
                 }
                 Event::LetGo { log, entry, .. } if self.has_failed_over(&log) => {
@@ -101,6 +103,26 @@ impl<S: LogStore> Groups<S> {
     pub(super) fn is_unconfirmed(&mut self, log: &LogId, seq: u64) -> bool {
         let group = self.groups.get(log);
         group.is_some_and(|group| seq >= group.complete_to) && self.has_failed_over(log)
+    }
+
+    /// A sync begins. At a member that numbers for itself, it may fetch own posts that were missing here.
+    pub(super) fn note_fetching(&mut self, log: &LogId) -> Option<()> {
+        if self.has_failed_over(log) {
+            let next_seq = self.logs.next_seq(log);
+            let next_seq = self.check(next_seq).ok()?;
+            self.groups
+                .get_mut(log)?
+                .fetched_from
+                .get_or_insert(next_seq);
+        }
+        Some(())
+    }
+
+    /// Whether a host has sent this own post since the failover. Before it, the same slot marks an acknowledgement,
+    /// which a host that renumbered its log may not have honoured.
+    fn came_back(&self, log: &LogId, entry: &Entry) -> bool {
+        let from = self.groups.get(log).and_then(|group| group.fetched_from);
+        entry.slot != self.own().slot && from.is_some_and(|from| entry.seq >= from)
     }
 
     /// Records a refusal, and reports it after the next transaction.

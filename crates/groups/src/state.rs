@@ -51,6 +51,8 @@ pub(super) struct Group {
     /// A follower has all of the host's posts below this place in the log. After a failover, a host
     /// has confirmed the member's own posts below it.
     pub(super) complete_to: u64,
+    /// The log's end at the first sync since the failover or the start, at a member that numbers for itself.
+    pub(super) fetched_from: Option<u64>,
     pub(super) audit: Audit,
     /// Own posts from before this Unix time may have gone to a host that was removed since.
     pub(super) audit_start_ms: u64,
@@ -155,6 +157,7 @@ impl Group {
             numbers_waiting: false,
             joining: Vec::new(),
             complete_to: 0,
+            fetched_from: None,
             audit: Audit::default(),
             audit_start_ms: 0,
             order: Order::default(),

@@ -149,6 +149,7 @@ impl<S: LogStore> Groups<S> {
                     self.logs.skip_settled(log, host);
                 }
                 self.note_doubted(log, host, is_requested && !plans, now);
+                self.note_fetching(&log);
                 let is_part = self.apply_start(log, host, plans);
                 let own = self.did;
                 if !gives_back

@@ -7,7 +7,7 @@ use overlane_core::group::GroupId;
 use overlane_peer::groups::{Ask, EVERY_MS, GroupEvent, REFUSED_KEPT_MS, Reply};
 use overlane_recon::End;
 use overlane_relay::log::group::POST_AGE_MAX_MS;
-use overlane_relay::log::{LogId, Retention};
+use overlane_relay::log::{LogId, Numbering, Retention};
 
 use crate::group_laws::fixture::Net;
 
@@ -252,6 +252,28 @@ fn law_group_unsent_post_stays_on_record() {
         let later = net.groups(1).refused_posts(group).unwrap();
         assert!(later.iter().all(|it| it.id != posted[0].id));
     }
+}
+
+#[test]
+fn an_own_post_that_came_back_from_the_host_is_evicted_without_a_report() {
+    let (mut net, group) = gone_over(KEPT);
+    net.run_for(EVERY_MS);
+    let backup = net.copied(1);
+    post(&mut net, 1, group, 0..40);
+    net.run_until(|net| net.held(0, group) == 40);
+    net.put_back(1, backup);
+    net.groups(1)
+        .set_retention(Retention { entries: 8, ..KEPT });
+    net.run_for(3 * EVERY_MS);
+    assert_eq!(
+        net.groups(1)
+            .logs()
+            .numbering(&LogId::group(group))
+            .unwrap(),
+        Numbering::Own
+    );
+    assert_eq!(net.held(1, group), 8);
+    assert_eq!(refusals(&net, 1), [""; 0]);
 }
 
 /// A host without tombstones refuses an old post that it once held as `log/too_old`.
