@@ -110,6 +110,17 @@ async fn an_embedded_node_ends_with_the_loss_of_its_home() {
 }
 
 #[tokio::test]
+async fn a_waiting_worker_fails_with_the_loss_of_its_queue_store() {
+    let place = Place::new();
+    let node = Node::open(place.home()).await.unwrap();
+    let worker = tokio::spawn(Worker::new(node.receiver()).run(|_| async { Ok(()) }));
+    fs::rename(place.home().join("queues"), place.dir.path().join("moved")).unwrap();
+    let error = worker.await.unwrap().unwrap_err();
+    assert_eq!(error.code(), "delivery/store_failed", "{error}");
+    node.shutdown().await;
+}
+
+#[tokio::test]
 async fn the_first_commit_after_a_loss_fails() {
     for lost in ["overlane.lock", "queues"] {
         let place = Place::new();

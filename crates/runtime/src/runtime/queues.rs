@@ -312,6 +312,18 @@ impl Machine for QueueMachine {
         Err(failure)
     }
 
+    /// A reply that is only dropped means a shutdown, which a consumer takes for a regular end.
+    fn abort(&mut self, failure: &Failure) {
+        let error = match failure.clone() {
+            Failure::Store(error) => DeliveryError::StoreFailed(error),
+            // A panic may have interrupted a commit.
+            Failure::Text(cause) => DeliveryError::Uncertain { cause },
+        };
+        for reply in std::mem::take(&mut self.replies).into_values() {
+            reply(Err(error.clone()));
+        }
+    }
+
     fn close(&mut self) {
         self.queues.close();
         // Answers the acks that waited for a commit.

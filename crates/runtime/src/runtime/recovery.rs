@@ -247,7 +247,8 @@ impl<S, I: 'static> Recovering<S, I> {
             cause,
             "a store is closed, and its service is suspended"
         );
-        let failed = std::mem::replace(&mut self.machine, (self.stand_in)(&failure, now));
+        let mut failed = std::mem::replace(&mut self.machine, (self.stand_in)(&failure, now));
+        catch_panic(|| failed.abort(&failure));
         catch_panic(|| drop(failed));
         let unseen = Arc::new(());
         self.state = State::Reported {

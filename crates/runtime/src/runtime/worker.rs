@@ -87,6 +87,9 @@ pub(crate) trait Machine {
         Ok(false)
     }
 
+    /// Called before a failed machine is dropped, to answer the callers that still wait. It must not touch the store.
+    fn abort(&mut self, _failure: &Failure) {}
+
     /// Called after the last flush of a graceful shutdown.
     fn close(&mut self) {}
 
