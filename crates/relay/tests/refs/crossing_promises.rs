@@ -358,8 +358,12 @@ fn law_a_held_promise_is_forwarded_by_a_proxy() {
     let third = mesh.door(0, 2);
     mesh.try_send(0, third, Body::data(b"then you"), Answer::Passed(p))
         .unwrap();
+    assert_eq!(mesh.nodes[0].tables.unanswered().count(), 0);
     mesh.send(0, p, Body::data(b"m2"));
     mesh.deliver_all();
+    // The hold has ended, and the answer is still node 2's to give.
+    let unanswered = [0, 1, 2].map(|at| mesh.nodes[at].tables.unanswered().count());
+    assert_eq!(unanswered, [0, 0, 1]);
     let last = mesh.nodes[2].events.iter().find_map(|event| match event {
         Event::Deliver { result, .. } => *result,
         _ => None,

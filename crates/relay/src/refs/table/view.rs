@@ -129,18 +129,19 @@ impl Tables {
     /// The promises that the application must resolve, oldest first: the results of the calls that it was given, and
     /// those from [`Tables::promise_new`]. A restart does not deliver those calls again.
     pub fn unanswered(&self) -> impl Iterator<Item = LocalPromise> {
+        let rows = || self.promises.iter().map(|(_, row)| row);
         // A call that still waits at a promise is not the application's to answer until it is delivered.
-        let undelivered: OrderedSet<LocalPromise> = self
-            .promises
-            .iter()
-            .flat_map(|(_, row)| row.queue.iter().chain(&row.held))
-            .filter_map(|message| message.result)
-            .collect();
+        let undelivered = rows()
+            .flat_map(|row| row.queue.iter().chain(&row.held))
+            .filter_map(|message| message.result);
+        // A promise that was passed on during a hold stays local, but takes the outcome of its stand-in.
+        let passed_on = rows().filter_map(|row| row.followed_by);
+        let excluded: OrderedSet<LocalPromise> = undelivered.chain(passed_on).collect();
         self.promises
             .iter()
             .filter(|(_, row)| row.decider() == Some(Decider::App))
             .map(|(&promise, _)| promise)
-            .filter(move |promise| !undelivered.contains(promise))
+            .filter(move |promise| !excluded.contains(promise))
     }
 
     /// Whether this side has introduced any id but its bootstrap object in the link's epoch, by
