@@ -63,7 +63,7 @@ pub(crate) struct SenderView {
     pub(crate) later_stored: bool,
     /// A later extent has a term of this history.
     pub(crate) later_shared: bool,
-    /// A later extent has another history's term where the message's own term still applies.
+    /// A later extent has another history's term or tag where the message's own term still applies.
     pub(crate) later_foreign: bool,
 }
 

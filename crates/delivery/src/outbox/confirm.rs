@@ -66,6 +66,8 @@ impl Conversation {
             ),
             ..Proof::default()
         });
+        // Resolving the fingerprints discards their tags.
+        let foreign_tags = self.foreign_tags(&proof);
         self.resolve_fingerprints(cx, &mut proof)?;
         if proof.rolled_back {
             cx.peers.note_rolled_back(self.head.to);
@@ -104,7 +106,8 @@ impl Conversation {
                     self.expire_skipped(cx, end)?;
                 }
                 if end > self.progress().low {
-                    let state = match self.judge_extent(cx, (ack, &proof), extent, at)? {
+                    let answer = (ack, &proof, &foreign_tags[..]);
+                    let state = match self.judge_extent(cx, answer, extent, at)? {
                         Verdict::Delivered => SendState::Delivered,
                         Verdict::Expired => SendState::Expired,
                         Verdict::Unconfirmed => SendState::Unconfirmed,
@@ -202,7 +205,7 @@ impl Conversation {
     fn judge_extent(
         &self,
         cx: &mut Context,
-        (ack, proof): (&Ack, &Proof),
+        (ack, proof, foreign_tags): (&Ack, &Proof, &[u64]),
         extent: &Extent,
         at: u64,
     ) -> Stored<Verdict> {
@@ -238,8 +241,9 @@ impl Conversation {
                 let is_shared = later.term == name(self.terms.at(later.first).0);
                 sender.later_shared |= is_shared;
                 sender.later_stored |= is_shared && later.fate == Fate::Stored;
-                sender.later_foreign |=
-                    !is_shared && later.term != UNKNOWN && later.first < term_end;
+                let is_foreign =
+                    (!is_shared && later.term != UNKNOWN) || foreign_tags.contains(&later.first);
+                sender.later_foreign |= is_foreign && later.first < term_end;
             }
         }
         let verdict = judge(evidence, sender);

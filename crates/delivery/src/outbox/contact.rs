@@ -163,6 +163,16 @@ impl Conversation {
         })
     }
 
+    /// The offsets whose tags show that the destination has another term's record there.
+    pub(super) fn foreign_tags(&self, proof: &Proof) -> Vec<u64> {
+        let is_foreign = |extent: &&Extent| {
+            (extent.tag())
+                .is_some_and(|tag| self.terms.compare(tag, extent.first) == Identity::OtherTerm)
+        };
+        let foreign = proof.extents.iter().filter(is_foreign);
+        foreign.map(|extent| extent.first).collect()
+    }
+
     /// Gives the fingerprinted extents that are a pending record that record's term. The others get no term, and
     /// keep their digest only if they may be that record. The proof ends at one that cannot be compared.
     pub(super) fn resolve_fingerprints(&self, cx: &mut Context, proof: &mut Proof) -> Stored {
