@@ -31,6 +31,13 @@ export const rows = (name) => within(name, async (store) => {
 export const put = (name, key, value) => within(name, (store) => answer(store.put(value, key)));
 export const take = (name, key) => within(name, (store) => answer(store.delete(key)));
 
+// An engine that an earlier test dropped still seals its database after a pause. The counters and the aborts
+// therefore apply only to the database that was opened last.
+let openedLast = null;
+const realOpen = IDBFactory.prototype.open;
+IDBFactory.prototype.open = function (...args) { [openedLast] = args; return realOpen.apply(this, args); };
+const isUnderTest = (transaction) => transaction.db.name === openedLast;
+
 // What the platform was asked since the page began.
 const asked = { reads: 0, changes: [], complete: 0 };
 export const reads = () => asked.reads;
@@ -38,7 +45,10 @@ export const changes = () => asked.changes;
 export const complete = () => asked.complete;
 for (const call of ["get", "getAll", "getAllKeys", "getKey", "openCursor", "openKeyCursor", "count"]) {
   const real = IDBObjectStore.prototype[call];
-  IDBObjectStore.prototype[call] = function (...args) { asked.reads += 1; return real.apply(this, args); };
+  IDBObjectStore.prototype[call] = function (...args) {
+    if (isUnderTest(this.transaction)) asked.reads += 1;
+    return real.apply(this, args);
+  };
 }
 
 // The request, or the commit, after this many others aborts its transaction.
@@ -46,6 +56,7 @@ let plan = null;
 export const abortAfter = (requests) => { plan = { left: requests, fired: false }; };
 export const healed = () => { const fired = plan?.fired ?? false; plan = null; return fired; };
 const strike = (transaction) => {
+  if (!isUnderTest(transaction)) return;
   if (plan && !plan.fired && plan.left-- === 0) { plan.fired = true; transaction.abort(); }
 };
 for (const call of ["put", "add", "delete"]) {
@@ -64,7 +75,7 @@ export const ignoreDurability = (on) => { ignores = on; };
 const transaction = IDBDatabase.prototype.transaction;
 IDBDatabase.prototype.transaction = function (stores, mode, options) {
   const made = ignores ? transaction.call(this, stores, mode) : transaction.call(this, stores, mode, options);
-  if (mode === "readwrite") {
+  if (mode === "readwrite" && isUnderTest(made)) {
     asked.changes.push(made.durability);
     made.addEventListener("complete", () => { asked.complete += 1; });
   }
