@@ -417,13 +417,14 @@ fn a_later_tag_of_a_lost_history_moves_a_message_from_the_offset_that_it_skipped
             let second = mail(&mut pair, body);
             pair.a.restart();
             settle(&mut pair);
-            let (state, arrived) = match is_one_run {
-                true => (SendState::Delivered, vec!["first", body]),
-                false => (SendState::Unconfirmed, vec![body]),
-            };
-            assert_states(&mut pair, &[first], state);
             assert_states(&mut pair, &[second], SendState::Delivered);
-            assert_eq!(texts(&pair.b.drain()), arrived);
+            if is_one_run {
+                assert_states(&mut pair, &[first], SendState::Delivered);
+                assert_eq!(texts(&pair.b.drain()), ["first", body]);
+            } else {
+                assert_states(&mut pair, &[first], SendState::Unconfirmed);
+                assert_eq!(texts(&pair.b.drain()), [body]);
+            }
         }
     }
 }
