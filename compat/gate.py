@@ -16,6 +16,7 @@ import behaviour
 import devices
 import feeds
 import fleet
+import handovers
 import homes
 import interfaces
 import json_output
@@ -42,7 +43,7 @@ RECORDING_TIME = 1_767_225_600
 # Fields that depend on timing drop out when several runs are compared.
 RECORDING_RUNS = 3
 SCENARIOS: dict[str, ModuleType] = {
-    module.__name__: module for module in (fleet, devices, feeds, members, restores, teams, origins)
+    module.__name__: module for module in (fleet, devices, feeds, members, restores, teams, origins, handovers)
 }
 
 

@@ -124,3 +124,12 @@ mod v0_9_0 {
 
     include!("../../../compat/0.9.0/api.rs");
 }
+
+#[allow(warnings, clippy::all, reason = "generated code that never runs")]
+mod v0_10_0 {
+    fn any<T>() -> T {
+        unreachable!()
+    }
+
+    include!("../../../compat/0.10.0/api.rs");
+}
