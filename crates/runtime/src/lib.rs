@@ -13,6 +13,8 @@ mod builder;
 pub mod codes;
 mod config_edits;
 pub mod contacts;
+#[doc(hidden)]
+pub mod deadline;
 mod delegatees;
 mod diagnosis;
 mod error;
