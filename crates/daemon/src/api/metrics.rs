@@ -33,6 +33,7 @@ pub const METRICS_CONTENT_TYPE: &str = "application/openmetrics-text; version=1.
 #[derive(Debug)]
 struct Sample {
     status: StatusReport,
+    version: Option<String>,
     leaves_refused: u64,
     ticket_warnings: std::collections::BTreeMap<String, u64>,
     subscriptions: Vec<super::SubscriptionReport>,
@@ -76,6 +77,7 @@ pub fn metrics_text(status: StatusReport, bounds: Vec<BoundReport>) -> Result<St
     FullStatusReport {
         node: status,
         role: Default::default(),
+        version: None,
         delivery: None,
         mode: Default::default(),
         sql: None,
@@ -98,6 +100,7 @@ impl FullStatusReport {
         let mut registry = Registry::with_prefix(PREFIX);
         registry.register_collector(Box::new(Sample {
             status: self.node,
+            version: self.version,
             leaves_refused: self.role.leaves_refused,
             ticket_warnings: self.ticket_warnings,
             subscriptions: self.subscriptions,

@@ -6,6 +6,9 @@ use utoipa::ToSchema;
 use super::groups::problems::{GroupProblem, GroupWarning};
 use super::types::{Cause, HealthReport};
 
+/// The release of this daemon.
+pub(super) const VERSION: &str = env!("CARGO_PKG_VERSION");
+
 /// Whether a daemon serves its identity.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
@@ -30,6 +33,9 @@ pub struct ModeReport {
     pub active: Option<String>,
     /// Why this standby could not take over now.
     pub problem: Option<Cause>,
+    /// The release that the daemon runs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub version: Option<String>,
 }
 
 impl ModeReport {

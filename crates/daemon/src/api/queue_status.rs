@@ -22,6 +22,9 @@ pub struct FullStatusReport {
     /// The role and the linked leaves.
     #[serde(flatten)]
     pub role: RoleReport,
+    /// The release that the node runs, which after an upgrade may be older than the installed program.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub version: Option<String>,
     /// The outbox and the receive queue, if the node has a queue store.
     pub delivery: Option<DeliveryReport>,
     /// Always `active`. A standby answers only `GET /v1/mode` and `GET /v1/health`.

@@ -17,7 +17,7 @@ use super::extract::Answer;
 use super::gate::{self, Gate, Guard, by_address};
 use super::json::Json;
 use super::metrics::{METRICS_CONTENT_TYPE, STANDBY_METRICS};
-use super::mode::{FullHealthReport, ModeName, ModeReport};
+use super::mode::{FullHealthReport, ModeName, ModeReport, VERSION};
 use super::socket::LocalListener;
 use super::state::{Shared, stopped};
 use super::types::HealthReport;
@@ -28,6 +28,7 @@ use super::types::HealthReport;
 pub(super) async fn mode(State(daemon): Shared) -> Answer<ModeReport> {
     Ok(Json(ModeReport {
         database: daemon.database().map(str::to_owned),
+        version: Some(VERSION.to_owned()),
         ..ModeReport::default()
     }))
 }
@@ -86,7 +87,12 @@ impl StandbyApi {
     }
 
     fn router(&self) -> Router {
-        let mode = async |State(latest): Latest| Json(latest.borrow().clone());
+        let mode = async |State(latest): Latest| {
+            Json(ModeReport {
+                version: Some(VERSION.to_owned()),
+                ..latest.borrow().clone()
+            })
+        };
         Router::new()
             .route("/v1/mode", get(mode))
             .route("/v1/health", get(health))

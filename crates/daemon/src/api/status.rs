@@ -3,7 +3,7 @@
 use overlane_runtime::delivery::{DeliveryError, QueueStats};
 
 use super::error::ApiError;
-use super::mode::ModeName;
+use super::mode::{ModeName, VERSION};
 use super::queue_status::{DeliveryReport, FullStatusReport};
 use super::sql_status::SqlReport;
 use super::state::Daemon;
@@ -70,6 +70,7 @@ impl Daemon {
             replay_table_full: self.is_replay_table_full(node.uptime_ms).await?,
             node,
             role: self.node.role().await?.into(),
+            version: Some(VERSION.to_owned()),
             delivery,
             mode: ModeName::Active,
             ticket_warnings: super::tickets::warnings(&self.node),

@@ -22,6 +22,12 @@ pub(super) const FAMILIES: &[Family] = &[
         |_| one(1.0),
     ),
     gauge(
+        "build_info",
+        &["version"],
+        "Always 1; the label is the release that the node runs",
+        |sample| Vec::from_iter(sample.version.clone().map(|version| (vec![version], 1.0))),
+    ),
+    gauge(
         "uptime_seconds",
         &[],
         "Time since the node started",
