@@ -5,7 +5,8 @@
 //!
 //! # Calling order
 //!
-//! 1. Open the stores, and pass the node's [`Parts`](parts::Parts) to [`Host::build`].
+//! 1. Open the services with a `setup::Setup`, and pass the node's [`Parts`](parts::Parts) to its `build`, which
+//!    calls [`Host::build`].
 //! 2. Give the host one input:
 //!    - from a link: [`link_up`](Host::link_up), [`receive`](Host::receive), [`link_down`](Host::link_down),
 //!      or [`Peer::handle_lane_room`]. Take none unless [`wants_frames`](Host::wants_frames);
@@ -30,6 +31,8 @@ pub mod parts;
 #[doc(hidden)]
 pub mod rejoin;
 mod services;
+#[doc(hidden)]
+pub mod setup;
 
 use std::collections::VecDeque;
 use std::ops::{Deref, DerefMut};

@@ -36,7 +36,6 @@ impl NodeBuilder {
     /// nothing, holds no mail and hosts no groups for others, so stopping it affects no other node.
     pub fn leaf(mut self, leaf: bool) -> Self {
         self.leaf = leaf;
-        self.group_settings.leaf = leaf;
         self
     }
 

@@ -5,7 +5,7 @@
 //! saved, so that no slow or full disk holds up a removal, and saving it is retried.
 //! Admissions that arrive during a save share the next one.
 
-use std::collections::{HashSet, VecDeque};
+use std::collections::HashSet;
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -17,7 +17,6 @@ use overlane_core::overlay::{
     Certificate, Charter, Credential, Invitation, InvitationId, SignedNames, SignedRoster,
 };
 use overlane_core::{Coded, Did};
-use overlane_delivery::Exclusion;
 use overlane_link::Admission;
 use overlane_peer::Event;
 use overlane_peer::membership::{AcceptedOffer, Gate};
@@ -34,9 +33,6 @@ use crate::runtime::{Clock, Command, Identity};
 
 /// The delay before a failed save is retried.
 const SAVE_RETRY: Duration = Duration::from_secs(5);
-
-/// The nodes whose claim of a version is remembered. A further one evicts the oldest.
-const VERSIONED_MAX: usize = 4_096;
 
 /// A handle to the membership of a running node.
 #[derive(Clone)]
@@ -60,8 +56,6 @@ struct Shared {
     publishes_names: AtomicBool,
     refusal: Mutex<Option<(String, String)>>,
     refused_nodes: Mutex<Refusals>,
-    /// The nodes whose latest handshake claimed a version, oldest first.
-    versioned: Mutex<VecDeque<Did>>,
     /// Wakes [`Registrar::run`].
     wake: Notify,
 }
@@ -119,7 +113,6 @@ impl Registrar {
             publishes_names: AtomicBool::new(false),
             refusal: Mutex::default(),
             refused_nodes: Mutex::default(),
-            versioned: Mutex::default(),
             wake: Notify::new(),
         }))
     }
@@ -252,27 +245,9 @@ impl Registrar {
         lock(&self.0.refused_nodes).all()
     }
 
-    /// What keeps this node from `to`. Unlike a tab, it also refuses handshakes.
-    pub(crate) fn exclusion(&self, to: Did, has_links: bool) -> Option<Exclusion> {
-        overlane_host::exclusion::of(self.gate(), to, has_links).or_else(|| {
-            lock(&self.0.refused_nodes)
-                .code_of(to)
-                .map(Exclusion::Refused)
-        })
-    }
-
-    /// Whether the release of `peer` is known to have queues, as all have that know private overlays or claim a version.
-    pub(crate) fn has_queues(&self, peer: Did) -> bool {
-        self.gate().current().is_some() || lock(&self.0.versioned).contains(&peer)
-    }
-
-    fn note_version(&self, peer: Did, is_claimed: bool) {
-        let mut versioned = lock(&self.0.versioned);
-        versioned.retain(|&known| known != peer);
-        versioned.extend(is_claimed.then_some(peer));
-        if versioned.len() > VERSIONED_MAX {
-            versioned.pop_front();
-        }
+    /// The code with which this node has lately refused the handshake of `peer`.
+    pub(crate) fn refusal_of(&self, peer: Did) -> Option<&'static str> {
+        lock(&self.0.refused_nodes).code_of(peer)
     }
 
     /// Applies a neighbour's charter at once, ahead of the rosters that follow it.
@@ -662,7 +637,7 @@ impl Admission for Registrar {
     }
 
     fn accepted(&self, peer: Did, version: Option<String>) {
-        self.note_version(peer, version.is_some());
+        self.gate().note_version(peer, version.is_some());
         if self.gate().current().is_some() {
             self.sightings().handshake(peer, version);
             lock(&self.0.refused_nodes).forget(peer);

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use overlane_core::group::GroupId;
 use overlane_core::identity::Signer;
+use overlane_host::setup::{GroupParts, Setup};
 use overlane_host::{Report, feed_groups};
 use overlane_peer::groups::{
     ASKS_WAITING_MAX, Admissions, Ask, AskId, Backlog, CursorPage, Effect, FetchFrom, GONE_MS,
@@ -87,7 +88,6 @@ pub(crate) struct GroupSettings {
     /// How long a host may be offline before a member fails over.
     pub(crate) host_gone: Duration,
     pub(crate) retention: Retention,
-    pub(crate) leaf: bool,
     /// When an earlier release restored the home without marking the group store.
     pub(crate) restored_ms: Option<u64>,
 }
@@ -97,18 +97,18 @@ impl Default for GroupSettings {
         Self {
             host_gone: Duration::from_millis(GONE_MS),
             retention: Retention::GROUP,
-            leaf: false,
             restored_ms: None,
         }
     }
 }
 
-/// Opens a group store on its worker's thread.
+/// Opens a group store on its worker's thread. The number is [`GroupSettings::restored_ms`].
 pub(crate) type OpenGroups = Box<
     dyn FnOnce(
             Own,
             GroupEvents,
-            GroupSettings,
+            Setup,
+            Option<u64>,
             Gate,
             Arc<dyn Workers>,
             Now,
@@ -123,20 +123,16 @@ pub(crate) fn opens<S: LogStore + Send + 'static>(store: S) -> OpenGroups {
 
 /// Like [`opens`], for a store that can tell its copies apart. See [`Groups::set_store_copy`].
 pub(crate) fn opens_copy<S: LogStore + Send + 'static>(store: S, copy: Option<u64>) -> OpenGroups {
-    Box::new(move |own, events, settings, gate, workers, now| {
-        let mut groups = Groups::open(store, own, now)?;
-        let gone_ms = u64::try_from(settings.host_gone.as_millis()).unwrap_or(u64::MAX);
-        groups.set_host_gone_ms(gone_ms);
-        groups.set_retention(settings.retention);
-        groups.set_leaf(settings.leaf);
-        if let Some(restored_ms) = settings.restored_ms {
-            groups.set_restored_ms(restored_ms);
-        }
-        if let Some(copy) = copy {
-            groups.set_store_copy(copy);
-        }
-        groups.use_entropy(super::entropy);
-        groups.use_workers(workers);
+    Box::new(move |own, events, setup, restored_ms, gate, workers, now| {
+        let parts = GroupParts {
+            store,
+            own,
+            entropy: Some(super::entropy),
+            workers: Some(workers),
+            store_copy: copy,
+            restored_ms,
+        };
+        let groups = setup.open_groups(parts, now)?;
         Ok(Box::new(GroupMachine {
             groups,
             removals: Removals::new(gate),

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use overlane_core::{Did, NetworkId};
 use overlane_host::Report;
+use overlane_host::setup::Setup;
 use overlane_peer::driver::GATHERED_MAX;
 use overlane_peer::inbox::{Arrived, Effect, InboxError, Keeper, TakeId, Told, Work};
 use overlane_peer::policy::Policies;
@@ -49,9 +50,7 @@ impl<S: LogStore + Send> MailWorker for Keeper<S> {
 pub(crate) struct MailSettings {
     pub(crate) network: NetworkId,
     pub(crate) own: Did,
-    pub(crate) mails_max: u64,
-    pub(crate) copies_max: u64,
-    pub(crate) lifetime_ms: u64,
+    pub(crate) setup: Setup,
     pub(crate) policies: Policies,
     pub(crate) now_ms: u64,
 }
@@ -67,17 +66,12 @@ impl InboxStore {
             let MailSettings {
                 network,
                 own,
-                mails_max,
-                copies_max,
-                lifetime_ms,
+                setup,
                 policies,
                 now_ms,
             } = settings;
-            let keeper = Keeper::open(store, network, own, mails_max, now_ms);
-            let mut keeper = keeper.map_err(|error| error.to_string())?;
-            keeper.ask_policy(policies);
-            keeper.inboxes().set_lifetime_ms(lifetime_ms);
-            keeper.inboxes().set_copies_max(copies_max);
+            let keeper = setup.open_mail(store, network, own, policies, now_ms);
+            let keeper = keeper.map_err(|error| error.to_string())?;
             Ok(Box::new(keeper) as Box<dyn MailWorker>)
         }))
     }
@@ -250,9 +244,7 @@ mod tests {
         let settings = MailSettings {
             network: NetworkId(7),
             own: Did([7; 20]),
-            mails_max: 1,
-            copies_max: 0,
-            lifetime_ms: 1,
+            setup: Setup::default(),
             now_ms: 0,
             policies: Policies::default(),
         };

@@ -38,8 +38,8 @@ use std::num::NonZeroU16;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use overlane_host::Host;
 use overlane_host::parts::{self, DailyKeyStore, Delegating, Keys, Policy, Randomness, Role};
+use overlane_host::setup::Setup;
 use overlane_link::sdp::Reach;
 use overlane_link::{self as link, LinkConfig, Links};
 use overlane_peer::driver::link::spares::Claim;
@@ -101,6 +101,23 @@ const COMMANDS_MAX: usize = 256;
 /// At least this many events are buffered for a slow receiver, which learns how many more it missed.
 pub const EVENTS_KEPT_MAX: usize = 1_024;
 
+/// The operator's choices. In all else, this driver is the default.
+fn setup_of(builder: &NodeBuilder) -> Setup {
+    let host_gone = builder.group_settings.host_gone;
+    Setup {
+        is_leaf: builder.leaf,
+        is_metered: builder.web.as_ref().is_some_and(|web| web.metered),
+        routing: Some(builder.routing),
+        queue_limits: builder.queue_limits,
+        mails_max: builder.inbox_mails,
+        copies_max: builder.inbox_copies,
+        mail_lifetime_ms: builder.inbox_lifetime_ms,
+        retention: builder.group_settings.retention,
+        host_gone_ms: u64::try_from(host_gone.as_millis()).unwrap_or(u64::MAX),
+        ..Setup::default()
+    }
+}
+
 pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     let peers: BTreeSet<_> = builder.peers.drain(..).collect();
     if peers.len() > PEERS_MAX {
@@ -124,6 +141,12 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         (None, Some(address)) => Some(listen(address).await?),
         (bound, _) => bound,
     };
+    builder.routing.is_listening = listener
+        .as_ref()
+        .is_some_and(|(_, address)| !address.ip().is_loopback());
+    if let Some(web) = &mut builder.web {
+        web.metered &= builder.leaf;
+    }
     let overlay = std::mem::take(&mut builder.overlay);
     let registrar = Registrar::open(overlay, Arc::clone(&identity), contacts.clone()).await?;
     let policies = builder.policies.clone().holding_mail(builder.holds_mail);
@@ -186,18 +209,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
             delegating,
         },
     };
-    let mut host = Host::build(parts, clock.now());
-    host.leave_send_limit_to_driver();
-    host.use_pipeline();
-    builder.routing.is_listening = listener
-        .as_ref()
-        .is_some_and(|(_, address)| !address.ip().is_loopback());
-    host.adapt_routing(builder.routing);
-    host.discard_rejected_mail();
-    if let Some(web) = &mut builder.web {
-        web.metered &= builder.leaf;
-        host.set_metered(web.metered);
-    }
+    let mut host = setup_of(&builder).build(parts, clock.now());
     for key in contacts
         .list()
         .iter()

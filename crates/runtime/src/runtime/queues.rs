@@ -7,10 +7,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use overlane_core::Did;
 use overlane_core::store::StoreError;
 use overlane_delivery::{
-    self as delivery, Action, Allowance, Changes, DeliveryError, Input, QueueLimits, QueueStore,
-    Queues, Request, RequestId, Response, Row,
+    self as delivery, Action, Allowance, Changes, DeliveryError, Input, QueueStore, Queues,
+    Request, RequestId, Response, Row,
 };
+use overlane_host::parts::StoredQueues;
+use overlane_host::setup::{QueueParts, RefusalLookup, Setup};
 use overlane_peer::Now;
+use overlane_peer::membership::Gate;
 use tokio::sync::mpsc::UnboundedSender;
 
 use super::flusher::Flusher;
@@ -67,27 +70,26 @@ impl Linked {
 #[derive(Clone)]
 pub(super) struct QueueSetup {
     own: Did,
-    limits: QueueLimits,
+    setup: Setup,
     backlog: Backlog,
     linked: Linked,
     was_open: Arc<AtomicBool>,
-    /// A leaf is often a device with flash storage.
-    pub(super) is_leaf: bool,
-    pub(super) registrar: Option<crate::membership::Registrar>,
+    pub(super) gate: Gate,
+    pub(super) refusals: Option<RefusalLookup>,
     driver: UnboundedSender<Output>,
 }
 
 impl QueueSetup {
-    pub(super) fn new(own: Did, limits: QueueLimits, driver: UnboundedSender<Output>) -> Self {
+    pub(super) fn new(own: Did, setup: Setup, driver: UnboundedSender<Output>) -> Self {
         let backlog = Backlog::default();
         Self {
             own,
-            limits,
+            setup,
             backlog,
             linked: Linked::default(),
             was_open: Arc::default(),
-            is_leaf: false,
-            registrar: None,
+            gate: Gate::default(),
+            refusals: None,
             driver,
         }
     }
@@ -98,11 +100,9 @@ impl QueueSetup {
         seed: [u8; 32],
         now: Now,
     ) -> Result<(BoxMachine<QueueInput>, Opened), NodeError> {
-        let mut queues = Queues::open(store, self.own, self.limits, seed, now)?;
-        let opened = Opened::Queues(queues.receiptable()?, queues.account_keys()?);
-        if self.was_open.swap(true, Ordering::Relaxed) {
-            queues.excuse_interruption();
-        }
+        let (queues, stored) = self.open_queues(store, seed, now)?;
+        self.was_open.store(true, Ordering::Relaxed);
+        let opened = Opened::Queues(stored.receiptable, stored.account_keys);
         let mut machine = self.machine(queues, now);
         for &peer in self.linked.lock().iter() {
             machine.queues.handle(Input::Linked(peer), now);
@@ -120,27 +120,31 @@ impl QueueSetup {
     pub(super) fn stand_in(&self, failure: &Failure, now: Now) -> BoxMachine<QueueInput> {
         let store = Box::new(Closed(failure.error()));
         // Failed queues need no randomness.
-        let Ok(mut queues) = Queues::open(store, self.own, self.limits, [0; 32], now) else {
+        let Ok((mut queues, _)) = self.open_queues(store, [0; 32], now) else {
             return refusing(|_| None);
         };
         queues.maintain();
         Box::new(self.machine(queues, now))
     }
 
-    fn machine(&self, mut queues: Queues, now: Now) -> QueueMachine {
-        if let Some(registrar) = self.registrar.clone() {
-            let releases = registrar.clone();
-            queues.know_releases(move |peer| releases.has_queues(peer));
-            queues.explain_with(move |to, has_links| registrar.exclusion(to, has_links));
-        }
-        queues.use_allowance();
-        queues.await_confirmations();
-        queues.let_acks_wait();
-        queues.always_isolate_suspects();
-        queues.await_returning_consumers();
-        if self.is_leaf {
-            queues.spare_disk();
-        }
+    fn open_queues(
+        &self,
+        store: Box<dyn QueueStore>,
+        seed: [u8; 32],
+        now: Now,
+    ) -> Result<(Queues, StoredQueues), StoreError> {
+        let parts = QueueParts {
+            store,
+            own: self.own,
+            seed,
+            gate: self.gate.clone(),
+            refusals: self.refusals.clone(),
+            is_reopened: self.was_open.load(Ordering::Relaxed),
+        };
+        self.setup.open_queues(parts, now)
+    }
+
+    fn machine(&self, queues: Queues, now: Now) -> QueueMachine {
         QueueMachine {
             flusher: Flusher::default(),
             driver: self.driver.clone(),
@@ -394,7 +398,7 @@ mod tests {
                 Disk::new(),
                 QueueSetup::new(
                     Did([2; 20]),
-                    QueueLimits::default(),
+                    Setup::default(),
                     tokio::sync::mpsc::unbounded_channel().0,
                 ),
             );

@@ -87,6 +87,7 @@ impl Stores {
             outages: Vec::new(),
         };
         let own = identity.did();
+        let setup = super::setup_of(builder);
         let (mut replay, mut references, mut queues) = (None, None, None);
         if let Some(source) = Source::of(builder.store.take(), home.records) {
             let start = |store, _| records::open(store).map(|it| (it.0, Opened::Records(it.1)));
@@ -119,9 +120,7 @@ impl Stores {
             let settings = MailSettings {
                 network: builder.network,
                 own,
-                mails_max: builder.inbox_mails,
-                copies_max: builder.inbox_copies,
-                lifetime_ms: builder.inbox_lifetime_ms,
+                setup,
                 policies: builder.policies.clone(),
                 now_ms: clock.now().wall_ms,
             };
@@ -143,7 +142,8 @@ impl Stores {
             }
         }
         if let Some(source) = Source::of(builder.groups.take(), home.groups) {
-            let (account, settings) = (Arc::clone(identity), builder.group_settings);
+            let account = Arc::clone(identity);
+            let restored_ms = builder.group_settings.restored_ms;
             let gate = builder.policies.gate().clone();
             let start = move |open: OpenGroups, now| {
                 let own = Own {
@@ -155,7 +155,8 @@ impl Stores {
                     open(
                         own,
                         group_events.clone(),
-                        settings,
+                        setup,
+                        restored_ms,
                         gate.clone(),
                         Arc::clone(&helpers),
                         now,
@@ -170,9 +171,10 @@ impl Stores {
             self.groups = Some(worker);
         }
         if let Some(source) = Source::of(builder.queue_store.take(), home.queues) {
-            let mut setup = QueueSetup::new(own, builder.queue_limits, opening.workers.outputs());
-            setup.is_leaf = builder.leaf;
-            setup.registrar = Some(registrar.clone());
+            let mut setup = QueueSetup::new(own, setup, opening.workers.outputs());
+            let registrar = registrar.clone();
+            setup.gate = registrar.gate().clone();
+            setup.refusals = Some(Arc::new(move |peer| registrar.refusal_of(peer)));
             let (account, failed) = (Arc::clone(identity), setup.clone());
             let start = move |store, now| setup.open(store, account.nonce(), now);
             let stand_in = move |failure: &_, now| failed.stand_in(failure, now);

@@ -12,7 +12,7 @@ use overlane_core::Did;
 use overlane_core::overlay::{
     Certificate, Charter, Credential, Invitation, SignedNames, SignedRoster,
 };
-use overlane_peer::driver::link::credential::extract;
+use overlane_peer::driver::link::credential::{extract, version};
 use overlane_peer::membership::{Gate, Membership, MembershipError};
 use overlane_peer::policy::PolicyRefusal;
 
@@ -72,7 +72,7 @@ impl Links {
         sdp: &str,
     ) -> Result<Option<Credential>, PolicyRefusal> {
         let (credential, signer) = (extract(sdp), self.0.host.signer());
-        self.update(|membership| {
+        let answer = self.update(|membership| {
             let mut answer =
                 membership.handle_offer(peer, credential.as_ref(), &signer, wall_ms())?;
             // An issuer that dials needs the present certificate in order to renew it.
@@ -80,14 +80,22 @@ impl Links {
                 answer.certificate = membership.credential().certificate;
             }
             Ok(answer)
-        })
+        })?;
+        self.note_version(peer, sdp);
+        Ok(answer)
     }
 
     /// Checks the membership in the verified answer `sdp`.
     pub(super) fn admit_answer(&self, peer: Did, sdp: &str) -> Result<(), PolicyRefusal> {
         self.update(|it| it.handle_answer(peer, extract(sdp).as_ref()))?;
         self.0.registrar.gate.clear_own_refusal();
+        self.note_version(peer, sdp);
         Ok(())
+    }
+
+    fn note_version(&self, peer: Did, sdp: &str) {
+        let gate = &self.0.registrar.gate;
+        gate.note_version(peer, version(sdp).is_some());
     }
 
     /// A dialled node has refused this one, so pending messages can name that cause.

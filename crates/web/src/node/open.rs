@@ -11,7 +11,7 @@ use overlane_core::{Did, Fault, NetworkId};
 use overlane_delivery::QueueLimits;
 use overlane_host::Host;
 use overlane_host::parts::{
-    DailyKeyStore, Delegating, Keys, OpenStores, Parts, Policy, Randomness, Role, StoredQueues,
+    DailyKeyStore, Delegating, Keys, OpenStores, Parts, Policy, Randomness, Role,
 };
 use overlane_peer::groups::Own;
 use overlane_peer::membership::{Gate, Membership};
@@ -27,7 +27,7 @@ use crate::error::{Error, Result};
 use crate::identity::Identity;
 use crate::link::{LinkOptions, Links};
 use crate::scheduler::Scheduler;
-use crate::stores::{Image, Setup, Stores, setting_key};
+use crate::stores::{Image, StoreParts, Stores, setting_key, tab_setup};
 
 /// The setting that holds the account's secret and network.
 pub(super) const IDENTITY: &str = "identity";
@@ -196,18 +196,18 @@ fn restore(
     let daily_keys = image.settings.remove(DAILY_KEYS).map(Zeroizing::new);
     let rows = std::mem::take(&mut image.references);
     let references = References::open(signer.did(), refs::limits(), &rows, now)?;
-    let setup = Setup {
+    let setup = tab_setup(limits);
+    let store_parts = StoreParts {
         own: Own {
             signer: Arc::clone(signer),
             secret: identity.group_secret(),
             seed: random()?.into(),
         },
         policies: policies.clone(),
-        limits,
+        entropy: Some(entropy),
         queue_seed: random()?,
     };
-    let (mut stores, receiptable) = Stores::open(image, setup, now)?;
-    stores.use_entropy(entropy);
+    let (stores, queues) = Stores::open(image, &setup, store_parts, now)?;
 
     let parts = Parts {
         entropy: Randomness {
@@ -219,10 +219,7 @@ fn restore(
             sealing: Arc::new(identity.sealing()?),
             daily: DailyKeyStore::Present(daily_keys),
         },
-        queues: Some(StoredQueues {
-            receiptable,
-            account_keys: stores.account_keys()?,
-        }),
+        queues: Some(queues),
         stores: OpenStores {
             replay: Some(scan),
             references: Some(references),
@@ -244,7 +241,5 @@ fn restore(
             delegating: Delegating::default(),
         },
     };
-    let mut host = Host::build(parts, now);
-    host.discard_rejected_mail();
-    Ok((host, stores))
+    Ok((setup.build(parts, now), stores))
 }

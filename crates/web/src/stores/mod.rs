@@ -17,14 +17,16 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use overlane_core::group::GroupId;
-use overlane_core::identity::{AccountKey, Signer};
+use overlane_core::identity::Signer;
 use overlane_core::store::StoreError;
 use overlane_core::wire::cbor::{from_slice, to_vec};
-use overlane_core::{Did, Entropy, Fault, TransactionDigest};
+use overlane_core::{Did, Entropy, Fault};
 use overlane_delivery::{
     self as delivery, Changes, DeliveryError, MessageId, QueueLimits, Queues, Request, RequestId,
     Response,
 };
+use overlane_host::parts::StoredQueues;
+use overlane_host::setup::{GroupParts, QueueParts, Setup};
 use overlane_host::{Report, StoreInput, feed_groups};
 use overlane_peer::groups::{self, Groups, Own, WireMessage};
 use overlane_peer::inbox::Keeper;
@@ -32,7 +34,6 @@ use overlane_peer::membership::Removals;
 use overlane_peer::policy::Policies;
 use overlane_peer::refs::Commit;
 use overlane_peer::{Heard, Now};
-use overlane_relay::inbox::bounds::INBOX_MAILS;
 use overlane_relay::log::{LogImage, Retention};
 
 use crate::error::{Error, Result};
@@ -128,11 +129,36 @@ pub(crate) enum Output {
     Handover(Handover),
 }
 
-/// The machines' settings.
-pub(crate) struct Setup {
+/// Where a tab differs from the daemon.
+pub(crate) fn tab_setup(queue_limits: QueueLimits) -> Setup {
+    Setup {
+        is_leaf: true,
+        queue_limits,
+        // Posts are held in memory.
+        retention: GROUP_RETENTION,
+        // A page's sends are promises, which nothing makes wait.
+        driver_limits_sends: false,
+        // The pipeline's messages would take a tab's memory, and be lost whenever the page closes.
+        uses_pipeline: false,
+        // There is no second thread to commit them, and a page may close at any moment.
+        lets_acks_wait: false,
+        // A consumer of the last run has ended with its page, or is told to start again.
+        awaits_returning_consumers: false,
+        // Each round is one transaction anyway.
+        leaf_spares_disk: false,
+        // Copying a large body at once would block the page.
+        leases_large_bodies: false,
+        // A page normally ends without warning.
+        blames_restarts: false,
+        ..Setup::default()
+    }
+}
+
+/// What the machines are opened from, besides their image.
+pub(crate) struct StoreParts {
     pub(crate) own: Own,
     pub(crate) policies: Policies,
-    pub(crate) limits: QueueLimits,
+    pub(crate) entropy: Option<Entropy>,
     /// Random and secret.
     pub(crate) queue_seed: [u8; 32],
 }
@@ -158,13 +184,14 @@ pub(crate) struct Stores {
 }
 
 impl Stores {
-    /// Also returns the transactions that can still get a receipt.
+    /// Also returns the queues' part of the peer.
     pub(crate) fn open(
         image: Image,
-        setup: Setup,
+        setup: &Setup,
+        parts: StoreParts,
         now: Now,
-    ) -> Result<(Self, Vec<(Did, TransactionDigest)>)> {
-        let (did, network) = (setup.own.signer.did(), setup.own.signer.network());
+    ) -> Result<(Self, StoredQueues)> {
+        let (did, network) = (parts.own.signer.did(), parts.own.signer.network());
         let (journal, quota) = (Journal::default(), SharedQuota::default());
         let calls = Calls::open(&image.settings, journal.clone(), now.wall_ms)?;
         quota.lock().held_bytes = image.queues.values().map(|row| row.len() as u64).sum();
@@ -173,23 +200,29 @@ impl Stores {
             journal: journal.clone(),
             quota: quota.clone(),
         });
-        let mut queues = Queues::open(store, did, setup.limits, setup.queue_seed, now)?;
-        queues.lease_without_large_bodies();
-        queues.always_isolate_suspects();
-        queues.excuse_restarts();
-        queues.use_allowance();
-        queues.await_confirmations();
-        let gate = setup.policies.gate().clone();
-        queues
-            .explain_with(move |to, has_links| overlane_host::exclusion::of(&gate, to, has_links));
-        let receiptable = queues.receiptable()?;
-        let mut mail = Keeper::open(image.mail, network, did, INBOX_MAILS, now.wall_ms)
+        let gate = parts.policies.gate().clone();
+        let removals = Removals::new(gate.clone());
+        let queue_parts = QueueParts {
+            store,
+            own: did,
+            seed: parts.queue_seed,
+            gate,
+            refusals: None,
+            is_reopened: false,
+        };
+        let (queues, stored) = setup.open_queues(queue_parts, now)?;
+        let mail = setup
+            .open_mail(image.mail, network, did, parts.policies, now.wall_ms)
             .map_err(|error| Error::new("store/damaged", Fault::StoreFailedClosed, error))?;
-        let removals = Removals::new(setup.policies.gate().clone());
-        mail.ask_policy(setup.policies);
-        let mut groups = Groups::open(image.groups, setup.own, now)?;
-        groups.set_leaf(true);
-        groups.set_retention(GROUP_RETENTION);
+        let group_parts = GroupParts {
+            store: image.groups,
+            own: parts.own,
+            entropy: parts.entropy,
+            workers: None,
+            store_copy: None,
+            restored_ms: None,
+        };
+        let groups = setup.open_groups(group_parts, now)?;
         let stores = Self {
             queues,
             mail,
@@ -205,16 +238,7 @@ impl Stores {
             has_run: false,
             is_closing: false,
         };
-        Ok((stores, receiptable))
-    }
-
-    /// The keys that the queues may need for mail.
-    pub(crate) fn account_keys(&mut self) -> Result<Vec<AccountKey>> {
-        Ok(self.queues.account_keys()?)
-    }
-
-    pub(crate) fn use_entropy(&mut self, entropy: Entropy) {
-        self.groups.use_entropy(entropy);
+        Ok((stores, stored))
     }
 
     pub(crate) fn push(&mut self, input: Input) {

@@ -26,17 +26,18 @@ impl Database {
 
     fn open(&self, seed: u8) -> Stores {
         let identity = Identity::new([1; 32].into(), NetworkId(1)).unwrap();
-        let setup = Setup {
+        let parts = StoreParts {
             own: Own {
                 signer: identity.delegate([seed; 32].into(), NOW.wall_ms).unwrap(),
                 secret: identity.group_secret(),
                 seed: [seed; 32].into(),
             },
             policies: Policies::default(),
-            limits: QueueLimits::default(),
+            entropy: None,
             queue_seed: [seed; 32],
         };
-        Stores::open(self.image(), setup, NOW).unwrap().0
+        let setup = tab_setup(QueueLimits::default());
+        Stores::open(self.image(), &setup, parts, NOW).unwrap().0
     }
 
     /// Runs a whole round, and returns its outputs.

@@ -72,7 +72,15 @@ impl GroupWorker {
             secret: SealingSecret::of_account(&account(number)),
             seed: Zeroizing::new(seed),
         };
-        self.machine = Some(Groups::open(store.reopened(), own, self.now(now)).unwrap());
+        let parts = overlane_host::setup::GroupParts {
+            store: store.reopened(),
+            own,
+            entropy: None,
+            workers: None,
+            store_copy: None,
+            restored_ms: None,
+        };
+        self.machine = Some(super::setup().open_groups(parts, self.now(now)).unwrap());
         (self.is_dirty, self.failed) = (true, None);
         true
     }

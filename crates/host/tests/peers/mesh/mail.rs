@@ -61,7 +61,15 @@ impl Mail {
         let Some(store) = self.store.take() else {
             return false;
         };
-        let keeper = Keeper::open(store.reopened(), NETWORK, own, self.mails_max, now.wall_ms);
+        let mut setup = super::setup();
+        setup.mails_max = self.mails_max;
+        let keeper = setup.open_mail(
+            store.reopened(),
+            NETWORK,
+            own,
+            Default::default(),
+            now.wall_ms,
+        );
         self.keeper = Some(keeper.unwrap());
         true
     }

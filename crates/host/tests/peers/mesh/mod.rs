@@ -27,6 +27,7 @@ use overlane_delivery::Input;
 use overlane_host::parts::{
     DailyKeyStore, Delegating, Keys, OpenStores, Parts, Policy, Randomness, Role,
 };
+use overlane_host::setup::Setup;
 use overlane_host::{Host, Job, NewLink};
 use overlane_peer::LinkId;
 use overlane_peer::{
@@ -50,6 +51,20 @@ pub(crate) const NETWORK: NetworkId = NetworkId(7);
 
 /// The capacity of a simulated lane, in frames.
 pub(crate) const LANE_PLACES: usize = 24;
+
+/// Where a node of the mesh differs from the daemon.
+fn setup() -> Setup {
+    Setup {
+        // The tests reach the peer's own limit on sends, and count its dispatch slots.
+        driver_limits_sends: false,
+        uses_pipeline: false,
+        // The application acknowledges within the step that leases, so that no crash redelivers a message.
+        lets_acks_wait: false,
+        // The tests of the ring decide which links exist.
+        routing: None,
+        ..Setup::default()
+    }
+}
 
 /// One node of a mesh.
 pub(crate) struct SimNode {
@@ -283,7 +298,7 @@ impl Mesh {
                 delegating: Delegating::new(delegating).unwrap(),
             },
         };
-        node.host = Some(Host::build(parts, now));
+        node.host = Some(setup().build(parts, now));
         self.run_queues(index);
     }
 

@@ -8,11 +8,12 @@ use overlane_core::Did;
 use overlane_core::replay::Now;
 use overlane_core::store::StoreError;
 use overlane_delivery::{
-    Changes, ConsumerId, Disposition, Filter, Input, NewMessage, Output, QueueLimits, QueueStore,
-    Queues, Request, RequestId, Response, Row,
+    Changes, ConsumerId, Disposition, Filter, Input, NewMessage, Output, QueueStore, Queues,
+    Request, RequestId, Response, Row,
 };
 use overlane_host::Report;
 use overlane_host::parts::StoredQueues;
+use overlane_host::setup::QueueParts;
 
 use super::{Mesh, Taken};
 
@@ -65,14 +66,15 @@ impl QueueWorker {
         if !HAS_QUEUES.get() {
             return None;
         }
-        let store = Box::new(self.rows.clone());
-        let mut queues = Queues::open(store, own, QueueLimits::default(), seed, now).unwrap();
-        queues.use_allowance();
-        queues.await_confirmations();
-        let stored = StoredQueues {
-            receiptable: queues.receiptable().unwrap(),
-            account_keys: queues.account_keys().unwrap(),
+        let parts = QueueParts {
+            store: Box::new(self.rows.clone()),
+            own,
+            seed,
+            gate: Default::default(),
+            refusals: None,
+            is_reopened: false,
         };
+        let (queues, stored) = super::setup().open_queues(parts, now).unwrap();
         self.queues = Some(queues);
         self.receive(now);
         Some(stored)

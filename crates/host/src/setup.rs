@@ -1,0 +1,253 @@
+//! Opens the peer and its services from one value, [`Setup`], whose default is the daemon.
+//!
+//! The services' own defaults are those of their first release, and each later behaviour is a setter. Only this module
+//! calls those setters, so a new one reaches every driver. A driver that must differ names the field, and gives its reason:
+//!
+//! ```
+//! # use overlane_host::setup::Setup;
+//! let setup = Setup {
+//!     // This driver has no thread that could finish a commit.
+//!     lets_acks_wait: false,
+//!     ..Setup::default()
+//! };
+//! ```
+
+use std::sync::Arc;
+
+use overlane_core::mail::MAIL_LIFE_DEFAULT_MS;
+use overlane_core::store::StoreError;
+use overlane_core::{Did, Entropy, NetworkId};
+use overlane_delivery::{Exclusion, QueueLimits, QueueStore, Queues};
+use overlane_peer::Now;
+use overlane_peer::driver::RoutingOptions;
+use overlane_peer::groups::{self, GONE_MS, Groups, Own, Workers};
+use overlane_peer::inbox::Keeper;
+use overlane_peer::membership::Gate;
+use overlane_peer::policy::Policies;
+use overlane_relay::inbox::InboxesError;
+use overlane_relay::inbox::bounds::INBOX_MAILS;
+use overlane_relay::log::{LogStore, Retention};
+
+use crate::parts::{Parts, StoredQueues};
+use crate::{Host, exclusion};
+
+/// How a node behaves. The default is a daemon without a configuration file.
+#[derive(Debug, Clone, Copy)]
+pub struct Setup {
+    // The operator's choices.
+    /// Whether the node is a leaf, which hosts no group.
+    pub is_leaf: bool,
+    /// Whether a leaf keeps to one link.
+    pub is_metered: bool,
+    /// How a ring node adapts its routes. With `None` it keeps to the ring.
+    pub routing: Option<RoutingOptions>,
+    /// The budgets of the outbox and the receive queue.
+    pub queue_limits: QueueLimits,
+    /// The most mails that the node holds for the ring.
+    pub mails_max: u64,
+    /// The most copies of mail that it holds as a server.
+    pub copies_max: u64,
+    /// How long it holds a mail.
+    pub mail_lifetime_ms: u64,
+    /// How much it keeps of a group that has no limits of its own.
+    pub retention: Retention,
+    /// How long a group's host may be silent before a member fails over.
+    pub host_gone_ms: u64,
+
+    // What depends on the driver.
+    /// The driver makes callers wait for room, so the peer sets no limit on their sends.
+    pub driver_limits_sends: bool,
+    /// Admission runs ahead of the receive queue, so that a slow disk commits large batches.
+    pub uses_pipeline: bool,
+    /// Acks may share a later commit. The driver must drain [`Queues::poll_aside`].
+    pub lets_acks_wait: bool,
+    /// Consumers in other processes get a moment to resume their leases after a start.
+    pub awaits_returning_consumers: bool,
+    /// A leaf without links stops holding its own mail, which saves writes to flash storage.
+    pub leaf_spares_disk: bool,
+    /// A lease carries its whole body. Otherwise the driver calls [`Queues::read_part`].
+    pub leases_large_bodies: bool,
+    /// A lease that ended with an earlier run counts against its message, which may have caused a crash.
+    pub blames_restarts: bool,
+
+    // Only tests turn these off, to play an older release or a broken variant.
+    /// Servers keep copies of this node's mail.
+    pub uses_mail_copies: bool,
+    /// After an absence, the node reads its waiting confirmations before a message expires.
+    pub awaits_confirmations: bool,
+}
+
+impl Default for Setup {
+    fn default() -> Self {
+        Self {
+            is_leaf: false,
+            is_metered: false,
+            routing: Some(RoutingOptions::default()),
+            queue_limits: QueueLimits::default(),
+            mails_max: INBOX_MAILS,
+            copies_max: 0,
+            mail_lifetime_ms: MAIL_LIFE_DEFAULT_MS,
+            retention: Retention::GROUP,
+            host_gone_ms: GONE_MS,
+            driver_limits_sends: true,
+            uses_pipeline: true,
+            lets_acks_wait: true,
+            awaits_returning_consumers: true,
+            leaf_spares_disk: true,
+            leases_large_bodies: true,
+            blames_restarts: true,
+            uses_mail_copies: true,
+            awaits_confirmations: true,
+        }
+    }
+}
+
+/// Finds the code with which this node has lately refused another's handshake.
+pub type RefusalLookup = Arc<dyn Fn(Did) -> Option<&'static str> + Send + Sync>;
+
+/// What the outbox and the receive queue are opened from.
+pub struct QueueParts {
+    /// Their store.
+    pub store: Box<dyn QueueStore>,
+    /// This node.
+    pub own: Did,
+    /// Random and secret.
+    pub seed: [u8; 32],
+    /// The node's membership, as in its [`Policies`].
+    pub gate: Gate,
+    /// `None` if the driver keeps no record of refused handshakes.
+    pub refusals: Option<RefusalLookup>,
+    /// Whether the store has failed and was reopened, which counts against no leased message.
+    pub is_reopened: bool,
+}
+
+/// What the groups are opened from.
+pub struct GroupParts<S> {
+    /// Their store.
+    pub store: S,
+    /// This node's keys.
+    pub own: Own,
+    /// Draws the secrets of later keys.
+    pub entropy: Option<Entropy>,
+    /// The threads for large batches of signatures.
+    pub workers: Option<Arc<dyn Workers>>,
+    /// As for [`Groups::set_store_copy`], if the store can tell its copies apart.
+    pub store_copy: Option<u64>,
+    /// As for [`Groups::set_restored_ms`].
+    pub restored_ms: Option<u64>,
+}
+
+impl Setup {
+    /// Builds the peer, after its services have been opened.
+    pub fn build(&self, parts: Parts, now: Now) -> Host {
+        let mut host = Host::build(parts, now);
+        host.discard_rejected_mail();
+        host.set_metered(self.is_metered);
+        if let Some(options) = self.routing {
+            host.adapt_routing(options);
+        }
+        if self.driver_limits_sends {
+            host.leave_send_limit_to_driver();
+        }
+        if self.uses_pipeline {
+            host.use_pipeline();
+        }
+        if !self.uses_mail_copies {
+            host.disable_mail_copies();
+        }
+        host
+    }
+
+    /// Opens the outbox and the receive queue. Also returns their part of the peer.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    pub fn open_queues(
+        &self,
+        parts: QueueParts,
+        now: Now,
+    ) -> Result<(Queues, StoredQueues), StoreError> {
+        let mut queues = Queues::open(parts.store, parts.own, self.queue_limits, parts.seed, now)?;
+        let stored = StoredQueues {
+            receiptable: queues.receiptable()?,
+            account_keys: queues.account_keys()?,
+        };
+        queues.use_allowance();
+        queues.always_isolate_suspects();
+        let gate = parts.gate.clone();
+        queues.know_releases(move |peer| gate.has_queues(peer));
+        queues.explain_with(move |to, has_links| {
+            exclusion::of(&parts.gate, to, has_links)
+                .or_else(|| parts.refusals.as_ref()?(to).map(Exclusion::Refused))
+        });
+        if parts.is_reopened {
+            queues.excuse_interruption();
+        }
+        if !self.blames_restarts {
+            queues.excuse_restarts();
+        }
+        if !self.leases_large_bodies {
+            queues.lease_without_large_bodies();
+        }
+        if self.awaits_confirmations {
+            queues.await_confirmations();
+        }
+        if self.lets_acks_wait {
+            queues.let_acks_wait();
+        }
+        if self.awaits_returning_consumers {
+            queues.await_returning_consumers();
+        }
+        if self.is_leaf && self.leaf_spares_disk {
+            queues.spare_disk();
+        }
+        Ok((queues, stored))
+    }
+
+    /// Opens the mail store of the node `own`.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    pub fn open_mail<S: LogStore>(
+        &self,
+        store: S,
+        network: NetworkId,
+        own: Did,
+        policies: Policies,
+        wall_ms: u64,
+    ) -> Result<Keeper<S>, InboxesError<S::Error>> {
+        let mut keeper = Keeper::open(store, network, own, self.mails_max, wall_ms)?;
+        keeper.ask_policy(policies);
+        keeper.inboxes().set_lifetime_ms(self.mail_lifetime_ms);
+        keeper.inboxes().set_copies_max(self.copies_max);
+        Ok(keeper)
+    }
+
+    /// Opens the groups.
+    ///
+    /// # Errors
+    /// The store is unreadable or corrupt.
+    pub fn open_groups<S: LogStore>(
+        &self,
+        parts: GroupParts<S>,
+        now: Now,
+    ) -> Result<Groups<S>, groups::OpenError> {
+        let mut groups = Groups::open(parts.store, parts.own, now)?;
+        groups.set_host_gone_ms(self.host_gone_ms);
+        groups.set_retention(self.retention);
+        groups.set_leaf(self.is_leaf);
+        if let Some(restored_ms) = parts.restored_ms {
+            groups.set_restored_ms(restored_ms);
+        }
+        if let Some(copy) = parts.store_copy {
+            groups.set_store_copy(copy);
+        }
+        if let Some(entropy) = parts.entropy {
+            groups.use_entropy(entropy);
+        }
+        if let Some(workers) = parts.workers {
+            groups.use_workers(workers);
+        }
+        Ok(groups)
+    }
+}
