@@ -16,8 +16,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
-use futures_util::StreamExt;
+use futures_util::future::{BoxFuture, Fuse};
 use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 use overlane_core::identity::AccountKey;
 use overlane_core::lane::bounds::HANDSHAKE_DEADLINE_MS;
 use overlane_core::lane::{
@@ -279,8 +280,8 @@ pub(super) struct Driver {
     reserving: Option<PendingPermit>,
     /// The node has dropped its event receiver.
     deaf: bool,
-    /// Resolves when shutdown stops waiting for the node to consume events.
-    cut: Pin<Box<dyn Future<Output = ()> + Send>>,
+    /// Resolves when shutdown stops waiting for the peer, and for the node to consume events.
+    cut: Fuse<BoxFuture<'static, ()>>,
     /// The session's timer. It is reused, because creating one takes a runtime lock.
     timer: Pin<Box<Sleep>>,
     /// How the transport ended, if it did.
@@ -299,7 +300,7 @@ impl Driver {
         let task = shared.held.tasks.one();
         let _ = link.transport.set(Arc::downgrade(&transport));
         let queued = Arc::clone(&link.queued);
-        let cut = Box::pin(shared.stopping(Stopping::Cut));
+        let cut = shared.stopping(Stopping::Cut).boxed().fuse();
         Self {
             link,
             shared,
@@ -509,7 +510,11 @@ impl Driver {
             permit = reserved(&mut self.reserving) => self.place(permit),
             () = self.link.wake.notified() => {}
             _ = self.room.changed(), if owes_room => {}
-            () = &mut self.cut, if !self.deaf => self.node_is_gone(),
+            () = &mut self.cut => {
+                self.node_is_gone();
+                // A graceful close would go on waiting for queued frames, which takes seconds on a slow line.
+                self.link.cut(DownReason::ShuttingDown);
+            }
             () = &mut self.timer, if due.is_some() => self.time_out(),
         }
     }

@@ -26,7 +26,7 @@ use crate::connection::ConnectionConfig;
 use crate::count::Counted;
 use crate::driver::lock;
 use crate::http::NodeUrl;
-use crate::links::Links;
+use crate::links::{Links, Stopping};
 use crate::transport::{Ended, TransportEvent};
 
 /// How long a closed transport may take to flush its queue and exchange close frames.
@@ -98,6 +98,7 @@ pub(crate) struct Pump {
     pub(super) activity: Arc<Mutex<Activity>>,
     pub(super) events: mpsc::Sender<TransportEvent>,
     pub(super) state: watch::Receiver<State>,
+    pub(super) stopping: watch::Receiver<Stopping>,
     pub(super) liveness: Liveness,
     pub(super) nat: Arc<NatState>,
     pub(super) _socket: Counted,
@@ -177,6 +178,7 @@ impl Pump {
         tokio::select! {
             () = report => {}
             () = give_up => {}
+            true = async { self.stopping.wait_for(|stage| *stage == Stopping::Cut).await.is_ok() } => {}
         }
     }
 }

@@ -56,6 +56,7 @@ pub(crate) fn open(shared: &Shared) -> Result<(Opened, Pump), TransportError> {
         activity,
         events: events_tx,
         state: state_rx,
+        stopping: shared.stopping.subscribe(),
         liveness,
         nat: Arc::clone(&shared.nat),
         _socket: shared.held.sockets.one(),
