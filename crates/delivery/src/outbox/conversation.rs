@@ -144,6 +144,8 @@ pub(super) struct Conversation {
     pub(super) unmailable: Option<u64>,
     /// The offset of the latest reply that this run has accepted.
     pub(super) last_reply: Option<u64>,
+    /// Earlier runs accepted the records below this offset.
+    pub(super) inherited_to: u64,
     /// The page that this round is filling, and its size.
     tail: Option<(Page, usize)>,
     /// Queries that wait, by their message's offset.
@@ -163,6 +165,7 @@ impl Conversation {
             largest_bytes: None,
             unmailable: None,
             last_reply: None,
+            inherited_to: head.progress.next,
             head,
             changed: false,
             scope: Scope::default(),

@@ -1,4 +1,9 @@
 //! Finds the pending messages that no other node has, for a node that is about to stop.
+//!
+//! A stop asks after every commit, so the work does not grow with a backlog: it is a few page reads for a conversation
+//! that has mail with holders, and none for any other.
+
+use std::ops::Range;
 
 use super::Outbox;
 use super::conversation::Conversation;
@@ -6,9 +11,6 @@ use super::transmit::Mode;
 use crate::Exclusion;
 use crate::machine::Context;
 use crate::rows::Stored;
-
-/// A stop does not wait for a conversation with more messages, which would outlast it anyway.
-const DRAINED_MESSAGES_MAX: u64 = 10_000;
 
 /// The state of the messages that only this node has. It leaves out those that their recipient cannot take.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -19,6 +21,8 @@ pub struct OutboxDrain {
     pub has_reply: bool,
     /// Some have found neither their recipient nor a holder. A new link may change that.
     pub is_stalled: bool,
+    /// An earlier run has left some of them.
+    pub has_leftovers: bool,
 }
 
 impl Outbox {
@@ -41,22 +45,15 @@ impl Outbox {
     pub(crate) fn drain_state(&self, cx: &mut Context) -> Stored<OutboxDrain> {
         let mut state = OutboxDrain::default();
         for conversation in self.remote_pending() {
+            // Its pages are read only if they can change the result.
+            if conversation.add_to(state, cx, conversation.progress().low) == state {
+                continue;
+            }
             let tx = &conversation.tx;
             let is_refused = (tx.mode == Mode::Blocked && tx.problem.is_some())
                 || cx.exclusion(conversation.head.to) == Some(Exclusion::Removed);
-            if is_refused || conversation.progress().messages > DRAINED_MESSAGES_MAX {
-                continue;
-            }
-            let Some(first) = conversation.first_unshared(cx)? else {
-                continue;
-            };
-            let is_uploading = tx.checks.expects_answer()
-                || cx.peers.uploads.waiting.contains(&conversation.head.to);
-            if !is_uploading && (tx.is_stalled() || conversation.behind.is_some()) {
-                state.is_stalled = true;
-            } else {
-                state.is_moving = true;
-                state.has_reply |= conversation.last_reply >= Some(first);
+            if !is_refused && let Some(first) = conversation.first_unshared(cx)? {
+                state = conversation.add_to(state, cx, first);
             }
         }
         Ok(state)
@@ -66,29 +63,63 @@ impl Outbox {
     pub(crate) fn count_unshared(&self, cx: &mut Context) -> Stored<u64> {
         let mut count = 0;
         for conversation in self.remote_pending() {
+            let progress = conversation.progress();
+            // Holders delete the mail from and to a removed member.
+            if cx.removed_end(conversation.head.to).is_some() {
+                count += progress.messages;
+                continue;
+            }
             let Some(first) = conversation.first_unshared(cx)? else {
                 continue;
             };
-            // Holders take only a bounded part of a backlog, so that part is the one to read.
-            let mut held = 0;
-            let mut from = conversation.progress().low;
-            while from < first
-                && let Some((last, page)) = conversation.page(cx, from)?
-            {
-                held += page
-                    .records
-                    .iter()
-                    .filter(|record| record.is_last() && record.offset < first)
-                    .count();
-                from = last + 1;
-            }
-            count += conversation.progress().messages.saturating_sub(held as u64);
+            count += if progress.next - progress.low == progress.messages {
+                // Each offset is one message.
+                progress.next - first
+            } else if progress.next - first < first - progress.low {
+                conversation.count_ends(cx, first..progress.next)?
+            } else {
+                let held = conversation.count_ends(cx, progress.low..first)?;
+                progress.messages.saturating_sub(held)
+            };
         }
         Ok(count)
     }
 }
 
 impl Conversation {
+    /// Adds the messages from offset `first` on.
+    fn add_to(&self, mut state: OutboxDrain, cx: &Context, first: u64) -> OutboxDrain {
+        let is_uploading =
+            self.tx.checks.expects_answer() || cx.peers.uploads.waiting.contains(&self.head.to);
+        if !is_uploading && (self.tx.is_stalled() || self.behind.is_some()) {
+            state.is_stalled = true;
+        } else {
+            state.is_moving = true;
+            state.has_reply |= self.last_reply >= Some(first);
+        }
+        state.has_leftovers |= first < self.inherited_to;
+        state
+    }
+
+    /// Counts the pending messages whose last record is at one of these offsets.
+    fn count_ends(&self, cx: &mut Context, offsets: Range<u64>) -> Stored<u64> {
+        let mut count = 0;
+        let mut from = offsets.start;
+        while from < offsets.end
+            && let Some((last, page)) = self.page(cx, from)?
+        {
+            // Any part shows where its message ends, so the other pages of a large one are skipped.
+            for record in &page.records {
+                if record.offset >= from {
+                    count += u64::from(record.end() <= offsets.end);
+                    from = record.end();
+                }
+            }
+            from = from.max(last + 1);
+        }
+        Ok(count)
+    }
+
     /// The offset of the first pending record that no other node holds.
     fn first_unshared(&self, cx: &mut Context) -> Stored<Option<u64>> {
         let mut from = self.progress().low;
@@ -105,6 +136,9 @@ impl Conversation {
                 break;
             }
             from = from.max(deposit.end);
+        }
+        if from == self.progress().low {
+            return Ok(Some(from));
         }
         Ok(self.record(cx, from)?.map(|record| record.offset))
     }

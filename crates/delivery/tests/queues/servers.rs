@@ -192,3 +192,43 @@ fn a_body_for_many_is_held_within_a_bound_on_all_its_copies() {
         assert_eq!((status.state, status.problem), (state, Some(problem)));
     }
 }
+
+fn unshared(pair: &mut Pair) -> u64 {
+    match pair.a.ask(Request::CountUnshared) {
+        Ok(Response::Count(count)) => count,
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn law_a_stop_hands_over_what_follows_any_amount_of_held_mail() {
+    let mut pair = team(4_096);
+    for _ in 0..21 {
+        pair.send(vec!["21.5"; 500]);
+    }
+    let state = pair.a.queues.drain_state();
+    assert!(state.is_moving && !state.has_leftovers);
+    keep_all(&mut pair, 100);
+    assert_eq!(pair.a.queues.drain_state(), OutboxDrain::default());
+    pair.send(["alarm"; 3]);
+    assert!(pair.a.queues.drain_state().is_moving);
+    assert_eq!(unshared(&mut pair), 3);
+    pair.a.restart();
+    let state = pair.a.queues.drain_state();
+    assert!(state.is_moving && state.has_leftovers);
+}
+
+#[test]
+fn a_message_counts_as_unshared_until_its_last_part_is_held() {
+    let mut pair = team(4_096);
+    let ids = pair.send([4, 1, 3, 1, 5].map(|parts| vec![7; parts * PART_BYTES]));
+    let mut waiting = std::collections::VecDeque::new();
+    for _ in 0..14 {
+        waiting.extend(uploads(&mut pair));
+        keep(&mut pair, waiting.pop_front().unwrap());
+        let states = ids.iter().map(|id| pair.a.status(*id).state);
+        let queued = states.filter(|state| *state == SendState::Queued).count();
+        assert_eq!(unshared(&mut pair), queued as u64);
+    }
+    assert_eq!(unshared(&mut pair), 0);
+}
