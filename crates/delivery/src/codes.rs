@@ -63,6 +63,12 @@ pub const ENTRIES: &[Entry] = &[
         "choose a time in that range, for example `--ttl 12h`",
     ),
     entry(
+        "delivery/behind_earlier",
+        "A request timed out behind this node's earlier messages to the same destination, such as a \
+         large file. Namespaces share one order unless they belong to different applications.",
+        "run `{overlane} app add NAME` on both nodes for the requests' namespace, or raise `--timeout`",
+    ),
+    entry(
         "delivery/behind_shared",
         "The destination is offline, and this message follows one that was sent to many and \
          is too large to be left as mail, so both wait in this node's outbox.",
@@ -73,6 +79,11 @@ pub const ENTRIES: &[Entry] = &[
         "By this machine's clock, the message expired while the node was not running. No peer has \
          confirmed that clock yet, so the message is neither sent nor expired.",
         "check the clock, and link to any node; the message then expires or is sent",
+    ),
+    entry(
+        "delivery/dialling",
+        "A request timed out before this node's own dial had an answer. Its destination may be online.",
+        "raise `--timeout`; if this persists, run `{overlane} doctor`",
     ),
     entry(
         "delivery/diverged",
@@ -90,6 +101,11 @@ pub const ENTRIES: &[Entry] = &[
         "The idempotency key already names a different message to this destination. The new \
          message was not sent.",
         "to retry, send the original body and namespace; for a new message, use a new key",
+    ),
+    entry(
+        "delivery/linking",
+        "A request timed out while this node was still linking to a peer that had answered its dial.",
+        "raise `--timeout`, or keep the node running between requests",
     ),
     entry(
         "delivery/no_answer",
@@ -254,7 +270,7 @@ pub const ENTRIES: &[Entry] = &[
     entry(
         "request/timed_out",
         "No reply came in time. A consumer may have processed the request; none gets it from now on.",
-        "raise `--timeout`, or check the consumers and the queue of the destination",
+        "raise `--timeout`; unless the error names another cause, check the consumers and the queue of the destination",
     ),
     entry(
         "request/too_large",

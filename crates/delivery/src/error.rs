@@ -9,6 +9,15 @@ use crate::{
     BODY_MAX_BYTES, CONVERSATIONS_MAX, KEY_MAX_BYTES, MessageId, RECIPIENTS_MAX, SendState,
 };
 
+/// The problem of a request that waited behind this node's earlier messages to its destination.
+pub(crate) const BEHIND_EARLIER: &str = "delivery/behind_earlier";
+
+/// The problem of a request that ended before this node's first dial had an answer.
+pub(crate) const DIALLING: &str = "delivery/dialling";
+
+/// The problem of a request that ended while this node linked to a peer that had answered.
+pub(crate) const LINKING: &str = "delivery/linking";
+
 /// Why a request to the outbox or the receive queue failed. A send that fails with anything but
 /// [`Uncertain`](Self::Uncertain) was not accepted and never arrives. A failed wait changes nothing.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -291,7 +300,7 @@ impl Coded for DeliveryError {
 pub enum RequestError {
     /// The destination did not acknowledge the request. It is withdrawn, but a copy may have arrived.
     #[error(
-        "the destination is offline: it did not acknowledge the request; the handler may have run"
+        "the destination is offline, or this node has no link yet: the request was not acknowledged; the handler may have run"
     )]
     Offline,
     /// The destination deleted the request unread.
@@ -306,7 +315,8 @@ pub enum RequestError {
     /// The destination is online but did not store the request in time. It has the code of
     /// [`TimedOut`](Self::TimedOut).
     #[error(
-        "the request timed out before its delivery was confirmed ({problem}); the handler may have run"
+        "the request timed out before its delivery was confirmed ({}); the handler may have run",
+        explained(problem)
     )]
     Undelivered {
         /// Why it waited, as an error code.
@@ -362,8 +372,25 @@ pub enum RequestError {
 fn unsent_cause(problem: &str) -> String {
     match problem {
         OFFLINE => "the destination is offline: the request was not sent".to_owned(),
-        _ => format!("the request timed out before it was sent ({problem})"),
+        _ => format!(
+            "the request timed out before it was sent ({})",
+            explained(problem)
+        ),
     }
+}
+
+/// Adds the cause and the remedy to a problem that lies with the sender, not with the destination.
+fn explained(problem: &str) -> String {
+    let cause = match problem {
+        BEHIND_EARLIER => {
+            "this node's earlier messages to that destination were ahead of it; give the requests \
+             an application of their own, with `app add` on both nodes"
+        }
+        DIALLING => "this node's own dial had no answer yet; raise the timeout",
+        LINKING => "this node's own link was still opening; raise the timeout",
+        _ => return problem.to_owned(),
+    };
+    format!("{problem}: {cause}")
 }
 
 impl RequestError {
@@ -387,7 +414,10 @@ impl RequestError {
 impl Coded for RequestError {
     fn code(&self) -> &'static str {
         match self {
-            Self::Offline | Self::NotSent { problem: OFFLINE } => "request/offline",
+            Self::Offline
+            | Self::NotSent {
+                problem: OFFLINE | DIALLING,
+            } => "request/offline",
             Self::NoConsumer { .. } => "request/no_consumer",
             Self::TimedOut | Self::Undelivered { .. } | Self::NotSent { .. } => "request/timed_out",
             Self::Unsupported => "request/unsupported",
@@ -404,7 +434,10 @@ impl Coded for RequestError {
 
     fn fault(&self) -> Fault {
         match self {
-            Self::Offline | Self::NotSent { problem: OFFLINE } => Fault::Unreachable,
+            Self::Offline
+            | Self::NotSent {
+                problem: OFFLINE | DIALLING,
+            } => Fault::Unreachable,
             Self::BadTimeout | Self::Repeated => Fault::Usage,
             _ => Fault::RefusedByBound,
         }

@@ -137,6 +137,8 @@ pub enum Input {
 pub struct Dials {
     /// Whether a first link to one of them is opening.
     pub is_opening: bool,
+    /// Whether one of them has answered a dial that is still running, and none is linked.
+    pub is_answered: bool,
     /// Set while a redial may restore a route. The number changes whenever one has failed.
     pub redial: Option<u32>,
 }
@@ -152,6 +154,15 @@ impl Dials {
             .redial
             .is_some_and(|redial| *awaited.get_or_insert(redial) == redial);
         self.is_opening || is_first
+    }
+
+    /// The problem of a request that times out now, if that is this node's own link.
+    pub fn problem(self) -> Option<&'static str> {
+        if self.is_answered {
+            Some(crate::error::LINKING)
+        } else {
+            self.is_opening.then_some(crate::error::DIALLING)
+        }
     }
 }
 

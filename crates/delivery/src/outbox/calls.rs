@@ -13,7 +13,9 @@ use overlane_core::Did;
 use overlane_core::ordered::{OrderedMap, OrderedSet};
 
 use super::Outbox;
-use super::transmit::{NO_ANSWER, OFFLINE, is_about_mail};
+use super::conversation::Conversation;
+use super::transmit::{Mode, NO_ANSWER, OFFLINE, RETRANSMITTING, is_about_mail};
+use crate::error::{BEHIND_EARLIER, DIALLING, LINKING};
 use crate::label::{Answer, Extension, Role, split_label};
 use crate::lineage::{name, reply_tag};
 use crate::machine::Context;
@@ -42,6 +44,10 @@ struct Call {
     linked_ms: u64,
     /// The start, or the last check at which a link to a configured peer was opening.
     opening_ms: u64,
+    /// The offset that its destination lacked first at the start.
+    awaited_offset: u64,
+    /// The size of the earlier pending messages of its conversation at the start.
+    ahead_bytes: u64,
     /// Whether a link or a route to the destination has failed since the start.
     route_failed: bool,
     /// The redial that it waits for, or has waited for.
@@ -119,6 +125,7 @@ impl Outbox {
         }
         message.role = Role::Request;
         let reports_unsent = message.reports_unsent;
+        let own_bytes = message.body.len() as u64;
         for status in self.accept(cx, to, vec![message], capable)? {
             if status.duplicate {
                 return Err(RequestError::Repeated.into());
@@ -134,6 +141,10 @@ impl Outbox {
                 problem: None,
                 linked_ms: cx.now.steady_ms,
                 opening_ms: cx.now.steady_ms,
+                awaited_offset: conversation.map_or(0, Conversation::awaited_offset),
+                ahead_bytes: conversation.map_or(0, |conversation| {
+                    conversation.progress().bytes.saturating_sub(own_bytes)
+                }),
                 route_failed: false,
                 redial: None,
                 tag: term.map(name).and_then(reply_tag),
@@ -269,7 +280,10 @@ impl Outbox {
                         });
                     let error = match removal.unwrap_or(error) {
                         RequestError::Offline if is_unsent => {
-                            RequestError::NotSent { problem: OFFLINE }
+                            let is_dialling = cx.peers.dials.problem() == Some(DIALLING);
+                            RequestError::NotSent {
+                                problem: if is_dialling { DIALLING } else { OFFLINE },
+                            }
                         }
                         RequestError::Undelivered { problem } if is_unsent => {
                             RequestError::NotSent { problem }
@@ -338,17 +352,54 @@ impl Outbox {
             && (cx.peers.dials.may_help(&mut call.redial)
                 || cx.now.steady_ms < call.opening_ms + OFFLINE_AFTER_MS);
         let overdue = over || (unlinked_ms >= offline_after_ms && !awaits_dial);
+        let has_just_linked = call.opening_ms > call.started_ms
+            && cx.now.steady_ms < call.opening_ms + OFFLINE_AFTER_MS
+            && !cx.linked.is_empty()
+            && !call.route_failed;
+        // The node has had no chance to reach the destination, so it cannot call that offline.
+        let absence = if !is_linked && (cx.peers.dials.is_answered || has_just_linked) {
+            RequestError::Undelivered { problem: LINKING }
+        } else {
+            RequestError::Offline
+        };
         Ok(match call.problem {
             _ if call.delivered => over.then_some(RequestError::TimedOut),
-            Some(OFFLINE | NO_ANSWER | crate::BEHIND_SHARED) => {
-                overdue.then_some(RequestError::Offline)
-            }
+            Some(OFFLINE | NO_ANSWER | crate::BEHIND_SHARED) => overdue.then_some(absence),
             None if over && !is_linked && !self.has_answered(call.to, call.started_ms) => {
-                Some(RequestError::Offline)
+                Some(absence)
+            }
+            None | Some(RETRANSMITTING) if over && self.is_held_up(id, call) => {
+                Some(RequestError::Undelivered {
+                    problem: BEHIND_EARLIER,
+                })
             }
             problem => over.then_some(RequestError::Undelivered {
                 problem: problem.unwrap_or(NO_ANSWER),
             }),
         })
+    }
+
+    /// Whether a request still waits for earlier messages, and those are not merely waiting for a silent destination.
+    fn is_held_up(&self, id: MessageId, call: &Call) -> bool {
+        let Some(conversation) = self.conversations.get(&id.conversation) else {
+            return false;
+        };
+        if !self.active(call.to).contains(&id.conversation) {
+            return conversation
+                .behind
+                .is_none_or(|problem| problem == RETRANSMITTING);
+        }
+        let awaited = conversation.awaited_offset();
+        // On a slow line, no part of a large message may be acknowledged within a short timeout.
+        let is_sending =
+            call.ahead_bytes > PART_BYTES as u64 && conversation.tx.mode != Mode::Offline;
+        awaited < id.offset && (awaited > call.awaited_offset || is_sending)
+    }
+}
+
+impl Conversation {
+    /// The first offset that its destination has not acknowledged.
+    fn awaited_offset(&self) -> u64 {
+        self.tx.expected.max(self.progress().low)
     }
 }

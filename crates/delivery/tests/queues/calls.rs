@@ -447,3 +447,57 @@ fn a_slow_destination_of_a_known_release_is_not_called_old() {
     pair.run(10);
     assert_eq!(result(&mut pair.a, call), Err("request/no_consumer"));
 }
+
+fn error_of(pair: &mut Pair, call: RequestId) -> RequestError {
+    match pair.a.responses.remove(&call) {
+        Some(Err(DeliveryError::Request(error))) => error,
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn a_request_behind_an_upload_names_that_cause() {
+    for (ahead_bytes, rate, problem) in [
+        (600_000, 5_000, "delivery/behind_earlier"),
+        // Not even the first part arrives in time.
+        (600_000, 100, "delivery/behind_earlier"),
+        (10, 0, "delivery/no_answer"),
+    ] {
+        let mut pair = Pair::acquainted();
+        pair.link(true);
+        pair.rate = Some(rate);
+        pair.send([vec![7; ahead_bytes]]);
+        let call = call(&mut pair, "job");
+        pair.run(6);
+        let error = error_of(&mut pair, call);
+        assert_eq!(error, RequestError::Undelivered { problem });
+        assert_eq!(error.code(), "request/timed_out");
+        assert_eq!(error.to_string().contains("app add"), rate > 0);
+    }
+}
+
+#[test]
+fn a_request_that_ends_during_the_first_dial_does_not_blame_its_destination() {
+    for (is_opening, is_answered, code, problem) in [
+        (true, false, "request/offline", "delivery/dialling"),
+        (true, true, "request/timed_out", "delivery/linking"),
+        // Callers no longer wait for the dial, but it is still running.
+        (false, true, "request/timed_out", "delivery/linking"),
+    ] {
+        let mut pair = Pair::introduced();
+        (pair.linked, pair.holder) = (false, A);
+        pair.a.input(Input::Dials(Dials {
+            is_opening,
+            is_answered,
+            redial: Some(0),
+        }));
+        let mut message = NewMessage::new("job");
+        (message.ttl_ms, message.reports_unsent) = (5_000, true);
+        let call = pair.a.submit(Request::Call(B, message));
+        pair.run(6);
+        let error = error_of(&mut pair, call);
+        assert_eq!(error, RequestError::NotSent { problem });
+        assert_eq!(error.code(), code);
+        assert!(!error.to_string().contains("offline"), "{error}");
+    }
+}

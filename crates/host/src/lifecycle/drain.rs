@@ -1,7 +1,8 @@
 //! Decides when a stop has handed over all that it can: messages, replies, posts and changes of membership.
 //!
 //! Another node's copy suffices. Invariant: a node with nothing to hand over, or with no peer that is answering, waits
-//! for nobody.
+//! for nobody. The exception is a dial after a run that left something: if linking always takes longer than the usual
+//! wait, a periodic job would otherwise never deliver.
 
 use overlane_core::Did;
 use overlane_delivery::OutboxDrain;
@@ -41,6 +42,10 @@ pub(super) struct Drain {
     began_ms: u64,
     grace_ms: u64,
     grace_ends_ms: u64,
+    /// Whether an earlier run has left something.
+    has_leftovers: bool,
+    /// Whether it has waited for a dial because of that.
+    is_extended: bool,
     pub(super) outbox: Option<OutboxDrain>,
     pub(super) groups: Option<GroupDrain>,
     pinged: Vec<(Did, Ping)>,
@@ -50,13 +55,15 @@ pub(super) struct Drain {
 }
 
 impl Drain {
-    pub(super) fn new(grace_ms: u64, spent_ms: u64, now: Now) -> Self {
+    pub(super) fn new(grace_ms: u64, spent_ms: u64, has_leftovers: bool, now: Now) -> Self {
         Self {
             began_ms: now.steady_ms,
             grace_ms,
             grace_ends_ms: now
                 .steady_ms
                 .saturating_add(grace_ms.saturating_sub(spent_ms)),
+            has_leftovers,
+            is_extended: false,
             outbox: None,
             groups: None,
             pinged: Vec::new(),
@@ -77,8 +84,16 @@ impl Drain {
             return;
         }
         let linked_ms = linked_ms.max(sources.linked_ms);
+        self.has_leftovers |= self.outbox.is_some_and(|outbox| outbox.has_leftovers);
+        let awaits_slow_dial = self.has_leftovers
+            && self.grace_ms >= DRAIN_MS
+            && sources
+                .dial_ends_ms()
+                .is_some_and(|ends_ms| turn.is_before(ends_ms));
+        self.is_extended |= awaits_slow_dial;
+        let awaits_dial = awaits_slow_dial || sources.readiness.dials.is_opening;
         if !turn.is_before(self.deadline_ms(sources))
-            || !self.goes_on(turn, sources, changes, linked_ms)
+            || !self.goes_on(turn, sources, changes, linked_ms, awaits_dial)
         {
             self.stop_by_ms =
                 Some(turn.now.steady_ms.max(self.began_ms + DIAL_AND_DRAIN_MS) + CLOSE_MS);
@@ -97,6 +112,9 @@ impl Drain {
             deadline_ms =
                 deadline_ms.max((dialled_ms + READY_MS).min(self.began_ms + DIAL_AND_DRAIN_MS));
         }
+        if self.is_extended {
+            deadline_ms = deadline_ms.max(self.began_ms + DIAL_AND_DRAIN_MS);
+        }
         deadline_ms
     }
 
@@ -106,11 +124,12 @@ impl Drain {
         sources: &Sources,
         changes: &Changes,
         linked_ms: u64,
+        awaits_dial: bool,
     ) -> bool {
         let Some((outbox, groups)) = self.outbox.zip(self.groups.as_ref()) else {
             return true;
         };
-        if sources.readiness.dials.is_opening {
+        if awaits_dial {
             // The inviter admits this node when it answers, but learns its key only from the link.
             return sources.is_joining
                 || outbox.is_moving

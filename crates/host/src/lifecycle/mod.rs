@@ -54,6 +54,8 @@ pub(crate) struct Lifecycle {
     sources: Sources,
     changes: Changes,
     drain: Option<Drain>,
+    /// Whether the driver knows that the last run left something.
+    has_leftovers: bool,
     pub(crate) pings: Pings,
     /// When a frame last arrived or a link opened, on the monotonic clock.
     pub(crate) heard_ms: u64,
@@ -177,9 +179,25 @@ impl Host {
     /// The drain needs the state of the outbox and of the groups, now and after each of their flushes.
     pub fn begin_drain(&mut self, grace_ms: u64, spent_ms: u64, now: Now) {
         self.lifecycle.changes.retry();
-        self.lifecycle
-            .drain
-            .get_or_insert(Drain::new(grace_ms, spent_ms, now));
+        let drain = Drain::new(grace_ms, spent_ms, self.lifecycle.has_leftovers, now);
+        self.lifecycle.drain.get_or_insert(drain);
+    }
+
+    /// The last run could not hand over everything, so this run's drain waits longer for a dial. The outbox knows that
+    /// of its own messages.
+    pub fn note_leftovers(&mut self) {
+        self.lifecycle.has_leftovers = true;
+    }
+
+    /// Whether no source is linked, and a dial to one is under way. A stop that leaves something says so.
+    pub fn has_unfinished_dial(&self, now: Now) -> bool {
+        self.lifecycle.sources.dial_ends_ms() > Some(now.steady_ms)
+    }
+
+    /// The sources that have answered such a dial.
+    pub fn answered_dials(&self) -> Vec<String> {
+        let sources = self.lifecycle.sources.answered();
+        sources.map(str::to_owned).collect()
     }
 
     /// Takes the result of [`Queues::drain_state`](overlane_delivery::Queues::drain_state).

@@ -191,6 +191,7 @@ impl Sources {
             .is_some_and(|membership| !membership.is_admitted());
         self.is_joining = (self.is_joining || is_invited) && !is_linked;
         let is_stale = has_resumed || (was_linked && !is_linked);
+        let is_answered = self.answered().next().is_some();
         self.readiness = Readiness {
             is_ready: !is_awaited
                 || self
@@ -205,6 +206,7 @@ impl Sources {
             },
             dials: Dials {
                 is_opening: !is_linked && self.all.iter().any(|source| source.is_dialling),
+                is_answered,
                 redial: may_redial.then_some(self.failed_redials),
             },
         };
@@ -223,6 +225,27 @@ impl Sources {
             .iter()
             .filter(|source| source.is_linked() || source.is_dialling);
         promising.map(|source| source.since_ms).max()
+    }
+
+    /// The sources that have answered a dial that is still running, unless one is linked.
+    pub(super) fn answered(&self) -> impl Iterator<Item = &str> {
+        let is_alone = self.linked().is_none();
+        let answered = self
+            .all
+            .iter()
+            .filter(move |source| is_alone && source.attempt == Attempt::Answered);
+        answered.map(|source| source.name.as_str())
+    }
+
+    /// Until when a dial is under way at most, unless a source is linked. Callers may have stopped waiting for it.
+    pub(super) fn dial_ends_ms(&self) -> Option<u64> {
+        let ends = self.all.iter().filter_map(|source| match source.attempt {
+            Attempt::Answered => Some(u64::MAX),
+            // During an outage, some retry is nearly always running.
+            Attempt::Unanswered if !source.has_failed => Some(source.since_ms + READY_MS),
+            Attempt::Unanswered | Attempt::None => None,
+        });
+        ends.max().filter(|_| self.linked().is_none())
     }
 
     pub(super) fn is_dialling(&self, name: &str) -> bool {
