@@ -4,9 +4,11 @@
 //!
 //! Invariant: all such waits of a call together end within its allowance, and a call whose wait was cut is stale.
 
+use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
+use futures_util::FutureExt;
 use tokio::time::{Duration, Instant, timeout};
 
 tokio::task_local! {
@@ -14,18 +16,29 @@ tokio::task_local! {
 }
 
 /// The time limit of one call. It has none until [`allow`](Self::allow) sets one.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone)]
 pub struct Deadline(Arc<State>);
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct State {
     allowance: OnceLock<Duration>,
-    /// The start of the first wait for news. The upload of a request's body before it does not count.
+    /// When the allowance began to run. The upload of a request's body comes before that.
     began: OnceLock<Instant>,
     is_stale: AtomicBool,
+    delays: Delays,
 }
 
 impl Deadline {
+    /// A deadline whose waits for news are recorded in `delays`.
+    pub fn new(delays: &Delays) -> Self {
+        Self(Arc::new(State {
+            allowance: OnceLock::new(),
+            began: OnceLock::new(),
+            is_stale: AtomicBool::new(false),
+            delays: delays.clone(),
+        }))
+    }
+
     /// Runs a call under this deadline.
     pub fn scope<F: Future>(&self, call: F) -> impl Future<Output = F::Output> + use<F> {
         CURRENT.scope(self.clone(), call)
@@ -36,12 +49,20 @@ impl Deadline {
         self.0.is_stale.load(Ordering::Relaxed)
     }
 
-    /// Gives the present call its allowance, unless it has one.
-    pub fn allow(allowance: Duration) {
-        let _ = CURRENT.try_with(|deadline| deadline.0.allowance.set(allowance));
+    /// Gives the call its allowance, unless it has one. That runs from the first wait for news.
+    pub fn allow(&self, allowance: Duration) {
+        let _ = self.0.allowance.set(allowance);
     }
 
-    /// What remains of the present call's own `wait` after its waits for news.
+    /// Like [`allow`](Self::allow), for the present call, whose allowance runs from now.
+    pub fn begin(allowance: Duration) {
+        let _ = CURRENT.try_with(|deadline| {
+            deadline.allow(allowance);
+            deadline.0.began.get_or_init(Instant::now);
+        });
+    }
+
+    /// The part of the present call's own `wait` that its deadline leaves.
     pub fn cap(wait: Duration) -> Duration {
         let left = CURRENT.try_with(Self::left).ok().flatten();
         left.map_or(wait, |left| left.min(wait))
@@ -66,17 +87,101 @@ impl Deadline {
 pub fn bounded<F: Future>(wait: F) -> impl Future<Output = Option<F::Output>> + use<F> {
     let deadline = CURRENT.try_with(Deadline::clone).ok();
     async move {
+        let mut wait = pin!(wait);
         let Some(deadline) = deadline else {
             return Some(wait.await);
         };
+        // News that is there already delays nobody.
+        if let Some(news) = wait.as_mut().now_or_never() {
+            return Some(news);
+        }
+        let _delay = deadline.0.delays.begin();
         deadline.0.began.get_or_init(Instant::now);
-        let Some(left) = deadline.left() else {
-            return Some(wait.await);
-        };
+        let left = deadline.left().unwrap_or(Duration::MAX);
         let news = timeout(left, wait).await.ok();
         if news.is_none() {
             deadline.mark_stale();
         }
         news
+    }
+}
+
+/// Carries the present call's deadline into a task that works for it.
+pub fn inherited<F: Future>(work: F) -> impl Future<Output = F::Output> + use<F> {
+    match CURRENT.try_with(Deadline::clone) {
+        Ok(deadline) => deadline.scope(work).left_future(),
+        Err(_) => work.right_future(),
+    }
+}
+
+/// The waits for news of many calls. They tell a caller whose answer is late that the node is not stuck.
+#[derive(Debug, Clone, Default)]
+pub struct Delays(Arc<Mutex<DelayCount>>);
+
+#[derive(Debug, Default)]
+struct DelayCount {
+    running: usize,
+    last_end: Option<Instant>,
+}
+
+/// One running wait.
+struct Delay<'a>(&'a Delays);
+
+impl Delays {
+    /// The time since a call last waited for news. It is zero while one does, and `None` if none has.
+    pub fn age(&self) -> Option<Duration> {
+        let count = self.lock();
+        if count.running > 0 {
+            return Some(Duration::ZERO);
+        }
+        count.last_end.map(|end| end.elapsed())
+    }
+
+    fn begin(&self) -> Delay<'_> {
+        self.lock().running += 1;
+        Delay(self)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, DelayCount> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for Delay<'_> {
+    fn drop(&mut self) {
+        let mut count = self.0.lock();
+        count.running -= 1;
+        count.last_end = Some(Instant::now());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::{pending, ready};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn law_all_waits_of_a_call_end_with_its_allowance() {
+        let delays = Delays::default();
+        let deadline = Deadline::new(&delays);
+        deadline.allow(Duration::from_millis(1));
+        // The first allowance stays.
+        deadline.allow(Duration::MAX);
+        let call = async {
+            assert_eq!(bounded(ready(7)).await, Some(7));
+            assert_eq!(Deadline::cap(Duration::MAX), Duration::MAX);
+            assert_eq!(delays.age(), None);
+            assert!(!deadline.is_stale());
+
+            let spawned = tokio::spawn(inherited(async { bounded(pending::<()>()).await }));
+            assert_eq!(spawned.await.unwrap(), None);
+            assert_eq!(Deadline::cap(Duration::MAX), Duration::ZERO);
+            assert_eq!(bounded(pending::<()>()).await, None);
+            assert_eq!(bounded(ready(7)).await, Some(7));
+        };
+        deadline.scope(call).await;
+        assert!(deadline.is_stale());
+        assert!(delays.age().is_some());
     }
 }

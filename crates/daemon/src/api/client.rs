@@ -7,7 +7,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use axum::body::{Body, Bytes};
-use axum::http::{Method, Request, StatusCode, header, request};
+use axum::http::{Method, Request, Response, StatusCode, header, request};
 use futures_util::future::BoxFuture;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
@@ -16,8 +16,8 @@ use overlane_core::Fault;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::socket;
 use super::types::Refusal;
+use super::{ready, socket};
 use crate::home::Home;
 pub(super) use connection::ESCAPED;
 pub use connection::{Call, Connection};
@@ -48,6 +48,8 @@ fn check_head(bytes: usize) -> Result<(), ClientError> {
 }
 
 /// A client for the local API of one home's daemon.
+///
+/// Its requests wait until the node is ready, even beyond their `wait`.
 #[derive(Debug, Clone)]
 pub struct Client {
     socket: PathBuf,
@@ -106,7 +108,7 @@ impl Client {
         let answer = self
             .exchange(&mut self.open().await?, request, body)
             .await?;
-        self.decode(&self.whole(answer).await?)
+        self.decode(&self.whole(answer.into_body()).await?)
     }
 
     /// Uploads a line of JSON followed by `body`, and returns the stream of progress reports.
@@ -168,7 +170,8 @@ impl Client {
             .method(method)
             .uri(path)
             .header(header::CONTENT_TYPE, "application/json");
-        self.exchange(&mut self.open().await?, request, body).await
+        let mut sender = self.open().await?;
+        Ok(self.exchange(&mut sender, request, body).await?.into_body())
     }
 
     async fn open(&self) -> Result<Sender, ClientError> {
@@ -186,9 +189,11 @@ impl Client {
         sender: &mut Sender,
         request: request::Builder,
         body: impl Into<Body>,
-    ) -> Result<Incoming, ClientError> {
+    ) -> Result<Response<Incoming>, ClientError> {
         let request = request
             .header(header::HOST, "overlane")
+            // This client has no time limit that the wait could exceed.
+            .header(ready::READY_HEADER, ready::WAIT)
             .header(
                 header::USER_AGENT,
                 concat!("overlane/", env!("CARGO_PKG_VERSION")),
@@ -200,12 +205,10 @@ impl Client {
             .await
             // A node silently closes a connection from another user's process.
             .map_err(|cause| self.not_ours().unwrap_or_else(|| self.broken(&cause)))?;
-        let status = answer.status();
-        let body = answer.into_body();
-        if status == StatusCode::OK {
-            return Ok(body);
+        if answer.status() == StatusCode::OK {
+            return Ok(answer);
         }
-        let refusal: Refusal = self.decode(&self.whole(body).await?)?;
+        let refusal: Refusal = self.decode(&self.whole(answer.into_body()).await?)?;
         Err(ClientError::Refused(refusal))
     }
 

@@ -218,6 +218,7 @@ pub(super) async fn sign(
     asked: JsonRequest<SendRequest>,
 ) -> Answer<SendReceipt> {
     let Json(Object(asked)) = asked?;
+    super::ready::hold_ms(asked.wait_ms, 0);
     let destination = daemon.destination(&asked.destination).await?;
     let body = bytes("body", &asked.body)?;
     let transaction = daemon
@@ -251,6 +252,7 @@ async fn delivered_or_held(
 }
 
 async fn send_single(daemon: &Daemon, asked: &SendRequest) -> Answer<SendReceipt> {
+    super::ready::hold_ms(asked.wait_ms, asked.receipt_ms);
     let destination = daemon.destination(&asked.destination).await?;
     let body = bytes("body", &asked.body)?;
     let message = message(asked, &body)?;

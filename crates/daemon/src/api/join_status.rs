@@ -56,6 +56,7 @@ pub(super) async fn await_join(
     let ticket = ticket.map_err(|error| NodeError::from(MembershipError::Malformed(error)))?;
     let members = daemon.node.members();
     let wait = wait_ms.map_or(WAIT_DEFAULT, Duration::from_millis);
+    super::ready::hold(wait);
     let status = tokio::select! {
         status = members.await_join(&ticket, wait) => status?,
         () = stopped(daemon.stopping.clone()) => return Err(ApiError::Stopping),

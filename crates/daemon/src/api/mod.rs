@@ -26,6 +26,7 @@
 //! | `GET /v1/admissions` | [`AdmissionsReport`] |
 //! | `GET /v1/health` | [`FullHealthReport`], which extends [`HealthReport`] |
 //! | `GET /v1/mode` | [`ModeReport`] |
+//! | `GET /v1/ready`, `GET /v1/ready/delay` | whether the node has caught up; whether calls are waiting for that |
 //! | `GET /v1/links` | [`LinksReport`] |
 //! | `GET /v1/log`, `PUT /v1/log` with [`LogRequest`] | [`LogReport`] |
 //! | `POST /v1/backup` with [`BackupRequest`] | [`BackupReport`], once the backup is complete |
@@ -113,6 +114,7 @@ mod openapi;
 mod overlay;
 mod probes;
 mod queue_status;
+mod ready;
 mod reference_peers;
 mod references;
 mod report;

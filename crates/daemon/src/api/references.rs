@@ -9,6 +9,7 @@ use axum::http::header::CONTENT_TYPE;
 use axum::response::Response;
 use futures_util::stream::{StreamExt, iter, once};
 use overlane_runtime::Node;
+use overlane_runtime::deadline::Deadline;
 use overlane_runtime::objects::published_name;
 use overlane_runtime::refs::{
     KeptView, Reason, RefState, ReferenceCounters, ReferenceError, ReferenceStatus, Ticket, Token,
@@ -355,10 +356,17 @@ pub(super) async fn fetch(
     let ticket: Ticket = ticket.parse().map_err(ApiError::Ticket)?;
     let fetch = match params.wait {
         None => Fetch::of(&daemon.node, &ticket).await?,
-        Some(Period(wait)) => tokio::select! {
-            fetch = Fetch::when_online(&daemon.node, &ticket, wait) => fetch?,
-            () = stopped(daemon.stopping.clone()) => return Err(ApiError::Stopping),
-        },
+        Some(Period(wait)) => {
+            super::ready::hold(wait);
+            tokio::select! {
+                fetch = Fetch::when_online(&daemon.node, &ticket, wait) => fetch?,
+                // The last attempt may begin just before the end of `wait`, and take many seconds.
+                () = tokio::time::sleep(Deadline::cap(std::time::Duration::MAX)) => {
+                    return Err(ReferenceError::Unreachable { peer: ticket.peer }.into());
+                }
+                () = stopped(daemon.stopping.clone()) => return Err(ApiError::Stopping),
+            }
+        }
     };
     let begin = FetchLine::File {
         number: fetch.token().0,

@@ -101,6 +101,7 @@ impl LocalApi {
             consumers: Default::default(),
             attachments: Default::default(),
             capacity: Capacity::new(),
+            delays: Default::default(),
             objects: Arc::default(),
             uploads: Default::default(),
             recent_keys: Default::default(),
@@ -222,6 +223,7 @@ fn routes() -> OpenApiRouter<Arc<Daemon>> {
         .routes(routes!(handlers::status))
         .routes(routes!(handlers::health))
         .routes(routes!(super::standby::mode))
+        .routes(routes!(super::ready::show_ready_delay))
         .routes(routes!(super::attach::attach))
         .routes(routes!(super::attach::detach))
         .routes(routes!(handlers::links))
@@ -399,7 +401,7 @@ async fn around_route(daemon: Shared, request: Request, next: Next) -> Response 
     .await
 }
 
-/// Refuses a body that no route can read, and limits waiting calls.
+/// Refuses a body that no route can read, and limits waiting calls in number and in time.
 async fn checked<F: Future<Output = Response>>(
     daemon: &Daemon,
     mut request: Request,
@@ -420,7 +422,9 @@ async fn checked<F: Future<Output = Response>>(
     let admitted = refused.map_or_else(|| daemon.capacity.admit(request.uri()), Err);
     let refused = match admitted {
         Ok(permit) => {
-            let response = super::name_doubts::report(handler(request)).await;
+            let deadline = super::ready::deadline(&request, &daemon.delays);
+            let route = super::name_doubts::report(handler(request));
+            let response = super::ready::report(deadline, route).await;
             if permit.is_none() || response.body().size_hint().exact().is_some() {
                 return response;
             }

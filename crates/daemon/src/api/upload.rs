@@ -61,6 +61,7 @@ pub(super) async fn upload(
         let sent = keyed::send(&daemon, asked, key, request.slice(end + 1..)).await?;
         return Ok(lines(iter([line(&serde_json::json!({ "sent": sent }))])));
     }
+    super::ready::hold_ms(asked.wait_ms, asked.receipt_ms);
     let to = daemon.destination(&asked.destination).await?;
     if Class::from(asked.class) == Class::Application {
         Namespace::new(asked.namespace.trim()).map_err(ApiError::Namespace)?;

@@ -12,6 +12,7 @@ use serde::de::DeserializeOwned;
 
 use super::{Client, ClientError, Sender};
 use crate::api::body::VERBATIM_LINES;
+use crate::api::ready::CURRENT_HEADER;
 use crate::api::{NamedPage, PostRequest, ReadGroupRequest};
 
 /// The characters that are percent-encoded in queries and headers.
@@ -124,6 +125,7 @@ impl Call {
 pub struct Connection {
     client: Client,
     idle: Option<Sender>,
+    is_current: bool,
 }
 
 impl Client {
@@ -132,6 +134,7 @@ impl Client {
         Connection {
             client: self.clone(),
             idle: None,
+            is_current: true,
         }
     }
 }
@@ -156,6 +159,12 @@ impl Connection {
     ) -> BoxFuture<'_, Result<NamedPage, ClientError>> {
         let call = Call::post("/v1/groups/read").param("cursor", cursor);
         Box::pin(self.send(call.duration("wait", wait).json(asked)))
+    }
+
+    /// `false` if the node has said of its last successful response that it rests on saved names or posts, or came before
+    /// the node had read its mail.
+    pub fn is_current(&self) -> bool {
+        self.is_current
     }
 
     /// Sends a request and reads its JSON response.
@@ -185,11 +194,12 @@ impl Connection {
         if let Some(key) = call.key {
             request = request.header("idempotency-key", key);
         }
-        let body = self
+        let response = self
             .client
             .exchange(&mut sender, request, call.body)
             .await?;
-        let response = self.client.whole(body).await?;
+        self.is_current = !response.headers().contains_key(CURRENT_HEADER);
+        let response = self.client.whole(response.into_body()).await?;
         self.idle = Some(sender);
         Ok(response)
     }

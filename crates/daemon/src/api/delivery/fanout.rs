@@ -6,6 +6,7 @@ use axum::extract::State;
 use axum::http::HeaderMap;
 use axum::response::Response;
 use overlane_core::Did;
+use overlane_runtime::deadline::Deadline;
 use overlane_runtime::delivery::{FanoutStatus, Until};
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -57,7 +58,9 @@ pub(super) async fn send_many(
 ) -> Result<Response, ApiError> {
     let WithHeaders(params, message_headers) = params?;
     // The send would wait by itself, but the report of those left out must match it.
-    daemon.node.members().ready().await;
+    if !daemon.node.members().ready().await {
+        Deadline::note_stale();
+    }
     let (members, contacts) = (daemon.node.members(), daemon.node.contacts().list());
     let (audience, mut left_out) = match (params.all, params.tag.as_deref()) {
         (Some(true), None) => (members.everyone()?, Vec::new()),

@@ -38,16 +38,17 @@ pub(in crate::api) async fn send(
             "Idempotency-Key needs the outbox, which carries only sealed application messages: remove \"plain\" and \"class\", or the header",
         ));
     }
+    let (goal, wait_ms) = match request.receipt_ms {
+        0 => (Goal::Settled, request.wait_ms.max(ATTEMPT_WAIT_MS)),
+        receipt_ms => (Goal::Receipt, receipt_ms),
+    };
+    crate::api::ready::hold_ms(request.wait_ms, wait_ms);
     let to = daemon.recipient(&request.destination).await?;
     let mut message = new_message(body, Some(request.namespace), None)?;
     (message.key, message.alone) = (Some(key), true);
     daemon
         .await_dial(to, Duration::from_millis(request.wait_ms))
         .await;
-    let (goal, wait_ms) = match request.receipt_ms {
-        0 => (Goal::Settled, request.wait_ms.max(ATTEMPT_WAIT_MS)),
-        receipt_ms => (Goal::Receipt, receipt_ms),
-    };
     let status = accept(daemon, to, message).await?;
     let status = daemon
         .follow(status, goal, Duration::from_millis(wait_ms))

@@ -10,6 +10,7 @@ use data_encoding::HEXLOWER;
 use overlane_core::wire::cbor::to_vec;
 use overlane_core::{Class, Did, StreamKey};
 use overlane_runtime::Receipt;
+use overlane_runtime::deadline::Deadline;
 use overlane_runtime::delivery::{SendState, SendStatus, Until};
 use tokio::time::{Instant, timeout};
 
@@ -28,7 +29,7 @@ const RECEIPT_WAIT_MIN: Duration = Duration::from_secs(1);
 const STREAM_BYTES: usize = 128;
 
 impl Daemon {
-    /// `None` if the time runs out or the node stops first.
+    /// `None` if the time runs out, the request's deadline comes or the node stops first.
     pub(super) async fn within<T>(
         &self,
         wait: Duration,
@@ -38,7 +39,7 @@ impl Daemon {
         tokio::select! {
             biased;
             _ = stopping.wait_for(|stopping| *stopping) => None,
-            done = timeout(wait, work) => done.ok(),
+            done = timeout(Deadline::cap(wait), work) => done.ok(),
         }
     }
 

@@ -9,6 +9,7 @@ use axum::response::Response;
 use data_encoding::HEXLOWER;
 use overlane_batch::cbor::from_cbor;
 use overlane_runtime::contacts::ContactList;
+use overlane_runtime::deadline::Deadline;
 use overlane_runtime::groups::{
     CursorPage, Group, GroupCursor, GroupsError, POST_BODY_MAX_BYTES, PostOptions, PostView,
 };
@@ -302,7 +303,7 @@ async fn read_after(
     }
     let most = asked.most.unwrap_or(usize::MAX);
     Ok(group
-        .read_after(cursor, most, wait.min(READ_WAIT_MAX))
+        .read_after(cursor, most, Deadline::cap(wait.min(READ_WAIT_MAX)))
         .await?)
 }
 

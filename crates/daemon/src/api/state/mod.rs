@@ -14,9 +14,12 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use axum::extract::State;
+use futures_util::FutureExt;
 use overlane_core::Did;
 use overlane_core::identity::Signer;
 use overlane_core::wire::cbor::to_vec;
+use overlane_runtime::contacts::{ContactError, Identifier};
+use overlane_runtime::deadline::{Deadline, Delays};
 use overlane_runtime::{Node, Outcome, Receipt, Sealing};
 use tokio::net::TcpListener;
 use tokio::sync::{Mutex, watch};
@@ -75,6 +78,7 @@ pub(super) struct Daemon {
     pub(super) consumers: Consumers,
     pub(super) attachments: Attachments,
     pub(super) capacity: Capacity,
+    pub(super) delays: Delays,
     pub(super) objects: Arc<Sessions>,
     pub(super) uploads: Uploads,
     pub(super) recent_keys: RecentKeys,
@@ -112,6 +116,7 @@ impl Daemon {
             consumers: self.consumers.for_another_caller(),
             attachments: Attachments::default(),
             capacity: self.capacity.for_app(),
+            delays: self.delays.clone(),
             objects: Arc::clone(&self.objects),
             uploads: Uploads::default(),
             recent_keys: RecentKeys::default(),
@@ -134,9 +139,19 @@ impl Daemon {
 
     /// The account that a request identifies.
     pub(super) async fn resolve(&self, text: &str) -> Result<Did, ApiError> {
-        let resolved = self.node.members().resolve(text).await;
+        let resolved = self.identify(text).await;
         super::name_doubts::note_shadowing(&self.node.contacts().list(), text);
         Ok(resolved?.did)
+    }
+
+    /// Resolves text, and marks the response if a published name that may be outdated has decided it.
+    async fn identify(&self, text: &str) -> Result<Identifier, ContactError> {
+        let members = self.node.members();
+        let resolved = members.resolve(text).await;
+        if members.may_be_published(text) && members.ready().now_or_never() != Some(true) {
+            Deadline::note_stale();
+        }
+        resolved
     }
 
     pub(super) async fn resolve_optional(
@@ -174,7 +189,7 @@ impl Daemon {
         if destination == self.node.did() {
             return;
         }
-        let wait = Duration::from_millis(wait_ms.min(LINK_WAIT_MAX_MS));
+        let wait = Deadline::cap(Duration::from_millis(wait_ms.min(LINK_WAIT_MAX_MS)));
         let mut stopping = self.stopping.clone();
         let linked = tokio::time::timeout(wait, self.node.reachable(destination));
         tokio::select! {
@@ -185,7 +200,7 @@ impl Daemon {
 
     /// Resolves a request's destination. If the text contains a public key, the node learns it.
     pub(super) async fn destination(&self, text: &str) -> Result<Did, ApiError> {
-        let peer = self.node.members().resolve(text).await?;
+        let peer = self.identify(text).await?;
         super::name_doubts::note(self.node.contacts().list().doubt_about(text));
         self.node.members().refuse_removed(peer.did)?;
         if let Some(account) = peer.key
@@ -237,7 +252,7 @@ impl Daemon {
         let within = Duration::from_millis(within_ms.min(RECEIPT_WAIT_MAX_MS));
         let mut stopping = self.stopping.clone();
         let received = tokio::select! {
-            received = self.node.receipt(&sent, within) => received?,
+            received = self.node.receipt(&sent, Deadline::cap(within)) => received?,
             _ = stopping.wait_for(|stopping| *stopping) => None,
         };
         Ok(SendReceipt {

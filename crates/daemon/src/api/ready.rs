@@ -1,0 +1,92 @@
+//! Holds every route to its caller's `wait`, and serves the callers that would rather wait until the node is ready.
+//!
+//! Invariant: the node's own waits delay the response to a request with a `wait` by at most [`GRACE`].
+
+use std::time::Duration;
+
+use axum::extract::{Query, Request, State};
+use axum::http::HeaderValue;
+use axum::response::Response;
+use overlane_runtime::deadline::{Deadline, Delays};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::error::Refused;
+use super::extract::{Answer, Period};
+use super::json::Json;
+use super::state::Shared;
+
+/// With the value [`WAIT`], this request header lifts the rule: the caller's `wait` begins once the node is ready.
+pub(super) const READY_HEADER: &str = "overlane-ready";
+pub(super) const WAIT: &str = "wait";
+
+/// A response has this header, with the value `false`, if it rests on what the node had saved.
+pub(super) const CURRENT_HEADER: &str = "overlane-current";
+
+/// Released clients give up 5 s after their `wait`, and the manual promises 4 s. The rest is for a commit to disk.
+/// It exceeds the 3 s after which the node stops waiting for a dial that gets no answer.
+const GRACE: Duration = Duration::from_millis(3_250);
+
+/// The waits that a query asks for. Its route reports a value that is no duration.
+#[derive(Deserialize)]
+struct Waits {
+    wait: Option<Period>,
+    dial_wait: Option<Period>,
+}
+
+/// The deadline of a request.
+pub(super) fn deadline(request: &Request, delays: &Delays) -> Deadline {
+    let deadline = Deadline::new(delays);
+    let uri = request.uri();
+    let preference = request.headers().get(READY_HEADER);
+    if preference.is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(WAIT.as_bytes())) {
+        deadline.allow(Duration::MAX);
+    } else if uri.query().is_some_and(|query| query.contains("wait="))
+        && let Ok(Query(Waits {
+            wait: Some(Period(wait)),
+            dial_wait,
+        })) = Query::try_from_uri(uri)
+    {
+        let asked = wait.saturating_add(dial_wait.unwrap_or_default().0);
+        deadline.allow(asked.saturating_add(GRACE));
+    }
+    deadline
+}
+
+/// Starts the clock of the present request. A route needs this if its `wait` is a default, or is in the body.
+pub(super) fn hold(wait: Duration) {
+    Deadline::begin(wait.saturating_add(GRACE));
+}
+
+/// Like [`hold`], for a `wait_ms` that `then_ms` of another wait follow. Zero is also the value of an absent field.
+pub(super) fn hold_ms(wait_ms: u64, then_ms: u64) {
+    if wait_ms > 0 {
+        hold(Duration::from_millis(wait_ms.saturating_add(then_ms)));
+    }
+}
+
+/// Runs a route under its deadline, and marks a response that is not current.
+pub(super) async fn report(deadline: Deadline, route: impl Future<Output = Response>) -> Response {
+    let mut response = deadline.scope(route).await;
+    if deadline.is_stale() {
+        let value = HeaderValue::from_static("false");
+        response.headers_mut().insert(CURRENT_HEADER, value);
+    }
+    response
+}
+
+/// When calls last had to wait until the node was ready.
+#[derive(Serialize, ToSchema)]
+pub(super) struct ReadyDelayReport {
+    /// How long ago the last such wait ended: 0 during one, and null if there was none.
+    age_ms: Option<u64>,
+}
+
+/// Tell whether calls are waiting until the node is ready. A client asks this before it gives up on a late response.
+#[utoipa::path(get, path = "/v1/ready/delay",
+    responses((status = 200, description = "success", body = ReadyDelayReport), Refused))]
+pub(super) async fn show_ready_delay(State(daemon): Shared) -> Answer<ReadyDelayReport> {
+    let age = daemon.delays.age();
+    let age_ms = age.map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
+    Ok(Json(ReadyDelayReport { age_ms }))
+}
