@@ -159,7 +159,8 @@ pub(in crate::cli) fn send_durably(
     Ok(if succeeded { Done::Yes } else { Done::No })
 }
 
-/// Updates the status until the first attempt is over. Only progress at the destination restarts the wait.
+/// Updates the status until the first attempt is over. Only progress at the destination restarts the wait, unless that
+/// is zero.
 async fn follow(
     connection: &mut Connection,
     status: &mut MessageStatus,
@@ -189,7 +190,7 @@ async fn follow(
             break;
         };
         bar.set_position(pending.acked_bytes.max(pending.held_bytes));
-        if pending.acked_bytes > acked_bytes {
+        if pending.acked_bytes > acked_bytes && !args.wait.is_zero() {
             acked_bytes = pending.acked_bytes;
             advanced = Instant::now();
         }
