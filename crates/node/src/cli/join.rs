@@ -165,17 +165,21 @@ impl Joined {
         let url = self.urls.join(",");
         let is_inviter =
             |peer: &PeerReport| is_linked(peer) && peer.did.as_ref() == Some(&self.did);
+        let has_result =
+            |peer: &PeerReport| peer.url == url && (is_linked(peer) || has_failed(peer));
         let peers = await_peers(home, Duration::from_secs(wait_s), output, |peers| {
             peers
                 .iter()
-                .any(|peer| is_inviter(peer) || (peer.url == url && has_failed(peer)))
+                .any(|peer| is_inviter(peer) || has_result(peer))
         })?;
         self.joined = peers.iter().any(is_inviter);
         self.linked = Some(self.joined);
-        let failed = peers
-            .into_iter()
-            .find(|peer| !self.joined && peer.url == url);
-        self.failure = failed.and_then(|peer| Some(failed_dial(url, &peer.error?, output)));
+        if !self.joined {
+            let dialled = peers.into_iter().find(|peer| peer.url == url);
+            self.failure = Some(failed_dial(url, &why_unlinked(dialled, wait_s), output));
+        } else if self.may_get_names {
+            team::await_names(home, &self.did);
+        }
         Ok(())
     }
 
@@ -256,6 +260,21 @@ pub(super) fn check(home: &Home, ticket: &Ticket) -> Result<(), Failure> {
             "create a node with `overlane --home DIR init --network {invited}`"
         )),
         error => error.into(),
+    })
+}
+
+/// Reads the cause of a failed join from an older daemon's entry for the ticket's addresses.
+fn why_unlinked(peer: Option<PeerReport>, wait_s: u64) -> Cause {
+    let other = peer.as_ref().filter(|peer| is_linked(peer));
+    if let Some(other) = other.and_then(|peer| peer.did.as_ref()) {
+        return Cause {
+            error: "link/other_signer".to_owned(),
+            message: format!("another node, {other}, answers at this address"),
+        };
+    }
+    peer.and_then(|peer| peer.error).unwrap_or_else(|| Cause {
+        error: "link/not_opened".to_owned(),
+        message: format!("the dial did not complete within {wait_s} s"),
     })
 }
 

@@ -15,6 +15,18 @@ use crate::cli::output::{Failure, notice};
 /// The errors that an offline owner causes. Another node may have its address, as every laptop has 127.0.0.1.
 const OFFLINE_CODES: [&str; 3] = ["refs/unreachable", "link/unreachable", "refs/other_node"];
 
+/// The errors of an owner that is falling asleep, stopping or starting.
+const PASSING_CODES: [&str; 5] = [
+    "refs/no_answer",
+    "link/not_opened",
+    "link/handshake_timeout",
+    "link/transport_ended",
+    "link/shutting_down",
+];
+
+/// The delay between two attempts of a daemon that does not wait by itself.
+const RETRY: Duration = Duration::from_secs(2);
+
 const OFFLINE: &str = "the share's owner is offline or cannot be reached";
 
 /// How long the node tries for `--wait` without a limit.
@@ -52,17 +64,21 @@ impl<'a> Owner<'a> {
         let is_offline = |failure: &Failure| OFFLINE_CODES.contains(&failure.code());
         // The first attempt does not wait, so that the user soon learns why nothing happens.
         let mut opened = self.watch(open(None)).await;
-        if let (Err(failure), Some(limit)) = (&opened, self.fetch.wait) {
-            if is_offline(failure) {
-                self.note_offline()?;
+        let is_absent =
+            |failure: &Failure| is_offline(failure) || PASSING_CODES.contains(&failure.code());
+        let mut has_asked_to_wait = false;
+        while let Some(limit) = self.fetch.wait
+            && opened.as_ref().is_err_and(is_absent)
+        {
+            self.note_offline()?;
+            // A daemon older than 0.10.0 ignores the request to wait, and fails at once.
+            if std::mem::replace(&mut has_asked_to_wait, true) {
+                sleep(RETRY).await;
             }
             let left = limit
                 .unwrap_or(UNLIMITED)
                 .saturating_sub(self.seen.get().elapsed());
             opened = self.watch(open(Some(left))).await;
-            if opened.as_ref().is_err_and(is_offline) {
-                self.note_offline()?;
-            }
         }
         match opened {
             Err(failure) if is_offline(&failure) => {
