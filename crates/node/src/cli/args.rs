@@ -706,4 +706,7 @@ pub(super) struct Watch {
     /// Save files under their names in DIR, and binary bodies or those over 4 KiB as DIGEST.body
     #[arg(long, value_name = "DIR")]
     pub(super) save: Option<PathBuf>,
+    /// Give up on a node that is silent for this long, or `never` [default: 30s]
+    #[arg(long, value_name = "DURATION", value_parser = values::response_timeout)]
+    pub(super) response_timeout: Option<Duration>,
 }

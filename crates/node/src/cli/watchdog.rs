@@ -33,7 +33,7 @@ const REPEATED_SILENCE_MAX: Duration = Duration::from_secs(1);
 
 const PROBE_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
-/// The interval between probes is this fraction of the allowed silence.
+/// The interval between probes is this fraction of the allowed silence, up to [`LONG_SILENCE_MAX`].
 const PROBE_FRACTION: u32 = 5;
 
 static WATCHDOG: OnceLock<Watchdog> = OnceLock::new();
@@ -60,9 +60,15 @@ pub(super) fn arm(home: &Home, command: &Command) {
         Command::Watch(_) => LONG_SILENCE_MAX,
         _ => SILENCE_MAX,
     };
+    let chosen = match command {
+        Command::Recv(args) => args.response_timeout,
+        Command::Group(Groups::Log(args)) => args.response_timeout,
+        Command::Watch(args) => args.response_timeout,
+        _ => None,
+    };
     WATCHDOG.get_or_init(|| Watchdog {
         client: Client::of(home),
-        silence,
+        silence: chosen.unwrap_or(silence),
         is_report: matches!(
             command,
             Command::Health(_)
@@ -125,7 +131,7 @@ fn alarm(wait: Option<Duration>) -> LocalBoxFuture<'static, ()> {
         } else {
             watchdog.silence
         };
-        let interval = wait.unwrap_or(silence / PROBE_FRACTION);
+        let interval = wait.unwrap_or(silence.min(LONG_SILENCE_MAX) / PROBE_FRACTION);
         tokio::select! {
             () = frozen(&watchdog.client, interval, silence) => {}
             () = ignores(&watchdog.client, "/v1/health", interval, LONG_SILENCE_MAX), if watchdog.is_report => {}

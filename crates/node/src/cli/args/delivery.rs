@@ -40,6 +40,7 @@ pub(in crate::cli) struct Recv {
     pub(in crate::cli) count: Option<u64>,
     /// Stop after this long without a message, such as 5s; 0 reads only what is queued
     ///
+    /// After a start, the time begins once the node has read the mail at its servers.
     /// It also waits for retries that are due within 5 minutes; 0 only for those of its own --exec command.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     pub(in crate::cli) timeout: Option<Duration>,
@@ -84,6 +85,9 @@ pub(in crate::cli) struct Recv {
     /// This consumer's name in `overlane queue list` and the dashboard
     #[arg(long, value_name = "TEXT")]
     pub(in crate::cli) name: Option<String>,
+    /// Give up on a node that is silent for this long, or `never` [default: 30s; 10s with --timeout]
+    #[arg(long, value_name = "DURATION", value_parser = super::values::response_timeout)]
+    pub(in crate::cli) response_timeout: Option<Duration>,
 }
 
 #[derive(Debug, Args)]

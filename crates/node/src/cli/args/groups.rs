@@ -215,6 +215,9 @@ pub(in crate::cli) struct GroupLog {
     /// Keep printing new posts; fails if the node stops
     #[arg(long)]
     pub(in crate::cli) follow: bool,
+    /// With --follow, give up on a node that is silent for this long, or `never` [default: 30s]
+    #[arg(long, value_name = "DURATION", value_parser = super::values::response_timeout, requires = "follow")]
+    pub(in crate::cli) response_timeout: Option<Duration>,
     /// Resume at the position in this file, and update it; unlike a number, it survives a rollback of the node
     ///
     /// If retention has evicted posts after that position, a warning on standard error counts them.

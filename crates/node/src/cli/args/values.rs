@@ -24,6 +24,20 @@ pub(super) fn seconds<T: TryFrom<u128>, const MAX: u128>(text: &str) -> Result<T
     within.ok_or_else(|| format!("the limit is {MAX} seconds"))
 }
 
+/// How long a daemon may be silent: a positive duration, or `never` for no limit.
+pub(super) fn response_timeout(text: &str) -> Result<Duration, String> {
+    if text.trim().eq_ignore_ascii_case("never") {
+        return Ok(Duration::MAX);
+    }
+    match parse_duration(text) {
+        Ok(Duration::ZERO) => {
+            Err("no node answers in no time; use `never` for no limit".to_owned())
+        }
+        Ok(limit) => Ok(limit),
+        Err(error) => Err(format!("{error}; or use `never` for no limit")),
+    }
+}
+
 /// The lifetime of a delegation, in whole days.
 pub(super) fn days(text: &str) -> Result<u64, String> {
     let period = parse_duration_in(text, Duration::from_millis(DAY_MS))?;
