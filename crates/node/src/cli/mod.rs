@@ -42,6 +42,7 @@ mod progress;
 mod receipts;
 mod recovery;
 mod refs;
+mod release;
 mod replay;
 mod request;
 mod role;
@@ -183,6 +184,7 @@ fn run(
         name_doubts::warn_of_shadowing(&home, &output);
     }
     let secrets = git::secret_files(&command, &home);
+    let age_check = release::AgeCheck::before(&command, &home);
     let ended = match command {
         Command::Init(init) => identity::init(&home, &init, &output),
         Command::Id => identity::id(&home, &output),
@@ -248,6 +250,7 @@ fn run(
         Command::Sim(asked) => sim::sim(&asked, &output),
     };
     git::warn_of_secrets(&secrets, &home);
+    age_check.after(&ended, &home, &output);
     output.end(ended.map_err(|failure| embedded::explain(failure, &home)))
 }
 

@@ -154,6 +154,9 @@ pub(super) fn of_running(home: &Home) -> Option<ModeReport> {
 pub(super) fn describe(report: &ModeReport, output: &Output) -> Text {
     let mut text = Text::new("standing by");
     text.field("mode", "standby");
+    if let Some(version) = &report.version {
+        text.field("release", version);
+    }
     if let Some(database) = &report.database {
         text.field("database", database);
     }

@@ -7,6 +7,7 @@ use overlane_node::home::Home;
 
 use super::dials::is_linked;
 use super::output::{Done, Failure, Output, Text, span};
+use super::release::Release;
 use super::{depths, identity, peers, request, role, standby, team};
 
 /// Prints the status.
@@ -20,12 +21,23 @@ pub(super) fn status(home: &Home, output: &Output) -> Result<Done, Failure> {
         output.answer(&report, |report| standby::describe(report, output))?;
         return Ok(Done::Yes);
     }
-    let report = report?;
-    output.answer(&report, |report| in_words(home, report, output))?;
+    let mut report = report?;
+    let release = Release::of_running(home);
+    if let Some(release) = &release {
+        report.version = Some(release.name.clone());
+    }
+    output.answer(&report, |report| {
+        in_words(home, report, release.as_ref(), output)
+    })?;
     Ok(Done::Yes)
 }
 
-fn in_words(home: &Home, report: &FullStatusReport, output: &Output) -> Text {
+fn in_words(
+    home: &Home,
+    report: &FullStatusReport,
+    release: Option<&Release>,
+    output: &Output,
+) -> Text {
     let node = &report.node;
     let mut text = Text::new(format_args!("running for {}", span(node.uptime_ms)));
     text.append(team::name_field(home, output))
@@ -36,6 +48,9 @@ fn in_words(home: &Home, report: &FullStatusReport, output: &Output) -> Text {
     }
     text.field("role", role::summary(&report.role))
         .field("home", &node.home);
+    if let Some(version) = &report.version {
+        text.field("release", version);
+    }
     if let Some(api) = &node.api {
         text.field("api", api);
     }
@@ -49,6 +64,7 @@ fn in_words(home: &Home, report: &FullStatusReport, output: &Output) -> Text {
     );
     let mut problems = problems(node);
     problems.extend(report.udp_port_failed.clone());
+    problems.extend(release.and_then(Release::difference));
     if let Some(sql) = &report.sql {
         text.field("sql", depths::in_sql(sql));
         let causes = sql.failures().chain(sql.warnings.iter().cloned());

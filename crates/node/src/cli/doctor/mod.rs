@@ -39,6 +39,7 @@ use super::args::{Doctor, DoctorOf, Health};
 use super::dials::{await_peers, has_failed, is_linked};
 use super::explain::to_do;
 use super::output::{Done, Failure, Output, Text, hide_passwords, names, span};
+use super::release::Release;
 use super::{ask, only_if_running, watchdog};
 pub(super) use problems::problem_check;
 pub(super) use servers::advise_server;
@@ -208,6 +209,15 @@ pub(super) fn steps_as_json(home: &Home, output: &Output) -> serde_json::Value {
     }
 }
 
+/// The warning of a daemon that does not run this program's release.
+fn other_release(home: &Home, output: &Output) -> Option<Step> {
+    let release = Release::of_running(home)?;
+    let check = "compare the daemon's release with this program's";
+    let step = Step::good("release", check, release.difference()?);
+    let meaning = "the node has the features and the faults of the release that it runs";
+    Some(step.but(Finding::Warning, meaning, release.remedy(output)))
+}
+
 fn whole(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> {
     let mut steps = stopped::of_files(home, output);
     // A node runs on a full disk.
@@ -218,6 +228,7 @@ fn whole(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> {
     }
     if let Some(report) = super::standby::of_running(home) {
         steps.extend(postgres::of_standby(&report, output));
+        steps.extend(other_release(home, output));
         return Ok(steps);
     }
     if !home.is_in_postgres().unwrap_or_default() {
@@ -243,6 +254,7 @@ fn whole(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> {
             steps.retain(|step| step.step != "delegation");
             let found = format!("running for {}", span(status.uptime_ms));
             steps.push(Step::good("daemon", CHECK_DAEMON, found));
+            steps.extend(other_release(home, output));
             let has_links = status.links.iter().any(|link| link.up);
             steps.extend(overlay::own(home, has_links, output));
             steps.extend(running::steps(&status, &diagnosis(home), output));
