@@ -191,6 +191,13 @@ pub const ENTRIES: &[Entry] = &[
         "diagnose the route with `{overlane} doctor peer DID`",
     ),
     entry(
+        "group/unshared",
+        "No other host has confirmed posts or roster changes that this host has. Members of the other hosts lack \
+         those posts, and a removed account can still read new posts there.",
+        "keep this node running, and bring another host in `{overlane} group list` online or let it join; the owner \
+         can remove a host that is gone for good",
+    ),
+    entry(
         "leaf/cannot_host",
         "The ticket invites this node to host a group, but a leaf hosts only the groups that it created.",
         "ask the owner to remove this node and invite it without --host, or set `role` to \"ring\"",

@@ -1,22 +1,26 @@
-//! Hands posts over before a stop: a member's to its host, and a host's own to its followers.
+//! Hands posts over before a stop: a member's to its host, and a host's to its followers. A host also hands its
+//! [pending](super::unshared) posts and roster to the other hosts.
 //!
 //! A host never learns that a follower's sync has ended. But a follower that is notified during a sync greets again
 //! only after it, so a host that is stopping notifies it once more and waits for that greeting.
 
 use overlane_core::Did;
+use overlane_core::group::GroupId;
 use overlane_core::ordered::OrderedMap;
 use overlane_relay::log::{LogId, LogStore};
 
 use super::regreet::REGREET_MS;
-use super::state::{HostSync, Stage};
+use super::state::{Group, HostSync, Stage};
 use super::wire::WireMessage;
-use super::{GONE_MS, Groups, Now, PAUSE_MS};
+use super::{GONE_MS, Groups, Now, PAUSE_MS, Unshared};
 
 /// The state of the posts that a stop should hand over.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct GroupDrain {
-    /// This node's posts that no other node has confirmed or fetched.
+    /// This node's own posts that no other node has confirmed or fetched.
     pub posts: u64,
+    /// The groups that this node hosts and has not handed over, with their names. Their own posts are in `posts` too.
+    pub unshared: Vec<(GroupId, String, Unshared)>,
     /// The nodes that lack something, each with the monotonic time since which it is that node's turn.
     pub awaited: Vec<(Did, u64)>,
 }
@@ -34,8 +38,6 @@ pub(super) struct Draining {
 pub(super) struct Unfetched {
     /// When the latest change was made, on the monotonic clock.
     changed_ms: Option<u64>,
-    /// The own posts since a follower last fetched.
-    posts: u64,
     /// The accounts on the roster that have greeted since that change, each with the time of its last message.
     fetches: OrderedMap<Did, (Fetch, u64)>,
 }
@@ -60,17 +62,19 @@ impl Unfetched {
         });
     }
 
-    pub(super) fn note_greeting(&mut self, from: Did, follows: bool, now: Now) {
+    /// Returns whether the greeting ends a sync that covered every change.
+    pub(super) fn note_greeting(&mut self, from: Did, follows: bool, now: Now) -> bool {
         let fetch = match self.fetches.get(&from) {
             _ if !follows => Fetch::Ended,
             None | Some((Fetch::Greeted, _)) => Fetch::Greeted,
             Some(_) => Fetch::GreetedAgain,
         };
-        self.fetches.insert(from, (fetch, now.steady_ms));
+        let before = self.fetches.insert(from, (fetch, now.steady_ms));
+        follows && matches!(before, Some((Fetch::Syncing, _)))
     }
 
     /// Since when it is a follower's turn; `None` if it has every change.
-    fn awaits(&self, follower: Did) -> Option<u64> {
+    pub(super) fn awaits(&self, follower: Did) -> Option<u64> {
         let changed_ms = self.changed_ms?;
         match self.fetches.get(&follower) {
             Some((Fetch::GreetedAgain | Fetch::Ended, _)) => None,
@@ -91,6 +95,33 @@ impl HostSync {
     }
 }
 
+impl Group {
+    /// The other hosts that may yet confirm the pending posts and roster, each with the time since which it is its turn.
+    fn awaited_hosts(&self, began_ms: u64, now: Now) -> Vec<(Did, u64)> {
+        let removed = self.pending.removed_hosts().iter();
+        let mut awaited = Vec::from_iter(removed.map(|host| (*host, began_ms)));
+        for (host, sync) in &self.syncs {
+            let is_idle = sync.stage == Stage::Idle;
+            let has_not_joined =
+                sync.error.as_deref() == Some("group/not_here") && sync.ended_ms >= began_ms;
+            // It has refused the posts for now.
+            let is_resting = sync.failures == 0
+                && sync.confirm_ms.is_none()
+                && sync.due_ms > now.steady_ms + PAUSE_MS
+                && !self.pending.has_roster();
+            if is_idle && (has_not_joined || is_resting) {
+                continue;
+            }
+            let since_ms = match sync.stage {
+                Stage::Idle | Stage::Greeting(_) => sync.turn_ms(began_ms),
+                _ => now.steady_ms,
+            };
+            awaited.push((*host, since_ms));
+        }
+        awaited
+    }
+}
+
 impl<S: LogStore> Groups<S> {
     /// The node is about to stop, so the work that [`drain_state`](Self::drain_state) reports waits for no backoff.
     #[doc(hidden)]
@@ -101,6 +132,12 @@ impl<S: LogStore> Groups<S> {
                 since_ms: now.steady_ms,
                 hurried_ms: now.steady_ms,
             });
+            for group in self.groups.values_mut() {
+                // The only host may owe its followers the changes of an earlier run.
+                if !group.pending.is_empty() && !group.has_other_host(&self.did) {
+                    group.unfetched.changed_ms = Some(now.steady_ms);
+                }
+            }
             self.hurry_drain(now);
         }
     }
@@ -146,8 +183,11 @@ impl<S: LogStore> Groups<S> {
                     .awaited
                     .extend(spares.map(|(spare, sync)| (*spare, sync.turn_ms(began_ms))));
             }
-            if group.quiet.followers().next().is_some() {
-                state.posts += group.unfetched.posts;
+            if let Some(unshared) = group.unshared(&self.did, now) {
+                state.posts += unshared.posts;
+                let name = group.row.name.clone();
+                state.unshared.push((GroupId(log.0), name, unshared));
+                state.awaited.extend(group.awaited_hosts(began_ms, now));
             }
             for follower in group.quiet.followers() {
                 if let Some(since_ms) = group.unfetched.awaits(follower) {
@@ -220,12 +260,14 @@ impl<S: LogStore> Groups<S> {
                 self.update_syncs(log, now);
             }
             let has_unsent = self.unsent(&log).is_ok_and(|posts| posts > 0);
+            self.notify_removed_hosts(log);
             let Some(group) = self.groups.get_mut(&log) else {
                 continue;
             };
-            for sync in group.syncs.values_mut().filter(|_| has_unsent) {
+            let has_work = has_unsent || !group.pending.is_empty();
+            for sync in group.syncs.values_mut().filter(|_| has_work) {
                 sync.regreetings.is_wanted = true;
-                if sync.failures > 0 {
+                if sync.failures > 0 || group.pending.has_roster() {
                     sync.due_ms = now.steady_ms;
                 }
             }
@@ -240,17 +282,6 @@ impl<S: LogStore> Groups<S> {
         }
     }
 
-    pub(super) fn note_hosted_post(&mut self, log: LogId, author: Did) {
-        if author == self.did
-            && let Some(group) = self
-                .groups
-                .get_mut(&log)
-                .filter(|group| group.is_host(&author))
-        {
-            group.unfetched.posts += 1;
-        }
-    }
-
     /// A log frame has come from an account on the roster.
     pub(super) fn note_sync_frame(&mut self, log: LogId, from: Did, now: Now) -> Option<()> {
         let unfetched = &mut self.groups.get_mut(&log)?.unfetched;
@@ -260,7 +291,6 @@ impl<S: LogStore> Groups<S> {
             *fetch = Fetch::Ended;
         } else if *fetch == Fetch::Greeted {
             *fetch = Fetch::Syncing;
-            unfetched.posts = 0;
             if self.draining.is_some() && unfetched.changed_ms.is_some() {
                 self.send(from, &WireMessage::News(log));
             }

@@ -25,7 +25,10 @@ impl<S: LogStore> Groups<S> {
                 revision,
                 entries,
                 bytes,
-            }) => self.greeting_answered(from, log, revision, (entries, bytes), now),
+            }) => {
+                self.note_revision(log, from, revision);
+                self.greeting_answered(from, log, revision, (entries, bytes), now);
+            }
             Ok(WireMessage::Roster(bytes)) => self.handle_roster(from, bytes, None, now),
             Ok(WireMessage::History { roster, history }) => {
                 self.handle_roster(from, roster, Some(history), now);
@@ -143,6 +146,7 @@ impl<S: LogStore> Groups<S> {
             }
             self.rearm_follower(log, from);
             self.note_sync_frame(log, from, now);
+            self.note_host_fetching(log, from, now);
             if let Some(sync) = self.sync(&log, &from) {
                 sync.regreetings.note_progress(now);
             }
@@ -198,12 +202,16 @@ impl<S: LogStore> Groups<S> {
             true => group.revision(),
             false => 0,
         };
-        group.unfetched.note_greeting(from, follows, now);
+        let has_fetched = group.unfetched.note_greeting(from, follows, now);
         if follows && group.is_host(&self.did) {
             let until_ms = now.steady_ms.saturating_add(FOLLOW_MS);
             let told = false;
             group.followers.insert(from, Follower { until_ms, told });
         }
+        if has_fetched {
+            self.note_fetched(log, u64::MAX);
+        }
+        self.note_revision(log, from, revision);
         if follows {
             self.note_follower(from, log, true);
             self.announce_latest_kept(from, log);

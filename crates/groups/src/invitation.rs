@@ -103,6 +103,7 @@ impl<S: LogStore> Groups<S> {
         }
         if shares || readers.len() < former_readers {
             self.share_keys(log, &readers, now)?;
+            self.record_change(log, None);
         }
         if shares && joiners.len() < asked.members.len() {
             // A member that has already joined gets the keys with its next sync.

@@ -96,6 +96,7 @@
 //! | `group.order` | The order in which readers get posts | `order` | Loaded |
 //! | `group.part`, `group.retention` | The posts that this node fetches and keeps | `partial`, `retention` | Loaded |
 //! | `group.home` | A member's primary host | `failover` | Loaded |
+//! | `group.pending` | At a host, what no other host has confirmed | `unshared` | Loaded |
 //! | `left`, `leaving` | Logs to delete, and owners to notify | `leaving` | Loaded |
 //! | `restored` | The mark of a restore from a backup | `restored` | Loaded |
 //! | `group.syncs` | Stage, backoff and waiting requests for each host | `sync` | Begun anew |
@@ -147,6 +148,7 @@ mod status;
 mod sync;
 mod ticket;
 mod unsent;
+mod unshared;
 mod view;
 mod wire;
 
@@ -208,6 +210,7 @@ pub use signatures::{Task, Workers};
 pub use status::GroupStatus;
 pub use ticket::{BadGroupTicket, GROUP_TICKET_URL_MAX_BYTES, GroupTicket};
 pub use unsent::UnsentPost;
+pub use unshared::Unshared;
 pub use view::{GroupCounters, GroupNumbers};
 pub use wire::{FRAMES_PER_MESSAGE, GROUPS_NAMESPACE};
 #[doc(hidden)]
@@ -395,6 +398,9 @@ impl<S: LogStore> Groups<S> {
         for log in self.owned(|it| it.has(&peer) && !it.members.contains_key(&peer)) {
             self.ask_for_keys(log, Some(peer));
         }
+        for log in self.owned(|group| group.pending.has_roster()) {
+            self.notify_removed_hosts(log);
+        }
         if self.failure.is_none() {
             self.leaving_linked(peer, now);
         }
@@ -528,6 +534,7 @@ impl<S: LogStore> Groups<S> {
             Some(self.maintain_ms),
             self.room_due_ms,
             self.drain_due_ms(),
+            self.confirmations_due_ms(),
             logs,
             self.groups.values().filter_map(Group::due_ms).min(),
             left,
@@ -555,6 +562,7 @@ impl<S: LogStore> Groups<S> {
         if self.advance_orders(now).is_err() {
             return;
         }
+        self.record_staged_posts(now);
         if let Err(error) = self.logs.flush(now.wall_ms) {
             return self.fail(&error);
         }
@@ -574,7 +582,6 @@ impl<S: LogStore> Groups<S> {
             Event::Kept { log, entry } => {
                 self.counters.kept += 1;
                 self.notify_followers(log, &entry.author, now);
-                self.note_hosted_post(log, entry.author);
                 let seq = self.kept_number(&log, &entry.id, entry.seq);
                 self.out.push_back(Effect::Event(GroupEvent::Kept {
                     group: GroupId(log.0),

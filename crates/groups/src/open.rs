@@ -18,7 +18,7 @@ use super::leaving::Leaving;
 use super::rows::{
     AUDIT_START_ROWS, COMPLETE_ROWS, GROUP_ROWS, GroupRow, HISTORY_ROWS, HOME_ROWS,
     HOST_LATEST_ROWS, LEAVING_ROWS, LEFT_ROWS, MEMBER_ROWS, ORDER_ROWS, PART_ROWS, REMOVED_ROWS,
-    RESTORED_ROW, RETENTION_ROWS, of_key,
+    RESTORED_ROW, RETENTION_ROWS, UNSHARED_ROWS, of_key,
 };
 use super::state::Group;
 use super::{GONE_MS, GroupCounters, Groups};
@@ -151,6 +151,19 @@ impl<S: LogStore> Groups<S> {
             let ((log, _), start_ms) = read.ok_or_else(|| corrupt(&key))?;
             if let Some(group) = this.groups.get_mut(&log) {
                 group.audit_start_ms = start_ms;
+            }
+        }
+        for (key, value) in rows(this.logs.store(), UNSHARED_ROWS)? {
+            let read = of_key(&key).zip(from_slice(&value).ok());
+            let ((log, _), pending) = read.ok_or_else(|| corrupt(&key))?;
+            match this
+                .groups
+                .get_mut(&log)
+                .filter(|group| group.is_host(&did))
+            {
+                Some(group) => group.pending = pending,
+                // Release 0.10.0 has left the group, and does not know the row.
+                None => this.logs.put_row(key, None),
             }
         }
         let logs: Vec<_> = this.groups.keys().copied().collect();

@@ -157,7 +157,9 @@ impl<S: LogStore> Groups<S> {
                 .max(history.epoch.saturating_add(1));
         }
         history.remove(account, now.wall_ms);
-        self.publish(log, history, None, now)
+        self.publish(log, history, None, now)?;
+        self.record_change(log, Some(account));
+        Ok(())
     }
 
     /// Signs the roster again, with today's date.

@@ -297,7 +297,8 @@ impl<S: LogStore> Groups<S> {
                 // A host sends it no notifications, or it ignores them.
                 let polls =
                     group.part.only_publishes() || group.syncs.values().any(|sync| sync.lacks_room);
-                held == 0 && !gives_back && !polls && !group.is_diverged()
+                let is_shared = group.pending.is_empty();
+                held == 0 && is_shared && !gives_back && !polls && !group.is_diverged()
             })
     }
 

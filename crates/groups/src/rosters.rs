@@ -9,7 +9,7 @@ use overlane_relay::log::{Access, EARLIEST_MS, LogId, LogStore, LogsError, Numbe
 use super::rows::{
     AUDIT_ROWS, AUDIT_START_ROWS, COMPLETE_ROWS, GROUP_ROWS, HISTORY_ROWS, HOME_ROWS,
     HOST_LATEST_ROWS, LEFT_ROWS, MEMBER_ROWS, PART_ROWS, POST_KEY_ROWS, REGAINED_ROWS,
-    RETENTION_ROWS, key,
+    RETENTION_ROWS, UNSHARED_ROWS, key,
 };
 use super::state::Group;
 use super::wire::WireMessage;
@@ -50,6 +50,7 @@ impl<S: LogStore> Groups<S> {
             group.roster = Some(roster);
         }
         self.store_group(log);
+        self.record_roster(log, last.as_deref());
         if let Some(last) = last {
             self.store_previous_roster(log, &last);
             self.notify_removed(log, &last);
@@ -90,10 +91,13 @@ impl<S: LogStore> Groups<S> {
         let gone = gone.unwrap_or_default();
         for host in gone {
             let still = self.groups.get(&log).is_some_and(|it| it.is_host(&host));
-            if !still && host != own {
+            // The owner asks for a confirmation too, below.
+            let is_pending = |group: &Group| group.pending.removed_hosts().contains(&host);
+            if !still && host != own && !self.groups.get(&log).is_some_and(is_pending) {
                 self.send_roster(host, log);
             }
         }
+        self.notify_removed_hosts(log);
         // The other hosts get it with a greeting, which is due now.
         if let Some(group) = self.groups.get_mut(&log) {
             for sync in group.syncs.values_mut() {
@@ -190,6 +194,7 @@ impl<S: LogStore> Groups<S> {
         self.logs.put_row(key(RETENTION_ROWS, &log, &[]), None);
         self.logs.put_row(key(HISTORY_ROWS, &log, &[]), None);
         self.logs.put_row(key(AUDIT_START_ROWS, &log, &[]), None);
+        self.logs.put_row(key(UNSHARED_ROWS, &log, &[]), None);
         for kind in [AUDIT_ROWS, POST_KEY_ROWS, REGAINED_ROWS] {
             let rows = self.logs.store().rows(&key(kind, &log, &[]));
             for (row, _) in self
@@ -278,6 +283,7 @@ impl<S: LogStore> Groups<S> {
             self.prune_refused(&log, REFUSED_MAX, since_ms);
             self.ask_for_keys(log, None);
             self.send_reminders(log, now);
+            self.notify_removed_hosts(log);
             if self.groups.get(&log).is_some_and(Group::is_diverged) {
                 let host = self.primary_host(&log);
                 self.report_divergence(log, host, now);

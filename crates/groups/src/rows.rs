@@ -32,6 +32,7 @@
 //! | `b4` | `[1, restored_ms, [log, …]]`: the last restore, and the groups that it covered |
 //! | `b5`, log | `[1, [[from, to], …]]`: the latest jumps of the reading numbers |
 //! | `b6`, log | `1`, then the Unix time in milliseconds from which own posts are audited |
+//! | `b7`, log | `[1, …]`: the posts and roster changes that no other host has confirmed |
 
 use overlane_core::Did;
 use overlane_core::group::GROUP_HOSTS_MAX;
@@ -68,6 +69,7 @@ pub(super) const AUDIT_ROWS: u8 = 0xb3;
 pub(super) const RESTORED_ROW: u8 = 0xb4;
 pub(super) const JUMP_ROWS: u8 = 0xb5;
 pub(super) const AUDIT_START_ROWS: u8 = 0xb6;
+pub(super) const UNSHARED_ROWS: u8 = 0xb7;
 
 /// One group.
 #[derive(Debug, Clone, PartialEq, Eq)]

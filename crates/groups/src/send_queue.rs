@@ -125,6 +125,7 @@ impl<S: LogStore> Groups<S> {
         if frames.is_empty() {
             return None;
         }
+        self.note_pushes(&frames);
         let frames = frames.iter().map(|frame| FrameBytes(frame)).collect();
         let said = WireMessage::Frames(frames).to_data();
         said.inspect_err(|error| tracing::error!(%error, "log frames do not fit in a transaction"))

@@ -22,6 +22,7 @@ use super::retention::GroupRetention;
 use super::returns::Returns;
 use super::rows::GroupRow;
 use super::status::Unconfirmed;
+use super::unshared::Pending;
 use crate::Now;
 
 /// A group that this node belongs to or hosts.
@@ -42,6 +43,8 @@ pub(super) struct Group {
     /// At a host: the members to notify of new posts.
     pub(super) followers: OrderedMap<Did, Follower>,
     pub(super) unfetched: Unfetched,
+    /// At a host: what no other host has confirmed. It is stored in a row.
+    pub(super) pending: Pending,
     /// The primary host of a member that numbers posts itself. It is stored in a row.
     pub(super) home: Option<Did>,
     /// Whether posts still wait for a former host's numbers, and must be numbered here.
@@ -89,6 +92,10 @@ pub(super) struct HostSync {
     pub(super) ended_ms: u64,
     /// When the last sync completed, on the wall clock.
     pub(super) settled_ms: Option<u64>,
+    /// When to ask this host to confirm the posts that were stored since the last attempt began, on the monotonic clock.
+    pub(super) confirm_ms: Option<u64>,
+    /// The end of this node's log when the last reconciliation began.
+    pub(super) covers_below: u64,
     pub(super) requests: Vec<HostRequest>,
     pub(super) regreetings: Regreetings,
     pub(super) direct: Direct,
@@ -153,6 +160,7 @@ impl Group {
             syncs: OrderedMap::new(),
             followers: OrderedMap::new(),
             unfetched: Unfetched::default(),
+            pending: Pending::default(),
             home: None,
             numbers_waiting: false,
             joining: Vec::new(),

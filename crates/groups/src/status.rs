@@ -6,7 +6,7 @@ use overlane_relay::log::{LogId, LogStore, LogsError};
 
 use super::rows::{REMOVED_ROWS, key};
 use super::wire::WireMessage;
-use super::{FetchFrom, Gap, GroupRetention, Groups, GroupsError, Now, PAUSE_MS};
+use super::{FetchFrom, Gap, GroupRetention, Groups, GroupsError, Now, PAUSE_MS, Unshared};
 
 /// The entries that one read examines when unsent posts are counted.
 const COUNTED_PER_READ: usize = 1_024;
@@ -56,6 +56,8 @@ pub struct GroupStatus {
     pub audit_awaits: Option<Did>,
     /// Whether every host was removed from this node's private overlay. Posts and joins then fail.
     pub hosts_removed: bool,
+    /// At a host: the posts and changes that no other host has confirmed.
+    pub unshared: Option<Unshared>,
 }
 
 impl GroupStatus {
@@ -128,6 +130,7 @@ impl<S: LogStore> Groups<S> {
             keeps_latest,
             excess,
             hosts_removed: self.are_all_excluded(known.hosts()),
+            unshared: known.unshared(&self.did, now),
             former_members: known.histories.merged.removals().into_keys().collect(),
             audit_awaits: known
                 .audit

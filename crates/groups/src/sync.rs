@@ -79,12 +79,13 @@ impl<S: LogStore> Groups<S> {
         let mut began = self.number_waiting_posts(now);
         let mut due = Vec::new();
         let mut ready = Vec::new();
+        let is_draining = self.draining.is_some();
         for (log, group) in &self.groups {
             for (host, sync) in &group.syncs {
+                let confirm_ms = group.confirm_due_ms(host, is_draining).unwrap_or(u64::MAX);
+                let due_ms = sync.due_ms.min(sync.direct.due_ms()).min(confirm_ms);
                 match sync.stage {
-                    Stage::Idle if sync.due_ms.min(sync.direct.due_ms()) <= now.steady_ms => {
-                        due.push((*log, *host))
-                    }
+                    Stage::Idle if due_ms <= now.steady_ms => due.push((*log, *host)),
                     Stage::Ready => ready.push((*log, *host)),
                     _ => {}
                 }
@@ -125,6 +126,9 @@ impl<S: LogStore> Groups<S> {
             sync.stage = Stage::Greeting(now.steady_ms);
             sync.regreetings = Regreetings::default();
             sync.again = false;
+            if !sync.plans() {
+                sync.confirm_ms = None;
+            }
             if sync.direct.stop() {
                 sync.resumes_ms = None;
             }
@@ -158,7 +162,9 @@ impl<S: LogStore> Groups<S> {
                 {
                     self.logs.send_only(log, host, own);
                 }
-                if let Some(sync) = self.sync(&log, &host) {
+                let end = self.logs.next_seq(&log);
+                if let (Ok(end), Some(sync)) = (self.check(end), self.sync(&log, &host)) {
+                    sync.covers_below = end;
                     sync.regreetings.note_progress(now);
                     sync.stage = match plans {
                         true => Stage::Planning,
@@ -259,12 +265,13 @@ impl<S: LogStore> Groups<S> {
     }
 
     /// The pause that limits how often a host can make this node reconcile.
-    fn news_pause_ms(&self, log: &LogId, host: &Did) -> u64 {
+    pub(super) fn news_pause_ms(&self, log: &LogId, host: &Did) -> u64 {
         NEWS_PAUSE_MS.max(self.logs.last_compared(log, host) as u64 / COMPARED_PER_MS)
     }
 
     pub(super) fn handle_not_here(&mut self, from: Did, log: LogId, now: Now) {
         self.confirm_left(from, log);
+        self.note_host_retired(log, from);
         let was_waiting = self
             .sync(&log, &from)
             .is_some_and(|it| it.stage != Stage::Idle);
@@ -303,6 +310,9 @@ impl<S: LogStore> Groups<S> {
             .take_retry_ms(&with)
             .clamp(PAUSE_MS, RETRY_PAUSE_MAX_MS);
         self.take_refusals(log, with, &report, now);
+        if end == End::Settled {
+            self.confirm_posts(log, with, &report);
+        }
         let at_host = self.logs.take_inventory(log, with);
         if lacks_room {
             self.pause_for_room(log, with, now);

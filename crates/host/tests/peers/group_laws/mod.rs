@@ -25,3 +25,4 @@ mod room;
 mod scenes;
 mod slow_paths;
 mod starts;
+mod unshared;
