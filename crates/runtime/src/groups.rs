@@ -38,6 +38,7 @@ pub(crate) use joining::TicketDials;
 pub use overlane_delivery::{SUBSCRIPTION_MAX_BYTES, SUBSCRIPTION_WINDOW, SUBSCRIPTIONS_MAX};
 pub use overlane_peer::groups::{
     Backlog, BadGroupCursor, CursorPage, FetchFrom, Gap, GroupCursor, GroupRetention, GroupStatus,
+    Unshared,
 };
 pub use posting::{PostOptions, PostedBatch};
 pub(crate) use subscriptions::feed_subscriptions;
@@ -241,8 +242,9 @@ impl Group {
         self.invite_all(GroupInvitation::new().host(account)).await
     }
 
-    /// Removes an account and rotates the group key, so that it cannot read later posts. Hosts stop
-    /// serving it once they have the new roster.
+    /// Removes an account and rotates the group key, so that it cannot read later posts. That holds once
+    /// another host has the new roster, if the group has one. Until then, [`GroupStatus::unshared`] lists the removal,
+    /// and [`Node::shutdown`] hands it over or reports it.
     ///
     /// # Errors
     /// [`GroupsError`]

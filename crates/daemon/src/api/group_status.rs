@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use overlane_runtime::groups::{FetchFrom, Gap, GroupStatus};
+use overlane_runtime::groups::{FetchFrom, Gap, GroupStatus, Unshared};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::counted;
 use super::groups::GroupReport;
 
 /// The whole answer of `GET /v1/groups`.
@@ -44,6 +45,62 @@ pub struct FullGroupReport {
     /// The part of the log that this node fetches, unless that is all of it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fetch: Option<GroupFetchReport>,
+    /// At a host: what no other host has confirmed, if anything.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unshared: Option<GroupUnsharedReport>,
+}
+
+/// The posts and changes of a group that this host has, and that no other host has confirmed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct GroupUnsharedReport {
+    /// This node's own posts. If it is the only host, those that no member has fetched.
+    pub posts: u64,
+    /// The posts that it has accepted from members.
+    pub member_posts: u64,
+    /// Whether there is a change of the roster, such as an invitation or a removal.
+    pub roster: bool,
+    /// The DIDs of the accounts that those changes remove. The other hosts still give them new posts.
+    pub removals: Vec<String>,
+}
+
+impl GroupUnsharedReport {
+    pub(super) fn of(unshared: &Unshared) -> Self {
+        Self {
+            posts: unshared.posts,
+            member_posts: unshared.member_posts,
+            roster: unshared.roster,
+            removals: unshared.removals.iter().map(ToString::to_string).collect(),
+        }
+    }
+
+    /// Lists them as human-readable text. `label` gives the name for a DID.
+    #[doc(hidden)]
+    pub fn describe(&self, label: impl Fn(&str) -> String) -> String {
+        let mut parts = Vec::new();
+        if !self.removals.is_empty() {
+            let names = Vec::from_iter(self.removals.iter().map(|did| label(did)));
+            parts.push(format!("the removal of {}", names.join(", ")));
+        } else if self.roster {
+            parts.push("a change of the roster".to_owned());
+        }
+        if let posts @ 1.. = self.posts + self.member_posts {
+            parts.push(counted(posts, "post"));
+        }
+        parts.join(" and ")
+    }
+}
+
+/// A group after the removal of an account.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct GroupRemovalReport {
+    /// The group.
+    #[serde(flatten)]
+    pub group: GroupReport,
+    /// Whether another host has yet to confirm the removal. Until then, `GET /v1/groups` lists it under `unshared`.
+    #[serde(default)]
+    pub pending: bool,
 }
 
 /// The part of a log that a member chose when it joined. Without a field that limits it, it begins at that time.
@@ -97,6 +154,7 @@ impl FullGroupsReport {
                 no_room: status.no_room,
                 hosts_removed: status.hosts_removed,
                 fetch: GroupFetchReport::of(status.fetch).filter(|_| !group.host),
+                unshared: status.unshared.as_ref().map(GroupUnsharedReport::of),
                 group,
                 removed: status.removed,
                 refused: status.refused,

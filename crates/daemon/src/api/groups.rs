@@ -22,7 +22,7 @@ use utoipa::ToSchema;
 
 use super::error::{ApiError, Refused};
 use super::extract::{Answer, JsonRequest};
-use super::group_status::FullGroupsReport;
+use super::group_status::{FullGroupsReport, GroupRemovalReport};
 use super::json::Json;
 use super::object::Object;
 use super::state::Shared;
@@ -346,17 +346,20 @@ pub(super) async fn create(
 
 /// Removes an account from a group and rotates the group key.
 #[utoipa::path(post, path = "/v1/groups/remove", request_body = RemoveGroupRequest,
-    responses((status = 200, description = "success", body = GroupReport), Refused))]
+    responses((status = 200, description = "success", body = GroupRemovalReport), Refused))]
 pub(super) async fn remove(
     State(daemon): Shared,
     asked: JsonRequest<RemoveGroupRequest>,
-) -> Answer<GroupReport> {
+) -> Answer<GroupRemovalReport> {
     let Json(Object(asked)) = asked?;
     let group = named(&daemon.node, &asked.group).await?;
-    let view = group
-        .remove(daemon.resolve_for_removal(&asked.account).await?)
-        .await?;
-    Ok(Json(report(&view)))
+    let account = daemon.resolve_for_removal(&asked.account).await?;
+    let view = group.remove(account).await?;
+    let unshared = group.status().await?.unshared;
+    Ok(Json(GroupRemovalReport {
+        group: report(&view),
+        pending: unshared.is_some_and(|unshared| unshared.removals.contains(&account)),
+    }))
 }
 
 /// Streams posts until the client disconnects, the node leaves the group, or the node stops.

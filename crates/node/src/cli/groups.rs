@@ -13,8 +13,9 @@ use std::io::IsTerminal;
 
 use overlane_core::{Fault, NetworkId};
 use overlane_node::api::{
-    CreateGroupRequest, GroupReport, GroupRequest, GroupsReport, LeftReport, PlanReport,
-    RefusedPostsReport, RemoveGroupRequest, StatusReport, SyncedReport, counted, instant,
+    CreateGroupRequest, GroupRemovalReport, GroupReport, GroupRequest, GroupsReport, LeftReport,
+    PlanReport, RefusedPostsReport, RemoveGroupRequest, StatusReport, SyncedReport, counted,
+    instant,
 };
 use overlane_node::groups::{GroupId, GroupTicket};
 use overlane_node::home::Home;
@@ -23,7 +24,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::args::Groups;
-use super::output::{Done, Failure, Output, Text, notice, size};
+use super::output::{Done, Failure, Output, Text, names, notice, size};
 use super::{request, shell_word};
 pub(super) use join::list_invitations;
 
@@ -71,6 +72,9 @@ fn run(home: &Home, asked: Groups, output: &Output) -> Result<Done, Failure> {
                     if full.no_room {
                         fields.field("problem", "takes no posts, because the disk is nearly full");
                     }
+                    if let Some(unshared) = &full.unshared {
+                        fields.field("unconfirmed", unshared.describe(names::label));
+                    }
                     if full.held > 0 {
                         let held = full.held;
                         fields.field("held", format_args!("{held}, waiting for earlier posts"));
@@ -111,16 +115,7 @@ fn run(home: &Home, asked: Groups, output: &Output) -> Result<Done, Failure> {
         Groups::Invite(args) => return invite::invite(home, args, output),
         Groups::Ticket { group } => return ticket(home, &group, output),
         Groups::Remove { group, account } => {
-            let asked = RemoveGroupRequest { group, account };
-            let now: GroupReport = request::post(home, "/v1/groups/remove", &asked)?;
-            output.answer(&now, |now| {
-                let mut text = Text::new(format_args!(
-                    "removed {} from {}; it can still read earlier posts, but no new ones",
-                    asked.account, now.name
-                ));
-                text.append(fields(now));
-                text
-            })?;
+            return remove(home, &RemoveGroupRequest { group, account }, output);
         }
         Groups::Join(args) => return join::join(home, &args, output),
         Groups::Post(asked) => return post::post(home, &asked, output),
@@ -166,6 +161,33 @@ fn run(home: &Home, asked: Groups, output: &Output) -> Result<Done, Failure> {
             });
         }
         Groups::Leave { group, yes } => return leave(home, group, yes, output),
+    }
+    Ok(Done::Yes)
+}
+
+fn remove(home: &Home, asked: &RemoveGroupRequest, output: &Output) -> Result<Done, Failure> {
+    let report: GroupRemovalReport = request::post(home, "/v1/groups/remove", asked)?;
+    // A script is not kept waiting, so it gets the condition instead of the outcome.
+    let waits = output.is_terminal() && !output.json;
+    let is_pending = report.pending && !(waits && hosts::await_roster(home, &report.group.group));
+    output.answer(&report, |report| {
+        let condition = if is_pending {
+            " once another host has the removal"
+        } else {
+            ""
+        };
+        let mut text = Text::new(format_args!(
+            "removed {} from {}; it can still read earlier posts, but no new ones{condition}",
+            asked.account, report.group.name
+        ));
+        text.append(fields(&report.group));
+        text
+    })?;
+    if is_pending && waits {
+        notice(format_args!(
+            "warning: no other host has confirmed the removal yet; keep this node running until `{} group list` no longer shows it",
+            output.overlane
+        ));
     }
     Ok(Done::Yes)
 }

@@ -66,6 +66,9 @@ fn report_leftovers(home: &Home, left: &Leftovers, output: &Output) {
             name.as_ref().unwrap_or(did)
         ));
     }
+    for group in &left.groups {
+        super::groups::hosts::report_leftovers(home, group, &start);
+    }
     if left.membership && left.removals.is_empty() {
         notice(format_args!(
             "note: no other node has confirmed the latest change of membership; to spread it, {start}"

@@ -64,7 +64,7 @@ pub use forward::backup_bytes;
 pub use forward::{backup, check_ripe, check_start};
 pub(crate) use last_port::bind_last_port;
 #[doc(hidden)]
-pub use leftovers::Leftovers;
+pub use leftovers::{GroupLeftovers, Leftovers};
 pub use open::OpenHome;
 pub(crate) use open::random_account;
 pub use overlane_home::{

@@ -8,7 +8,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Duration, timeout_at};
 
 use crate::Node;
-use crate::home::Leftovers;
+use crate::home::{GroupLeftovers, Leftovers};
 use crate::runtime::GroupQuery;
 
 /// The part of a stop's time that references and acknowledgements leave for closing the links.
@@ -54,11 +54,9 @@ async fn report(node: &Node) -> Option<()> {
     let parts = node.parts();
     // A store that has failed has logged that.
     let messages = parts.queues.count_unshared().await.unwrap_or(0);
-    let posts = parts
-        .groups
-        .query(GroupQuery::Drain)
-        .await
-        .map_or(0, |groups| groups.posts);
+    let groups = parts.groups.query(GroupQuery::Drain).await;
+    let groups = groups.unwrap_or_default();
+    let posts = groups.posts;
     let removals = parts
         .waits
         .on_host(|host, _| host.unshared_removals())
@@ -68,6 +66,7 @@ async fn report(node: &Node) -> Option<()> {
         posts,
         membership: removals.is_some(),
         removals: removals.iter().flatten().map(Did::to_string).collect(),
+        groups: GroupLeftovers::all(groups),
     };
     if left == Leftovers::default() {
         return Some(());
@@ -75,6 +74,7 @@ async fn report(node: &Node) -> Option<()> {
     for member in &left.removals {
         tracing::warn!(%member, "no other node has confirmed this removal, so the others may accept the member until this node runs again");
     }
+    left.groups.iter().for_each(GroupLeftovers::log);
     if messages > 0 || posts > 0 {
         tracing::warn!(
             messages,

@@ -1,10 +1,10 @@
-//! Advice about a group's hosts: all were removed, the only one is no server, or none has taken a post.
+//! Advice about a group's hosts: all were removed, the only one is no server, or none has taken a post or a change.
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use overlane_node::api::{GroupReport, ServersReport, StatusReport};
-use overlane_node::home::Home;
+use overlane_node::api::{FullGroupsReport, GroupReport, ServersReport, StatusReport, counted};
+use overlane_node::home::{GroupLeftovers, Home};
 
 use crate::cli::depths::list;
 use crate::cli::explain::to_do;
@@ -93,5 +93,46 @@ pub(super) fn awaited(home: &Home, group: &str) -> Option<String> {
             ));
         }
         sleep(POLL_INTERVAL);
+    }
+}
+
+/// Waits briefly until another host has this node's roster, and returns whether one has.
+pub(super) fn await_roster(home: &Home, group: &str) -> bool {
+    let began = Instant::now();
+    while began.elapsed() < CONFIRMED_WITHIN {
+        let Ok(report) = request::get::<FullGroupsReport>(home, "/v1/groups") else {
+            break;
+        };
+        let known = report.groups.iter().find(|full| full.group.group == group);
+        if known.is_some_and(|full| full.unshared.as_ref().is_none_or(|left| !left.roster)) {
+            return true;
+        }
+        sleep(POLL_INTERVAL);
+    }
+    false
+}
+
+/// Names what a stop has not handed over in one group, except for the node's own posts. `start` is the remedy.
+pub(in crate::cli) fn report_leftovers(home: &Home, left: &GroupLeftovers, start: &str) {
+    let group = &left.name;
+    let contacts = names::load(home).ok().map(|contacts| contacts.list());
+    for did in &left.removals {
+        let known = contacts.as_ref().zip(did.parse().ok());
+        let name = known.and_then(|(contacts, did)| contacts.display_name(did));
+        notice(format_args!(
+            "warning: no other host has confirmed the removal of {} from {group}, so it may still read new posts; to spread it, {start}",
+            name.as_ref().unwrap_or(did)
+        ));
+    }
+    if left.roster && left.removals.is_empty() {
+        notice(format_args!(
+            "note: no other host has confirmed the latest change of the roster of {group}; to spread it, {start}"
+        ));
+    }
+    if left.member_posts > 0 {
+        notice(format_args!(
+            "note: {group} has {} from its members that no other host has confirmed; to deliver, {start}",
+            counted(left.member_posts, "post")
+        ));
     }
 }
