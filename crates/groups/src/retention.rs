@@ -29,6 +29,38 @@ pub struct GroupRetention {
     pub expire_latest: bool,
 }
 
+impl GroupRetention {
+    /// Sets how long a post is kept after it arrives.
+    #[must_use]
+    pub fn keep(mut self, age: std::time::Duration) -> Self {
+        self.keep_ms = Some(u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
+        self
+    }
+
+    /// Sets the most posts.
+    #[must_use]
+    pub fn keep_posts(mut self, posts: u64) -> Self {
+        self.keep_posts = Some(posts);
+        self
+    }
+
+    /// Sets the most bytes of posts.
+    #[must_use]
+    pub fn keep_max_bytes(mut self, bytes: u64) -> Self {
+        self.keep_max_bytes = Some(bytes);
+        self
+    }
+
+    /// Sets whether each current member's last post is kept whatever its age. Without this call, a member follows its
+    /// host.
+    #[must_use]
+    pub fn keep_latest(mut self, keeps: bool) -> Self {
+        self.keep_latest = keeps;
+        self.expire_latest = !keeps;
+        self
+    }
+}
+
 impl<S: LogStore> Groups<S> {
     /// Replaces this node's retention for one group, and evicts what exceeds it. The reply is [`Reply::Group`], and
     /// comes as [`Effect::Answer`] once the setting is durable.

@@ -17,6 +17,22 @@ pub struct UnsentPost {
     pub body: Option<Vec<u8>>,
 }
 
+impl UnsentPost {
+    /// The body, if this node can read it and it is UTF-8.
+    pub fn text(&self) -> Option<&str> {
+        str::from_utf8(self.body.as_deref()?).ok()
+    }
+
+    /// Decodes the body as JSON.
+    ///
+    /// # Errors
+    /// This node cannot read the body, or it is not the JSON of a `T`.
+    pub fn json<'a, T: serde::Deserialize<'a>>(&'a self) -> serde_json::Result<T> {
+        let missing = || serde::de::Error::custom("this node has no key for the post");
+        serde_json::from_slice(self.body.as_deref().ok_or_else(missing)?)
+    }
+}
+
 impl<S: LogStore> Groups<S> {
     /// The posts that [`GroupView::waiting`](super::GroupView::waiting) counts, oldest first. After a failover, readers
     /// get them too.
@@ -26,6 +42,22 @@ impl<S: LogStore> Groups<S> {
     pub fn unsent_posts(
         &mut self,
         group: GroupId,
+        now: Now,
+    ) -> Result<Vec<UnsentPost>, GroupsError> {
+        self.unsent_posts_after(group, None, usize::MAX, now)
+    }
+
+    /// Up to `most` of the [`unsent_posts`](Self::unsent_posts) that follow the post `after`. Hosts confirm the oldest
+    /// posts first, so the list starts at its beginning once that post has left it.
+    ///
+    /// # Errors
+    /// The group is unknown, or the store fails.
+    #[doc(hidden)]
+    pub fn unsent_posts_after(
+        &mut self,
+        group: GroupId,
+        after: Option<EnvelopeId>,
+        most: usize,
         now: Now,
     ) -> Result<Vec<UnsentPost>, GroupsError> {
         self.note(now);
@@ -45,7 +77,9 @@ impl<S: LogStore> Groups<S> {
                 body: key.and_then(|key| post.open(self.did, key).ok()),
             })
         };
-        Ok(envelopes.iter().filter_map(open).collect())
+        let position = envelopes.iter().position(|(id, _)| Some(*id) == after);
+        let later = envelopes.iter().skip(position.map_or(0, |at| at + 1));
+        Ok(later.filter_map(open).take(most).collect())
     }
 
     /// The own posts that are in the log instead of its outbox, because this member numbers for itself.

@@ -3,7 +3,13 @@
 //!
 //! The node that creates a group owns it, controls its roster and hosts it, optionally with other
 //! hosts. An invited node joins with a ticket and then syncs with a host automatically. A post is
-//! on the local disk when [`Group::post`] returns, and gets its number when a host stores it.
+//! on the local disk when [`Group::post_one`] returns, and gets its number when a host stores it.
+//!
+//! | Task | Call | Others |
+//! |---|---|---|
+//! | Post | [`Group::post_one`] | [`post_with`](Group::post_with) for batches and idempotency keys |
+//! | Read | [`Group::follow`] | [`subscribe`](Group::subscribe) to handle each post once across restarts, [`read_after`](Group::read_after) to store the position yourself |
+//! | Invite | [`Group::invite_all`] | [`invite`](Group::invite) and [`invite_host`](Group::invite_host) are its short forms |
 //!
 //! `docs/reference/security.md` describes what hosts and removed members can see.
 
@@ -38,7 +44,7 @@ pub(crate) use joining::TicketDials;
 pub use overlane_delivery::{SUBSCRIPTION_MAX_BYTES, SUBSCRIPTION_WINDOW, SUBSCRIPTIONS_MAX};
 pub use overlane_peer::groups::{
     Backlog, BadGroupCursor, CursorPage, FetchFrom, Gap, GroupCursor, GroupRetention, GroupStatus,
-    Unshared,
+    UnsentPost, Unshared,
 };
 pub use posting::{PostOptions, PostedBatch};
 pub(crate) use subscriptions::feed_subscriptions;
@@ -255,7 +261,7 @@ impl Group {
 
     /// Writes up to [`POSTS_PER_ASK`] posts of at most [`POST_BODY_MAX_BYTES`] each, and returns
     /// once they are on this node's disk. Posts that fit in one store transaction are committed
-    /// together.
+    /// together. [`post_one`](Self::post_one) takes a single body.
     ///
     /// # Errors
     /// [`GroupsError`]
@@ -285,6 +291,7 @@ impl Group {
 
     /// Reads up to `most` local posts, starting at number `from`. The limit is [`PAGE_MAX`]. A
     /// reader that resumes at its last number plus one gets each post once, in its author's order.
+    /// [`follow`](Self::follow) does that for you. This node's [`unsent`](Self::unsent) posts have no number yet.
     ///
     /// The first read after a start, a join or an outage waits for a sync, if the host is answering.
     ///
@@ -358,7 +365,7 @@ impl Group {
     /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # let node = overlane_runtime::Node::in_memory().await?;
     /// let group = node.create_group("chat", &[]).await?;
-    /// group.post(vec!["hello".into()]).await?;
+    /// group.post_one("hello").await?;
     /// let mut posts = group.follow(0);
     /// assert_eq!(posts.next().await?.text(), Some("hello"));
     /// # Ok(()) }
@@ -427,9 +434,7 @@ impl Group {
     /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # let node = Node::in_memory().await?;
     /// let config = node.create_group("config", &[]).await?;
-    /// let mut retention = GroupRetention::default();
-    /// retention.keep_latest = true;
-    /// config.set_retention(retention).await?;
+    /// config.set_retention(GroupRetention::default().keep_latest(true)).await?;
     /// # Ok(()) }
     /// ```
     ///

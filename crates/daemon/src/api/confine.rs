@@ -65,6 +65,7 @@ const IN_GROUPS: &[(&str, &str)] = &[
     ("POST", "/v1/groups/post"),
     ("POST", "/v1/groups/read"),
     ("POST", FOLLOW),
+    ("POST", "/v1/groups/unsent"),
     ("POST", "/v1/groups/refused"),
     ("POST", "/v1/groups/subscribe"),
     ("GET", "/v1/groups/subscriptions"),

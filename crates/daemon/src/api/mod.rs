@@ -52,7 +52,7 @@
 //! | `GET /v1/groups` | [`FullGroupsReport`], which extends [`GroupsReport`] |
 //! | `POST /v1/groups` with [`CreateGroupRequest`] | [`GroupReport`] |
 //! | `POST /v1/groups/invite` with [`GroupInvitationRequest`] | [`GroupInvitationReport`] |
-//! | `POST /v1/groups/remove` with [`RemoveGroupRequest`] | [`GroupReport`] after the change |
+//! | `POST /v1/groups/remove` with [`RemoveGroupRequest`] | [`GroupRemovalReport`] |
 //! | `POST /v1/groups/join` with [`JoinGroupRequest`] | [`GroupReport`] |
 //! | `POST /v1/groups/post` with [`PostRequest`] | [`PostedReport`], once all is durable |
 //! | `POST /v1/groups/read` with [`ReadGroupRequest`] | [`PageReport`] |
@@ -63,6 +63,7 @@
 //! | `POST /v1/groups/sync` with [`GroupRequest`] | [`SyncedReport`] |
 //! | `POST /v1/groups/plan` with [`GroupRequest`] | [`PlanReport`] |
 //! | `GET /v1/groups/invitations` | [`InvitedGroupsReport`] |
+//! | `POST /v1/groups/unsent` with [`UnsentPostsRequest`] | [`UnsentPostsReport`] |
 //! | `POST /v1/groups/refused` with [`GroupRequest`] | [`RefusedPostsReport`] |
 //! | `POST /v1/groups/leave` with [`GroupRequest`] | [`LeftReport`] |
 //! | `GET /v1/inbox`, `POST /v1/inbox/fetch` | [`InboxReport`] |
@@ -158,7 +159,10 @@ pub use embedded::ServeApi;
 pub use error::ApiError;
 pub use fatal_calls::{FatalCallReport, FatalCallsReport};
 pub use gate::{Gate, GateError, token_of};
-pub use group_status::{FullGroupReport, FullGroupsReport, GroupFetchReport, PostGapReport};
+pub use group_status::{
+    FullGroupReport, FullGroupsReport, GroupFetchReport, GroupRemovalReport, GroupUnsharedReport,
+    PostGapReport,
+};
 pub use groups::invite::{GroupInvitationReport, GroupInvitationRequest, LeftOutReport};
 pub use groups::join::{InvitedGroupReport, InvitedGroupsReport};
 pub use groups::posts::PostsAccepted;
@@ -167,6 +171,7 @@ pub use groups::posts::{NamedPage, NamedPost};
 pub use groups::problems::{GroupProblem, GroupProblemKind, GroupWarning};
 pub use groups::retention::{RetentionReport, RetentionRequest};
 pub use groups::subscriptions::{SubscriptionReport, SubscriptionsReport};
+pub use groups::unsent::{UnsentPostReport, UnsentPostsReport, UnsentPostsRequest};
 pub use groups::{
     CourseReport, CreateGroupRequest, FollowLine, GroupReport, GroupRequest, GroupsReport,
     InviteGroupRequest, InvitedReport, JoinGroupRequest, LeftReport, PageReport, PlanReport,

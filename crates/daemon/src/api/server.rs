@@ -302,6 +302,7 @@ fn routes() -> OpenApiRouter<Arc<Daemon>> {
         .routes(routes!(groups::follow))
         .routes(routes!(groups::sync))
         .routes(routes!(groups::plan))
+        .routes(routes!(groups::unsent::unsent))
         .routes(routes!(groups::refused))
         .routes(routes!(groups::leave))
         .routes(routes!(inbox::show))

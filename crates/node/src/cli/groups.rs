@@ -168,7 +168,7 @@ fn run(home: &Home, asked: Groups, output: &Output) -> Result<Done, Failure> {
 fn remove(home: &Home, asked: &RemoveGroupRequest, output: &Output) -> Result<Done, Failure> {
     let report: GroupRemovalReport = request::post(home, "/v1/groups/remove", asked)?;
     // A script is not kept waiting, so it gets the condition instead of the outcome.
-    let waits = output.is_terminal() && !output.json;
+    let waits = output.is_terminal();
     let is_pending = report.pending && !(waits && hosts::await_roster(home, &report.group.group));
     output.answer(&report, |report| {
         let condition = if is_pending {

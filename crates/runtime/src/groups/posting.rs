@@ -1,13 +1,14 @@
-//! Posts batches as messages are sent: with a key for each post, and waiting for room.
+//! Posts as messages are sent: one body at a time, with a key for each post, and waiting for room.
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use overlane_peer::groups::{Ask, Reply};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 
-use super::{Group, GroupsError, Posted};
-use crate::runtime::{GroupCommand, PostKey};
+use super::{EnvelopeId, Group, GroupsError, Posted, UnsentPost};
+use crate::runtime::{GroupCommand, GroupQuery, PostKey};
 
 /// A host can confirm posts without an event, so a full backlog is also looked at this often.
 const ROOM_RECHECK: Duration = Duration::from_millis(250);
@@ -58,6 +59,56 @@ pub struct PostedBatch {
 }
 
 impl Group {
+    /// Posts one body, and returns once it is on this node's disk. Like [`Node::message`](crate::Node::message), it
+    /// takes text, bytes or the result of [`to_json`](crate::delivery::to_json). [`post_with`](Self::post_with) adds
+    /// batches, idempotency keys and waiting for room.
+    ///
+    /// ```
+    /// # use overlane_runtime::delivery::to_json;
+    /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let node = overlane_runtime::Node::in_memory().await?;
+    /// let chat = node.create_group("chat", &[]).await?;
+    /// chat.post_one("hello").await?;
+    /// chat.post_one(to_json(&[1, 2])?).await?;
+    /// let mut posts = chat.follow(0);
+    /// assert_eq!(posts.next().await?.text(), Some("hello"));
+    /// assert_eq!(posts.next().await?.json::<[u8; 2]>()?, [1, 2]);
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// [`GroupsError`], as for a body above [`POST_BODY_MAX_BYTES`](super::POST_BODY_MAX_BYTES).
+    pub async fn post_one(&self, body: impl Into<Bytes>) -> Result<Posted, GroupsError> {
+        let mut posted = self.post(vec![body.into().into()]).await?;
+        posted.pop().ok_or(GroupsError::Closed)
+    }
+
+    /// This node's posts that no host has confirmed, oldest first. Readers get a member's post only once a host has
+    /// numbered it, so a program shows these after the log. A host has none.
+    ///
+    /// A post keeps its id when it appears in the log. Skip the ids that you have read there: a host may confirm a post
+    /// between two calls, and after a failover readers get unsent posts too.
+    ///
+    /// # Errors
+    /// [`GroupsError`]
+    pub async fn unsent(&self) -> Result<Vec<UnsentPost>, GroupsError> {
+        self.unsent_after(None, usize::MAX).await
+    }
+
+    /// A page of [`unsent`](Self::unsent), for the local API.
+    #[doc(hidden)]
+    pub async fn unsent_after(
+        &self,
+        after: Option<EnvelopeId>,
+        most: usize,
+    ) -> Result<Vec<UnsentPost>, GroupsError> {
+        if !self.is_granted() {
+            return Err(GroupsError::NotKnown { group: self.id });
+        }
+        let unsent = |reply| GroupQuery::Unsent(self.id, after, most, reply);
+        self.node.parts().groups.query(unsent).await
+    }
+
     /// Like [`post`](Self::post), with idempotency keys, and waiting for room instead of failing at once.
     ///
     /// # Errors

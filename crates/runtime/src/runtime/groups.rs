@@ -11,11 +11,11 @@ use overlane_host::{Report, feed_groups};
 use overlane_peer::groups::{
     ASKS_WAITING_MAX, Admissions, Ask, AskId, Backlog, CursorPage, Effect, FetchFrom, GONE_MS,
     GroupCursor, GroupDrain, GroupRetention, GroupStatus, GroupTicket, GroupView, Groups,
-    GroupsError, Own, RefusedPost, Reply, TicketSearch, Workers,
+    GroupsError, Own, RefusedPost, Reply, TicketSearch, UnsentPost, Workers,
 };
 use overlane_peer::membership::{Gate, Removals};
 use overlane_peer::{Heard, Now};
-use overlane_relay::log::{LogStore, Retention};
+use overlane_relay::log::{EnvelopeId, LogStore, Retention};
 use tokio::sync::{Semaphore, oneshot};
 
 use super::group_events::GroupEvents;
@@ -61,6 +61,8 @@ pub(crate) enum GroupQuery {
     ReadAfter(GroupId, GroupCursor, usize, Answer<CursorPage>),
     /// This node's refused posts.
     Refused(GroupId, Answer<Vec<RefusedPost>>),
+    /// At most this many of this node's unsent posts, after the one with this id.
+    Unsent(GroupId, Option<EnvelopeId>, usize, Answer<Vec<UnsentPost>>),
     /// What a stop has to hand over. From then on, every round reports that to the driver.
     Drain(Answer<GroupDrain>),
 }
@@ -249,6 +251,7 @@ impl GroupQuery {
             Self::Pin(.., reply) => refuse(reply, cause),
             Self::ReadAfter(.., reply) => refuse(reply, cause),
             Self::Refused(_, reply) => refuse(reply, cause),
+            Self::Unsent(.., reply) => refuse(reply, cause),
             Self::Drain(reply) => refuse(reply, cause),
         }
     }
@@ -330,6 +333,9 @@ impl<S: LogStore> GroupMachine<S> {
             GroupQuery::Drain(reply) => {
                 groups.begin_drain(now);
                 let _ = reply.send(groups.drain_state(now).ok_or(GroupsError::Closed));
+            }
+            GroupQuery::Unsent(group, after, most, reply) => {
+                let _ = reply.send(groups.unsent_posts_after(group, after, most, now));
             }
             GroupQuery::Refused(group, reply) => drop(reply.send(groups.refused_posts(group))),
         }

@@ -42,7 +42,8 @@ pub(in crate::cli) enum Groups {
     },
     /// Remove a member from a group that you own, and change the group's key
     ///
-    /// The removed member can still read earlier posts, but no new ones.
+    /// The removed member can still read earlier posts, but no new ones. If the group has other hosts, that holds
+    /// once one of them has the removal; until then `group list` shows it as unconfirmed.
     #[command(after_help = "Example: overlane group remove team ben")]
     Remove {
         /// The group's local name or ID
@@ -68,7 +69,8 @@ pub(in crate::cli) enum Groups {
     /// Print a group's posts in order
     #[command(after_help = "Example: overlane group log team --follow
          overlane group log team --cursor-file team.cursor
-         overlane group log config --from last")]
+         overlane group log config --from last
+         overlane group log team --unsent")]
     Log(GroupLog),
     /// Show or set how much of a group's log this node keeps
     ///
@@ -223,6 +225,9 @@ pub(in crate::cli) struct GroupLog {
     /// If retention has evicted posts after that position, a warning on standard error counts them.
     #[arg(long, value_name = "FILE")]
     pub(in crate::cli) cursor_file: Option<PathBuf>,
+    /// Print instead this node's posts that no host has confirmed yet
+    #[arg(long, conflicts_with_all = ["from", "last", "follow", "cursor_file"])]
+    pub(in crate::cli) unsent: bool,
 }
 
 #[derive(Debug, Clone, Copy)]

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use overlane_core::Fault;
 use overlane_node::api::{
-    Client, FollowLine, FullGroupsReport, NamedPage, NamedPost, PostReport, ReadGroupRequest,
-    counted, instant,
+    Client, FollowLine, FullGroupReport, FullGroupsReport, NamedPage, NamedPost, PostReport,
+    ReadGroupRequest, UnsentPostsReport, UnsentPostsRequest, counted, instant,
 };
 use overlane_node::groups::GroupCursor;
 use overlane_node::home::Home;
@@ -18,16 +18,33 @@ use crate::cli::{ask, request, shell_word};
 
 /// Shows the stored posts and, with `follow`, new ones as they arrive.
 pub(super) fn log(home: &Home, args: GroupLog, output: &Output) -> Result<Done, Failure> {
+    if args.unsent {
+        return print_unsent(home, &args, output);
+    }
+    let known = look_up(home, &args.group);
+    explain_empty_log(&args, known.as_ref());
+    if args.follow {
+        note_unsent(known, output);
+        return print_log(home, &args, output);
+    }
+    let done = print_log(home, &args, output)?;
+    // A post that was merely in flight has been confirmed by now.
+    if known.is_some_and(|known| known.group.waiting > 0) {
+        note_unsent(look_up(home, &args.group), output);
+    }
+    Ok(done)
+}
+
+fn print_log(home: &Home, args: &GroupLog, output: &Output) -> Result<Done, Failure> {
     let mut asked = ReadGroupRequest {
         group: args.group.clone(),
         from: 0,
         most: None,
     };
-    explain_empty_log(home, &args);
     let client = Client::of(home);
     match (args.from, &args.cursor_file) {
         (LogStart::Number(number), None) if args.last.is_none() => asked.from = number,
-        _ => return print_after_cursor(client, asked, &args, output),
+        _ => return print_after_cursor(client, asked, args, output),
     }
     match args.follow {
         true => ask(print_stream(client, asked, args.count, output)),
@@ -35,8 +52,54 @@ pub(super) fn log(home: &Home, args: GroupLog, output: &Output) -> Result<Done, 
     }
 }
 
+/// The read reports any failure.
+fn look_up(home: &Home, group: &str) -> Option<FullGroupReport> {
+    let report: FullGroupsReport = request::get(home, "/v1/groups").ok()?;
+    let mut groups = report.groups.into_iter();
+    groups.find(|full| full.group.name == group || full.group.group == group)
+}
+
+/// Says on standard error that the log lacks this node's unsent posts. A node that numbers posts itself shows them.
+fn note_unsent(known: Option<FullGroupReport>, output: &Output) {
+    let Some(FullGroupReport { group, .. }) = known else {
+        return;
+    };
+    if group.waiting > 0 && group.follows.is_some() {
+        notice(format_args!(
+            "note: this leaves out {} that no host has confirmed yet; see {} group log {} --unsent",
+            counted(group.waiting, "unsent post"),
+            output.overlane,
+            shell_word(&group.name)
+        ));
+    }
+}
+
+/// Prints this node's posts that no host has confirmed.
+fn print_unsent(home: &Home, args: &GroupLog, output: &Output) -> Result<Done, Failure> {
+    let mut asked = UnsentPostsRequest::default();
+    asked.group.clone_from(&args.group);
+    let mut left = usize::try_from(args.count.unwrap_or(u64::MAX)).unwrap_or(usize::MAX);
+    loop {
+        let page: UnsentPostsReport = request::post(home, "/v1/groups/unsent", &asked)?;
+        if page.posts.is_empty() && asked.after.is_none() && output.is_terminal() {
+            notice("no unsent posts");
+        }
+        for post in page.posts.iter().take(left) {
+            output.answer(post, |post| {
+                let body = body_text(post.text.as_deref(), post.body.as_deref(), false, None);
+                format!("{}  {body}", instant(post.written_ms))
+            })?;
+        }
+        left = left.saturating_sub(page.posts.len());
+        asked.after = page.next;
+        if asked.after.is_none() || left == 0 {
+            return Ok(Done::Yes);
+        }
+    }
+}
+
 /// Says on standard error why no post will be printed, if that is known beforehand.
-fn explain_empty_log(home: &Home, args: &GroupLog) {
+fn explain_empty_log(args: &GroupLog, known: Option<&FullGroupReport>) {
     match args.from {
         LogStart::Since(since_ms) => super::warn_of_future(since_ms),
         LogStart::Now if !args.follow && args.cursor_file.is_none() => notice(
@@ -44,10 +107,6 @@ fn explain_empty_log(home: &Home, args: &GroupLog) {
         ),
         _ => {}
     }
-    // The read that follows reports any failure.
-    let report = request::get::<FullGroupsReport>(home, "/v1/groups");
-    let mut groups = report.iter().flat_map(|report| &report.groups);
-    let known = groups.find(|full| full.group.name == args.group || full.group.group == args.group);
     if known
         .and_then(|full| full.fetch)
         .is_some_and(|fetch| fetch.publish_only)

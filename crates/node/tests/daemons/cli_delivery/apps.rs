@@ -221,6 +221,7 @@ fn a_token_that_is_limited_to_a_group_reaches_nothing_else() {
         feed.ok("POST /v1/groups/read", own)["posts"][0]["text"],
         "hi"
     );
+    assert_eq!(feed.ok("POST /v1/groups/unsent", own)["posts"], json!([]));
     out(&place, "group subscribe board private");
     feed.ok(
         "POST /v1/groups/subscribe",
@@ -243,6 +244,7 @@ fn a_token_that_is_limited_to_a_group_reaches_nothing_else() {
         ("POST /v1/groups/read", other),
         ("POST /v1/groups/follow", other),
         ("POST /v1/groups/refused", other),
+        ("POST /v1/groups/unsent", other),
         ("POST /v1/groups/read", r#"{"group":"nobody"}"#),
         ("POST /v1/groups/post?group=board", "hi"),
         (
