@@ -28,6 +28,10 @@ export const RECONNECT_MS = 200;
 export const GRACE_MS = 5000;
 /** How long it may take for a call that has no wait. */
 export const RESPONSE_MS = 30_000;
+/** The most that a daemon's waits for the current names, posts and mail add to that. */
+const READY_MAX_MS = 20_000;
+/** The end of a time limit, in which the client asks whether the daemon is in such a wait. */
+const LAST_MS = 2000;
 /** A large body gets the time that a slow disk needs to store it. */
 const SLOW_DISK_BYTES_PER_MS = 1000;
 /** The longest URL that the daemon takes. It also bounds the idempotency key. */
@@ -166,6 +170,8 @@ export class Api {
     const content = document ? JSON.stringify(document) : body;
     const http = {
       "content-length": Buffer.byteLength(content),
+      // Without it, a call with a short wait would make do with the saved names and posts.
+      "overlane-ready": "wait",
       ...(document && { "content-type": "application/json" }),
       ...(upgrade && { connection: "upgrade", upgrade }),
       ...(this.#token && { authorization: `Bearer ${this.#token}` }),
@@ -173,11 +179,8 @@ export class Api {
     };
     const patienceMs = this.responseTimeoutMs ?? (waitMs ? GRACE_MS : RESPONSE_MS);
     const totalMs = limitMs ?? Number(waitMs ?? 0) + patienceMs + content.length / SLOW_DISK_BYTES_PER_MS;
-    const limit = new AbortController(), abort = () => limit.abort(signal?.reason), lastMs = Math.min(1000, totalMs);
-    // The last second has its own timer, so that a blocked event loop still reads a response that came in time.
-    const startLast = () => void (timer = setTimeout(() => limit.abort(this.unanswered(totalMs)), lastMs));
-    /** @type {NodeJS.Timeout | undefined} */
-    let timer = totalMs <= TIMER_MAX_MS ? setTimeout(startLast, totalMs - lastMs) : undefined;
+    const limit = new AbortController(), abort = () => limit.abort(signal?.reason);
+    const lift = this.#limitTime(limit, totalMs, limitMs === undefined ? READY_MAX_MS : 0);
     signal?.addEventListener("abort", abort);
     try {
       if (after) await unlessAborted(after, limit.signal);
@@ -191,9 +194,49 @@ export class Api {
         await sleep(RECONNECT_MS);
       }
     } finally {
-      clearTimeout(timer);
+      lift();
       signal?.removeEventListener("abort", abort);
     }
+  }
+
+  /**
+   * Aborts a call after `totalMs`, which begins anew when the daemon is ready. Returns a function that lifts the limit.
+   * @param {AbortController} limit
+   * @param {number} totalMs
+   * @param {number} extraMs The most that the daemon's waits may add.
+   */
+  #limitTime(limit, totalMs, extraMs) {
+    const lastMs = Math.min(LAST_MS, totalMs / 2), latest = performance.now() + totalMs + extraMs;
+    let isLifted = false;
+    // The last seconds have their own timer, so that a blocked event loop still reads a response that came in time.
+    const startLast = () => {
+      timer = setTimeout(() => limit.abort(this.unanswered(totalMs)), lastMs);
+      if (extraMs > 0) void this.#delayAgeMs().then(prolong);
+    };
+    const prolong = (/** @type {number} */ ageMs) => {
+      const leftMs = Math.min(totalMs - ageMs, latest - performance.now());
+      if (isLifted || leftMs <= lastMs) return;
+      clearTimeout(timer);
+      timer = setTimeout(startLast, leftMs - lastMs);
+    };
+    /** @type {NodeJS.Timeout | undefined} */
+    let timer = totalMs <= TIMER_MAX_MS ? setTimeout(startLast, totalMs - lastMs) : undefined;
+    return () => {
+      isLifted = true;
+      clearTimeout(timer);
+    };
+  }
+
+  /**
+   * How long ago a call last waited until the daemon was ready.
+   * @returns {Promise<number>}
+   */
+  #delayAgeMs() {
+    return this.call("GET", "/v1/ready/delay", { limitMs: LAST_MS }).then(
+      (report) => report.age_ms ?? Infinity,
+      // A daemon older than 0.11.0 answers, but does not tell.
+      (error) => (hasCode(error, "api/no_such_request", "app/forbidden") ? 0 : Infinity),
+    );
   }
 
   /**

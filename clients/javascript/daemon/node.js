@@ -99,6 +99,15 @@ export class OverlaneNode {
   }
 
   /**
+   * Waits until the node has the current names, its mail and its subscriptions' posts, or no server answers. Resolves to
+   * false in the second case. Calls that depend on those wait by themselves, unless they only look, as `queue` does.
+   * @returns {Promise<boolean>}
+   */
+  async ready() {
+    return (await this.#api.call("GET", "/v1/ready").catch(needs("calls of `ready`", "0.11.0"))).current;
+  }
+
+  /**
    * Resolves to a ticket for `join`. In a private overlay it is a secret.
    * @param {InviteOptions} [options]
    * @returns {Promise<string>}
@@ -530,8 +539,10 @@ export class OverlaneNode {
       .catch(needs("joins from a later point", "0.6.0"));
     return new Group(this.#groups, await joining.catch(async (error) => {
       if (!hasCode(error, "group/known_already")) throw error;
-      // A daemon older than 0.10.0 refuses a repeat. A ticket contains its group's id.
-      const joined = (await this.#groups.list()).find((report) => ticket.toLowerCase().includes(report.group));
+      // A daemon older than 0.10.0 refuses a repeat, and quotes the group's name. A ticket contains its id.
+      const joined = (await this.#groups.list()).find((report) => (
+        ticket.toLowerCase().includes(report.group) || error.message.includes(`"${report.name}"`)
+      ));
       return joined && (name ?? joined.name) === joined.name ? joined : Promise.reject(error);
     }));
   }

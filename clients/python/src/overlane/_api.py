@@ -5,7 +5,7 @@ import json
 import logging
 import math
 import sys
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from typing import Any
@@ -25,6 +25,10 @@ RECONNECT_SECONDS = 0.2
 # How long the daemon may take for a call that has no wait of its own, and beyond the wait of one that has.
 RESPONSE_SECONDS = 30
 GRACE_SECONDS = 5
+# The most that a daemon's waits for the current names, posts and mail add to that.
+READY_MAX_SECONDS = 20
+# The end of a time limit, in which the client asks whether the daemon is in such a wait.
+LAST_SECONDS = 2
 # A large body gets the time that a slow disk needs to store it.
 SLOW_DISK_BYTES_PER_SECOND = 1_000_000
 # The longest URL that the daemon takes. It also bounds the idempotency key.
@@ -55,27 +59,45 @@ def duration(seconds: float | None) -> str | None:
 
 
 @asynccontextmanager
-async def _time_limit(seconds: float) -> AsyncIterator[Callable[[], None]]:
-    """Yields a function that lifts the limit.
+async def _time_limit(
+    seconds: float, delay_age: Callable[[], Awaitable[float]] | None
+) -> AsyncIterator[Callable[[], None]]:
+    """Yields a function that lifts the limit. It begins anew when the daemon is ready, which `delay_age` dates.
 
-    The last second has its own timer, so that a blocked event loop still reads a response that came in time.
+    The last seconds have their own timer, so that a blocked event loop still reads a response that came in time.
     """
     if seconds == math.inf:
         yield lambda: None
         return
-    loop, last = asyncio.get_running_loop(), min(1, seconds)
+    loop, last = asyncio.get_running_loop(), min(LAST_SECONDS, seconds / 2)
+    latest = loop.time() + seconds + READY_MAX_SECONDS
     async with asyncio.timeout(None) as timeout:
-        timer = loop.call_later(seconds - last, lambda: timeout.reschedule(loop.time() + last))
+        pending: asyncio.TimerHandle | asyncio.Task[None]
+
+        def start_last() -> None:
+            nonlocal pending
+            timeout.reschedule(loop.time() + last)
+            if delay_age:
+                pending = loop.create_task(prolong(delay_age))
+
+        async def prolong(delay_age: Callable[[], Awaitable[float]]) -> None:
+            nonlocal pending
+            age = await delay_age()
+            end = min(loop.time() - age + seconds, latest)
+            if end - last > loop.time() and not timeout.expired():
+                timeout.reschedule(None)
+                pending = loop.call_at(end - last, start_last)
 
         def lift() -> None:
-            timer.cancel()
+            pending.cancel()
             if not timeout.expired():
                 timeout.reschedule(None)
 
+        pending = loop.call_later(seconds - last, start_last)
         try:
             yield lift
         finally:
-            timer.cancel()
+            pending.cancel()
 
 
 def _check_head(path: str, params: list[tuple[str, str]], key: str | None) -> None:
@@ -119,7 +141,9 @@ class Api:
     def __init__(self, address: Address, response_timeout: float | None, restarts: Callable[[], bool] = bool) -> None:
         """While `restarts` returns true, a call waits for a daemon that is not running."""
         self._address, self.response_timeout, self._restarts = address, response_timeout, restarts
-        headers = {"Accept": CBOR} | ({"Authorization": f"Bearer {address.token}"} if address.token else {})
+        # Without the second header, a call with a short `wait` would make do with the saved names and posts.
+        headers = {"Accept": CBOR, "Overlane-Ready": "wait"}
+        headers |= {"Authorization": f"Bearer {address.token}"} if address.token else {}
         local = PipeConnector if sys.platform == "win32" else UnixConnector
         # With a limit, calls that wait could hold up the calls that they wait for.
         connector = local(address.socket, limit=0) if address.socket else TcpConnector(limit=0)
@@ -142,12 +166,21 @@ class Api:
         patience = self.response_timeout or (GRACE_SECONDS if wait else RESPONSE_SECONDS)
         return (wait or 0) + patience + size / SLOW_DISK_BYTES_PER_SECOND
 
+    async def _delay_age(self) -> float:
+        """How long ago a call last waited until the daemon was ready."""
+        try:
+            age_ms = (await self.call("GET", "/v1/ready/delay", limit=LAST_SECONDS))["age_ms"]
+        except OverlaneError as error:
+            # A daemon older than 0.11.0 answers, but does not tell.
+            return 0 if error.code in ("api/no_such_request", "app/forbidden") else math.inf
+        return math.inf if age_ms is None else float(age_ms) / 1000
+
     @asynccontextmanager
     async def time_limit(self, wait: float | None, size: int) -> AsyncIterator[None]:
         """Gives several steps the time limit of one call."""
         limit = self._limit(wait, size)
         try:
-            async with _time_limit(limit):
+            async with _time_limit(limit, self._delay_age):
                 yield
         except TimeoutError as error:
             raise self.unanswered(limit) from error
@@ -185,9 +218,10 @@ class Api:
         if body is not None and not isinstance(body, bytes):
             body, http["Content-Type"] = cbor2.dumps(body), CBOR
         url, name = self._address.url + path, self._address.name
+        delay_age = None if limit else self._delay_age
         limit = limit or self._limit(wait, len(body) if isinstance(body, bytes) else 0)
         try:
-            async with _time_limit(limit) as lift:
+            async with _time_limit(limit, delay_age) as lift:
                 async with await self._request(method, url, params=params, data=body, headers=http) as response:
                     if not response.ok:
                         raise await refusal(response)

@@ -176,6 +176,7 @@ class Node:
         return [Group(self, group) for group in self._run(self._node.groups())]
 
     status = _blocking(AsyncNode.status)
+    ready = _blocking(AsyncNode.ready)
     send = _blocking(AsyncNode.send)
     send_many = _blocking(AsyncNode.send_many)
     send_batch = _blocking(AsyncNode.send_batch)

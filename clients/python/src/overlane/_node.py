@@ -10,7 +10,7 @@ from . import _files, _fork
 from ._api import Api, closed, duration
 from ._consumer import AsyncConsumer, ConsumeOptions, Worker
 from ._files import Fetched, Share, ShareStatus
-from ._groups import AsyncGroup, JoinStart, find_group, request_join
+from ._groups import AsyncGroup, JoinStart, _call_new, find_group, request_join
 from ._handlers import Handler
 from ._home import Home
 from ._objects import AsyncObjects
@@ -113,6 +113,14 @@ class AsyncNode:
     async def status(self) -> dict[str, Any]:
         """The report of `GET /v1/status`."""
         return dict(await self._api.call("GET", "/v1/status"))
+
+    async def ready(self) -> bool:
+        """Waits until the node has the current names, its mail and its subscriptions' posts, or no server answers.
+
+        Returns false in the second case. Calls that depend on those wait by themselves, unless they only look, as
+        `queue` and a `receive` with `wait=0` do.
+        """
+        return bool((await _call_new(self, "calls of `ready`", "GET", "/v1/ready", release="0.11.0"))["current"])
 
     async def send(
         self,
@@ -273,7 +281,10 @@ class AsyncNode:
         wait: float = 5,
         lease: float = 30,
     ) -> list[Message]:
-        """Waits for up to `limit` messages. Each is redelivered unless it is acknowledged within `lease`."""
+        """Waits for up to `limit` messages. Each is redelivered unless it is acknowledged within `lease`.
+
+        After a start, a `wait` above zero begins once the node has read the mail at its servers.
+        """
         query = {"namespace": namespace, "from": sender, "unordered": unordered, "max": limit}
         response = await self._api.call("POST", "/v1/receive", query | {"lease": duration(lease)}, wait=wait)
         return parse_messages(response)
@@ -437,9 +448,10 @@ class AsyncNode:
             wanted = {"ticket": ticket, "name": name} | ({} if owner is None else {"owner": owner})
             report = await request_join(self, wanted, start, last, publish_only)
         except OverlaneError as error:
-            # A daemon older than 0.10.0 refuses a repeat. A ticket contains its group's id.
+            # A daemon older than 0.10.0 refuses a repeat, and quotes the group's name. A ticket contains its id.
             for group in await self.groups() if error.code == "group/known_already" else []:
-                if group.id in ticket.lower() and name in (None, group.name):
+                is_same = group.id in ticket.lower() or f'"{group.name}"' in error.message
+                if is_same and name in (None, group.name):
                     return group
             raise
         return AsyncGroup(self, report)
