@@ -196,7 +196,7 @@ def rust_results(release: Release, part: str, filters: list[str], jobs: int) -> 
             yield from pool.map(lambda test: run_rust_test(release, test), sorted(group))
 
 
-def client_results(release: Release, part: str, filters: list[str]) -> Iterator[Result]:
+def client_results(release: Release, part: str, filters: list[str], program: Path) -> Iterator[Result]:
     """Runs the release's tests on this checkout's packaged client."""
     tests = "*/python/tests" if part == "python" else "crates/web/e2e/daemon-client.mjs"
     if not any(release.source.glob(tests)):
@@ -205,11 +205,11 @@ def client_results(release: Release, part: str, filters: list[str]) -> Iterator[
     report = release.work / f"{part}.xml"
     report.unlink(missing_ok=True)
     if part == "python":
-        command = ["scripts/checks/python", "test", str(PROGRAM), f"--junitxml={report}"]
+        command = ["scripts/checks/python", "test", str(program), f"--junitxml={report}"]
         words = [word for text in filters for word in re.findall(r"\w+$", text)]
         command += ["-k", " or ".join(words)]
     else:
-        command = ["scripts/wasm", "node", str(PROGRAM), "--test-reporter-destination=stdout"]
+        command = ["scripts/wasm", "node", str(program), "--test-reporter-destination=stdout"]
         command += ["--test-reporter=junit", f"--test-reporter-destination={report}"]
         command += [f"--test-name-pattern={re.escape(text)}" for text in filters]
     done = subprocess.run(command, cwd=ROOT, env=os.environ | {"TESTS_FROM": str(release.source)})
@@ -243,7 +243,10 @@ def parse_arguments() -> argparse.Namespace:
     steps = parser.add_mutually_exclusive_group()
     steps.add_argument("--no-run", action="store_true", help="only build the program and the Rust tests")
     steps.add_argument("--no-build", action="store_true", help="use those of the last build")
+    steps.add_argument("--program", type=Path, metavar="PATH", help="run the clients with this program, and build none")
     args = parser.parse_args()
+    if args.program and not (args.parts and set(args.parts) <= {"python", "node"}):
+        parser.error("--program is for the parts python and node; name them")
     args.parts = args.parts or [part for part in PARTS if part != "postgres"]
     if unknown := set(args.parts) - set(PARTS):
         parser.error(f"unknown part {unknown.pop()}; use {', '.join(PARTS)}")
@@ -258,7 +261,7 @@ def main() -> int:
     args = parse_arguments()
     release = find_release(args.revision)
     release.extract()
-    if not args.no_build:
+    if not args.no_build and not args.program:
         build(release)
     if args.no_run:
         return 0
@@ -267,11 +270,14 @@ def main() -> int:
     verdicts = []
     for part in args.parts:
         if part in ("python", "node"):
-            results = client_results(release, part, args.test)
+            results = client_results(release, part, args.test, (args.program or PROGRAM).resolve())
         elif (release.work / "runner").exists():
             results = rust_results(release, part, args.test, args.jobs)
         else:
             sys.exit("compat-live: the tests are not built; run this without --no-build")
+        if args.program:
+            # A listed difference may be one of the new program, which the release's own does not show.
+            results = (result for result in results if not (result.passed and result.test in release.failures))
         verdicts += [report(release, result) for result in results]
     if not verdicts:
         sys.exit("compat-live: no test ran; check the parts and --test")
