@@ -165,6 +165,11 @@ pub const ENTRIES: &[Entry] = &[
         "retry later, run fewer consumers with a higher concurrency, or allow the node 16,384 open files",
     ),
     entry(
+        "api/unhealthy",
+        "The node is not healthy, and the health check was asked to be strict.",
+        "`{overlane} doctor` gives the cause and its remedy",
+    ),
+    entry(
         "api/unsupported_body",
         "The request's body has a type or an encoding that the route would misread. None of it took effect.",
         "send the body uncompressed, with the Content-Type that the error names",

@@ -7,6 +7,11 @@ const DELEGATE: &str = "run `{overlane} key request`, then `overlane key delegat
 
 /// The codes of a dependency that the command line does not name.
 pub use overlane_delivery::codes::ENTRIES as DELIVERY;
+#[cfg(feature = "postgres")]
+pub use overlane_storage_postgres::codes::ENTRIES as POSTGRES;
+
+#[cfg(not(feature = "postgres"))]
+pub const POSTGRES: &[Entry] = &[];
 
 pub const ENTRIES: &[Entry] = &[
     entry(

@@ -81,6 +81,13 @@ impl Client {
         self.decode(&self.fetch(Method::GET, path, Bytes::new()).await?)
     }
 
+    /// Sends a `GET` request for a response in plain text.
+    #[doc(hidden)]
+    pub async fn text(&self, path: &str) -> Result<String, ClientError> {
+        let body = self.fetch(Method::GET, path, Bytes::new()).await?;
+        Ok(String::from_utf8_lossy(&body).into_owned())
+    }
+
     /// Sends a request with a JSON body and decodes the JSON response.
     ///
     /// # Errors

@@ -7,7 +7,7 @@ use utoipa::ToSchema;
 use super::error::Refused;
 use super::extract::Answer;
 use super::json::Json;
-use super::state::Shared;
+use super::state::{Daemon, Shared};
 
 /// The faults that the node observed in the last three minutes and cannot repair.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -51,23 +51,30 @@ pub struct DuplicateReport {
 #[utoipa::path(get, path = "/v1/diagnosis",
     responses((status = 200, description = "the observed faults", body = DiagnosisReport), Refused))]
 pub(super) async fn diagnosis(State(daemon): Shared) -> Answer<DiagnosisReport> {
-    let diagnosis = daemon.node.diagnosis();
-    let offsets = diagnosis.clock_offsets.into_iter();
-    let offsets = offsets.map(|it| ClockOffsetReport {
-        peer: it.peer,
-        ahead_ms: it.ahead_ms,
-    });
-    let duplicates = diagnosis.duplicates.iter().map(|it| DuplicateReport {
-        peer: it.peer.to_string(),
-        own: it.own,
-        takeovers: it.takeovers,
-    });
-    Ok(Json(DiagnosisReport {
-        clock_offsets: offsets.collect(),
-        duplicates: duplicates.collect(),
-        log_problem: crate::logs::log_problem(),
-        replay_table_full: daemon
-            .is_replay_table_full(daemon.node.status().await?.uptime_ms)
-            .await?,
-    }))
+    let uptime_ms = daemon.node.status().await?.uptime_ms;
+    Ok(Json(
+        daemon.diagnosis(daemon.is_replay_table_full(uptime_ms).await?),
+    ))
+}
+
+impl Daemon {
+    pub(super) fn diagnosis(&self, replay_table_full: bool) -> DiagnosisReport {
+        let diagnosis = self.node.diagnosis();
+        let offsets = diagnosis.clock_offsets.into_iter();
+        let offsets = offsets.map(|it| ClockOffsetReport {
+            peer: it.peer,
+            ahead_ms: it.ahead_ms,
+        });
+        let duplicates = diagnosis.duplicates.iter().map(|it| DuplicateReport {
+            peer: it.peer.to_string(),
+            own: it.own,
+            takeovers: it.takeovers,
+        });
+        DiagnosisReport {
+            clock_offsets: offsets.collect(),
+            duplicates: duplicates.collect(),
+            log_problem: crate::logs::log_problem(),
+            replay_table_full,
+        }
+    }
 }

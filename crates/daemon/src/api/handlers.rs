@@ -10,74 +10,44 @@ use overlane_runtime::SentMail;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
+use super::bounds::FullBoundsReport;
+use super::checks::{self, Purpose};
 use super::delivery::keyed;
 use super::error::{ApiError, Refused};
 use super::extract::{Answer, JsonRequest, Params, bytes, idempotency_key};
 use super::json::Json;
-use super::metrics::METRICS_CONTENT_TYPE;
-use super::mode::{FullHealthReport, ModeName};
+use super::metrics::{METRICS_CONTENT_TYPE, Sample};
+use super::mode::{FullHealthReport, HealthParams, ModeName};
 use super::object::Object;
 use super::queue_status::FullStatusReport;
 use super::role::FullPeersReport;
 use super::state::admissions::AdmissionsReport;
 use super::state::{Daemon, Edit, Shared, sealing};
 use super::types::{
-    BoundsReport, DelegateeReport, DestinationRequest, LinksReport, LogReport, LogRequest, Nothing,
+    DelegateeReport, DestinationRequest, LinksReport, LogReport, LogRequest, Nothing,
     OfferAgainRequest, PeerChanged, PeerRequest, PeersReport, PingReport, RouteReport, SendReceipt,
     SendRequest, StreamsReport, UploadRequest,
 };
 use super::{inbox, report};
-use crate::home::{StoreName, peer_url};
+use crate::home::peer_url;
 
-/// The most group problems that the one line of a health check names.
-const PROBLEMS_NAMED_MAX: usize = 3;
-
-/// Checks whether the node is healthy.
-#[utoipa::path(get, path = "/v1/health",
+/// Checks whether the node is healthy, and lists its problems.
+///
+/// The status is 200 for an unhealthy node too, unless `strict` is set.
+#[utoipa::path(get, path = "/v1/health", params(HealthParams),
     responses((status = 200, description = "success", body = FullHealthReport), Refused))]
-pub(super) async fn health(State(daemon): Shared) -> Answer<FullHealthReport> {
-    let mut health = report::health(&daemon.full_status().await?);
-    if health.healthy
-        && let Some((code, message)) = daemon.node.members().exclusion()
-    {
-        health.healthy = false;
-        health.why = format!("the private overlay refuses this node: {message} ({code})");
-    }
-    let (group_problems, group_warnings) = super::groups::problems::of_node(&daemon.node).await;
-    match group_problems.first() {
-        _ if !health.healthy => {}
-        Some(problem) if problem.is_failure => {
-            (health.healthy, health.why) = (false, problem.message.clone());
-        }
-        _ => {
-            let problems = group_problems.iter().map(|problem| &problem.message);
-            let mut messages =
-                problems.chain(group_warnings.iter().map(|warning| &warning.message));
-            for message in messages.by_ref().take(PROBLEMS_NAMED_MAX) {
-                health.why = format!("{}; {message}", health.why);
-            }
-            if messages.next().is_some() {
-                health.why += "; `overlane doctor` lists more";
-            }
-        }
-    }
-    if let Some(error) = daemon.capacity.exhausted().filter(|_| health.healthy) {
-        (health.healthy, health.why) = (false, error.to_string());
-    }
-    if let Some(problem) = crate::logs::log_problem() {
-        health.why = format!("{}; {problem}", health.why);
-    }
-    // An idle store does not notice that its files were deleted.
-    let check = |store: &StoreName| daemon.home.check_present(*store).err();
-    if let Some(error) = StoreName::ALL.iter().find_map(check) {
-        (health.healthy, health.why) = (false, error.to_string());
-    }
-    let mode = daemon.database().map(|_| ModeName::Active);
-    Ok(Json(FullHealthReport {
-        health,
-        mode,
-        group_problems,
-        group_warnings,
+pub(super) async fn health(
+    State(daemon): Shared,
+    params: Params<HealthParams>,
+) -> Result<Response, ApiError> {
+    let Query(params) = params?;
+    let (_, running, steps) = daemon.check(Purpose::Probe, None).await?;
+    Ok(params.respond(FullHealthReport {
+        health: checks::verdict(&running, &steps),
+        mode: daemon.database().map(|_| ModeName::Active),
+        group_problems: running.group_problems,
+        group_warnings: running.group_warnings,
+        problems: checks::problems(steps),
     }))
 }
 
@@ -165,10 +135,9 @@ pub(super) async fn status(State(daemon): Shared) -> Answer<FullStatusReport> {
 #[utoipa::path(get, path = "/metrics",
     responses((status = 200, description = "success", body = String, content_type = "application/openmetrics-text"), Refused))]
 pub(super) async fn metrics(State(daemon): Shared) -> Result<Response, ApiError> {
-    let status = daemon.status_with_groups().await?;
-    let bounds = daemon.bounds().await?;
+    let sample = Sample::of_daemon(&daemon).await?;
     // Empty output would wrongly suggest that there are no metrics.
-    let Ok(text) = status.metrics_text(bounds) else {
+    let Ok(text) = sample.text() else {
         return Ok(StatusCode::INTERNAL_SERVER_ERROR.into_response());
     };
     Ok(([(CONTENT_TYPE, METRICS_CONTENT_TYPE)], text).into_response())
@@ -176,10 +145,10 @@ pub(super) async fn metrics(State(daemon): Shared) -> Result<Response, ApiError>
 
 /// Lists the resource limits with their current and peak usage.
 #[utoipa::path(get, path = "/v1/bounds",
-    responses((status = 200, description = "success", body = BoundsReport), Refused))]
-pub(super) async fn bounds(State(daemon): Shared) -> Answer<BoundsReport> {
+    responses((status = 200, description = "success", body = FullBoundsReport), Refused))]
+pub(super) async fn bounds(State(daemon): Shared) -> Answer<FullBoundsReport> {
     let bounds = daemon.bounds().await?;
-    Ok(Json(BoundsReport { bounds }))
+    Ok(Json(FullBoundsReport::new(bounds)))
 }
 
 /// Signs a message and sends it once, without retransmission.

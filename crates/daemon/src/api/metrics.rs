@@ -1,13 +1,15 @@
 //! A node's metrics in OpenMetrics text, for `GET /metrics` and `overlane metrics`.
 //!
-//! The values come from [`StatusReport`] and the report of limits at the time of the request. They
+//! The values come from [`StatusReport`], the limits and the checks at the time of the request. They
 //! therefore agree with `overlane status`, and cost nothing between requests. One table of families
 //! generates both the text and the documentation page. Labels hold only fixed words, codes and the
 //! names of applications and subscriptions, never a DID or an address, so their cardinality is bounded.
 
 mod families;
 
+use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{
@@ -18,8 +20,11 @@ use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
 
+use super::checks::{self, Purpose, Step};
+use super::error::ApiError;
 use super::queue_status::{DeliveryReport, FullStatusReport};
 use super::sql_status::SqlReport;
+use super::state::Daemon;
 use super::types::{BoundReport, StatusReport};
 use families::FAMILIES;
 
@@ -31,16 +36,91 @@ pub const METRICS_CONTENT_TYPE: &str = "application/openmetrics-text; version=1.
 
 /// A snapshot of the node's reports.
 #[derive(Debug)]
-struct Sample {
+pub(super) struct Sample {
     status: StatusReport,
     version: Option<String>,
     leaves_refused: u64,
-    ticket_warnings: std::collections::BTreeMap<String, u64>,
+    ticket_warnings: BTreeMap<String, u64>,
     subscriptions: Vec<super::SubscriptionReport>,
-    group_problems: std::collections::BTreeMap<String, u64>,
+    group_problems: BTreeMap<String, u64>,
     delivery: Option<DeliveryReport>,
     sql: Option<SqlReport>,
     bounds: Vec<BoundReport>,
+    /// `None` if the sample was made from reports, outside the node.
+    checked: Option<Checked>,
+}
+
+/// The results of the node's checks, and the figures behind some of them.
+#[derive(Debug)]
+struct Checked {
+    problems: Vec<Step>,
+    is_server: bool,
+    free_bytes: Option<u64>,
+    clock_offset_ms: i64,
+    oldest_job_ms: u64,
+    members: BTreeMap<String, u64>,
+    refused_nodes: BTreeMap<String, u64>,
+}
+
+/// How long a refused node is counted. One that keeps trying dials more often.
+const REFUSAL_COUNTED_MS: u64 = 2 * 3_600_000;
+
+impl Sample {
+    fn new(status: FullStatusReport, bounds: Vec<BoundReport>, checked: Option<Checked>) -> Self {
+        Self {
+            status: status.node,
+            version: status.version,
+            leaves_refused: status.role.leaves_refused,
+            ticket_warnings: status.ticket_warnings,
+            subscriptions: status.subscriptions,
+            group_problems: status.group_problem_counts,
+            delivery: status.delivery,
+            sql: status.sql,
+            bounds,
+            checked,
+        }
+    }
+
+    pub(super) async fn of_daemon(daemon: &Arc<Daemon>) -> Result<Self, ApiError> {
+        let (facts, running, steps) = daemon.check(Purpose::Scrape, None).await?;
+        let has_public_url = !daemon.node.servers().stated_urls().is_empty();
+        let offsets = running
+            .diagnosis
+            .clock_offsets
+            .iter()
+            .map(|offset| offset.ahead_ms);
+        let oldest_job = running
+            .consumers
+            .as_ref()
+            .and_then(|report| report.running.first());
+        let refused = checks::recently_refused(&facts, REFUSAL_COUNTED_MS).into_iter();
+        let checked = Checked {
+            problems: checks::problems(steps),
+            is_server: running.is_server(has_public_url),
+            free_bytes: overlane_os::free_bytes(daemon.home.dir()).ok(),
+            clock_offset_ms: offsets
+                .max_by_key(|ms| ms.unsigned_abs())
+                .unwrap_or_default(),
+            oldest_job_ms: oldest_job.map_or(0, |job| job.age_ms),
+            members: checks::members_by_state(&facts),
+            refused_nodes: refused
+                .map(|(code, nodes)| (code.to_owned(), nodes.len() as u64))
+                .collect(),
+        };
+        Ok(Self::new(
+            running.status,
+            daemon.bounds().await?,
+            Some(checked),
+        ))
+    }
+
+    pub(super) fn text(self) -> Result<String, fmt::Error> {
+        let mut registry = Registry::with_prefix(PREFIX);
+        registry.register_collector(Box::new(self));
+        let mut answer = String::new();
+        text::encode(&mut answer, &registry)?;
+        Ok(answer)
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -66,7 +146,7 @@ struct Family {
     values: fn(&Sample) -> Vec<Value>,
 }
 
-/// All that a standby reports.
+/// The metrics of a standby, apart from its health.
 pub const STANDBY_METRICS: &str = "# TYPE overlane_active gauge\noverlane_active 0.0\n# EOF\n";
 
 /// Encodes a node's metrics as OpenMetrics text.
@@ -97,21 +177,7 @@ impl FullStatusReport {
     /// # Errors
     /// As [`metrics_text`].
     pub fn metrics_text(self, bounds: Vec<BoundReport>) -> Result<String, fmt::Error> {
-        let mut registry = Registry::with_prefix(PREFIX);
-        registry.register_collector(Box::new(Sample {
-            status: self.node,
-            version: self.version,
-            leaves_refused: self.role.leaves_refused,
-            ticket_warnings: self.ticket_warnings,
-            subscriptions: self.subscriptions,
-            group_problems: self.group_problem_counts,
-            delivery: self.delivery,
-            sql: self.sql,
-            bounds,
-        }));
-        let mut answer = String::new();
-        text::encode(&mut answer, &registry)?;
-        Ok(answer)
+        Sample::new(self, bounds, None).text()
     }
 }
 

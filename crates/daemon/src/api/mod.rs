@@ -25,6 +25,7 @@
 //! | `GET /v1/bounds` | [`BoundsReport`] |
 //! | `GET /v1/admissions` | [`AdmissionsReport`] |
 //! | `GET /v1/health` | [`FullHealthReport`], which extends [`HealthReport`] |
+//! | `GET /v1/checks` | the results of the checks behind `health`, `doctor`, the dashboard and the metrics |
 //! | `GET /v1/mode` | [`ModeReport`] |
 //! | `GET /v1/ready`, `GET /v1/ready/delay` | whether the node has caught up; whether calls are waiting for that |
 //! | `GET /v1/links` | [`LinksReport`] |
@@ -82,8 +83,11 @@ mod apps;
 mod attach;
 mod backup;
 mod body;
+mod bounds;
 mod bridge;
 mod caller;
+#[doc(hidden)]
+pub mod checks;
 mod client;
 mod compatibility;
 mod confine;

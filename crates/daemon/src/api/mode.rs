@@ -1,10 +1,15 @@
 //! The mode of a daemon: active or standby.
 
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use overlane_core::Fault;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
+use super::checks::Step;
 use super::groups::problems::{GroupProblem, GroupWarning};
-use super::types::{Cause, HealthReport};
+use super::json::Json;
+use super::types::{Cause, HealthReport, Refusal};
 
 /// The release of this daemon.
 pub(super) const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -39,6 +44,11 @@ pub struct ModeReport {
 }
 
 impl ModeReport {
+    /// Whether a standby could take over.
+    pub(super) fn is_ready(&self) -> bool {
+        self.problem.is_none() && self.active.is_some()
+    }
+
     /// What a standby is waiting for.
     pub fn waiting_for(&self) -> String {
         match (&self.problem, &self.active) {
@@ -65,6 +75,45 @@ pub struct FullHealthReport {
     /// What else needs attention in groups.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub group_warnings: Vec<GroupWarning>,
+    /// Every warning and failure of `GET /v1/checks`, most severe first. Most leave the node healthy.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub problems: Vec<Step>,
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(super) struct HealthParams {
+    /// Answer 503 with `api/unhealthy` if the node is not healthy, for probes that read only the status.
+    #[param(nullable = false)]
+    strict: Option<bool>,
+}
+
+/// Every 503 of the API is a refusal, which clients decode as such. This one is also the report.
+#[derive(Serialize)]
+struct Unhealthy {
+    #[serde(flatten)]
+    refusal: Refusal,
+    #[serde(flatten)]
+    report: FullHealthReport,
+}
+
+impl HealthParams {
+    pub(super) fn respond(&self, report: FullHealthReport) -> Response {
+        if report.health.healthy || self.strict != Some(true) {
+            return Json(report).into_response();
+        }
+        let refusal = Refusal {
+            error: "api/unhealthy".to_owned(),
+            message: report.health.why.clone(),
+            fault: Fault::Unreachable.into(),
+        };
+        (
+            StatusCode::SERVICE_UNAVAILABLE,
+            Json(Unhealthy { refusal, report }),
+        )
+            .into_response()
+    }
 }
 
 impl From<HealthReport> for FullHealthReport {
@@ -74,6 +123,7 @@ impl From<HealthReport> for FullHealthReport {
             mode: None,
             group_problems: Vec::new(),
             group_warnings: Vec::new(),
+            problems: Vec::new(),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The peers that a node shares references with, and the problems of references in its health report.
+//! The peers that a node shares references with.
 
 use std::cmp::Reverse;
 
@@ -7,12 +7,10 @@ use overlane_runtime::refs::{PeerView, ReferenceError, ReferenceLoad};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::counted;
 use super::error::Refused;
 use super::extract::{Answer, JsonRequest};
 use super::json::Json;
 use super::object::Object;
-use super::queue_status::FullStatusReport;
 use super::state::Shared;
 
 /// The peers that the node shares references with.
@@ -119,38 +117,4 @@ pub(super) fn numbers(load: &ReferenceLoad) -> [(String, u64); 12] {
         ("kept_full", load.is_store_full.into()),
     ]
     .map(|(name, number)| (name.to_owned(), number))
-}
-
-/// The remarks on references in the report of a healthy node.
-pub(super) fn health_remarks(full: &FullStatusReport) -> String {
-    let number = |name: &str| {
-        full.node
-            .references
-            .get(name)
-            .copied()
-            .filter(|number| *number > 0)
-    };
-    let remarks = [
-        number("kept_full")
-            .map(|_| "nothing more can be shared or fetched (refs/kept_full)".to_owned()),
-        number("nodes_full").map(|_| "new peers get no references (refs/peers_full)".to_owned()),
-        full.replay_table_full
-            .then(|| "new senders are refused (replay/stream_share_full)".to_owned()),
-        number("unattached_calls").map(|calls| {
-            format!(
-                "{} waiting for an unattached reference",
-                counted(calls, "call")
-            )
-        }),
-        number("fatal_calls").map(|_| "a call has ended its program repeatedly".to_owned()),
-        number("stalled")
-            .or(number("nodes_silent"))
-            .or(number("owners_offline"))
-            .map(|_| "calls to references are stuck".to_owned()),
-    ];
-    remarks
-        .into_iter()
-        .flatten()
-        .map(|remark| format!("; {remark}: run `overlane doctor`"))
-        .collect()
 }

@@ -18,14 +18,12 @@ use overlane_runtime::{
 };
 
 use super::names::ClassName;
-use super::queue_status::FullStatusReport;
 use super::types::{
-    AttemptReport, BucketReport, Cause, DistributionReport, EventLine, HealthReport,
-    IceServerReport, Identity, LaneReport, LinkReport, NeighbourReport, PeerReport, QueueReport,
-    ReceivingReport, RouteReport, SendOutcome, SendingReport, SlotReport, StatusReport,
-    StoreReport, StreamsReport, TakenMessage, WayReport,
+    AttemptReport, BucketReport, Cause, DistributionReport, EventLine, IceServerReport, Identity,
+    LaneReport, LinkReport, NeighbourReport, PeerReport, QueueReport, ReceivingReport, RouteReport,
+    SendOutcome, SendingReport, SlotReport, StatusReport, StoreReport, StreamsReport, TakenMessage,
+    WayReport,
 };
-use crate::words::counted;
 use overlane_core::transaction::Message;
 
 /// The name of a verdict in output and JSON.
@@ -130,158 +128,6 @@ pub(super) fn streams(peer: &Peer) -> StreamsReport {
         receiving: receiving.take(STREAMS_SHOWN_MAX).collect(),
         sending: sending.take(STREAMS_SHOWN_MAX).collect(),
         left_off: beyond(engine.receivers().count()) + beyond(engine.senders().count()),
-    }
-}
-
-/// Names the applications that are full. The node stays healthy, because it serves the others.
-fn full_apps(full: &FullStatusReport) -> String {
-    let mut text = String::new();
-    for app in full.delivery.iter().flat_map(|it| &it.apps) {
-        let name = &app.name;
-        if !app.blocked_senders.is_empty() {
-            text += &format!("; the receive queue of the application {name} is full");
-        }
-        if app.outbox_is_nearly_full() {
-            text += &format!("; the outbox of the application {name} is full or nearly full");
-        }
-    }
-    text
-}
-
-/// Says that the daily keys do not rotate. The node stays healthy, because it still delivers.
-fn stuck_keys(full: &FullStatusReport) -> String {
-    let delivery = full.delivery.as_ref();
-    let cause = delivery.and_then(|it| it.daily_keys_failed.as_ref());
-    cause.map_or_else(String::new, |it| {
-        format!("; the daily keys do not rotate: {it}")
-    })
-}
-
-/// Says that the node is full. It stays healthy, because it serves the nodes that it has.
-fn refusing(full: &FullStatusReport) -> String {
-    let code = full.role.refusing.as_ref();
-    code.map_or_else(String::new, |it| {
-        format!("; further nodes are refused ({it}): see leaves.max")
-    })
-}
-
-/// Warns of linked destinations that take nothing. The node stays healthy, because the cause may be theirs.
-fn stalled(full: &FullStatusReport) -> String {
-    let backlogs = full
-        .delivery
-        .iter()
-        .flat_map(|delivery| &delivery.destinations);
-    let mut warnings = backlogs.filter_map(|backlog| backlog.stall_warning());
-    match (warnings.next(), warnings.count()) {
-        (None, _) => String::new(),
-        (Some(first), 0) => format!("; warning: {first}: run `overlane doctor`"),
-        (Some(first), more) => {
-            format!("; warning: {first}, like {more} more: run `overlane doctor`")
-        }
-    }
-}
-
-/// Warns of mail that could not be queued. The node stays healthy, because only its senders can send it again.
-fn unplaced(full: &FullStatusReport) -> String {
-    match full
-        .delivery
-        .as_ref()
-        .map_or(0, |delivery| delivery.unplaced_mail_senders.len())
-    {
-        0 => String::new(),
-        senders => format!(
-            "; warning: mail from {} could not be queued: run `overlane doctor`",
-            counted(senders, "sender")
-        ),
-    }
-}
-
-/// Says that a leaf is offline. It stays healthy, because that is ordinary for a device.
-fn without_gateway(full: &FullStatusReport) -> &'static str {
-    match (&full.role.leaf, &full.role.detached) {
-        (Some(leaf), _) if leaf.gateway.is_none() => {
-            "; this leaf has no gateway, so its messages wait"
-        }
-        (_, Some(detached)) if detached.gateway.is_none() => {
-            "; this node has no gateway, so it reaches only linked nodes"
-        }
-        (_, None) if full.role.unlinkable.len() > 1 => {
-            "; it cannot link to several ring neighbours, so some routes may fail"
-        }
-        _ => "",
-    }
-}
-
-/// Says that the UDP port is not bound. The node stays healthy: it dials, and accepts WebSockets.
-fn unbound(full: &FullStatusReport) -> String {
-    let cause = full.udp_port_failed.as_ref();
-    cause.map_or_else(String::new, |it| {
-        format!("; no WebRTC links are accepted: {it}")
-    })
-}
-
-/// Whether the node is healthy, which requires working stores.
-pub(super) fn health(full: &FullStatusReport) -> HealthReport {
-    let status = &full.node;
-    let store = &status.store;
-    let up = status.links.iter().filter(|link| link.up).count();
-    let not = |why: String| HealthReport {
-        healthy: false,
-        why,
-        links: up,
-    };
-    if store.state != "durable" {
-        let cause = store.error.as_ref();
-        let cause = cause.map_or(String::new(), |cause| format!(": {}", cause.message));
-        return not(format!("the replay store is {}{cause}", store.state));
-    }
-    if let Some(&records @ 1..) = status.replay.get("unrestorable_record") {
-        return not(format!(
-            "damaged replay records block their streams ({records}); stop the node and run `overlane replay verify`"
-        ));
-    }
-    if let Some(cause) = full.delivery.as_ref().and_then(|it| it.failed.as_ref()) {
-        return not(cause.message.clone());
-    }
-    if full.delivery.as_ref().is_some_and(|it| it.disk_full) {
-        let why = "the disk is full or nearly full, so new messages wait: free some space, or \
-                   consume or cancel messages";
-        return not(why.to_owned());
-    }
-    if let Some(cause) = full.role.refused_by(status) {
-        return not(format!("this node is refused, and keeps retrying: {cause}"));
-    }
-    let mut backlogs = full.delivery.iter().flat_map(|it| &it.destinations);
-    if let Some(backlog) = backlogs.find(|it| it.is_stuck()) {
-        return not(format!(
-            "messages to {} are stuck ({}); run `overlane doctor`",
-            backlog.to,
-            backlog.problem.as_deref().unwrap_or_default()
-        ));
-    }
-    if let Some(cause) = full.sql.as_ref().and_then(|it| it.failures().next()) {
-        return not(cause.message);
-    }
-    match (&status.references_failed, &status.groups_failed) {
-        (Some(cause), _) => not(format!("the reference store failed: {cause}")),
-        (None, Some(cause)) => not(cause.clone()),
-        (None, None) if status.mail_failed.is_some() => {
-            let cause = status.mail_failed.as_deref().unwrap_or_default();
-            not(format!("the mail store failed: {cause}"))
-        }
-        (None, None) => HealthReport {
-            healthy: true,
-            why: counted(up, "link")
-                + &stalled(full)
-                + &unplaced(full)
-                + &full_apps(full)
-                + &super::reference_peers::health_remarks(full)
-                + &stuck_keys(full)
-                + &refusing(full)
-                + without_gateway(full)
-                + &unbound(full),
-            links: up,
-        },
     }
 }
 

@@ -174,9 +174,15 @@ impl LocalApi {
         serve_tcp(&self.daemon, listener, gate);
     }
 
-    /// Uses `check` for `GET /v1/problems`, which otherwise reports what the node's status shows.
+    /// Uses `check` for `GET /v1/problems`, instead of the node's own checks.
     pub fn check_problems_by(&self, check: ProblemCheck) {
         let _ = self.daemon.dashboard.check.set(check);
+    }
+
+    /// Sets how remedies invoke the command line. By default they name the home.
+    #[doc(hidden)]
+    pub fn name_command(&self, overlane: &str) {
+        let _ = self.daemon.dashboard.command.set(overlane.to_owned());
     }
 
     /// Sets the function with which `/v1/key/renew` reloads a delegated signer.
@@ -222,6 +228,7 @@ fn routes() -> OpenApiRouter<Arc<Daemon>> {
         .routes(routes!(document))
         .routes(routes!(handlers::status))
         .routes(routes!(handlers::health))
+        .routes(routes!(super::checks::list_checks))
         .routes(routes!(super::standby::mode))
         .routes(routes!(super::ready::show_ready_delay))
         .routes(routes!(super::attach::attach))

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use axum::extract::State;
+use axum::extract::{Query, State};
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
@@ -13,11 +13,11 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 
 use super::error::{ApiError, Refused};
-use super::extract::Answer;
+use super::extract::{Answer, Params};
 use super::gate::{self, Gate, Guard, by_address};
 use super::json::Json;
 use super::metrics::{METRICS_CONTENT_TYPE, STANDBY_METRICS};
-use super::mode::{FullHealthReport, ModeName, ModeReport, VERSION};
+use super::mode::{FullHealthReport, HealthParams, ModeName, ModeReport, VERSION};
 use super::socket::LocalListener;
 use super::state::{Shared, stopped};
 use super::types::HealthReport;
@@ -72,7 +72,8 @@ impl StandbyApi {
     pub fn serve_metrics(&self, listener: TcpListener) {
         let router = Router::new()
             .route("/metrics", get(metrics))
-            .layer(middleware::from_fn(by_address));
+            .layer(middleware::from_fn(by_address))
+            .with_state(self.report.subscribe());
         let accept = move |_: &_| keep_alive::routed(router.clone());
         tokio::spawn(keep_alive::serve(listener, accept, self.stopped()));
     }
@@ -103,22 +104,23 @@ impl StandbyApi {
     }
 }
 
-async fn health(State(latest): Latest) -> Json<FullHealthReport> {
-    let report = latest.borrow();
-    Json(FullHealthReport {
-        health: HealthReport {
-            healthy: report.problem.is_none() && report.active.is_some(),
-            why: report.waiting_for(),
-            links: 0,
-        },
-        mode: Some(ModeName::Standby),
-        group_problems: Vec::new(),
-        group_warnings: Vec::new(),
-    })
+async fn health(State(latest): Latest, params: Params<HealthParams>) -> Result<Response, ApiError> {
+    let Query(params) = params?;
+    let latest = latest.borrow();
+    let mut report = FullHealthReport::from(HealthReport {
+        healthy: latest.is_ready(),
+        why: latest.waiting_for(),
+        links: 0,
+    });
+    report.mode = Some(ModeName::Standby);
+    Ok(params.respond(report))
 }
 
-async fn metrics() -> Response {
-    ([(CONTENT_TYPE, METRICS_CONTENT_TYPE)], STANDBY_METRICS).into_response()
+async fn metrics(State(latest): Latest) -> Response {
+    let healthy = u8::from(latest.borrow().is_ready());
+    let text =
+        format!("# TYPE overlane_healthy gauge\noverlane_healthy {healthy}.0\n{STANDBY_METRICS}");
+    ([(CONTENT_TYPE, METRICS_CONTENT_TYPE)], text).into_response()
 }
 
 async fn refuse(State(latest): Latest) -> ApiError {

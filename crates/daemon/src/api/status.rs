@@ -85,8 +85,9 @@ impl Daemon {
     /// Like [`full_status`](Self::full_status), with the fields that examine every group.
     pub(super) async fn status_with_groups(&self) -> Result<FullStatusReport, ApiError> {
         let mut status = self.full_status().await?;
-        (status.subscriptions, status.group_problem_counts) =
-            groups::problems::summary(&self.node).await;
+        let survey = groups::problems::survey(&self.node, None).await;
+        status.group_problem_counts = survey.counts();
+        status.subscriptions = survey.subscriptions;
         Ok(status)
     }
 

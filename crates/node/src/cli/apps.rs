@@ -3,9 +3,7 @@
 //! These call the daemon if one runs. Otherwise they open the queue store under the home's lock.
 
 use axum::http::Method;
-use overlane_node::api::{
-    AddAppRequest, ApiError, AppChanged, AppReport, AppsReport, ByteSize, Client,
-};
+use overlane_node::api::{AddAppRequest, ApiError, AppChanged, AppsReport, ByteSize, Client};
 use overlane_node::delivery::Apps;
 use overlane_node::home::{Home, Sources};
 use serde::Serialize;
@@ -156,20 +154,4 @@ fn list(home: &Home, output: &Output) -> Result<Done, Failure> {
         text
     })?;
     Ok(Done::Yes)
-}
-
-/// The command that declares an application as it is. `app add` replaces every setting, so a shorter command would
-/// open the application to all senders.
-pub(super) fn declaration(app: &AppReport, overlane: &str) -> String {
-    let mut command = format!("{overlane} app add {}", app.name);
-    // After a space, the output would show a published name for the DID, which grants nothing.
-    command.extend(app.allow.iter().map(|did| format!(" --allow={did}")));
-    command.extend(app.groups.iter().map(|id| format!(" --group {id}")));
-    if !app.groups.is_empty() && app.messages == Some(true) {
-        command += " --messages";
-    }
-    format!(
-        "{command} --outbox-max-bytes {} --queue-max-bytes {}",
-        app.outbox.max_bytes, app.queue.max_bytes
-    )
 }

@@ -52,7 +52,9 @@ const CLOSE_PERCENT: u128 = 80;
 
 fn table(bounds: &[BoundReport], verbose: bool) -> Text {
     let is_close = |it: &&BoundReport| {
-        it.current > 0 && it.current as u128 * 100 >= it.limit as u128 * CLOSE_PERCENT
+        it.refuses()
+            && it.current > 0
+            && it.current as u128 * 100 >= it.limit as u128 * CLOSE_PERCENT
     };
     let close: Vec<_> = bounds.iter().filter(is_close).map(|it| &*it.name).collect();
     let mut text = Text::new(match close.is_empty() {
@@ -68,7 +70,10 @@ fn table(bounds: &[BoundReport], verbose: bool) -> Text {
             "{:<28} {:>11} {:>11} {:>11}  {}",
             bound.name, bound.current, bound.high_water, bound.limit, bound.unit
         ));
-        if verbose || is_close(&bound) {
+        let is_past = !bound.refuses() && bound.current >= bound.limit;
+        if is_past {
+            text.line(format_args!("  this is normal: {}", bound.at_limit));
+        } else if verbose || is_close(&bound) {
             text.line(format_args!("  at the limit, {}", bound.at_limit));
         }
     }

@@ -2,11 +2,12 @@
 
 use std::time::{Duration, Instant};
 
+pub(super) use overlane_node::api::checks::words::code_in;
+use overlane_node::api::checks::words::dial_remedy;
 use overlane_node::api::{Cause, Client, PeerReport, PeersReport};
 use overlane_node::home::Home;
 
 use super::ask;
-use super::explain::to_do;
 use super::output::{Failure, Output, notice};
 
 /// How often the daemon is asked.
@@ -65,21 +66,15 @@ pub(super) fn has_failed(peer: &PeerReport) -> bool {
         .is_some_and(|it| it.error != "link/crossed")
 }
 
-/// The remedy for a failed dial. The peer's own code is more specific than "refused".
+/// The remedy for a failed dial.
 pub(super) fn remedy(cause: &Cause, output: &Output) -> Option<String> {
-    let theirs = code_in(&cause.message).and_then(|code| to_do(code, &output.overlane));
-    theirs.or_else(|| to_do(&cause.error, &output.overlane))
-}
-
-/// The code in parentheses that a message ends with.
-pub(super) fn code_in(message: &str) -> Option<&str> {
-    let (_, code) = message.strip_suffix(')')?.rsplit_once('(')?;
-    code.contains('/').then_some(code)
+    dial_remedy(cause, &output.overlane)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cli::explain::to_do;
 
     #[test]
     fn remote_error_codes_are_looked_up() {

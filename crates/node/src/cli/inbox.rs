@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use axum::http::Method;
 use overlane_core::Fault;
+use overlane_node::api::checks::words::{is_full, mailbox_full};
 use overlane_node::api::{
     Call, Client, ClientError, EndedReport, InboxReport, ProbeReport, ProbedReport, StatusReport,
     counted, instant,
@@ -159,32 +160,6 @@ fn in_words(report: &InboxReport, output: &Output) -> Text {
     for inbox in &report.inboxes {
         let messages = counted(inbox.mails, "message");
         text.line(format_args!("holding {messages} for {}", inbox.owner));
-    }
-    text
-}
-
-/// Whether fetched mail waits for a slot, or for room in the receive queue.
-pub(super) fn is_full(report: &InboxReport) -> bool {
-    let answered = report.holders.iter().all(|holder| holder.drained);
-    let waits = report.waits_until_ms.is_some();
-    report.full_until_ms.is_some() || waits && report.custody == 0 && answered
-}
-
-/// Explains why mail stays with its holders.
-pub(super) fn mailbox_full(report: &InboxReport) -> String {
-    let cause = match report.full_until_ms {
-        Some(_) => format!("all {} mail slots are in use", report.custody_max),
-        None => "the receive queue is full for a sender".to_owned(),
-    };
-    let mut text = format!(
-        "{cause}; at least {} will stay with the holders until you read some",
-        counted(report.fetched, "more message"),
-    );
-    if let Some(ms) = report.waits_until_ms {
-        text += &format!("; the first of them expires on {}", instant(ms));
-    }
-    if let Some(ms) = report.full_until_ms {
-        text += &format!("; a slot is freed on {} at the latest", instant(ms));
     }
     text
 }

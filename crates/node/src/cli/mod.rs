@@ -79,6 +79,7 @@ use clap::Parser;
 use clap::error::ErrorKind;
 use overlane_core::Fault;
 use overlane_node::api::ClientError;
+use overlane_node::api::checks::words::shell_word;
 use overlane_node::home::{Home, HomeError};
 use overlane_node::logs::{Logs, escape_line};
 
@@ -351,16 +352,4 @@ fn not_understood(error: &clap::Error, typed: &[OsString]) -> ExitCode {
     let message = error.to_string();
     let message = message.trim().trim_start_matches("error: ");
     output.end(Err(Failure::new("cli/usage", Fault::Usage, message)))
-}
-
-/// Quotes `text` as one shell word.
-fn shell_word(text: &str) -> String {
-    let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/._-+:,@%=".contains(&byte);
-    if !text.is_empty() && text.bytes().all(plain) {
-        return text.to_owned();
-    }
-    if cfg!(windows) {
-        return format!("\"{}\"", text.replace(['"', '%', '$', '`'], "?"));
-    }
-    format!("'{}'", text.replace('\'', r"'\''"))
 }

@@ -1,10 +1,10 @@
 //! Warns of contact names that may stand for the wrong member.
 
 use overlane_core::Did;
-use overlane_node::contacts::{ContactList, NameDoubt, valid_name};
+use overlane_node::api::checks::words::{describe_doubts, doubts_remedy};
+use overlane_node::contacts::{NameDoubt, valid_name};
 use overlane_node::home::Home;
 
-use super::depths;
 use super::output::{Output, names, notice};
 
 /// Warns of each argument that is a published name which a contact of unknown origin hides. It reads the raw
@@ -48,44 +48,10 @@ pub(super) fn warn(recipient: Option<&str>, tag: Option<&str>, output: &Output) 
         .unwrap_or_default();
     let is_selected =
         |did, doubt| named == Some(did) || doubt == NameDoubt::Claimed && tagged.contains(&did);
-    if let Some(found) = describe(&list, is_selected) {
+    if let Some(found) = describe_doubts(&list, is_selected) {
         notice(format_args!(
             "warning: {found}; {}",
-            remedy(&output.overlane)
+            doubts_remedy(&output.overlane)
         ));
     }
-}
-
-/// The selected doubts, if there are any.
-pub(super) fn describe(
-    list: &ContactList,
-    is_selected: impl Fn(Did, NameDoubt) -> bool,
-) -> Option<String> {
-    let mut doubts = Vec::from_iter(list.name_doubts());
-    // A hidden published name has a warning and a remedy of its own.
-    doubts.retain(|&(did, doubt)| {
-        is_selected(did, doubt) && !matches!(doubt, NameDoubt::Shadowing(_))
-    });
-    // A long list is cut short.
-    doubts.sort_by_key(|&(_, doubt)| doubt == NameDoubt::Claimed);
-    let sentences = doubts.iter().map(|&(did, doubt)| {
-        let name = list.name(did).unwrap_or_default();
-        match doubt {
-            NameDoubt::Contested(rival) => {
-                format!("the name {name} is claimed twice, also by {rival}")
-            }
-            NameDoubt::Disputed => {
-                format!("the member named {name} has a newer certificate with another name")
-            }
-            _ => format!("the name {name} and its tags are only claimed, without a certificate"),
-        }
-    });
-    (!doubts.is_empty()).then(|| depths::list(sentences, "; "))
-}
-
-pub(super) fn remedy(overlane: &str) -> String {
-    format!(
-        "compare `{overlane} contact list` with `id` on the device; `contact add NAME DID` confirms a name, or gives \
-         another"
-    )
 }

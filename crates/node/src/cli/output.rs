@@ -9,7 +9,6 @@ mod password_spellings;
 mod passwords;
 pub(super) mod streams;
 mod text;
-mod units;
 mod wrap;
 
 use std::borrow::Cow;
@@ -26,11 +25,11 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::explain::to_do;
+pub(super) use overlane_node::api::checks::words::{size, span};
 pub(super) use passwords::hide_passwords;
 use streams::{to_stderr, to_stdout};
 use text::Render;
 pub(super) use text::{Text, escape_around};
-pub(super) use units::{size, span};
 pub(super) use wrap::wrap;
 
 /// How results are printed.

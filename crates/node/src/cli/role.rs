@@ -1,32 +1,9 @@
 //! The node's role in `status` and `peer list`.
 
-use overlane_node::api::{LeafReport, RoleReport};
+use overlane_node::api::RoleReport;
+pub(super) use overlane_node::api::checks::words::role_summary as summary;
 
 use super::output::Text;
-
-/// One line for `status`.
-pub(super) fn summary(report: &RoleReport) -> String {
-    if let Some(detached) = &report.detached {
-        return connection("ring node, detached: routing", detached);
-    }
-    match &report.leaf {
-        Some(leaf) => connection("leaf", leaf),
-        None if report.leaves.is_empty() => "ring node".to_owned(),
-        None => format!(
-            "ring node, serving {} of at most {} leaves",
-            report.leaves.len(),
-            report.leaves_max
-        ),
-    }
-}
-
-fn connection(role: &str, leaf: &LeafReport) -> String {
-    match (&leaf.gateway, leaf.registrars.is_empty()) {
-        (None, _) => format!("{role} without a gateway"),
-        (Some(gateway), true) => format!("{role} via {gateway}, not registered in the ring"),
-        (Some(gateway), false) => format!("{role} via {gateway}"),
-    }
-}
 
 /// A leaf's gateway, registrars and refusals, and the linked leaves.
 pub(super) fn details(report: &RoleReport) -> Text {

@@ -344,7 +344,7 @@ fn cli_each_metric_moves_with_its_event() {
     let mut d = Watched::new(&gone);
     fill_the_disk(&failing);
     assert_eq!(gone.overlane(["send", &to, "lost", "--wait", "0"]).code, 4);
-    d.until(&families, &["queues_durable"]);
+    d.until(&families, &["queues_durable", "healthy", "problems"]);
     for (command, code) in [("health", 1), ("doctor", 1), ("status", 0), ("bounds", 0)] {
         let answer = gone.overlane([command]);
         assert!(
@@ -382,9 +382,21 @@ fn cli_each_metric_moves_with_its_event() {
         .flat_map(|it| &it.moved)
         .collect();
     // Takeovers and SQL need a database, so the PostgreSQL tests move those gauges.
+    // The incidents of `scripts/checks/ops` assert these, most of which need a shifted clock.
+    let by_incidents = [
+        "bound_refuses",
+        "clock_offset_seconds",
+        "members",
+        "outbox_expired_bytes",
+        "queue_oldest_lease_seconds",
+        "refused_nodes",
+        "server",
+    ]
+    .map(|name| format!("overlane_{name}"));
     let still = families
         .iter()
         .filter(|it| !moved.contains(it) && *it != "overlane_active")
+        .filter(|it| !by_incidents.contains(it))
         .filter(|it| !it.starts_with("overlane_sql_"));
     let still: Vec<_> = still.collect();
     assert!(still.is_empty(), "nothing here moves {still:?}");

@@ -4,7 +4,6 @@
 //! fragment, which browsers do not send, and immediately removes it from the address. [`POLICY`]
 //! restricts the page to this origin and forbids framing it.
 
-mod problems;
 pub(super) mod routes;
 
 use axum::extract::Path;

@@ -16,6 +16,7 @@ use utoipa::ToSchema;
 use zeroize::Zeroizing;
 
 use super::DASHBOARD_PATH;
+use crate::api::checks::{self, Purpose};
 use crate::api::error::{ApiError, Refused};
 use crate::api::extract::{Answer, JsonRequest};
 use crate::api::gate::Gate;
@@ -39,6 +40,9 @@ pub struct DashboardReport {
 pub(in crate::api) struct ProblemsReport {
     /// The most severe first.
     problems: Vec<Problem>,
+    /// Warnings that need no action: advice on the set-up, and routine states without a remedy.
+    #[schema(required = false)]
+    notes: Vec<Problem>,
 }
 
 /// An invitation to this node's network.
@@ -92,15 +96,15 @@ async fn listen(daemon: &Arc<Daemon>) -> Result<Zeroizing<String>, ApiError> {
 #[utoipa::path(get, path = "/v1/problems",
     responses((status = 200, description = "the problems; none if all is well", body = ProblemsReport), Refused))]
 pub(in crate::api) async fn problems(State(daemon): Shared) -> Answer<ProblemsReport> {
-    let problems = match daemon.dashboard.check.get().cloned() {
-        Some(check) => spawn_blocking(move || check()).await.ok().flatten(),
-        None => None,
-    };
-    let problems = match problems {
-        Some(problems) => problems,
-        None => super::problems::of_node(&daemon).await?,
-    };
-    Ok(Json(ProblemsReport { problems }))
+    if let Some(check) = daemon.dashboard.check.get().cloned()
+        && let Ok(Some(problems)) = spawn_blocking(move || check()).await
+    {
+        let notes = Vec::new();
+        return Ok(Json(ProblemsReport { problems, notes }));
+    }
+    let (_, running, steps) = daemon.check(Purpose::Reading, None).await?;
+    let [problems, notes] = checks::for_dashboard(&running, steps);
+    Ok(Json(ProblemsReport { problems, notes }))
 }
 
 /// Returns each application's queue depths and message counts over the last hour.

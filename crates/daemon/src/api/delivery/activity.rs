@@ -8,10 +8,10 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use super::input::{LISTED_DEFAULT, count, filter};
-use crate::api::error::Refused;
+use crate::api::error::{ApiError, Refused};
 use crate::api::extract::{Answer, Params};
 use crate::api::json::Json;
-use crate::api::state::Shared;
+use crate::api::state::{Daemon, Shared};
 use crate::api::types::Cause;
 
 /// The consumers of the receive queue, and the messages that they hold.
@@ -105,42 +105,57 @@ pub(super) async fn list_consumers(
     let Query(params) = params?;
     let filter = filter(&daemon, params.from.as_deref(), params.namespace).await?;
     let limit = count("limit", params.limit.unwrap_or(LISTED_DEFAULT))?;
-    let activity = daemon.node.queue().activity(filter, limit).await?;
-    let mut by_id = BTreeMap::new();
-    for active in activity.consumers {
-        let mut report = ConsumerReport::new(active.id, active.filter);
-        (report.waiting, report.unacked) = (active.waiting, active.unacked as u64);
-        by_id.insert(active.id, report);
+    Ok(Json(daemon.consumers_report(filter, limit).await?))
+}
+
+impl Daemon {
+    /// Why further consumers or waiting calls are refused, if they are.
+    pub(in crate::api) fn limit_on_consumers(&self) -> Option<Cause> {
+        self.capacity.exhausted().map(|error| Cause::of(&error))
     }
-    for open in daemon.consumers.describe() {
-        let report = by_id
-            .entry(open.id)
-            .or_insert(ConsumerReport::new(open.id, open.filter));
-        (report.name, report.pid) = (open.name, open.pid);
-        report.age_ms = u64::try_from(open.opened.elapsed().as_millis()).ok();
+
+    pub(in crate::api) async fn consumers_report(
+        &self,
+        filter: Filter,
+        limit: usize,
+    ) -> Result<ConsumersReport, ApiError> {
+        let activity = self.node.queue().activity(filter, limit).await?;
+        let mut by_id = BTreeMap::new();
+        for active in activity.consumers {
+            let mut report = ConsumerReport::new(active.id, active.filter);
+            (report.waiting, report.unacked) = (active.waiting, active.unacked as u64);
+            by_id.insert(active.id, report);
+        }
+        for open in self.consumers.describe() {
+            let report = by_id
+                .entry(open.id)
+                .or_insert(ConsumerReport::new(open.id, open.filter));
+            (report.name, report.pid) = (open.name, open.pid);
+            report.age_ms = u64::try_from(open.opened.elapsed().as_millis()).ok();
+        }
+        let (total_consumers, jobs) = (by_id.len() as u64, activity.running.iter());
+        let busy: Vec<_> = jobs
+            .clone()
+            .filter_map(|job| by_id.remove(&job.consumer))
+            .collect();
+        let running = jobs.map(|job| JobReport {
+            id: job.message.id.to_string(),
+            consumer: job.consumer.0,
+            from: job.message.from.to_string(),
+            namespace: job.message.namespace().to_owned(),
+            attempt: job.message.attempt,
+            age_ms: job.age_ms,
+            suspect: job.suspect,
+        });
+        Ok(ConsumersReport {
+            consumers: busy
+                .into_iter()
+                .chain(by_id.into_values())
+                .take(limit)
+                .collect(),
+            total_consumers,
+            running: running.collect(),
+            at_limit: self.limit_on_consumers(),
+        })
     }
-    let (total_consumers, jobs) = (by_id.len() as u64, activity.running.iter());
-    let busy: Vec<_> = jobs
-        .clone()
-        .filter_map(|job| by_id.remove(&job.consumer))
-        .collect();
-    let running = jobs.map(|job| JobReport {
-        id: job.message.id.to_string(),
-        consumer: job.consumer.0,
-        from: job.message.from.to_string(),
-        namespace: job.message.namespace().to_owned(),
-        attempt: job.message.attempt,
-        age_ms: job.age_ms,
-        suspect: job.suspect,
-    });
-    Ok(Json(ConsumersReport {
-        consumers: busy
-            .into_iter()
-            .chain(by_id.into_values())
-            .take(limit)
-            .collect(),
-        total_consumers,
-        running: running.collect(),
-        at_limit: daemon.capacity.exhausted().map(|error| Cause::of(&error)),
-    }))
 }

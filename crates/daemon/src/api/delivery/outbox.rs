@@ -121,6 +121,18 @@ pub(super) async fn list_outbox(
     Ok(Json(OutboxList { messages }))
 }
 
+impl Daemon {
+    /// The messages that were not delivered; none if the store has failed.
+    pub(in crate::api) async fn failed_messages(&self, limit: usize) -> Vec<MessageStatus> {
+        let failed = self.node.outbox().failed(None, None, limit).await;
+        failed
+            .into_iter()
+            .flatten()
+            .map(|send| self.message_status(send))
+            .collect()
+    }
+}
+
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]

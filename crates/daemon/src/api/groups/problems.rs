@@ -1,4 +1,4 @@
-//! Finds what is stuck in the node's groups and subscriptions, for `health` and `doctor`.
+//! Finds what is stuck in the node's groups and subscriptions, for its list of problems.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
@@ -14,9 +14,6 @@ use utoipa::ToSchema;
 
 use super::subscriptions::{SubscriptionReport, report};
 use crate::api::counted;
-
-/// How long a health check waits for a busy store.
-const STORE_WITHIN: Duration = Duration::from_secs(1);
 
 /// Posts that wait for less than this are probably in transit.
 const IN_TRANSIT_MS: u64 = 30_000;
@@ -92,16 +89,45 @@ pub struct GroupWarning {
     pub message: String,
 }
 
-/// The problems, failures first, and the warnings. A store that is busy or has failed contributes none.
-pub(in crate::api) async fn of_node(node: &Node) -> (Vec<GroupProblem>, Vec<GroupWarning>) {
+/// The state of the node's groups and subscriptions.
+pub(in crate::api) struct Survey {
+    pub(in crate::api) groups: Vec<super::GroupReport>,
+    pub(in crate::api) subscriptions: Vec<SubscriptionReport>,
+    /// Failures come first.
+    pub(in crate::api) problems: Vec<GroupProblem>,
+    pub(in crate::api) warnings: Vec<GroupWarning>,
+}
+
+impl Survey {
+    /// The number of problems of each kind.
+    pub(in crate::api) fn counts(&self) -> BTreeMap<String, u64> {
+        let mut counts = BTreeMap::new();
+        for problem in &self.problems {
+            if let Ok(serde_json::Value::String(kind)) = serde_json::to_value(problem.kind) {
+                *counts.entry(kind).or_default() += 1;
+            }
+        }
+        counts
+    }
+}
+
+/// A store that has failed, or that is busy for longer than `patience`, contributes nothing.
+pub(in crate::api) async fn survey(node: &Node, patience: Option<Duration>) -> Survey {
     let subscriptions = node.subscriptions();
     let (views, statuses, subscriptions) = tokio::join!(
-        listed(node.groups()),
-        listed(node.group_statuses()),
-        listed(subscriptions.list())
+        listed(node.groups(), patience),
+        listed(node.group_statuses(), patience),
+        listed(subscriptions.list(), patience)
     );
-    let warnings = statuses.iter().filter_map(unanswered_audit).collect();
-    (find(node, &views, &statuses, &subscriptions), warnings)
+    Survey {
+        problems: find(node, &views, &statuses, &subscriptions),
+        warnings: statuses.iter().filter_map(unanswered_audit).collect(),
+        subscriptions: subscriptions
+            .into_iter()
+            .map(|status| report(status, &views))
+            .collect(),
+        groups: views.iter().map(super::report).collect(),
+    }
 }
 
 fn unanswered_audit(status: &GroupStatus) -> Option<GroupWarning> {
@@ -111,28 +137,6 @@ fn unanswered_audit(status: &GroupStatus) -> Option<GroupWarning> {
         code: AUDIT_UNANSWERED.to_owned(),
         message: format!("group {name}: the check for lost posts waits for host {host}"),
     })
-}
-
-/// The subscriptions, and the number of problems of each kind. A series of a metric must not vanish while a store is
-/// busy, so this waits for it.
-pub(in crate::api) async fn summary(
-    node: &Node,
-) -> (Vec<SubscriptionReport>, BTreeMap<String, u64>) {
-    let subscriptions = node.subscriptions();
-    let (views, statuses, subscriptions) =
-        tokio::join!(node.groups(), node.group_statuses(), subscriptions.list());
-    let (views, statuses) = (views.unwrap_or_default(), statuses.unwrap_or_default());
-    let (subscriptions, mut counts) = (subscriptions.unwrap_or_default(), BTreeMap::new());
-    for problem in find(node, &views, &statuses, &subscriptions) {
-        if let Ok(serde_json::Value::String(kind)) = serde_json::to_value(problem.kind) {
-            *counts.entry(kind).or_default() += 1;
-        }
-    }
-    let reports = subscriptions.into_iter();
-    (
-        reports.map(|status| report(status, &views)).collect(),
-        counts,
-    )
 }
 
 fn find(
@@ -163,8 +167,11 @@ fn find(
     problems
 }
 
-async fn listed<T, E>(list: impl Future<Output = Result<Vec<T>, E>>) -> Vec<T> {
-    let list = tokio::time::timeout(STORE_WITHIN, list).await;
+async fn listed<T, E>(
+    list: impl Future<Output = Result<Vec<T>, E>>,
+    patience: Option<Duration>,
+) -> Vec<T> {
+    let list = tokio::time::timeout(patience.unwrap_or(Duration::MAX), list).await;
     list.ok().and_then(Result::ok).unwrap_or_default()
 }
 

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::{Family, Kind, Sample, Value};
+use super::{Checked, Family, Kind, Sample, Value};
+use crate::api::checks::Nature;
 use crate::api::queue_status::{AppReport, DeliveryReport};
 use crate::api::sql_status::SqlReport;
 use crate::api::types::{BoundReport, LaneReport, QueueReport};
@@ -18,7 +19,7 @@ pub(super) const FAMILIES: &[Family] = &[
     gauge(
         "active",
         &[],
-        "1 if this daemon runs the node; 0 for a standby, which has no other metric",
+        "1 if this daemon runs the node; 0 for a standby, whose only other metric is its health",
         |_| one(1.0),
     ),
     gauge(
@@ -26,6 +27,73 @@ pub(super) const FAMILIES: &[Family] = &[
         &["version"],
         "Always 1; the label is the release that the node runs",
         |sample| Vec::from_iter(sample.version.clone().map(|version| (vec![version], 1.0))),
+    ),
+    gauge(
+        "healthy",
+        &[],
+        "The verdict of `overlane health`: 1, or 0 while it fails",
+        |sample| {
+            of_checked(sample, |checked| {
+                one(f64::from(
+                    !checked.problems.iter().any(|step| step.unhealthy),
+                ))
+            })
+        },
+    ),
+    gauge(
+        "problems",
+        &["check", "severity", "nature"],
+        "Current problems, by their check in `overlane doctor --json`, severity (warning or bad) and nature (fault, past, routine or advice)",
+        |sample| {
+            of_checked(sample, |checked| {
+                counted(&checked.problems, |step| {
+                    let nature = step.nature.unwrap_or(Nature::Fault);
+                    [&step.step, step.finding.word(), nature.word()]
+                        .map(str::to_owned)
+                        .into()
+                })
+            })
+        },
+    ),
+    gauge(
+        "server",
+        &[],
+        "1 if the node is expected to stay up, because it has no configured peer, a public address or a database; otherwise 0",
+        |sample| of_checked(sample, |checked| one(f64::from(checked.is_server))),
+    ),
+    gauge(
+        "disk_free_bytes",
+        &[],
+        "Free space on the home's disk",
+        |sample| {
+            of_checked(sample, |checked| {
+                checked
+                    .free_bytes
+                    .map_or_else(Vec::new, |bytes| one(bytes as f64))
+            })
+        },
+    ),
+    gauge(
+        "clock_offset_seconds",
+        &[],
+        "How far the most distant peer's clock is ahead of this one, negative if it is behind; 0 while all are close enough",
+        |sample| {
+            of_checked(sample, |checked| {
+                one(checked.clock_offset_ms as f64 / 1_000.0)
+            })
+        },
+    ),
+    gauge(
+        "members",
+        &["state"],
+        "Other members of the private overlay: linked, unlinked, or absent (not seen by the owner or a server for 30 days)",
+        |sample| of_checked(sample, |checked| table(&checked.members)),
+    ),
+    gauge(
+        "refused_nodes",
+        &["code"],
+        "Nodes that were refused in the last two hours and not accepted since, by error code",
+        |sample| of_checked(sample, |checked| table(&checked.refused_nodes)),
     ),
     gauge(
         "uptime_seconds",
@@ -335,6 +403,18 @@ pub(super) const FAMILIES: &[Family] = &[
         |sample| of_delivery(sample, |it| one(it.outbox.oldest_age_ms as f64 / 1_000.0)),
     ),
     gauge(
+        "outbox_waiting_age_seconds",
+        &["code"],
+        "Age of the oldest message in the outbox, by the reason why its destination's messages wait, or none",
+        |sample| of_delivery(sample, oldest_by_reason),
+    ),
+    gauge(
+        "outbox_expired_bytes",
+        &[],
+        "Bytes of sent messages that expired or stayed unconfirmed, and can be retried",
+        |sample| of_delivery(sample, |queues| one(queues.expired_bytes as f64)),
+    ),
+    gauge(
         "queue_messages",
         &[],
         "Received messages that no consumer has acknowledged, leased and parked ones included",
@@ -351,6 +431,17 @@ pub(super) const FAMILIES: &[Family] = &[
         &[],
         "Messages that consumers are processing",
         |sample| of_delivery(sample, |it| one(it.leased as f64)),
+    ),
+    gauge(
+        "queue_oldest_lease_seconds",
+        &[],
+        "How long a consumer has been processing the oldest leased message; 0 if there is none",
+        |sample| {
+            of_checked(
+                sample,
+                |checked| one(checked.oldest_job_ms as f64 / 1_000.0),
+            )
+        },
     ),
     gauge(
         "queue_parked_messages",
@@ -498,6 +589,12 @@ pub(super) const FAMILIES: &[Family] = &[
         "Peak usage of a bound since the node started",
         |sample| of_bounds(sample, |bound| bound.high_water),
     ),
+    gauge(
+        "bound_refuses",
+        &["bound"],
+        "1 if something is refused or held back at a bound's limit; 0 for a bound that a healthy node fills",
+        |sample| of_bounds(sample, |bound| bound.refuses().into()),
+    ),
 ];
 
 const fn counter(
@@ -606,6 +703,20 @@ fn of_bounds(sample: &Sample, value: fn(&BoundReport) -> u64) -> Vec<Value> {
     bounds
         .map(|bound| (vec![bound.name.clone()], value(bound) as f64))
         .collect()
+}
+
+fn of_checked(sample: &Sample, values: fn(&Checked) -> Vec<Value>) -> Vec<Value> {
+    sample.checked.as_ref().map_or_else(Vec::new, values)
+}
+
+fn oldest_by_reason(queues: &DeliveryReport) -> Vec<Value> {
+    let mut ages = BTreeMap::<_, f64>::new();
+    for backlog in &queues.destinations {
+        let reason = backlog.problem.as_deref().unwrap_or("none");
+        let age = ages.entry(vec![reason.to_owned()]).or_default();
+        *age = age.max(backlog.oldest_age_ms as f64 / 1_000.0);
+    }
+    ages.into_iter().collect()
 }
 
 fn of_delivery(sample: &Sample, values: fn(&DeliveryReport) -> Vec<Value>) -> Vec<Value> {

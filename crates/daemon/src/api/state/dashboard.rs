@@ -17,6 +17,8 @@ pub(in crate::api) struct Dashboard {
     /// The page's address with its token, once a listener is open.
     pub(in crate::api) url: OnceCell<Zeroizing<String>>,
     pub(in crate::api) check: OnceLock<ProblemCheck>,
+    /// How remedies invoke the command line.
+    pub(in crate::api) command: OnceLock<String>,
     pub(in crate::api) history: QueueHistory,
 }
 

@@ -1,33 +1,14 @@
 //! Describes consumers and running jobs, for `queue list` and `doctor`.
 
+use overlane_node::api::checks::words::{consumer_title, holder};
 use overlane_node::api::counted;
 use overlane_node::api::delivery::{ConsumerReport, ConsumersReport, JobReport};
 
 use crate::cli::output::span;
 
-fn title(consumer: &ConsumerReport) -> String {
-    let name = consumer
-        .name
-        .clone()
-        .unwrap_or_else(|| format!("#{}", consumer.id));
-    match consumer.pid {
-        Some(pid) => format!("{name} (pid {pid})"),
-        None => name,
-    }
-}
-
-/// The consumer that holds a job.
-pub(in crate::cli) fn holder(report: &ConsumersReport, job: &JobReport) -> String {
-    let consumer = report
-        .consumers
-        .iter()
-        .find(|consumer| consumer.id == job.consumer);
-    consumer.map_or_else(|| format!("#{}", job.consumer), title)
-}
-
 fn consumer_row(consumer: &ConsumerReport) -> String {
     let fields = [
-        Some(format!("consumer {}", title(consumer))),
+        Some(format!("consumer {}", consumer_title(consumer))),
         Some(
             consumer
                 .namespace

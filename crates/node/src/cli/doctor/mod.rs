@@ -1,38 +1,26 @@
 //! `doctor` and `health`: diagnose a node step by step.
 //!
 //! Each step reports what was tried, what was found, what that means and what to run next. Without
-//! a daemon, it checks what a start would need, and needs no network. With one, it queries the
-//! daemon and opens nothing that the daemon holds.
+//! a daemon, it checks what a start would need, and needs no network. With one, it shows the
+//! daemon's own [list](checks), adds the checks that dial or that concern the next start, and opens nothing that the
+//! daemon holds.
 
-mod access;
-mod consumers;
-mod delivery;
 mod embedded;
-mod fleet;
+mod facts;
 mod git;
-mod groups;
-mod leaf;
 mod mail;
 mod overlay;
-mod peers;
 mod postgres;
-mod problems;
-mod references;
-mod running;
 mod servers;
-mod socket;
 mod stopped;
 mod storage;
-mod team;
 mod way;
 
 use std::time::{Duration, Instant};
 
-use overlane_node::api::{
-    Client, DiagnosisReport, FullHealthReport, HealthReport, ModeName, StatusReport, counted,
-};
+use overlane_node::api::checks::{self, Finding, Step};
+use overlane_node::api::{Client, FullHealthReport, HealthReport, ModeName, StatusReport, counted};
 use overlane_node::home::Home;
-use serde::Serialize;
 use serde_json::json;
 
 use super::args::{Doctor, DoctorOf, Health};
@@ -41,132 +29,46 @@ use super::explain::to_do;
 use super::output::{Done, Failure, Output, Text, hide_passwords, names, span};
 use super::release::Release;
 use super::{ask, only_if_running, watchdog};
-pub(super) use problems::problem_check;
 pub(super) use servers::advise_server;
 
-/// The result of a step.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-#[serde(rename_all = "snake_case")]
-enum Finding {
-    /// As it should be.
-    Good,
-    /// It works, but needs attention.
-    Warning,
-    /// Something does not work.
-    Bad,
-}
-
-impl Finding {
-    const fn word(self) -> &'static str {
-        match self {
-            Self::Good => "good",
-            Self::Warning => "warning",
-            Self::Bad => "bad",
-        }
-    }
-}
-
-/// One step.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-struct Step {
+/// A step that failed with a code of the catalogue.
+fn failed(
     step: &'static str,
-    finding: Finding,
-    tried: String,
-    found: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    meaning: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    next: Option<String>,
+    tried: impl Into<String>,
+    failure: &Failure,
+    meaning: &str,
+    output: &Output,
+) -> Step {
+    let found = match (hide_passwords(failure.message()), failure.code()) {
+        (message, code) if message.contains(code) => message,
+        (message, code) => format!("{message} ({code})"),
+    };
+    let next = to_do(failure.code(), &output.overlane);
+    Step::good(step, tried, found).but(Finding::Bad, meaning, next)
 }
 
-impl Step {
-    fn good(step: &'static str, tried: impl Into<String>, found: impl Into<String>) -> Self {
-        Self {
-            step,
-            finding: Finding::Good,
-            tried: tried.into(),
-            found: found.into(),
-            meaning: None,
-            next: None,
-        }
-    }
-
-    /// Marks the step as a problem, with its meaning and remedy.
-    fn but(
-        self,
-        finding: Finding,
-        meaning: impl Into<String>,
-        next: impl Into<Option<String>>,
-    ) -> Self {
-        Self {
-            finding,
-            meaning: Some(meaning.into()),
-            next: next.into(),
-            ..self
-        }
-    }
-
-    /// A step that failed with a code of the catalogue.
-    fn failed(
-        step: &'static str,
-        tried: impl Into<String>,
-        failure: &Failure,
-        meaning: &str,
-        output: &Output,
-    ) -> Self {
-        let found = match (hide_passwords(failure.message()), failure.code()) {
-            (message, code) if message.contains(code) => message,
-            (message, code) => format!("{message} ({code})"),
-        };
-        let next = to_do(failure.code(), &output.overlane);
-        Self::good(step, tried, found).but(Finding::Bad, meaning, next)
-    }
-
-    /// The name in text. JSON has `step`, which is stable.
-    fn label(&self) -> &'static str {
-        match self.step {
-            "application" => "buffers",
-            "custody" => "inbox",
-            "slot" => "replay",
-            "ways" => "addresses",
-            step => step,
-        }
-    }
-
-    /// `found` must make sense alone, because only `--verbose` shows `tried`.
-    fn in_words(&self, verbose: bool) -> Text {
-        let (finding, step, found) = (
-            self.finding.word(),
-            self.label(),
-            names::in_message(&self.found),
-        );
-        let mut text = Text::new(format_args!("{finding:<8} {step:<11} {found}"));
-        let notes = [
-            ("check", verbose.then_some(&self.tried)),
-            ("means", self.meaning.as_ref()),
-            ("to do", self.next.as_ref()),
-        ];
-        for (label, note) in notes {
-            if let Some(note) = note.map(|it| names::in_message(it)) {
-                text.line(format_args!("{:21}{label}: {note}", ""));
-            }
-        }
-        text
-    }
-
-    /// The step for a node that is not running.
-    fn not_running(finding: Finding, meaning: &str, output: &Output) -> Self {
-        let step = Self::good("daemon", CHECK_DAEMON, "the node is not running");
-        step.but(finding, meaning, format!("{} run", output.overlane))
-    }
+/// The step for a node that is not running.
+fn not_running(finding: Finding, meaning: &str, output: &Output) -> Step {
+    let step = Step::good("daemon", CHECK_DAEMON, "the node is not running");
+    step.but(finding, meaning, format!("{} run", output.overlane))
 }
 
-fn renew_delegation(output: &Output) -> String {
-    format!(
-        "run `{0} key request` here, `overlane key delegate REQUEST` on the machine with the account key, \
-         then `{0} key accept DELEGATION` here",
-        output.overlane
-    )
+/// `found` must make sense alone, because only `--verbose` shows `tried`.
+fn in_words(step: &Step, verbose: bool) -> Text {
+    let (finding, label) = (step.finding.word(), step.label());
+    let found = names::in_message(&step.found);
+    let mut text = Text::new(format_args!("{finding:<8} {label:<11} {found}"));
+    let notes = [
+        ("check", verbose.then_some(&step.tried)),
+        ("means", step.meaning.as_ref()),
+        ("to do", step.next.as_ref()),
+    ];
+    for (label, note) in notes {
+        if let Some(note) = note.map(|it| names::in_message(it)) {
+            text.line(format_args!("{:21}{label}: {note}", ""));
+        }
+    }
+    text
 }
 
 const CHECK_DAEMON: &str = "connect to the node's socket";
@@ -180,7 +82,7 @@ pub(super) fn doctor(home: &Home, asked: &Doctor, output: &Output) -> Result<Don
         Some(DoctorOf::Mail) => mail::steps(home, output)?,
     };
     for step in &steps {
-        output.answer(step, |step| step.in_words(output.verbose))?;
+        output.answer(step, |step| in_words(step, output.verbose))?;
     }
     let count = |finding| steps.iter().filter(|step| step.finding == finding).count();
     let (warnings, bad) = (count(Finding::Warning), count(Finding::Bad));
@@ -231,11 +133,6 @@ fn whole(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> {
         steps.extend(other_release(home, output));
         return Ok(steps);
     }
-    if !home.is_in_postgres().unwrap_or_default() {
-        steps.extend(storage::volatile(home));
-        steps.extend(storage::unencrypted(home));
-    }
-    steps.extend(socket::receive_buffer());
     let status = match settled_status(home, output) {
         Err(failure) if failure == watchdog::unanswered() => {
             let step = Step::good("daemon", CHECK_DAEMON, failure.message());
@@ -250,27 +147,19 @@ fn whole(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> {
     };
     match status {
         Some(status) => {
-            // The running node reports the delegation that it uses.
-            steps.retain(|step| step.step != "delegation");
+            // The running node checks these itself.
+            steps.retain(|step| !matches!(step.step.as_str(), "delegation" | "disk" | "clock"));
             let found = format!("running for {}", span(status.uptime_ms));
             steps.push(Step::good("daemon", CHECK_DAEMON, found));
             steps.extend(other_release(home, output));
-            let has_links = status.links.iter().any(|link| link.up);
-            steps.extend(overlay::own(home, has_links, output));
-            steps.extend(running::steps(&status, &diagnosis(home), output));
-            steps.extend(socket::port(home, output)?);
+            steps.extend(facts::of_running(home, output)?);
+            steps.extend(servers::listens(&status));
             steps.extend(servers::steps(home, &status, output));
-            leaf::adapt(&mut steps, home, output);
-            steps.extend(mail::in_short(home, output)?);
-            steps.extend(delivery::of_running(home, output)?);
-            steps.extend(groups::steps(home, output));
-            steps.extend(references::steps(home, &status, output));
-            steps.extend(storage::deleted(home, output));
-            steps.extend(postgres::of_active(home, output)?);
         }
         None => {
+            steps.extend(checks::of_machine(home));
             let meaning = "nothing is sent or received; the checks below show whether it can start";
-            steps.push(Step::not_running(Finding::Warning, meaning, output));
+            steps.push(not_running(Finding::Warning, meaning, output));
             if let Some((step, can_open)) = postgres::of_stopped(home, output) {
                 steps.push(step);
                 if !can_open {
@@ -278,20 +167,12 @@ fn whole(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> {
                     return Ok(steps);
                 }
             }
-            steps.extend(overlay::own(home, false, output));
             steps.extend(stopped::of_start(home, true, output));
             let damaged = storage::damaged(home, output);
-            if !damaged.iter().any(|step| step.step == "queues") {
-                steps.extend(delivery::of_stopped(home, output));
-            }
-            if !damaged.iter().any(|step| step.step == "references") {
-                steps.extend(references::of_stopped(home));
-            }
+            steps.extend(facts::of_stopped(home, &damaged, output));
             steps.extend(damaged);
         }
     }
-    steps.extend(fleet::steps(home, output));
-    steps.extend(access::steps(home, output));
     steps.extend(git::step(home));
     Ok(steps)
 }
@@ -313,13 +194,6 @@ fn settled_status(home: &Home, output: &Output) -> Result<Option<StatusReport>, 
     }
     mail::await_holders(home);
     running_status(home)
-}
-
-/// The daemon's own observations. A daemon of an older release has none.
-fn diagnosis(home: &Home) -> DiagnosisReport {
-    let client = Client::of(home);
-    let report = ask(async { only_if_running(client.get("/v1/diagnosis").await) });
-    report.ok().flatten().unwrap_or_default()
 }
 
 fn running_status(home: &Home) -> Result<Option<StatusReport>, Failure> {
@@ -352,6 +226,14 @@ pub(super) fn health(home: &Home, asked: &Health, output: &Output) -> Result<Don
         };
         format!("{word}{mode}: {}", health.why)
     })?;
+    // A supervisor gets only the line.
+    if output.is_terminal() {
+        for problem in &health.problems {
+            let found = names::in_message(&problem.found);
+            let (finding, label) = (problem.finding.word(), problem.label());
+            output.text(Text::new(format_args!("{finding:<8} {label:<11} {found}")))?;
+        }
+    }
     Ok(if health.health.healthy {
         Done::Yes
     } else {

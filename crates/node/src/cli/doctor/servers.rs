@@ -1,5 +1,8 @@
 //! Whether members can use this node as a server, and whether its spare servers answer.
 
+use std::net::{TcpStream, ToSocketAddrs};
+use std::time::Duration;
+
 use overlane_node::api::{Client, ServersReport, SpareReport, StatusReport};
 use overlane_node::home::Home;
 use overlane_node::link::http::NodeUrl;
@@ -9,6 +12,33 @@ use super::super::{ask, only_if_running, shell_word};
 use super::{Finding, Step};
 
 const TEST_SPARE: &str = "ask each spare server for its identity";
+
+/// The timeout for connecting to the node from this machine.
+const KNOCK_WITHIN: Duration = Duration::from_secs(2);
+
+/// Checks that the node's offer port is reachable, at least from this machine.
+pub(super) fn listens(status: &StatusReport) -> Option<Step> {
+    let url = status.url.as_ref()?;
+    let tried = format!("connect to {url} from this machine");
+    let place = url.trim_start_matches("http://").to_owned();
+    let connected = place.to_socket_addrs().and_then(|mut addresses| {
+        let address = addresses.next().ok_or(std::io::ErrorKind::NotFound)?;
+        TcpStream::connect_timeout(&address, KNOCK_WITHIN)
+    });
+    Some(match connected {
+        Ok(_) => Step::good("signalling", tried, format!("listening on {url}")),
+        Err(cause) => Step::good(
+            "signalling",
+            tried,
+            format!("cannot connect to {url}: {cause}"),
+        )
+        .but(
+            Finding::Bad,
+            "no node can connect to this one, even from this machine",
+            "check this machine's firewall for that port".to_owned(),
+        ),
+    })
+}
 
 pub(super) fn steps(home: &Home, status: &StatusReport, output: &Output) -> Vec<Step> {
     let Some(report) = report(home) else {

@@ -1,33 +1,22 @@
 //! Checks that need no daemon: the home's files, and what a start would need.
 
 use std::net::UdpSocket;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
+use overlane_node::api::checks::words::{renew_delegation, udp_port_to_open};
+use overlane_node::api::checks::{clock, disk, ending};
+use overlane_node::api::{counted, instant};
 use overlane_node::home::{Config, Home, HomeError, Settings, Sources, check_start};
 use overlane_node::link::http::{Client, NodeUrl};
 
-use super::super::args::DAY_MS;
 use super::super::keys;
 use super::super::listeners::{self, Listener};
-use super::super::output::{Failure, Output, size, span};
+use super::super::output::{Failure, Output};
 use super::super::replay::{Opened, now};
-use super::{Finding, Step, renew_delegation};
-use overlane_node::api::{counted, instant};
+use super::{Finding, Step};
 
 /// How long an address of a peer may take to answer.
 const DIAL_WITHIN: Duration = Duration::from_secs(4);
-
-/// A delegation that expires within this time gets a warning.
-const ENDS_SOON_MS: u64 = 3 * DAY_MS;
-
-/// Less free space gets a warning, because a new snapshot is written beside the old one.
-const FREE_WANTED_BYTES: u64 = 256 * 1024 * 1024;
-
-/// With less than this free, the queues accept no message.
-const FREE_NEEDED_BYTES: u64 = 512 * 1024;
-
-/// A clock behind the newest file of the home by more than this was set back.
-const SET_BACK: Duration = Duration::from_secs(60);
 
 /// Key, configuration, folder, disk and clock.
 pub(super) fn of_files(home: &Home, output: &Output) -> Vec<Step> {
@@ -57,7 +46,7 @@ pub(super) fn of_start(home: &Home, opens_store: bool, output: &Output) -> Vec<S
         let meaning = "the node cannot start";
         let tried = "check that this home may start";
         let failure = Failure::from(error);
-        steps.push(Step::failed("start", tried, &failure, meaning, output));
+        steps.push(super::failed("start", tried, &failure, meaning, output));
     }
     steps.extend(opens_store.then(|| store(home, output)));
     steps.extend([listen(&config, output), ports(&config, output)]);
@@ -83,7 +72,7 @@ fn key(home: &Home, output: &Output) -> Step {
                 }
                 _ => "the node cannot start without its account key",
             };
-            Step::failed("key", tried, &Failure::from(error), meaning, output)
+            super::failed("key", tried, &Failure::from(error), meaning, output)
         }
     }
 }
@@ -101,7 +90,7 @@ fn configuration(home: &Home, output: &Output) -> Step {
         }
         Err(error) => {
             let meaning = "the node cannot start";
-            Step::failed("config", tried, &Failure::from(error), meaning, output)
+            super::failed("config", tried, &Failure::from(error), meaning, output)
         }
     }
 }
@@ -135,7 +124,7 @@ fn unlocked(home: &Home, output: &Output) -> Vec<Step> {
     match opened {
         Err(failure) => {
             let meaning = "the node cannot start";
-            steps.push(Step::failed("unlock", tried, &failure, meaning, output));
+            steps.push(super::failed("unlock", tried, &failure, meaning, output));
         }
         Ok(key) => {
             if sealed {
@@ -156,7 +145,7 @@ fn unlocked(home: &Home, output: &Output) -> Vec<Step> {
 fn delegation(ends_ms: Option<u64>, now_ms: u64, output: &Output) -> Step {
     let (tried, next) = (
         "check when the delegation expires",
-        renew_delegation(output),
+        renew_delegation(&output.overlane),
     );
     let Some(ends_ms) = ends_ms else {
         let meaning = "the node cannot start, because it cannot sign";
@@ -178,28 +167,12 @@ fn delegation(ends_ms: Option<u64>, now_ms: u64, output: &Output) -> Step {
     )
 }
 
-/// Turns a good step into a warning or a failure as `ends_ms` approaches or passes.
-pub(super) fn ending(step: Step, ends_ms: u64, now_ms: u64, next: String) -> Step {
-    match ends_ms.checked_sub(now_ms) {
-        None => step.but(
-            Finding::Bad,
-            "it has expired, so the node cannot send",
-            next,
-        ),
-        Some(left_ms) if left_ms < ENDS_SOON_MS => {
-            let meaning = format!("it expires in {}; the node then cannot send", span(left_ms));
-            step.but(Finding::Warning, meaning, next)
-        }
-        Some(_) => step,
-    }
-}
-
 /// Checks that the node's user, and nobody else, can write to the home.
 fn folder(home: &Home, output: &Output) -> Step {
     let tried = format!("check the permissions of {}", home.dir().display());
     if let Err(error) = home.check_folder() {
         let meaning = "the node cannot start";
-        return Step::failed("folder", tried, &Failure::from(error), meaning, output);
+        return super::failed("folder", tried, &Failure::from(error), meaning, output);
     }
     match overlane_os::check_writable(home.dir()) {
         Ok(()) => Step::good("folder", tried, "the home directory is writable"),
@@ -213,68 +186,6 @@ fn folder(home: &Home, output: &Output) -> Step {
                 format!("the home directory is not writable: {cause}"),
             )
             .but(Finding::Bad, meaning, next.to_owned())
-        }
-    }
-}
-
-pub(super) fn disk(home: &Home) -> Step {
-    let tried = format!("measure the free space under {}", home.dir().display());
-    match overlane_os::free_bytes(home.dir()) {
-        Err(cause) => Step::good(
-            "disk",
-            tried,
-            format!("cannot measure the free space: {cause}"),
-        )
-        .but(
-            Finding::Warning,
-            "the disk could fill up without warning",
-            None,
-        ),
-        Ok(free) => room(tried, free),
-    }
-}
-
-fn room(tried: String, free: u64) -> Step {
-    let step = Step::good("disk", tried, format!("{} free", size(free)));
-    let next = "free some space on the home's disk".to_owned();
-    match free {
-        ..FREE_NEEDED_BYTES => {
-            let meaning = "the disk is full: new messages wait, and queued ones can still be read";
-            step.but(Finding::Bad, meaning, next)
-        }
-        FREE_NEEDED_BYTES..FREE_WANTED_BYTES => {
-            let meaning = "new messages wait when the disk is full; no data is lost";
-            step.but(Finding::Warning, meaning, next)
-        }
-        _ => step,
-    }
-}
-
-/// A file dated in the future shows that the clock was set back.
-fn clock(home: &Home) -> Step {
-    let files = [home.key_path(), home.config_path(), home.lock_path()];
-    let folders = [
-        home.store_path(),
-        home.references_path(),
-        home.groups_path(),
-    ];
-    let inside = folders.iter().filter_map(|it| std::fs::read_dir(it).ok());
-    let inside = inside.flatten().flatten().map(|entry| entry.path());
-    let written = files.into_iter().chain(inside);
-    let times = written.filter_map(|path| path.metadata().ok()?.modified().ok());
-    let newest = times.max();
-    let tried = "compare the clock with the newest file in the home";
-    let ahead = newest.and_then(|newest| newest.duration_since(SystemTime::now()).ok());
-    match ahead.filter(|ahead| *ahead > SET_BACK) {
-        None => Step::good("clock", tried, "the clock has not gone backwards"),
-        Some(ahead) => {
-            let found = format!(
-                "the clock is {} s behind the newest file in the home",
-                ahead.as_secs()
-            );
-            let meaning = "this node and its peers may reject each other's messages";
-            let next = "synchronise this machine's clock with NTP";
-            Step::good("clock", tried, found).but(Finding::Bad, meaning, next.to_owned())
         }
     }
 }
@@ -296,7 +207,7 @@ fn store(home: &Home, output: &Output) -> Step {
     match scanned {
         Err(failure) => {
             let meaning = "the node cannot send or receive";
-            Step::failed("store", tried, &failure, meaning, output)
+            super::failed("store", tried, &failure, meaning, output)
         }
         Ok(scan) => {
             let records = scan.len();
@@ -353,7 +264,7 @@ fn ports(config: &Config, output: &Output) -> Step {
     let next = format!("{} config explain links.bind", output.overlane);
     match bound {
         Ok(Some(0)) => Step::good("ports", tried, "a UDP port for links is available"),
-        Ok(Some(port)) => Step::good("ports", tried, super::socket::to_open(port)),
+        Ok(Some(port)) => Step::good("ports", tried, udp_port_to_open(port)),
         Ok(None) => {
             let meaning = "the node cannot accept WebRTC links";
             let next = format!("{} config explain links.ports", output.overlane);
@@ -417,29 +328,5 @@ fn peer(url: &str, client: &Client, output: &Output) -> Step {
             let found = format!("{url} is unreachable: {}", cause.message());
             Step::good("peers", tried, found).but(Finding::Warning, meaning, next)
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_expiring_delegation_warns_and_an_expired_one_fails() {
-        let step = || Step::good("delegation", "look", "until then");
-        let finding = |ends_ms, now_ms| ending(step(), ends_ms, now_ms, "ask".to_owned()).finding;
-        assert_eq!(finding(ENDS_SOON_MS + 5, 5), Finding::Good);
-        assert_eq!(finding(ENDS_SOON_MS + 4, 5), Finding::Warning);
-        assert_eq!(finding(5, 5), Finding::Warning);
-        assert_eq!(finding(4, 5), Finding::Bad);
-    }
-
-    #[test]
-    fn low_disk_space_warns_and_none_fails() {
-        let finding = |free| room(String::new(), free).finding;
-        assert_eq!(finding(0), Finding::Bad);
-        assert_eq!(finding(FREE_NEEDED_BYTES - 1), Finding::Bad);
-        assert_eq!(finding(FREE_NEEDED_BYTES), Finding::Warning);
-        assert_eq!(finding(FREE_WANTED_BYTES), Finding::Good);
     }
 }

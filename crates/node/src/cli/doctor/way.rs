@@ -16,7 +16,7 @@ pub(super) fn steps(home: &Home, did: &str, output: &Output) -> Result<Vec<Step>
     home.require_account()?;
     let Some(status) = running_status(home)? else {
         let meaning = "other nodes cannot be checked";
-        return Ok(vec![Step::not_running(Finding::Bad, meaning, output)]);
+        return Ok(vec![super::not_running(Finding::Bad, meaning, output)]);
     };
     let route: RouteReport = ask_of(home, "/v1/route", did)?;
     let links = |peer: &str| {
@@ -28,7 +28,7 @@ pub(super) fn steps(home: &Home, did: &str, output: &Output) -> Result<Vec<Step>
     // For an account outside the overlay, the other checks would only repeat the cause.
     if let Some(outside) = overlay::of_peer(home, &route.destination, output) {
         let mut steps = vec![outside];
-        steps.extend(super::delivery::of_peer(home, &route.destination, output)?);
+        steps.extend(super::facts::delivery_to(home, &route.destination, output)?);
         return Ok(steps);
     }
     let mut steps = Vec::new();
@@ -69,10 +69,10 @@ pub(super) fn steps(home: &Home, did: &str, output: &Output) -> Result<Vec<Step>
         }
         Err(failure) => {
             let meaning = "the node is offline or unreachable, or the DID is wrong";
-            Step::failed("answer", "ping the node", &failure, meaning, output)
+            super::failed("answer", "ping the node", &failure, meaning, output)
         }
     });
-    steps.extend(super::delivery::of_peer(home, &route.destination, output)?);
+    steps.extend(super::facts::delivery_to(home, &route.destination, output)?);
     Ok(steps)
 }
 
@@ -115,7 +115,7 @@ fn of_slot(link: &LinkReport, status: &StatusReport, output: &Output) -> Step {
 }
 
 /// The refusal code for a slot that has its maximum number of streams.
-pub(super) const SHARE_FULL: &str = "replay/stream_share_full";
+const SHARE_FULL: &str = "replay/stream_share_full";
 
 fn of_route(route: &RouteReport, output: &Output) -> Step {
     let hops = route.hops.len();

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 
 use overlane_core::Fault;
 use overlane_core::catalogue::Entry;
+use overlane_node::api::checks::words::{catalogue, remedy_of};
 use overlane_node::home::Home;
 use serde::Serialize;
 
@@ -24,35 +25,13 @@ struct Explained {
     to_do: &'static str,
 }
 
-/// The placeholder in a remedy for the command that selects this home.
-const COMMAND: &str = "{overlane}";
-
 fn entries() -> impl Iterator<Item = &'static Entry> {
-    let crates = [
-        overlane_core::codes::ENTRIES,
-        overlane_relay::codes::ENTRIES,
-        overlane_storage_postgres::codes::ENTRIES,
-        overlane_peer::codes::ENTRIES,
-        overlane_link::codes::ENTRIES,
-        overlane_runtime::codes::DELIVERY,
-        overlane_runtime::codes::ENTRIES,
-        overlane_daemon::codes::ENTRIES,
-        codes::ENTRIES,
-    ];
-    let crates = crates.into_iter().chain(overlane_peer::codes::INHERITED);
-    crates.flatten()
+    catalogue().chain(codes::ENTRIES)
 }
 
 /// The remedy for a code, as prose or a command. `overlane` is the command that selects this home.
 pub(super) fn to_do(code: &str, overlane: &str) -> Option<String> {
-    let entry = entries().find(|entry| entry.code == code)?;
-    let to_do = entry.to_do.replace(COMMAND, overlane);
-    (!to_do.is_empty()).then_some(to_do)
-}
-
-/// The meaning of a code.
-pub(super) fn meaning(code: &str) -> Option<&'static str> {
-    Some(entries().find(|entry| entry.code == code)?.meaning)
+    remedy_of(entries().find(|entry| entry.code == code)?, overlane)
 }
 
 /// Whether the arguments name a transaction, which needs a running node.

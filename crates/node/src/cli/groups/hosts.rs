@@ -3,30 +3,23 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use overlane_node::api::checks::words::HOSTS_REMOVED;
+pub(in crate::cli) use overlane_node::api::checks::words::how_to_leave;
 use overlane_node::api::{FullGroupsReport, GroupReport, ServersReport, StatusReport, counted};
 use overlane_node::home::{GroupLeftovers, Home};
 
 use crate::cli::depths::list;
-use crate::cli::explain::to_do;
 use crate::cli::output::{Failure, Output, names, notice};
 use crate::cli::{request, shell_word};
-
-pub(in crate::cli) const REMOVED: &str = "group/hosts_removed";
 
 /// How long a person at a terminal waits to learn that a host has a post.
 const CONFIRMED_WITHIN: Duration = Duration::from_secs(3);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The remedy for a group whose hosts were all removed.
-pub(in crate::cli) fn how_to_leave(group: &str, overlane: &str) -> String {
-    let remedy = to_do(REMOVED, overlane).unwrap_or_default();
-    remedy.replace(" GROUP", &format!(" {}", shell_word(group)))
-}
-
 /// Puts the group's name into that remedy. The node's message quotes it, unless the node has not joined the group.
 pub(super) fn explain_removal(failure: Failure, output: &Output) -> Failure {
-    if failure.code() != REMOVED {
+    if failure.code() != HOSTS_REMOVED {
         return failure;
     }
     let quoted = failure

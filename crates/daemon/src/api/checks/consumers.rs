@@ -1,22 +1,16 @@
 //! Checks the consumers and their running jobs.
 
-use overlane_node::api::delivery::ConsumersReport;
-use overlane_node::api::{Client, counted};
-use overlane_node::home::Home;
-
-use super::{Finding, Step};
-use crate::cli::ask;
-use crate::cli::delivery::activity::holder;
-use crate::cli::explain::to_do;
-use crate::cli::output::span;
+use super::words::{holder, span, to_do};
+use super::{Facts, Finding, Running, Step};
+use crate::api::counted;
 
 /// A job of this age suggests that its handler hangs.
 const JOB_WARNING_MS: u64 = 15 * 60_000;
 
 /// `None` if there is nothing to report, or the daemon is too old to tell.
-pub(super) fn check(home: &Home, leased: u64, overlane: &str) -> Option<Step> {
-    let report = ask(async { Ok(Client::of(home).get("/v1/consumers").await.ok()) });
-    let report: ConsumersReport = report.ok()??;
+pub(super) fn check(facts: &Facts, running: &Running) -> Option<Step> {
+    let (report, overlane) = (running.consumers.as_ref()?, &facts.overlane);
+    let leased = facts.queues().map_or(0, |queues| queues.leased);
     let mut found = format!(
         "{}, {}",
         counted(report.total_consumers, "consumer"),
@@ -27,16 +21,19 @@ pub(super) fn check(home: &Home, leased: u64, overlane: &str) -> Option<Step> {
         found += &format!(
             "; the oldest has run for {} on {}",
             span(job.age_ms),
-            holder(&report, job)
+            holder(report, job)
         );
     }
     let step = Step::good("consumers", "list the consumers and their jobs", found);
     if let Some(cause) = &report.at_limit {
-        Some(step.but(
-            Finding::Bad,
-            cause.message.as_str(),
-            to_do(&cause.error, overlane),
-        ))
+        Some(
+            step.but(
+                Finding::Bad,
+                cause.message.as_str(),
+                to_do(&cause.error, overlane),
+            )
+            .fails_health(cause.message.clone()),
+        )
     } else if let Some(job) = report.running.iter().find(|job| job.suspect) {
         let meaning = format!(
             "{} runs alone, because its earlier attempts ended without an answer",

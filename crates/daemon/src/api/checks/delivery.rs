@@ -2,17 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use overlane_node::api::delivery::OutboxList;
-use overlane_node::api::{AppReport, BacklogReport, Client, DeliveryReport, DepthReport, counted};
-use overlane_node::home::Home;
-
-use super::{Finding, Step};
-use crate::cli::apps::declaration;
-use crate::cli::depths::{self, backlog, depth, list};
-use crate::cli::explain::{meaning, to_do};
-use crate::cli::members::REMOVED;
-use crate::cli::output::{Failure, Output, names, span};
-use crate::cli::{ask, only_if_running};
+use super::words::{
+    backlog, declaration, depth, list, meaning, move_or_cancel, of_app, span, to_do,
+    undeclared_senders,
+};
+use super::{Facts, Finding, Nature, Step};
+use crate::api::{AppReport, BacklogReport, DeliveryReport, DepthReport, counted};
 
 const OUTBOX_WARNING_PERCENT: u64 = 80;
 
@@ -22,104 +17,20 @@ const QUEUE_WARNING_PERCENT: u64 = OUTBOX_WARNING_PERCENT / 2;
 /// A received message of this age suggests that no consumer runs.
 const UNREAD_WARNING_MS: u64 = 3_600_000;
 
+const MAY_REPEAT: &str = "; an unconfirmed message that did arrive then arrives twice";
+
 const CHECK_STORE: &str = "check the queue store";
 
 /// Only a running node that is older than 0.4.0 reports this.
 const DIVERGED: &str = "delivery/diverged";
 
-pub(super) fn of_running(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> {
-    let Some(report) = depths::of_running(home)? else {
-        return Ok(Vec::new());
-    };
-    let mut steps = steps(&report, &output.overlane);
-    for step in &mut steps {
-        let named = match step.step {
-            "expired" => retry_commands(home, &output.overlane),
-            "skipped" => own_name(home).map(|name| retry_on_sender(&name)),
-            _ => None,
-        };
-        step.next = named.or(step.next.take());
-        if let Some(next) = &mut step.next
-            && matches!(step.step, "expired" | "skipped")
-            && next.contains("--unconfirmed")
-        {
-            *next += "; an unconfirmed message that did arrive then arrives twice";
-        }
-    }
-    steps.extend(super::consumers::check(
-        home,
-        report.leased,
-        &output.overlane,
-    ));
-    Ok(steps)
-}
-
-/// The command for each destination with messages that can be retried.
-fn retry_commands(home: &Home, overlane: &str) -> Option<String> {
-    let client = Client::of(home);
-    let failed = ask(async {
-        only_if_running(
-            client
-                .get::<OutboxList>("/v1/outbox?failed=true&limit=8192")
-                .await,
-        )
-    });
-    let mut flags = BTreeMap::new();
-    for message in failed.ok()??.messages {
-        match message.state.as_str() {
-            _ if message.retried_as.is_some() => {}
-            "expired" => _ = flags.entry(message.to).or_insert(""),
-            "expired_unconfirmed" | "unconfirmed" => _ = flags.insert(message.to, " --unconfirmed"),
-            _ => {}
-        }
-    }
-    let commands = flags
-        .iter()
-        .map(|(to, flag)| format!("`outbox retry --to {}{flag}`", names::argument(to)));
-    (!flags.is_empty()).then(|| {
-        format!(
-            "`{overlane} outbox list --failed`, then {}",
-            list(commands, ", ")
-        )
-    })
-}
-
-/// How other members name this node.
-fn own_name(home: &Home) -> Option<String> {
-    let did = super::running_status(home).ok()??.identity.did;
-    let published = names::current().and_then(|list| list.published_name(did.parse().ok()?));
-    Some(published.unwrap_or(did))
-}
-
-fn retry_on_sender(name: &str) -> String {
-    format!(
-        "on the sender, `overlane outbox list --failed`, then `outbox retry --to {name} --unconfirmed`"
-    )
-}
-
-pub(super) fn of_stopped(home: &Home, output: &Output) -> Vec<Step> {
-    match depths::of_stopped(home) {
-        Ok(stats) => stats.map_or_else(Vec::new, |it| steps(&it.into(), &output.overlane)),
-        Err(failure) => {
-            let meaning = "the node would start, but not send or receive messages";
-            vec![Step::failed(
-                "queues",
-                CHECK_STORE,
-                &failure,
-                meaning,
-                output,
-            )]
-        }
-    }
-}
+const REMOVED: &str = "overlay/removed";
 
 /// Delivery to and from one peer.
-pub(super) fn of_peer(home: &Home, did: &str, output: &Output) -> Result<Vec<Step>, Failure> {
-    let Some(mut report) = depths::of_running(home)? else {
-        return Ok(Vec::new());
-    };
-    if let Some(step) = failed(&report, &output.overlane) {
-        return Ok(vec![step]);
+pub fn of_peer(facts: &Facts, mut report: DeliveryReport, did: &str) -> Vec<Step> {
+    let overlane = &facts.overlane;
+    if let Some(step) = failed(&report, overlane) {
+        return vec![step];
     }
     report.destinations.retain(|it| it.to == did);
     report.blocked_senders.retain(|it| it == did);
@@ -127,7 +38,7 @@ pub(super) fn of_peer(home: &Home, did: &str, output: &Output) -> Result<Vec<Ste
     report
         .apps
         .retain(|app| app.blocked_senders.iter().any(|it| it == did));
-    let mut steps = problems(&report.destinations, &output.overlane);
+    let mut steps = problems(&report.destinations, facts);
     if steps.is_empty() {
         let found = report
             .destinations
@@ -135,18 +46,22 @@ pub(super) fn of_peer(home: &Home, did: &str, output: &Output) -> Result<Vec<Ste
             .map_or("no pending messages".to_owned(), backlog);
         steps.push(Step::good("delivery", "check pending messages", found));
     }
-    steps.extend(blocked(&report, &output.overlane));
-    steps.extend(report.apps.iter().map(|it| app(it, &output.overlane)));
-    Ok(steps)
+    steps.extend(blocked(&report, overlane));
+    steps.extend(report.apps.iter().map(|it| app(it, overlane)));
+    steps
 }
 
-fn steps(report: &DeliveryReport, overlane: &str) -> Vec<Step> {
+pub(super) fn steps(facts: &Facts) -> Vec<Step> {
+    let Some(report) = facts.queues() else {
+        return Vec::new();
+    };
+    let overlane = &facts.overlane;
     if let Some(step) = failed(report, overlane) {
         return vec![step];
     }
-    let mut steps = vec![outbox(report, overlane)];
-    steps.extend(problems(&report.destinations, overlane));
-    steps.extend(expired(report, overlane));
+    let mut steps = vec![outbox(report, facts)];
+    steps.extend(problems(&report.destinations, facts));
+    steps.extend(expired(report, facts));
     steps.push(queue(report, overlane));
     steps.extend(disk_full(report, overlane));
     steps.extend(daily_keys(report));
@@ -155,7 +70,7 @@ fn steps(report: &DeliveryReport, overlane: &str) -> Vec<Step> {
     steps.extend(parked(report, overlane));
     steps.extend(unplaced_mail(report));
     steps.extend(restore_gaps(report));
-    steps.extend(skipped(report));
+    steps.extend(skipped(report, facts));
     steps.extend(undated_expiries(report, overlane));
     steps.extend(rollbacks(report, overlane));
     steps
@@ -169,22 +84,26 @@ fn failed(report: &DeliveryReport, overlane: &str) -> Option<Step> {
         format!("{} ({})", cause.message, cause.error),
     );
     let meaning = "no message is accepted, received or handed to a consumer";
-    Some(step.but(Finding::Bad, meaning, to_do(&cause.error, overlane)))
+    Some(
+        step.but(Finding::Bad, meaning, to_do(&cause.error, overlane))
+            .fails_health(cause.message.clone()),
+    )
 }
 
 fn daily_keys(report: &DeliveryReport) -> Option<Step> {
     let cause = report.daily_keys_failed.clone()?;
+    let brief = format!("the daily keys do not rotate: {cause}");
     let step = Step::good("daily_keys", "save the daily keys", cause);
     let meaning = "messages still arrive, but sealing keys are neither replaced nor erased";
     let next = "free some space, or make the home writable; the node retries by itself".to_owned();
-    Some(step.but(Finding::Warning, meaning, next))
+    Some(step.but(Finding::Warning, meaning, next).in_brief(brief))
 }
 
 fn reaches(depth: &DepthReport, percent: u64) -> bool {
     depth.bytes.saturating_mul(100) >= depth.max_bytes.saturating_mul(percent)
 }
 
-fn outbox(report: &DeliveryReport, overlane: &str) -> Step {
+fn outbox(report: &DeliveryReport, facts: &Facts) -> Step {
     let outbox = &report.outbox;
     let step = Step::good("outbox", "measure the outbox", depth(outbox));
     if !reaches(outbox, OUTBOX_WARNING_PERCENT) {
@@ -197,17 +116,18 @@ fn outbox(report: &DeliveryReport, overlane: &str) -> Step {
         .max_by_key(|backlog| backlog.messages);
     let to = format!(
         "--to {}",
-        names::argument(largest.map_or("PEER", |backlog| &backlog.to))
+        facts.argument(largest.map_or("PEER", |backlog| &backlog.to))
     );
     step.but(
         Finding::Warning,
         meaning,
-        to_do("delivery/outbox_full", overlane).map(|next| next.replace("--to PEER", &to)),
+        to_do("delivery/outbox_full", &facts.overlane).map(|next| next.replace("--to PEER", &to)),
     )
 }
 
 /// One step for each reason why messages wait.
-fn problems(destinations: &[BacklogReport], overlane: &str) -> Vec<Step> {
+fn problems(destinations: &[BacklogReport], facts: &Facts) -> Vec<Step> {
+    let overlane = &facts.overlane;
     let mut by_code = BTreeMap::<_, Vec<_>>::new();
     for destination in destinations {
         let silence = destination.is_stalled().then_some("delivery/no_answer");
@@ -226,38 +146,92 @@ fn problems(destinations: &[BacklogReport], overlane: &str) -> Vec<Step> {
         let next = match code {
             REMOVED => waiting
                 .first()
-                .map(|longest| depths::move_or_cancel(&longest.to, overlane)),
+                .map(|longest| move_or_cancel(&longest.to, &facts.contacts, overlane)),
             _ if code.starts_with("delivery/") => to_do(code, overlane),
             _ => Some("do not resend; the outbox retries until the cause is fixed".to_owned()),
         };
         // The remedy names the destination that has waited longest.
         let peer = format!("doctor peer {}", waiting.first().map_or("DID", |it| &it.to));
         let next = next.map(|it| it.replace("doctor peer DID", &peer));
+        let stuck = waiting
+            .iter()
+            .find(|backlog| backlog.is_stuck())
+            .map(|backlog| {
+                format!(
+                    "messages to {} are stuck ({code}); run `overlane doctor`",
+                    backlog.to
+                )
+            });
+        let stall = stall_warning(&waiting);
+        // Messages to an offline destination only wait, and an old backlog has an alert of its own.
+        let is_fault = stall.is_some() || matches!(code, REMOVED | "delivery/refused");
+        let nature = if is_fault {
+            Nature::Fault
+        } else {
+            Nature::Routine
+        };
         let backlogs = waiting.into_iter().map(backlog);
         let found = format!("{} ({code})", list(backlogs, "; "));
-        Step::good("delivery", "check pending messages", found).but(
-            finding,
-            meaning(code).unwrap_or(code),
-            next,
-        )
+        Step::good("delivery", "check pending messages", found)
+            .but(finding, meaning(code).unwrap_or(code), next)
+            .of_nature(nature)
+            .in_brief(stall)
+            .fails_health(stuck)
     };
     by_code.into_iter().map(step).collect()
 }
 
-fn expired(report: &DeliveryReport, overlane: &str) -> Option<Step> {
+/// Warns of linked destinations that take nothing. The node stays healthy, because the cause may be theirs.
+fn stall_warning(backlogs: &[&BacklogReport]) -> Option<String> {
+    let mut warnings = backlogs
+        .iter()
+        .filter_map(|backlog| backlog.stall_warning());
+    let first = warnings.next()?;
+    Some(match warnings.count() {
+        0 => format!("warning: {first}: run `overlane doctor`"),
+        more => format!("warning: {first}, like {more} more: run `overlane doctor`"),
+    })
+}
+
+fn expired(report: &DeliveryReport, facts: &Facts) -> Option<Step> {
     (report.expired_bytes > 0).then(|| {
         let bytes = counted(report.expired_bytes, "byte");
         let found = format!("{bytes} of sent messages expired or stayed unconfirmed");
         let meaning = "they may not have arrived; their bodies are kept for up to 7 days";
-        let next = format!(
-            "`{overlane} outbox list --failed`, then `outbox retry --to PEER --unconfirmed`"
-        );
-        Step::good("expired", "look for expired messages", found).but(
-            Finding::Warning,
-            meaning,
-            next,
-        )
+        let step = Step::good("expired", "look for expired messages", found);
+        step.but(Finding::Warning, meaning, retry_commands(facts))
+            .of_nature(Nature::Past)
     })
+}
+
+/// The command for each destination with messages that can be retried.
+fn retry_commands(facts: &Facts) -> String {
+    let mut flags = BTreeMap::new();
+    for message in &facts.failed_sends {
+        let to = message.to.as_str();
+        match message.state.as_str() {
+            _ if message.retried_as.is_some() => {}
+            "expired" => _ = flags.entry(to).or_insert(""),
+            "expired_unconfirmed" | "unconfirmed" => _ = flags.insert(to, " --unconfirmed"),
+            _ => {}
+        }
+    }
+    if flags.is_empty() {
+        flags.insert("PEER", " --unconfirmed");
+    }
+    let commands = flags
+        .iter()
+        .map(|(to, flag)| format!("`outbox retry --to {}{flag}`", facts.argument(to)));
+    let commands = list(commands, ", ");
+    let caution = if commands.contains("--unconfirmed") {
+        MAY_REPEAT
+    } else {
+        ""
+    };
+    format!(
+        "`{} outbox list --failed`, then {commands}{caution}",
+        facts.overlane
+    )
 }
 
 fn disk_full(report: &DeliveryReport, overlane: &str) -> Option<Step> {
@@ -266,7 +240,10 @@ fn disk_full(report: &DeliveryReport, overlane: &str) -> Option<Step> {
         let meaning =
             "senders wait and sends are refused; queued messages can be read and cancelled";
         let step = Step::good("room", "measure the queues' room on the disk", found);
+        let why = "the disk is full or nearly full, so new messages wait: free some space, or \
+                   consume or cancel messages";
         step.but(Finding::Bad, meaning, make_room(report, overlane))
+            .fails_health(why.to_owned())
     })
 }
 
@@ -295,16 +272,19 @@ fn queue(report: &DeliveryReport, overlane: &str) -> Step {
         );
         let next = format!("`{overlane} queue list` shows why; `queue retry ID` retries at once");
         step.but(Finding::Warning, meaning, next)
+            .of_nature(Nature::Routine)
     } else if queue.oldest_age_ms >= UNREAD_WARNING_MS && queue.messages > report.parked {
         let meaning = "a message has waited for over an hour; check that a consumer runs";
+        // People read their messages late. The queue's age has an alert of its own, for nodes that serve programs.
         step.but(Finding::Warning, meaning, format!("{overlane} queue list"))
+            .of_nature(Nature::Routine)
     } else {
         step
     }
 }
 
 fn blocked(report: &DeliveryReport, overlane: &str) -> Option<Step> {
-    let senders = depths::undeclared_senders(report);
+    let senders = undeclared_senders(report);
     (!senders.is_empty()).then(|| {
         let senders = list(senders.iter().cloned(), ", ");
         let found = format!("the receive queue is full for {senders}");
@@ -318,7 +298,7 @@ fn blocked(report: &DeliveryReport, overlane: &str) -> Option<Step> {
 }
 
 fn app(app: &AppReport, overlane: &str) -> Step {
-    let (name, (outbox, queue)) = (&app.name, depths::of_app(app));
+    let (name, (outbox, queue)) = (&app.name, of_app(app));
     let found = format!("application {name}: outbox {outbox}; receive queue {queue}");
     let step = Step::good("app", "measure an application's queues", found);
     let mut larger = app.clone();
@@ -336,12 +316,14 @@ fn app(app: &AppReport, overlane: &str) -> Step {
             "consume with `{overlane} recv --namespace '{name}.*'`, {}",
             raise(&larger)
         );
-        step.but(Finding::Bad, meaning, next)
+        let brief = format!("the receive queue of the application {name} is full");
+        step.but(Finding::Bad, meaning, next).in_brief(brief)
     } else if app.outbox_is_nearly_full() {
         larger.outbox.max_bytes = app.outbox.max_bytes.saturating_mul(2);
         let meaning = "its outbox is full or nearly full; a message that does not fit is refused";
         let next = format!("wait for deliveries, {}", raise(&larger));
-        step.but(Finding::Warning, meaning, next)
+        let brief = format!("the outbox of the application {name} is full or nearly full");
+        step.but(Finding::Warning, meaning, next).in_brief(brief)
     } else {
         step
     }
@@ -367,7 +349,10 @@ fn rollbacks(report: &DeliveryReport, overlane: &str) -> impl Iterator<Item = St
     let warning = |nodes: &[String], found: &str, meaning: &str, next: String| {
         let found = format!("{found} {}", list(nodes.to_vec(), ", "));
         let step = Step::good("rollback", "look for reverted or copied homes", found);
-        (!nodes.is_empty()).then(|| step.but(Finding::Warning, meaning, next))
+        (!nodes.is_empty()).then(|| {
+            step.but(Finding::Warning, meaning, next)
+                .of_nature(Nature::Past)
+        })
     };
     let own = warning(
         &report.rollback_witnesses,
@@ -396,7 +381,11 @@ fn unplaced_mail(report: &DeliveryReport) -> Option<Step> {
     let next = "mail at a server follows by itself once the earlier mail is queued or has expired; otherwise \
                 bring the sender online before it is reverted or the messages expire; it then sends them again"
         .to_owned();
-    (!senders.is_empty()).then(|| step.but(Finding::Warning, meaning, next))
+    let brief = format!(
+        "warning: mail from {} could not be queued: run `overlane doctor`",
+        counted(senders.len(), "sender")
+    );
+    (!senders.is_empty()).then(|| step.but(Finding::Warning, meaning, next).in_brief(brief))
 }
 
 fn restore_gaps(report: &DeliveryReport) -> Option<Step> {
@@ -410,10 +399,13 @@ fn restore_gaps(report: &DeliveryReport) -> Option<Step> {
     let meaning = "messages delivered after the backup are missing, and senders have deleted them \
                    (a rollback or a repair has the same effect)";
     let next = "ask the senders for any that were not processed".to_owned();
-    Some(step.but(Finding::Warning, meaning, next))
+    Some(
+        step.but(Finding::Warning, meaning, next)
+            .of_nature(Nature::Past),
+    )
 }
 
-fn skipped(report: &DeliveryReport) -> Option<Step> {
+fn skipped(report: &DeliveryReport, facts: &Facts) -> Option<Step> {
     let senders = report.skipped.iter().map(|skip| {
         format!(
             "up to {} from {}, noticed {} ago",
@@ -428,8 +420,21 @@ fn skipped(report: &DeliveryReport) -> Option<Step> {
         list(senders, "; "),
     );
     let meaning = "they expired, or were cancelled or rejected; they are missing unless their sender has retried them";
-    let next = retry_on_sender("PEER");
-    (!report.skipped.is_empty()).then(|| step.but(Finding::Warning, meaning, next))
+    let next = format!(
+        "on the sender, `overlane outbox list --failed`, then `outbox retry --to {} --unconfirmed`{MAY_REPEAT}",
+        own_name(facts).as_deref().unwrap_or("PEER")
+    );
+    (!report.skipped.is_empty()).then(|| {
+        step.but(Finding::Warning, meaning, next)
+            .of_nature(Nature::Past)
+    })
+}
+
+/// How other members name this node.
+fn own_name(facts: &Facts) -> Option<String> {
+    let did = &facts.running.as_ref()?.status.node.identity.did;
+    let published = facts.contacts.published_name(did.parse().ok()?);
+    Some(published.unwrap_or_else(|| did.clone()))
 }
 
 fn undated_expiries(report: &DeliveryReport, overlane: &str) -> Option<Step> {
@@ -449,7 +454,10 @@ fn undated_expiries(report: &DeliveryReport, overlane: &str) -> Option<Step> {
     let meaning = "if the clock was behind then, its correction has counted as downtime";
     let next =
         format!("`{overlane} outbox list --failed`, then `outbox retry ID` for those still wanted");
-    Some(step.but(Finding::Warning, meaning, next))
+    Some(
+        step.but(Finding::Warning, meaning, next)
+            .of_nature(Nature::Past),
+    )
 }
 
 #[cfg(test)]
@@ -463,7 +471,9 @@ mod tests {
             (report.outbox.bytes, report.outbox.max_bytes) = (outbox_bytes, 1_000);
             (report.queue.bytes, report.queue.max_bytes) = (queue_bytes, 1_000);
             (report.queue.messages, report.queue.oldest_age_ms) = (1, age_ms);
-            let steps = steps(&report, "overlane").into_iter();
+            let mut facts = Facts::new(&crate::home::Home::at("unused"), "overlane");
+            facts.stopped_queues = Some(report);
+            let steps = steps(&facts).into_iter();
             steps
                 .filter(|it| it.finding == Finding::Warning)
                 .map(|it| it.step)

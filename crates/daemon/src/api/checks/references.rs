@@ -1,24 +1,21 @@
 //! Checks the references of a node.
 
-use overlane_node::api::{
-    FatalCallReport, FatalCallsReport, ReferencesReport, StatusReport, counted, instant,
-};
-use overlane_node::home::Home;
-
-use super::{Finding, Step};
-use crate::cli::explain::to_do;
-use crate::cli::output::Output;
-use crate::cli::request;
+use super::words::to_do;
+use super::{Facts, Finding, Nature, Running, Step};
+use crate::api::{FatalCallReport, counted, instant};
 
 /// The most unattached references that a step names.
 const NAMED_MAX: usize = 10;
 
+const STUCK: &str = "calls to references are stuck";
+
 /// Empty if there is nothing to report.
-pub(super) fn steps(home: &Home, status: &StatusReport, output: &Output) -> Vec<Step> {
+pub(super) fn steps(facts: &Facts, running: &Running) -> Vec<Step> {
+    let status = &running.status.node;
     let number = |name: &str| status.references.get(name).copied().unwrap_or_default();
-    let (overlane, mut steps) = (&output.overlane, Vec::new());
+    let (overlane, mut steps) = (&facts.overlane, Vec::new());
     if number("unattached") > 0
-        && let Some(numbers) = unattached(home)
+        && let Some(numbers) = unattached(facts)
     {
         let found = format!(
             "unattached: {numbers}; {} waiting",
@@ -27,7 +24,14 @@ pub(super) fn steps(home: &Home, status: &StatusReport, output: &Output) -> Vec<
         let next = format!(
             "publish or attach each at every start, or run `{overlane} ref revoke NUMBER --reason TEXT`"
         );
-        steps.push(step(found).but(Finding::Warning, "no service answers their calls", next));
+        let step = step(found).but(Finding::Warning, "no service answers their calls", next);
+        steps.push(match number("unattached_calls") {
+            0 => step.of_nature(Nature::Routine),
+            calls => step.in_brief(brief(&format!(
+                "{} waiting for an unattached reference",
+                counted(calls, "call")
+            ))),
+        });
     }
     if number("nodes_full") > 0 {
         let found = format!(
@@ -35,12 +39,22 @@ pub(super) fn steps(home: &Home, status: &StatusReport, output: &Output) -> Vec<
             counted(number("nodes"), "peer")
         );
         let meaning = "other nodes cannot redeem tickets or fetch files";
-        steps.push(step(found).but(Finding::Bad, meaning, to_do("refs/peers_full", overlane)));
+        steps.push(
+            step(found)
+                .but(Finding::Bad, meaning, to_do("refs/peers_full", overlane))
+                .in_brief(brief("new peers get no references (refs/peers_full)")),
+        );
     }
     if number("kept_full") > 0 {
         let found = "the stored references are at their limit, and none is finished".to_owned();
         let meaning = "this node cannot share or fetch anything more";
-        steps.push(step(found).but(Finding::Bad, meaning, to_do("refs/kept_full", overlane)));
+        steps.push(
+            step(found)
+                .but(Finding::Bad, meaning, to_do("refs/kept_full", overlane))
+                .in_brief(brief(
+                    "nothing more can be shared or fetched (refs/kept_full)",
+                )),
+        );
     }
     if number("stalled") + number("nodes_silent") > 0 {
         let found = format!(
@@ -50,36 +64,36 @@ pub(super) fn steps(home: &Home, status: &StatusReport, output: &Output) -> Vec<
         );
         let next =
             format!("find the owner with `{overlane} ref peers`, and run `overlane doctor` there");
-        steps.push(step(found).but(Finding::Warning, "their calls are not answered", next));
+        steps.push(
+            step(found)
+                .but(Finding::Warning, "their calls are not answered", next)
+                .in_brief(brief(STUCK)),
+        );
     }
     if number("owners_offline") > 0 {
         let found = counted(number("owners_offline"), "unreachable owner");
         let next = format!(
             "find it with `{overlane} ref peers`, and start it; if it has moved, redeem its new ticket"
         );
-        steps.push(step(found).but(Finding::Warning, "calls wait until it can be dialled", next));
-    }
-    if number("fatal_calls") > 0
-        && let Ok(FatalCallsReport { calls, .. }) = request::get(home, "/v1/refs/fatal-calls")
-    {
-        steps.extend(calls.into_iter().map(fatal_call));
+        steps.push(
+            step(found)
+                .but(Finding::Warning, "calls wait until it can be dialled", next)
+                .of_nature(Nature::Routine)
+                .in_brief(brief(STUCK)),
+        );
     }
     steps
-}
-
-pub(super) fn of_stopped(home: &Home) -> Vec<Step> {
-    home.fatal_calls()
-        .into_iter()
-        .flatten()
-        .map(|call| fatal_call(call.into()))
-        .collect()
 }
 
 fn step(found: String) -> Step {
     Step::good("references", "check the references and their calls", found)
 }
 
-fn fatal_call(call: FatalCallReport) -> Step {
+fn brief(remark: &str) -> String {
+    format!("{remark}: run `overlane doctor`")
+}
+
+pub(super) fn fatal_call(call: &FatalCallReport) -> Step {
     let method = match call.method.as_str() {
         "" => String::new(),
         method => format!("method {method:?} of "),
@@ -97,13 +111,16 @@ fn fatal_call(call: FatalCallReport) -> Step {
         None => "the node fails that call if it keeps ending the program".to_owned(),
     };
     let next = "check whether the method can abort or exhaust the memory, and make it refuse such arguments";
-    step(found).but(Finding::Warning, meaning, next.to_owned())
+    step(found)
+        .but(Finding::Warning, meaning, next.to_owned())
+        .of_nature(Nature::Past)
+        .in_brief(brief("a call has ended its program repeatedly"))
 }
 
-fn unattached(home: &Home) -> Option<String> {
-    let report: ReferencesReport = request::get(home, "/v1/refs").ok()?;
-    let unattached = report
+fn unattached(facts: &Facts) -> Option<String> {
+    let unattached = facts
         .references
+        .as_ref()?
         .iter()
         .filter(|stored| stored.file.is_none() && stored.state == "unavailable");
     let numbers: Vec<_> = unattached

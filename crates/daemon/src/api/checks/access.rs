@@ -1,50 +1,27 @@
 //! Access that a restore may have brought back or that a subscription keeps, and groups whose rosters are stuck.
 
-use overlane_node::api::{
-    AppReport, AppsReport, Client, GroupReport, GroupsReport, ReferencesReport, counted, instant,
-};
-use overlane_node::home::{Home, RestoreReview};
-use serde::de::DeserializeOwned;
-
-use super::super::apps::declaration;
-use super::super::args::DAY_MS;
-use super::super::explain::to_do;
-use super::super::output::Output;
-use super::super::replay::now;
-use super::super::{ask, depths, members, only_if_running};
-use super::{Finding, Step};
+use super::words::{declaration, list, to_do};
+use super::{DAY_MS, Facts, Finding, Step};
+use crate::api::{AppReport, GroupReport, counted, instant};
+use crate::home::RestoreReview;
 
 /// An owner renews a roster half a year before its end, so one this close is overdue.
 const ROSTER_OVERDUE_MS: u64 = 30 * DAY_MS;
 
-pub(super) fn steps(home: &Home, output: &Output) -> Vec<Step> {
-    let groups = get::<GroupsReport>(home, "/v1/groups").map(|it| it.groups);
-    let mut steps = Vec::from_iter(groups.iter().flatten().filter_map(|it| roster(it, output)));
-    let apps = apps(home).unwrap_or_default().apps;
-    steps.extend(
-        apps.iter()
-            .filter_map(|app| outside_subscriptions(app, output)),
-    );
-    if let Some(review) = home.restore_review() {
-        let has_groups = groups.map_or_else(|| home.groups_bytes() > 0, |it| !it.is_empty());
-        steps.extend(restored(home, &review, has_groups, output));
-        steps.extend(untagged(home, output));
+pub(super) fn steps(facts: &Facts) -> Vec<Step> {
+    let groups = facts.groups.iter().flatten();
+    let mut steps = Vec::from_iter(groups.filter_map(|group| roster(group, facts)));
+    let apps = facts.apps().iter();
+    steps.extend(apps.filter_map(|app| outside_subscriptions(app, &facts.overlane)));
+    if let Some(review) = facts.home.restore_review() {
+        steps.extend(restored(facts, &review));
+        steps.extend(untagged(facts));
     }
     steps
 }
 
-fn get<T: DeserializeOwned>(home: &Home, path: &str) -> Option<T> {
-    let client = Client::of(home);
-    let report = ask(async { only_if_running(client.get(path).await) });
-    report.ok().flatten()
-}
-
-fn apps(home: &Home) -> Option<AppsReport> {
-    get(home, "/v1/apps").or_else(|| Some(depths::of_stopped(home).ok()??.apps.into()))
-}
-
 /// An application without any group may have been given its subscriptions on purpose, so those are only named.
-fn outside_subscriptions(app: &AppReport, output: &Output) -> Option<Step> {
+fn outside_subscriptions(app: &AppReport, overlane: &str) -> Option<Step> {
     let first = app.outside_subscriptions.first()?;
     let names = app.outside_subscriptions.join(", ");
     let found = format!(
@@ -61,8 +38,8 @@ fn outside_subscriptions(app: &AppReport, output: &Output) -> Option<Step> {
     }
     let next = format!(
         "`{} group unsubscribe {first}`, or give it the group with `{} --group GROUP`",
-        output.overlane,
-        declaration(app, &output.overlane)
+        overlane,
+        declaration(app, overlane)
     );
     Some(step.but(
         Finding::Warning,
@@ -71,9 +48,18 @@ fn outside_subscriptions(app: &AppReport, output: &Output) -> Option<Step> {
     ))
 }
 
-fn roster(group: &GroupReport, output: &Output) -> Option<Step> {
+fn roster(group: &GroupReport, facts: &Facts) -> Option<Step> {
     let step = |found: String| Step::good("groups", "check each group's roster", found);
     let mut errors = group.courses.iter().filter_map(|it| it.error.as_deref());
+    let divergence = errors
+        .clone()
+        .find(|code| *code == "group/diverged")
+        .map(|code| {
+            format!(
+                "the rosters of group {} have diverged ({code})",
+                group.group
+            )
+        });
     let stuck = errors.find_map(|code| match code {
         "group/diverged" => Some((code, "its rosters have diverged")),
         "group/member_key_unknown" => Some((code, "this node has no current key")),
@@ -82,10 +68,13 @@ fn roster(group: &GroupReport, output: &Output) -> Option<Step> {
     if let Some((code, cause)) = stuck {
         let step = step(format!("group {}: {cause} ({code})", group.name));
         let meaning = "members may be unable to post, or to read each other's new posts";
-        return Some(step.but(Finding::Bad, meaning, to_do(code, &output.overlane)));
+        return Some(
+            step.but(Finding::Bad, meaning, to_do(code, &facts.overlane))
+                .fails_health(divergence),
+        );
     }
     let ends_ms = group.roster_ends_ms;
-    let is_overdue = (1..now().wall_ms.saturating_add(ROSTER_OVERDUE_MS)).contains(&ends_ms);
+    let is_overdue = (1..facts.now_ms.saturating_add(ROSTER_OVERDUE_MS)).contains(&ends_ms);
     is_overdue.then(|| {
         let (name, ends) = (&group.name, instant(ends_ms));
         step(format!("group {name}: the owner has not renewed its roster, which ends {ends}")).but(
@@ -97,22 +86,26 @@ fn roster(group: &GroupReport, output: &Output) -> Option<Step> {
 }
 
 /// One warning for each kind of access that the home grants.
-fn restored(home: &Home, review: &RestoreReview, has_groups: bool, output: &Output) -> Vec<Step> {
-    let overlane = &output.overlane;
-    let shares = match shares(home, review) {
+fn restored(facts: &Facts, review: &RestoreReview) -> Vec<Step> {
+    let overlane = &facts.overlane;
+    let has_groups = match &facts.groups {
+        Some(groups) => !groups.is_empty(),
+        None => facts.home.groups_bytes() > 0,
+    };
+    let shares = match shares(facts, review) {
         Some(numbers) if numbers.is_empty() => None,
         Some(numbers) => Some(format!(
             "{} may have been revoked since the backup: {}",
             counted(numbers.len(), "share"),
-            depths::list(numbers.iter().map(u64::to_string), ", ")
+            list(numbers.iter().map(u64::to_string), ", ")
         )),
         None => Some("shares may have been revoked since the backup".to_owned()),
     };
-    let apps = apps(home)
-        .filter(|it| !it.apps.is_empty())
-        .map(|it| depths::list(it.apps.into_iter().map(|it| it.name), ", "))
+    let apps = Some(facts.apps())
+        .filter(|apps| !apps.is_empty())
+        .map(|apps| list(apps.iter().map(|app| app.name.clone()), ", "))
         .map(|names| format!("applications have the backup's tokens and senders: {names}"));
-    let is_private = members::report(home).is_ok_and(|it| it.owner.is_some());
+    let is_private = facts.overlay.as_ref().is_some_and(|it| it.owner.is_some());
     let removals =
         |of: &str| format!("{of} removed since the backup are back until a peer reports it");
     let kinds = [
@@ -148,15 +141,15 @@ fn restored(home: &Home, review: &RestoreReview, has_groups: bool, output: &Outp
 }
 
 /// A member that joined after the backup regains its name and tags only if it proves a shared ticket of that backup.
-fn untagged(home: &Home, output: &Output) -> Option<Step> {
-    let members = members::load(home, true).ok()?.members;
+fn untagged(facts: &Facts) -> Option<Step> {
+    let members = &facts.overlay.as_ref()?.members;
     let uses_tags = members.iter().any(|it| !it.tags.is_empty());
-    let unknown = members.into_iter();
+    let unknown = members.iter();
     let unknown = unknown.filter(|it| it.state == "member" && it.name.is_none());
-    let dids: Vec<_> = unknown.map(|it| it.did).collect();
+    let dids: Vec<_> = unknown.map(|it| it.did.clone()).collect();
     (uses_tags && !dids.is_empty()).then(|| {
-        let found = format!("members without tags: {}", depths::list(dids, ", "));
-        let overlane = &output.overlane;
+        let found = format!("members without tags: {}", list(dids, ", "));
+        let overlane = &facts.overlane;
         Step::good("tags", "look for tags that a restore has lost", found).but(
             Finding::Warning,
             "`send --tag` leaves them out; tags given since the backup are lost",
@@ -166,14 +159,21 @@ fn untagged(home: &Home, output: &Output) -> Option<Step> {
 }
 
 /// The references from the backup that the node still serves; `None` if that is unknown.
-fn shares(home: &Home, review: &RestoreReview) -> Option<Vec<u64>> {
-    let running = get::<ReferencesReport>(home, "/v1/refs").map(|report| {
-        let all = report.references.into_iter();
+fn shares(facts: &Facts, review: &RestoreReview) -> Option<Vec<u64>> {
+    let running = facts.references.as_ref().map(|references| {
+        let all = references.iter();
         let served = all.filter(|it| it.own && matches!(it.state.as_str(), "live" | "unavailable"));
         served.map(|it| it.number).collect::<Vec<_>>()
     });
     let restored = review.references.as_ref();
-    let served = running.or_else(|| home.served_references());
+    // A running node holds the store open.
+    let stored = || {
+        facts
+            .running
+            .is_none()
+            .then(|| facts.home.served_references())?
+    };
+    let served = running.or_else(stored);
     let mut served = served.or_else(|| restored.cloned())?;
     served.retain(|number| restored.is_none_or(|it| it.contains(number)));
     Some(served)

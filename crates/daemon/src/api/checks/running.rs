@@ -1,73 +1,84 @@
 //! Checks based on a running daemon's status.
 
-use std::net::{TcpStream, ToSocketAddrs};
-use std::time::Duration;
-
 use overlane_core::identity::{CLOCK_SKEW_MS, CLOCK_SLACK_MS};
-use overlane_node::api::{DiagnosisReport, IceServerReport, StatusReport};
-use overlane_node::link::tried::Nat;
+use overlane_link::tried::Nat;
 
-use super::super::explain::to_do;
-use super::super::output::{Output, span};
-use super::super::replay::now;
-use super::stopped::ending;
-use super::way::SHARE_FULL;
-use super::{Finding, Step, peers, renew_delegation};
-use overlane_node::api::{counted, instant};
+use super::words::{renew_delegation, span, to_do, udp_port_to_open};
+use super::{DAY_MS, Facts, Finding, Nature, Running, Step, peers};
+use crate::api::{
+    DiagnosisReport, FullStatusReport, IceServerReport, StatusReport, counted, instant,
+};
 
-/// The timeout for connecting to the node from this machine.
-const KNOCK_WITHIN: Duration = Duration::from_secs(2);
+/// The refusal code for a slot that has its maximum number of streams.
+const SHARE_FULL: &str = "replay/stream_share_full";
+
+/// A delegation that expires within this time gets a warning.
+const ENDS_SOON_MS: u64 = 3 * DAY_MS;
 
 /// With this many unread messages, senders will soon be held back.
 const HELD_MANY: usize = 200;
 
-/// Stores, links, peers, neighbours, queues and what was refused.
-pub(super) fn steps(
-    status: &StatusReport,
-    diagnosis: &DiagnosisReport,
-    output: &Output,
-) -> Vec<Step> {
-    let mut steps = vec![delegation(status, output)];
-    steps.extend(stores(status, output));
-    steps.extend(listens(status));
-    steps.push(links(status, output));
+/// Stores, links, peers, queues and what was refused.
+pub(super) fn steps(facts: &Facts, running: &Running) -> Vec<Step> {
+    let (full, diagnosis) = (&running.status, &running.diagnosis);
+    let (status, overlane) = (&full.node, facts.overlane.as_str());
+    let mut steps = vec![delegation(status, facts.now_ms, overlane)];
+    steps.extend(stores(status, overlane));
+    steps.extend(port(full, overlane));
+    steps.push(links(status, overlane));
     steps.extend(peers::clock_offsets(status, diagnosis).or_else(|| clocks(status)));
-    steps.extend(ways(status, output));
-    steps.extend(ice_servers(status, output));
-    steps.extend(nat(status, output));
-    steps.extend(peers::duplicates(status, diagnosis, output));
-    steps.extend(peers::unlinked(status, output));
-    steps.push(neighbours(status, output));
-    steps.push(queues(status, output));
-    steps.push(refusals(status, diagnosis, output));
-    steps.extend(log(diagnosis, output));
+    steps.extend(ways(full, overlane));
+    steps.extend(ice_servers(status, overlane));
+    steps.extend(nat(status, overlane));
+    steps.extend(peers::duplicates(status, diagnosis, overlane));
+    steps.extend(peers::unlinked(full, overlane));
+    steps.push(queues(status, overlane));
+    steps.push(refusals(status, diagnosis, overlane));
+    steps.extend(log(diagnosis, overlane));
     steps
 }
 
-fn log(diagnosis: &DiagnosisReport, output: &Output) -> Option<Step> {
-    let step = Step::good(
-        "log",
-        "check that the log is written",
-        diagnosis.log_problem.clone()?,
-    );
+/// The port on which the node accepts links. Without it the node stays healthy: it dials, and accepts WebSockets.
+fn port(status: &FullStatusReport, overlane: &str) -> Option<Step> {
+    let tried = "find the UDP port for incoming links";
+    let Some(cause) = &status.udp_port_failed else {
+        return Some(Step::good(
+            "ports",
+            tried,
+            udp_port_to_open(status.udp_port?),
+        ));
+    };
+    let meaning = "other nodes can link to this one only over WebSockets";
+    let next = format!("{overlane} config explain links.ports");
+    let step = Step::good("ports", tried, cause).but(Finding::Bad, meaning, next);
+    Some(step.in_brief(format!("no WebRTC links are accepted: {cause}")))
+}
+
+fn log(diagnosis: &DiagnosisReport, overlane: &str) -> Option<Step> {
+    let problem = diagnosis.log_problem.as_ref()?;
     let next = format!(
         "resume the terminal or program that reads the node's standard error, or free its disk; \
-         `{} log --lines` shows the latest lines",
-        output.overlane
+         `{overlane} log --lines` shows the latest lines"
     );
-    Some(step.but(
+    let nature = if problem.contains("blocked") {
+        Nature::Fault
+    } else {
+        Nature::Past
+    };
+    let step = Step::good("log", "check that the log is written", problem);
+    let step = step.but(
         Finding::Warning,
         "the node works, but its log is incomplete",
         next,
-    ))
+    );
+    Some(step.of_nature(nature).in_brief(problem.clone()))
 }
 
 /// Checks when the node's delegation expires.
-fn delegation(status: &StatusReport, output: &Output) -> Step {
+fn delegation(status: &StatusReport, now_ms: u64, overlane: &str) -> Step {
     let ends_ms = status.delegation_ends_ms;
     let until = format!("valid until {}", instant(ends_ms));
     let tried = "check when the signing key expires";
-    let now_ms = now().wall_ms;
     if status.renews_itself {
         let step = Step::good(
             "delegation",
@@ -76,7 +87,7 @@ fn delegation(status: &StatusReport, output: &Output) -> Step {
         );
         return match ends_ms < now_ms {
             true => {
-                let next = format!("{} key rotate", output.overlane);
+                let next = format!("{} key rotate", overlane);
                 step.but(
                     Finding::Bad,
                     "it has expired, so peers reject this node's messages",
@@ -86,7 +97,7 @@ fn delegation(status: &StatusReport, output: &Output) -> Step {
             false => step,
         };
     }
-    let next = renew_delegation(output);
+    let next = renew_delegation(overlane);
     ending(
         Step::good("delegation", tried, until),
         ends_ms,
@@ -95,28 +106,20 @@ fn delegation(status: &StatusReport, output: &Output) -> Step {
     )
 }
 
-/// Checks that the node's offer port is reachable, at least from this machine.
-fn listens(status: &StatusReport) -> Option<Step> {
-    let url = status.url.as_ref()?;
-    let tried = format!("connect to {url} from this machine");
-    let place = url.trim_start_matches("http://").to_owned();
-    let connected = place.to_socket_addrs().and_then(|mut addresses| {
-        let address = addresses.next().ok_or(std::io::ErrorKind::NotFound)?;
-        TcpStream::connect_timeout(&address, KNOCK_WITHIN)
-    });
-    Some(match connected {
-        Ok(_) => Step::good("signalling", tried, format!("listening on {url}")),
-        Err(cause) => Step::good(
-            "signalling",
-            tried,
-            format!("cannot connect to {url}: {cause}"),
-        )
-        .but(
+/// Turns a good step into a warning or a failure as `ends_ms` approaches or passes.
+pub fn ending(step: Step, ends_ms: u64, now_ms: u64, next: String) -> Step {
+    match ends_ms.checked_sub(now_ms) {
+        None => step.but(
             Finding::Bad,
-            "no node can connect to this one, even from this machine",
-            "check this machine's firewall for that port".to_owned(),
+            "it has expired, so the node cannot send",
+            next,
         ),
-    })
+        Some(left_ms) if left_ms < ENDS_SOON_MS => {
+            let meaning = format!("it expires in {}; the node then cannot send", span(left_ms));
+            step.but(Finding::Warning, meaning, next)
+        }
+        Some(_) => step,
+    }
 }
 
 /// The clock, compared with those of peers that answered this node's offers.
@@ -158,7 +161,7 @@ fn against(step: Step, skews: &[i64]) -> Step {
     step
 }
 
-fn stores(status: &StatusReport, output: &Output) -> Vec<Step> {
+fn stores(status: &StatusReport, overlane: &str) -> Vec<Step> {
     let store = &status.store;
     let found = format!(
         "the replay store is {} ({} in {})",
@@ -167,10 +170,16 @@ fn stores(status: &StatusReport, output: &Output) -> Vec<Step> {
     let mut steps = vec![Step::good("store", "check the replay store", found)];
     if store.state != "durable" {
         let cause = store.error.as_ref();
-        let next = cause.and_then(|cause| to_do(&cause.error, &output.overlane));
+        let next = cause.and_then(|cause| to_do(&cause.error, overlane));
         let cause = cause.map_or(String::new(), |cause| format!(": {}", cause.message));
         let meaning = format!("the node cannot send or receive{cause}");
-        steps = vec![steps.remove(0).but(Finding::Bad, meaning, next)];
+        let why = format!("the replay store is {}{cause}", store.state);
+        steps = vec![
+            steps
+                .remove(0)
+                .but(Finding::Bad, meaning, next)
+                .fails_health(why),
+        ];
     }
     let bad = status
         .replay
@@ -184,31 +193,37 @@ fn stores(status: &StatusReport, output: &Output) -> Vec<Step> {
             counted(bad, "damaged replay record"),
         );
         let meaning = "each blocks one stream of messages; the others are unaffected";
-        let next = format!("stop the node, then: {} replay verify", output.overlane);
-        steps.push(step.but(Finding::Bad, meaning, next));
+        let next = format!("stop the node, then: {} replay verify", overlane);
+        let why = format!(
+            "damaged replay records block their streams ({bad}); stop the node and run `overlane replay verify`"
+        );
+        steps.push(step.but(Finding::Bad, meaning, next).fails_health(why));
     }
     if let Some(cause) = &status.references_failed {
         let step = Step::good("references", "check the reference store", cause.clone());
         let meaning = "files cannot be shared or fetched";
-        let next = to_do("refs/store_failed", &output.overlane);
-        steps.push(step.but(Finding::Bad, meaning, next));
+        let next = to_do("refs/store_failed", overlane);
+        let why = format!("the reference store failed: {cause}");
+        steps.push(step.but(Finding::Bad, meaning, next).fails_health(why));
     }
     if let Some(cause) = &status.groups_failed {
         let step = Step::good("groups", "check the group store", cause.clone());
         let meaning = "groups cannot be read, posted to or hosted";
-        let next = to_do("group/store_failed", &output.overlane);
-        steps.push(step.but(Finding::Bad, meaning, next));
+        let next = to_do("group/store_failed", overlane);
+        let why = cause.clone();
+        steps.push(step.but(Finding::Bad, meaning, next).fails_health(why));
     }
     if let Some(cause) = &status.mail_failed {
         let step = Step::good("mail", "check the mail store", cause.clone());
         let meaning = "the node cannot store or collect mail";
-        let next = to_do("inbox/store_failed", &output.overlane);
-        steps.push(step.but(Finding::Bad, meaning, next));
+        let next = to_do("inbox/store_failed", overlane);
+        let why = format!("the mail store failed: {cause}");
+        steps.push(step.but(Finding::Bad, meaning, next).fails_health(why));
     }
     steps
 }
 
-fn links(status: &StatusReport, output: &Output) -> Step {
+fn links(status: &StatusReport, overlane: &str) -> Step {
     let up = status.links.iter().filter(|link| link.up);
     let (links, quiet) = (up.clone().count(), up.filter(|link| link.disturbed).count());
     let found = match quiet {
@@ -218,23 +233,27 @@ fn links(status: &StatusReport, output: &Output) -> Step {
     let step = Step::good("links", "count the links", found);
     if links == 0 {
         let meaning = "the node cannot send or receive; sent messages wait in the outbox";
-        let next = format!("{0} peer add URL, or {0} join TICKET", output.overlane);
-        return step.but(
-            Finding::Warning,
-            meaning,
-            status.peers.is_empty().then_some(next),
-        );
+        let next = match status.peers.as_slice() {
+            [] => format!("{overlane} peer add URL, or {overlane} join TICKET"),
+            _ => format!("{overlane} peer list"),
+        };
+        // All of a server's members may be asleep. A configured peer without a link has its own step.
+        return step
+            .but(Finding::Warning, meaning, next)
+            .of_nature(Nature::Routine);
     }
     if quiet > 0 {
         let meaning = "a peer has been silent for several seconds and may be offline";
-        return step.but(Finding::Warning, meaning, None);
+        return step
+            .but(Finding::Warning, meaning, None)
+            .of_nature(Nature::Routine);
     }
     step
 }
 
 /// The addresses that were tried for the latest connection.
-fn ways(status: &StatusReport, output: &Output) -> Option<Step> {
-    let last = status.attempts.last()?;
+fn ways(status: &FullStatusReport, overlane: &str) -> Option<Step> {
+    let last = status.node.attempts.last()?;
     let tried = "list the addresses tried for the latest link";
     let ways = last.ways.iter().map(|way| {
         let answered = if way.answered { "answered" } else { "silent" };
@@ -251,7 +270,9 @@ fn ways(status: &StatusReport, output: &Output) -> Option<Step> {
         tried,
         format!("latest link attempt, {ago} ago: {end}{path}: {ways}"),
     );
-    if last.connected {
+    // The probes of a node that routes through a gateway are expected to fail, and cost no message.
+    let detached = status.role.detached.as_ref();
+    if last.connected || detached.is_some_and(|detached| detached.gateway.is_some()) {
         return Some(step);
     }
     let answered = last.ways.iter().any(|it| it.answered);
@@ -261,12 +282,15 @@ fn ways(status: &StatusReport, output: &Output) -> Option<Step> {
         }
         false => "no UDP gets through, because of a firewall or NATs at both ends",
     };
-    let next = format!("{} config explain ice.servers", output.overlane);
-    Some(step.but(Finding::Warning, meaning, next))
+    let next = format!("{} config explain ice.servers", overlane);
+    Some(
+        step.but(Finding::Warning, meaning, next)
+            .of_nature(Nature::Routine),
+    )
 }
 
 /// The NAT type that the STUN servers observe.
-fn nat(status: &StatusReport, output: &Output) -> Option<Step> {
+fn nat(status: &StatusReport, overlane: &str) -> Option<Step> {
     let nat = status.nat.as_ref()?;
     let step = Step::good(
         "nat",
@@ -280,11 +304,14 @@ fn nat(status: &StatusReport, output: &Output) -> Option<Step> {
     }
     let meaning =
         "two nodes behind such NATs need a TURN server or a third node to reach each other";
-    let next = format!("{} config explain ice.servers", output.overlane);
-    Some(step.but(Finding::Warning, meaning, next))
+    let next = format!("{} config explain ice.servers", overlane);
+    Some(
+        step.but(Finding::Warning, meaning, next)
+            .of_nature(Nature::Advice),
+    )
 }
 
-fn ice_servers(status: &StatusReport, output: &Output) -> Vec<Step> {
+fn ice_servers(status: &StatusReport, overlane: &str) -> Vec<Step> {
     let step = |server: &IceServerReport| {
         let tried = format!("check the last request to {}", server.url);
         let Some(code) = &server.error else {
@@ -292,34 +319,13 @@ fn ice_servers(status: &StatusReport, output: &Output) -> Vec<Step> {
         };
         let found = format!("{}: {} ({code})", server.url, server.state);
         let meaning = "the node works without this server, but links through NATs may fail";
-        let next = to_do(code, &output.overlane);
+        let next = to_do(code, overlane);
         Step::good("ice", tried, found).but(Finding::Warning, meaning, next)
     };
     status.ice_servers.iter().map(step).collect()
 }
 
-fn neighbours(status: &StatusReport, output: &Output) -> Step {
-    let none = |it: &&overlane_node::api::NeighbourReport| it.link == "none";
-    let known = status.neighbours.len();
-    let unreached = status.neighbours.iter().filter(none).count();
-    let found = format!("{}, {unreached} unreachable", counted(known, "neighbour"));
-    let step = Step::good("ring", "list the ring neighbours", found);
-    match (status.links.is_empty(), unreached) {
-        (false, 0) => step,
-        (true, _) => step.but(
-            Finding::Warning,
-            "without a link, no other node is reachable",
-            None,
-        ),
-        (false, _) => step.but(
-            Finding::Warning,
-            "the ring usually repairs itself within a minute",
-            format!("{} peer list", output.overlane),
-        ),
-    }
-}
-
-fn queues(status: &StatusReport, output: &Output) -> Step {
+fn queues(status: &StatusReport, overlane: &str) -> Step {
     let full = status.queues.iter().filter(|queue| queue.held >= HELD_MANY);
     let full: Vec<_> = full.map(|queue| queue.class.to_string()).collect();
     let held: usize = status.queues.iter().map(|queue| queue.held).sum();
@@ -332,15 +338,11 @@ fn queues(status: &StatusReport, output: &Output) -> Step {
         "nothing reads {} messages, so their senders are blocked",
         full.join(" and ")
     );
-    step.but(
-        Finding::Warning,
-        meaning,
-        format!("{} watch", output.overlane),
-    )
+    step.but(Finding::Warning, meaning, format!("{} watch", overlane))
 }
 
 /// The refused messages, most frequent code first.
-fn refusals(status: &StatusReport, diagnosis: &DiagnosisReport, output: &Output) -> Step {
+fn refusals(status: &StatusReport, diagnosis: &DiagnosisReport, overlane: &str) -> Step {
     let mut codes: Vec<_> = status.refused.iter().collect();
     codes.sort_by_key(|(code, count)| (std::cmp::Reverse(**count), (*code).clone()));
     let most = codes.iter().take(3);
@@ -360,11 +362,11 @@ fn refusals(status: &StatusReport, diagnosis: &DiagnosisReport, output: &Output)
             tried,
             format!("{count} refused with {SHARE_FULL}"),
         );
-        return step.but(
-            Finding::Warning,
-            meaning,
-            to_do(SHARE_FULL, &output.overlane),
-        );
+        return step
+            .but(Finding::Warning, meaning, to_do(SHARE_FULL, overlane))
+            .in_brief(format!(
+                "new senders are refused ({SHARE_FULL}): run `overlane doctor`"
+            ));
     }
     let Some((code, _)) = codes.first() else {
         return Step::good("refusals", tried, "no messages refused since startup");
@@ -375,17 +377,30 @@ fn refusals(status: &StatusReport, diagnosis: &DiagnosisReport, output: &Output)
     if clock > 0 {
         let meaning = "some had invalid timestamps, so this clock or a peer's is wrong";
         let next = "synchronise this machine's clock with NTP";
-        return step.but(Finding::Warning, meaning, next.to_owned());
+        // Frames also expire while a laptop sleeps. The check of the clocks finds one that is wrong now.
+        return step
+            .but(Finding::Warning, meaning, next.to_owned())
+            .of_nature(Nature::Routine);
     }
     Step {
-        next: Some(format!("{} explain {code}", output.overlane)),
+        next: Some(format!("{} explain {code}", overlane)),
         ..step
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Finding, Step, against};
+    use super::*;
+
+    #[test]
+    fn an_expiring_delegation_warns_and_an_expired_one_fails() {
+        let step = || Step::good("delegation", "look", "until then");
+        let finding = |ends_ms, now_ms| ending(step(), ends_ms, now_ms, "ask".to_owned()).finding;
+        assert_eq!(finding(ENDS_SOON_MS + 5, 5), Finding::Good);
+        assert_eq!(finding(ENDS_SOON_MS + 4, 5), Finding::Warning);
+        assert_eq!(finding(5, 5), Finding::Warning);
+        assert_eq!(finding(4, 5), Finding::Bad);
+    }
 
     #[test]
     fn the_majority_of_peers_decides_whose_clock_is_off() {

@@ -1,32 +1,40 @@
 //! Checks for posts and subscriptions that are stuck or lost.
 
-use overlane_node::api::{Client, FullHealthReport, GroupProblem, GroupProblemKind};
-use overlane_node::home::Home;
-
-use super::{Finding, Step};
-use crate::cli::explain::to_do;
-use crate::cli::groups::hosts;
-use crate::cli::output::Output;
-use crate::cli::{ask, shell_word};
+use super::words::{HOSTS_REMOVED, how_to_leave, shell_word, to_do};
+use super::{Facts, Finding, Nature, Running, Step};
+use crate::api::{GroupProblem, GroupProblemKind};
 
 const TRIED: &str = "check each group's posts and subscriptions";
 
-/// One step for each problem or warning. A daemon of an older release reports none.
-pub(super) fn steps(home: &Home, output: &Output) -> Vec<Step> {
-    let health = ask(async { Ok(Client::of(home).get("/v1/health").await.ok()) });
-    let health: Option<FullHealthReport> = health.ok().flatten();
-    let problems = health.iter().flat_map(|health| &health.group_problems);
-    let steps = problems.filter_map(|problem| step(problem, &output.overlane));
-    let warnings = health.iter().flat_map(|health| &health.group_warnings);
-    let warnings = warnings.map(|warning| {
-        let remedy = to_do(&warning.code, &output.overlane);
-        Step::good("groups", TRIED, &warning.message).but(
-            Finding::Warning,
-            "it holds up no post",
-            remedy,
-        )
+/// One step for each problem or warning.
+pub(super) fn steps(facts: &Facts, running: &Running) -> Vec<Step> {
+    let problems = running.group_problems.iter();
+    let steps = problems.filter_map(|problem| step(problem, &facts.overlane));
+    let warnings = running.group_warnings.iter().map(|warning| {
+        let remedy = to_do(&warning.code, &facts.overlane);
+        Step::good("groups", TRIED, &warning.message)
+            .but(Finding::Warning, "it holds up no post", remedy)
+            .of_nature(Nature::Routine)
+            .in_brief(warning.message.clone())
     });
     steps.chain(warnings).collect()
+}
+
+fn nature(problem: &GroupProblem) -> Nature {
+    use GroupProblemKind as Kind;
+    match problem.kind {
+        Kind::HostsGone if problem.code.as_deref() == Some(HOSTS_REMOVED) => Nature::Fault,
+        // A host, an author or the owner may be a laptop that sleeps.
+        Kind::HostsGone | Kind::Unsent | Kind::Held | Kind::KeyAwaited | Kind::Confined => {
+            Nature::Routine
+        }
+        Kind::Refused | Kind::Gap | Kind::SubscriptionMissed => Nature::Past,
+        Kind::Diverged
+        | Kind::Removed
+        | Kind::NoRoom
+        | Kind::SubscriptionStuck
+        | Kind::SubscriptionBehind => Nature::Fault,
+    }
 }
 
 /// Puts a stuck subscription's name into the remedy for its cause, and offers to delete it.
@@ -54,9 +62,9 @@ fn step(problem: &GroupProblem, overlane: &str) -> Option<Step> {
             "it gets no new posts, and its own reach nobody",
             Some(format!("ask the owner for a new invitation, or `{overlane} group leave {name}`")),
         ),
-        GroupProblemKind::HostsGone if problem.code.as_deref() == Some(hosts::REMOVED) => (
+        GroupProblemKind::HostsGone if problem.code.as_deref() == Some(HOSTS_REMOVED) => (
             "no post arrives or leaves, and new posts fail",
-            Some(hosts::how_to_leave(&problem.name, overlane)),
+            Some(how_to_leave(&problem.name, overlane)),
         ),
         GroupProblemKind::HostsGone => (
             "no post arrives or leaves; unsent posts wait on this node for 31 days",
@@ -102,11 +110,14 @@ fn step(problem: &GroupProblem, overlane: &str) -> Option<Step> {
             "they get no later post until it arrives, and go on without it after a day",
             Some("bring the owner or the post's author online".to_owned()),
         ),
-        _ => ("it needs attention", remedy),
     };
     let finding = match problem.is_failure {
         true => Finding::Bad,
         false => Finding::Warning,
     };
-    Some(Step::good("groups", TRIED, &problem.message).but(finding, meaning, next))
+    let step = Step::good("groups", TRIED, &problem.message).but(finding, meaning, next);
+    let step = step
+        .of_nature(nature(problem))
+        .in_brief(problem.message.clone());
+    Some(step.fails_health(problem.is_failure.then(|| problem.message.clone())))
 }

@@ -1,19 +1,21 @@
 //! Why a running node is not linked to its peers.
 
-use overlane_core::identity::{CLOCK_SKEW_MS, CLOCK_SLACK_MS};
-use overlane_node::api::{
-    ClockOffsetReport, DiagnosisReport, DuplicateReport, PeerReport, StatusReport,
-};
+use std::collections::BTreeSet;
 
-use super::super::dials::{is_linked, remedy};
-use super::super::output::Output;
+use overlane_core::identity::{CLOCK_SKEW_MS, CLOCK_SLACK_MS};
+
+use super::words::dial_remedy;
 use super::{Finding, Step};
+use crate::api::{
+    ClockOffsetReport, DiagnosisReport, DuplicateReport, FullStatusReport, PeerReport, StatusReport,
+};
 
 /// Clock offsets that are listed; further ones are counted.
 const OFFSETS_SHOWN_MAX: usize = 4;
 
 /// One step for each configured peer without a link. They fail if the node has no link at all.
-pub(super) fn unlinked(status: &StatusReport, output: &Output) -> Vec<Step> {
+pub(super) fn unlinked(full: &FullStatusReport, overlane: &str) -> Vec<Step> {
+    let (status, refusal) = (&full.node, refusal(full));
     let (finding, meaning) = match status.links.iter().any(|link| link.up) {
         true => (
             Finding::Warning,
@@ -41,19 +43,29 @@ pub(super) fn unlinked(status: &StatusReport, output: &Output) -> Vec<Step> {
             ),
             None => format!("{} is not linked; still connecting", peer.url),
         };
-        let next = peer.error.as_ref().and_then(|cause| remedy(cause, output));
+        let next = peer
+            .error
+            .as_ref()
+            .and_then(|cause| dial_remedy(cause, overlane));
         let next = next.unwrap_or_else(|| {
             "check that the peer runs and that no firewall drops traffic to it".to_owned()
         });
         Step::good("peers", format!("check the link to {}", peer.url), found)
             .but(finding, meaning, next)
+            .fails_health(refusal.clone())
     };
     status
         .peers
         .iter()
-        .filter(|it| !is_linked(it))
+        .filter(|peer| peer.state != "linked")
         .map(step)
         .collect()
+}
+
+/// Why the node is unhealthy, if the limits of other nodes keep it out of the overlay.
+pub(super) fn refusal(status: &FullStatusReport) -> Option<String> {
+    let cause = status.role.refused_by(&status.node)?;
+    Some(format!("this node is refused, and keeps retrying: {cause}"))
 }
 
 /// The clocks that are too far off. The step fails unless a linked peer agrees with this clock.
@@ -80,7 +92,8 @@ pub(super) fn clock_offsets(status: &StatusReport, diagnosis: &DiagnosisReport) 
         ),
     };
     let mut links = status.links.iter().filter(|link| link.up);
-    let agreed = links.any(|link| offsets.iter().all(|it| it.peer != link.peer));
+    let differing = BTreeSet::from_iter(offsets.iter().map(|offset| &offset.peer));
+    let agreed = links.any(|link| !differing.contains(&link.peer));
     let next = "compare `date -u` on both machines, and enable NTP on the wrong one".to_owned();
     Some(match agreed {
         true => step.but(
@@ -106,7 +119,7 @@ fn describe(offset: &ClockOffsetReport) -> String {
 pub(super) fn duplicates(
     status: &StatusReport,
     diagnosis: &DiagnosisReport,
-    output: &Output,
+    overlane: &str,
 ) -> Vec<Step> {
     let step = |DuplicateReport {
                     peer,
@@ -133,7 +146,7 @@ pub(super) fn duplicates(
         let meaning = "another process appears to use this node's key, as after copying a home; redialling backs off";
         let next = format!(
             "stop the copy and give it a new home with `overlane --home DIR init`; if there is none, see whether the peer is full: {} config explain links.max",
-            output.overlane
+            overlane
         );
         Step::good("identity", tried, found).but(finding, meaning, next)
     };

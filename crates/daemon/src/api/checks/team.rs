@@ -1,23 +1,25 @@
 //! Published names: those that have moved, members without one, and an owner that has stopped publishing.
 
-use overlane_node::api::OverlayReport;
-use overlane_node::home::Home;
+use std::collections::BTreeSet;
 
-use super::{Finding, Step};
-use crate::cli::depths::list;
-use crate::cli::output::names::load;
-use crate::cli::team;
+use super::words::list;
+use super::{Facts, Finding, Nature, Step};
+use crate::api::OverlayReport;
 
-pub(super) fn steps(home: &Home, report: &OverlayReport, overlane: &str) -> Vec<Step> {
-    let Some(membership) = team::saved(home) else {
+pub(super) fn steps(facts: &Facts, report: &OverlayReport) -> Vec<Step> {
+    let (contacts, overlane) = (&facts.contacts, facts.overlane.as_str());
+    let membership = facts.membership.as_ref();
+    let Some(membership) = membership.filter(|membership| !membership.names().is_empty()) else {
         return Vec::new();
     };
     let (names, mut steps) = (membership.names(), Vec::new());
     let mut warn = |found: String, meaning: &'static str, remedy: String| {
         let step = Step::good("team", "check the published names", found);
-        steps.push(step.but(Finding::Warning, meaning, remedy));
+        steps.push(
+            step.but(Finding::Warning, meaning, remedy)
+                .of_nature(Nature::Routine),
+        );
     };
-    let contacts = load(home).unwrap_or_default().list();
     for held in names.iter() {
         let Some(name) = contacts.moved_name(held.account) else {
             continue;
@@ -40,12 +42,8 @@ pub(super) fn steps(home: &Home, report: &OverlayReport, overlane: &str) -> Vec<
             remedy,
         );
     }
-    let is_confined = |did: &String| {
-        report
-            .invitations
-            .iter()
-            .any(|issued| issued.confined && issued.admitted.contains(did))
-    };
+    let confining = report.invitations.iter().filter(|issued| issued.confined);
+    let confined = BTreeSet::from_iter(confining.flat_map(|issued| &issued.admitted));
     let mut unnamed = Vec::from_iter(
         report
             .members
@@ -58,7 +56,7 @@ pub(super) fn steps(home: &Home, report: &OverlayReport, overlane: &str) -> Vec<
             .did
             .parse()
             .is_ok_and(|did| is_relevant(did) && names.held_by(did).is_none())
-            && !is_confined(&member.did)
+            && !confined.contains(&member.did)
     });
     if let Some(first) = unnamed.first() {
         let program = if membership.is_owner() {

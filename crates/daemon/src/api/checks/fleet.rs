@@ -1,0 +1,178 @@
+//! What a collector knows about its devices: refusals, long absences, names in doubt, and shared tickets near or past their end.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::words::{describe_doubts, doubts_remedy, list, span, to_do};
+use super::{DAY_MS, Facts, Finding, Nature, Step};
+use crate::api::{
+    InvitationReport, MemberReport, OverlayReport, RefusedNodeReport, counted, instant,
+};
+
+const REMOVED: &str = "overlay/removed";
+const NOT_MEMBER: &str = "overlay/not_member";
+
+/// A member that is not seen for this long is probably gone. A holiday is shorter.
+const ABSENT_MS: u64 = 30 * DAY_MS;
+
+pub(super) fn steps(facts: &Facts) -> Vec<Step> {
+    let Some(report) = &facts.overlay else {
+        return Vec::new();
+    };
+    let overlane = &facts.overlane;
+    let refusals = recently_refused(facts, DAY_MS).into_iter();
+    let tickets = report.invitations.iter();
+    refusals
+        .map(|(code, nodes)| refused(code, &nodes, overlane))
+        .chain(tickets.filter_map(|issued| ticket(issued, overlane)))
+        .chain(absent(facts, report))
+        .chain(doubtful_names(facts))
+        .chain(super::team::steps(facts, report))
+        .collect()
+}
+
+/// The nodes that were refused within this time and not accepted since, by error code.
+pub(in crate::api) fn recently_refused(
+    facts: &Facts,
+    within_ms: u64,
+) -> BTreeMap<&str, Vec<&RefusedNodeReport>> {
+    let mut by_code = BTreeMap::<&str, Vec<_>>::new();
+    let Some(report) = &facts.overlay else {
+        return by_code;
+    };
+    let members = BTreeSet::from_iter(others(report).map(|member| &member.did));
+    for node in &report.refused {
+        // A new member can dial before the roster that admits it has arrived.
+        let has_joined = node.error == NOT_MEMBER && members.contains(&node.did);
+        if !has_joined && facts.now_ms.saturating_sub(node.at_ms) < within_ms {
+            by_code.entry(&node.error).or_default().push(node);
+        }
+    }
+    by_code
+}
+
+/// The current members and the owner, without this node.
+fn others(report: &OverlayReport) -> impl Iterator<Item = &MemberReport> {
+    let all = report.members.iter().chain(&report.owner_status);
+    all.filter(|member| member.state == "member" && !member.own)
+}
+
+/// How long a member has been unseen, if that is too long.
+///
+/// Only the owner and the servers are dialled by every member. Any other node may never meet one that is active.
+fn absence_ms(facts: &Facts, report: &OverlayReport, member: &MemberReport) -> Option<u64> {
+    let status = &facts.running.as_ref()?.status.node;
+    let meets_all = report.role == "owner" || status.peers.is_empty();
+    // A founder has no date of admission.
+    let seen_ms = member.last_seen_ms.unwrap_or_default().max(member.since_ms);
+    let unseen_ms = facts.now_ms.saturating_sub(seen_ms);
+    (meets_all && !member.online && seen_ms > 0 && unseen_ms >= ABSENT_MS).then_some(unseen_ms)
+}
+
+/// Counts the other members that are `linked`, `unlinked` and `absent`. An open network has none.
+pub(in crate::api) fn members_by_state(facts: &Facts) -> BTreeMap<String, u64> {
+    let Some(report) = facts
+        .overlay
+        .as_ref()
+        .filter(|report| report.owner.is_some())
+    else {
+        return BTreeMap::new();
+    };
+    let mut counts =
+        BTreeMap::from(["linked", "unlinked", "absent"].map(|state| (state.to_owned(), 0)));
+    for member in others(report) {
+        let state = match absence_ms(facts, report, member) {
+            Some(_) => "absent",
+            None if member.online => "linked",
+            None => "unlinked",
+        };
+        *counts.entry(state.to_owned()).or_default() += 1;
+    }
+    counts
+}
+
+fn absent(facts: &Facts, report: &OverlayReport) -> Option<Step> {
+    let absences = Vec::from_iter(others(report).filter_map(|member| {
+        let unseen_ms = absence_ms(facts, report, member)?;
+        Some(format!("{} for {}", member.did, span(unseen_ms)))
+    }));
+    (!absences.is_empty()).then(|| {
+        let found = format!("this node has not seen {}", list(absences, ", "));
+        let meaning = "a lost or retired device keeps its access until it is removed";
+        let next = format!(
+            "`{} member list -v` has the dates; the owner or an administrator can `member remove NAME`",
+            facts.overlane
+        );
+        let step = Step::good("absent", "look for members that are long gone", found);
+        step.but(Finding::Warning, meaning, next).of_nature(Nature::Routine)
+    })
+}
+
+fn doubtful_names(facts: &Facts) -> Option<Step> {
+    let found = describe_doubts(&facts.contacts, |_, _| true)?;
+    let step = Step::good("names", "look for names that members only claim", found);
+    let meaning = "a message to such a name may reach the wrong device";
+    let step = step.but(Finding::Warning, meaning, doubts_remedy(&facts.overlane));
+    Some(step.of_nature(Nature::Routine))
+}
+
+fn refused(code: &str, nodes: &[&RefusedNodeReport], overlane: &str) -> Step {
+    let names = nodes.iter().map(|node| match &node.claimed_name {
+        Some(name) => format!("{} (calls itself {name})", node.did),
+        None => node.did.clone(),
+    });
+    let found = format!(
+        "{} with {code}: {}",
+        counted(nodes.len(), "node"),
+        list(names, ", ")
+    );
+    let next = match code {
+        "overlay/invitation_expired" => Some(format!(
+            "if they are yours, `{overlane} member extend ID --expires 365d` or `member readmit DID`"
+        )),
+        "overlay/invitation_used" => Some(format!(
+            "if they are yours, raise the total with `{overlane} member extend ID --expires 7d --uses NUMBER`, or `member readmit DID`"
+        )),
+        // A revoked ticket cannot be extended. One that a restore has closed has a step of its own.
+        "overlay/invitation_revoked" => Some(format!(
+            "if they are yours, `{overlane} member readmit DID`, or give them a new ticket"
+        )),
+        REMOVED | NOT_MEMBER | "overlay/other_overlay" => {
+            Some("if they are yours, stop them or give them a new ticket".to_owned())
+        }
+        _ => to_do(code, overlane),
+    };
+    let meaning = "this node has refused their links in the last day, so their messages wait";
+    // Refusing a removed member is the purpose of its removal.
+    let nature = if code == REMOVED {
+        Nature::Routine
+    } else {
+        Nature::Past
+    };
+    Step::good("refused", "look for refused nodes", found)
+        .but(Finding::Warning, meaning, next)
+        .of_nature(nature)
+}
+
+fn ticket(issued: &InvitationReport, overlane: &str) -> Option<Step> {
+    let (id, at) = (&issued.id, instant(issued.expires_ms));
+    let (end, meaning) = match issued.warning.as_deref()? {
+        "expiring" => (
+            format!("expires {at}"),
+            "devices that first link after that are refused",
+        ),
+        "closed" => (
+            "was closed by a restore".to_owned(),
+            "new devices are refused; do not reopen it if you revoked it after the backup",
+        ),
+        _ => (format!("expired {at}"), "new devices are refused"),
+    };
+    let next = format!(
+        "`{overlane} member extend {id} --expires 365d`, or `member revoke {id}` if all have joined"
+    );
+    let step = Step::good(
+        "ticket",
+        "check the shared tickets",
+        format!("the shared ticket {id} {end}"),
+    );
+    Some(step.but(Finding::Warning, meaning, next))
+}

@@ -1,0 +1,177 @@
+//! The one list of a node's problems, which `health`, `doctor`, the dashboard and the metrics all show.
+//!
+//! A check is a function from [`Facts`] to [`Step`]s, and never uses the network. A running node gathers its own facts.
+//! `doctor` gathers them only for a stopped node or a daemon of an older release, and then calls the same functions.
+//!
+//! To add a check, return its step from [`list`]. [`Step::but`] makes it a fault, which every interface shows and
+//! which raises an alert. Give it another [`Nature`] if it also occurs in a healthy network.
+
+mod access;
+mod consumers;
+mod delivery;
+mod fleet;
+mod gather;
+mod groups;
+mod leaf;
+mod machine;
+mod mail;
+mod overlay;
+mod peers;
+mod references;
+mod running;
+mod sql;
+mod step;
+mod team;
+mod views;
+pub mod words;
+
+use std::sync::Arc;
+
+use overlane_runtime::contacts::ContactList;
+use overlane_runtime::membership::Membership;
+
+use super::delivery::{ConsumersReport, MessageStatus};
+use super::{
+    AppReport, DeliveryReport, DiagnosisReport, FatalCallReport, FullStatusReport, GroupProblem,
+    GroupReport, GroupWarning, InboxReport, OverlayReport, ReferenceReport,
+};
+use crate::home::Home;
+pub use delivery::of_peer;
+pub(super) use fleet::{members_by_state, recently_refused};
+pub(super) use gather::Purpose;
+pub use machine::{clock, disk, of_machine};
+pub use running::ending;
+pub use step::{Finding, Nature, Step};
+pub(super) use views::{__path_list_checks, for_dashboard, list_checks, problems, verdict};
+pub use views::{ChecksReport, checks_path};
+
+const DAY_MS: u64 = 86_400_000;
+
+/// The most failed messages that the remedy for expired ones considers.
+pub const FAILED_SENDS_MAX: usize = 8_192;
+
+/// What the checks examine. A check is skipped if its facts are missing.
+#[derive(Debug)]
+pub struct Facts {
+    /// The node's home.
+    pub home: Home,
+    /// The command that selects this home in a remedy.
+    pub overlane: String,
+    /// The time, in Unix milliseconds.
+    pub now_ms: u64,
+    /// The contacts and published names.
+    pub contacts: Arc<ContactList>,
+    /// The private overlay's roster and names.
+    pub membership: Option<Arc<Membership>>,
+    /// The node's view of its overlay.
+    pub overlay: Option<OverlayReport>,
+    /// The queues of a stopped node. Those of a running one are in its status.
+    pub stopped_queues: Option<DeliveryReport>,
+    /// The messages that were not delivered. They only make a remedy more specific.
+    pub failed_sends: Vec<MessageStatus>,
+    /// The groups.
+    pub groups: Option<Vec<GroupReport>>,
+    /// The stored references, if the checks [need them](Self::needs_references).
+    pub references: Option<Vec<ReferenceReport>>,
+    /// The calls that keep ending their program.
+    pub fatal_calls: Vec<FatalCallReport>,
+    /// `None` for a stopped node.
+    pub running: Option<Running>,
+}
+
+/// The facts that only a running node has.
+#[derive(Debug)]
+pub struct Running {
+    /// Its status.
+    pub status: FullStatusReport,
+    /// Its observations of other nodes.
+    pub diagnosis: DiagnosisReport,
+    /// Its mail.
+    pub inbox: Option<InboxReport>,
+    /// Its consumers and their jobs.
+    pub consumers: Option<ConsumersReport>,
+    /// What is stuck or lost in its groups.
+    pub group_problems: Vec<GroupProblem>,
+    /// What else needs attention in its groups.
+    pub group_warnings: Vec<GroupWarning>,
+}
+
+impl Facts {
+    /// Nothing is known yet, except for the home.
+    pub fn new(home: &Home, overlane: &str) -> Self {
+        let since_epoch = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
+        Self {
+            home: home.clone(),
+            overlane: overlane.to_owned(),
+            now_ms: u64::try_from(since_epoch.as_millis()).unwrap_or(u64::MAX),
+            contacts: Arc::default(),
+            membership: None,
+            overlay: None,
+            stopped_queues: None,
+            failed_sends: Vec::new(),
+            groups: None,
+            references: None,
+            fatal_calls: Vec::new(),
+            running: None,
+        }
+    }
+
+    /// Whether a check would name references. Listing them takes time, and is rarely needed.
+    pub fn needs_references(home: &Home, status: &FullStatusReport) -> bool {
+        status.node.references.get("unattached") > Some(&0) || home.restore_review().is_some()
+    }
+
+    pub(super) fn queues(&self) -> Option<&DeliveryReport> {
+        match &self.running {
+            Some(running) => running.status.delivery.as_ref(),
+            None => self.stopped_queues.as_ref(),
+        }
+    }
+
+    fn apps(&self) -> &[AppReport] {
+        self.queues().map_or(&[], |queues| &queues.apps)
+    }
+
+    /// How a suggested command names the account with this DID.
+    fn argument(&self, did: &str) -> String {
+        let account = did.parse().ok();
+        let name = account.and_then(|account| self.contacts.display_name(account));
+        name.unwrap_or_else(|| did.to_owned())
+    }
+}
+
+impl Running {
+    fn links_up(&self) -> usize {
+        self.status.node.links.iter().filter(|link| link.up).count()
+    }
+
+    /// Whether other nodes depend on this one: it dials no configured peer, or has a public address or a database.
+    pub(super) fn is_server(&self, has_public_url: bool) -> bool {
+        let is_dialled = self.status.node.peers.is_empty() || has_public_url;
+        self.status.sql.is_some() || is_dialled && self.status.role.leaf.is_none()
+    }
+}
+
+/// Runs every check. It reads a few files of the home, so it may block.
+pub fn list(facts: &Facts) -> Vec<Step> {
+    let mut steps = Vec::from_iter(overlay::own(facts));
+    if let Some(running) = &facts.running {
+        steps.extend([disk(&facts.home), clock(&facts.home)]);
+        steps.extend(of_machine(&facts.home));
+        steps.extend(machine::deleted_stores(facts));
+        steps.extend(running::steps(facts, running));
+        steps.extend(leaf::steps(facts, running));
+        steps.extend(mail::steps(facts, running));
+    }
+    steps.extend(delivery::steps(facts));
+    if let Some(running) = &facts.running {
+        steps.extend(consumers::check(facts, running));
+        steps.extend(groups::steps(facts, running));
+        steps.extend(references::steps(facts, running));
+        steps.extend(sql::steps(facts, running));
+    }
+    steps.extend(facts.fatal_calls.iter().map(references::fatal_call));
+    steps.extend(fleet::steps(facts));
+    steps.extend(access::steps(facts));
+    steps
+}

@@ -1,0 +1,80 @@
+//! The node's standing in a private overlay.
+
+use super::words::to_do;
+use super::{Facts, Finding, Nature, Step};
+use crate::api::counted;
+
+const STEP: &str = "overlay";
+
+/// Whether this node belongs to its private overlay. An open node has no such step.
+pub(super) fn own(facts: &Facts) -> Option<Step> {
+    let tried = "check this node's membership";
+    let (report, overlane) = (facts.overlay.as_ref()?, &facts.overlane);
+    let owner = report.owner.as_ref()?;
+    let has_links = facts
+        .running
+        .as_ref()
+        .is_some_and(|running| running.links_up() > 0);
+    // A peer of another overlay has a step of its own, which ends when that peer is dropped.
+    if let Some(cause) = &report.refusal
+        && (report.excluded || !has_links && cause.error != "overlay/other_overlay")
+    {
+        let found = format!("{} ({})", cause.message, cause.error);
+        let (meaning, next) = (
+            "the overlay refuses this node's links",
+            to_do(&cause.error, overlane),
+        );
+        let why = report
+            .excluded
+            .then(|| format!("the private overlay refuses this node: {found}"));
+        return Some(
+            Step::good(STEP, tried, found)
+                .but(Finding::Bad, meaning, next)
+                .fails_health(why),
+        );
+    }
+    let members = report.members.iter().filter(|it| it.state == "member");
+    let members = counted(1 + members.count(), "member");
+    // An older release matters only once there is something that it cannot follow.
+    let has_charter = !report.admins.is_empty() || report.recovery_key.is_some();
+    if let Some(it) = report.mismatches.first().filter(|_| has_charter) {
+        let (cause, meaning) = match it.error.as_str() {
+            "overlay/upgrade_required" => (
+                "runs an older release",
+                "it follows administrators only through the owner, and a recovery would cut it off",
+            ),
+            _ => (
+                "trusts another recovery key",
+                "a recovery would split the overlay",
+            ),
+        };
+        let found = format!("member {} {cause} ({})", it.did, it.error);
+        let next = to_do(&it.error, overlane);
+        return Some(
+            Step::good(STEP, tried, found)
+                .but(Finding::Warning, meaning, next)
+                .of_nature(Nature::Routine),
+        );
+    }
+    Some(match report.role.as_str() {
+        "owner" => {
+            let mut found = format!("owner of a private overlay with {members}");
+            if report.recovery_key.is_none() {
+                found += &format!(
+                    "; it has no recovery key yet (`{} member recovery-key FILE`)",
+                    overlane
+                );
+            }
+            Step::good(STEP, tried, found)
+        }
+        role @ ("admin" | "member") => {
+            let found = format!("{role} of the private overlay of {owner}, with {members}");
+            Step::good(STEP, tried, found)
+        }
+        _ => Step::good(STEP, tried, format!("not yet admitted by {owner}")).but(
+            Finding::Warning,
+            "only the node that issued an invitation can redeem it",
+            "run this node while that node is online".to_owned(),
+        ),
+    })
+}

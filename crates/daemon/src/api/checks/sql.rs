@@ -1,0 +1,54 @@
+//! Checks of the SQL functions and the database of a node whose data is in PostgreSQL.
+
+use super::words::{in_sql, meaning, to_do};
+use super::{Facts, Finding, Running, Step};
+use crate::api::{Cause, counted};
+
+const DATABASE_TRIED: &str = "connect to the database and check its settings, owner and history";
+
+const SQL_TRIED: &str = "check sending and receiving in SQL";
+
+/// A message of this age suggests that no worker runs.
+const WAITING_WARNING_MS: u64 = 3_600_000;
+
+/// The steps of the SQL functions and the database of an active daemon.
+pub(super) fn steps(facts: &Facts, running: &Running) -> Vec<Step> {
+    let Some(sql) = &running.status.sql else {
+        return Vec::new();
+    };
+    let overlane = &facts.overlane;
+    let about = |step: Step, finding, cause: &Cause, meaning: &str| {
+        let found = format!("{} ({})", cause.message, cause.error);
+        Step { found, ..step }.but(finding, meaning, to_do(&cause.error, overlane))
+    };
+    let depths = Step::good("sql", SQL_TRIED, in_sql(sql));
+    let stopped = "the messages wait, and the node keeps trying";
+    let failures = sql.failures();
+    let failures = failures
+        .map(|it| about(depths.clone(), Finding::Bad, &it, stopped).fails_health(it.message));
+    let mut steps: Vec<_> = failures.collect();
+    if sql.waiting_age_ms >= WAITING_WARNING_MS {
+        let meaning = "a message has waited for over an hour; check that a worker runs";
+        let next = "SELECT * FROM overlane.backlog()".to_owned();
+        steps.push(depths.but(Finding::Warning, meaning, next));
+    } else if steps.is_empty() {
+        steps.push(depths);
+    }
+    if sql.parked > 0 {
+        let found = format!("{} in SQL", counted(sql.parked, "parked message"));
+        let next =
+            "SELECT * FROM overlane.parked(), then overlane.retry(id) or overlane.discard(id)";
+        let step = Step::good("parked", SQL_TRIED, found);
+        steps.push(step.but(Finding::Warning, "no worker gets them", next.to_owned()));
+    }
+    steps.extend(sql.warnings.iter().map(|it| {
+        let meaning = meaning(&it.error).unwrap_or(&it.error);
+        about(
+            Step::good("database", DATABASE_TRIED, ""),
+            Finding::Warning,
+            it,
+            meaning,
+        )
+    }));
+    steps
+}

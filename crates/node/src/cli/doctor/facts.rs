@@ -1,0 +1,115 @@
+//! Gets the node's list of checks. If the node is stopped or too old to make it, the facts are gathered here instead.
+
+use std::sync::Arc;
+
+use overlane_node::api::checks::{self, ChecksReport, FAILED_SENDS_MAX, Facts, Running, Step};
+use overlane_node::api::delivery::OutboxList;
+use overlane_node::api::{
+    FatalCallsReport, FullHealthReport, FullStatusReport, GroupsReport, ReferencesReport,
+};
+use overlane_node::home::Home;
+
+use super::failed;
+use crate::cli::output::{Failure, Output, names};
+use crate::cli::request::get;
+use crate::cli::{depths, members, team};
+
+pub(super) fn of_running(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> {
+    match get::<ChecksReport>(home, &checks::checks_path(&output.overlane)) {
+        Err(failure) if failure.code() == "api/no_such_request" => of_older_daemon(home, output),
+        report => Ok(report?.checks),
+    }
+}
+
+/// The older the daemon, the more of these routes it lacks. Their checks are then skipped.
+fn of_older_daemon(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> {
+    let status: FullStatusReport = get(home, "/v1/status")?;
+    let (mut facts, mut steps) = of_home(home, output);
+    if status
+        .delivery
+        .as_ref()
+        .is_some_and(|queues| queues.expired_bytes > 0)
+    {
+        let path = format!("/v1/outbox?failed=true&limit={FAILED_SENDS_MAX}");
+        facts.failed_sends =
+            get(home, &path).map_or_else(|_| Vec::new(), |list: OutboxList| list.messages);
+    }
+    if Facts::needs_references(home, &status) {
+        facts.references = get(home, "/v1/refs")
+            .ok()
+            .map(|report: ReferencesReport| report.references);
+    }
+    if let Ok(FatalCallsReport { calls, .. }) = get(home, "/v1/refs/fatal-calls") {
+        facts.fatal_calls = calls;
+    }
+    facts.groups = get(home, "/v1/groups")
+        .ok()
+        .map(|report: GroupsReport| report.groups);
+    let (group_problems, group_warnings) = get(home, "/v1/health")
+        .map(|health: FullHealthReport| (health.group_problems, health.group_warnings))
+        .unwrap_or_default();
+    facts.running = Some(Running {
+        status,
+        diagnosis: get(home, "/v1/diagnosis").unwrap_or_default(),
+        inbox: get(home, "/v1/inbox").ok(),
+        consumers: get(home, "/v1/consumers").ok(),
+        group_problems,
+        group_warnings,
+    });
+    steps.extend(checks::list(&facts));
+    Ok(steps)
+}
+
+/// Opens the stores of a stopped node, except for the `damaged` ones.
+pub(super) fn of_stopped(home: &Home, damaged: &[Step], output: &Output) -> Vec<Step> {
+    let is_intact = |store: &str| damaged.iter().all(|step| step.step != store);
+    let (mut facts, mut steps) = of_home(home, output);
+    if is_intact("queues") {
+        match depths::of_stopped(home) {
+            Ok(stats) => facts.stopped_queues = stats.map(Into::into),
+            Err(failure) => {
+                let meaning = "the node would start, but not send or receive messages";
+                steps.push(failed(
+                    "queues",
+                    "check the queue store",
+                    &failure,
+                    meaning,
+                    output,
+                ));
+            }
+        }
+    }
+    if is_intact("references") {
+        let calls = home.fatal_calls().into_iter().flatten();
+        facts.fatal_calls = calls.map(Into::into).collect();
+    }
+    steps.extend(checks::list(&facts));
+    steps
+}
+
+/// The facts about contacts and members, and a failed step if the membership cannot be read.
+fn of_home(home: &Home, output: &Output) -> (Facts, Vec<Step>) {
+    let (mut facts, mut steps) = (with_contacts(home, output), Vec::new());
+    facts.membership = team::saved(home).map(Arc::new);
+    // Only the review of a restore needs each member's details.
+    match members::load(home, home.restore_review().is_some()) {
+        Ok(report) => facts.overlay = Some(report),
+        Err(failure) => {
+            let (tried, meaning) = ("check this node's membership", "the node cannot start");
+            steps.push(failed("overlay", tried, &failure, meaning, output));
+        }
+    }
+    (facts, steps)
+}
+
+fn with_contacts(home: &Home, output: &Output) -> Facts {
+    let mut facts = Facts::new(home, &output.overlane);
+    facts.contacts = names::load(home).unwrap_or_default().list();
+    facts
+}
+
+/// Delivery to and from one peer.
+pub(super) fn delivery_to(home: &Home, did: &str, output: &Output) -> Result<Vec<Step>, Failure> {
+    let check = |queues| checks::of_peer(&with_contacts(home, output), queues, did);
+    Ok(depths::of_running(home)?.map(check).unwrap_or_default())
+}
