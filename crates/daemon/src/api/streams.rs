@@ -2,6 +2,7 @@
 
 use std::future::ready;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::body::{Body, Bytes};
 use axum::extract::State;
@@ -23,6 +24,9 @@ use super::report;
 use super::state::watching::Right;
 use super::state::{Daemon, stopped};
 use super::types::{EventLine, TakeRequest, TakenMessage};
+
+/// Tells nginx to pass each line on at once. It would otherwise wait for a full buffer.
+const UNBUFFERED: (&str, &str) = ("x-accel-buffering", "no");
 
 /// Streams node events and makes the client the watcher.
 ///
@@ -51,8 +55,10 @@ pub(super) async fn events(State(daemon): State<Arc<Daemon>>, headers: HeaderMap
         Some((SseEvent::default().event(name).json_data(&event), watcher))
     };
     let stream = unfold(Watcher::of(&daemon, None, None), next);
-    Sse::new(stream)
-        .keep_alive(KeepAlive::default())
+    (
+        [UNBUFFERED],
+        Sse::new(stream).keep_alive(KeepAlive::default()),
+    )
         .into_response()
 }
 
@@ -132,7 +138,7 @@ pub(super) fn line(value: &impl Serialize) -> Line {
 
 pub(super) fn lines(lines: impl Stream<Item = Line> + Send + 'static) -> Response {
     let kind = [(CONTENT_TYPE, "application/x-ndjson")];
-    (kind, Body::from_stream(lines)).into_response()
+    (kind, [UNBUFFERED], Body::from_stream(lines)).into_response()
 }
 
 /// A stream of one line. It owns `held` until its client hangs up or the node stops.
@@ -144,4 +150,19 @@ pub(super) fn held_open(daemon: &Daemon, first: Line, held: impl Send + 'static)
         None
     };
     lines(once(ready(first)).chain(once(end).filter_map(ready)))
+}
+
+/// Like [`held_open`], but repeats the line, so that proxies and clients do not close a silent connection.
+pub(super) fn repeated(
+    daemon: &Daemon,
+    value: impl Serialize + Send + 'static,
+    interval: Duration,
+    held: impl Send + 'static,
+) -> Response {
+    let first = line(&value);
+    let beats = unfold((value, held), move |(value, held)| async move {
+        tokio::time::sleep(interval).await;
+        Some((line(&value), (value, held)))
+    });
+    lines(once(ready(first)).chain(beats.take_until(stopped(daemon.stopping.clone()))))
 }

@@ -1,6 +1,8 @@
 //! Consumers whose leases last as long as a connection, so that a crash returns them at once.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::extract::{Query, State};
 use axum::response::Response;
@@ -16,9 +18,11 @@ use crate::api::inbox::parse_digest;
 use crate::api::json::Json;
 use crate::api::state::Shared;
 use crate::api::state::consumers::Consumer;
-use crate::api::streams::{held_open, line};
+use crate::api::streams::{held_open, line, repeated};
 
 const NAME_MAX_BYTES: usize = 128;
+
+const HEARTBEAT: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(3_600);
 
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
@@ -41,11 +45,14 @@ pub(super) struct ConsumerParams {
     lease: Option<Period>,
     /// What `/v1/consumers` calls it, in 1 to 128 bytes.
     name: Option<String>,
+    /// Repeat the line at this interval, from 1 s to 1 h, so that a proxy or client keeps the connection open.
+    #[param(value_type = Option<String>)]
+    heartbeat: Option<Period>,
 }
 
 /// Opens a consumer for `/v1/receive`. Its leases end when this connection closes.
 #[utoipa::path(get, path = "/v1/consumer", params(ConsumerParams),
-    responses((status = 200, description = "one line; the stream ends when the node stops", body = ConsumerOpened, content_type = "application/x-ndjson"), Refused))]
+    responses((status = 200, description = "one line, which `heartbeat` repeats; the stream ends when the node stops", body = ConsumerOpened, content_type = "application/x-ndjson"), Refused))]
 pub(super) async fn open_consumer(
     State(daemon): Shared,
     caller: Caller,
@@ -60,6 +67,10 @@ pub(super) async fn open_consumer(
         return Err(bad_request(format!(
             "a consumer's name must have 1 to {NAME_MAX_BYTES} bytes"
         )));
+    }
+    let heartbeat = params.heartbeat.map(|period| period.0);
+    if heartbeat.is_some_and(|interval| !HEARTBEAT.contains(&interval)) {
+        return Err(bad_request("`heartbeat` must be from 1s to 1h"));
     }
     let mut filter = filter(&daemon, params.from.as_deref(), params.namespace).await?;
     filter.mail = params.mail == Some(true);
@@ -76,11 +87,12 @@ pub(super) async fn open_consumer(
         caller.pid.filter(|pid| *pid > 0),
     ));
     let consumer = daemon.consumers.register(&receiver);
-    Ok(held_open(
-        &daemon,
-        line(&ConsumerOpened { consumer }),
-        receiver,
-    ))
+    let opened = ConsumerOpened { consumer };
+    Ok(match heartbeat {
+        Some(interval) => repeated(&daemon, opened, interval, receiver),
+        // Released clients expect a single line.
+        None => held_open(&daemon, line(&opened), receiver),
+    })
 }
 
 #[derive(Deserialize, IntoParams)]
