@@ -387,6 +387,27 @@ await test("overview: a peer's HTML stays text, and looking at a message does no
   assert.doesNotMatch(await text(page, "unread"), /second/);
 });
 
+await test("overview: a received file has its name and a download, and comes early on a phone", async () => {
+  const page = overview;
+  for (const [name, content] of [["photo.bin", Buffer.from([0, 255, 128, 10])], ["<b>may.txt", Buffer.from("\ufeffgrüße\r\n")]]) {
+    writeFileSync(join(bob.home, name), content);
+    await bob.overlane("send", ann.did, "--file", join(bob.home, name));
+    await says(page, "unread", `File ${name}`);
+    const [download] = await Promise.all([page.waitForEvent("download"), press(page, `Download ${name}`)]);
+    assert.deepEqual(readFileSync(await download.path()), content);
+    assert.ok(download.suggestedFilename().endsWith(name.slice(-7)), download.suggestedFilename());
+  }
+  const wide = page.viewportSize();
+  await page.setViewportSize({ width: 360, height: 800 });
+  await shot(page, "file-360");
+  const top = async (id) => (await page.locator(`#${id}`).boundingBox()).y;
+  assert.ok(await top("unread") < await top("contacts"));
+  assert.ok(await page.isVisible("#short"), "the node's name is shown");
+  await page.setViewportSize(wide);
+  await ann.overlane("recv", "--count", "2");
+  await says(page, "unread", "No unread messages");
+});
+
 await test("overview: groups and shares are created, handed out and revoked", async () => {
   const page = overview;
   await press(page, "Create group");

@@ -24,6 +24,16 @@ let draft = { content: "", key: "" };
 /** @type {(text: string) => string} */
 const hex = (text) => Array.from(new TextEncoder().encode(text), (byte) => byte.toString(16).padStart(2, "0")).join("");
 
+/** @type {(digits: string) => Uint8Array<ArrayBuffer>} */
+function fromHex(digits) {
+  const bytes = new Uint8Array(digits.length / 2);
+  for (let index = 0; index < bytes.length; index += 1) bytes[index] = parseInt(digits.slice(2 * index, 2 * index + 2), 16);
+  return bytes;
+}
+
+// The browser reads a download's content after the click has returned.
+const DOWNLOAD_KEPT_MS = 60_000;
+
 /** @param {Ticket} shared */
 const showFileTicket = ({ ticket }) => showTicket("File ticket", ["The recipient runs ", code("overlane fetch TICKET"), ". Anyone who has the ticket can use it."], ticket);
 
@@ -42,6 +52,17 @@ const ACTIONS = {
     const rejected = sent.state === "rejected";
     if (!rejected && field("send-text").value === text) field("send-text").value = "";
     return el("span", { class: rejected && "bad" }, "The message to ", did(sent.to), ` ${describe(sent)}.`);
+  },
+
+  async download(id) {
+    /** @type {{ messages: { text: string | null, hex?: string, file_name?: string }[] }} */
+    const { messages: [message] } = await call("GET", `/v1/queue?${new URLSearchParams({ id, text: "true" })}`);
+    if (message === undefined) return "The message is no longer in the queue.";
+    // This type keeps the browser from showing a peer's file as a page of this origin.
+    const href = URL.createObjectURL(new Blob([message.text ?? fromHex(message.hex ?? "")], { type: "application/octet-stream" }));
+    Object.assign(document.createElement("a"), { href, download: message.file_name ?? id }).click();
+    setTimeout(() => URL.revokeObjectURL(href), DOWNLOAD_KEPT_MS);
+    return "Downloaded. The message stays in the queue until you delete it.";
   },
 
   async compose(to) {

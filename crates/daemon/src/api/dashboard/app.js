@@ -82,14 +82,14 @@ async function refresh(token, signal) {
   show("short", contacts.published?.[status.did] ?? short(status.did));
 }
 
-function showDiagnostics(status, [{ bounds }, inbox, admissions]) {
+function showDiagnostics(status, [{ bounds, harmless }, inbox, admissions]) {
   showNode(status);
   showRing(status);
   showLinks(status);
   showQueues(status.delivery);
   showAdmissions(admissions);
   showRefused(status);
-  showBounds(bounds, status.delivery);
+  showBounds(bounds, harmless, status.delivery);
   showMail(inbox);
   showEvents();
 }
@@ -109,8 +109,9 @@ async function check(token, signal) {
   for (;;) {
     while (paused || document.hidden) await resumed.rung;
     const began = performance.now();
-    ({ problems } = await ask("/v1/problems", token, signal));
-    showProblems(problems);
+    const report = await ask("/v1/problems", token, signal);
+    ({ problems } = report);
+    showProblems(problems, report.notes);
     happened.ring();
     await rest(began, CHECK_EVERY_MS);
   }

@@ -10,7 +10,6 @@ const LABELS = {
   replay_receiver_streams: "Incoming streams",
   replay_sender_streams: "Outgoing streams",
   replay_slots: "Connections tracked",
-  replay_slot_floor: "Streams guaranteed per connection",
   replay_slot_pool: "Streams shared by all connections",
   replay_inbox_share: "Streams opened by mail",
   replay_own_share: "Streams without a connection (unused by a node)",
@@ -19,7 +18,6 @@ const LABELS = {
   replay_link_local_streams: "Link-local streams per connection",
   replay_delegating_namespaces: "Link-local namespaces",
   replay_fork_log: "Evidence of conflicting messages",
-  replay_accepted_headers: "Headers kept to detect conflicting messages",
   replay_pending: "Changes waiting to be saved",
 };
 
@@ -46,14 +44,16 @@ function row(bound) {
     el("p", {}, (near || was) && el("strong", {}, near ? "Nearly full. " : "Was nearly full. "), `At the limit: ${at_limit}.`));
 }
 
-export function showBounds(bounds, delivery) {
+export function showBounds(all, harmless, delivery) {
+  // A healthy node fills the bounds that refuse nothing.
+  const bounds = all.filter((bound) => !harmless.includes(bound.name));
   // A sender's share fills before the whole budget does.
   const blocked = delivery?.blocked_senders.length > 0;
   const fill = (bound) => Math.max(part(bound.current, bound.limit), part(bound.high_water, bound.limit) * 0.99);
   const sorted = [...bounds].sort((a, b) => fill(b) - fill(a));
   const near = sorted.filter((bound) => fill(bound) >= NEAR * 0.99);
   const shown = sorted.slice(0, Math.max(near.length, SHOWN));
-  const rest = sorted.length - shown.length;
+  const rest = all.length - shown.length;
   show("bounds",
     blocked && el("p", { class: "bad" }, "A sender has filled its share of ", code("queue.max_bytes"), "."),
     (!blocked || near.length > 0) && el("p", {}, near.length === 0 ? "No limit has been approached since the node started." : `${count(near.length, "limit is or was", "limits are or were")} nearly reached.`),

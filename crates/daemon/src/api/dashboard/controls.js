@@ -33,9 +33,13 @@ export const list = (items, ...none) => (items.length > 0 ? el("ul", { class: "i
 
 const TEXT_SHOWN = 600;
 
-/** @param {{ id: string, text: string | null }} message */
-export const messageBody = ({ id, text }) => (text === null ? detail("Binary or large; save it with ", code(`overlane queue show ${id} >FILE`), ".")
-  : el("p", { class: "body quoted" }, peerText(text.slice(0, TEXT_SHOWN)), text.length > TEXT_SHOWN && "…"));
+/** @param {{ id: string, text: string | null, file_name?: string }} message */
+export const messageBody = ({ id, text, file_name: name }) => [
+  name !== undefined && el("p", {}, "File ", el("strong", {}, peerText(name))),
+  text !== null && el("p", { class: "body quoted" }, peerText(text.slice(0, TEXT_SHOWN)), text.length > TEXT_SHOWN && "…"),
+  text === null && name === undefined && detail("Binary or large."),
+  (text === null || name !== undefined) && el("p", {}, button("Download", name ?? "this message", "download", id)),
+];
 
 /** @type {(old: ChildNode, fresh: ChildNode) => void} */
 function patch(old, fresh) {

@@ -17,7 +17,7 @@ const WORDS = {
   link_down: (it) => ["Link to ", did(it.peer), ` closed: ${it.reason}`],
   admitted: (it, times) => [`Admitted ${times > 1 ? `${number(times)} transactions` : "a transaction"} (${it.verdict}) `, stream(it.stream)],
   refused: (it, times) => [`Refused ${count(times, "frame", "frames")} on the link to `, did(it.peer), ` (${it.class}): `, code(it.error)],
-  unreachable: (it) => [did(it.reporter), " could not forward a message: ", code(it.error)],
+  unreachable: (it, times) => [did(it.reporter), ` found no way for ${count(times, "message", "messages")}, as when a destination is offline: `, code(it.error)],
   session_lost: (it) => [did(it.with), " lost its encrypted session with this node"],
   send_progress: (it) => [`Send ${it.send}: ${bytes(it.placed_bytes)} of ${bytes(it.total_bytes)} sent`],
   mail_waits: (it) => ["Mail from ", did(it.origin), " arrived"],
@@ -28,13 +28,14 @@ const WORDS = {
   unseen: () => ["Events were not recorded while this page was in the background"],
 };
 
-const BAD = new Set(["store_failed", "mail_lost", "unreachable"]);
+const BAD = new Set(["store_failed", "mail_lost"]);
 
 // What makes two events one line.
 function kind(event) {
   switch (event.event) {
     case "admitted": return `${event.stream} ${event.verdict}`;
     case "refused": return `${event.peer} ${event.class} ${event.error}`;
+    case "unreachable": return `${event.reporter} ${event.error}`;
     case "send_progress": return `send ${event.send}`;
     case "unseen": return "unseen";
     default: return null;

@@ -10,7 +10,7 @@ import { allNames, bytes, clock, count, did, isContact, isOwn, label, nameOf, nu
  * @typedef {{ accept: string, contacts: Contact[] }} Contacts
  * @typedef {{ did: string, links: { peer: string, up: boolean }[], delivery: import("./queues.js").Delivery | null, subscriptions?: Subscription[] }} Status
  * @typedef {{ severity: string, summary: string, explanation: string | null, remedy: string | null }} Problem
- * @typedef {{ id: string, from: string, namespace: string, bytes: number, received_ms: number, sealed: boolean, text: string | null }} Received
+ * @typedef {{ id: string, from: string, namespace: string, bytes: number, received_ms: number, sealed: boolean, text: string | null, file_name?: string }} Received
  * @typedef {{ id: string, to: string, state: string, problem: string | null, held_by?: { here: boolean }[], pending: { bytes: number, accepted_ms: number } | null }} Sent
  * @typedef {{ group: string, name: string, owned: boolean, member: boolean, members: string[], posts: number, waiting: number, no_room: boolean, courses: { error: string | null }[] }} Group
  * @typedef {{ name: string, group: string, lag: number, missed: number, skipped: number, problem: string | null }} Subscription
@@ -58,13 +58,21 @@ const prose = (text) => text.replace(/\b[0-9a-f]{40}\b/g, (it) => nameOf(it) ?? 
 /** @param {string} text */
 const sentence = (text) => `${text.charAt(0).toUpperCase()}${text.slice(1).replace(/\.$/, "")}.`;
 
-/** @param {Problem[]} problems */
-export function showProblems(problems) {
-  show("problems", list(problems.map(({ severity, summary, explanation, remedy }) => item([
-    el("p", {}, el("strong", { class: severity }, severity === "bad" ? "Error: " : "Warning: "), prose(summary)),
-    explanation && detail(prose(sentence(explanation))),
-    remedy && el("p", {}, el("strong", {}, "What to do: "), prose(remedy)),
-  ])), "No problems found."));
+/** @type {(problem: Problem, heading: HTMLElement | false) => HTMLElement} */
+const finding = ({ summary, explanation, remedy }, heading) => item([
+  el("p", {}, heading, prose(summary)),
+  explanation && detail(prose(sentence(explanation))),
+  remedy && el("p", {}, el("strong", {}, "What to do: "), prose(remedy)),
+]);
+
+/** @type {(problems: Problem[], notes: Problem[]) => void} */
+export function showProblems(problems, notes) {
+  /** @param {Problem} problem */
+  const heading = ({ severity }) => el("strong", { class: severity }, severity === "bad" ? "Error: " : "Warning: ");
+  show("problems", list(problems.map((problem) => finding(problem, heading(problem))), "No problems found."));
+  byId("notes").hidden = notes.length === 0;
+  show("notes-title", count(notes.length, "note", "notes"));
+  show("note-list", list(notes.map((note) => finding(note, false)), ""));
 }
 
 /** @param {Received} message */
