@@ -100,3 +100,61 @@ tests:
     promql_expr_test:
       - { expr: 'count(ALERTS{alertstate="firing"}) or vector(0)', eval_time: 50m, exp_samples: [{ labels: '{}', value: 2 }] }
       - { expr: 'count(ALERTS{alertstate="firing"}) or vector(0)', eval_time: 70m, exp_samples: [{ labels: '{}', value: 0 }] }
+  # scripts/checks/ops.d/incidents.py tests the rules on real nodes. The cases below take days, or need older nodes.
+  - name: only a server that stops answering rings, unless a label says otherwise
+    interval: 1m
+    input_series:
+      - { series: 'up{instance="laptop"}', values: '1x5 0x10' }
+      - { series: 'overlane_active{instance="laptop"}', values: '1x5 stale' }
+      - { series: 'overlane_server{instance="laptop"}', values: '0x5 stale' }
+      - { series: 'up{instance="old-laptop"}', values: '1x5 0x10' }
+      - { series: 'overlane_active{instance="old-laptop"}', values: '1x5 stale' }
+      - { series: 'overlane_peers{instance="old-laptop",state="linked"}', values: '1x5 stale' }
+      - { series: 'up{instance="standby"}', values: '1x5 0x10' }
+      - { series: 'overlane_active{instance="standby"}', values: '0x5 stale' }
+      - { series: 'up{instance="worker",always_on="true"}', values: '0x15' }
+      - { series: 'up{instance="owner",always_on="false"}', values: '1x5 0x10' }
+      - { series: 'overlane_server{instance="owner",always_on="false"}', values: '1x5 stale' }
+      - { series: 'up{instance="another-program"}', values: '0x15' }
+    promql_expr_test:
+      - expr: 'count by (alertname, instance) (ALERTS{alertstate="firing"})'
+        eval_time: 15m
+        exp_samples:
+          - { labels: '{alertname="OverlaneServerDown",instance="standby"}', value: 1 }
+          - { labels: '{alertname="OverlaneServerDown",instance="worker"}', value: 1 }
+  - name: messages may wait five days for an offline destination, and one day for any other
+    interval: 1m
+    input_series:
+      - { series: 'overlane_healthy{instance="weekend"}', values: '1x15' }
+      - { series: 'overlane_outbox_oldest_age_seconds{instance="weekend"}', values: '300000x15' }
+      - { series: 'overlane_outbox_waiting_age_seconds{instance="weekend",code="delivery/offline"}', values: '300000x15' }
+      - { series: 'overlane_healthy{instance="holiday"}', values: '1x15' }
+      - { series: 'overlane_outbox_oldest_age_seconds{instance="holiday"}', values: '432001x15' }
+      - { series: 'overlane_outbox_waiting_age_seconds{instance="holiday",code="delivery/offline"}', values: '432001x15' }
+      - { series: 'overlane_healthy{instance="full"}', values: '1x15' }
+      - { series: 'overlane_outbox_oldest_age_seconds{instance="full"}', values: '86401x15' }
+      - { series: 'overlane_outbox_waiting_age_seconds{instance="full",code="delivery/receiver_full"}', values: '86401x15' }
+    promql_expr_test:
+      - expr: 'count by (alertname, instance) (ALERTS{alertstate="firing"})'
+        eval_time: 15m
+        exp_samples:
+          - { labels: '{alertname="OverlaneDeliveryDelayed",instance="holiday"}', value: 1 }
+          - { labels: '{alertname="OverlaneDeliveryDelayed",instance="full"}', value: 1 }
+  - name: a check without a rule of its own rings by its nature, and a past problem not again after a sleep
+    interval: 1m
+    input_series:
+      - { series: 'overlane_problems{instance="a",check="new",severity="warning",nature="fault"}', values: '1x200' }
+      - { series: 'overlane_problems{instance="a",check="restore",severity="warning",nature="past"}', values: '1x70 stale _x90 1x40' }
+      - { series: 'overlane_problems{instance="a",check="holders",severity="warning",nature="routine"}', values: '1x200' }
+      - { series: 'overlane_problems{instance="a",check="socket",severity="warning",nature="advice"}', values: '1x200' }
+      - { series: 'overlane_problems{instance="a",check="disk",severity="warning",nature="fault"}', values: '1x60 stale' }
+    promql_expr_test:
+      - expr: 'count by (alertname, check) (ALERTS{alertstate="firing"})'
+        eval_time: 40m
+        exp_samples:
+          - { labels: '{alertname="OverlaneProblem",check="new"}', value: 1 }
+          - { labels: '{alertname="OverlaneIncident",check="restore"}', value: 1 }
+          - { labels: '{alertname="OverlaneDiskLow"}', value: 1 }
+      - expr: 'count by (alertname, check) (ALERTS{alertstate="firing"})'
+        eval_time: 180m
+        exp_samples: [{ labels: '{alertname="OverlaneProblem",check="new"}', value: 1 }]

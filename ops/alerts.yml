@@ -1,7 +1,37 @@
 # Alert rules for Prometheus. docs/reference/metrics.md describes the metrics.
+# A clause with `unless on (instance) overlane_healthy` applies to nodes older than 0.11.0, which lack that metric.
 groups:
   - name: overlane
     rules:
+      # A laptop may sleep, so only servers count. The target label always_on, "true" or "false", overrides that.
+      - alert: OverlaneServerDown
+        expr: >-
+          up{always_on="true"} == 0
+          or (up{always_on!="false"} == 0 and on (job, instance) (
+            last_over_time(overlane_server[7d]) == 1
+            or on (job, instance) (last_over_time(overlane_active[7d])
+              unless on (job, instance) (last_over_time(overlane_server[7d]) or last_over_time(overlane_peers[7d])))))
+        for: 2m
+        labels: { severity: page }
+        annotations:
+          summary: The server does not answer scrapes; its members may be unable to link or to leave mail.
+          what_to_do: "Run `overlane doctor` on its machine, which shows whether it runs or can start, and read its log. If the machine is lost, see docs/guides/runbook.md."
+      - alert: OverlaneDiskFull
+        expr: max without (check, severity, nature) (overlane_problems{check=~"disk|room",severity="bad"})
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: The home's disk is full; sends are refused and senders wait.
+          what_to_do: "Free some space on the home's disk, or consume or cancel queued messages. The node resumes by itself."
+      - alert: OverlaneDiskLow
+        expr: >-
+          max without (check, severity, nature) (overlane_problems{check="disk",severity="warning"})
+          unless on (instance) overlane_problems{check="room"}
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          summary: The home's disk has less than 256 MiB free.
+          what_to_do: "Free some space on the home's disk. `overlane doctor` shows how much is left."
       - alert: OverlaneStoreFailed
         expr: overlane_store_durable == 0
         labels: { severity: page }
@@ -46,7 +76,9 @@ groups:
           summary: A sender signed two messages with the same sequence number.
           what_to_do: "Stop the node and run `overlane replay forks` to see the evidence."
       - alert: OverlaneBoundNearlyFull
-        expr: overlane_bound_current / overlane_bound_limit > 0.9
+        expr: >-
+          overlane_bound_current{bound!~"links.max|replay_accepted_headers|replay_slot_floor"} / overlane_bound_limit > 0.9
+          unless overlane_bound_refuses == 0
         for: 15m
         labels: { severity: ticket }
         annotations:
@@ -66,6 +98,21 @@ groups:
         annotations:
           summary: A node with configured peers has no link.
           what_to_do: "`overlane peer list` shows the last error for each peer."
+      # Without any link, the problem is `bad`, and OverlaneAlone fires instead.
+      - alert: OverlanePeerUnlinked
+        expr: max without (check, severity, nature) (overlane_problems{check="peers",severity="warning"})
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: A configured peer, such as the team's server, is not linked.
+          what_to_do: "`overlane peer list` names it and the last error. Start that node, or `overlane peer drop URL` if it is retired."
+      - alert: OverlaneClockWrong
+        expr: max without (check, severity, nature) (overlane_problems{check=~"clock|clocks"})
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: This node's clock or a peer's is wrong, so they refuse each other.
+          what_to_do: "`overlane doctor` names the peers and the difference. Compare `date -u` on the machines, and enable NTP on the wrong one."
       - alert: OverlaneIceServerNoHelp
         expr: sum by (instance, state) (overlane_ice_servers{state=~"refused|unreachable"}) > 0
         for: 15m
@@ -87,26 +134,52 @@ groups:
           summary: The queue store failed; no message is accepted, received or consumed.
           what_to_do: "`overlane status` shows the cause. After a full disk the node resumes by itself; for damage, see docs/guides/recovery.md."
       - alert: OverlaneReceiveQueueFull
-        expr: overlane_queue_blocked_senders > 0
+        expr: overlane_queue_blocked_senders > 0 unless on (instance) overlane_problems{check="room"}
         for: 10m
         labels: { severity: ticket }
         annotations:
           summary: Senders are waiting because the receive queue is full.
           what_to_do: "Check that a consumer runs, or raise `queue.max_bytes`."
+      - alert: OverlaneConsumerStuck
+        expr: overlane_queue_oldest_lease_seconds > 900
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: A consumer has held one message for over 15 minutes, and no other consumer gets it meanwhile.
+          what_to_do: "`overlane doctor` names the consumer and its process. Restart it, and give its handler a time limit."
       - alert: OverlaneMessagesUnread
-        expr: overlane_queue_oldest_age_seconds > 3600
+        expr: overlane_queue_oldest_age_seconds > 3600 unless on (instance) overlane_queue_oldest_lease_seconds > 900
         for: 10m
         labels: { severity: ticket }
         annotations:
           summary: A received message has not been acknowledged for over an hour.
           what_to_do: "Check that a consumer runs, and see `overlane queue list --parked`."
+      # A laptop may be off for a long weekend. Five days leave two before a message expires by default.
       - alert: OverlaneDeliveryDelayed
-        expr: overlane_outbox_oldest_age_seconds > 86400
+        expr: >-
+          overlane_outbox_oldest_age_seconds > 5 * 86400
+          or (overlane_outbox_oldest_age_seconds > 86400 and on (instance)
+            overlane_outbox_waiting_age_seconds{code!~"delivery/(offline|behind_shared|shared_too_large)"} > 86400)
+          or (overlane_outbox_oldest_age_seconds > 86400 unless on (instance) overlane_healthy)
         for: 10m
         labels: { severity: ticket }
         annotations:
-          summary: A sent message has been pending for over a day.
+          summary: A sent message has been pending for over a day, or for five days to an offline destination.
           what_to_do: "`overlane doctor` names the destination and the cause. Do not resend."
+      - alert: OverlaneMessagesExpired
+        expr: overlane_outbox_expired_bytes > (last_over_time(overlane_outbox_expired_bytes[7d] offset 1h) or overlane_outbox_expired_bytes * 0)
+        labels: { severity: ticket }
+        annotations:
+          summary: Sent messages expired or stayed unconfirmed, and may not have arrived.
+          what_to_do: "`overlane outbox list --failed` lists them. Within 7 days, `overlane outbox retry` sends them again."
+      - alert: OverlaneServerFull
+        expr: >-
+          increase(overlane_mail{number="copies_declined"}[1h]) > 0
+          or (overlane_mail{number="copies_declined"} > 0 unless last_over_time(overlane_mail{number="copies_declined"}[7d] offset 1h))
+        labels: { severity: ticket }
+        annotations:
+          summary: This server had no room for a member's mail, which now arrives only while its sender or another holder is online.
+          what_to_do: "Raise `inbox.copies` and restart the server, free space on its disk, or bring the recipient online. `overlane inbox list` shows whose mail it holds."
       - alert: OverlaneSqlStopped
         expr: overlane_sql_up == 0
         for: 2m
@@ -120,10 +193,14 @@ groups:
         annotations:
           summary: A sender gave up messages to this node, because they expired or were cancelled or rejected.
           what_to_do: "`overlane doctor` names the sender, where `overlane outbox retry` sends expired ones again."
+      # A removed member that still runs is refused on purpose.
       - alert: OverlaneDevicesRefused
         expr: >-
-          increase(overlane_offers_refused_total{code=~"overlay/.*|link/links_full"}[2h]) > 0
+          overlane_refused_nodes{code!="overlay/removed"} > 0
+          or increase(overlane_offers_refused_total{code="link/links_full"}[2h]) > 0
           or increase(overlane_leaves_refused_total[2h]) > 0
+          or (increase(overlane_offers_refused_total{code=~"overlay/.*",code!="overlay/removed"}[2h]) > 0
+            unless on (instance) overlane_healthy)
         labels: { severity: ticket }
         annotations:
           summary: This node refuses the links of other nodes ({{ $labels.code }}).
@@ -168,3 +245,30 @@ groups:
         annotations:
           summary: The subscription {{ $labels.subscription }} has missed posts ({{ $labels.reason }}).
           what_to_do: "`overlane doctor` has the count and the remedy."
+      # The last three rules cover every check that has no rule of its own, including those of later releases.
+      - alert: OverlaneUnhealthy
+        expr: overlane_healthy == 0 unless on (instance) ALERTS{alertname=~"Overlane.*",severity="page",alertstate="firing"}
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: The node fails its health check.
+          what_to_do: "`overlane health` gives the reason, and `overlane doctor` the remedy."
+      - alert: OverlaneProblem
+        expr: >-
+          max without (severity, nature) (overlane_problems{nature="fault",
+            check!~"application|clocks?|delegation|disk|ice|leaves|mail|peers|queues|room|senders|store|ticket"}
+            unless overlane_problems{check="consumers",severity="warning"})
+        for: 30m
+        labels: { severity: ticket }
+        annotations:
+          summary: 'The check "{{ $labels.check }}" has found a problem for half an hour.'
+          what_to_do: "`overlane doctor` gives the cause and the remedy."
+      # These problems stay in the list after their cause has gone, so the alert lasts only an hour.
+      - alert: OverlaneIncident
+        expr: >-
+          max without (severity, nature) (overlane_problems{nature="past",check!~"copies|expired|refused|skipped"}
+            unless last_over_time(overlane_problems[7d] offset 1h))
+        labels: { severity: ticket }
+        annotations:
+          summary: 'The check "{{ $labels.check }}" has found that something was lost or went wrong.'
+          what_to_do: "`overlane doctor` says what happened, and what to check."

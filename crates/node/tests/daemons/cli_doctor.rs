@@ -1,6 +1,7 @@
 //! `doctor` and `health` on healthy and broken homes.
 
 mod doctor_links;
+mod one_list;
 mod queue_operations;
 
 use std::fs::{self, Permissions};
