@@ -76,6 +76,7 @@ export interface WebNode {
   closeConsumer(consumer: number): Promise<void>;
   releaseConsumer(consumer: number): Promise<void>;
   reclaim(leases: string[], options: { consumer: number; leaseMs: number | undefined }): Promise<string[]>;
+  ready(signal?: AbortSignal): Promise<boolean>;
   nextRetry(options: Selection): Promise<number | undefined>;
   listQueue(options: Selection & { parked?: boolean; limit?: number; bodies?: boolean }): Promise<Listed[]>;
   groups(): Promise<GroupInfo[]>;

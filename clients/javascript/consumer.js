@@ -81,14 +81,27 @@ export class Consumer {
    */
   async poll({ max }, waitMs) {
     const polling = (this.#polling = new AbortController());
-    const timer = waitMs === undefined ? undefined : setTimeout(() => polling.abort(), waitMs);
+    if (waitMs !== undefined) void this.#abortWhenIdle(waitMs, polling);
     await this.#lease(max, true, polling.signal)
       .catch((error) => error === polling.signal.reason || Promise.reject(error))
-      .finally(() => clearTimeout(timer));
+      .finally(() => polling.abort());
     // A short wait can end before the node has looked.
     if (this.#unread.length === 0 && !this.#stopped) await this.#lease(max, false);
     const leased = this.#unread.length;
     return leased > 0 || this.#stopped ? { leased } : { leased, retryInMs: await this.nextRetry() };
+  }
+
+  /**
+   * The idle time begins once the node has read its inbox. A limit of zero never waits.
+   * @param {number} waitMs
+   * @param {AbortController} polling
+   */
+  async #abortWhenIdle(waitMs, polling) {
+    // The receive reports any failure. A node that another tab runs may be too old for this call.
+    if (waitMs > 0) await this.#node.ready(polling.signal).catch(() => {});
+    if (polling.signal.aborted) return;
+    const timer = setTimeout(() => polling.abort(), waitMs);
+    polling.signal.addEventListener("abort", () => clearTimeout(timer));
   }
 
   /** Resolves to the time until the next retry of a selected message, if there is one. */

@@ -286,6 +286,15 @@ export class OverlaneNode {
   }
 
   /**
+   * Waits until the node has the current names and has read its inbox. Only then does an empty queue mean that nothing waits.
+   * Resolves to `false` if no server is answering. An `idleTimeoutMs` waits for this by itself.
+   * @returns {Promise<boolean>}
+   */
+  ready() {
+    return call(() => this.#node.ready());
+  }
+
+  /**
    * Deletes messages from the receive queue, whether parked or not. Unknown ids are ignored.
    * @param {string[]} ids
    */

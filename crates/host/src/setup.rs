@@ -141,6 +141,7 @@ impl Setup {
     /// Builds the peer, after its services have been opened.
     pub fn build(&self, parts: Parts, now: Now) -> Host {
         let mut host = Host::build(parts, now);
+        host.lifecycle.keeps_group_hosts = self.host_gone_ms > GONE_MS;
         host.discard_rejected_mail();
         host.set_metered(self.is_metered);
         if let Some(options) = self.routing {

@@ -47,10 +47,10 @@ pub use overlane_peer::groups::{
     UnsentPost, Unshared,
 };
 pub use posting::{PostOptions, PostedBatch};
-pub(crate) use subscriptions::feed_subscriptions;
 pub use subscriptions::{
     Start, Subscription, SubscriptionError, SubscriptionStatus, Subscriptions,
 };
+pub(crate) use subscriptions::{SubscriptionSyncs, catch_up, feed_subscriptions};
 
 use crate::node::Node;
 use crate::runtime::{GroupCommand, GroupQuery, GroupWatch};

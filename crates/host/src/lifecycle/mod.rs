@@ -4,17 +4,26 @@
 //! | Module | Decides |
 //! |---|---|
 //! | `ready` | When the roster and the names are as current as they can be |
+//! | `names` | How long the use of a published name waits |
+//! | `line` | The order of the sends that wait |
+//! | `first_sync` | How long a group's first read waits, and for which host |
+//! | `inbox` | When the waiting mail has been read, so that an idle limit may begin |
 //! | `changes` | Whether another node has this node's own changes of membership |
 //! | `drain` | When a stop has handed over all that it can |
 //!
 //! A driver reports its dials with [`Host::handle_dial`], and calls [`Host::advance`] at the end of each turn and at
 //! [`Host::advance_due_ms`]. A caller that needs the current state calls [`Host::want_ready`], and waits until
-//! [`Readiness::is_ready`].
+//! [`Readiness::is_ready`]. Its other waits are each a [`Wait`].
 
 mod changes;
 mod drain;
+mod first_sync;
+mod inbox;
+mod line;
+mod names;
 mod ping;
 mod ready;
+mod wait;
 
 use overlane_core::Did;
 use overlane_delivery::{Input, OutboxDrain};
@@ -26,10 +35,16 @@ use crate::Host;
 use changes::Changes;
 pub use changes::SharedMark;
 use drain::Drain;
+pub use first_sync::{FirstSync, FirstSyncs, SyncStep};
+use inbox::Inbox;
+pub use inbox::InboxWait;
+pub use line::{Place, SendLine, unsent_request};
+pub use names::NameWait;
 pub use overlane_delivery::Dials;
 use ping::Pings;
 use ready::Sources;
 pub use ready::{Dial, Readiness};
+pub use wait::{Freshness, Wait};
 
 /// A peer that has not answered for this long counts as absent. With less, a lost packet would give a stale name.
 pub const ANSWER_MS: u64 = 3_000;
@@ -43,7 +58,7 @@ pub const SUSPEND_MS: u64 = 5_000;
 /// How long a group's first read waits for a sync with a host that is answering.
 pub const FIRST_SYNC_MS: u64 = 5_000;
 
-/// How long an unknown name may take to arrive, while [`expects_names`].
+/// How long an unknown name may take to arrive, shortly after an admission.
 pub const NAME_WAIT_MS: u64 = 2_000;
 
 /// How long after an admission the newcomer's name may still be spreading.
@@ -52,10 +67,13 @@ const NAME_SPREAD_MS: u64 = 5_000;
 #[derive(Debug, Default)]
 pub(crate) struct Lifecycle {
     sources: Sources,
+    inbox: Inbox,
     changes: Changes,
     drain: Option<Drain>,
     /// Whether the driver knows that the last run left something.
     has_leftovers: bool,
+    /// A configured time above the default asks the node to wait for a group's host, and not to turn to another.
+    pub(crate) keeps_group_hosts: bool,
     pub(crate) pings: Pings,
     /// When a frame last arrived or a link opened, on the monotonic clock.
     pub(crate) heard_ms: u64,
@@ -128,6 +146,7 @@ impl Host {
             has_pinged: false,
         };
         state.sources.advance(&mut turn);
+        state.inbox.advance(&mut turn, &state.sources);
         state.changes.advance(&mut turn, &state.sources);
         if let Some(drain) = &mut state.drain {
             drain.advance(&mut turn, &state.sources, &state.changes, state.linked_ms);
@@ -145,6 +164,8 @@ impl Host {
     pub fn readiness(&self) -> Readiness {
         let mut readiness = self.lifecycle.sources.readiness;
         readiness.is_ready |= self.is_drained();
+        let given_up = self.is_drained().then_some(Freshness::Unfinished);
+        readiness.inbox = self.lifecycle.inbox.freshness.or(given_up);
         readiness
     }
 
@@ -240,28 +261,13 @@ pub fn first_sync_host(group: &GroupView, readiness: Readiness) -> Option<Did> {
         .or(group.courses.first().map(|course| course.with))
 }
 
-/// The linked host that a first read turns to if the member's own is absent.
-///
-/// A short run never lasts until an ordinary failover. A node that has synced in this run waits for that one, because its
-/// host may only be rebooting.
-pub fn spare_host(group: &GroupView, is_linked: impl Fn(Did) -> bool) -> Option<Did> {
-    if group
-        .courses
-        .iter()
-        .any(|course| course.settled_ms.is_some())
-    {
-        return None;
-    }
-    group.hosts.iter().copied().find(|&host| is_linked(host))
-}
-
 /// Whether another node decides what this one's names mean.
 pub fn follows_names(membership: &Membership) -> bool {
     !membership.is_owner() && !membership.is_confined()
 }
 
 /// Whether a member was admitted so recently that its name may still be in flight.
-pub fn expects_names(membership: &Membership, wall_ms: u64) -> bool {
+fn expects_names(membership: &Membership, wall_ms: u64) -> bool {
     follows_names(membership)
         && !membership.names().is_empty()
         && wall_ms.abs_diff(membership.roster().latest_ms()) < NAME_SPREAD_MS

@@ -17,7 +17,7 @@ pub(crate) struct Pings {
     open: Vec<(AskId, Arc<OnceLock<bool>>)>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Ping {
     /// On the monotonic clock.
     pub(super) sent_ms: u64,

@@ -45,6 +45,8 @@ pub struct Readiness {
     pub stale_ms: u64,
     /// What callers without a route can hope for.
     pub dials: Dials,
+    /// How the first read of the inbox has ended; `None` while it is worth waiting for.
+    pub inbox: Option<super::Freshness>,
 }
 
 /// One entry for each source, whose number the driver limits.
@@ -204,6 +206,7 @@ impl Sources {
             } else {
                 self.readiness.stale_ms
             },
+            inbox: None,
             dials: Dials {
                 is_opening: !is_linked && self.all.iter().any(|source| source.is_dialling),
                 is_answered,

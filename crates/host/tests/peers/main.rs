@@ -9,6 +9,7 @@
 )]
 
 mod group_laws;
+mod lifecycle_laws;
 mod mail_laws;
 mod mesh;
 mod peer_groups;

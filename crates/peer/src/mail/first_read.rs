@@ -3,7 +3,8 @@
 
 use overlane_delivery::Input;
 
-use super::MailContext;
+use super::{MailContext, MailState};
+use crate::Peer;
 
 /// The ring and the introductions name a node's holders and servers within this time after its first link.
 const DISCOVERY_MS: u64 = 3_000;
@@ -13,6 +14,23 @@ pub(super) struct FirstRead {
     is_awaited: bool,
     /// Until when further holders may be found.
     pub(super) discovery_ms: Option<u64>,
+}
+
+impl MailState {
+    fn is_fetching(&self) -> bool {
+        self.recipient.is_busy()
+            || self.copies.servers.listing().next().is_some()
+            || self.copies.fetch.is_running()
+    }
+}
+
+impl Peer {
+    /// Whether mail that other nodes hold for this one may still be in flight to the receive queue.
+    #[doc(hidden)]
+    pub fn is_reading_inbox(&self) -> bool {
+        let mail = &self.services.mail;
+        mail.first_read.is_awaited || mail.is_fetching() || self.services.delivery.mails > 0
+    }
 }
 
 impl MailContext<'_> {
@@ -39,10 +57,7 @@ impl MailContext<'_> {
         let has_server =
             mail.copies.servers.ready().next().is_some() && !mail.recipient.holders.is_empty();
         let is_discovering = mail.first_read.discovery_ms.is_some() && !has_server;
-        let is_fetching = mail.recipient.is_busy()
-            || mail.copies.servers.listing().next().is_some()
-            || mail.copies.fetch.is_running();
-        if is_discovering || is_fetching {
+        if is_discovering || mail.is_fetching() {
             return;
         }
         mail.first_read = FirstRead::default();

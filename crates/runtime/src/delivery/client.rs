@@ -11,8 +11,9 @@ use std::time::{Duration, Instant};
 use futures_util::future::BoxFuture;
 use overlane_core::{Coded, Did};
 use overlane_delivery::{
-    App, Compatibility, ConsumerId, DeliveryError, Disposition, Grant, MessageId, NewMessage,
-    QueueStats, QueuedMessage, Request, RequestId, Response, SendStatus, Tally, matches,
+    App, Compatibility, ConsumerId, DeliveryError, Disposition, Filter, Grant, MessageId,
+    NewMessage, QueueStats, QueuedMessage, Request, RequestId, Response, SendStatus, Tally,
+    matches,
 };
 use overlane_home::HomeDir;
 use tokio::runtime::Handle;
@@ -22,6 +23,8 @@ use super::jobs::Jobs;
 use super::leasing::Answers;
 use super::ordered_permits::OrderedPermits;
 use super::turns::Turns;
+use crate::deadline::inherited;
+use crate::groups::SubscriptionSyncs;
 use crate::runtime::{QueueInput, Reply, Worker};
 
 /// The byte budget of bodies submitted to the outbox and not yet accepted. Further senders wait.
@@ -83,6 +86,7 @@ struct Shared {
     runtime: Handle,
     jobs: Jobs,
     turns: Turns,
+    subscription_syncs: SubscriptionSyncs,
     lost_home: OnceLock<HomeDir>,
     answers: Mutex<Answers>,
     /// The node shares its runtime with a program's tasks, which may block.
@@ -115,6 +119,7 @@ impl QueueClient {
             runtime: Handle::current(),
             jobs: Jobs::default(),
             turns,
+            subscription_syncs: SubscriptionSyncs::default(),
             lost_home: OnceLock::new(),
             answers: Mutex::default(),
             is_embedded: AtomicBool::new(false),
@@ -146,6 +151,23 @@ impl QueueClient {
 
     pub(crate) fn turns(&self) -> &Turns {
         &self.0.turns
+    }
+
+    pub(crate) fn subscription_syncs(&self) -> &SubscriptionSyncs {
+        &self.0.subscription_syncs
+    }
+
+    /// Waits for the first read of the inbox, and for the subscriptions that the filter selects.
+    pub(super) fn caught_up(&self, filter: &Filter) -> impl Future<Output = bool> + Send + use<> {
+        let client = self.clone();
+        let namespace = filter.namespace.clone();
+        async move {
+            let (has_mail, has_posts) = tokio::join!(
+                client.turns().waits.inbox_read(),
+                crate::groups::catch_up(&client, namespace)
+            );
+            has_mail && has_posts
+        }
     }
 
     pub(crate) fn jobs(&self) -> &Jobs {
@@ -315,11 +337,13 @@ impl QueueClient {
     ) -> BoxFuture<'static, Answer<R>> {
         let mut turn = self.turns().take(to);
         let client = self.clone();
-        let submitted = self.runtime().spawn(async move {
-            let send = prepare.await;
+        let submitted = self.runtime().spawn(inherited(async move {
+            let send = prepare.await?;
             turn.reached().await;
-            client.enqueue(send?, bytes).await
-        });
+            let pending = client.enqueue(send, bytes).await;
+            drop(turn);
+            pending
+        }));
         let client = self.clone();
         Box::pin(async move {
             client

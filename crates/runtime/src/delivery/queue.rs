@@ -24,6 +24,11 @@ impl ReceiveQueue {
         self.0.compatibility()
     }
 
+    /// Like [`Receiver::caught_up`](super::Receiver::caught_up), for the consumers of this filter.
+    pub fn caught_up(&self, filter: &Filter) -> impl Future<Output = bool> + Send + use<> {
+        self.0.caught_up(filter)
+    }
+
     /// Acknowledges, fails, returns or retries messages. The request is submitted at once; the future
     /// resolves when it is durable, to the ids that it did not apply to.
     pub fn settle(

@@ -197,6 +197,28 @@ impl Receiver {
             .collect())
     }
 
+    /// Waits until the node has read its inbox, and the subscriptions that this receiver selects have synced. Only then does
+    /// an empty queue mean that nothing waits, so begin an idle limit after it. Returns `false` if no server is answering, or
+    /// the time has run out.
+    ///
+    /// It takes time only after a start, a lost link or a suspend: at most 3 seconds if no server answers, and 10 if one
+    /// does. A subscription may take 5 seconds more.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let node = overlane_runtime::Node::in_memory().await?;
+    /// let mut receiver = node.receiver();
+    /// receiver.caught_up().await;
+    /// while let Ok(message) = tokio::time::timeout(Duration::from_millis(500), receiver.recv()).await {
+    ///     message?.ack().await?;
+    /// }
+    /// # Ok(()) }
+    /// ```
+    pub fn caught_up(&self) -> impl Future<Output = bool> + Send + use<> {
+        self.consumer.client.caught_up(&self.filter)
+    }
+
     /// How many messages it holds, and when its next retry is due. The request is submitted at once.
     pub fn outlook(
         &self,

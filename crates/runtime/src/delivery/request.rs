@@ -8,6 +8,7 @@ use futures_util::future::BoxFuture;
 use overlane_delivery::{
     DeliveryError, MessageId, NewMessage, REQUEST_TIMEOUT_MAX_MS, Reply, Request, SendStatus,
 };
+use overlane_host::lifecycle::unsent_request;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 
@@ -112,29 +113,31 @@ impl RequestBuilder {
         let mut turn = client.turns().take(to.expected());
         let (caller, submitted) = oneshot::channel();
         let started = Instant::now();
-        client.runtime().clone().spawn(async move {
-            let resolved = timeout(Duration::from_millis(message.ttl_ms), async {
-                let to = to.resolve().await;
-                turn.reached().await;
-                to
-            });
-            let to = match resolved.await {
-                _ if caller.is_closed() => Err(DeliveryError::Closed),
-                _ if !(1..=REQUEST_TIMEOUT_MAX_MS).contains(&message.ttl_ms) => {
-                    Err(RequestError::BadTimeout.into())
-                }
-                Ok(to) => to,
-                Err(_) if message.reports_unsent => Err(RequestError::NotSent {
-                    problem: "delivery/offline",
-                }
-                .into()),
-                Err(_) => Err(RequestError::Offline.into()),
-            };
-            let waited_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
-            message.ttl_ms = message.ttl_ms.saturating_sub(waited_ms).max(1);
-            let _ = caller.send(to.map(|to| client.ask::<Reply>(Request::Call(to, message))));
-            turn.reached().await;
-        });
+        client
+            .runtime()
+            .clone()
+            .spawn(crate::deadline::inherited(async move {
+                let resolved = timeout(Duration::from_millis(message.ttl_ms), async {
+                    let to = to.resolve().await;
+                    turn.reached().await;
+                    to
+                });
+                let to = match resolved.await {
+                    _ if caller.is_closed() => Err(DeliveryError::Closed),
+                    _ if !(1..=REQUEST_TIMEOUT_MAX_MS).contains(&message.ttl_ms) => {
+                        Err(RequestError::BadTimeout.into())
+                    }
+                    Ok(to) => to,
+                    Err(_) => {
+                        let dials = client.turns().waits.readiness().dials;
+                        Err(unsent_request(dials, message.reports_unsent).into())
+                    }
+                };
+                let waited_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
+                message.ttl_ms = message.ttl_ms.saturating_sub(waited_ms).max(1);
+                let _ = caller.send(to.map(|to| client.ask::<Reply>(Request::Call(to, message))));
+                drop(turn);
+            }));
         Box::pin(async { submitted.await.map_err(|_| DeliveryError::Closed)??.await })
     }
 }

@@ -1,36 +1,28 @@
-//! Keeps sends in order while some of them wait for the current roster and names.
-//!
-//! Invariant: no send overtakes a waiting one that may go to the same account.
+//! Lets tasks wait in the host's [`SendLine`].
 
-use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use overlane_core::Did;
+use overlane_host::lifecycle::{Place, SendLine};
 use tokio::sync::oneshot;
 
 use crate::contacts::Contacts;
+use crate::deadline::bounded;
 use crate::runtime::Waits;
 
+type Line = SendLine<oneshot::Sender<()>>;
+
 pub(crate) struct Turns {
-    pub(super) waits: Waits,
-    pub(super) contacts: Contacts,
+    pub(crate) waits: Waits,
+    pub(crate) contacts: Contacts,
     line: Arc<Mutex<Line>>,
 }
 
-#[derive(Default)]
-struct Line {
-    length: usize,
-    /// The destinations since the line was last empty. `None` stands for any account.
-    accounts: BTreeSet<Option<Did>>,
-    /// Resolves when the last turn has ended.
-    last: Option<oneshot::Receiver<()>>,
-}
-
-/// A place in the line. It must be held until it has been [reached](Self::reached), or later sends would overtake.
+/// A place in the line, until it is dropped.
 pub(super) struct Turn {
     line: Arc<Mutex<Line>>,
-    earlier: Option<oneshot::Receiver<()>>,
-    _end: oneshot::Sender<()>,
+    place: Place,
+    reached: oneshot::Receiver<()>,
 }
 
 fn lock(line: &Mutex<Line>) -> MutexGuard<'_, Line> {
@@ -48,46 +40,33 @@ impl Turns {
 
     /// Whether a send to this account, or with `None` to any, must queue.
     pub(super) fn is_blocked(&self, to: Option<Did>) -> bool {
-        let line = lock(&self.line);
-        line.length > 0
-            && (to.is_none() || line.accounts.contains(&None) || line.accounts.contains(&to))
+        lock(&self.line).is_blocked(to)
     }
 
     pub(super) fn take(&self, to: Option<Did>) -> Turn {
-        let (end, ended) = oneshot::channel();
-        let mut line = lock(&self.line);
-        line.length += 1;
-        line.accounts.insert(to);
+        let (hold, reached) = oneshot::channel();
         Turn {
             line: Arc::clone(&self.line),
-            earlier: line.last.replace(ended),
-            _end: end,
+            place: lock(&self.line).join(to, hold),
+            reached,
         }
     }
 
-    /// Waits until every send that is in the line now has reached the outbox. It must not be cancelled.
+    /// Waits until every send that is in the line now has reached the outbox.
     pub(crate) async fn passed(&self) {
-        if self.is_blocked(None) {
-            self.take(None).reached().await;
-        }
+        let _ = (&mut self.take(None).reached).await;
     }
 }
 
 impl Turn {
+    /// Call it once. At its caller's deadline, a send overtakes the earlier ones, none of which has been answered yet.
     pub(super) async fn reached(&mut self) {
-        if let Some(earlier) = &mut self.earlier {
-            let _ = earlier.await;
-            self.earlier = None;
-        }
+        bounded(&mut self.reached).await;
     }
 }
 
 impl Drop for Turn {
     fn drop(&mut self) {
-        let mut line = lock(&self.line);
-        line.length -= 1;
-        if line.length == 0 {
-            *line = Line::default();
-        }
+        lock(&self.line).leave(self.place);
     }
 }

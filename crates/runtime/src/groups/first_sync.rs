@@ -1,114 +1,155 @@
-//! Makes a reader wait for the posts that this node lacks, if their host is answering.
+//! Runs the host's [`FirstSync`] for the readers of a group.
 
-use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use futures_util::FutureExt;
-use futures_util::future::{BoxFuture, Shared};
-use overlane_core::Did;
-use overlane_host::lifecycle::{FIRST_SYNC_MS, first_sync_host, spare_host};
-use overlane_peer::groups::{GONE_MS, GROUPS_MAX};
-use tokio::time::{Duration, timeout};
+use futures_util::future::{BoxFuture, Fuse, Shared};
+use overlane_host::lifecycle::{self, FirstSync, Freshness, SyncStep};
+use overlane_peer::groups::Ask;
 
-use super::{End, Group, GroupId, GroupView};
+use super::{Group, GroupId, GroupView};
+use crate::deadline::{Deadline, bounded};
+use crate::delivery::QueueClient;
+use crate::runtime::{GroupClient, GroupQuery, Waits};
 
-type FirstSync = Shared<BoxFuture<'static, ()>>;
+type SharedSync = Shared<BoxFuture<'static, Freshness>>;
 
-/// Each group's first sync since the node was last offline, with the time of that. All readers share its wait.
 #[derive(Default)]
-pub(crate) struct FirstSyncs(Mutex<BTreeMap<GroupId, (u64, FirstSync)>>);
+pub(crate) struct FirstSyncs(Mutex<lifecycle::FirstSyncs<SharedSync>>);
 
 impl FirstSyncs {
+    fn lock(&self) -> MutexGuard<'_, lifecycle::FirstSyncs<SharedSync>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Makes the group's next read a first one.
     pub(super) fn forget(&self, group: GroupId) {
-        self.0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .remove(&group);
+        self.lock().forget(group);
     }
 }
 
-impl Group {
-    pub(super) async fn await_first_sync(&self) {
-        let waits = &self.node.parts().waits;
-        if !waits.readiness().is_ready {
-            // One turn of the driver dates a suspend that it has yet to notice.
-            waits.until(|_| true).await;
-        }
-        self.first_sync(|| {
-            let group = self.clone();
-            // In a task of its own, it ends although readers give up, and holds the node no longer.
-            let task = self.node.parts().queues.runtime().spawn(async move {
-                let readiness = group.node.parts().waits.readiness();
-                if let Ok(view) = group.view().await
-                    && let Some(host) = first_sync_host(&view, readiness)
-                {
-                    group.syncs_with(&view, Some(host)).await;
-                }
-            });
-            task.map(drop).boxed()
-        })
-        .await;
+fn ended(freshness: Freshness) -> SharedSync {
+    std::future::ready(freshness).boxed().shared()
+}
+
+/// Syncs one group. It does not keep the node alive.
+#[derive(Clone)]
+pub(super) struct Syncer {
+    pub(super) group: GroupId,
+    pub(super) groups: Arc<GroupClient>,
+    pub(super) queues: QueueClient,
+}
+
+impl Syncer {
+    fn waits(&self) -> &Waits {
+        &self.queues.turns().waits
     }
 
-    fn first_sync(&self, begin: impl FnOnce() -> BoxFuture<'static, ()>) -> FirstSync {
-        let parts = self.node.parts();
-        let stale_ms = parts.waits.readiness().stale_ms;
-        let mut all = parts
-            .groups
-            .first_syncs
-            .0
+    /// Waits for the first sync since the node was last offline, until the caller's deadline at most.
+    pub(super) async fn await_first_sync(&self) -> Freshness {
+        let freshness = bounded(self.shared_sync()).await;
+        noted(freshness.unwrap_or(Freshness::Unfinished))
+    }
+
+    async fn shared_sync(&self) -> Freshness {
+        if !self.waits().readiness().is_ready {
+            // One turn of the driver dates a suspend that it has yet to notice.
+            self.waits().until(|_| true).await;
+        }
+        let readiness = self.waits().readiness();
+        let syncs = &self.groups.first_syncs;
+        let sync = syncs
             .lock()
-            .unwrap_or_else(PoisonError::into_inner);
-        if let Some((_, sync)) = all
-            .get(&self.id)
-            .filter(|(since_ms, _)| *since_ms == stale_ms)
-        {
-            return sync.clone();
+            .get_or_begin(self.group, readiness, || self.spawn())
+            .clone();
+        let freshness = sync.await;
+        if freshness == Freshness::Current || self.needed_sync().await.is_some() {
+            return freshness;
         }
-        // Groups that were left have entries too.
-        if all.len() >= 2 * GROUPS_MAX {
-            all.clear();
+        // A sync has completed since that wait ended.
+        syncs.forget(self.group);
+        Freshness::Current
+    }
+
+    /// In a task of its own, the wait ends although readers give up, and has no caller's deadline.
+    fn spawn(&self) -> SharedSync {
+        let syncer = self.clone();
+        let task = self.queues.runtime().spawn(async move {
+            match syncer.needed_sync().await {
+                Some(sync) => syncer.run(sync).await,
+                None => Freshness::Current,
+            }
+        });
+        task.map(|result| result.unwrap_or(Freshness::Offline))
+            .boxed()
+            .shared()
+    }
+
+    /// `None` also if the group cannot be read, which the read itself reports.
+    async fn needed_sync(&self) -> Option<FirstSync> {
+        let readiness = self.waits().readiness();
+        let view = self
+            .groups
+            .query(|reply| GroupQuery::View(self.group, reply));
+        FirstSync::before_read(&view.await.ok()?, readiness)
+    }
+
+    async fn run(&self, mut sync: FirstSync) -> Freshness {
+        let group = self.group;
+        let mut asked = Fuse::terminated();
+        loop {
+            tokio::select! {
+                polled = self.waits().run(sync.clone()) => match polled {
+                    Some((next, SyncStep::Sync(with))) => {
+                        sync = next;
+                        asked = self.groups.ask(Ask::Sync { group, with }).boxed().fuse();
+                    }
+                    Some((_, SyncStep::Done(freshness))) => return freshness,
+                    None => return Freshness::Offline,
+                },
+                reply = &mut asked => sync.handle_reply(reply.as_ref().ok()),
+            }
         }
-        let sync = begin().shared();
-        all.insert(self.id, (stale_ms, sync.clone()));
-        sync
+    }
+}
+
+/// Lets the present call say that more posts may be in flight.
+fn noted(freshness: Freshness) -> Freshness {
+    if freshness == Freshness::Unfinished {
+        Deadline::note_stale();
+    }
+    freshness
+}
+
+impl Group {
+    fn syncer(&self) -> Syncer {
+        let parts = self.node.parts();
+        Syncer {
+            group: self.id,
+            groups: Arc::clone(&parts.groups),
+            queues: parts.queues.clone(),
+        }
+    }
+
+    pub(super) async fn await_first_sync(&self) {
+        if self.is_granted() {
+            self.syncer().await_first_sync().await;
+        }
     }
 
     /// Whether this node has every earlier post, after a sync if need be. Otherwise those would look new on arrival.
     pub(super) async fn catches_up(&self, view: &GroupView) -> bool {
-        if view.host
-            && view
-                .courses
-                .iter()
-                .all(|course| course.settled_ms.is_some())
-        {
+        let Some(sync) = FirstSync::before_end(view) else {
             return true;
-        }
-        let has_synced = self.syncs_with(view, view.asks).await;
-        // The read that follows need not wait for the same host again.
-        drop(self.first_sync(|| async {}.boxed()));
-        has_synced
-    }
-
-    /// Whether a sync completes in time. A relay reports an absent `host` to a ping at once, but not to a sync.
-    async fn syncs_with(&self, view: &GroupView, host: Option<Did>) -> bool {
-        let parts = self.node.parts();
-        parts.waits.ready().await;
-        let is_linked = |host| parts.up.borrow().values().any(|&linked| linked == host);
-        let ping = async { Some(self.node.ping(host.filter(|&host| !is_linked(host))?).await) };
-        let synced = async {
-            tokio::select! {
-                Ok(synced) = self.sync(None) => return Some(synced),
-                Some(Err(_)) = ping => {}
-                else => return None,
-            }
-            // A longer configured time asks the node to keep its host.
-            let may_fail_over = parts.groups.host_gone <= Duration::from_millis(GONE_MS);
-            let spare = spare_host(view, is_linked).filter(|_| may_fail_over)?;
-            self.sync(Some(spare)).await.ok()
         };
-        let synced = timeout(Duration::from_millis(FIRST_SYNC_MS), synced).await;
-        matches!(synced, Ok(Some((_, report))) if report.end == Some(End::Settled))
+        let syncer = self.syncer();
+        let Some(freshness) = bounded(syncer.run(sync)).await else {
+            return false;
+        };
+        // The read that follows need not wait for the same host again.
+        let readiness = syncer.waits().readiness();
+        let mut syncs = syncer.groups.first_syncs.lock();
+        syncs.get_or_begin(self.id, readiness, || ended(freshness));
+        noted(freshness) == Freshness::Current
     }
 }

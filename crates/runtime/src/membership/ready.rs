@@ -1,12 +1,12 @@
 //! Makes names and lists of members wait for the overlay's current state.
 
 use overlane_core::Did;
-use overlane_host::lifecycle::{NAME_WAIT_MS, expects_names, follows_names};
-use tokio::time::{Duration, timeout};
+use overlane_host::lifecycle::{NameWait, follows_names};
 
 use super::Members;
 use crate::Node;
 use crate::contacts::{ContactError, Identifier};
+use crate::deadline::bounded;
 use crate::runtime::Clock;
 
 impl Members {
@@ -75,34 +75,31 @@ fn may_be_published(node: &Node, text: &str) -> bool {
         && node.contacts().list().may_be_published(text)
 }
 
-/// Whether `text` is unknown, and may be the name of a member that has only just joined.
-fn may_be_spreading(node: &Node, text: &str) -> bool {
-    node.membership()
-        .is_some_and(|membership| expects_names(&membership, Clock::wall_ms()))
-        && matches!(node.resolve(text), Err(ContactError::Unknown { .. }))
+/// The wait that the use of `text` needs, if any.
+fn name_wait(node: &Node, text: &str) -> Option<NameWait> {
+    let membership = node.membership()?;
+    let readiness = node.parts().waits.readiness();
+    let wall_ms = Clock::wall_ms();
+    // Every send by name passes here, so the steady state ends before any look-up.
+    if !NameWait::may_be_needed(&membership, readiness, wall_ms) || !may_be_published(node, text) {
+        return None;
+    }
+    let name = overlane_home::contacts::composed(text.trim()).into_owned();
+    let has_other_meaning = membership.names().find(&name).is_none()
+        && !matches!(node.resolve(text), Err(ContactError::Unknown { .. }));
+    let wait = NameWait::new(name, has_other_meaning);
+    wait.is_needed(&membership, readiness, wall_ms)
+        .then_some(wait)
 }
 
 /// Whether [`await_name`] would wait.
 pub(crate) fn awaits_name(node: &Node, text: &str) -> bool {
-    (!node.parts().waits.readiness().is_ready || may_be_spreading(node, text))
-        && may_be_published(node, text)
+    name_wait(node, text).is_some()
 }
 
 /// Waits for the news in flight that could change which account `text` leads to.
 pub(crate) async fn await_name(node: &Node, text: &str) {
-    if !awaits_name(node, text) {
-        return;
-    }
-    let waits = &node.parts().waits;
-    waits.ready().await;
-    if !waits.readiness().is_offline && may_be_spreading(node, text) {
-        let name = overlane_home::contacts::composed(text.trim()).into_owned();
-        let arrived = waits.until(move |host| {
-            host.is_drained()
-                || host
-                    .membership()
-                    .is_some_and(|membership| membership.names().find(&name).is_some())
-        });
-        let _ = timeout(Duration::from_millis(NAME_WAIT_MS), arrived).await;
+    if let Some(wait) = name_wait(node, text) {
+        bounded(node.parts().waits.run(wait)).await;
     }
 }

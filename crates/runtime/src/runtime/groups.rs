@@ -153,7 +153,6 @@ pub(crate) struct GroupClient {
     pub(crate) events: GroupEvents,
     /// The limits of a group that has none of its own.
     pub(crate) retention: Retention,
-    pub(crate) host_gone: Duration,
     pub(crate) dials: TicketDials,
     pub(crate) first_syncs: FirstSyncs,
 }
@@ -169,7 +168,6 @@ impl GroupClient {
             asks: Semaphore::new(GROUP_ASKS_MAX),
             events,
             retention: settings.retention,
-            host_gone: settings.host_gone,
             dials: TicketDials::default(),
             first_syncs: FirstSyncs::default(),
         }

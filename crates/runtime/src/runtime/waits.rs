@@ -3,17 +3,20 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use overlane_host::Host;
-use overlane_host::lifecycle::{Dials, Readiness, SUSPEND_MS};
+use overlane_host::lifecycle::{Dials, Freshness, InboxWait, Readiness, SUSPEND_MS, Wait};
 use overlane_peer::Now;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Duration, timeout};
 
 use super::{Clock, Command};
+use crate::deadline::{Deadline, bounded};
+
+type Condition = Box<dyn FnMut(&mut Host, Now) -> bool + Send>;
 
 /// A task that waits until the host meets a condition.
 pub(crate) struct Waiter {
     wants_ready: bool,
-    is_met: Box<dyn FnMut(&Host) -> bool + Send>,
+    is_met: Condition,
     /// Dropping it wakes the task.
     task: oneshot::Sender<()>,
 }
@@ -54,7 +57,7 @@ impl Waiters {
         }
         *self.published.lock() = (host.readiness(), now.wall_ms);
         self.waiting
-            .retain_mut(|waiter| !waiter.task.is_closed() && !(waiter.is_met)(host));
+            .retain_mut(|waiter| !waiter.task.is_closed() && !(waiter.is_met)(host, now));
         false
     }
 }
@@ -83,14 +86,13 @@ impl Waits {
 
     /// As [`ready`](Self::ready), after the driver has taken every earlier change of the configured peers.
     pub(crate) async fn ready_anew(&self) {
-        self.wait(true, Box::new(|host| host.readiness().is_ready))
-            .await;
+        bounded(self.wait(true, Box::new(|host, _| host.readiness().is_ready))).await;
     }
 
     /// Waits until no first link to a configured peer is opening.
     pub(crate) async fn opened(&self) {
         if !self.readiness().is_ready {
-            self.until(|host| !host.readiness().dials.is_opening).await;
+            bounded(self.until(|host| !host.readiness().dials.is_opening)).await;
         }
     }
 
@@ -102,8 +104,45 @@ impl Waits {
     }
 
     /// Waits until the host meets a condition, which the driver checks after each of its turns.
-    pub(crate) async fn until(&self, is_met: impl FnMut(&Host) -> bool + Send + 'static) {
-        self.wait(false, Box::new(is_met)).await;
+    pub(crate) async fn until(&self, mut is_met: impl FnMut(&Host) -> bool + Send + 'static) {
+        self.wait(false, Box::new(move |host, _| is_met(host)))
+            .await;
+    }
+
+    /// Polls a wait after each of the driver's turns, and returns it with its output. `None` if the driver has ended.
+    pub(crate) async fn run<W>(&self, wait: W) -> Option<(W, W::Output)>
+    where
+        W: Wait<Output: Send> + Send + 'static,
+    {
+        let (reply, ended) = oneshot::channel();
+        let mut pending = Some((wait, reply));
+        let has_ended = move |host: &mut Host, now| {
+            let output = pending.as_mut().and_then(|(wait, _)| wait.poll(host, now));
+            if let Some(output) = output
+                && let Some((wait, reply)) = pending.take()
+            {
+                let _ = reply.send((wait, output));
+            }
+            pending.is_none()
+        };
+        self.wait(false, Box::new(has_ended)).await;
+        ended.await.ok()
+    }
+
+    /// Waits until the node has read its inbox, or no configured peer is answering. Returns whether it has.
+    pub(crate) async fn inbox_read(&self) -> bool {
+        let readiness = self.readiness();
+        let freshness = match readiness.inbox {
+            Some(freshness) if readiness.is_ready => Some(freshness),
+            _ => bounded(self.run(InboxWait))
+                .await
+                .flatten()
+                .map(|(_, freshness)| freshness),
+        };
+        if freshness == Some(Freshness::Unfinished) {
+            Deadline::note_stale();
+        }
+        freshness == Some(Freshness::Current)
     }
 
     /// Calls the host on the driver's task. `None` if the driver has ended.
@@ -117,7 +156,7 @@ impl Waits {
         result.await.ok()
     }
 
-    async fn wait(&self, wants_ready: bool, is_met: Box<dyn FnMut(&Host) -> bool + Send>) {
+    async fn wait(&self, wants_ready: bool, is_met: Condition) {
         let Some(driver) = self.driver.upgrade() else {
             return;
         };

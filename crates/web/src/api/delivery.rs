@@ -281,6 +281,15 @@ impl WebNode {
         self.request(request(), JsValue::UNDEFINED)
     }
 
+    /// Resolves once the node has its names and has read its inbox, to `false` if no server is answering.
+    pub fn ready(&self, signal: JsValue) -> Promise {
+        let node = self.node.clone();
+        future_to_promise(async move {
+            node.check_open()?;
+            Ok(abortable(signal, node.inbox_read()).await?.into())
+        })
+    }
+
     /// The time until the next retry that these options select, if there is one.
     #[wasm_bindgen(js_name = nextRetry)]
     pub fn next_retry(&self, options: JsValue) -> Promise {

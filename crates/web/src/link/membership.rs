@@ -13,7 +13,7 @@ use overlane_core::overlay::{
     Certificate, Charter, Credential, Invitation, SignedNames, SignedRoster,
 };
 use overlane_peer::driver::link::credential::{extract, version};
-use overlane_peer::membership::{Gate, Membership, MembershipError};
+use overlane_peer::membership::{Denied, Gate, Membership, MembershipError};
 use overlane_peer::policy::PolicyRefusal;
 
 use super::Links;
@@ -79,7 +79,7 @@ impl Links {
             if answer.certificate.is_none() && membership.may_certify(peer) {
                 answer.certificate = membership.credential().certificate;
             }
-            Ok(answer)
+            Ok::<_, Denied>(answer)
         })?;
         self.note_version(peer, sdp);
         Ok(answer)

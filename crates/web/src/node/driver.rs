@@ -44,7 +44,7 @@ const VERIFY_STEP: usize = 8;
 const DAILY_KEYS_SAVE: u64 = u64::MAX;
 
 /// Returns whether it is finished.
-type Watcher = Box<dyn FnMut(&Driver) -> bool>;
+type Watcher = Box<dyn FnMut(&mut Driver) -> bool>;
 
 pub(super) struct Driver {
     pub(super) host: Host,
@@ -147,7 +147,7 @@ impl Driver {
 
     pub(super) fn watch<T: 'static>(
         &mut self,
-        check: impl Fn(&Self) -> Option<T> + 'static,
+        mut check: impl FnMut(&mut Self) -> Option<T> + 'static,
         reply: Reply<T>,
     ) {
         let mut reply = Some(reply);

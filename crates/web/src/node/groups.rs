@@ -139,7 +139,7 @@ impl Node {
                 false => Err(GroupsError::KnownAlready { name: known.name }.into()),
             };
         }
-        self.forget_first_syncs(|group| group == ticket.group);
+        self.shared.first_syncs.borrow_mut().forget(ticket.group);
         // The link that is opening may lead to a host.
         self.opened().await?;
         if let Some(url) = &ticket.url {
@@ -216,7 +216,7 @@ impl Node {
 
     pub(crate) async fn leave_group(&self, group: GroupId) -> Result {
         self.ask_groups(Ask::Leave { group }).await?;
-        self.forget_first_syncs(|other| other == group);
+        self.shared.first_syncs.borrow_mut().forget(group);
         self.shared.post(move |it| it.group_changed(group));
         Ok(())
     }

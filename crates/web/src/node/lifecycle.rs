@@ -4,16 +4,16 @@ use std::cell::Cell;
 
 use futures_channel::oneshot;
 use futures_util::FutureExt;
-use futures_util::future::Shared;
+use futures_util::future::{Either, Fuse, Shared};
 use overlane_core::group::GroupId;
 use overlane_host::lifecycle::{
-    Dials, FIRST_SYNC_MS, Readiness, SUSPEND_MS, first_sync_host, spare_host,
+    Dials, FirstSync, Freshness, InboxWait, Readiness, SUSPEND_MS, SyncStep, Wait,
 };
 use overlane_peer::groups::Ask;
 use overlane_storage_web::now;
 use wasm_bindgen_futures::spawn_local;
 
-use super::Node;
+use super::{Driver, Node};
 use crate::error::Result;
 use crate::link::platform::{race, timeout, wall_ms};
 use crate::stores::Input;
@@ -21,13 +21,8 @@ use crate::stores::Input;
 /// The grace period of `close`, which equals a daemon's default.
 const GRACE_MS: u64 = 5_000;
 
-/// A group's first sync since the node was last offline. All readers share its wait.
-pub(super) struct FirstSync {
-    group: GroupId,
-    /// [`Readiness::stale_ms`] when it began.
-    stale_ms: u64,
-    ended: Shared<oneshot::Receiver<()>>,
-}
+/// Resolves when a group's first sync has ended.
+pub(super) type SharedSync = Shared<oneshot::Receiver<()>>;
 
 impl Node {
     pub(super) fn readiness(&self) -> Readiness {
@@ -70,69 +65,74 @@ impl Node {
         timeout(Dials::WAIT_MAX_MS, ended).await.unwrap_or(Ok(()))
     }
 
+    /// Polls a wait after each of the driver's turns, and returns it with its output.
+    pub(super) async fn run<W: Wait + Clone + 'static>(
+        &self,
+        mut wait: W,
+    ) -> Result<(W, W::Output)> {
+        let poll = move |driver: &mut Driver| {
+            let output = wait.poll(&mut driver.host, now())?;
+            Some((wait.clone(), output))
+        };
+        self.ask(|driver, reply| driver.watch(poll, reply)).await
+    }
+
+    /// Waits until the node has read its inbox, or no saved peer is answering. Returns whether it has.
+    pub(crate) async fn inbox_read(&self) -> Result<bool> {
+        let readiness = self.readiness();
+        let freshness = match readiness.inbox {
+            Some(freshness) if readiness.is_ready => freshness,
+            _ => self.run(InboxWait).await?.1,
+        };
+        Ok(freshness == Freshness::Current)
+    }
+
     /// Makes a reader wait for the posts that this node lacks, if their host is answering.
     pub(super) async fn await_first_sync(&self, group: GroupId) -> Result {
         self.ready().await?;
-        // Its end drops the sender.
-        let _ = self.first_sync(group).await;
+        let begin = || {
+            let (end, ended) = oneshot::channel();
+            let node = self.clone();
+            spawn_local(async move {
+                // After a failure, the readers get the posts that the node has.
+                let _ = node.sync_if_stale(group).await;
+                drop(end);
+            });
+            ended.shared()
+        };
+        let syncs = &self.shared.first_syncs;
+        let ended = syncs
+            .borrow_mut()
+            .get_or_begin(group, self.readiness(), begin)
+            .clone();
+        let _ = ended.await;
         Ok(())
-    }
-
-    fn first_sync(&self, group: GroupId) -> Shared<oneshot::Receiver<()>> {
-        let stale_ms = self.readiness().stale_ms;
-        let mut syncs = self.shared.first_syncs.borrow_mut();
-        syncs.retain(|sync| sync.stale_ms == stale_ms);
-        if let Some(sync) = syncs.iter().find(|sync| sync.group == group) {
-            return sync.ended.clone();
-        }
-        let (end, ended) = oneshot::channel();
-        let ended = ended.shared();
-        syncs.push(FirstSync {
-            group,
-            stale_ms,
-            ended: ended.clone(),
-        });
-        let node = self.clone();
-        spawn_local(async move {
-            // After a failure, the readers get the posts that the node has.
-            timeout(FIRST_SYNC_MS, node.sync_if_stale(group)).await;
-            drop(end);
-        });
-        ended
     }
 
     async fn sync_if_stale(&self, group: GroupId) -> Result {
         let view = self
             .query_groups(move |groups, _| groups.view_of(group))
             .await?;
-        let Some(host) = first_sync_host(&view, self.readiness()) else {
+        let Some(mut sync) = FirstSync::before_read(&view, self.readiness()) else {
             return Ok(());
         };
-        let sync = |with| self.ask_groups(Ask::Sync { group, with });
-        let is_linked = |host| self.links.is_linked(host);
-        // A relay reports an absent host to a ping at once, but not to a sync.
-        let unless_absent = async {
-            if is_linked(host) || self.ping(host).await == Ok(true) {
-                std::future::pending::<()>().await;
+        let mut asked = Fuse::terminated();
+        loop {
+            let polled = self.run(sync.clone()).map(Either::Left);
+            match race(polled, (&mut asked).map(Either::Right)).await {
+                Either::Left(polled) => match polled? {
+                    (next, SyncStep::Sync(with)) => {
+                        sync = next;
+                        asked = self
+                            .ask_groups(Ask::Sync { group, with })
+                            .boxed_local()
+                            .fuse();
+                    }
+                    (_, SyncStep::Done(_)) => return Ok(()),
+                },
+                Either::Right(reply) => sync.handle_reply(reply.as_ref().ok()),
             }
-            false
-        };
-        let has_synced = race(sync(None).map(|result| result.is_ok()), unless_absent).await;
-        if !has_synced
-            && !is_linked(host)
-            && let Some(spare) = spare_host(&view, is_linked)
-        {
-            sync(Some(spare)).await?;
         }
-        Ok(())
-    }
-
-    /// Makes the next read of these groups a first one.
-    pub(super) fn forget_first_syncs(&self, is_forgotten: impl Fn(GroupId) -> bool) {
-        self.shared
-            .first_syncs
-            .borrow_mut()
-            .retain(|sync| !is_forgotten(sync.group));
     }
 
     /// Hands over what only this node has. Returns the monotonic time after

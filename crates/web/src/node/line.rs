@@ -1,10 +1,9 @@
-//! Keeps requests to the queues in order while some of them wait for the current names.
-//!
-//! Invariant: no request overtakes a waiting one that may concern the same account.
+//! Lets requests to the queues wait for their names, in the order of the host's [`SendLine`](overlane_host::lifecycle::SendLine).
 
 use futures_channel::oneshot;
 use overlane_core::Did;
-use overlane_delivery::{DeliveryError, Request, RequestError};
+use overlane_delivery::{DeliveryError, Request};
+use overlane_host::lifecycle::{Place, unsent_request};
 
 use super::{Destination, Node};
 use crate::error::Result;
@@ -48,19 +47,10 @@ impl From<Request> for Draft {
     }
 }
 
-/// A waiting request. The application's pending promises bound their number.
-pub(super) struct Waiting {
-    id: u64,
-    /// By the saved names. `None` stands for any account.
-    account: Option<Did>,
-    /// Dropped when the request is first in the line.
-    hold: Option<oneshot::Sender<()>>,
-}
-
 /// Leaves the line when it is dropped, also after an abort.
 struct Turn<'a> {
     node: &'a Node,
-    id: u64,
+    place: Place,
     reached: oneshot::Receiver<()>,
 }
 
@@ -72,13 +62,7 @@ impl Turn<'_> {
 
 impl Drop for Turn<'_> {
     fn drop(&mut self) {
-        let mut line = self.node.shared.line.borrow_mut();
-        if let Some(index) = line.iter().position(|waiting| waiting.id == self.id) {
-            line.remove(index);
-        }
-        if let Some(first) = line.front_mut() {
-            first.hold = None;
-        }
+        self.node.shared.line.borrow_mut().leave(self.place);
     }
 }
 
@@ -111,11 +95,7 @@ impl Node {
         // The outbox waits for a dial by itself. After a suspend, only a waiting caller has the link checked.
         self.shared.post(|driver| driver.host.want_ready());
         let began_ms = steady_ms();
-        let unsent = || {
-            DeliveryError::from(RequestError::NotSent {
-                problem: "delivery/offline",
-            })
-        };
+        let unsent = || DeliveryError::from(unsent_request(self.readiness().dials, true));
         let mut request = complete(
             timeout(timeout_ms, self.resolve_in_turn(&to))
                 .await
@@ -130,7 +110,8 @@ impl Node {
     async fn resolve_in_turn(&self, to: &Destination) -> Result<Did> {
         let expected = self.resolve_now(to);
         let account = expected.as_ref().ok().copied();
-        if !self.awaits_name(to) && !account.is_some_and(|account| self.is_blocked(account)) {
+        let is_blocked = account.is_some() && self.shared.line.borrow().is_blocked(account);
+        if self.name_wait(to).is_none() && !is_blocked {
             return expected;
         }
         let turn = self.take_turn(account);
@@ -144,21 +125,11 @@ impl Node {
         self.take_turn(None).pass().await;
     }
 
-    fn is_blocked(&self, account: Did) -> bool {
-        let line = self.shared.line.borrow();
-        line.iter()
-            .any(|waiting| waiting.account.is_none_or(|other| other == account))
-    }
-
     fn take_turn(&self, account: Option<Did>) -> Turn<'_> {
-        let id = self.shared.next_id();
         let (hold, reached) = oneshot::channel();
-        let mut line = self.shared.line.borrow_mut();
-        let hold = (!line.is_empty()).then_some(hold);
-        line.push_back(Waiting { id, account, hold });
         Turn {
             node: self,
-            id,
+            place: self.shared.line.borrow_mut().join(account, hold),
             reached,
         }
     }

@@ -30,7 +30,7 @@ use futures_util::lock::Mutex;
 use overlane_core::group::GroupId;
 use overlane_core::identity::Signer;
 use overlane_core::{Did, Fault};
-use overlane_host::lifecycle::{Dial, Readiness};
+use overlane_host::lifecycle::{Dial, FirstSyncs, Readiness, SendLine};
 use overlane_peer::Peer;
 use overlane_peer::driver::is_rotation_due;
 use overlane_peer::membership::Gate;
@@ -100,8 +100,8 @@ struct Shared {
     joining: RefCell<Vec<(GroupId, Weak<Mutex<()>>)>>,
     /// The readiness after the driver's last turn, and that turn's Unix time.
     readiness: Cell<(Readiness, u64)>,
-    first_syncs: RefCell<Vec<lifecycle::FirstSync>>,
-    line: RefCell<VecDeque<line::Waiting>>,
+    first_syncs: RefCell<FirstSyncs<lifecycle::SharedSync>>,
+    line: RefCell<SendLine<oneshot::Sender<()>>>,
     on_event: Box<dyn Fn(Event)>,
     /// Asked before each turn. After a refusal, the node waits for [`Node::proceed`].
     may_run: Box<dyn Fn() -> bool>,
@@ -225,7 +225,8 @@ impl Node {
 
     /// Waits until `check` returns a value. It runs after every turn of the driver.
     async fn until<T: 'static>(&self, check: impl Fn(&Driver) -> Option<T> + 'static) -> Result<T> {
-        self.ask(|driver, reply| driver.watch(check, reply)).await
+        self.ask(|driver, reply| driver.watch(move |driver| check(driver), reply))
+            .await
     }
 
     /// Finishes the calls made so far, hands over what only this node has, closes the links and releases the stores.

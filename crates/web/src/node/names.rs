@@ -2,13 +2,13 @@
 
 use overlane_core::Did;
 use overlane_core::identity::AccountKey;
-use overlane_host::lifecycle::{NAME_WAIT_MS, expects_names, follows_names};
+use overlane_host::lifecycle::{NameWait, follows_names};
 use overlane_peer::groups::{BadGroupTicket, GroupTicket, GroupView, TicketSearch};
 use overlane_peer::membership::{PublishedName, folded_name};
 
 use super::Node;
 use crate::error::{Error, Result};
-use crate::link::platform::{sleep, timeout, wall_ms};
+use crate::link::platform::{sleep, wall_ms};
 
 /// The most names that an error suggests.
 const SUGGESTIONS_MAX: usize = 5;
@@ -23,26 +23,21 @@ pub(crate) enum Destination {
 impl Node {
     /// The account by the current names, or by the saved ones if no peer is answering.
     pub(crate) async fn resolve(&self, to: &Destination) -> Result<Did> {
-        if let Destination::Name(name, _) = to {
-            self.await_names().await?;
-            if self.may_be_spreading(name) {
-                let name = name.clone();
-                let arrived = self.until(move |driver| {
-                    let is_known = driver.host.membership()?.names().find(&name).is_some();
-                    (is_known || driver.host.is_drained()).then_some(())
-                });
-                timeout(NAME_WAIT_MS, arrived).await.transpose()?;
-            }
+        if let Some(wait) = self.name_wait(to) {
+            self.run(wait).await?;
         }
         self.resolve_now(to)
     }
 
-    /// Whether [`resolve`](Self::resolve) would wait.
-    pub(super) fn awaits_name(&self, to: &Destination) -> bool {
+    /// The wait that [`resolve`](Self::resolve) needs, if any.
+    pub(super) fn name_wait(&self, to: &Destination) -> Option<NameWait> {
         let Destination::Name(name, _) = to else {
-            return false;
+            return None;
         };
-        self.follows_names() && (!self.readiness().is_ready || self.may_be_spreading(name))
+        let membership = self.gate().current()?;
+        let wait = NameWait::new(name.clone(), false);
+        wait.is_needed(&membership, self.readiness(), wall_ms())
+            .then_some(wait)
     }
 
     /// The account by the names that the node has. If a public key comes with it, the node learns that.
@@ -57,28 +52,6 @@ impl Node {
         Ok(did)
     }
 
-    fn follows_names(&self) -> bool {
-        self.gate()
-            .current()
-            .is_some_and(|membership| follows_names(&membership))
-    }
-
-    async fn await_names(&self) -> Result {
-        if self.follows_names() {
-            self.ready().await?;
-        }
-        Ok(())
-    }
-
-    /// Whether `name` is unknown, and may be that of a member that has only just joined.
-    fn may_be_spreading(&self, name: &str) -> bool {
-        self.gate().current().is_some_and(|membership| {
-            membership.names().find(name).is_none()
-                && expects_names(&membership, wall_ms())
-                && !self.readiness().is_offline
-        })
-    }
-
     /// The name to show for an account.
     pub(crate) fn published_name(&self, account: Did) -> Option<String> {
         self.gate()
@@ -90,7 +63,13 @@ impl Node {
 
     /// All names, including those that have moved.
     pub(crate) async fn published_names(&self) -> Result<Vec<PublishedName>> {
-        self.await_names().await?;
+        if self
+            .gate()
+            .current()
+            .is_some_and(|membership| follows_names(&membership))
+        {
+            self.ready().await?;
+        }
         let current = self.gate().current();
         Ok(current.map_or_else(Vec::new, |current| {
             current.names().iter().cloned().collect()

@@ -121,7 +121,7 @@ impl Node {
         let Some(code) = refusal else {
             self.ready_anew().await?;
             // A host that was absent may be reachable now.
-            self.forget_first_syncs(|_| true);
+            self.shared.first_syncs.take();
             return Ok((peer, url));
         };
         let remedy = match code {

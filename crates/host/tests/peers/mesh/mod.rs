@@ -11,6 +11,7 @@ mod queues;
 mod refs;
 pub(crate) mod ring;
 mod steps;
+mod waits;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;

@@ -4,7 +4,7 @@ use overlane_core::Class;
 use overlane_core::replay::BatchId;
 use overlane_core::store::{RecordStore, StoreError};
 use overlane_delivery::{Action, Input};
-use overlane_host::{Job, JobResult, Notice, Output, Report, StoreInput};
+use overlane_host::{Host, Job, JobResult, Notice, Output, Report, StoreInput};
 use overlane_peer::LinkId;
 
 use super::accounts::SIGNATURES;
@@ -119,7 +119,12 @@ impl Mesh {
                 .machine
                 .as_ref()
                 .and_then(|it| it.poll_timeout());
-            [node.host.as_ref().and_then(|it| it.poll_timeout()), groups]
+            let host = node.host.as_ref();
+            [
+                host.and_then(|host| host.poll_timeout()),
+                host.and_then(Host::advance_due_ms),
+                groups,
+            ]
         });
         due.flatten().min().map(|ms| START_MS.saturating_add(ms))
     }
@@ -266,10 +271,10 @@ impl Mesh {
         let now = self.now(index);
         while let Some(host) = &mut self.nodes[index].host {
             let Some(output) = host.poll_output() else {
-                match host.read_frame(now) {
-                    true => continue,
-                    false => return,
+                if host.read_frame(now) || host.advance(now) {
+                    continue;
                 }
+                return;
             };
             match output {
                 Output::Link(command) => self.command_link(index, command),

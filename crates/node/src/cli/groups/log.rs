@@ -142,11 +142,15 @@ fn print_after_cursor(
     save(if is_position { &cursor } else { "" })?;
     let (mut connection, mut left) = (client.connection(), args.count.unwrap_or(u64::MAX));
     let wait = args.follow.then_some(Duration::from_secs(1));
+    let mut has_warned = false;
     ask(async {
         while left > 0 {
             asked.most = usize::try_from(left).ok();
             let page = connection.read_posts_after(&asked, &cursor, wait).await;
             let page = page.map_err(|error| Failure::of_daemon(&error))?;
+            if !connection.is_current() && !std::mem::replace(&mut has_warned, true) {
+                warn_of_unfinished_sync(&output.overlane, &asked.group);
+            }
             let Some(after) = page.cursor else {
                 let message =
                     "the running node is older than this program, and has no cursors: restart it";
@@ -171,6 +175,13 @@ fn print_after_cursor(
         }
         Ok(Done::Yes)
     })
+}
+
+fn warn_of_unfinished_sync(overlane: &str, group: &str) {
+    notice(format_args!(
+        "warning: the sync with the group's host has not finished, so newer posts may be missing; to wait for it, run {overlane} group sync {}",
+        shell_word(group)
+    ));
 }
 
 async fn print_stream(
@@ -202,6 +213,7 @@ fn print_pages(
     output: &Output,
 ) -> Result<Done, Failure> {
     let (sender, pages) = std::sync::mpsc::sync_channel::<Vec<NamedPost>>(1);
+    let overlane = output.overlane.clone();
     let fetch = async move {
         let (mut connection, mut asked, mut left) =
             (client.connection(), asked, count.unwrap_or(u64::MAX));
@@ -215,7 +227,11 @@ fn print_pages(
             left -= posts.len() as u64;
             match (sender.send(posts), next) {
                 (Ok(()), Some(next)) if left > 0 => asked.from = next,
-                _ => return Ok(Done::Yes),
+                _ if connection.is_current() => return Ok(Done::Yes),
+                _ => {
+                    warn_of_unfinished_sync(&overlane, &asked.group);
+                    return Ok(Done::Yes);
+                }
             }
         }
     };

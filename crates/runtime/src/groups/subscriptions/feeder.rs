@@ -15,7 +15,6 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::Node;
-use crate::contacts::Contacts;
 use crate::delivery::QueueClient;
 use crate::groups::{GroupCursor, GroupsError, PAGE_MAX, PostView};
 use crate::runtime::GroupClient;
@@ -28,24 +27,56 @@ pub(super) const UNREADABLE_CURSOR: &str = "subscription/invalid";
 
 /// Starts feeding the node's present and future subscriptions. The tasks do not keep the node alive, and end with it.
 pub(crate) fn feed_subscriptions(node: &Node) {
-    let feeder = Feeder {
-        queues: node.queues(),
-        groups: Arc::clone(&node.parts().groups),
-        contacts: node.contacts().clone(),
-    };
+    let feeder = Feeder::new(node.queues(), Arc::clone(&node.parts().groups));
     if feeder.queues.has_store() && feeder.groups.is_open() {
+        let syncs = feeder.queues.subscription_syncs();
+        syncs.groups.get_or_init(|| Arc::downgrade(&feeder.groups));
         tokio::spawn(feeder.supervise());
     }
 }
 
 #[derive(Clone)]
-struct Feeder {
-    queues: QueueClient,
-    groups: Arc<GroupClient>,
-    contacts: Contacts,
+pub(super) struct Feeder {
+    pub(super) queues: QueueClient,
+    pub(super) groups: Arc<GroupClient>,
 }
 
 impl Feeder {
+    pub(super) fn new(queues: QueueClient, groups: Arc<GroupClient>) -> Self {
+        Self { queues, groups }
+    }
+
+    /// Feeds a subscription that has no post for a consumer, until it has one or is at the end of the log. Its task does the
+    /// same a moment later, and the queue ignores whichever feed comes second.
+    pub(super) async fn feed_if_empty(&self, key: u64) -> Option<()> {
+        loop {
+            let states = self
+                .queues
+                .subscriptions(SubscriptionRequest::List)
+                .await
+                .ok()?;
+            let state = states.into_iter().find(|state| state.key == key)?;
+            // With any post in the queue, only the task knows whether there is room for more.
+            if state.totals.queued > 0 || state.problem.is_some() || state.refill.is_some() {
+                return Some(());
+            }
+            let cursor = GroupCursor::from_bytes(&state.spec.cursor).ok()?;
+            let feed = self.read(&state, cursor).await.ok()?;
+            // Under a stream of posts, the consumers could empty the queue before each look.
+            let is_last = !feed.posts.is_empty();
+            if feed.to == feed.from {
+                return Some(());
+            }
+            self.queues
+                .subscriptions(SubscriptionRequest::Feed(key, feed))
+                .await
+                .ok()?;
+            if is_last {
+                return Some(());
+            }
+        }
+    }
+
     async fn supervise(self) {
         let (mut keys, mut tasks) = (BTreeSet::new(), JoinSet::new());
         while let Some(states) = self
@@ -145,7 +176,7 @@ impl Feeder {
     /// `None` if this node lacks the post's key or refuses its author.
     fn readable(&self, post: PostView) -> Option<FeedPost> {
         let body = post.body?;
-        let is_shown = self.contacts.list().shows_posts(post.author);
+        let is_shown = self.queues.turns().contacts.list().shows_posts(post.author);
         is_shown.then(|| FeedPost {
             id: post.id.0,
             author: post.author,

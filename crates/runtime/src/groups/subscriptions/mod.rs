@@ -1,5 +1,6 @@
 //! Durable subscriptions, which feed a group's posts into the receive queue.
 
+mod catch_up;
 mod feeder;
 
 use futures_util::future::join_all;
@@ -10,6 +11,7 @@ use overlane_delivery::{DeliveryError, SubscriptionRequest, SubscriptionSpec, Su
 use super::{FetchFrom, Group, GroupCursor, GroupsError};
 use crate::Node;
 use crate::delivery::Receiver;
+pub(crate) use catch_up::{SubscriptionSyncs, catch_up};
 pub(crate) use feeder::feed_subscriptions;
 
 /// The first post of a new subscription.
@@ -165,6 +167,7 @@ impl Group {
             self.position(&mut spec, start).await?;
         }
         let added = queues.subscriptions(SubscriptionRequest::Add(spec)).await?;
+        queues.subscription_syncs().note_added();
         let created = added.iter().any(|state| state.created);
         Ok(Subscription {
             node,
@@ -257,11 +260,12 @@ impl Subscription {
         self.node.receiver().namespace(&self.name)
     }
 
-    /// Its progress.
+    /// Its progress. After a start or an outage, it first waits for a sync, as a group's first [read](Group::read) does.
     ///
     /// # Errors
     /// It does not exist, or the queue store is unavailable.
     pub async fn status(&self) -> Result<SubscriptionStatus, DeliveryError> {
+        catch_up(&self.node.queues(), Some(self.name.clone())).await;
         self.status_from(SubscriptionRequest::List).await
     }
 

@@ -1,0 +1,42 @@
+//! Runs the lifecycle's waits on virtual time, with no timer but the host's own.
+
+use overlane_host::lifecycle::{Dial, Wait};
+
+use super::Mesh;
+
+/// The name of every node's configured peer.
+const SOURCE: &str = "http://server";
+
+/// No wait of the lifecycle comes near this.
+const WAIT_MAX_MS: u64 = 60_000;
+
+impl Mesh {
+    /// Reports the progress of a node's dial to its configured peer.
+    pub(crate) fn report_dial(&mut self, index: usize, dial: Dial) {
+        let now = self.now(index);
+        self.peer(index).handle_dial(SOURCE, dial, now);
+        self.drain(index);
+    }
+
+    /// Polls a wait once, as after a turn of the driver.
+    pub(crate) fn poll_wait<W: Wait>(&mut self, index: usize, wait: &mut W) -> Option<W::Output> {
+        self.drain(index);
+        let now = self.now(index);
+        wait.poll(self.peer(index), now)
+    }
+
+    /// Runs the mesh until `poll` has a result. Also returns the time that this took.
+    pub(crate) fn time<T>(&mut self, mut poll: impl FnMut(&mut Self) -> Option<T>) -> (T, u64) {
+        let began_ms = self.now_ms;
+        loop {
+            if let Some(result) = poll(self) {
+                return (result, self.now_ms - began_ms);
+            }
+            assert!(self.step() || self.pass_time(), "nothing ends the wait");
+            assert!(
+                self.now_ms - began_ms < WAIT_MAX_MS,
+                "the wait does not end"
+            );
+        }
+    }
+}
