@@ -6,6 +6,7 @@ use overlane_delivery::{
     DeliveryError, Disposition, Filter, LeaseToken, MessageId, Nack, NewMessage, QueuedMessage,
     Request, SendStatus,
 };
+use overlane_host::lifecycle::Freshness;
 
 use super::{Compatibility, QueueClient};
 
@@ -27,6 +28,13 @@ impl ReceiveQueue {
     /// Like [`Receiver::caught_up`](super::Receiver::caught_up), for the consumers of this filter.
     pub fn caught_up(&self, filter: &Filter) -> impl Future<Output = bool> + Send + use<> {
         self.0.caught_up(filter)
+    }
+
+    /// Whether the node has read its inbox since it was last offline. It does not wait.
+    #[doc(hidden)]
+    pub fn has_read_inbox(&self) -> bool {
+        let readiness = self.0.turns().waits.readiness();
+        readiness.is_ready && readiness.inbox == Some(Freshness::Current)
     }
 
     /// Acknowledges, fails, returns or retries messages. The request is submitted at once; the future

@@ -7,7 +7,8 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use futures_util::FutureExt;
 use futures_util::future::try_join_all;
-use overlane_node::delivery::NewMessage;
+use overlane_node::delivery::{NewMessage, SendState, Until};
+use overlane_node::groups::Start;
 use overlane_node::home::{Home, Leftovers};
 use overlane_node::membership::new_recovery_key;
 use overlane_node::prelude::*;
@@ -85,6 +86,43 @@ async fn sends_keep_their_order_while_a_name_is_awaited() -> Result<()> {
         assert_eq!(message.body, vec![number]);
         message.ack().await?;
     }
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_receiver_that_has_caught_up_has_the_waiting_mail_and_posts() -> Result<()> {
+    let dir = temp_dir()?;
+    let hub = open_hub(dir.path()).await?;
+    let job = join_from_afar(&hub, dir.path(), "job").await?;
+    let orders = hub.create_group("orders", &[]).await?;
+    let ticket = orders.invite(&job.account(), false).await?;
+    let joined = job.join_group(&ticket, None).await?;
+    joined.subscribe("billing", Start::Beginning).await?;
+    job.shutdown().await;
+    let ann = join(&hub, dir.path(), "ann").await?;
+    let work = NewMessage::new("work").namespace("jobs");
+    ann.outbox().send(job.did(), vec![work.clone()]).await?;
+    let last = ann.outbox().send(job.did(), vec![work]).await?[0].id;
+    let status = timeout(PATIENCE, ann.outbox().status(last, Until::Settled)).await??;
+    assert_eq!(status.state, SendState::Held);
+    ann.shutdown().await;
+
+    let job = Node::open(dir.path().join("job")).await?;
+    let mut jobs = job.receiver().namespace("jobs");
+    assert!(jobs.caught_up().await);
+    assert_eq!(jobs.batch(10, false).await?.len(), 2);
+    assert_eq!(jobs.caught_up().now_or_never(), Some(true));
+    job.shutdown().await;
+
+    orders.post(vec!["order".into(); 3]).await?;
+    let job = Node::open(dir.path().join("job")).await?;
+    assert_eq!(job.subscriptions().get("billing").status().await?.lag(), 3);
+    job.shutdown().await;
+
+    hub.shutdown().await;
+    let job = Node::open(dir.path().join("job")).await?;
+    assert!(!job.receiver().caught_up().await, "the dial is refused");
     Ok(())
 }
 
