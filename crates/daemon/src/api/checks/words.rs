@@ -17,6 +17,9 @@ use crate::api::{
     LeafReport, RoleReport, SqlReport, counted, instant,
 };
 
+/// The placeholder in a remedy for the command that selects the home.
+pub const COMMAND: &str = "{overlane}";
+
 /// The error codes that a node can report.
 pub fn catalogue() -> impl Iterator<Item = &'static Entry> {
     let crates = [
@@ -37,7 +40,7 @@ pub fn catalogue() -> impl Iterator<Item = &'static Entry> {
 
 /// An entry's remedy, as prose or a command. `overlane` is the command that selects the home.
 pub fn remedy_of(entry: &Entry, overlane: &str) -> Option<String> {
-    (!entry.to_do.is_empty()).then(|| entry.to_do.replace("{overlane}", overlane))
+    (!entry.to_do.is_empty()).then(|| entry.to_do.replace(COMMAND, overlane))
 }
 
 pub(super) fn to_do(code: &str, overlane: &str) -> Option<String> {
