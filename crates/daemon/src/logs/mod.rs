@@ -8,6 +8,7 @@ mod streams;
 
 use std::collections::VecDeque;
 use std::io::{self, IsTerminal, Write};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tracing_subscriber::filter::Targets;
@@ -130,11 +131,10 @@ impl Logs {
             json: config.json,
         };
         let lines = tracing_subscriber::fmt::layer().with_writer(writer);
+        streams::IS_JSON.store(config.json, Ordering::Relaxed);
         let lines = if config.json {
-            STDERR.mark_gaps_with(streams::json_gap);
             lines.json().with_ansi(false).boxed()
         } else {
-            STDERR.mark_gaps_with(streams::text_gap);
             let lines = lines.fmt_fields(EscapedFields);
             lines.with_ansi(io::stderr().is_terminal()).boxed()
         };
@@ -148,10 +148,10 @@ impl Logs {
     }
 
     /// Waits for the lines that a slow standard error has yet to take: for at most 5 s, or 2 s if it takes none.
-    /// Call it before the program exits. While standard error keeps up, each line is written as it is logged.
+    /// While standard error keeps up, each line is written as it is logged, and this is not needed.
     pub fn flush() {
         // There is nowhere to report a failed log write.
-        let _ = STDERR.flush();
+        let _ = STDERR.spool().flush();
     }
 
     /// The current filter.
@@ -230,7 +230,7 @@ impl Drop for Line<'_> {
         }
         let redacted = self.of.redactor.redact(&text);
         held(&self.of.kept).keep(redacted.trim_end().to_owned());
-        STDERR.push(if self.of.shows_all {
+        STDERR.spool().push(if self.of.shows_all {
             text.into_owned()
         } else {
             redacted
