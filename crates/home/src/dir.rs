@@ -12,9 +12,14 @@ use overlane_storage_native::{LogsStore, QueuesStore, RefsStore, StoreAdmin, Sto
 
 use crate::pending::Pending;
 use crate::{
-    Config, DelegatedKey, HomeError, HomeLock, KeyLock, Neighbour, Settings, Sources, config,
-    database, delegated, encryption, files, key, neighbours, sealed, store,
+    Config, DelegatedKey, HomeError, HomeLock, KeyLock, Neighbour, Settings, Sources, StoreName,
+    config, database, delegated, encryption, files, key, neighbours, sealed, store,
 };
+
+pub(crate) const SOCKET_FILE: &str = "overlane.sock";
+
+/// The longest path in a socket address on macOS and the BSDs. Linux reaches longer ones through their directory.
+const SOCKET_PATH_MAX_BYTES: usize = 103;
 
 /// The files of a node's home: its configuration, keys and embedded stores.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -106,7 +111,13 @@ impl HomeDir {
 
     /// The path of the local API's socket.
     pub fn socket_path(&self) -> PathBuf {
-        self.dir.join("overlane.sock")
+        let path = self.dir.join(SOCKET_FILE);
+        let is_limited = cfg!(all(unix, not(target_os = "linux")));
+        if is_limited && path.as_os_str().len() > SOCKET_PATH_MAX_BYTES {
+            // A symbolic link or a relative path is the way to use a deep home there.
+            return self.shown_dir().join(SOCKET_FILE);
+        }
+        path
     }
 
     /// The path of the log of a node that runs in the background.
@@ -422,7 +433,7 @@ impl HomeDir {
     /// # Errors
     /// [`StoreError`]
     pub fn open_references(&self) -> Result<RefsStore, StoreError> {
-        RefsStore::open_on(self.vfs(), &self.references_path())
+        RefsStore::open_on(self.vfs(StoreName::References), &self.references_path())
     }
 
     /// The size of the group store on disk; zero if there is none.
@@ -438,7 +449,7 @@ impl HomeDir {
     /// # Errors
     /// [`StoreError`]
     pub fn open_groups(&self) -> Result<LogsStore, StoreError> {
-        let vfs = ReserveVfs::new(self.vfs(), &self.queues_path());
+        let vfs = ReserveVfs::new(self.vfs(StoreName::Groups), &self.queues_path());
         LogsStore::open_on(Arc::new(vfs.uncounted()), &self.groups_path())
     }
 
@@ -447,7 +458,7 @@ impl HomeDir {
     /// # Errors
     /// [`StoreError`]
     pub fn open_inbox(&self) -> Result<LogsStore, StoreError> {
-        LogsStore::open_on(self.vfs(), &self.inbox_path())
+        LogsStore::open_on(self.vfs(StoreName::Mail), &self.inbox_path())
     }
 
     /// Opens the store of the outbox and the receive queue, creating it if there is none.

@@ -22,7 +22,7 @@ use overlane_storage_native::vfs::{RealVfs, Vfs};
 use overlane_storage_native::{QueuesStore, repair};
 use zeroize::Zeroizing;
 
-use super::{HomeDir, HomeError, KeyLock, Sources, files, sealed};
+use super::{HomeDir, HomeError, KeyLock, Sources, StoreName, files, sealed};
 use cipher::Cipher;
 pub use cipher::is_locked;
 
@@ -117,7 +117,7 @@ impl HomeDir {
     #[doc(hidden)]
     pub fn open_queues_at(&self, path: &Path) -> Result<QueuesStore, StoreError> {
         let cipher = Cipher::of(self, self.queues_are_encrypted());
-        Ok(QueuesStore::open_on(self.vfs(), path)?.with_cipher(cipher))
+        Ok(QueuesStore::open_on(self.vfs(StoreName::Queues), path)?.with_cipher(cipher))
     }
 
     /// Opens the queue store for a node, and encrypts it first if the key is sealed.
@@ -136,7 +136,8 @@ impl HomeDir {
         }
         let encrypted = self.queues_are_encrypted();
         let cipher = Cipher::new(keys, sealed || encrypted);
-        let mut store = QueuesStore::open_on(self.vfs(), &path)?.with_cipher(cipher);
+        let mut store =
+            QueuesStore::open_on(self.vfs(StoreName::Queues), &path)?.with_cipher(cipher);
         // This read detects a wrong key. Only a repair can have lost the row.
         let (key, salt) = privacy::salt_row(&keys.salt);
         if encrypted && store.first(&key, &key)?.is_none() {

@@ -203,8 +203,8 @@ pub enum HomeError {
         /// The operating system's error message.
         cause: String,
     },
-    /// The home of a running node is no longer at its path, so the node has stopped.
-    #[error("the home {} was deleted, moved or replaced while its node was running", path.display())]
+    /// The home of a running node, or a file of one of its stores, is no longer at its path, so the node has stopped.
+    #[error("the home {} was deleted, moved or replaced while its node was running, in whole or in part", path.display())]
     Lost {
         /// Where the home was.
         path: PathBuf,

@@ -1,58 +1,80 @@
-//! Notices that a running node's home was deleted, renamed or replaced.
+//! Notices that a running node's home, or a file of one of its stores, was deleted, renamed or replaced.
 //!
 //! Writes to open files succeed after they are deleted, and a path may by then belong to another node. A home is
-//! therefore identified by its lock file.
+//! therefore identified by its lock file, and a store by the files that it has open.
 //!
-//! Invariant: once that file has left its path, no flush of a store succeeds, so nothing more is confirmed, and a
-//! [held](HomeDir::held_by) home begins no write by path. The stores of a renamed home are left as after a crash.
+//! Invariant: once the lock file has left its path, no flush of a store succeeds, so nothing more is confirmed, and a
+//! [held](HomeDir::held_by) home begins no write by path. Once a store's file has left its path, no flush of that store
+//! succeeds. The stores of a renamed home are left as after a crash.
 
-use std::io::{self, ErrorKind};
-use std::ops::Range;
+mod files;
+#[cfg(all(test, unix))]
+mod tests;
+mod vfs;
+
+use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use overlane_core::store::StoreError;
 use overlane_os::FileId;
-use overlane_storage_native::vfs::{Entry, OpenMode, RealVfs, Vfs, VfsFile};
+use overlane_storage_native::vfs::{RealVfs, Vfs};
 
-use crate::{HomeDir, HomeError, HomeLock};
+use crate::dir::SOCKET_FILE;
+use crate::{HomeDir, HomeError, HomeLock, StoreName};
+use files::{Found, Stamp, StoreFiles, find};
+use vfs::HeldVfs;
 
 const HOME_LOST: &str = "the home was deleted, moved or replaced while its node was running";
-const STORE_LOST: &str = "the store's directory was deleted, moved or replaced";
+const FILE_LOST: &str = "a file of the store was deleted, moved or replaced";
 
-/// The path and identity of a lock file. Its holder keeps it open, so no other file gets that identity.
+/// The time that a recursive deletion gets to reach the rest of a store's directory.
+const DELETION_GRACE: Duration = Duration::from_millis(500);
+
+/// The files that identify a locked home. The lock's holder keeps its file open, so no other file gets that identity.
 #[derive(Debug)]
-pub(crate) struct LockIdentity {
-    path: PathBuf,
-    id: FileId,
+pub(crate) struct HomeWatch {
+    /// The home, resolved when it was locked.
+    dir: PathBuf,
+    lock_path: PathBuf,
+    lock_id: FileId,
+    /// A loss is final, even if the file returns: writes have been refused in between.
     is_lost: AtomicBool,
+    stores: Vec<(StoreName, Arc<StoreFiles>)>,
 }
 
-impl LockIdentity {
-    pub(crate) fn of(path: &Path) -> io::Result<Self> {
+impl HomeWatch {
+    /// `home` must be [resolved](HomeDir::resolved).
+    pub(crate) fn of(home: &HomeDir) -> io::Result<Self> {
+        let files = |store: &StoreName| (*store, Arc::new(StoreFiles::new(store.path(home))));
         Ok(Self {
-            path: resolved(path),
-            id: file_id(path)?,
+            dir: home.dir.clone(),
+            lock_path: home.lock_path(),
+            lock_id: file_id(&home.lock_path())?,
             is_lost: AtomicBool::new(false),
+            stores: StoreName::ALL.iter().map(files).collect(),
         })
     }
 
-    /// A loss is final, even if the file returns: writes have been refused in between.
     fn is_lost(&self) -> bool {
-        if self.is_absent_from(&self.path) {
-            self.is_lost.store(true, Ordering::Relaxed);
-        }
         self.is_lost.load(Ordering::Relaxed)
     }
 
-    /// An error that may pass, as on a failing disk, proves no absence.
-    fn is_absent_from(&self, path: &Path) -> bool {
-        match file_id(path) {
-            // Windows reports the default if it cannot tell.
-            Ok(id) => id != self.id && ![id, self.id].contains(&FileId::default()),
-            Err(error) => matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory),
+    /// Records a loss of the lock file, or returns its stamp.
+    fn check_lock(&self) -> Option<Stamp> {
+        match find(&self.lock_path, self.lock_id) {
+            Found::Same(stamp) => return Some(stamp),
+            Found::Gone => self.is_lost.store(true, Ordering::Relaxed),
+            Found::Unknown => {}
         }
+        None
+    }
+
+    fn files(&self, store: StoreName) -> Option<&Arc<StoreFiles>> {
+        let found = self.stores.iter().find(|(name, _)| *name == store);
+        found.map(|(_, files)| files)
     }
 }
 
@@ -69,9 +91,13 @@ fn resolved(path: &Path) -> PathBuf {
         .unwrap_or_else(|| path.to_owned())
 }
 
-/// The lock under which a [`HomeDir`] is used. Homes are equal if their directories are.
+/// How a [`HomeDir`] is used by its node. Homes are equal if their directories are.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Held(Option<Arc<LockIdentity>>);
+pub(crate) struct Held {
+    watch: Option<Arc<HomeWatch>>,
+    /// The path before it was resolved.
+    typed: Option<PathBuf>,
+}
 
 impl PartialEq for Held {
     fn eq(&self, _: &Self) -> bool {
@@ -82,16 +108,21 @@ impl PartialEq for Held {
 impl Eq for Held {}
 
 impl HomeDir {
-    /// This home, for as long as it contains the file that `lock` has locked. The result does not keep it locked.
+    /// The home that `lock` has locked, for as long as it contains that file. Its path outlasts a change of the working
+    /// directory or of a symbolic link. The result does not keep it locked.
     #[doc(hidden)]
     pub fn held_by(&self, lock: &HomeLock) -> Self {
         Self {
-            held: Held(Some(Arc::clone(&lock.identity))),
+            dir: lock.watch.dir.clone(),
+            held: Held {
+                watch: Some(Arc::clone(&lock.watch)),
+                typed: Some(self.shown_dir().to_owned()),
+            },
             ..self.clone()
         }
     }
 
-    /// This home, under a path that outlasts a change of the working directory or of a symbolic link.
+    /// This home, under the path that [`held_by`](Self::held_by) gives it if it is locked now.
     #[doc(hidden)]
     pub fn resolved(&self) -> Self {
         Self {
@@ -100,16 +131,63 @@ impl HomeDir {
         }
     }
 
-    /// Fails with [`HomeError::Lost`] if this path no longer leads to the [held](Self::held_by) home.
+    /// The directory as the user wrote it, for display. By now it may lead elsewhere.
+    #[doc(hidden)]
+    pub fn shown_dir(&self) -> &Path {
+        self.held.typed.as_deref().unwrap_or(&self.dir)
+    }
+
+    /// Fails with [`HomeError::Lost`] if the [held](Self::held_by) home is lost.
     #[doc(hidden)]
     pub fn check_held(&self) -> Result<(), HomeError> {
-        if let Some(lock) = &self.held.0
-            && (lock.is_lost() || lock.is_absent_from(&self.lock_path()))
-        {
-            let path = self.dir.clone();
+        let Some(watch) = &self.held.watch else {
+            return Ok(());
+        };
+        watch.check_lock();
+        if watch.is_lost() {
+            let path = self.shown_dir().to_owned();
             return Err(HomeError::Lost { path });
         }
         Ok(())
+    }
+
+    /// The periodic check. The home also counts as lost, from then on, if one of its stores has lost a file.
+    #[doc(hidden)]
+    pub fn check_held_stores(&self) -> Result<(), HomeError> {
+        self.check_held()?;
+        let Some(watch) = &self.held.watch else {
+            return Ok(());
+        };
+        for (store, files) in &watch.stores {
+            let Some(loss) = files.check_all() else {
+                continue;
+            };
+            // A database that is gone altogether closes only its own service, as it does at a start.
+            let is_gone = *store != StoreName::Replay
+                && self.is_deleted(*store)
+                && !store.path(self).join("lock").exists();
+            if !is_gone && loss.noticed.elapsed() >= DELETION_GRACE {
+                watch.is_lost.store(true, Ordering::Relaxed);
+            }
+        }
+        self.check_held()
+    }
+
+    /// Fails if a store of the held home has lost a file.
+    pub(crate) fn check_files(&self, store: StoreName) -> Result<(), StoreError> {
+        let files = self
+            .held
+            .watch
+            .as_ref()
+            .and_then(|watch| watch.files(store));
+        match files.and_then(|files| files.check_all()) {
+            Some(loss) => Err(StoreError::Io {
+                action: "use",
+                path: loss.path.display().to_string(),
+                cause: FILE_LOST.to_owned(),
+            }),
+            None => Ok(()),
+        }
     }
 
     /// The loss of this home, for the calls that report only errors of stores.
@@ -117,7 +195,7 @@ impl HomeDir {
     pub fn loss(&self) -> StoreError {
         StoreError::Io {
             action: "use",
-            path: self.dir.display().to_string(),
+            path: self.shown_dir().display().to_string(),
             cause: HOME_LOST.to_owned(),
         }
     }
@@ -134,117 +212,20 @@ impl HomeDir {
     #[doc(hidden)]
     pub fn remove_socket(&self) {
         if self.check_held().is_ok() {
-            let _ = std::fs::remove_file(self.socket_path());
+            let _ = std::fs::remove_file(self.dir.join(SOCKET_FILE));
         }
     }
 
     /// The file system for one store of this home.
-    pub(crate) fn vfs(&self) -> Arc<dyn Vfs> {
-        match &self.held.0 {
-            Some(lock) => Arc::new(HeldVfs {
-                home: Arc::clone(lock),
-                store: Arc::default(),
-            }),
-            None => Arc::new(RealVfs),
+    pub(crate) fn vfs(&self, store: StoreName) -> Arc<dyn Vfs> {
+        if let Some(watch) = &self.held.watch
+            && let Some(files) = watch.files(store)
+        {
+            return Arc::new(HeldVfs {
+                home: Arc::clone(watch),
+                store: Arc::clone(files),
+            });
         }
-    }
-}
-
-/// The operating system's file system, while the lock files of a home and of one of its stores are in place.
-#[derive(Debug, Clone)]
-struct HeldVfs {
-    home: Arc<LockIdentity>,
-    store: Arc<OnceLock<LockIdentity>>,
-}
-
-impl HeldVfs {
-    fn checked(&self) -> io::Result<RealVfs> {
-        if self.home.is_lost() {
-            return Err(io::Error::other(HOME_LOST));
-        }
-        // A recursive deletion may reach the store long before the home's lock file.
-        if self.store.get().is_some_and(LockIdentity::is_lost) {
-            return Err(io::Error::other(STORE_LOST));
-        }
-        Ok(RealVfs)
-    }
-}
-
-impl Vfs for HeldVfs {
-    fn create_folder(&self, path: &Path) -> io::Result<()> {
-        self.checked()?.create_folder(path)
-    }
-
-    fn list(&self, folder: &Path) -> io::Result<Vec<Entry>> {
-        self.checked()?.list(folder)
-    }
-
-    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn VfsFile>> {
-        Ok(Box::new(HeldFile {
-            file: self.checked()?.open(path, mode)?,
-            vfs: self.clone(),
-        }))
-    }
-
-    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.checked()?.rename(from, to)
-    }
-
-    fn remove(&self, path: &Path) -> io::Result<()> {
-        self.checked()?.remove(path)
-    }
-
-    fn flush_folder(&self, folder: &Path) -> io::Result<()> {
-        RealVfs.flush_folder(folder)?;
-        self.checked().map(drop)
-    }
-
-    fn lock(&self, path: &Path) -> io::Result<Box<dyn VfsFile>> {
-        let file = self.checked()?.lock(path)?;
-        let identity = LockIdentity::of(path)?;
-        self.store.get_or_init(|| identity);
-        Ok(file)
-    }
-
-    fn free_bytes(&self, path: &Path) -> Option<u64> {
-        RealVfs.free_bytes(path)
-    }
-}
-
-#[derive(Debug)]
-struct HeldFile {
-    file: Box<dyn VfsFile>,
-    vfs: HeldVfs,
-}
-
-impl VfsFile for HeldFile {
-    fn flush(&mut self) -> io::Result<()> {
-        self.file.flush()?;
-        // The check comes second, so success means that the data was durable in a home that still existed.
-        self.vfs.checked().map(drop)
-    }
-
-    fn length(&mut self) -> io::Result<u64> {
-        self.file.length()
-    }
-
-    fn resize(&mut self, bytes: u64) -> io::Result<()> {
-        self.file.resize(bytes)
-    }
-
-    fn read_at(&mut self, into: &mut [u8], offset: u64) -> io::Result<usize> {
-        self.file.read_at(into, offset)
-    }
-
-    fn write_at(&mut self, from: &[u8], offset: u64) -> io::Result<usize> {
-        self.file.write_at(from, offset)
-    }
-
-    fn next_extent(&mut self, offset: u64) -> Option<Range<u64>> {
-        self.file.next_extent(offset)
-    }
-
-    fn punch_hole(&mut self, range: Range<u64>) -> io::Result<()> {
-        self.file.punch_hole(range)
+        Arc::new(RealVfs)
     }
 }

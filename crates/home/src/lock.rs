@@ -9,37 +9,40 @@ use std::sync::Arc;
 
 use overlane_os::LockFile;
 
-use super::HomeError;
-use super::held::LockIdentity;
+use super::held::HomeWatch;
+use super::{HomeDir, HomeError};
 
 /// An exclusive lock on a home, released on drop.
 #[derive(Debug)]
 #[must_use]
 pub struct HomeLock {
     _file: LockFile,
-    pub(super) identity: Arc<LockIdentity>,
+    pub(super) watch: Arc<HomeWatch>,
 }
 
 impl HomeLock {
     pub(super) fn take(path: &Path, home: &Path) -> Result<Self, HomeError> {
-        let mut file = overlane_os::open_private(path).map_err(HomeError::io("open", path))?;
+        let resolved = HomeDir::at(home).resolved();
+        let file = overlane_os::open_private(&resolved.lock_path());
+        let mut file = file.map_err(HomeError::io("open", path))?;
         lock(&mut file, path, home)?;
         name_holder(&mut file).map_err(HomeError::io("write", path))?;
-        Self::of(file.into(), path)
+        Self::of(file.into(), path, &resolved)
     }
 
     /// Locks another user's home without writing to it.
     pub(super) fn take_existing(path: &Path, home: &Path) -> Result<Self, HomeError> {
-        let mut file = File::open(path).map_err(HomeError::io("open", path))?;
+        let resolved = HomeDir::at(home).resolved();
+        let mut file = File::open(resolved.lock_path()).map_err(HomeError::io("open", path))?;
         lock(&mut file, path, home)?;
-        Self::of(file.into(), path)
+        Self::of(file.into(), path, &resolved)
     }
 
-    fn of(file: LockFile, path: &Path) -> Result<Self, HomeError> {
-        let identity = LockIdentity::of(path).map_err(HomeError::io("inspect", path))?;
+    fn of(file: LockFile, path: &Path, resolved: &HomeDir) -> Result<Self, HomeError> {
+        let watch = HomeWatch::of(resolved).map_err(HomeError::io("inspect", path))?;
         Ok(Self {
             _file: file,
-            identity: Arc::new(identity),
+            watch: Arc::new(watch),
         })
     }
 }

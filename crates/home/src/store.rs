@@ -9,8 +9,8 @@ use overlane_storage_native::{
     FILES_BUDGET_BYTES, JOURNAL_BUDGET_BYTES, MarkerFile, StoreAdmin, StoreKind, kind_of,
 };
 
-use super::HomeDir;
 use super::pending::Pending;
+use super::{HomeDir, StoreName};
 
 impl HomeDir {
     /// The file that detects a lost or rolled-back replay store.
@@ -37,15 +37,18 @@ impl HomeDir {
         Ok(kind)
     }
 
-    /// The file system, with access to the queue store's reserve.
+    /// The replay store's file system, with access to the queue store's reserve.
     #[doc(hidden)]
     pub fn reserve_vfs(&self) -> Arc<dyn Vfs> {
-        Arc::new(ReserveVfs::new(self.vfs(), &self.queues_path()))
+        Arc::new(ReserveVfs::new(
+            self.vfs(StoreName::Replay),
+            &self.queues_path(),
+        ))
     }
 
     #[doc(hidden)]
     pub fn marker(&self) -> MarkerFile {
-        MarkerFile::at(self.vfs(), self.marker_path())
+        MarkerFile::at(self.vfs(StoreName::Replay), self.marker_path())
     }
 }
 

@@ -239,10 +239,10 @@ pub const ENTRIES: &[Entry] = &[
     ),
     entry(
         "home/lost",
-        "The home, or its `overlane.lock`, was deleted, moved or replaced while the node was running. \
-         The node has stopped.",
-        "if the home still exists, start it where it is now: `overlane --home DIR start`; otherwise restore a \
-         backup or create a new node",
+        "The home, its `overlane.lock` or a file of one of its stores was deleted, moved or replaced while the node \
+         was running. The node has stopped.",
+        "if the home was only moved, start it where it is now: `overlane --home DIR start`; if a copy was put back, \
+         first run `overlane replay recover --whole-home`; otherwise restore a backup or create a new node",
     ),
     entry(
         "home/not_asked_for",

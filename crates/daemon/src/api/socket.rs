@@ -38,7 +38,7 @@ pub fn bind(home: &Home, _held: &HomeLock) -> Result<LocalListener, HomeError> {
             limit: SOCKET_PATH_MAX_BYTES,
         });
     }
-    let private = home.dir().join(".bind");
+    let private = path.with_file_name(".bind");
     let bound = bind_through(&private, &path).or_else(|error| {
         // A directory takes a disk block and a socket does not, so a full disk uses an existing one.
         let is_private = |folder: &PathBuf| {

@@ -18,7 +18,7 @@ impl Daemon {
             path: self.store.path.clone(),
             ..report::store(&status.store)
         };
-        let home = self.home.dir().display().to_string();
+        let home = self.home.shown_dir().display().to_string();
         let account = self.node.account();
         let links = report::links(&self.node);
         let (failed, mut numbers) = references::numbers(&self.node.refs().status().await?);

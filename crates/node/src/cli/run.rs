@@ -454,7 +454,7 @@ impl Up {
             url: node.url().map(str::to_owned),
             metrics: None,
             api: None,
-            home: home.dir().display().to_string(),
+            home: home.shown_dir().display().to_string(),
             store,
             peers,
         }

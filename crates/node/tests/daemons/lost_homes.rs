@@ -84,6 +84,46 @@ fn cli_an_idle_node_ends_when_its_home_is_deleted() {
     assert!(!place.home().exists());
 }
 
+#[test]
+#[ignore = "slow"]
+fn cli_an_idle_node_ends_when_any_store_loses_a_file() {
+    let files = [
+        "queues/database",
+        "inbox/database",
+        "groups/kind",
+        "references/database",
+        "replay/kind",
+        "replay.marker",
+    ];
+    for (index, file) in files.into_iter().enumerate() {
+        let place = Place::with_node();
+        let mut daemon = place.daemon();
+        run_text(&place, &["health"]);
+        let (file, copy) = (place.home().join(file), place.dir.path().join("copy"));
+        if index % 2 == 0 {
+            fs::remove_file(file).unwrap();
+        } else {
+            fs::copy(&file, &copy).unwrap();
+            fs::rename(copy, file).unwrap();
+        }
+        assert_reports_loss(&mut daemon);
+    }
+}
+
+#[tokio::test]
+async fn an_embedded_node_ends_when_a_store_is_swapped_for_its_copy() {
+    let place = Place::new();
+    let node = Node::open(place.home()).await.unwrap();
+    node.message_to(node.did(), "stored").await.unwrap();
+    let (queues, moved) = (place.home().join("queues"), place.dir.path().join("moved"));
+    fs::rename(&queues, &moved).unwrap();
+    crate::interrupted::copy(&moved, &queues);
+    assert!(node.message_to(node.did(), "lost").await.is_err());
+    node.ended().await;
+    assert_eq!(node.status().await.unwrap_err().code(), "home/lost");
+    node.shutdown().await;
+}
+
 #[tokio::test]
 async fn an_embedded_node_ends_with_the_loss_of_its_home() {
     let place = Place::new();
@@ -150,6 +190,28 @@ async fn a_node_keeps_its_home_when_the_given_path_changes_its_meaning() {
         .unwrap();
     node.shutdown().await;
     assert!(run_text(&place, &["contact", "list"]).contains("ann"));
+}
+
+#[test]
+fn cli_a_daemon_keeps_its_home_when_its_link_is_repointed() {
+    let (place, linked, next) = (Place::with_node(), Place::new(), Place::with_node());
+    std::os::unix::fs::symlink(place.home(), linked.home()).unwrap();
+    let mut daemon = linked.daemon();
+    fs::remove_file(linked.home()).unwrap();
+    std::os::unix::fs::symlink(next.home(), linked.home()).unwrap();
+    let before = changes(&next.home());
+
+    assert_eq!(
+        run_json(&place, &["status"])["home"],
+        linked.home().to_str().unwrap()
+    );
+    fs::write(place.dir.path().join("file"), "text").unwrap();
+    for line in ["health", "backup backup", "share --copy file"] {
+        run_text(&place, &line.split(' ').collect::<Vec<_>>());
+    }
+    assert_eq!(daemon.running.terminate(), Some(0));
+    assert!(!Home::at(place.home()).socket_path().exists());
+    assert_eq!(changes(&next.home()), before);
 }
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! Ends a node whose home was deleted, moved or replaced.
+//! Ends a node whose home, or a file of one of its stores, was deleted, moved or replaced.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::{Node, NodeError};
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Home {
-    /// This home, which refuses writes once it no longer contains the file that `lock` has locked.
+    /// This home under its resolved path, which refuses writes once it no longer contains the file that `lock` has locked.
     #[doc(hidden)]
     pub fn held_by(&self, lock: &HomeLock) -> Self {
         Self(self.0.held_by(lock))
@@ -25,7 +25,7 @@ pub(crate) fn end_with_home(node: &Node, home: Home) {
         loop {
             tokio::time::sleep(CHECK_INTERVAL).await;
             let checked = home.clone();
-            let held = spawn_blocking(move || checked.check_held()).await;
+            let held = spawn_blocking(move || checked.check_held_stores()).await;
             let Some(node) = node().filter(|node| !node.parts().commands.is_closed()) else {
                 return;
             };
@@ -43,7 +43,7 @@ pub(crate) fn end_with_home(node: &Node, home: Home) {
 /// The error of a call to a node that has ended.
 pub(crate) fn closed(node: &Node) -> NodeError {
     node.queues().lost_home().map_or(NodeError::Closed, |home| {
-        let path = home.dir().to_owned();
+        let path = home.shown_dir().to_owned();
         HomeError::Lost { path }.into()
     })
 }

@@ -55,12 +55,18 @@ impl Home {
         }
         #[cfg(not(feature = "postgres"))]
         self.refuse_postgres(settings)?;
+        let resolved = self.resolved();
         let (mut builder, queue_keys) = self.builder(settings, key_lock)?;
         let kind = settings.config.store;
         let lock = Arc::new(self.lock()?);
         check_ripe(self)?;
         let stillness = Stillness::holding(Arc::clone(&lock));
-        let home = Self(self.held_by(&lock).resolved());
+        let home = self.held_by(&lock);
+        if home.dir() != resolved.dir() {
+            // A link was repointed while the key was decrypted, so the key may be another home's.
+            let path = self.dir().to_owned();
+            return Err(HomeError::Lost { path }.into());
+        }
         let store = home.open_store(kind)?;
         let mut replay = store.summary();
         // Reports show the path as the caller wrote it.
@@ -117,7 +123,7 @@ impl Home {
         });
         builder.addresses.home = Some(self.0.clone());
         builder.daily_keys = builder.daily_keys.map(|file| file.in_home(self));
-        builder.held_home = Some(Self(self.resolved()));
+        builder.held_home = Some(self.clone());
         builder.home_settings = Some(Arc::new(settings.clone()));
         builder.restore_shares = true;
         builder.group_settings.restored_ms = self.unmarked_restore_ms();
