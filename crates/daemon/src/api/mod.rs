@@ -192,6 +192,8 @@ pub use metrics::STANDBY_METRICS;
 pub use metrics::{METRICS_CONTENT_TYPE, metrics_page, metrics_text};
 pub use mode::{FullHealthReport, ModeName, ModeReport};
 pub use names::{ClassName, FaultName};
+#[doc(hidden)]
+pub use openapi::PublishedOpenApi;
 pub use overlay::{
     DeletedMailReport, InvitationReport, InviteReport, InviteRequest, MemberReport, MismatchReport,
     OverlayReport, RefusedNodeReport,

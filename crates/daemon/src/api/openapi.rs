@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use ciborium::Value;
+use serde::{Serialize, Serializer};
 use utoipa::OpenApi;
 use utoipa::openapi::path::Operation;
 use utoipa::openapi::schema::{
@@ -23,7 +25,8 @@ use super::types::{EventLine, Refusal, UploadLine, UploadRequest};
              and, if `api.listen` is set, on a loopback TCP port. Every TCP request must send \
              `Authorization: Bearer TOKEN`, with the token from the file `api.token` in the home \
              directory.",
-        license(name = "MIT OR Apache-2.0")
+        // The identifier is optional, but openapi-generator refuses a document without it.
+        license(name = "MIT OR Apache-2.0", identifier = "MIT OR Apache-2.0")
     ),
     // No route names the last two, but programs with a client generated from release 0.4.0 do.
     components(schemas(Refusal, EventLine, UploadRequest, UploadLine, GroupsReport, InviteGroupRequest)),
@@ -41,6 +44,32 @@ impl utoipa::Modify for Bearer {
         let bearer = SecurityScheme::Http(Http::new(HttpAuthScheme::Bearer));
         let components = document.components.get_or_insert_default();
         components.add_security_scheme("token", bearer);
+    }
+}
+
+/// The OpenAPI document as it is published, with JSON as the first media type of each body that has it.
+///
+/// Several client generators label their JSON with a request's first type, and the document's model sorts CBOR first.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct PublishedOpenApi;
+
+impl Serialize for PublishedOpenApi {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        // Unlike that of `serde_json`, this value keeps the order of a map.
+        let mut document =
+            Value::serialized(&super::openapi()).map_err(serde::ser::Error::custom)?;
+        put_json_first(&mut document);
+        document.serialize(serializer)
+    }
+}
+
+fn put_json_first(value: &mut Value) {
+    if let Value::Map(entries) = value {
+        entries.sort_by_key(|(key, _)| key.as_text() != Some("application/json"));
+        for (_, inner) in entries {
+            put_json_first(inner);
+        }
     }
 }
 

@@ -32,7 +32,7 @@ use super::extract::REQUEST_MAX_BYTES;
 use super::fatal_calls;
 use super::gate::{self, Gate, Guard, by_address};
 use super::json::Json;
-use super::openapi::{ApiDoc, complete};
+use super::openapi::{ApiDoc, PublishedOpenApi, complete};
 use super::probes::ProbeDetector;
 use super::socket::{LocalListener, client_process_id};
 use super::state::admissions::Admissions;
@@ -346,7 +346,7 @@ pub fn openapi() -> Document {
 #[utoipa::path(get, path = "/v1/openapi.json",
     responses((status = 200, description = "success", body = serde_json::Value), Refused))]
 async fn document() -> Response {
-    Json(openapi()).into_response()
+    Json(PublishedOpenApi).into_response()
 }
 
 fn all_routes() -> Router<Arc<Daemon>> {

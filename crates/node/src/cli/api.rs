@@ -1,7 +1,7 @@
 //! `api`: prints the local API's address or its OpenAPI document.
 
 use overlane_core::Fault;
-use overlane_node::api::{Client, StatusReport, openapi};
+use overlane_node::api::{Client, PublishedOpenApi, StatusReport};
 use overlane_node::home::Home;
 use serde_json::json;
 
@@ -11,11 +11,10 @@ use super::output::{Done, Failure, Output, Text};
 
 /// Prints the OpenAPI document, which needs no node.
 pub(super) fn document(output: &Output) -> Result<Done, Failure> {
-    let document = openapi();
     let text = if output.json {
-        document.to_json()
+        serde_json::to_string(&PublishedOpenApi)
     } else {
-        document.to_pretty_json()
+        serde_json::to_string_pretty(&PublishedOpenApi)
     };
     let unwritten =
         |cause: serde_json::Error| Failure::new("cli/openapi", Fault::Usage, cause.to_string());

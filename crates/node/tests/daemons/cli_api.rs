@@ -426,6 +426,12 @@ fn cli_api_matches_its_openapi_document() {
     ];
     let served = ask(&address, "GET /v1/openapi.json", &headers, "");
     assert!(served.contains("Overlane local API"), "{served}");
+    // openapi-generator needs the identifier, and labels its JSON with a body's first media type.
+    for document in [&served, &place.overlane(["api", "--openapi", "--json"]).out] {
+        assert!(document.contains(r#""identifier":"MIT OR Apache-2.0""#));
+        assert!(document.contains(r#","application/cbor":"#));
+        assert!(!document.contains(r#"{"application/cbor":"#));
+    }
     let sent = place
         .overlane(["send", &"0f".repeat(20), "x", "--wait=0", "--json"])
         .json();
