@@ -2,12 +2,12 @@
 import { BodyReader } from "../bodies.js";
 import { OverlaneError } from "../errors.js";
 import { warnOfUnknown } from "../options.js";
-import { GroupReader } from "../posts.js";
+import { GroupReader, withText } from "../posts.js";
 import { hasCode } from "./api.js";
 import { present } from "./reports.js";
 
 /** @import { PostSource, Reading, StoredPost } from "../posts.js" */
-/** @import { Body, ConsumeOptions, Consumer, RefusedPost } from "../records.js" */
+/** @import { Body, ConsumeOptions, Consumer, RefusedPost, UnsentPost } from "../records.js" */
 /** @import { Api } from "./api.js" */
 /** @import { GroupInfo, GroupInviteOptions, Handler, Invitation, PostOptions, Retention, RetentionOptions, SubscriptionStatus } from "./records.js" */
 
@@ -244,6 +244,7 @@ export class Group extends GroupReader {
 
   /**
    * Removes an account and changes the group's key, so that it cannot read later posts.
+   * If the group has other hosts, that holds once one of them has the removal. A stop hands it over or logs it.
    * @param {string} peer
    */
   async remove(peer) {
@@ -292,6 +293,26 @@ export class Group extends GroupReader {
     const fields = { keep_ms: keepMs, keep_posts: posts, keep_max_bytes: maxBytes, keep_latest: keepLatest, reset };
     const report = await this.#call("retention", fields).catch(needs("limits for one group", "0.6.0"));
     return { keepMs: report.keep_ms, keepPosts: report.keep_posts, keepMaxBytes: report.keep_max_bytes, keepLatest: report.keep_latest };
+  }
+
+  /**
+   * Lists this node's posts that wait for a host, oldest first. Each keeps its id when it appears among the posts.
+   * @returns {Promise<UnsentPost[]>}
+   */
+  async unsent() {
+    /** @type {UnsentPost[]} */
+    const posts = [];
+    /** @type {string | undefined} */
+    let after;
+    do {
+      const page = await this.#call("unsent", { after }).catch(needs("unsent posts", "0.11.0"));
+      for (const { id, written_ms: writtenMs, body: hex } of page.posts) {
+        const body = hex == null ? undefined : new Uint8Array(Buffer.from(hex, "hex"));
+        posts.push(withText(present({ id, writtenMs, body })));
+      }
+      after = page.next ?? undefined;
+    } while (after);
+    return posts;
   }
 
   /**

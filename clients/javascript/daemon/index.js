@@ -24,6 +24,7 @@ export { OverlaneError, OverlaneNode };
  * @typedef {import("../records.js").ReadOptions} ReadOptions
  * @typedef {import("../records.js").PublishedName} PublishedName
  * @typedef {import("../records.js").RefusedPost} RefusedPost
+ * @typedef {import("../records.js").UnsentPost} UnsentPost
  * @typedef {import("../records.js").Reply} Reply
  * @typedef {import("../records.js").Selection} Selection
  * @typedef {import("../records.js").SendState} SendState

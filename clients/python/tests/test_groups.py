@@ -46,3 +46,13 @@ def test_a_member_joins_with_the_last_posts(tmp_path: Path) -> None:
         joined.subscribe("settings", start="last")
         assert [message.text for message in pump.receive(namespace="settings", limit=3, wait=60)] == ["3"]
         assert texts(joined.read_after()) == ["2", "3"]
+
+
+def test_a_member_reads_its_unsent_posts(tmp_path: Path) -> None:
+    with Node(tmp_path / "pump") as pump:
+        with Node(tmp_path / "hub") as hub:
+            pump.join(hub.invite())
+            group = pump.join_group(hub.create_group("readings").invite(pump.did))
+            assert group.unsent() == []
+        ids = group.post_batch(map(str, range(300)))
+        assert [(post.id, post.text) for post in group.unsent()] == list(zip(ids, map(str, range(300)), strict=True))

@@ -242,6 +242,11 @@ test("a member joins from a point, reads the latest values and limits what it ke
   const page = await group.readAfter(cursor, { limit: 1 });
   assert.deepEqual([texts(page.posts), page.missed, page.more], [["new 2"], 2, true]);
   assert.deepEqual(await group.setRetention({ reset: true }), usual);
+
+  await owner.close();
+  const bodies = Array.from({ length: 130 }, (_, number) => `offline ${number}`), ids = await joined.postBatch(bodies);
+  const unsent = await joined.unsent();
+  assert.deepEqual([texts(unsent), unsent.map((post) => post.id)], [bodies, ids]);
 });
 
 test("options follow the command line, and a slow loop leaves the backlog to others", LIMIT, async (t) => {

@@ -15,6 +15,7 @@ from ._groups import (
     Retention,
     Start,
     SubscriptionStatus,
+    UnsentPost,
 )
 from ._handlers import TimeLimitExceeded
 from ._methods import Call, Object
@@ -83,4 +84,5 @@ __all__ = [
     "SubscriptionStatus",
     "Tally",
     "TimeLimitExceeded",
+    "UnsentPost",
 ]

@@ -239,6 +239,7 @@ class Group:
     read_after = _blocking_handle(AsyncGroup.read_after)
     retention = _blocking_handle(AsyncGroup.retention)
     set_retention = _blocking_handle(AsyncGroup.set_retention)
+    unsent = _blocking_handle(AsyncGroup.unsent)
     refused = _blocking_handle(AsyncGroup.refused)
     leave = _blocking_handle(AsyncGroup.leave)
 

@@ -96,6 +96,23 @@ class Page:
 
 
 @dataclass(slots=True)
+class UnsentPost:
+    """A post of this node that waits for a host."""
+
+    id: str
+    """It keeps this id in the log."""
+    written_ms: int
+    """The Unix time of its writing."""
+    body: bytes | None
+    """None if this node no longer has the key."""
+
+    @property
+    def text(self) -> str:
+        """The body, decoded as UTF-8; empty if there is none."""
+        return (self.body or b"").decode()
+
+
+@dataclass(slots=True)
 class RefusedPost:
     """A post of this node that no host has accepted."""
 
@@ -240,7 +257,10 @@ class AsyncGroup:
         return await _call_new(self._node, "invitations with history or by tag", "POST", "/v1/groups/invite", body)
 
     async def remove(self, peer: str) -> None:
-        """Removes an account and changes the group's key, so that it cannot read later posts."""
+        """Removes an account and changes the group's key, so that it cannot read later posts.
+
+        If the group has other hosts, that holds once one of them has the removal. A stop hands it over or logs it.
+        """
         await self._call("remove", {"account": peer})
 
     async def post(self, body: Body, *, key: str | None = None, wait: float = 30) -> str:
@@ -325,6 +345,19 @@ class AsyncGroup:
         body = {"group": self.id, "reset": reset, **limits}
         report = await _call_new(self._node, "a group's limits", "POST", "/v1/groups/retention", body, release="0.6.0")
         return parse(Retention, report)
+
+    async def unsent(self) -> list[UnsentPost]:
+        """Lists this node's posts that wait for a host, oldest first. Each keeps its id when it appears in the log."""
+        posts: list[UnsentPost] = []
+        request = {"group": self.id}
+        while True:
+            page = await _call_new(self._node, "unsent posts", "POST", "/v1/groups/unsent", request, release="0.11.0")
+            for post in page["posts"]:
+                body = None if post["body"] is None else bytes.fromhex(post["body"])
+                posts.append(UnsentPost(post["id"], post["written_ms"], body))
+            if page["next"] is None:
+                return posts
+            request["after"] = page["next"]
 
     async def refused(self) -> list[RefusedPost]:
         """Lists this node's posts of the last 90 days that were refused or lost."""
