@@ -2,6 +2,9 @@
 
 use overlane_core::catalogue::{DISK_OR_DAMAGE, Entry, LOGS_CORRUPT, NOTHING, START, entry};
 
+const REACH_A_HOST: &str = "keep this node running, and bring another host in `{overlane} group list` online or let \
+                            it join; the owner can remove a host that is gone for good";
+
 pub const ENTRIES: &[Entry] = &[
     entry(
         "group/alone",
@@ -192,10 +195,14 @@ pub const ENTRIES: &[Entry] = &[
     ),
     entry(
         "group/unshared",
-        "No other host has confirmed posts or roster changes that this host has. Members of the other hosts lack \
-         those posts, and a removed account can still read new posts there.",
-        "keep this node running, and bring another host in `{overlane} group list` online or let it join; the owner \
-         can remove a host that is gone for good",
+        "No other host has confirmed posts or roster changes that this host has, so the members of the other hosts \
+         lack them.",
+        REACH_A_HOST,
+    ),
+    entry(
+        "group/unshared_removal",
+        "No other host has confirmed the removal of an account from a group, so it can still read new posts there.",
+        REACH_A_HOST,
     ),
     entry(
         "leaf/cannot_host",

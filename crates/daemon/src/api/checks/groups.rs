@@ -2,6 +2,7 @@
 
 use super::words::{HOSTS_REMOVED, how_to_leave, shell_word, to_do};
 use super::{Facts, Finding, Nature, Running, Step};
+use crate::api::groups::problems::{UNSHARED, UNSHARED_REMOVAL};
 use crate::api::{GroupProblem, GroupProblemKind};
 
 const TRIED: &str = "check each group's posts and subscriptions";
@@ -12,9 +13,21 @@ pub(super) fn steps(facts: &Facts, running: &Running) -> Vec<Step> {
     let steps = problems.filter_map(|problem| step(problem, &facts.overlane));
     let warnings = running.group_warnings.iter().map(|warning| {
         let remedy = to_do(&warning.code, &facts.overlane);
+        let (meaning, nature) = match warning.code.as_str() {
+            UNSHARED_REMOVAL => (
+                "a removed account can still read new posts at the other hosts",
+                Nature::Fault,
+            ),
+            // The other host may be a laptop that sleeps.
+            UNSHARED => (
+                "the members of the other hosts lack them until one confirms them",
+                Nature::Routine,
+            ),
+            _ => ("it holds up no post", Nature::Routine),
+        };
         Step::good("groups", TRIED, &warning.message)
-            .but(Finding::Warning, "it holds up no post", remedy)
-            .of_nature(Nature::Routine)
+            .but(Finding::Warning, meaning, remedy)
+            .of_nature(nature)
             .in_brief(warning.message.clone())
     });
     steps.chain(warnings).collect()

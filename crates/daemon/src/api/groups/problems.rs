@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::subscriptions::{SubscriptionReport, report};
-use crate::api::counted;
+use crate::api::{GroupUnsharedReport, counted};
 
 /// Posts that wait for less than this are probably in transit.
 const IN_TRANSIT_MS: u64 = 30_000;
@@ -25,6 +25,8 @@ const KEY_IN_TRANSIT_MS: u64 = 180_000;
 const GAP_REPORTED_MS: u64 = 7 * 24 * 3_600 * 1_000;
 
 const AUDIT_UNANSWERED: &str = "group/audit_unanswered";
+pub(in crate::api) const UNSHARED: &str = "group/unshared";
+pub(in crate::api) const UNSHARED_REMOVAL: &str = "group/unshared_removal";
 
 /// The kind of a [`GroupProblem`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -77,7 +79,7 @@ pub struct GroupProblem {
     pub is_failure: bool,
 }
 
-/// Something in a group that needs attention, but holds up no post. Later releases may add codes.
+/// Something in a group that needs attention, and is none of the kinds of problem. Later releases may add codes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct GroupWarning {
@@ -119,15 +121,44 @@ pub(in crate::api) async fn survey(node: &Node, patience: Option<Duration>) -> S
         listed(node.group_statuses(), patience),
         listed(subscriptions.list(), patience)
     );
+    let contacts = node.contacts().list();
+    let unshared = statuses
+        .iter()
+        .filter_map(|status| stuck_handover(status, &contacts));
+    let audits = statuses.iter().filter_map(unanswered_audit);
     Survey {
         problems: find(node, &views, &statuses, &subscriptions),
-        warnings: statuses.iter().filter_map(unanswered_audit).collect(),
+        warnings: unshared.chain(audits).collect(),
         subscriptions: subscriptions
             .into_iter()
             .map(|status| report(status, &views))
             .collect(),
         groups: views.iter().map(super::report).collect(),
     }
+}
+
+fn stuck_handover(status: &GroupStatus, contacts: &ContactList) -> Option<GroupWarning> {
+    let unshared = status
+        .unshared
+        .as_ref()
+        .filter(|unshared| unshared.is_stuck)?;
+    let code = if unshared.removals.is_empty() {
+        UNSHARED
+    } else {
+        UNSHARED_REMOVAL
+    };
+    let pending = GroupUnsharedReport::of(unshared).describe(|did| {
+        let name = did.parse().ok().and_then(|did| contacts.display_name(did));
+        name.unwrap_or_else(|| did.to_owned())
+    });
+    Some(GroupWarning {
+        group: status.group.to_string(),
+        code: code.to_owned(),
+        message: format!(
+            "group {}: no other host has confirmed {pending}",
+            status.name
+        ),
+    })
 }
 
 fn unanswered_audit(status: &GroupStatus) -> Option<GroupWarning> {

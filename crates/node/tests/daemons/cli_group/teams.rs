@@ -104,3 +104,61 @@ fn cli_health_and_doctor_report_what_is_stuck_in_a_group() {
     pump.run("group unsubscribe feed");
     assert_eq!(pump.run("health")["group_problems"], Value::Null);
 }
+
+#[test]
+#[ignore = "slow"]
+fn cli_every_stop_names_a_removal_until_another_host_has_it() {
+    let server = Machine::new();
+    let started = server.run(OWNER);
+    let [ann, cat] = ["ann", "cat"].map(|name| Machine::device(&server.invite(name), name));
+    let cats = cat.run("id");
+    ann.run("group create team");
+    let key = text(&server.run("id")["did_key"]).to_owned();
+    let invited = ann.run(&format!("group invite team {key} --host"));
+    server.run(&format!("group join {}", text(&invited["ticket"])));
+    let invited = ann.run(&format!("group invite team {}", text(&cats["did_key"])));
+    cat.run(&format!("group join {}", text(&invited["ticket"])));
+    eventually(|| ann.run("group list")["groups"][0]["unshared"].is_null());
+
+    server.run("stop");
+    let removed = ann.run(&format!("group remove team {}", text(&cats["did"])));
+    assert_eq!(removed["pending"], true);
+    ann.run("group post team offline");
+    eventually(|| ann.try_run("health").out.contains("group/unshared"));
+    for _ in 0..2 {
+        let left = &ann.run("stop")["left"];
+        assert_eq!(left["posts"], 1);
+        assert_eq!(left["groups"][0]["removals"], json!([cats["did"]]));
+        ann.run("start");
+    }
+
+    ann.run("stop");
+    server.run(&format!("start --listen {}", host(text(&started["url"]))));
+    ann.run("start");
+    assert_eq!(ann.run("stop")["left"], Value::Null);
+    assert_eq!(server.posts(), json!(["offline"]));
+    let members = &server.run("group list")["groups"][0]["members"];
+    assert!(!members.as_array().expect("a list").contains(&cats["did"]));
+}
+
+#[test]
+#[ignore = "slow"]
+fn cli_group_log_accounts_for_unsent_posts() {
+    let collector = Machine::new();
+    collector.run(OWNER);
+    let pump = Machine::device(&collector.invite("pump"), "pump");
+    collector.run("group create team");
+    let invited = collector.run("group invite team pump");
+    pump.run(&format!("group join {}", text(&invited["ticket"])));
+    assert!(!pump.try_run("group log team").err.contains("unsent"));
+
+    collector.run("stop");
+    pump.run("group post team pressure");
+    let log = pump.try_run("group log team");
+    assert!(
+        log.out.is_empty() && log.err.contains("1 unsent post"),
+        "{log:?}"
+    );
+    let unsent = pump.run("group log team --unsent");
+    assert_eq!(unsent["text"], "pressure");
+}
