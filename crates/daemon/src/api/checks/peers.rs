@@ -1,13 +1,15 @@
 //! Why a running node is not linked to its peers.
 
 use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
 
 use overlane_core::identity::{CLOCK_SKEW_MS, CLOCK_SLACK_MS};
 
 use super::words::dial_remedy;
 use super::{Finding, Step};
 use crate::api::{
-    ClockOffsetReport, DiagnosisReport, DuplicateReport, FullStatusReport, PeerReport, StatusReport,
+    Cause, ClockOffsetReport, DiagnosisReport, DuplicateReport, FullStatusReport, PeerReport,
+    StatusReport,
 };
 
 /// Clock offsets that are listed; further ones are counted.
@@ -47,9 +49,14 @@ pub(super) fn unlinked(full: &FullStatusReport, overlane: &str) -> Vec<Step> {
             .error
             .as_ref()
             .and_then(|cause| dial_remedy(cause, overlane));
-        let next = next.unwrap_or_else(|| {
+        let mut next = next.unwrap_or_else(|| {
             "check that the peer runs and that no firewall drops traffic to it".to_owned()
         });
+        let is_unreachable = |cause: &Cause| cause.error == "link/unreachable";
+        if peer.error.as_ref().is_some_and(is_unreachable) && is_lan_address(&peer.url) {
+            next += "; if a router has given it a new address, join again with a ticket that has its host name, \
+                     from `overlane invite --url http://HOST.local:PORT` there";
+        }
         Step::good("peers", format!("check the link to {}", peer.url), found)
             .but(finding, meaning, next)
             .fails_health(refusal.clone())
@@ -60,6 +67,16 @@ pub(super) fn unlinked(full: &FullStatusReport, overlane: &str) -> Vec<Step> {
         .filter(|peer| peer.state != "linked")
         .map(step)
         .collect()
+}
+
+/// Whether a URL begins with a private IPv4 address, which DHCP may change.
+fn is_lan_address(url: &str) -> bool {
+    let host = url
+        .split_once("://")
+        .and_then(|(_, rest)| rest.split([':', '/']).next());
+    host.and_then(|host| host.parse().ok())
+        .as_ref()
+        .is_some_and(Ipv4Addr::is_private)
 }
 
 /// Why the node is unhealthy, if the limits of other nodes keep it out of the overlay.
