@@ -14,9 +14,13 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     ann.join_ticket(&ben.own_ticket()?).await?;
     ann.contacts().add("ben", ben.did()).await?;
     let worker = Worker::new(ben.receiver().namespace("shout"));
-    tokio::spawn(worker.run(async |request| Ok(request.text().ok_or("not text")?.to_uppercase())));
+    let mark = String::from("!"); // any state, such as a database pool
+    tokio::spawn(worker.run(move |request| {
+        let mark = mark.clone();
+        async move { Ok(request.text().ok_or("not text")?.to_uppercase() + &mark) }
+    }));
     let reply = ann.request("ben", "hello").namespace("shout").await?;
-    assert_eq!(reply.text(), Some("HELLO"));
+    assert_eq!(reply.text(), Some("HELLO!"));
     println!("ben answered {}", reply.text().unwrap_or_default());
 
     ann.shutdown().await;

@@ -65,6 +65,25 @@
 //! # Ok(()) }
 //! ```
 //!
+//! A handler with [state](delivery::Worker#state) clones it for each call. Reply with a serialised `Result<T, E>` to give
+//! the caller a typed error.
+//!
+//! # Teams and groups
+//!
+//! A [team](NodeBuilder::team) admits only invited nodes, which know each other by name. A [group](groups) is a log that
+//! all its members read.
+//!
+//! ```
+//! # use overlane_node::{groups::GroupInvitation, prelude::*};
+//! # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! let [hub, ann] = overlane_node::testing::team(["hub", "ann"]).await?;
+//! let chat = hub.create_group("chat", &[]).await?;
+//! let ticket = chat.invite_all(GroupInvitation::new().member(ann.account())).await?;
+//! ann.join_group(&ticket, None).await?.post_one("hello").await?;
+//! assert_eq!(chat.follow(0).next().await?.text(), Some("hello"));
+//! # Ok(()) }
+//! ```
+//!
 //! # Stop
 //!
 //! A node runs until [`Node::shutdown`], or until its last clone is dropped. Workers and receivers do not keep it
@@ -84,7 +103,7 @@
 //!
 //! # Test and operate
 //!
-//! - [`testing::linked`] starts linked nodes in memory. Its module gives the profile that makes debug builds fast.
+//! - [`testing::linked`] and [`testing::team`] start nodes in memory. Their module gives the profile that makes debug builds fast.
 //! - `NodeBuilder::open(path).await?.serve_api()` lets `overlane --home PATH doctor`, the dashboard and the metrics
 //!   reach the node. It is a method of `api::ServeApi`, which the prelude has with the feature `daemon`.
 //!   `overlane log` also needs `logs::Logs::layer` in the program's subscriber.
@@ -108,7 +127,7 @@
 //!
 //! | Handle | From | For |
 //! |---|---|---|
-//! | [`SendHandle`](delivery::SendHandle) | [`Node::message`], [`Node::message_to`] | Waiting for one message's delivery |
+//! | [`SendHandle`](delivery::SendHandle) | [`Node::message_to`] | Waiting for one message's delivery |
 //! | [`Receiver`](delivery::Receiver) | [`Node::receiver`] | Consuming and acknowledging |
 //! | [`Outbox`](delivery::Outbox) | [`Node::outbox`] | Flushing, batches, states, cancelling and retrying |
 //! | [`ReceiveQueue`](delivery::ReceiveQueue) | [`Node::queue`] | Waiting and parked messages |
@@ -152,7 +171,10 @@ pub use overlane_sim as sim;
 pub use bytes::Bytes;
 pub use libp2p_identity::PeerId;
 pub use overlane_core::identity::{Account, AccountKey};
-pub use overlane_core::transaction::{Message, Namespace};
+/// A wire format. Programs send with [`Node::message_to`], and handle a [`QueuedMessage`](delivery::QueuedMessage).
+///
+pub use overlane_core::transaction::Message;
+pub use overlane_core::transaction::Namespace;
 pub use overlane_core::{Class, Coded, Did, Fault, NetworkId, StreamKey, TransactionDigest, TxId};
 pub use zeroize::Zeroizing;
 

@@ -246,7 +246,7 @@ impl Node {
 
     /// Waits until any link is open, so that messages to `peer` can be sent directly or through the
     /// ring. Returns `false` if the node shuts down first.
-    pub async fn reachable(&self, peer: Did) -> bool {
+    pub(crate) async fn await_route(&self, peer: Did) -> bool {
         let mut up = self.parts().up.clone();
         let some = up.wait_for(|links| !links.is_empty());
         if some.await.is_err() {
@@ -276,7 +276,8 @@ impl Node {
         self.parts().supervisor.drop_peer(url).await
     }
 
-    /// Lists the configured peers.
+    /// Lists the configured peers: the addresses that this node dials. [`links`](Self::links) lists the open connections,
+    /// and [`members`](Self::members) the accounts of a team.
     pub fn peers(&self) -> Vec<PeerStatus> {
         self.parts().supervisor.status()
     }

@@ -16,6 +16,17 @@ use crate::refs::{
 };
 use crate::{Delivery, Node, NodeError, Progress, Receipt, Sealing, SendError, Sending, SentMail};
 
+impl Node {
+    #[deprecated(
+        since = "0.11.0",
+        note = "returns `true` once any link is open, even if `peer` is offline; use `ping(peer)` to test a peer, or `linked(peer)` to wait for its link"
+    )]
+    #[doc(hidden)]
+    pub async fn reachable(&self, peer: Did) -> bool {
+        self.await_route(peer).await
+    }
+}
+
 // These warn, because their names do not show that they can lose the message.
 impl Node {
     #[deprecated(

@@ -13,18 +13,26 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::ops::Bound;
+use std::sync::Arc;
+use std::time::Duration;
 
 use overlane_core::store::{self, RecordStore, Scan, StoreError};
 use overlane_relay::refs;
 
+use crate::contacts::ContactError;
 use crate::delivery::{Changes, QueueStore, Row};
 use crate::home::log_store::HomeLogs;
 use crate::home::random_account;
-use crate::membership::{Membership, MembershipError, MembershipStore};
+use crate::membership::{InviteOptions, Membership, MembershipError, MembershipStore};
 use crate::{Node, NodeBuilder, NodeError};
 
+/// How long the names of a team may take to reach all its members.
+const NAMES_WITHIN: Duration = Duration::from_secs(60);
+
+const NAMES_RECHECK: Duration = Duration::from_millis(5);
+
 /// Starts one node [in memory](Node::in_memory) for each name. All are linked to each other, and have each other as
-/// contacts under these names.
+/// contacts under these names. They form an open network; [`team`] starts a private one.
 ///
 /// ```
 /// # use overlane_runtime::testing;
@@ -69,6 +77,81 @@ pub async fn linked_with<const N: usize>(
     }
     link_all(&nodes, &names).await?;
     nodes.try_into().map_err(|_| NodeError::Broken)
+}
+
+/// Starts a [team](NodeBuilder::team) of nodes in memory. The first is the owner, and has invited the others. Every node
+/// knows every member by its name.
+///
+/// ```
+/// # use overlane_runtime::{delivery::NewMessage, testing};
+/// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// let [hub, ann, ben] = testing::team(["hub", "ann", "ben"]).await?;
+/// ann.outbox().send_many(ann.members().everyone()?, NewMessage::new("lunch")).await?;
+/// assert_eq!(hub.receiver().recv().await?.text(), Some("lunch"));
+/// assert_eq!(ben.receiver().recv().await?.text(), Some("lunch"));
+/// # Ok(()) }
+/// ```
+///
+/// Bind every node to a variable, as for [`linked`].
+///
+/// # Errors
+/// A name is invalid or repeated, or a node cannot start or join.
+pub async fn team<const N: usize>(names: [&str; N]) -> Result<[Node; N], NodeError> {
+    team_with(names, |builder| builder).await
+}
+
+/// Like [`team`], and `configure` changes the settings of each node.
+///
+/// # Errors
+/// As [`team`].
+pub async fn team_with<const N: usize>(
+    names: [&str; N],
+    mut configure: impl FnMut(NodeBuilder) -> NodeBuilder,
+) -> Result<[Node; N], NodeError> {
+    let mut nodes: Vec<Node> = Vec::new();
+    for name in names {
+        if let Some((earlier, _)) = nodes.iter().zip(names).find(|(_, used)| *used == name) {
+            let name = name.to_owned();
+            let did = earlier.did();
+            return Err(ContactError::NameTaken { name, did }.into());
+        }
+        let builder = NodeBuilder::in_memory()?.name(name);
+        let Some(owner) = nodes.first() else {
+            nodes.push(configure(builder.team()).spawn().await?);
+            continue;
+        };
+        let invitation = owner.invite(InviteOptions::default().name(name)).await?;
+        let member = configure(builder).spawn().await?;
+        member.join_ticket(&invitation.to_string()).await?;
+        nodes.push(member);
+    }
+    await_names(&nodes, &names).await?;
+    nodes.try_into().map_err(|_| NodeError::Broken)
+}
+
+/// The earlier members learn of the later ones by gossip.
+async fn await_names(nodes: &[Node], names: &[&str]) -> Result<(), NodeError> {
+    let deadline = tokio::time::Instant::now() + NAMES_WITHIN;
+    for node in nodes {
+        for (member, name) in nodes.iter().zip(names) {
+            let is_known = || {
+                let is_admitted = |team: Arc<Membership>| team.check(member.did()).is_ok();
+                let resolved = node
+                    .resolve(name)
+                    .is_ok_and(|found| found.did == member.did());
+                resolved && node.members().membership().is_some_and(is_admitted)
+            };
+            while member.did() != node.did() && !is_known() {
+                if tokio::time::Instant::now() >= deadline {
+                    // It says what is wrong with the name, unless that leads to another member.
+                    node.resolve(name)?;
+                    return Err(NodeError::Broken);
+                }
+                tokio::time::sleep(NAMES_RECHECK).await;
+            }
+        }
+    }
+    Ok(())
 }
 
 async fn link_all(nodes: &[Node], names: &[&str]) -> Result<(), NodeError> {

@@ -93,7 +93,8 @@ impl ContactList {
         self.entries.get(&did)
     }
 
-    /// An account's name.
+    /// The name of a contact. A colleague in a team usually has none; [`display_name`](Self::display_name) also knows
+    /// the published names.
     pub fn name(&self, did: Did) -> Option<&str> {
         self.get(did)?.name.as_deref()
     }

@@ -273,7 +273,7 @@ impl Node {
         }
     }
 
-    /// The accounts of the linked and configured peers.
+    /// The accounts of the linked and configured peers. For the accounts of a team, use [`members`](Self::members).
     pub fn known_peers(&self) -> Vec<Did> {
         let linked = self.links().into_iter().map(|link| link.peer);
         let configured = self.peers().into_iter().filter_map(|peer| peer.did);

@@ -8,7 +8,9 @@ use crate::{Mailbox, Node, SendBuilder};
 
 /// # Messages and queues
 impl Node {
-    /// Like [`message`](Self::message), to a [contact's](Self::contacts) name or any other [`Destination`].
+    /// Sends a durable message to a name, a [`Did`](overlane_core::Did) or any other [`Destination`]. It returns once the
+    /// message is on disk, and has the options and guarantees of [`message`](Self::message).
+    ///
     /// Awaiting the builder fails with [`DeliveryError::BadDestination`] if the name is unknown.
     /// Just after a start, a published name first waits until the node is [ready](crate::membership::Members::ready).
     ///

@@ -16,6 +16,7 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use overlane_delivery::{DeliveryError, Nack, NewMessage, QueuedMessage};
 use tokio::task::JoinSet;
+use tracing::Instrument;
 
 use super::jobs::Job;
 use super::{Received, Receiver};
@@ -193,6 +194,28 @@ bodies!(Bytes, Vec<u8>, String, &'static str);
 /// ben.shutdown().await; // lets running handlers finish, and ends the worker
 /// # Ok(()) }
 /// ```
+///
+/// # State
+/// Each call of the handler becomes a task, which must own what it uses. Clone the state in the closure, and move the
+/// clone into an `async` block. An `async |message|` closure that captures anything does not compile.
+///
+/// ```
+/// # use overlane_runtime::delivery::*;
+/// # use std::sync::{Arc, atomic::{AtomicU32, Ordering}};
+/// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let [ann, ben] = overlane_runtime::testing::linked(["ann", "ben"]).await?;
+/// let visits = Arc::new(AtomicU32::new(0));
+/// tokio::spawn(Worker::new(ben.receiver()).run(move |_request| {
+///     let visits = visits.clone();
+///     async move { Ok(to_json(&visits.fetch_add(1, Ordering::Relaxed))?) }
+/// }));
+///
+/// ann.request("ben", "").await?;
+/// assert_eq!(ann.request("ben", "").await?.json::<u32>()?, 1);
+/// # Ok(()) }
+/// ```
+///
+/// Handlers run in the `tracing` span that is current where the worker's future runs.
 #[derive(Debug)]
 #[must_use = "a worker receives nothing until it runs"]
 pub struct Worker {
@@ -334,8 +357,8 @@ impl Running {
         let work = IS_REASON_LOCAL
             .sync_scope(is_local, || std::panic::catch_unwind(start))
             .unwrap_or_else(|panic| Box::pin(std::future::ready(Err(panicked(&*panic, &message)))));
-        self.tasks
-            .spawn(job.run(process(message, work, self.worker.time_limit)));
+        let task = job.run(process(message, work, self.worker.time_limit));
+        self.tasks.spawn(task.in_current_span());
     }
 
     fn finish(

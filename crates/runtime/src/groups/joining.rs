@@ -234,7 +234,7 @@ impl Node {
         if let Err(error) = self.connect_for_ticket(url).await {
             tracing::debug!(%error, "no link to where the ticket says");
             let host = ticket.hosts.first().copied().unwrap_or(ticket.owner);
-            let _ = timeout(LINK_WITHIN, self.reachable(host)).await;
+            let _ = timeout(LINK_WITHIN, self.await_route(host)).await;
         }
     }
 }

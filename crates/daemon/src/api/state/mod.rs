@@ -191,6 +191,7 @@ impl Daemon {
         }
         let wait = Deadline::cap(Duration::from_millis(wait_ms.min(LINK_WAIT_MAX_MS)));
         let mut stopping = self.stopping.clone();
+        #[expect(deprecated, reason = "any link will do; only the name misleads")]
         let linked = tokio::time::timeout(wait, self.node.reachable(destination));
         tokio::select! {
             _ = linked => {}

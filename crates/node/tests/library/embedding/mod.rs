@@ -9,6 +9,7 @@ mod messaging;
 mod rules;
 mod short_runs;
 mod superseded;
+mod teams;
 
 use std::time::Duration;
 
