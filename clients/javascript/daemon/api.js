@@ -232,7 +232,7 @@ export class Api {
    * @returns {Promise<number>}
    */
   #delayAgeMs() {
-    return this.call("GET", "/v1/ready/delay", { limitMs: LAST_MS }).then(
+    return this.call("GET", "/v1/queue/ready/delay", { limitMs: LAST_MS }).then(
       (report) => report.age_ms ?? Infinity,
       // A daemon older than 0.11.0 answers, but does not tell.
       (error) => (hasCode(error, "api/no_such_request", "app/forbidden") ? 0 : Infinity),

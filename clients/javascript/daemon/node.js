@@ -104,7 +104,7 @@ export class OverlaneNode {
    * @returns {Promise<boolean>}
    */
   async ready() {
-    return (await this.#api.call("GET", "/v1/ready").catch(needs("calls of `ready`", "0.11.0"))).current;
+    return (await this.#api.call("GET", "/v1/queue/ready").catch(needs("calls of `ready`", "0.11.0"))).current;
   }
 
   /**

@@ -169,7 +169,7 @@ class Api:
     async def _delay_age(self) -> float:
         """How long ago a call last waited until the daemon was ready."""
         try:
-            age_ms = (await self.call("GET", "/v1/ready/delay", limit=LAST_SECONDS))["age_ms"]
+            age_ms = (await self.call("GET", "/v1/queue/ready/delay", limit=LAST_SECONDS))["age_ms"]
         except OverlaneError as error:
             # A daemon older than 0.11.0 answers, but does not tell.
             return 0 if error.code in ("api/no_such_request", "app/forbidden") else math.inf

@@ -120,7 +120,7 @@ class AsyncNode:
         Returns false in the second case. Calls that depend on those wait by themselves, unless they only look, as
         `queue` and a `receive` with `wait=0` do.
         """
-        return bool((await _call_new(self, "calls of `ready`", "GET", "/v1/ready", release="0.11.0"))["current"])
+        return bool((await _call_new(self, "calls of `ready`", "GET", "/v1/queue/ready", release="0.11.0"))["current"])
 
     async def send(
         self,

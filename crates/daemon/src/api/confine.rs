@@ -39,7 +39,8 @@ const CONSUMING: &[(&str, &str)] = &[
     ("POST", "/v1/extend"),
     ("GET", "/v1/queue"),
     ("POST", "/v1/queue/retry"),
-    ("GET", "/v1/ready/delay"),
+    ("GET", "/v1/queue/ready"),
+    ("GET", "/v1/queue/ready/delay"),
     ("GET", "/v1/openapi.json"),
 ];
 

@@ -1,18 +1,21 @@
 //! Mail on the local API.
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::time::Duration;
 
 use axum::extract::State;
 use overlane_core::replay::CUSTODY_CAPACITY;
 use overlane_core::transaction::{Data, Message};
 use overlane_core::{Did, TransactionDigest};
+use overlane_runtime::deadline::Deadline;
+use overlane_runtime::delivery::Filter;
 use overlane_runtime::inbox::{
     Arrived, HeldElsewhere, Holdings, InboxError, MailCounters, MailEvent, MailStatus, WaitingMail,
 };
 use overlane_runtime::{Delivery, Event};
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::sleep;
 use utoipa::ToSchema;
 
 use super::error::{ApiError, Refused};
@@ -226,23 +229,29 @@ async fn take_within(
     // Subscribe before checking, so that an arrival in between is not missed.
     let mut events = daemon.node.events();
     let mut stopping = daemon.stopping.clone();
-    let until = Instant::now().checked_add(within);
+    let mut idle = pin!(async {
+        if !within.is_zero() {
+            super::ready::hold(within);
+            daemon.node.queue().caught_up(&Filter::default()).await;
+        }
+        sleep(Deadline::cap(within)).await;
+    });
     loop {
         let taken = daemon.node.mailbox().take(digest).await;
         let nothing = matches!(
             taken,
             Err(InboxError::Empty | InboxError::NotWaiting { .. })
         );
-        let Some(until) = until.filter(|_| nothing) else {
+        if !nothing {
             return taken;
-        };
+        }
         let came = async {
             // A missed event may have announced a mail.
             while matches!(events.recv().await, Ok(ref event) if !is_come(event)) {}
         };
         tokio::select! {
             () = came => {}
-            () = sleep_until(until) => return taken,
+            () = &mut idle => return taken,
             _ = stopping.wait_for(|stopping| *stopping) => return taken,
         }
     }

@@ -27,7 +27,7 @@
 //! | `GET /v1/health` | [`FullHealthReport`], which extends [`HealthReport`] |
 //! | `GET /v1/checks` | the results of the checks behind `health`, `doctor`, the dashboard and the metrics |
 //! | `GET /v1/mode` | [`ModeReport`] |
-//! | `GET /v1/ready`, `GET /v1/ready/delay` | whether the node has caught up; whether calls are waiting for that |
+//! | `GET /v1/queue/ready`, `GET /v1/queue/ready/delay` | whether the node has caught up; whether calls are waiting for that |
 //! | `GET /v1/links` | [`LinksReport`] |
 //! | `GET /v1/log`, `PUT /v1/log` with [`LogRequest`] | [`LogReport`] |
 //! | `POST /v1/backup` with [`BackupRequest`] | [`BackupReport`], once the backup is complete |

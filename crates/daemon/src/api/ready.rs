@@ -8,11 +8,13 @@ use axum::extract::{Query, Request, State};
 use axum::http::HeaderValue;
 use axum::response::Response;
 use overlane_runtime::deadline::{Deadline, Delays};
+use overlane_runtime::delivery::Filter;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use tokio::time::timeout;
+use utoipa::{IntoParams, ToSchema};
 
 use super::error::Refused;
-use super::extract::{Answer, Period};
+use super::extract::{Answer, Params, Period};
 use super::json::Json;
 use super::state::Shared;
 
@@ -26,6 +28,9 @@ pub(super) const CURRENT_HEADER: &str = "overlane-current";
 /// Released clients give up 5 s after their `wait`, and the manual promises 4 s. The rest is for a commit to disk.
 /// It exceeds the 3 s after which the node stops waiting for a dial that gets no answer.
 const GRACE: Duration = Duration::from_millis(3_250);
+
+/// Even a node that has caught up may have to ask its stores to know that.
+const CHECK_WITHIN: Duration = Duration::from_secs(1);
 
 /// The waits that a query asks for. Its route reports a value that is no duration.
 #[derive(Deserialize)]
@@ -75,6 +80,39 @@ pub(super) async fn report(deadline: Deadline, route: impl Future<Output = Respo
     response
 }
 
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(super) struct CatchUpParams {
+    /// The longest wait, such as `5s`. By default it lasts while a server is answering, within the node's own limits.
+    #[param(value_type = Option<String>)]
+    wait: Option<Period>,
+}
+
+/// Whether the node has caught up.
+#[derive(Serialize, ToSchema)]
+pub(super) struct CatchUpReport {
+    /// `false` if no server answers, or the time was up.
+    current: bool,
+}
+
+/// Wait until the node has the current names, its mail and its subscriptions' posts, or no server is answering.
+#[utoipa::path(get, path = "/v1/queue/ready", params(CatchUpParams),
+    responses((status = 200, description = "The wait has ended", body = CatchUpReport), Refused))]
+pub(super) async fn catch_up(
+    State(daemon): Shared,
+    params: Params<CatchUpParams>,
+) -> Answer<CatchUpReport> {
+    let wait = params?.wait.map_or(Duration::MAX, |Period(wait)| wait);
+    let node = &daemon.node;
+    let caught_up = async {
+        let has_names = node.members().ready().await;
+        node.queue().caught_up(&Filter::default()).await && has_names
+    };
+    let current = timeout(wait.max(CHECK_WITHIN), caught_up).await == Ok(true);
+    Ok(Json(CatchUpReport { current }))
+}
+
 /// When calls last had to wait until the node was ready.
 #[derive(Serialize, ToSchema)]
 pub(super) struct ReadyDelayReport {
@@ -83,7 +121,7 @@ pub(super) struct ReadyDelayReport {
 }
 
 /// Tell whether calls are waiting until the node is ready. A client asks this before it gives up on a late response.
-#[utoipa::path(get, path = "/v1/ready/delay",
+#[utoipa::path(get, path = "/v1/queue/ready/delay",
     responses((status = 200, description = "success", body = ReadyDelayReport), Refused))]
 pub(super) async fn show_ready_delay(State(daemon): Shared) -> Answer<ReadyDelayReport> {
     let age = daemon.delays.age();

@@ -24,7 +24,7 @@ type Number = [u64; 3];
 /// The release of a daemon.
 pub(super) struct Release {
     pub(super) name: String,
-    is_older: bool,
+    pub(super) is_older: bool,
 }
 
 #[derive(Deserialize)]

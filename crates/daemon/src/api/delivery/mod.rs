@@ -59,6 +59,7 @@ pub(super) fn routes() -> OpenApiRouter<Arc<Daemon>> {
         .routes(routes!(settle::nack))
         .routes(routes!(settle::extend_leases))
         .routes(routes!(queue::list_queue))
+        .routes(routes!(super::ready::catch_up))
         .routes(routes!(settle::retry))
         .layer(DefaultBodyLimit::max(input::REQUEST_MAX_BYTES))
 }

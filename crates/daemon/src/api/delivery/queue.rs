@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::num::NonZeroUsize;
+use std::pin::pin;
 use std::time::Duration;
 
 use axum::extract::{Query, State};
@@ -9,10 +10,13 @@ use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use data_encoding::HEXLOWER;
+use futures_util::future::{FutureExt, maybe_done};
 use overlane_batch::leased::encode_published;
+use overlane_runtime::deadline::Deadline;
 use overlane_runtime::delivery::{Disposition, Outlook, QueuedMessage, Receiver};
 use percent_encoding::utf8_percent_encode;
 use serde::Deserialize;
+use tokio::time::sleep;
 use utoipa::IntoParams;
 
 use super::input::{LISTED_DEFAULT, count, filter, lease_time};
@@ -24,7 +28,7 @@ use crate::api::extract::{Answer, Params, Period, RawBody, bad_request};
 use crate::api::format::Format;
 use crate::api::json::Json;
 use crate::api::report;
-use crate::api::state::{Daemon, Shared};
+use crate::api::state::{Daemon, Shared, stopped};
 
 /// Room for the fields of a message in a response, apart from its body.
 const DESCRIPTION_BYTES: usize = 320;
@@ -103,6 +107,7 @@ pub(super) async fn receive(
         ));
     }
     let wait = params.wait.map_or(WAIT_DEFAULT, |it| it.0);
+    crate::api::ready::hold(wait);
     let options = (
         params.lease,
         params.from,
@@ -203,17 +208,31 @@ pub(super) async fn receive(
     Ok(format.respond(&leased, bytes))
 }
 
-/// Leases messages, or else reports why none is available.
+/// Leases messages, or else reports why none is available. `wait` begins once the node has read its mail.
 async fn poll(
     daemon: &Daemon,
     receiver: &mut Receiver,
     max: usize,
     wait: Duration,
 ) -> Result<(Vec<QueuedMessage>, Option<Outlook>), ApiError> {
-    if !wait.is_zero()
-        && let Some(messages) = daemon.within(wait, receiver.batch(max, true)).await
-    {
-        return Ok((messages?, None));
+    if !wait.is_zero() {
+        let mut caught_up = pin!(maybe_done(receiver.caught_up()));
+        // A paced reader that holds messages is not idle. It must return in time to extend their leases.
+        let is_busy = receiver.filter_mut().max_unacked.is_some()
+            && caught_up.as_mut().now_or_never().is_none()
+            && receiver.outlook().await?.unacked > 0;
+        let idle = async {
+            if !is_busy {
+                caught_up.await;
+            }
+            sleep(Deadline::cap(wait)).await;
+        };
+        tokio::select! {
+            biased;
+            () = stopped(daemon.stopping.clone()) => {}
+            messages = receiver.batch(max, true) => return Ok((messages?, None)),
+            () = idle => {}
+        }
     }
     if *daemon.stopping.borrow() {
         return Err(ApiError::Stopping);
@@ -222,10 +241,13 @@ async fn poll(
     let outlook = receiver.outlook();
     // This ends the waiting request, and keeps a slow disk from looking like an empty queue.
     let messages = receiver.batch(max, false).await?;
-    match messages.is_empty() {
-        true => Ok((messages, Some(outlook.await?))),
-        false => Ok((messages, None)),
+    if !messages.is_empty() {
+        return Ok((messages, None));
     }
+    if !daemon.node.queue().has_read_inbox() {
+        Deadline::note_stale();
+    }
+    Ok((messages, Some(outlook.await?)))
 }
 
 fn raw_response(message: Option<&QueuedMessage>) -> Response {

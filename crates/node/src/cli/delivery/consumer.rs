@@ -134,6 +134,11 @@ impl Polls {
                         if let Some(retry_in_ms) = retry {
                             notice(format_args!("the next retry is in {}", span(retry_in_ms)));
                         }
+                        if !self.connection.is_current() {
+                            notice(
+                                "note: this node has not caught up with its servers, so more may be waiting there",
+                            );
+                        }
                         break;
                     }
                 }
