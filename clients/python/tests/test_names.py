@@ -1,11 +1,14 @@
 """Published names, and groups without tickets."""
 
+import os
+import signal
 import subprocess
 import sys
 import time
 from pathlib import Path
 
 import pytest
+from test_client import daemon
 
 from overlane import Node, OverlaneError
 
@@ -53,6 +56,42 @@ def test_a_team_is_saved_and_its_server_lets_a_sender_leave(tmp_path: Path) -> N
             assert {each.to: bool(each.server_until_ms) for each in recipients} == {hub.did: False, ben.did: True}
         assert ann.send("ben", "later").server_until_ms is None
         assert ann.join(ticket) == hub.did
+
+
+def test_an_idle_limit_begins_once_the_node_has_read_its_mail(tmp_path: Path) -> None:
+    with Node(tmp_path / "hub", team=True) as hub, Node(tmp_path / "ann") as ann:
+        with Node(tmp_path / "ben") as ben:
+            ben.join(hub.invite("ben"))
+        ann.join(hub.invite("ann"))
+
+        def restarted_with_mail(text: str) -> Node:
+            assert ann.send_status(ann.send("ben", text).id, wait=60, until="settled").state == "held"
+            return Node(tmp_path / "ben")
+
+        with restarted_with_mail("received") as ben:
+            ben.ack(*(messages := ben.receive(wait=0.001)))
+        with restarted_with_mail("consumed") as ben:
+            ben.consume(messages.append, idle_timeout=0.001).wait()
+        with restarted_with_mail("awaited") as ben:
+            assert ben.ready()
+            messages += ben.receive(wait=0)
+        assert [message.text for message in messages] == ["received", "consumed", "awaited"]
+
+
+def test_the_daemon_s_wait_for_a_sync_does_not_count_as_silence(tmp_path: Path) -> None:
+    with daemon(tmp_path / "host") as process, Node(tmp_path / "ann") as ann:
+        with Node(tmp_path / "host") as host:
+            ann.join(host.invite())
+            ticket = host.create_group("lunch").invite(ann.did)
+        ann.join_group(ticket)
+        process.send_signal(signal.SIGSTOP)
+        os.waitpid(process.pid, os.WUNTRACED)
+        try:
+            # The daemon gives the silent host 5 s.
+            with Node(tmp_path / "ann", response_timeout=4) as impatient:
+                assert impatient.group("lunch").read_after(start="now", wait=0.1).posts == []
+        finally:
+            process.send_signal(signal.SIGCONT)
 
 
 def test_the_guide_s_team_works(tmp_path: Path) -> None:

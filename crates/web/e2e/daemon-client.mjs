@@ -290,6 +290,20 @@ test("calls to a frozen daemon end", LIMIT, async (t) => {
   ]);
 });
 
+test("the daemon's wait for a sync does not count as silence", LIMIT, async (t) => {
+  const [hostHome, home] = ["silent-host", "syncing"].map((name) => join(root, name));
+  const signal = await daemon(hostHome), host = await open(hostHome), ann = await open(home);
+  t.after(() => signal("SIGKILL").then(() => Promise.all([host.close(), ann.close()])));
+  await ann.join(await host.invite());
+  await ann.joinGroup(await (await host.createGroup("lunch")).invite(ann.did));
+  const impatient = await open(home, { responseTimeoutMs: 4000 });
+  t.after(() => impatient.close());
+  const lunch = await impatient.group("lunch");
+  await signal("SIGSTOP");
+  // The daemon gives the silent host 5 s.
+  assert.deepEqual((await lunch.readAfter(undefined, { from: "now" })).posts, []);
+});
+
 test("concurrent sends share calls, and each has its own result", LIMIT, async (t) => {
   const node = await open(join(root, "merged"));
   t.after(() => node.close());
@@ -369,4 +383,27 @@ test("the guide's team is saved, and its server lets a sender leave", LIMIT, asy
   assert.ok(serverUntilMs > Date.now() + 6 * 86_400_000);
   const { recipients = [] } = await ann.sendMany({ all: true }, "hello").then(settled);
   assert.deepEqual(recipients.map((each) => [each.state, "serverUntilMs" in each]).sort(), [["delivered", false], ["held", true]]);
+});
+
+test("an idle limit begins once the node has read its mail", LIMIT, async (t) => {
+  const hub = await open(join(root, "idle/hub"), { team: true }), ann = await open(join(root, "idle/ann"));
+  t.after(() => Promise.all([hub.close(), ann.close()]));
+  let ben = await open(join(root, "idle/ben"));
+  t.after(() => ben.close());
+  await ben.join(await hub.invite({ name: "ben" }));
+  await ann.join(await hub.invite({ name: "ann" }));
+  const restartWithMail = async (/** @type {string} */ text) => {
+    await ben.close();
+    const { id } = await ann.send("ben", text);
+    assert.equal((await ann.sendStatus(id, { waitMs: 60_000, until: "settled" })).state, "held");
+    ben = await open(join(root, "idle/ben"));
+  };
+  /** @type {string[]} */
+  const texts = [];
+  await restartWithMail("consumed");
+  await (await ben.consume((message) => void texts.push(message.text()), { idleTimeoutMs: 1 })).wait();
+  assert.deepEqual(texts, ["consumed"]);
+  await restartWithMail("awaited");
+  assert.equal(await ben.ready(), true);
+  assert.equal((await ben.queue()).length, 1);
 });

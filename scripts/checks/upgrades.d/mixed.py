@@ -121,7 +121,8 @@ def commands() -> None:
 
     release = release_of(OLD)
     assert ask(NEW, "ann", "status")[0]["version"] == release
-    assert re.search(rf"^release:? +{release}$", must(NEW, "ann", "status").stdout, re.MULTILINE)
+    assert re.search(rf"^ +release +{release}$", must(NEW, "ann", "status").stdout, re.MULTILINE)
+    assert f'overlane_build_info{{version="{release}"}} 1' in must(NEW, "ann", "metrics").stdout
     [warning] = [step for step in ask(NEW, "ann", "doctor") if step.get("step") == "release"]
     assert warning["finding"] == "warning" and release in warning["found"], warning
     must(NEW, "ann", "support-bundle", "bundle.json")

@@ -118,6 +118,59 @@ fn cli_long_work_outlasts_the_watchdog() {
 }
 
 #[test]
+#[ignore = "slow"]
+fn cli_consumers_can_outwait_a_suspended_node() {
+    let places = [(); 2].map(|()| Place::with_node());
+    let daemons = places.each_ref().map(Place::daemon);
+    let [place, watched] = &places;
+    run_text(place, &["group", "create", "notes"]);
+    let start = |place: &Place, line: &str| {
+        place.start(format!("{line} --response-timeout never --json").split(' '))
+    };
+    let mut readers = [
+        start(place, "recv --namespace text"),
+        start(place, "group log notes --follow"),
+    ];
+    let mut worker = start(place, "recv --namespace jobs --count 1 --exec true");
+    let mut watch = start(watched, "watch");
+    for daemon in &daemons {
+        daemon.running.signal("-STOP");
+    }
+    let impatient = place.overlane("recv --response-timeout 1s".split(' '));
+    assert_eq!(impatient.code, 5);
+    // This takes as long as the others would take to give up.
+    assert_eq!(place.overlane(["recv"]).code, 5);
+    for daemon in &daemons {
+        daemon.running.signal("-CONT");
+    }
+    run_text(place, &["send", "self", "late"]);
+    run_text(place, &["group", "post", "notes", "late"]);
+    run_text(place, &["send", "self", "job", "--namespace", "jobs"]);
+    run_text(watched, &["send", "self", "late"]);
+    for reader in &mut readers {
+        assert_eq!(reader.line()["text"], "late");
+    }
+    assert_eq!(watch.line()["text"], "late");
+    assert_eq!(worker.child.wait().unwrap().code(), Some(0));
+    let zero = place.overlane("recv --response-timeout 0".split(' '));
+    assert!(zero.code == 2 && zero.err.contains("never"), "{zero:?}");
+}
+
+#[test]
+fn cli_the_running_release_is_named() {
+    let (place, release) = (Place::with_node(), env!("CARGO_PKG_VERSION"));
+    let _daemon = place.daemon();
+    let status = place.overlane(["status", "--json"]);
+    assert_eq!(status.json()["version"], release);
+    let metric = format!("overlane_build_info{{version=\"{release}\"}} 1");
+    assert!(run_text(&place, &["metrics"]).contains(&metric));
+    let bundle: serde_json::Value =
+        serde_json::from_str(&run_text(&place, &["support-bundle", "-"])).unwrap();
+    assert_eq!(bundle["running_version"], release);
+    assert!(!bundle["doctor"].to_string().contains("this program ("));
+}
+
+#[test]
 fn cli_a_service_is_restarted_for_a_late_address_but_not_for_a_port_in_use() {
     let place = Place::with_store("files");
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();

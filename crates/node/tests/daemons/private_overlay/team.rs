@@ -2,6 +2,7 @@
 
 mod conflicts;
 mod terminal;
+mod waits;
 
 use serde_json::{Value, json};
 
