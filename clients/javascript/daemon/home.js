@@ -190,15 +190,26 @@ export class Home {
     return Boolean(this.#daemon) || this.daemonExited;
   }
 
+  /** A daemon removes its socket last. A successor's socket has another time. */
+  #socketTime() {
+    return statSync(join(this.path, "overlane.sock"), { throwIfNoEntry: false })?.mtimeMs;
+  }
+
+  /** Waits for a daemon that is stopping, without the event loop. */
+  blockUntilStopped() {
+    const created = this.#socketTime();
+    const deadline = performance.now() + EXIT_WAIT_MS;
+    const idle = new Int32Array(new SharedArrayBuffer(4));
+    while (created !== undefined && this.#socketTime() === created && performance.now() < deadline) Atomics.wait(idle, 0, 0, EXIT_POLL_MS);
+  }
+
   /**
    * Waits for the exit of a daemon that is stopping, or that only this process keeps running.
    * @param {boolean} stopping
    */
   async close(stopping) {
-    // Another process's daemon removes its socket last. A successor's socket has another time.
-    const socketTime = () => statSync(join(this.path, "overlane.sock"), { throwIfNoEntry: false })?.mtimeMs;
-    const created = stopping && !this.#daemon ? socketTime() : undefined, deadline = performance.now() + EXIT_WAIT_MS;
-    const isAwaited = () => (created === undefined ? this.#daemon && (stopping || !this.#isShared) : socketTime() === created);
+    const created = stopping && !this.#daemon ? this.#socketTime() : undefined, deadline = performance.now() + EXIT_WAIT_MS;
+    const isAwaited = () => (created === undefined ? this.#daemon && (stopping || !this.#isShared) : this.#socketTime() === created);
     this.#daemon?.stdin?.destroy();
     while (isAwaited() && performance.now() < deadline) await sleep(EXIT_POLL_MS);
     if (this.#directory !== undefined) closeSync(this.#directory);

@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { OverlaneError } from "../errors.js";
 import { Api, GRACE_MS, RECONNECT_MS, hasCode, isGone, isUnanswered } from "./api.js";
+import { addExitHandler, detachNow, removeExitHandler } from "./exit.js";
 import { Home } from "./home.js";
 
 /** @import { OpenOptions } from "./records.js" */
@@ -56,6 +57,7 @@ export class Session {
           hasCode(error, "app/forbidden") ? { did: "", did_key: "", network: 0 } : Promise.reject(error)
         ));
         if (home) await new Promise((resolve, reject) => void this.#supervise(home, { resolve, reject }));
+        if (home) addExitHandler(this.#closeAtExit);
         this.failure = undefined;
         return identity;
       } catch (error) {
@@ -154,8 +156,21 @@ export class Session {
     }
   }
 
+  /** Lets the daemon hand over its messages, although the program has not called `close`. */
+  #closeAtExit = () => {
+    const home = this.home;
+    if (!home || !this.#onDemand || !this.#attachment) return;
+    this.api.close();
+    try {
+      if (detachNow(home.socket(), this.#attachment, GRACE_MS)) home.blockUntilStopped();
+    } catch (error) {
+      console.error(`overlane: the daemon on ${home.path} may end with unsent messages; call \`close\` before exiting: ${error}`);
+    }
+  };
+
   /** Detaches, and waits for the daemon's exit if this was its last client. */
   async close() {
+    removeExitHandler(this.#closeAtExit);
     [this.#closed, this.#onDemand] = [true, false];
     this.api.close();
     const query = { attachment: this.#attachment };

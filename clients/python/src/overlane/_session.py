@@ -1,15 +1,17 @@
 """One process's connection to a daemon, which it starts and keeps running if its options allow that."""
 
 import asyncio
+import atexit
 import json
 import os
 import time
 from collections import defaultdict
 from collections.abc import Mapping
 from concurrent.futures import Future
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import replace
 from typing import TypedDict
+from weakref import WeakSet
 
 from ._api import DAEMON_GONE, GRACE_SECONDS, RECONNECT_SECONDS, Address, Api, first_line, log
 from ._home import Home
@@ -23,6 +25,8 @@ FAILED_START_RETRY_SECONDS = 5
 STARTER_RESTART_DELAY_SECONDS = 1
 HOME_IN_USE = ("home/in_use", "home/already_initialised")
 ABSENT = ("api/not_running", "api/stopping", "api/broken")
+# Linux gives its first PID namespace this fixed number.
+FIRST_PID_NAMESPACE = "pid:[4026531836]"
 
 
 class NodeOptions(TypedDict, total=False):
@@ -67,6 +71,7 @@ class Session:
         self._closing: Future[None] = Future()
         # A running future ignores the cancellation of those that wait for it.
         self._closing.set_running_or_notify_cancel()
+        _sessions.add(self)
         self.api = self.connect()
         self.sends = Sends(self.api)
         # Posts to one group take turns, since separate connections could overtake each other.
@@ -157,10 +162,10 @@ class Session:
         """Runs on its own thread, so that the daemon stays when the application cancels its tasks."""
         control = self._connect_control()
         task = asyncio.create_task(self._stay_attached(control, attached))
-        closing = asyncio.wrap_future(self._closing)
-        await asyncio.wait([task, closing], return_when=asyncio.FIRST_COMPLETED)
+        closed = asyncio.wrap_future(self._closing)
+        await asyncio.wait([task, closed], return_when=asyncio.FIRST_COMPLETED)
         task.cancel()
-        closing.cancel()
+        closed.cancel()
         await control.close()
 
     async def _stay_attached(self, control: Api, attached: Future[None] | None) -> None:
@@ -206,12 +211,24 @@ class Session:
                 self._start_failed = True
                 await asyncio.sleep(FAILED_START_RETRY_SECONDS)
 
+    def close_at_exit(self) -> None:
+        """Lets the daemon hand over its messages, although the program has not called `close`."""
+        if self.process == os.getpid() and self._on_demand and self._attachment:
+            # The connections of `api` belong to another event loop, which may have ended.
+            # Unlike `asyncio.run`, this starts no thread, which an exiting interpreter may refuse.
+            with closing(asyncio.new_event_loop()) as loop:
+                loop.run_until_complete(self._close(None))
+
     async def close(self) -> None:
         """Detaches, and waits for the daemon's exit if this was its last client."""
+        await self._close(self.api)
+
+    async def _close(self, api: Api | None) -> None:
         self._on_demand, stopping, control = False, False, self._connect_control()
         try:
             self.home.end_transfers()
-            await self.api.close()
+            if api:
+                await api.close()
             if self._attachment:
                 query, self._attachment = {"attachment": self._attachment}, None
                 with suppress(OverlaneError):
@@ -227,3 +244,22 @@ class Session:
             except RuntimeError:
                 # Executors have shut down by the time that `atexit` handlers run.
                 self.home.close(stopping)
+
+
+_sessions: WeakSet[Session] = WeakSet()
+
+
+def _is_in_container() -> bool:
+    try:
+        return os.readlink("/proc/self/ns/pid") != FIRST_PID_NAMESPACE
+    except OSError:
+        return False
+
+
+# It is registered at the import, so that the program's own handlers run first.
+@atexit.register
+def _close_at_exit() -> None:
+    """A container's end kills the daemon at once. Elsewhere, it outlives this process and stops by itself."""
+    if _is_in_container():
+        for session in list(_sessions):
+            session.close_at_exit()
