@@ -225,6 +225,7 @@ impl Links {
     {
         let id = place.id;
         let Opened { transport, events } = opened;
+        let is_websocket = transport.is_websocket();
         let asked = async {
             let (asked, sdp) = self.ask(&place, target, carry, transport.offer()).await?;
             transport.conclude(&sdp).await?;
@@ -248,7 +249,14 @@ impl Links {
         };
         let (peer, opened) = running?;
         match opened.await {
-            Ok(Ok(())) => Ok(LinkUp { link: id, peer }),
+            Ok(Ok(())) => {
+                // A configured transport says nothing about the network.
+                if let Some(source) = target.url().filter(|_| self.falls_back()) {
+                    self.memory()
+                        .note(|paths| paths.note_link(source, is_websocket));
+                }
+                Ok(LinkUp { link: id, peer })
+            }
             Ok(Err(reason)) => Err(LinkError::NotOpened { peer, reason }),
             Err(_) => Err(LinkError::ShuttingDown),
         }
@@ -276,10 +284,14 @@ impl Links {
             .verify_answer(&answer, &offer, target.peer())?;
         let peer = answer.signer();
         if let Target::Url(_, dial) = target {
+            self.memory().check_signer(&dial.url, peer)?;
             dial.note_reached(peer);
             self.may_connect(peer, true)?;
         }
         self.admit_answer(peer, answer.sdp()).await?;
+        if let Target::Url(source, dial) = target {
+            self.memory().note_answer(source, &dial.url, peer);
+        }
         place.admit(peer, mark)?;
         // The answer signs the digest of our offer, which contains a fresh nonce.
         let witness = ClockWitness {

@@ -20,7 +20,7 @@ use super::admission::Admission;
 use super::config::{EVENTS_WAITING_MAX, LinkConfig, SHUTDOWN_DEADLINE};
 use super::connection::WebRtc;
 use super::count::Held;
-use super::dial::UrlDials;
+use super::dial::{PathMemory, UrlDials};
 use super::driver::{Link, lock};
 use super::error::{DownReason, LinkError};
 use super::ice::{IceServers, LinkPath};
@@ -327,9 +327,11 @@ impl Links {
         connector: Arc<dyn Connector>,
         held: Held,
         config: LinkConfig,
-        web: WebConfig,
+        mut web: WebConfig,
         identity: Arc<dyn LinkIdentity>,
     ) -> (Self, mpsc::Receiver<LinkEvent>) {
+        // Several nodes may have been given clones of one client.
+        web.client.memory = PathMemory::default();
         let (events, receiver) = mpsc::channel(EVENTS_WAITING_MAX);
         let registry = Registry::new(config.peers_max, config.handshakes_max);
         let queued = Queued::new(config.queued_max_bytes);

@@ -6,6 +6,8 @@
 //! Invariant (either direction): if two nodes dial each other through the overlay and only one direction can connect,
 //! they link, whichever offer wins.
 
+mod last_paths;
+
 use std::time::Duration;
 
 use overlane_core::Did;
@@ -15,6 +17,8 @@ use crate::LinkId;
 use crate::error::{DownReason, LinkError};
 use crate::registry::{Direction, Handle, Registry};
 use crate::rule::CROSSING_MS;
+
+pub use last_paths::{LastPaths, RESOLVER_HEAD_START, WEBSOCKET_LAG};
 
 /// The number of dial attempts, each with a new offer. About 1 in 20 fails at 2 % packet loss.
 pub const DIAL_ATTEMPTS: u32 = 2;

@@ -60,7 +60,7 @@ pub fn fallback_delay(signalling: Duration) -> Duration {
     FALLBACK_DELAY + signalling * FALLBACK_SIGNALLING_FACTOR
 }
 
-/// As [`fallback_delay`], if the last link to that URL was a WebSocket.
+/// As [`fallback_delay`], if the last link to that URL was a WebSocket. A node no longer waits then, but dials both at once.
 pub fn repeated_fallback_delay(signalling: Duration) -> Duration {
     FALLBACK_AGAIN_DELAY + signalling * FALLBACK_SIGNALLING_FACTOR
 }

@@ -28,19 +28,24 @@ pub(crate) struct UrlDials(Mutex<Vec<Reached>>);
 /// One dial's entry in [`UrlDials`], which lasts until it is dropped.
 #[derive(Debug)]
 pub(crate) struct UrlDial {
+    pub(crate) url: NodeUrl,
     reached: watch::Sender<Option<Did>>,
     /// A dial waits only for earlier ones, so no two wait for each other.
     earlier: Vec<Reached>,
 }
 
 impl UrlDials {
-    pub(super) fn begin(&self) -> UrlDial {
+    pub(super) fn begin(&self, url: NodeUrl) -> UrlDial {
         let mut running = lock(&self.0);
         running.retain(|dial| dial.has_changed().is_ok());
         let earlier = running.clone();
         let (reached, receiver) = watch::channel(None);
         running.push(receiver);
-        UrlDial { reached, earlier }
+        UrlDial {
+            url,
+            reached,
+            earlier,
+        }
     }
 }
 

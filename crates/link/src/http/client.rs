@@ -1,18 +1,23 @@
 //! The HTTP client for signalling: forward proxies, TLS and redirects around hyper.
 
 use std::net::{IpAddr, SocketAddr};
+use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use axum::http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header};
 use bytes::Bytes;
+use futures_util::FutureExt;
+use futures_util::future::{Either, select};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use overlane_core::wire::bounds::SIGNAL_MAX_BYTES;
+use overlane_signal::dialling::RESOLVER_HEAD_START;
 use overlane_signal::url::is_local;
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
@@ -21,8 +26,10 @@ use super::redirect::redirected;
 use super::{
     CONTENT_TYPE, Failure, HttpError, NodeUrl, OFFER_PATH, Posted, Roots, eyeballs, judge,
 };
+use crate::dial::PathMemory;
 use crate::driver::lock;
 use crate::identify::PROBE_HEADER;
+use crate::network::resolver::lookup;
 
 /// The most redirects that one request follows.
 pub const REDIRECTS_MAX: usize = 5;
@@ -65,6 +72,7 @@ impl From<&NodeUrl> for Destination {
 pub struct Client {
     roots: Roots,
     proxies: Arc<Proxies>,
+    pub(crate) memory: PathMemory,
 }
 
 impl Default for Client {
@@ -89,6 +97,7 @@ impl Client {
         Self {
             roots,
             proxies: Arc::new(proxies.into()),
+            memory: PathMemory::default(),
         }
     }
 
@@ -260,21 +269,65 @@ impl Client {
         first: &NodeUrl,
         allow_local: bool,
     ) -> Result<(Stream, IpAddr), Failure> {
-        let mut addresses = resolve(url).await?;
-        addresses.retain(|address| first.permits(address.ip()));
-        if addresses.is_empty() && first.is_restricted() {
-            return Err(Failure::unreachable(NOT_PERMITTED));
+        let connect = move |mut addresses: Vec<SocketAddr>| async move {
+            addresses.retain(|address| first.permits(address.ip()));
+            if addresses.is_empty() && first.is_restricted() {
+                return Err(Failure::unreachable(NOT_PERMITTED));
+            }
+            if !allow_local && addresses.iter().any(|it| is_local(it.ip())) {
+                return Err(Failure::unreachable(
+                    "redirect not followed, as it leads from another machine to loopback",
+                ));
+            }
+            eyeballs::connect(addresses)
+                .await
+                .map_err(Failure::unreachable)
+        };
+        let stream = self.connect_by_name(url, connect).await?;
+        if let Ok(address) = stream.peer_addr() {
+            self.memory.note_connection(url, address.ip());
         }
-        if !allow_local && addresses.iter().any(|it| is_local(it.ip())) {
-            return Err(Failure::unreachable(
-                "redirect not followed, as it leads from another machine to loopback",
-            ));
-        }
-        let stream = eyeballs::connect(addresses)
-            .await
-            .map_err(Failure::unreachable)?;
         let local = stream.local_addr().map_err(Failure::unreachable)?.ip();
         Ok((self.secure(url, Box::new(stream)).await?, local))
+    }
+
+    /// Connects to the resolver's addresses, and to the last one beside them if the resolver is slow or fails.
+    async fn connect_by_name<F>(
+        &self,
+        url: &NodeUrl,
+        connect: impl Fn(Vec<SocketAddr>) -> F,
+    ) -> Result<TcpStream, Failure>
+    where
+        F: Future<Output = Result<TcpStream, Failure>>,
+    {
+        let resolved = resolve(url).shared();
+        let by_name =
+            pin!(async { connect(resolved.clone().await.map_err(Failure::unreachable)?).await });
+        let by_memory = pin!(async {
+            let (address, expected) = self.memory.guess(url)?;
+            if let Ok(Ok(_)) = timeout(RESOLVER_HEAD_START, resolved.clone()).await {
+                return None;
+            }
+            let stream = connect(vec![SocketAddr::new(address, url.port())])
+                .await
+                .ok()?;
+            self.memory.note_guess(url, expected);
+            // A resolver that is always slow must still be able to move the name.
+            let memory = self.memory.clone();
+            let url = url.clone();
+            tokio::spawn(resolved.clone().map(move |resolved| {
+                if let Ok(addresses) = resolved {
+                    let addresses = Vec::from_iter(addresses.iter().map(SocketAddr::ip));
+                    memory.note(|paths| paths.note_resolved(&url, &addresses));
+                }
+            }));
+            Some(stream)
+        });
+        match select(by_name, by_memory).await {
+            Either::Left((Ok(stream), _)) | Either::Right((Some(stream), _)) => Ok(stream),
+            Either::Left((Err(failure), by_memory)) => by_memory.await.ok_or(failure),
+            Either::Right((None, by_name)) => by_name.await,
+        }
     }
 
     async fn secure(&self, url: &NodeUrl, stream: Stream) -> Result<Stream, Failure> {
@@ -288,9 +341,8 @@ impl Client {
     }
 }
 
-async fn resolve(url: &NodeUrl) -> Result<Vec<SocketAddr>, Failure> {
-    let addresses = tokio::net::lookup_host((url.host(), url.port())).await;
-    Ok(addresses.map_err(Failure::unreachable)?.collect())
+fn resolve(url: &NodeUrl) -> impl Future<Output = Result<Vec<SocketAddr>, String>> + use<> {
+    lookup(url.host().to_owned(), url.port())
 }
 
 /// A forward proxy.

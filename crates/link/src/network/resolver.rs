@@ -1,11 +1,11 @@
 //! A DNS cache for ICE servers and advertised names, so that slow DNS delays only the first connection.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::sync::Mutex;
 use std::time::Duration;
 
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, timeout_at};
 
 use crate::driver::lock;
@@ -31,6 +31,23 @@ struct Entry {
     started: Option<Instant>,
 }
 
+/// Asks the system's resolver.
+///
+/// The call cannot be cancelled, and takes ten seconds or more without a name server. A runtime waits for its blocking
+/// pool when it ends, so the call gets a thread that nothing waits for.
+pub(crate) async fn lookup(host: String, port: u16) -> Result<Vec<SocketAddr>, String> {
+    if let Ok(address) = host.parse() {
+        return Ok(vec![SocketAddr::new(address, port)]);
+    }
+    let (reply, found) = oneshot::channel();
+    let thread = std::thread::Builder::new().name("overlane-resolver".to_owned());
+    thread
+        .spawn(move || drop(reply.send((host, port).to_socket_addrs())))
+        .map_err(|error| error.to_string())?;
+    let found = found.await.map_err(|error| error.to_string())?;
+    found.map(Vec::from_iter).map_err(|error| error.to_string())
+}
+
 impl Resolver {
     /// The last known addresses of `host`; empty if it has not resolved.
     pub(crate) async fn resolve(&self, host: &str) -> Vec<IpAddr> {
@@ -39,7 +56,7 @@ impl Resolver {
         }
         let name = host.to_owned();
         let lookup = async move {
-            let found = tokio::net::lookup_host((name, 0)).await;
+            let found = lookup(name, 0).await;
             found.into_iter().flatten().map(|it| it.ip()).collect()
         };
         self.cached(host, Instant::now(), lookup).await
@@ -95,8 +112,6 @@ impl Entry {
 
 #[cfg(test)]
 mod tests {
-    use tokio::sync::oneshot;
-
     use super::*;
 
     #[tokio::test]

@@ -193,3 +193,26 @@ async fn a_cut_link_reports_its_reason_and_goes_silent() {
     must("the release", a.links.held().all_released()).await;
     drop(b);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn law_a_shutdown_does_not_wait_for_queued_frames_beyond_its_limit() {
+    let hour_ms = 3_600_000;
+    let patient = || LinkConfig {
+        fin_deadline_ms: hour_ms,
+        connection: ConnectionConfig {
+            disconnected_ms: hour_ms,
+            failed_ms: hour_ms,
+            ..ConnectionConfig::default()
+        },
+        ..LinkConfig::default()
+    };
+    let (pair, cables) = faulty(patient(), patient(), InjectedFault::Keep).await;
+    cables.cut_all();
+    pair.a.links.send(pair.at_a, Class::E2e, frame(1)).unwrap();
+    must(
+        "the shutdown",
+        pair.a.links.shutdown_within(std::time::Duration::ZERO),
+    )
+    .await;
+    assert!(pair.a.links.status().is_empty());
+}

@@ -8,6 +8,7 @@ mod flow;
 mod http;
 pub(super) mod node;
 mod opening;
+mod paths;
 mod records;
 mod recovery;
 mod shared;

@@ -11,6 +11,7 @@
 //!   groups/                  the logs of groups, in an embedded database
 //!   overlane.lock            locked by the running node; contains its process id
 //!   program.lock             locked by a program whose embedded node serves no local API
+//!   last-paths         0600  the URL, address and transport by which each peer was last reached
 //!   last-port          0600  the port that the node chose, and takes again if it is free
 //!   on-demand                lets clients restart a shared daemon; `overlane stop` deletes it
 //!   overlane.log       0600  the log of a node that `start` ran; `.1` is its previous part

@@ -15,6 +15,7 @@ mod flusher;
 mod group_events;
 mod groups;
 mod identity;
+mod last_paths;
 mod mailroom;
 mod neighbours;
 mod queues;
@@ -259,7 +260,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
             port: builder.routing.is_listening.then_some(address.port()),
             urls: builder.addresses.public_urls,
         });
-    let spares = SpareDriver::open(builder.addresses.home, claim, commands.downgrade());
+    let spares = SpareDriver::open(builder.addresses.home, claim, &links, commands.downgrade());
     // A metered leaf would pay for every introduction.
     if !links.is_metered() {
         let (state, claim) = (
@@ -294,8 +295,13 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         turns,
     );
     let mark_saver = shared_mark::MarkSaver::open(contacts.home().cloned(), &mut host);
-    if let Some(Err(error)) = contacts.home().map(|home| Leftovers::default().save(home)) {
-        tracing::warn!(%error, "cannot delete the report of the last stop");
+    if let Some(home) = contacts.home() {
+        if Leftovers::read(home) != Leftovers::default() {
+            host.note_leftovers();
+        }
+        if let Err(error) = Leftovers::default().save(home) {
+            tracing::warn!(%error, "cannot delete the report of the last stop");
+        }
     }
     let messages = Messages::new(taken_out).over(HandOver::new(&queues));
     let events = Events::default();

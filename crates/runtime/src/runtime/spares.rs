@@ -15,6 +15,7 @@ use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::Duration;
 
 use super::Command;
+use super::last_paths::PathSaver;
 
 /// How long a server may take to answer a test.
 pub(crate) const PROBE_DEADLINE: Duration = Duration::from_secs(5);
@@ -128,12 +129,14 @@ pub(crate) struct SpareDriver {
     pub(super) published: Vec<KnownSpare>,
     stop: oneshot::Sender<()>,
     saving: Option<JoinHandle<()>>,
+    paths: Option<PathSaver>,
 }
 
 impl SpareDriver {
     pub(super) fn open(
         home: Option<HomeDir>,
         own: Option<Claim>,
+        links: &Links,
         driver: mpsc::WeakSender<Command>,
     ) -> Self {
         let saved = home
@@ -151,6 +154,7 @@ impl SpareDriver {
             },
             published,
             stop,
+            paths: home.clone().map(|home| PathSaver::open(home, links)),
             saving: home.map(|home| tokio::spawn(save_changes(home, changes, stopped))),
         }
     }
@@ -172,6 +176,9 @@ impl SpareDriver {
         drop(self.stop);
         if let Some(saving) = self.saving {
             let _ = saving.await;
+        }
+        if let Some(paths) = self.paths {
+            paths.close().await;
         }
     }
 }

@@ -175,6 +175,7 @@ impl Supervisor {
         };
         entry.task.abort();
         self.report(url, Dial::Removed);
+        self.links.forget_path(url);
         if let Some(did) = entry.status.did {
             self.spares.forget(did).await;
         }
@@ -255,7 +256,6 @@ impl Supervisor {
         // The reason for the failed dials that was logged last.
         let mut logged: Option<String> = None;
         let mut failing_since = None;
-        let mut was_websocket = false;
         loop {
             // The peer may have dialled this node meanwhile; one link to it is enough.
             let linked = |links: &LinksUp| links.values().any(|peer| Some(*peer) == did);
@@ -276,18 +276,7 @@ impl Supervisor {
                     status.last_error = None;
                 });
                 let since = Instant::now();
-                // A WebRTC link may replace the WebSocket meanwhile.
-                let mut latest = None;
-                let unlinked = up.wait_for(|links| {
-                    let link = links
-                        .iter()
-                        .rfind(|(_, peer)| Some(**peer) == did)
-                        .map(|(&link, _)| link);
-                    if let Some(link) = link.filter(|&link| latest < Some(link)) {
-                        (latest, was_websocket) = (Some(link), self.links.is_websocket(link));
-                    }
-                    link.is_none()
-                });
+                let unlinked = up.wait_for(|links| !linked(links));
                 tokio::select! {
                     unlinked = unlinked => if unlinked.is_err() {
                         return;
@@ -332,13 +321,7 @@ impl Supervisor {
             let clock_steps = self.roles.borrow().clock_steps;
             self.note_chosen(&url);
             let began = Instant::now();
-            let dial = async {
-                match was_websocket {
-                    true => self.links.dial_after_websocket(&url).await,
-                    false => self.links.dial(&url).await,
-                }
-            };
-            let result = self.reporting(&url, dial).await;
+            let result = self.reporting(&url, self.links.dial(&url)).await;
             self.observer.dialled(&url, did, &result);
             match result {
                 Ok(dialed) => {

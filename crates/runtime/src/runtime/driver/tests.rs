@@ -86,7 +86,12 @@ impl TestDriver {
             mail: MailWaiters::default(),
             neighbours: Neighbours::default(),
             keeping: None,
-            spares: crate::runtime::SpareDriver::open(None, None, mpsc::channel(1).0.downgrade()),
+            spares: crate::runtime::SpareDriver::open(
+                None,
+                None,
+                &links,
+                mpsc::channel(1).0.downgrade(),
+            ),
             key_saver: None,
             links,
             workers,
