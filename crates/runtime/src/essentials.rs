@@ -86,6 +86,9 @@ impl Node {
     /// Sends a request to a [`Did`] or a contact's name. Awaiting the builder returns the reply of a
     /// [`Worker`](crate::delivery::Worker) or of [`Received::reply`](crate::delivery::Received::reply), or fails after 5 seconds by default.
     ///
+    /// A request is delivered after this node's earlier messages to that destination, also those in other namespaces, so it
+    /// can time out behind a large file. To avoid that, give the requests an [application](Self::apps) on both nodes.
+    ///
     /// ```
     /// # use overlane_runtime::delivery::Worker;
     /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {

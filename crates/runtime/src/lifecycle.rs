@@ -47,6 +47,7 @@ impl Plan {
             grace: self.grace,
             tenancy,
             stop_service: None,
+            delay: Duration::ZERO,
         };
         let Some(start) = self.service else {
             return Ok(node);
@@ -90,6 +91,8 @@ struct State {
     grace: Duration,
     tenancy: Option<Tenancy>,
     stop_service: Option<BoxFuture<'static, ()>>,
+    /// How long the stop has waited for something other than a handler.
+    delay: Duration,
 }
 
 impl Lifecycle {
@@ -127,6 +130,19 @@ impl Drop for Shutdown {
 }
 
 impl Node {
+    /// The local API has delayed a stop for this long, by waiting for its slow clients.
+    #[doc(hidden)]
+    pub fn note_stop_delay(&self, delay: Duration) {
+        self.lifecycle().state().delay = delay;
+    }
+
+    /// The problem of a request that times out while it waits for its name.
+    #[doc(hidden)]
+    pub fn unready_problem(&self) -> &'static str {
+        let dials = self.parts().waits.readiness().dials;
+        dials.problem().unwrap_or("delivery/linking")
+    }
+
     pub(crate) fn begin_shutdown(&self, grace: Duration) {
         let queues = &self.parts().queues;
         if !queues.jobs().begin_shutdown() {

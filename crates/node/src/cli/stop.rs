@@ -57,7 +57,15 @@ pub(super) fn stop(home: &Home, wait: Duration, output: &Output) -> Result<Done,
 }
 
 fn report_leftovers(home: &Home, left: &Leftovers, output: &Output) {
-    let start = format!("run `{} start`", output.overlane);
+    let overlane = &output.overlane;
+    if left.is_removed {
+        return notice(format_args!(
+            "note: the overlay has removed this node, so its {} and {} cannot leave unless it is readmitted",
+            counted(left.messages, "message"),
+            counted(left.posts, "post")
+        ));
+    }
+    let start = format!("run `{overlane} start`");
     for did in &left.removals {
         let contacts = names::load(home).ok();
         let name = contacts.and_then(|contacts| contacts.list().display_name(did.parse().ok()?));
@@ -75,7 +83,7 @@ fn report_leftovers(home: &Home, left: &Leftovers, output: &Output) {
         ));
     }
     for (count, place, noun) in [
-        (left.messages, "the outbox has", "message"),
+        (left.deliverable_messages(), "the outbox has", "message"),
         (left.posts, "the groups have", "post"),
     ] {
         if count > 0 {
@@ -84,6 +92,17 @@ fn report_leftovers(home: &Home, left: &Leftovers, output: &Output) {
                 counted(count, noun)
             ));
         }
+    }
+    if left.removed_messages > 0 {
+        notice(format_args!(
+            "note: the outbox has {} to removed members, which cannot arrive; see `{overlane} outbox cancel` or `{overlane} outbox move`",
+            counted(left.removed_messages, "message")
+        ));
+    }
+    if left.dialling {
+        notice(format_args!(
+            "note: the node was still dialling its server; to wait longer, run `{overlane} outbox show ID --wait 1m` before `stop`"
+        ));
     }
 }
 

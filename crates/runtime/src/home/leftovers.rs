@@ -24,6 +24,19 @@ pub struct Leftovers {
     /// The groups that the node hosts and has not handed over.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<GroupLeftovers>,
+    /// Those of the [`messages`](Self::messages) that are to or from a removed member. No start sends them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub removed_messages: u64,
+    /// Whether the overlay has removed this node.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_removed: bool,
+    /// Whether the node had no link to a configured peer, and was still dialling one.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub dialling: bool,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 /// What no other host of a group had confirmed when this host stopped.
@@ -87,6 +100,11 @@ struct Saved {
 }
 
 impl Leftovers {
+    /// The messages that the next start sends.
+    pub fn deliverable_messages(&self) -> u64 {
+        self.messages.saturating_sub(self.removed_messages)
+    }
+
     /// Those of the home's last stop. A start deletes them.
     pub fn read(home: &HomeDir) -> Self {
         let bytes = std::fs::read(home.dir().join(FILE));

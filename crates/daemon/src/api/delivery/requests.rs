@@ -62,7 +62,7 @@ pub(super) async fn send_request(
     // A name may wait for the first link, which counts towards the timeout.
     let resolved = tokio::time::timeout(timeout, daemon.destination(&params.to)).await;
     let unsent = RequestError::NotSent {
-        problem: "delivery/offline",
+        problem: daemon.node.unready_problem(),
     };
     let to = resolved.map_err(|_| DeliveryError::from(unsent))??;
     let waited_ms = started
