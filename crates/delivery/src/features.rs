@@ -26,8 +26,12 @@ pub(crate) const LOST_TAILS: u64 = 4;
 /// A mailed bundle is stored without the mail before it, once the messages in that mail have expired.
 pub(crate) const EXPIRED_GAPS: u64 = 8;
 
+/// Refused mail is passed, and reported in steps. A refusal whose proof starts above the lowest pending offset therefore
+/// follows a step that its sender has missed.
+pub(crate) const REFUSAL_STEPS: u64 = 16;
+
 /// This node's features.
-pub(crate) const OWN: u64 = EXTENSIONS | LINEAGE | LOST_TAILS | EXPIRED_GAPS;
+pub(crate) const OWN: u64 = EXTENSIONS | LINEAGE | LOST_TAILS | EXPIRED_GAPS | REFUSAL_STEPS;
 
 /// The lifetime of this node's daily cards, which announces its features.
 pub const CARD_TTL_MS: u64 = CARD_TTL_MAX_MS - OWN;

@@ -11,6 +11,8 @@
 //! Without its destination's card or answer, a sender cannot know that, and sends no terms. The destination
 //! keeps a [`fingerprint`] of each record of such a *first contact*, with the [`Tag`] of its term, and confirms it by those.
 
+use std::ops::Range;
+
 use overlane_core::identity::CLOCK_SKEW_MS;
 
 use crate::Source;
@@ -133,7 +135,7 @@ numbered! {
     /// What a destination did with offsets.
     pub(crate) enum Fate {
         Stored = 0,
-        /// Their sender passed over them.
+        /// Their sender passed over them, or it refused them as mail.
         Skipped = 1,
         /// They came after their time to live.
         Expired = 2,
@@ -166,6 +168,16 @@ impl Extent {
     /// Whether the two can be one extent if they are adjacent.
     pub(crate) fn is_like(&self, other: &Self) -> bool {
         (self.term, self.fate, self.stored_in) == (other.term, other.fate, other.stored_in)
+    }
+
+    /// Its part in a range that overlaps it.
+    pub(crate) fn within(self, offsets: &Range<u64>) -> Self {
+        Self {
+            first: self.first.max(offsets.start),
+            end: self.end.min(offsets.end),
+            digest: self.digest.filter(|_| self.end <= offsets.end),
+            ..self
+        }
     }
 
     pub(crate) fn fingerprint(&self) -> Option<u64> {

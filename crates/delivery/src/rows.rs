@@ -81,6 +81,7 @@ pub(crate) enum Table {
     SubscriptionTotals = 101,
     SubscriptionStart = 102,
     Refill = 103,
+    Passed = 110,
 }
 
 impl Table {

@@ -144,7 +144,7 @@ impl Queues {
         // stores nothing behind a gap, and asks for a retransmission.
         let may_follow_reply = bundle.from > next && self.outbox.is_calling(from);
         if !is_reply && !may_follow_reply {
-            return self.queue.refuse_bundle(cx, arrival, &bundle);
+            return self.queue.refuse_bundle(cx, arrival, &bundle, lineage);
         }
         // A receipt would cover the whole transaction, and a link-local one gets none.
         let mut arrival = arrival.clone();

@@ -16,6 +16,7 @@ use super::pace::Window;
 use super::servers::{Fetch, ServerMail};
 use super::singles::Singles;
 use super::uploads::Mailing;
+use crate::features::REFUSAL_STEPS;
 use crate::lineage::{CHECKSUM_BIT, Proof};
 use crate::machine::{Context, UNTRACKED};
 use crate::rows::{Stored, Table};
@@ -431,7 +432,11 @@ impl Conversation {
             }
         };
         self.update_terms(cx);
-        let (messages, refused) = (self.progress().messages, ack.flow == Flow::Refused);
+        let (messages, mut refused) = (self.progress().messages, ack.flow == Flow::Refused);
+        let has_proof = proof.is_some();
+        let has_missed_step = proof.as_ref().is_some_and(|proof| {
+            (proof.extents.first()).is_none_or(|extent| extent.first > self.progress().low)
+        }) && self.supports(cx, REFUSAL_STEPS);
         if let Some(offset) = ack
             .too_large()
             .filter(|offset| *offset >= self.progress().low)
@@ -450,7 +455,8 @@ impl Conversation {
         }
         match standing {
             Standing::Parted => return Ok(()),
-            Standing::Unproved if !refused => {
+            Standing::Unproved if !refused || has_missed_step => {
+                refused = false;
                 (ack.next, ack.flow, ack.rejected) = (self.progress().low, Flow::Gap, None);
             }
             Standing::Unproved | Standing::Proved => {}
@@ -485,6 +491,10 @@ impl Conversation {
             let low = self.progress().low;
             self.tx.window.acknowledge(low, cx.now.steady_ms);
             self.drop_deposit(|deposit| deposit.first < end);
+        }
+        if by_mail && !has_proof && rejected.is_some() {
+            // The destination may have stored later mail, which it confirms only when that comes again with terms.
+            self.forget_deposits();
         }
         let deposits = &mut self.head.progress.deposits;
         deposits.retain(|deposit| deposit.end > ack.next);

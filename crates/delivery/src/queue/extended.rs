@@ -128,7 +128,7 @@ impl ReceiveQueue {
             .map_or(u64::MAX, |lineage| lineage.plain_to);
         self.store_bundle(cx, arrival, bundle, lineage, hint)?;
         let end = self.intake.next(key);
-        new.retain(|it| it.offset < end);
+        new.retain(|it| it.offset < end && !self.intake.has_passed(key, it.offset));
         let first = new.iter().find(|it| !it.is_call()).map(|it| it.offset);
         let first = first.filter(|offset| *offset < stripped_to);
         self.intact

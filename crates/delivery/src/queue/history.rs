@@ -8,6 +8,8 @@ mod branches;
 mod contact;
 mod parting;
 
+use std::ops::Range;
+
 use overlane_core::Did;
 use overlane_core::ordered::OrderedMap;
 
@@ -205,11 +207,12 @@ impl History {
 }
 
 /// The extents that a bundle adds from offset `next` on, if all of it is taken. The messages that start
-/// at the `inherited` offsets count as stored whole, in the epochs that it gives.
+/// at the `inherited` offsets count as stored whole, in the epochs that it gives. Those that are passed count as
+/// skipped.
 pub(super) fn extents_of(
     records: &[Record],
     (lineage, inherited): (&Lineage, &OrderedMap<u64, u64>),
-    source: &Source,
+    (source, is_passed): (&Source, impl Fn(&Record) -> bool),
     mut next: u64,
 ) -> Vec<Extent> {
     // Each with its term in place of the name, and with its last body.
@@ -227,6 +230,8 @@ pub(super) fn extents_of(
                 (record.end(), Fate::Stored)
             } else if lineage.has_expired(record, source) {
                 (record.end(), Fate::Expired)
+            } else if is_passed(record) {
+                (record.end(), Fate::Skipped)
             } else {
                 (next + 1, Fate::Stored)
             };
@@ -430,18 +435,34 @@ impl Histories {
         .map(drop)
     }
 
-    /// `None` unless the sender reads proofs.
+    pub(super) fn gives_proofs(&self, key: Key) -> bool {
+        self.all
+            .get(&key)
+            .is_some_and(|history| history.base.is_some())
+    }
+
+    /// Makes the proofs reach back to the base of a sender whose bundle is refused unread.
+    pub(super) fn lower_base(&mut self, key: Key, base: u64) {
+        if let Some(history) = self.all.get_mut(&key) {
+            history.base = history.base.min(Some(base));
+        }
+    }
+
+    /// The proof for `offsets`, as far as its sender needs them. `None` unless the sender reads proofs.
     pub(super) fn proof(
         &mut self,
         cx: &mut Context,
         of: (Key, (u64, u64)),
+        offsets: Range<u64>,
     ) -> Stored<Option<Proof>> {
         let proof = self.with(cx, of, |cx, history| {
-            let (Some(mut offset), mut extents) = (history.base, Vec::new()) else {
+            let Some(base) = history.base else {
                 return Ok(None);
             };
-            while offset < history.tip.end && extents.len() < EXTENTS_MAX {
-                let extent = history.at(cx, offset)?;
+            let mut extents = Vec::new();
+            let mut offset = base.max(offsets.start);
+            while offset < history.tip.end.min(offsets.end) && extents.len() < EXTENTS_MAX {
+                let extent = history.at(cx, offset)?.within(&offsets);
                 offset = extent.end;
                 extents.push(extent.blinded(history.contact.blinding));
             }

@@ -1,8 +1,10 @@
 //! Stores arriving messages once and in order, and acknowledges them.
 
+mod answers;
 mod deferred;
 pub(crate) mod dormant;
 mod mail;
+mod passed;
 mod records;
 mod unplaced;
 
@@ -22,17 +24,19 @@ use crate::apps::UNDECLARED;
 use crate::codec::record;
 use crate::features::{LINEAGE, NONCE_SHIFT};
 use crate::id::{ConversationId, conversation_id};
-use crate::lineage::{ANNOUNCEMENT, Extent, Fate, Lineage, Proof, reply_tag};
+use crate::lineage::{Extent, Fate, Lineage, reply_tag};
 use crate::machine::{Context, UNTRACKED};
 use crate::rows::{Stored, Table};
 use crate::skip::Skip;
-use crate::wire::{Ack, Bundle, Flow, Probe, Record};
+use crate::wire::{Bundle, Flow, Probe, Record};
 use crate::{
     Action, Arrival, CONVERSATION_IDLE_MS, CONVERSATIONS_MAX, EPOCHS_MAX, Hint, MailInfo,
     MessageId, PART_BYTES, Route,
 };
+use answers::Cause;
 pub use deferred::MailRequest;
 use deferred::{DeferredMail, Obstacle};
+use passed::{NewRuns, Passed};
 use records::{Denied, Share, take_records};
 
 /// When space is short, a large message that has stalled this long must start again.
@@ -134,6 +138,7 @@ pub(super) struct Intake {
     /// This round's acknowledgements, each with its introducer and the nonce to echo.
     owed: OrderedMap<Key, (Did, Option<u64>)>,
     refusals: Refusals,
+    passed: Passed,
     histories: Histories,
     pub(super) unplaced: unplaced::Unplaced,
     pub(super) deferred: DeferredMail,
@@ -158,6 +163,7 @@ impl Intake {
             incoming.promise_room(cx);
             intake.insert(incoming);
         }
+        intake.passed = Passed::open(cx, &intake.conversations)?;
         Ok(intake)
     }
 
@@ -176,6 +182,11 @@ impl Intake {
     /// The offset that a conversation expects.
     pub(super) fn next(&self, key: Key) -> u64 {
         self.conversations.get(&key).map_or(0, |it| it.next)
+    }
+
+    /// Whether the message at an offset was refused and passed.
+    pub(super) fn has_passed(&self, key: Key, offset: u64) -> bool {
+        self.passed.contains(key, offset)
     }
 
     pub(super) fn len(&self) -> usize {
@@ -259,47 +270,6 @@ impl Intake {
             }
             _ => Ok(self.histories.admits_plain(key, bundle)),
         }
-    }
-
-    fn ack(
-        &mut self,
-        cx: &mut Context,
-        key: Key,
-        via: Did,
-        echo: Option<u64>,
-    ) -> Stored<(Ack, Option<Proof>)> {
-        let incoming = self.conversations.get(&key);
-        let flow = match incoming {
-            None if !self.may_begin(key.0, via) => Flow::TooManyConversations,
-            _ if self.blocked.contains_key(&key) => Flow::Full,
-            _ if self.gaps.contains(&key) => Flow::Gap,
-            _ => Flow::Open,
-        };
-        let (next, rejected) = incoming.map_or((0, None), |it| (it.next, it.rejected));
-        let mut proof = match incoming {
-            Some(incoming) => self.histories.proof(cx, incoming.position())?,
-            None => None,
-        };
-        let extended = self.extended.remove(&key);
-        if let Some(proof) = &mut proof {
-            proof.rolled_back = self.restore_gaps.contains(&key.0);
-            // The digest is of a record that has just come, so its sender need not read that again.
-            if let Some(last) = proof
-                .extents
-                .last_mut()
-                .filter(|last| extended && last.fate == Fate::Stored)
-            {
-                last.digest = None;
-            }
-        }
-        let ack = Ack {
-            epoch: key.1,
-            next,
-            flow,
-            rejected,
-            echo: echo.or(Some(ANNOUNCEMENT)),
-        };
-        Ok((ack, proof))
     }
 }
 
@@ -457,7 +427,34 @@ impl ReceiveQueue {
         let (key, intake) = ((from, epoch), &mut self.intake);
         intake.begin(cx, key, via);
         let admitted = intake.admits(cx, arrival, &bundle, lineage, hint)?;
-        if let Some(last) = intake.refusals.last(key).filter(|_| admitted) {
+        let is_mail = arrival.source.mail.is_some();
+        intake.passed.review(cx, key, (&bundle, lineage), admitted);
+        if let Some(run) = intake.passed.runs(key).first()
+            && !is_mail
+            && !intake.histories.gives_proofs(key)
+        {
+            // An ordinary answer without a proof stops before the run.
+            let last = run.end - 1;
+            self.send_answers(cx, key, via, Cause::Refusal(last))?;
+        }
+        let intake = &mut self.intake;
+        let inherited = match lineage.filter(|_| admitted) {
+            Some(lineage) => intake.histories.inherited(cx, from, &bundle, lineage)?,
+            None => OrderedMap::new(),
+        };
+        let is_obsolete = |record: &Record| {
+            inherited.contains_key(&record.start())
+                || lineage.is_some_and(|lineage| lineage.has_expired(record, &arrival.source))
+        };
+        // Without a proof, a run that is not on record would count as delivered.
+        let may_pass = is_mail && admitted && (lineage.is_some() || intake.passed.has_room(key));
+        let runs = may_pass
+            .then(|| intake.runs_in(cx, key, &bundle, is_obsolete))
+            .flatten();
+        if let Some(last) = intake.refusals.last(key)
+            && admitted
+            && runs.is_none()
+        {
             // Its sender may have reported these messages as rejected.
             let next = intake.next(key);
             let refused = |it: &Record| it.offset >= next && it.start() <= last;
@@ -489,7 +486,7 @@ impl ReceiveQueue {
         if arrival.source.mail.is_some() {
             self.mailed_acks.owe(cx, key, expects_more);
         }
-        if bundle.from > incoming.next || !admitted {
+        if (bundle.from > incoming.next && runs.is_none()) || !admitted {
             // The mail of a first contact often comes after the bundles that have replaced it.
             let is_old = lineage.is_none()
                 && bundle
@@ -518,23 +515,25 @@ impl ReceiveQueue {
             sizes.is_some_and(|(record, bytes)| u64::from(record.total_bytes) != bytes)
         });
         let (before, position, source) = (incoming.next, incoming.position(), &arrival.source);
-        let mut inherited = OrderedMap::new();
+        let runs = runs.unwrap_or_default();
+        let is_passed = |record: &Record| runs.contains_key(&record.start());
         let extents = match lineage {
-            Some(lineage) => {
-                inherited = intake.histories.inherited(cx, from, &bundle, lineage)?;
-                Some(extents_of(
-                    &bundle.records,
-                    (lineage, &inherited),
-                    source,
-                    before,
-                ))
+            Some(lineage) => Some(extents_of(
+                &bundle.records,
+                (lineage, &inherited),
+                (source, is_passed),
+                before,
+            )),
+            None => {
+                is_first_contact(&bundle).then(|| fingerprints_of(&bundle, hint, is_passed, before))
             }
-            None => is_first_contact(&bundle).then(|| fingerprints_of(&bundle, hint, before)),
         };
-        let is_dropped = |record: &Record| {
-            inherited.contains_key(&record.start())
-                || lineage.is_some_and(|lineage| lineage.has_expired(record, source))
-        };
+        let is_dropped = |record: &Record| is_obsolete(record) || is_passed(record);
+        let denied: Vec<_> = (bundle.records.iter())
+            .filter(|record| record.part == 0 && is_passed(record))
+            .filter(|record| !cx.allows(from, namespace(record)))
+            .map(without_body)
+            .collect();
         let holes = super::skips::holes(before, &bundle, lineage, |record| {
             is_dropped(record) && !inherited.contains_key(&record.start())
         });
@@ -571,6 +570,7 @@ impl ReceiveQueue {
         incoming.promise_room(cx);
         let id = incoming.id(cx);
         cx.rows.put(Table::Incoming.key(&id), incoming);
+        self.note_passed(cx, key, &runs, &denied);
         let mut source = arrival.source.clone();
         if bundle.delayed {
             source.mail.get_or_insert(MailInfo {
@@ -588,10 +588,35 @@ impl ReceiveQueue {
         if let Some(Denied { last, more }) = taken.denied {
             self.intake.blocked.remove(&key);
             self.intake.gaps.extend(more.then_some(key));
-            (self.intake.refusals).note(cx, key, last, source.mail.is_some());
+            self.note_refusal(cx, key, last, source.mail.is_some());
             self.send_refusal(cx, arrival, key, last)?;
         }
         self.pages.append(cx, id, source, taken.messages)
+    }
+
+    /// Records the runs that a conversation has reached. Applications count the messages that they have `denied`.
+    fn note_passed(&mut self, cx: &mut Context, key: Key, runs: &NewRuns, denied: &[Record]) {
+        let next = self.intake.next(key);
+        for record in denied.iter().filter(|record| record.offset < next) {
+            cx.apps.count_refusal(namespace(record));
+        }
+        let reached: Vec<_> = runs
+            .values()
+            .copied()
+            .filter(|run| run.end <= next)
+            .collect();
+        if let Some(run) = reached.iter().rfind(|run| run.bytes.is_none()) {
+            self.note_refusal(cx, key, run.end - 1, true);
+        }
+        self.intake.passed.add(cx, key, reached);
+    }
+
+    fn note_refusal(&mut self, cx: &mut Context, key: Key, last: u64, mailed: bool) {
+        let evicted = self.intake.refusals.note(cx, key, last, mailed);
+        // Nothing else bounds the answers that are owed to blocked accounts.
+        if let Some(evicted) = evicted.filter(|key| !self.intake.conversations.contains_key(key)) {
+            self.mailed_acks.forget(cx, evicted);
+        }
     }
 
     pub(crate) fn skip(
@@ -612,6 +637,7 @@ impl ReceiveQueue {
             // Without a history, the skipped offsets would later pass for stored ones.
             self.intake.histories.begin(cx, key);
         }
+        self.intake.passed.settle(cx, key, skip.to);
         if acked < skip.to {
             self.intake.histories.note_skip(cx, key, skip.to);
         }
@@ -638,25 +664,41 @@ impl ReceiveQueue {
         cx: &mut Context,
         arrival: &Arrival,
         bundle: &Bundle,
+        lineage: Option<&Lineage>,
     ) -> Stored {
         let last = bundle.records.last().map_or(0, |record| record.offset);
         let mailed = bundle.delayed || arrival.source.mail.is_some();
         let key = (arrival.source.from, bundle.epoch);
-        self.intake.refusals.note(cx, key, last, mailed);
+        if let Some(lineage) = lineage {
+            self.intake.histories.lower_base(key, lineage.base);
+        }
+        // Its history is not compared. At worst, another history's sender finds a refused message unconfirmed.
+        self.intake.passed.review(cx, key, (bundle, lineage), true);
+        self.note_refusal(cx, key, last, mailed);
         self.send_refusal(cx, arrival, key, last)
     }
 
     /// Refuses the offsets up to `last`. The acknowledgement still confirms what was stored earlier.
     fn send_refusal(&mut self, cx: &mut Context, arrival: &Arrival, key: Key, last: u64) -> Stored {
-        let (mut ack, proof) = self.intake.ack(cx, key, arrival.via, None)?;
-        (ack.flow, ack.rejected) = (Flow::Refused, Some(last));
+        if arrival.source.mail.is_some() {
+            // The mail is removed, so the debt must survive a stop.
+            self.mailed_acks.owe(cx, key, false);
+            return Ok(());
+        }
         // A lost refusal is not retried: the sender retransmits, and is refused again.
-        let route = arrival
-            .source
-            .mail
-            .map_or(Route::Control, |_| Route::LiveOrMail);
-        self.intact.send(cx, key.0, UNTRACKED, (ack, proof), route);
-        Ok(())
+        self.send_answers(cx, key, arrival.via, Cause::Refusal(last))
+            .map(drop)
+    }
+
+    /// Answers live. Returns whether the sender was told that there is no room.
+    fn send_answers(&mut self, cx: &mut Context, key: Key, via: Did, cause: Cause) -> Stored<bool> {
+        let mut lacks_room = false;
+        for answer in self.intake.answers(cx, key, via, cause)? {
+            lacks_room |= matches!(answer.0.flow, Flow::Full | Flow::TooManyConversations);
+            self.intact
+                .send(cx, key.0, UNTRACKED, answer, Route::Control);
+        }
+        Ok(lacks_room)
     }
 
     /// The senders that wait for room in an application, or in the undeclared namespaces.
@@ -719,19 +761,21 @@ impl ReceiveQueue {
 
     /// Sends the acknowledgements that are due. They leave after the commit.
     pub(super) fn acknowledge(&mut self, cx: &mut Context) -> Stored {
-        let (intake, mut refused) = (&mut self.intake, false);
-        for (key, (via, echo)) in take(&mut intake.owed) {
-            let ack = intake.ack(cx, key, via, echo)?;
-            refused |= matches!(ack.0.flow, Flow::Full | Flow::TooManyConversations);
-            self.intact.send(cx, key.0, UNTRACKED, ack, Route::Control);
+        let mut refused = false;
+        for (key, (via, echo)) in take(&mut self.intake.owed) {
+            refused |=
+                self.send_answers(cx, key, via, echo.map_or(Cause::Progress, Cause::Probe))?;
         }
-        for (key, token, route) in self.mailed_acks.take_due(cx) {
-            let mut ack = intake.ack(cx, key, key.0, None)?;
-            if let (None, Some(checksum)) = (ack.0.rejected, intake.histories.checksum(key)) {
-                (ack.0.rejected, ack.1) = (Some(checksum), intake.histories.tags(cx, key)?);
+        for due in self.mailed_acks.take_due(cx) {
+            if due.retries > 0 {
+                self.intake.passed.set_mailed_to(due.key, 0);
             }
-            self.intact.send(cx, key.0, token, ack, route);
+            for answer in self.intake.answers(cx, due.key, due.key.0, Cause::Mail)? {
+                let token = self.mailed_acks.track(cx, &due);
+                self.intact.send(cx, due.key.0, token, answer, due.route);
+            }
         }
+        self.mailed_acks.answer_waiting(cx);
         if refused {
             self.sweep(cx)?;
         }
@@ -760,6 +804,7 @@ impl ReceiveQueue {
                     .seek::<u64>(Table::Index, &incoming.id(cx), 0)?
                     .is_none()
             {
+                self.intake.passed.settle(cx, key, u64::MAX);
                 self.unload(cx, key)?;
             } else {
                 self.intake.insert(incoming);

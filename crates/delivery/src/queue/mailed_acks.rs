@@ -58,6 +58,13 @@ impl Schedule {
     }
 }
 
+/// A conversation whose acknowledgements are to be mailed now.
+pub(super) struct Due {
+    pub(super) key: Key,
+    pub(super) retries: u32,
+    pub(super) route: Route,
+}
+
 #[derive(Default)]
 pub(crate) struct MailedAcks {
     due: Schedule,
@@ -172,27 +179,41 @@ impl MailedAcks {
         }
     }
 
-    /// The acknowledgements to send now, each with its token and route.
-    pub(super) fn take_due(&mut self, cx: &mut Context) -> Vec<(Key, u64, Route)> {
+    /// The conversations to answer now. The caller must [`track`](Self::track) at least one mail for each.
+    pub(super) fn take_due(&mut self, cx: &Context) -> Vec<Due> {
         let mut taken = Vec::new();
         while let Some(&(at_ms, key)) = self.due.by_time.first()
             && at_ms <= cx.now.steady_ms
         {
-            let (token, retries) = (cx.token(), self.due.remove(key).unwrap_or_default());
-            self.mailing.insert(token, (key, retries));
-            self.tokens.insert((key, token));
+            let retries = self.due.remove(key).unwrap_or_default();
             let route = match self.urgent.remove(&key) && !cx.linked.contains(&key.0) {
                 true => Route::Mail,
                 false => Route::LiveOrMail,
             };
-            taken.push((key, token, route));
+            taken.push(Due {
+                key,
+                retries,
+                route,
+            });
         }
+        taken
+    }
+
+    /// Returns the token for a mail. The debt lasts until all of its conversation's mails have a result.
+    pub(super) fn track(&mut self, cx: &mut Context, due: &Due) -> u64 {
+        let token = cx.token();
+        self.mailing.insert(token, (due.key, due.retries));
+        self.tokens.insert((due.key, token));
+        token
+    }
+
+    /// Answers the requests of [`finish`](Self::finish) if no mail is in flight.
+    pub(super) fn answer_waiting(&mut self, cx: &mut Context) {
         if self.mailing.is_empty() {
             for request in self.waiting.drain(..) {
                 cx.respond(request, Response::Done);
             }
         }
-        taken
     }
 
     /// Forgets the debt of a conversation that is evicted.

@@ -49,8 +49,14 @@ impl Refusals {
     }
 
     /// `mailed` says that holders may have a copy, which can outlive this process. No other refusal
-    /// costs a commit.
-    pub(super) fn note(&mut self, cx: &mut Context, key: (Did, u64), last: u64, mailed: bool) {
+    /// costs a commit. Returns the conversation that was evicted.
+    pub(super) fn note(
+        &mut self,
+        cx: &mut Context,
+        key: (Did, u64),
+        last: u64,
+        mailed: bool,
+    ) -> Option<(Did, u64)> {
         let next = self.by_number.last_key_value().map_or(0, |it| it.0 + 1);
         let mut refusal = self.by_conversation.get(&key).copied().unwrap_or(Refusal {
             number: next,
@@ -60,14 +66,17 @@ impl Refusals {
         });
         refusal.last = refusal.last.max(last);
         self.insert(refusal);
+        let mut evicted = None;
         if self.by_number.len() as u64 > REFUSALS_MAX
             && let Some((_, oldest)) = self.by_number.pop_first()
         {
             self.by_conversation.remove(&oldest);
+            evicted = Some(oldest);
         }
         if mailed {
             let slot = Table::Refused.number(refusal.number % REFUSALS_MAX);
             cx.rows.put(slot, &refusal);
         }
+        evicted
     }
 }

@@ -29,6 +29,7 @@ mod node;
 mod pair;
 mod reclaim;
 mod refusals;
+mod refused_mail;
 mod repair;
 mod restored;
 mod retries;

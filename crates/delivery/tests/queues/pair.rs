@@ -14,7 +14,6 @@ pub(crate) const A: Did = Did([1; 20]);
 pub(crate) const B: Did = Did([2; 20]);
 pub(crate) const HOLDER: Did = Did([3; 20]);
 pub(crate) const DAY_MS: u64 = 86_400_000;
-const MAILS_MAX: usize = 4;
 
 pub(crate) struct Pair {
     pub(crate) a: Node,
@@ -22,6 +21,8 @@ pub(crate) struct Pair {
     pub(crate) linked: bool,
     /// Whether the holder accepts mail.
     pub(crate) holds: bool,
+    /// How many it keeps for one node.
+    pub(crate) mails_max: usize,
     /// The holder. If it is the sender, nothing leaves that node unless it is `linked` or mail is fetched.
     pub(crate) holder: Did,
     fetched: bool,
@@ -51,6 +52,7 @@ impl Pair {
             b: Node::new(B, QueueLimits::default()),
             linked: true,
             holds: true,
+            mails_max: 4,
             holder: HOLDER,
             fetched: false,
             rate: None,
@@ -282,7 +284,7 @@ impl Pair {
 
     fn hold(&mut self, to: Did, mut arrival: Arrival) -> Outcome {
         let (mails, held_ms) = (self.mails.entry(to).or_default(), self.a.now.wall_ms);
-        if !self.holds || mails.len() >= MAILS_MAX || arrival.body.len() > 32_500 {
+        if !self.holds || mails.len() >= self.mails_max || arrival.body.len() > 32_500 {
             return Outcome::Failed("inbox/not_held");
         }
         let outcome = Outcome::Held(

@@ -5,7 +5,7 @@ use crate::hint::{Hint, Tag};
 use crate::lineage::{CHECKSUM_BIT, Extent, FINGERPRINTS_MAX, Fate, Proof, UNKNOWN, fingerprint};
 use crate::machine::Context;
 use crate::rows::Stored;
-use crate::wire::Bundle;
+use crate::wire::{Bundle, Record};
 
 /// Whether a bundle without a lineage can be from a sender that has had no answer yet.
 pub(crate) fn is_first_contact(bundle: &Bundle) -> bool {
@@ -17,14 +17,22 @@ pub(crate) fn is_first_contact(bundle: &Bundle) -> bool {
 }
 
 /// Like [`extents_of`](super::extents_of), for a first contact.
-pub(crate) fn fingerprints_of(bundle: &Bundle, hint: Hint, mut next: u64) -> Vec<Extent> {
+pub(crate) fn fingerprints_of(
+    bundle: &Bundle,
+    hint: Hint,
+    is_passed: impl Fn(&Record) -> bool,
+    mut next: u64,
+) -> Vec<Extent> {
     let mut extents = Vec::new();
     for record in bundle
         .records
         .iter()
         .take_while(|record| record.offset < FINGERPRINTS_MAX)
     {
-        if next <= record.offset {
+        if next <= record.offset && is_passed(record) {
+            extents.push(Extent::without_term(next, record.end(), Fate::Skipped));
+            next = record.end();
+        } else if next <= record.offset {
             extents.push(Extent::without_term(next, record.offset, Fate::Skipped));
             next = record.offset + 1;
             extents.push(Extent {
@@ -109,22 +117,28 @@ impl Histories {
         Ok(false)
     }
 
-    /// Confirms a first contact to a sender that may be unable to read a proof. It must be sealed.
-    pub(crate) fn checksum(&self, key: Key) -> Option<u64> {
-        let history = self
-            .all
-            .get(&key)
-            .filter(|history| history.base.is_none())?;
-        Some(history.contact.checksum | CHECKSUM_BIT)
+    /// Confirms a first contact below offset `end` to a sender that may be unable to read a proof. It must be sealed.
+    pub(crate) fn checksum(&self, cx: &mut Context, key: Key, end: u64) -> Stored<Option<u64>> {
+        let Some(history) = self.all.get(&key).filter(|history| history.base.is_none()) else {
+            return Ok(None);
+        };
+        let mut checksum = history.contact.checksum;
+        let mut offset = end;
+        while offset < history.tip.end.min(FINGERPRINTS_MAX) {
+            let later = history.at(cx, offset)?;
+            checksum ^= later.fingerprint().unwrap_or(0);
+            offset = later.end;
+        }
+        Ok(Some(checksum | CHECKSUM_BIT))
     }
 
     /// The annex that goes with the checksum. `None` unless the sender gives tags, and so can read it.
-    pub(crate) fn tags(&self, cx: &mut Context, key: Key) -> Stored<Option<Proof>> {
+    pub(crate) fn tags(&self, cx: &mut Context, key: Key, end: u64) -> Stored<Option<Proof>> {
         let (mut proof, mut offset) = (Proof::default(), 0);
         while let Some(history) = self.all.get(&key)
-            && offset < history.tip.end.min(FINGERPRINTS_MAX)
+            && offset < history.tip.end.min(FINGERPRINTS_MAX).min(end)
         {
-            let extent = history.at(cx, offset)?;
+            let extent = history.at(cx, offset)?.within(&(0..end));
             offset = extent.end;
             proof.extents.push(Extent {
                 digest: None,

@@ -61,6 +61,7 @@ pub(crate) fn expire(cx: &mut Context, row: &[u8]) -> Stored<bool> {
     {
         return Ok(false);
     }
+    cx.rows.delete(Table::Passed.key(&id));
     dormant.count(cx, u64::saturating_sub).map(|()| true)
 }
 
@@ -120,6 +121,7 @@ impl ReceiveQueue {
             .delete_early(Table::Dormant.key(&id), dormant.expires);
         dormant.incoming.active = cx.clock.now();
         cx.rows.put(Table::Incoming.key(&id), &dormant.incoming);
+        self.intake.passed.load(cx, key, dormant.incoming.next)?;
         self.intake.insert(dormant.incoming);
         if let Some(history) = dormant.history {
             self.intake.histories.unpack(cx, history);
@@ -159,6 +161,7 @@ impl ReceiveQueue {
             .delete(Table::Incoming.key(&conversation_id(key.0, cx.own, key.1)));
         self.mailed_acks.forget(cx, key);
         self.intact.forget(cx, key);
+        self.intake.passed.unload(key);
         self.intake.gaps.remove(&key);
         self.intake.blocked.remove(&key);
         self.intake.owed.remove(&key);

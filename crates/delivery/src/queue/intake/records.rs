@@ -5,6 +5,7 @@ use std::mem::take;
 use overlane_core::Did;
 use overlane_core::ordered::{Entry, OrderedMap};
 
+use super::passed::is_too_large;
 use super::{Incoming, without_body};
 use crate::id::ConversationId;
 use crate::label::Role;
@@ -113,7 +114,7 @@ pub(super) fn take_records(
                 break;
             }
             let (app, cost) = (cx.apps.number_of(namespace(&record)), record.message_cost());
-            if cost > cx.queue_budget(app) || incoming.rejected == Some(record.offset) {
+            if is_too_large(cx, &record) || incoming.rejected == Some(record.offset) {
                 incoming.rejected = Some(record.offset);
                 rejected_bytes = Some(u64::from(record.total_bytes));
                 break;
