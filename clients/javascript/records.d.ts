@@ -110,6 +110,8 @@ export interface SendStatus {
   headersDropped?: true;
   /** Set while that is unknown, because the destination has not answered. */
   headersInDoubt?: true;
+  /** Set if the destination has confirmed a cancelled or expired message afterwards. The state stays as it is. */
+  arrived?: true;
   namespace?: string;
   fileName?: string;
   bytes?: number;

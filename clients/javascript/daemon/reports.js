@@ -33,6 +33,7 @@ export const sendStatus = (report) => present({
   serverUntilMs: report.server_until_ms,
   headersDropped: report.headers_dropped || undefined,
   headersInDoubt: report.headers_in_doubt || undefined,
+  arrived: report.arrived || undefined,
   namespace: report.pending?.namespace,
   fileName: report.pending?.file_name,
   bytes: report.pending?.bytes,

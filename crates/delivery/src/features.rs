@@ -30,8 +30,13 @@ pub(crate) const EXPIRED_GAPS: u64 = 8;
 /// follows a step that its sender has missed.
 pub(crate) const REFUSAL_STEPS: u64 = 16;
 
+/// As a server, it deletes the copies of mail that their sender retracts or replaces.
+#[doc(hidden)]
+pub const RETRACTIONS: u64 = 32;
+
 /// This node's features.
-pub(crate) const OWN: u64 = EXTENSIONS | LINEAGE | LOST_TAILS | EXPIRED_GAPS | REFUSAL_STEPS;
+pub(crate) const OWN: u64 =
+    EXTENSIONS | LINEAGE | LOST_TAILS | EXPIRED_GAPS | REFUSAL_STEPS | RETRACTIONS;
 
 /// The lifetime of this node's daily cards, which announces its features.
 pub const CARD_TTL_MS: u64 = CARD_TTL_MAX_MS - OWN;

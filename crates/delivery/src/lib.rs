@@ -130,7 +130,7 @@ pub use error::{DeliveryError, RequestError};
 pub use exclusion::Exclusion;
 pub use fanout::{Audience, FanoutAction, FanoutStatus};
 #[doc(hidden)]
-pub use features::{CARD_TTL_MS, card_features};
+pub use features::{CARD_TTL_MS, RETRACTIONS, card_features};
 #[doc(hidden)]
 pub use hint::Hint;
 pub use id::MessageId;

@@ -220,6 +220,9 @@ pub struct SendStatus {
     pub headers_dropped: bool,
     /// Whether that is still unknown, because the destination has not answered.
     pub headers_in_doubt: bool,
+    /// Whether the destination has confirmed a cancelled or expired message afterwards. The state stays as it is.
+    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "std::ops::Not::not"))]
+    pub arrived: bool,
 }
 
 /// Details of a pending message.

@@ -126,6 +126,24 @@ pub enum Input {
         /// Its answer.
         stock: Stock,
     },
+    /// A mail was turned away before its offsets were read.
+    #[doc(hidden)]
+    MailUnread {
+        /// Its sender.
+        from: Did,
+        /// Whether it is rejected for good. Otherwise a policy has refused it for now.
+        is_final: bool,
+    },
+    /// A server has carried out a [`Retraction`](crate::wire::Retraction).
+    #[doc(hidden)]
+    Retracted {
+        /// The mail's destination.
+        to: Did,
+        /// The token of the action.
+        token: u64,
+        /// The server.
+        server: Did,
+    },
     /// The state of the dials to the configured peers has changed.
     #[doc(hidden)]
     Dials(Dials),

@@ -82,6 +82,9 @@ pub(crate) enum Table {
     SubscriptionStart = 102,
     Refill = 103,
     Passed = 110,
+    Mailed = 111,
+    Late = 112,
+    Unread = 113,
 }
 
 impl Table {

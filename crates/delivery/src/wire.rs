@@ -214,6 +214,12 @@ const WITHDRAWAL: u64 = 60;
 /// The kind of an [`Inventory`].
 const INVENTORY: u64 = 61;
 
+/// The kind of a [`Retraction`].
+const RETRACTION: u64 = 62;
+
+/// The kind of a [`Replacement`].
+const REPLACEMENT: u64 = 63;
+
 /// Encodes a frame of about `bytes` beside its header.
 pub(crate) fn encode(
     kind: u64,
@@ -375,6 +381,54 @@ impl Inventory {
     /// `None` for any other frame.
     pub fn decode(source: &Bytes) -> Option<Self> {
         decode_local(INVENTORY, source)
+    }
+}
+
+record! {
+    /// Asks servers to delete this node's mails for a destination. The transport gets it like a [`Withdrawal`], and
+    /// reports each answer as [`Input::Retracted`](crate::Input::Retracted).
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    #[doc(hidden)]
+    #[non_exhaustive]
+    pub struct Retraction {
+        /// The servers to ask.
+        pub servers: Vec<Did>,
+        /// The mails.
+        pub mails: Vec<TransactionDigest>,
+    }
+}
+
+impl Retraction {
+    pub(crate) fn encode(&self) -> Bytes {
+        encode(RETRACTION, self, None::<&Proof>, 0)
+    }
+
+    /// `None` for any other frame.
+    pub fn decode(source: &Bytes) -> Option<Self> {
+        decode_local(RETRACTION, source)
+    }
+}
+
+record! {
+    /// Says that the next mail, which has the same token, replaces a copy at its server. The transport gets it like a
+    /// [`Withdrawal`], and does not answer.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    #[doc(hidden)]
+    #[non_exhaustive]
+    pub struct Replacement {
+        /// The replaced mail.
+        pub mail: TransactionDigest,
+    }
+}
+
+impl Replacement {
+    pub(crate) fn encode(&self) -> Bytes {
+        encode(REPLACEMENT, self, None::<&Proof>, 0)
+    }
+
+    /// `None` for any other frame.
+    pub fn decode(source: &Bytes) -> Option<Self> {
+        decode_local(REPLACEMENT, source)
     }
 }
 

@@ -7,11 +7,11 @@
 //! - A recipient's copies are exchanged only with its **replicas**: this node's servers, and those that it has named.
 
 use overlane_core::identity::{Signer, VerifyContext};
-use overlane_core::mail::HeldMail;
+use overlane_core::mail::{HeldMail, REMOVAL_DIGESTS_MAX};
 use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::transaction::Payload;
 use overlane_core::wire::cbor::{Reader, Writer, from_slice, to_vec};
-use overlane_core::{Coded, Did, Fault};
+use overlane_core::{Coded, Did, Fault, TransactionDigest};
 use overlane_relay::inbox::bounds::{LISTING_MAX, SERVERS_MAX};
 use overlane_relay::inbox::{CopyFrame, Discard, Frame, Inboxes, InboxesError, Listing};
 use overlane_relay::log::{LogId, LogStore, LogsError, Peer as LogPeer};
@@ -44,6 +44,8 @@ pub(crate) struct Copies {
     /// Queued reconciliations, and the one that is running: the recipient, and the other server.
     waiting: OrderedSet<(Did, Did)>,
     running: Option<(Did, Did)>,
+    /// See [`CopyNote::Replaces`].
+    replacement: Option<(TransactionDigest, TransactionDigest)>,
 }
 
 /// The copies for one recipient.
@@ -83,6 +85,7 @@ impl<S: LogStore> Keeper<S> {
             CopyNote::Servers(servers) => self.copies.servers = servers,
             CopyNote::Silent(server) => self.drain.forget_server(&server),
             CopyNote::Deferred(digest) => self.drain.handle_deferred(digest),
+            CopyNote::Replaces(new, old) => self.copies.replacement = Some((new, old)),
             // A metered leaf requests a listing only when it is asked to.
             CopyNote::Linked(node) => {
                 let Copies {
@@ -147,6 +150,16 @@ impl<S: LogStore> Keeper<S> {
                     },
                 );
             }
+            CopyFrame::Retract {
+                nonce,
+                recipient,
+                mails,
+            } => {
+                let deleted = self.inboxes.retract(recipient, from, &mails, now_ms)?;
+                self.touched.insert(recipient);
+                self.replicate_retraction(recipient, &deleted);
+                self.send(from, &CopyFrame::Retracted { nonce, recipient });
+            }
             CopyFrame::Listing(listing) => self.handle_listing(from, listing)?,
             CopyFrame::Mail(digest, mail) => match self.drain.handle_copy(&mail, now_ms) {
                 Ok(mail) => {
@@ -202,6 +215,8 @@ impl<S: LogStore> Keeper<S> {
             network: self.network,
             now_ms,
         };
+        let replacement = self.copies.replacement.take();
+        let replaced = replacement.and_then(|(new, old)| (new == digest).then_some(old));
         let mut is_full = false;
         if self.copies.recipients.contains_key(&owner)
             && self.policies.member(by.account).is_ok()
@@ -213,9 +228,15 @@ impl<S: LogStore> Keeper<S> {
                 self.inboxes.flush(now_ms)?;
             }
             let opened = self.open_copies(owner);
-            match opened.and_then(|_| self.inboxes.keep_copy(payload, by, signer, now_ms)) {
+            match opened.and_then(|_| {
+                self.inboxes
+                    .replace_copy(payload, replaced, by, signer, now_ms)
+            }) {
                 Ok(None) => return Ok(()),
                 Ok(Some(mail)) => {
+                    // The deletion goes first, because a replica may be full too.
+                    let deleted = replaced.filter(|old| self.inboxes.is_retracted(*old));
+                    self.replicate_retraction(owner, deleted.as_slice());
                     self.replicate(owner, &CopyFrame::Replica(mail).to_bytes());
                     return Ok(());
                 }
@@ -316,6 +337,15 @@ impl<S: LogStore> Keeper<S> {
             _ => {}
         }
         Ok(())
+    }
+
+    fn replicate_retraction(&mut self, owner: Did, deleted: &[TransactionDigest]) {
+        for digests in deleted.chunks(REMOVAL_DIGESTS_MAX) {
+            self.replicate(
+                owner,
+                &CopyFrame::Discarded(owner, digests.to_vec()).to_bytes(),
+            );
+        }
     }
 
     /// Forwards a recipient's removal or discard to the replicas, which it may not know.

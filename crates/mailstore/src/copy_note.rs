@@ -28,6 +28,8 @@ pub enum CopyNote {
     Deferred(TransactionDigest),
     /// To the peer: the senders of the copies that are here for this account.
     Senders(Did, Vec<Did>),
+    /// To the store: the first mail, which is the next copy to keep, replaces the second.
+    Replaces(TransactionDigest, TransactionDigest),
 }
 
 impl CopyNote {
@@ -43,6 +45,7 @@ impl CopyNote {
             Self::Count(owner, mails) => writer.array(3).uint(4).value(owner).uint(*mails),
             Self::Deferred(digest) => writer.array(2).uint(5).value(digest),
             Self::Senders(owner, senders) => writer.array(3).uint(6).value(owner).list(senders),
+            Self::Replaces(new, old) => writer.array(3).uint(7).value(new).value(old),
         };
         writer.into_bytes()
     }
@@ -62,6 +65,7 @@ impl CopyNote {
             (KIND, 3, 4) => Self::Count(reader.value()?, reader.uint()?),
             (KIND, 2, 5) => Self::Deferred(reader.value()?),
             (KIND, 3, 6) => Self::Senders(reader.value()?, reader.list(COPIES_MAX as usize)?),
+            (KIND, 3, 7) => Self::Replaces(reader.value()?, reader.value()?),
             _ => return Err(Reader::invalid(0, "copy note")),
         })
     }

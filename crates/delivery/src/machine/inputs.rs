@@ -29,6 +29,13 @@ impl Queues {
         self.set_time(now);
         self.round_bytes += INPUT_BYTES;
         self.follow_return(&input);
+        if let Input::Arrival(arrival) | Input::Hinted(arrival, _) | Input::Refused(arrival) =
+            &input
+            && arrival.source.mail.is_some()
+        {
+            // Releasing a mail removes it from its holders, and a refusal stages no output that would force the commit.
+            self.commit_at_ms = Some(0);
+        }
         match &input {
             // A link that is reported again after a step proves nothing about the new time.
             Input::Linked(peer) if !self.cx.linked.contains(peer) => {
@@ -76,6 +83,9 @@ impl Queues {
                 self.handle_link_ack(ticket, from, Parsed::decode(&frame).ok())
             }
             _ if self.failure.is_some() => Ok(()),
+            Input::MailUnread { from, is_final } => {
+                crate::queue::note_unread(&mut self.cx, from, is_final)
+            }
             Input::Key(key) if self.outbox.knows(key.did()) || self.queue.knows(key.did()) => {
                 accounts::remember(&mut self.cx, &key)
             }

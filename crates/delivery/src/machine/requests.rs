@@ -284,12 +284,16 @@ impl Queues {
         if self.failure.is_some() {
             return crate::OutboxDrain::default();
         }
-        self.outbox
-            .drain_state(&mut self.cx)
-            .unwrap_or_else(|error| {
+        match self.outbox.drain_state(&mut self.cx) {
+            Ok(mut state) => {
+                self.outbox.drain_retractions(&mut state);
+                state
+            }
+            Err(error) => {
                 self.fail(error);
                 crate::OutboxDrain::default()
-            })
+            }
+        }
     }
 
     /// The statistics of both queues, uncommitted changes included.

@@ -132,6 +132,9 @@ impl Conversation {
             true => self.copies.leave((span.first, span.end)),
             false => self.copies.depart(token, span, mail),
         }
+        if mail {
+            self.retractions.depart(token, bundle.from, span);
+        }
         // Only mail can expire on its way, and no relay can turn this bundle into mail.
         let is_direct = self.linked && route == Route::Live;
         let lineage = self.lineage(cx, &bundle, if is_direct { Vec::new() } else { lives });

@@ -278,6 +278,7 @@ impl Conversation {
     fn part(&mut self, cx: &mut Context, term: u64) -> Standing {
         self.note_rollback(cx);
         self.progress_mut().closed = true;
+        self.retractions.clear(cx, self.id);
         if self.progress().messages > 0 {
             self.change_epoch(cx, term);
             self.forget_deposits();

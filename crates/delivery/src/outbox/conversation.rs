@@ -9,15 +9,16 @@ use overlane_core::ordered::OrderedMap;
 use overlane_core::{Did, TransactionDigest};
 
 use super::copies::Copies;
-use super::expired;
 use super::order::Scope;
 use super::page::{Page, stubs};
+use super::retraction::Retractions;
 use super::returning::Inquiry;
 use super::shared::{self, BodyId};
 use super::singles::Stranger;
 use super::stall::Stall;
 use super::terms::Terms;
 use super::transmit::{NO_ANSWER, OFFLINE, RETRANSMITTING, Span, Transmitter};
+use super::{expired, late};
 use crate::codec::record;
 use crate::features;
 use crate::id::{ConversationId, conversation_id};
@@ -110,6 +111,13 @@ record! {
     }
 }
 
+fn may_arrive_late(state: SendState) -> bool {
+    matches!(
+        state,
+        SendState::CancelledUnconfirmed | SendState::ExpiredUnconfirmed
+    )
+}
+
 pub(super) struct Conversation {
     pub(super) id: ConversationId,
     pub(super) head: Head,
@@ -123,6 +131,7 @@ pub(super) struct Conversation {
     pub(super) tx: Transmitter,
     pub(super) terms: Terms,
     pub(super) copies: Copies,
+    pub(super) retractions: Retractions,
     pub(super) stranger: Stranger,
     pub(super) stall: Stall,
     pub(super) inquiry: Inquiry,
@@ -173,6 +182,7 @@ impl Conversation {
             behind: None,
             terms: Terms::default(),
             copies: Copies::default(),
+            retractions: Retractions::default(),
             stranger: Stranger::default(),
             stall: Stall::default(),
             inquiry: Inquiry::default(),
@@ -448,6 +458,15 @@ impl Conversation {
         let offsets: Vec<u64> = firsts.map(|record| record.offset).collect();
         self.shared_bytes = (self.shared_bytes).map(|all| all.saturating_sub(page.shared_bytes()));
         self.tx.lifetimes.note_ended(page);
+        if let Some((first, last)) = records.first().zip(records.last()) {
+            self.retractions.note_ended(first.offset..last.offset + 1);
+        }
+        // All earlier states are forgotten with the row of this one, so that outlasts the pending messages.
+        let pending_ms = if oldest { 0 } else { TTL_MAX_MS };
+        let until = cx.clock.after(pending_ms + REMEMBERED_MS);
+        if may_arrive_late(state) {
+            late::expect(cx, self.id, page, until);
+        }
         self.unmailable.take_if(|offset| offsets.contains(offset));
         let (progress, messages) = (self.progress_mut(), offsets.len() as u64);
         progress.messages -= messages;
@@ -490,9 +509,6 @@ impl Conversation {
         }
         if !(delivered && oldest) {
             self.head.progress.ended_to = self.progress().ended_to.max(last + 1);
-            // All earlier states are forgotten with this row, so it outlasts the pending ones.
-            let pending_ms = if oldest { 0 } else { TTL_MAX_MS };
-            let until = cx.clock.after(pending_ms + REMEMBERED_MS);
             cx.rows.put_until(
                 Table::Ended.at(&self.id, last),
                 &Ended { state, offsets },
@@ -512,6 +528,7 @@ impl Conversation {
     pub(super) fn answer_settled(&mut self, cx: &mut Context) -> Stored {
         if self.waiters.is_empty()
             || self.tx.checks.expects_answer()
+            || self.retractions.holds_uploads()
             || self.is_paused(cx)
             || self.is_held_up_by_return(cx)?
         {
@@ -594,6 +611,7 @@ impl Conversation {
             retried_as: None,
             headers_dropped: false,
             headers_in_doubt: false,
+            arrived: false,
         }
     }
 
@@ -611,6 +629,7 @@ impl Conversation {
         Ok(SendStatus {
             carrier,
             retried_as,
+            arrived: may_arrive_late(state) && late::has_arrived(cx, self.id, offset)?,
             ..self.with_headers(cx, self.status(offset, state))?
         })
     }

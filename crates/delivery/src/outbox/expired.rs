@@ -7,7 +7,7 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::page::Page;
-use super::{Outbox, shared};
+use super::{Outbox, late, shared};
 use crate::apps::UNDECLARED;
 use crate::codec::record;
 use crate::id::ConversationId;
@@ -142,6 +142,7 @@ pub(super) fn release(cx: &mut Context, id: ConversationId, offsets: Range<u64>)
 /// Deletes the bodies of the expired messages whose last record the destination has stored. Their state is final, but no
 /// retry can repeat them.
 pub(super) fn release_arrived(cx: &mut Context, id: ConversationId, stored: Range<u64>) -> Stored {
+    late::confirm(cx, id, &stored)?;
     let mut from = stored.start;
     while from < stored.end
         && let Some((last, row)) = cx.rows.seek::<ExpiredPage>(Table::Expired, &id, from)?

@@ -117,6 +117,7 @@ pub(super) fn forgotten(to: Did, id: MessageId) -> SendStatus {
         retried_as: None,
         headers_dropped: false,
         headers_in_doubt: false,
+        arrived: false,
     }
 }
 

@@ -6,6 +6,8 @@
 //! The stripped copy is [marked](crate::Hint), so this release does not store it even if the twin is lost.
 //! Requests and replies are never stripped.
 
+use std::ops::Range;
+
 use overlane_core::Did;
 
 use super::Outbox;
@@ -135,13 +137,14 @@ impl Conversation {
         }
     }
 
-    /// The next bundle for the holders. A request is never mailed, and a
+    /// The next bundle for the holders, within `offsets`. A request is never mailed, and a
     /// reply only if later messages wait behind it.
     pub(super) fn mailable_bundle(
         &mut self,
         cx: &mut Context,
-        from: u64,
+        offsets: Range<u64>,
     ) -> Stored<Option<(Draft, MailForm)>> {
+        let from = offsets.start;
         let progress = self.progress();
         if cx.spares_disk
             && cx.linked.is_empty()
@@ -155,6 +158,7 @@ impl Conversation {
         let first = self.record(cx, from)?;
         let twinned = first.is_some_and(|it| it.offset < twinned_to);
         let admits = |it: &Record| match it.role() {
+            _ if it.offset >= offsets.end => false,
             Role::Message => it.is_mailable() && (!twinned || it.offset < twinned_to),
             Role::Request => false,
             Role::Reply(..) => accepts,

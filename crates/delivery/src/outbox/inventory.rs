@@ -63,6 +63,13 @@ impl Checks {
         self.next.get_or_insert(Start::AfterUploads);
     }
 
+    /// A server has more room than before.
+    pub(super) fn note_room(&mut self) {
+        self.repairs = 0;
+        self.running = None;
+        self.schedule();
+    }
+
     pub(super) fn note_dropped(&mut self, first: u64) {
         self.confirmed_to = self.confirmed_to.min(first);
         if self.running.take().is_some() {
@@ -88,7 +95,8 @@ impl Conversation {
         server: Did,
         offsets: Range<u64>,
     ) -> Stored<bool> {
-        let confirmed_to = self.tx.checks.confirmed_to;
+        // The first parts of a large message stay pending after the destination has stored them.
+        let confirmed_to = self.tx.checks.confirmed_to.max(self.tx.expected);
         if offsets.start > confirmed_to
             && self
                 .record(cx, confirmed_to)?
@@ -96,7 +104,7 @@ impl Conversation {
         {
             return Ok(false);
         }
-        if offsets.end > confirmed_to {
+        if offsets.end > self.tx.checks.confirmed_to {
             self.tx.checks.confirmed_to = offsets.end;
             self.tx.checks.server = Some(server);
         }
@@ -104,6 +112,19 @@ impl Conversation {
             self.tx.checks.repairs = 0;
         }
         Ok(true)
+    }
+
+    /// Recovers how much of the oldest message the destination has. Only an acknowledgement lets the first deposit
+    /// begin within a message.
+    pub(super) fn recover_expected(&mut self, cx: &mut Context) -> Stored {
+        let progress = self.progress();
+        if let Some(first) = progress.deposits.first().map(|deposit| deposit.first)
+            && first > progress.low
+            && (self.record(cx, 0)?).is_some_and(|oldest| first < oldest.end())
+        {
+            self.tx.expected = first;
+        }
+        Ok(())
     }
 
     /// Until when a server can deliver a deposit without this node, in Unix milliseconds.

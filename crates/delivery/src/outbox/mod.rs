@@ -18,6 +18,7 @@ mod fanout;
 mod headers;
 mod inventory;
 mod keys;
+mod late;
 mod lifetimes;
 mod order;
 mod pace;
@@ -25,6 +26,7 @@ mod page;
 mod pipes;
 mod repair;
 mod resend;
+mod retraction;
 mod returning;
 mod servers;
 mod shared;
@@ -68,6 +70,7 @@ pub use headers::HEADERS_DROPPED;
 use page::Page;
 pub use pipes::PipePosition;
 pub(crate) use repair::repair;
+use retraction::Retractions;
 pub(crate) use returning::Return;
 pub use servers::MailLoad;
 pub(crate) use transmit::{OFFLINE, REDEPOSIT};
@@ -147,6 +150,11 @@ impl Outbox {
             conversation.load_stranger(cx, restored)?;
             conversation.load_terms(cx)?;
             conversation.load_copies(cx)?;
+            conversation.recover_expected(cx)?;
+            conversation.retractions = Retractions::load(cx, conversation.id)?;
+            if restored {
+                conversation.retractions.clear(cx, conversation.id);
+            }
             conversation.tx.deposit_at_ms = Some(cx.after(transmit::FIRST_LINK_MS));
             let features = cx.rows.get(&Table::Features.key(&conversation.id))?;
             conversation.features = conversation.features.or(features);
@@ -218,6 +226,7 @@ impl Outbox {
                 cx.rows.delete(Table::Scope.key(id));
                 cx.rows.delete(Table::Copies.key(id));
                 it.delete_terms(cx);
+                it.retractions.clear(cx, *id);
                 cx.rows.delete(Table::Anchor.key(id));
             }
             stays
@@ -441,6 +450,7 @@ impl Outbox {
                 cx.peers.servers.clone_from(servers);
                 cx.peers.server_room = room;
                 self.handle_servers(cx);
+                self.wake_retractions();
                 return Ok(());
             }
             Input::Copied { to, is_ample, .. } => {
@@ -448,7 +458,11 @@ impl Outbox {
                 to
             }
             Input::Features(to, features) => {
+                let is_news = cx.peers.announced(to) != Some(features);
                 cx.peers.set_announced(to, features);
+                if is_news && cx.peers.servers.contains(&to) {
+                    self.wake_retractions();
+                }
                 to
             }
             Input::Unlinked(to) => {
@@ -466,6 +480,7 @@ impl Outbox {
             }
             Input::Unreachable(to)
             | Input::Checked { to, .. }
+            | Input::Retracted { to, .. }
             | Input::NotTransmitted(to, _)
             | Input::Withdrawn { to, .. }
             | Input::Confirmed(to, _)
@@ -477,6 +492,7 @@ impl Outbox {
             | Input::Refused(_)
             | Input::Key(_)
             | Input::InboxRead
+            | Input::MailUnread { .. }
             | Input::LinkAck(..)
             | Input::LinkProof(..) => {
                 return Ok(());
@@ -500,7 +516,7 @@ impl Outbox {
                 conversation.adopt_card(cx);
                 self.touched.insert(to);
             }
-            if conversation.copies.handle(cx, input) {
+            if conversation.copies.handle(cx, input) | conversation.follow_copies(cx, input)? {
                 self.touched.insert(to);
             }
         }
@@ -658,6 +674,7 @@ impl Outbox {
                 skips.extend(conversation.skip());
                 ends.extend(conversation.ends(cx).filter(|_| !active.is_empty()));
             }
+            conversation.retract(cx, active.contains(id))?;
         }
         let mut due_ms = self.transmit(cx, to, active)?;
         self.inherit_problems(to);
@@ -666,7 +683,12 @@ impl Outbox {
                 continue;
             };
             self.recalled |= conversation.withdraw(cx);
-            due_ms = due_ms.into_iter().chain(conversation.copies.due_ms()).min();
+            let dues = [
+                due_ms,
+                conversation.copies.due_ms(),
+                conversation.retractions.due_ms(),
+            ];
+            due_ms = dues.into_iter().flatten().min();
             conversation.save_copies(cx);
             if !std::mem::replace(&mut conversation.anchored, true) {
                 anchor::ensure(&mut cx.rows, *id, &conversation.head)?;

@@ -386,6 +386,7 @@ impl Conversation {
                 self.send_skips(cx, Route::Live);
             }
             self.copies.depart(token, span, true);
+            self.retractions.depart(token, first, span);
         }
         self.tx.singles.busy = Some((token, span));
         cx.act(action);

@@ -453,6 +453,9 @@ impl Conversation {
         if resumes && !by_mail && standing == Standing::Proved {
             self.inquiry.answered_ms = Some(cx.now.steady_ms);
         }
+        if standing == Standing::Proved {
+            self.retractions.note_acknowledged(cx, self.id, ack.next);
+        }
         match standing {
             Standing::Parted => return Ok(()),
             Standing::Unproved if !refused || has_missed_step => {
@@ -586,6 +589,7 @@ impl Conversation {
             taken: false,
             ..
         } = input
+            && !self.retractions.is_replacing(*digest)
             && self.drop_deposit(|deposit| deposit.digest == *digest)
         {
             self.tx.defer_deposit(cx);

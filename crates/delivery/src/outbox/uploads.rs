@@ -68,6 +68,9 @@ impl Uploads {
 impl Conversation {
     /// Deposits the pending records that holders lack, as far as they and the window have room.
     pub(super) fn upload(&mut self, cx: &mut Context) -> Stored {
+        if self.retractions.holds_uploads() {
+            return Ok(());
+        }
         while self.may_deposit() || self.has_room_at_server(cx) {
             let has_room = cx.peers.uploads.has_room();
             let from = match self.tx.mailing.last() {
@@ -92,6 +95,17 @@ impl Conversation {
         Ok(())
     }
 
+    /// Whether the mail with this token becomes a deposit if it is held.
+    pub(super) fn is_mailing(&self, token: u64) -> bool {
+        let mut all = self.tx.mailing.iter();
+        all.any(|mailing| mailing.token == token && mailing.form != MailForm::Twin)
+    }
+
+    /// The end of the mails in flight, or zero.
+    pub(super) fn mailing_end(&self) -> u64 {
+        self.tx.mailing.last().map_or(0, |last| last.span.end)
+    }
+
     /// Whether another mail may follow those in flight. The result of a twin decides what follows it.
     fn may_overlap(&self) -> bool {
         self.tx.mailing.len() < WINDOW_MAX
@@ -110,7 +124,7 @@ impl Conversation {
         if self.tx.deposit_at_ms.is_some() || misdated || self.copies.recalling {
             return Ok(false);
         }
-        let Some((mut draft, form)) = self.mailable_bundle(cx, from)? else {
+        let Some((mut draft, form)) = self.mailable_bundle(cx, from..u64::MAX)? else {
             return Ok(false);
         };
         self.date_predecessors(cx, &mut draft)?;

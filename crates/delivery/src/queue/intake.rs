@@ -7,6 +7,7 @@ mod mail;
 mod passed;
 mod records;
 mod unplaced;
+mod unread;
 
 use std::mem::take;
 
@@ -38,6 +39,7 @@ pub use deferred::MailRequest;
 use deferred::{DeferredMail, Obstacle};
 use passed::{NewRuns, Passed};
 use records::{Denied, Share, take_records};
+pub(crate) use unread::note_unread;
 
 /// When space is short, a large message that has stalled this long must start again.
 const PARTIAL_IDLE_MS: u64 = 3_600_000;
@@ -139,6 +141,8 @@ pub(super) struct Intake {
     owed: OrderedMap<Key, (Did, Option<u64>)>,
     refusals: Refusals,
     passed: Passed,
+    /// Whether the gap before the current mail may be [`unread`] mail, which its sender has not ended.
+    is_gap_unread: bool,
     histories: Histories,
     pub(super) unplaced: unplaced::Unplaced,
     pub(super) deferred: DeferredMail,
@@ -428,7 +432,12 @@ impl ReceiveQueue {
         intake.begin(cx, key, via);
         let admitted = intake.admits(cx, arrival, &bundle, lineage, hint)?;
         let is_mail = arrival.source.mail.is_some();
-        intake.passed.review(cx, key, (&bundle, lineage), admitted);
+        intake.passed.review(
+            cx,
+            key,
+            (&bundle, lineage),
+            admitted && !intake.is_gap_unread,
+        );
         if let Some(run) = intake.passed.runs(key).first()
             && !is_mail
             && !intake.histories.gives_proofs(key)
@@ -517,7 +526,7 @@ impl ReceiveQueue {
         let (before, position, source) = (incoming.next, incoming.position(), &arrival.source);
         let runs = runs.unwrap_or_default();
         let is_passed = |record: &Record| runs.contains_key(&record.start());
-        let extents = match lineage {
+        let mut extents = match lineage {
             Some(lineage) => Some(extents_of(
                 &bundle.records,
                 (lineage, &inherited),
@@ -528,6 +537,17 @@ impl ReceiveQueue {
                 is_first_contact(&bundle).then(|| fingerprints_of(&bundle, hint, is_passed, before))
             }
         };
+        if let (true, Some(lineage)) = (intake.is_gap_unread, lineage) {
+            // Its sender would take a skip for the work of a lost history. It believes an unknown fate of plain records.
+            let gap = lineage.plain_to..lineage.low;
+            for extent in extents
+                .iter_mut()
+                .flatten()
+                .filter(|extent| gap.contains(&extent.first))
+            {
+                *extent = Extent::without_term(extent.first, extent.end, Fate::Unknown);
+            }
+        }
         let is_dropped = |record: &Record| is_obsolete(record) || is_passed(record);
         let denied: Vec<_> = (bundle.records.iter())
             .filter(|record| record.part == 0 && is_passed(record))

@@ -39,7 +39,7 @@ pub(crate) use consume::Demand;
 use extended::Intact;
 use intake::Intake;
 pub use intake::MailRequest;
-pub(crate) use intake::{dormant, may_hold_headers};
+pub(crate) use intake::{dormant, may_hold_headers, note_unread};
 use mailed_acks::MailedAcks;
 use pages::Pages;
 pub(crate) use posts::post_conversation;

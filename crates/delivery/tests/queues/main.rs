@@ -32,6 +32,7 @@ mod refusals;
 mod refused_mail;
 mod repair;
 mod restored;
+mod retractions;
 mod retries;
 mod returns;
 mod reverted_mail;

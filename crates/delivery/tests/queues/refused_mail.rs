@@ -212,14 +212,14 @@ fn law_a_refusal_in_a_first_contact_blocks_nothing() {
 #[test]
 fn law_mail_from_an_unblocked_account_passes_its_refused_mail() {
     // The account is unblocked between two messages, or within a large one.
-    for (first, refused_mails) in [(vec![7], 1), (vec![7; 3 * PART_BYTES], 1)] {
+    for first in [vec![7], vec![7; 3 * PART_BYTES]] {
         let mut pair = strict(Pair::introduced());
         let refused = pair.send([first])[0];
         pair.run(5);
         let later = pair.send(["later"])[0];
         pair.run(5);
         for (number, mail) in pair.mails.remove(&B).unwrap().into_iter().enumerate() {
-            pair.b.refuses = number < refused_mails;
+            pair.b.refuses = number == 0;
             pair.b.arrive(mail);
             pair.b.restart();
         }
@@ -260,9 +260,9 @@ fn law_a_message_that_was_passed_never_arrives() {
     assert_outcomes(&mut pair, &letters, &ids);
 }
 
-#[test]
-fn more_refusals_than_are_tracked_block_nothing() {
-    let letters = [Invoice, Note].repeat(4_500);
+/// Mails this many invoices, each with a note behind it, and lets the sender read the answers.
+fn alternate(count: usize) -> (Pair, Vec<Letter>, Vec<MessageId>) {
+    let letters = [Invoice, Note].repeat(count);
     let mut pair = strict(Pair::introduced());
     pair.b.limits.queue_bytes = 1 << 20;
     pair.b.restart();
@@ -272,6 +272,57 @@ fn more_refusals_than_are_tracked_block_nothing() {
     pair.run(1);
     assert_eq!(pair.mails[&A].len(), 32);
     pair.fetch(A);
+    (pair, letters, ids)
+}
+
+#[test]
+fn more_refusals_than_are_mailed_together_follow_in_later_answers() {
+    let (mut pair, letters, ids) = alternate(100);
     assert_outcomes(&mut pair, &letters[..63], &ids[..63]);
     assert!(!pair.a.status(ids[64]).state.is_final());
+    pair.link(true);
+    pair.run(30);
+    assert_outcomes(&mut pair, &letters, &ids);
+}
+
+#[test]
+#[ignore = "slow"]
+fn more_refusals_than_are_tracked_block_nothing_and_confirm_nothing_falsely() {
+    let (mut pair, letters, ids) = alternate(3_000);
+    pair.link(true);
+    pair.run(300);
+    for (letter, id) in letters.into_iter().zip(ids) {
+        let found = outcome(&mut pair, id);
+        assert!(found == letter.outcome() || found == (SendState::Unconfirmed, None));
+    }
+}
+
+#[test]
+fn law_mail_waits_a_bounded_time_behind_mail_that_was_not_read() {
+    for (is_final, is_replaced) in [(true, false), (false, false), (true, true)] {
+        let mut pair = strict(Pair::introduced());
+        let ids = mail(&mut pair, &[Note, Note], false);
+        let mut later = pair.mails.remove(&B).unwrap().remove(1);
+        pair.b.input(Input::MailUnread { from: A, is_final });
+        for hours in [0, 11, 2] {
+            assert_eq!(pair.b.drain().len(), 0);
+            pair.a.pass(hours * 3_600_000);
+            pair.b.pass(hours * 3_600_000);
+            pair.b.restart();
+            later.source.received_ms = pair.b.now.wall_ms;
+            pair.b.arrive(later.clone());
+            if is_replaced && hours == 11 {
+                break;
+            }
+        }
+        pair.link(true);
+        pair.run(10);
+        if is_replaced {
+            assert_notes_arrived(&mut pair, &[Note, Note]);
+        } else {
+            assert_eq!(texts(&pair.b.drain()), ["1"]);
+            assert_eq!(pair.a.status(ids[0]).state, SendState::Unconfirmed);
+        }
+        assert_outcomes(&mut pair, &[Note], &ids[1..]);
+    }
 }

@@ -101,6 +101,36 @@ fn law_the_wait_ends_without_a_link_or_an_answer() {
 }
 
 #[test]
+fn law_a_late_confirmation_shows_only_for_whole_messages() {
+    for (has_card, bytes) in [(true, 5), (true, 2 * PART_BYTES), (false, 5)] {
+        for cancels in [false, true] {
+            let (mut pair, whole) = arrived(has_card, bytes);
+            let cut_short = mail(&mut pair, 2 * PART_BYTES);
+            if has_card {
+                pair.mails.get_mut(&B).unwrap().truncate(1);
+                pair.fetch(B);
+                pair.run(2);
+            }
+            if cancels {
+                pair.a.ask(Request::CancelAll(B)).unwrap();
+            } else {
+                switch_off(&mut pair, 2 * TTL_MS);
+                pair.run(11);
+            }
+            let state = pair.a.status(whole).state;
+            assert!(state.is_final() && !pair.a.status(whole).arrived);
+            pair.a.restart();
+            pair.fetch(A);
+            pair.run(1);
+            pair.a.restart();
+            assert_eq!(pair.a.status(whole).state, state);
+            let arrived = [whole, cut_short].map(|id| pair.a.status(id).arrived);
+            assert_eq!(arrived, [true, false], "{has_card} {bytes} {cancels}");
+        }
+    }
+}
+
+#[test]
 fn law_a_retry_skips_what_a_late_confirmation_covers() {
     for (has_card, bytes) in [(true, 5), (true, 3 * PART_BYTES), (false, 5)] {
         let (mut pair, id) = arrived(has_card, bytes);

@@ -336,7 +336,10 @@ impl MailContext<'_> {
                 return self.refuse_deposit(&deposit, code);
             }
             Ok(Said::Inbox(frame))
-                if matches!(CopyFrame::from_bytes(&frame), Ok(CopyFrame::Keep { .. })) =>
+                if matches!(
+                    CopyFrame::from_bytes(&frame),
+                    Ok(CopyFrame::Keep { .. } | CopyFrame::Replace { .. })
+                ) =>
             {
                 Said::Inbox(frame)
             }

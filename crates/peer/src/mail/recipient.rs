@@ -328,6 +328,9 @@ impl MailContext<'_> {
             count(&mut self.counters().refused, code);
             self.note_step(trace_key(payload), Step::CameAsMail { holder });
             self.note_step(trace_key(payload), Step::Refused { code });
+            if code == "policy/refused_message" {
+                self.report_unread(payload.origin(), false);
+            }
             return self.submit_mail_job(Job::NotKept(digest), false);
         }
         let owner = &mut self.state().recipient;

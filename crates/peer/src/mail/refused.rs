@@ -4,7 +4,7 @@ use overlane_core::mail::Mail;
 use overlane_core::seal::SealError;
 use overlane_core::transaction::Data;
 use overlane_core::{Coded, Did, TransactionDigest};
-use overlane_delivery::REFUSED;
+use overlane_delivery::{Input, REFUSED};
 use overlane_relay::inbox::{Discard, Frame, Outcome, OutcomeKind};
 
 use super::{Job, MailContext, MailEvent, MailState, Said};
@@ -71,6 +71,7 @@ impl MailContext<'_> {
         code: &'static str,
     ) {
         count(&mut self.state().counters.lost, code);
+        self.report_unread(origin, true);
         if self.state().lost_from.len() < LOST_SENDERS_MAX {
             self.state().lost_from.insert(origin);
         }
@@ -79,6 +80,15 @@ impl MailContext<'_> {
             digest,
             code,
         }));
+    }
+
+    /// Keeps the receive queue from waiting for a mail until the mail behind it expires.
+    pub(super) fn report_unread(&mut self, from: Did, is_final: bool) {
+        // Without servers no mail is deferred, and no sender was told that it may leave.
+        if self.uses_copies() {
+            self.queues_mut()
+                .report(Input::MailUnread { from, is_final });
+        }
     }
 
     /// Drops a fetched mail of a refused sender, unless the receive queue must answer it.

@@ -14,8 +14,8 @@ use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::replay::DELIVERY_NAMESPACE;
 use overlane_core::ring::WhyUnreachable;
 use overlane_core::transaction::Message;
-use overlane_core::{Class, Did};
-use overlane_delivery::wire::{Inventory, Withdrawal};
+use overlane_core::{Class, Did, TransactionDigest};
+use overlane_delivery::wire::{Inventory, Replacement, Retraction, Withdrawal};
 use overlane_delivery::{Action, Input, Route};
 use overlane_policy::membership::Gate;
 use overlane_relay::inbox::OutcomeKind;
@@ -54,6 +54,8 @@ pub(crate) struct QueuePort {
     sends: OrderedMap<SendId, Tracked>,
     /// The token of a bundle that is being signed while its messages are written.
     prepared: Option<u64>,
+    /// The token of the next mail, and the copy that it replaces.
+    replacement: Option<(u64, TransactionDigest)>,
     /// Transactions that were signed in order to be mailed.
     to_mail: Vec<(Tracked, bytes::Bytes)>,
     pings: OrderedMap<AskId, Did>,
@@ -158,6 +160,10 @@ impl DeliveryContext<'_> {
                     self.withdraw(to, token, withdrawal);
                 } else if let Some(inventory) = Inventory::decode(&frame) {
                     self.check_copies(to, token, inventory);
+                } else if let Some(retraction) = Retraction::decode(&frame) {
+                    self.retract_copies(to, token, retraction);
+                } else if let Some(replacement) = Replacement::decode(&frame) {
+                    self.state().replacement = Some((token, replacement.mail));
                 } else if route != Route::Control || !self.send_link_ack(to, &frame) {
                     self.send_frame(to, token, &frame, route);
                 }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use overlane_core::replay::{DELIVERY_NAMESPACE, LINK_LOCAL_TAG};
 use overlane_core::transaction::{Data, Message, Namespace, PROOF_TTL_MAX_MS, SignError};
 use overlane_core::wire::cbor::to_vec;
-use overlane_core::{Class, Coded, Did, StreamKey, TxId};
+use overlane_core::{Class, Coded, Did, StreamKey, TransactionDigest, TxId};
 use overlane_delivery::wire::{Position, Withdrawal};
 use overlane_delivery::{Carrier, Hint, Hold, Input, MailLoad, Outcome, Route};
 use overlane_mailstore::Recall;
@@ -26,7 +26,22 @@ pub(super) struct Tracked {
     step: Step,
     /// Whether it was offered to its destination before any deposit.
     routed: bool,
+    cargo: Cargo,
+}
+
+/// What a mail asks of its holders.
+#[derive(Clone, Copy)]
+struct Cargo {
     load: MailLoad,
+    /// The copy at a server whose place it takes.
+    replaced: Option<TransactionDigest>,
+}
+
+impl Cargo {
+    const PLAIN: Self = Self {
+        load: MailLoad::Independent,
+        replaced: None,
+    };
 }
 
 #[derive(Clone, Copy)]
@@ -66,7 +81,11 @@ impl QueuePort {
     pub(crate) fn load_of(&self, id: SendId) -> MailLoad {
         self.sends
             .get(&id)
-            .map_or(MailLoad::Independent, |send| send.load)
+            .map_or(MailLoad::Independent, |send| send.cargo.load)
+    }
+
+    pub(crate) fn replaced_by(&self, id: SendId) -> Option<TransactionDigest> {
+        self.sends.get(&id)?.cargo.replaced
     }
 
     fn seal_seed(&mut self) -> SealSeed {
@@ -202,7 +221,7 @@ impl DeliveryContext<'_> {
                 token,
                 step,
                 routed: false,
-                load: MailLoad::Independent,
+                cargo: Cargo::PLAIN,
             },
         );
         (id, tx_id)
@@ -218,10 +237,14 @@ impl DeliveryContext<'_> {
 
     pub(super) fn send_frame(&mut self, to: Did, token: u64, frame: &[u8], route: Route) {
         let (id, mut tx_id) = self.track(to, token, Step::Sending(route));
+        let replacement = self.state().replacement.take_if(|(next, _)| *next == token);
         if route == Route::Mail
             && let Some(tracked) = self.state().sends.get_mut(&id)
         {
-            tracked.load = MailLoad::of(frame);
+            tracked.cargo = Cargo {
+                load: MailLoad::of(frame),
+                replaced: replacement.map(|(_, mail)| mail),
+            };
         }
         if self.view().prepared == Some(token) {
             self.withhold(id);
@@ -265,10 +288,10 @@ impl DeliveryContext<'_> {
 
     /// Unless `live`, the transaction goes straight to the holders.
     pub(super) fn offer_signed(&mut self, to: Did, token: u64, signed: Bytes, live: bool) {
-        self.offer_load(to, token, signed, live, MailLoad::Independent);
+        self.offer_load(to, token, signed, live, Cargo::PLAIN);
     }
 
-    fn offer_load(&mut self, to: Did, token: u64, signed: Bytes, live: bool, load: MailLoad) {
+    fn offer_load(&mut self, to: Did, token: u64, signed: Bytes, live: bool, cargo: Cargo) {
         let ((id, _), routed) = (self.claim_send(to), live && self.has_route(to));
         let step = Step::Offering;
         self.state().sends.insert(
@@ -278,7 +301,7 @@ impl DeliveryContext<'_> {
                 token,
                 step,
                 routed,
-                load,
+                cargo,
             },
         );
         self.deliver_or_hold(id, signed, live);
@@ -302,7 +325,7 @@ impl DeliveryContext<'_> {
                 to,
                 token,
                 step,
-                load,
+                cargo,
                 ..
             },
             signed,
@@ -313,7 +336,7 @@ impl DeliveryContext<'_> {
                 token,
                 signed,
                 matches!(step, Step::Sending(Route::LiveOrMail)),
-                load,
+                cargo,
             );
         }
         any

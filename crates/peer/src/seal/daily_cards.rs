@@ -175,6 +175,10 @@ impl Peer {
         self.note_daily_change(of, before, features);
     }
 
+    pub(crate) fn features_of(&self, node: Did) -> u64 {
+        self.sealing.keys.features(node)
+    }
+
     /// Gives the outbox the features in a node's card, if one is cached.
     pub(crate) fn report_features(&mut self, of: Did) {
         let features = self.sealing.keys.features(of);

@@ -86,7 +86,7 @@ pub enum CopyFrame {
     Compare(Did),
     /// Tells another server that these recipients have registered.
     Recipients(Vec<Did>),
-    /// Tells another server that this recipient has rejected these mails.
+    /// Tells another server that these mails of a recipient were rejected or retracted.
     Discarded(Did, Vec<TransactionDigest>),
     /// Asks a server for the first of the sender's mails that it lacks.
     Check {
@@ -105,6 +105,31 @@ pub enum CopyFrame {
         missing: Option<u64>,
         /// Whether it would take more mail for that recipient.
         has_room: bool,
+    },
+    /// Asks a server to delete mails of the frame's sender. Only a server that announces the feature gets it.
+    Retract {
+        /// Returned in the answer.
+        nonce: u64,
+        /// The mails' destination.
+        recipient: Did,
+        /// The [short digest](Self::short_digest) of each mail.
+        mails: Vec<u64>,
+    },
+    /// Answers `Retract`: the server durably has none of those copies.
+    Retracted {
+        /// The request's nonce.
+        nonce: u64,
+        /// The mails' destination.
+        recipient: Did,
+    },
+    /// Like `Keep`, and retracts one copy if the new one is kept. It needs the same feature.
+    Replace {
+        /// The signed mail.
+        payload: Vec<u8>,
+        /// Whether this is also a deposit.
+        is_deposit: bool,
+        /// The sender's earlier mail for the same destination.
+        replaced: TransactionDigest,
     },
 }
 
@@ -176,6 +201,29 @@ impl Encode for CopyFrame {
                 .uint(*nonce)
                 .value(missing)
                 .value(has_room),
+            Self::Retract {
+                nonce,
+                recipient,
+                mails,
+            } => writer
+                .array(4)
+                .uint(15)
+                .uint(*nonce)
+                .value(recipient)
+                .list(mails),
+            Self::Retracted { nonce, recipient } => {
+                writer.array(3).uint(16).uint(*nonce).value(recipient)
+            }
+            Self::Replace {
+                payload,
+                is_deposit,
+                replaced,
+            } => writer
+                .array(4)
+                .uint(17)
+                .bytes(payload)
+                .value(is_deposit)
+                .value(replaced),
         };
     }
 }
@@ -225,6 +273,20 @@ impl<'a> Decode<'a> for CopyFrame {
                 nonce: reader.uint()?,
                 missing: reader.value()?,
                 has_room: reader.value()?,
+            },
+            (15, 4) => Self::Retract {
+                nonce: reader.uint()?,
+                recipient: reader.value()?,
+                mails: reader.list(COPIES_MAX as usize)?,
+            },
+            (16, 3) => Self::Retracted {
+                nonce: reader.uint()?,
+                recipient: reader.value()?,
+            },
+            (17, 4) => Self::Replace {
+                payload: reader.bytes()?.to_vec(),
+                is_deposit: reader.value()?,
+                replaced: reader.value()?,
             },
             _ => return Err(Reader::invalid(at, "copy frame")),
         })
@@ -298,5 +360,36 @@ mod tests {
             has_room: true,
         };
         assert_eq!(checked.to_bytes(), [0x83, 7, 1, 0x84, 14, 1, 2, 0xf5]);
+    }
+
+    #[test]
+    fn golden_retractions_have_their_own_tags_and_are_bounded() {
+        let recipient = Did([2; 20]);
+        let retract = |count| CopyFrame::Retract {
+            nonce: 1,
+            recipient,
+            mails: vec![3; count],
+        };
+        let replace = CopyFrame::Replace {
+            payload: vec![4],
+            is_deposit: true,
+            replaced: TransactionDigest([7; 32]),
+        };
+        for (frame, start) in [
+            (retract(COPIES_MAX as usize), [0x84, 15, 1]),
+            (
+                CopyFrame::Retracted {
+                    nonce: 1,
+                    recipient,
+                },
+                [0x83, 16, 1],
+            ),
+            (replace, [0x84, 17, 0x41]),
+        ] {
+            let bytes = frame.to_bytes();
+            assert_eq!(bytes[3..6], start);
+            assert_eq!(CopyFrame::from_bytes(&bytes), Ok(frame));
+        }
+        assert!(CopyFrame::from_bytes(&retract(COPIES_MAX as usize + 1).to_bytes()).is_err());
     }
 }

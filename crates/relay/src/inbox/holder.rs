@@ -1,6 +1,7 @@
 //! The holder's side of an inbox: deposits, receipts, removals, outcomes and hand-off.
 
 mod copies;
+mod retraction;
 
 use super::bounds::{
     COPIES_MAX, OUTCOME_LIFE_MS, OUTCOMES_MAX, OUTCOMES_PER_FRAME, OUTCOMES_PER_ORIGIN,
@@ -11,8 +12,8 @@ use super::frame::Frame;
 use super::outcome::{Outcome, OutcomeKind};
 use super::rules::{InboxRefusal, InboxRules, MayHold, claimed_name, judged};
 use crate::log::{
-    Access, EnvelopeId, Event as LogEvent, Frame as LogFrame, LogId, LogStore, Logs, LogsError,
-    Mutant, Peer, Refusal, Rules, Transmit,
+    Access, Entry, EnvelopeId, Event as LogEvent, Frame as LogFrame, LogId, LogStore, Logs,
+    LogsError, Mutant, Peer, Refusal, Rules, Transmit,
 };
 use overlane_core::identity::{Signer, Verified, VerifyContext};
 use overlane_core::mail::{
@@ -205,6 +206,7 @@ impl<S: LogStore> Inboxes<S> {
                 kept.insert(outcome.digest, outcome);
             }
         }
+        this.read_tombstones()?;
         Ok(this)
     }
 
@@ -342,16 +344,18 @@ impl<S: LogStore> Inboxes<S> {
         now_ms: u64,
     ) -> Result<(), S> {
         let log = LogId::inbox(&payload.stream().destination);
-        self.deposit_in(log, payload, by, holder, now_ms).map(drop)
+        self.deposit_in(log, payload, by, holder, None, now_ms)
+            .map(drop)
     }
 
-    /// Returns the held mail, unless the log had it already.
+    /// Returns the held mail, unless the log had it already. A new copy takes the place of `replaced`.
     fn deposit_in(
         &mut self,
         log: LogId,
         payload: Verified<Payload>,
         by: Peer,
         holder: &Signer,
+        replaced: Option<Entry>,
         now_ms: u64,
     ) -> Result<Option<Vec<u8>>, S> {
         let owner = payload.stream().destination;
@@ -378,6 +382,9 @@ impl<S: LogStore> Inboxes<S> {
         let mail = Mail::hold(payload, holder, now_ms, lifetime_ms);
         let mail = mail.map_err(InboxRefusal::from)?;
         let bytes = mail.to_held().to_bytes();
+        if let Some(replaced) = replaced {
+            self.make_way(owner, &replaced, bytes.len(), now_ms)?;
+        }
         self.logs
             .keep(log, judged(&mail), &bytes, by.slot, now_ms)?;
         self.stage_receipt(origin, log, mail.hold_proof().clone());
@@ -485,6 +492,7 @@ impl<S: LogStore> Inboxes<S> {
     /// The store fails.
     pub fn forget_empty(&mut self, now_ms: u64) -> Result<(), S> {
         let now_ms = self.logs.settled_ms(now_ms);
+        self.expire_tombstones(now_ms);
         // Keep inboxes with staged evictions: their outcomes still need the inbox's owner.
         let leaving: OrderedSet<LogId> = self.logs.leaving().map(|it| it.0).collect();
         let logs: Vec<LogId> = self.logs.rules().inboxes.keys().copied().collect();
@@ -713,6 +721,7 @@ impl<S: LogStore> Inboxes<S> {
             return;
         }
         let name = claimed_name(envelope);
+        self.repeat_retractions(&log, by, [name]);
         let Some(removal) = self.logs.rules().removal_of(&log, &name) else {
             return;
         };
@@ -750,6 +759,8 @@ impl<S: LogStore> Inboxes<S> {
             }
         }
         if self.logs.rules().is_copies(&log) {
+            let offered = report.refused_here.iter().map(|refused| refused.id);
+            self.repeat_retractions(&log, with, offered);
             return Ok(());
         }
         // The peer has sent the removal of any mail that was taken, so what remains here was discarded. Only the owner

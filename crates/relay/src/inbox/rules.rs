@@ -97,6 +97,8 @@ pub struct InboxRules {
     pub(super) may_hold_from: Option<MayHoldFrom>,
     /// The mail that owners have discarded since this node's start, oldest first.
     discarded: VecDeque<(Did, TransactionDigest)>,
+    /// The copies that their senders have retracted, and when each would have expired.
+    pub(super) retracted: OrderedMap<TransactionDigest, u64>,
     pub(super) retention: Retention,
     /// The most copies per recipient. Zero stands for the limit of an inbox.
     pub(super) copies_max: u64,
@@ -121,6 +123,7 @@ impl InboxRules {
             may_hold: None,
             may_hold_from: None,
             discarded: VecDeque::new(),
+            retracted: OrderedMap::new(),
             retention: retention(INBOX_MAILS),
             copies_max: 0,
         }
@@ -273,7 +276,12 @@ impl InboxRules {
         }
         let mail = mail.verify(&VerifyContext { network, now_ms })?;
         let (digest, id) = (mail.digest(), overlane_recon::Id(mail.digest().0));
-        if self.removal_of(log, &id).is_some() || self.discarded.contains(&(owner, digest)) {
+        // The ring's holders get no retraction, and would offer a refused mail again every minute.
+        let is_retracted = self.is_copies(log) && self.retracted.contains_key(&digest);
+        if self.removal_of(log, &id).is_some()
+            || self.discarded.contains(&(owner, digest))
+            || is_retracted
+        {
             return Err(InboxRefusal::Removed { digest });
         }
         Ok(mail)

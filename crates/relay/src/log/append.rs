@@ -214,7 +214,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         let retention = self.rules.retention(log);
         if is_few(&retention) {
             match self.rules.separate_bytes(log) {
-                Some(budget_bytes) => self.check_separate(budget_bytes, bytes)?,
+                Some(budget_bytes) => self.check_separate(budget_bytes, bytes, 0)?,
                 None => self.check_slot(slot, bytes)?,
             }
             if self.meta(log)?.is_full(bytes, &retention) {

@@ -37,11 +37,23 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(present.map(|(&author, _)| author).collect())
     }
 
+    /// Checks that an envelope of this size fits in the budget once one of `freed_bytes` is gone.
+    pub(crate) fn check_swap(
+        &mut self,
+        log: &LogId,
+        freed_bytes: u32,
+        bytes: usize,
+    ) -> Result<(), Refusal> {
+        let budget_bytes = self.rules.separate_bytes(log).unwrap_or(0);
+        self.check_separate(budget_bytes, bytes, freed_bytes.into())
+    }
+
     /// Checks that an envelope fits in the budget, and in half of the room that the store has for other logs.
     pub(super) fn check_separate(
         &mut self,
         budget_bytes: u64,
         bytes: usize,
+        freed_bytes: u64,
     ) -> Result<(), Refusal> {
         let held = self.separate_bytes_held();
         let others = self.slots.values().sum::<u64>() - held;
@@ -50,7 +62,11 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         if bytes > SMALL_BYTES {
             bound_bytes -= bound_bytes / 16;
         }
-        match held.saturating_add(bytes as u64) > bound_bytes {
+        match held
+            .saturating_sub(freed_bytes)
+            .saturating_add(bytes as u64)
+            > bound_bytes
+        {
             true => Err(Refusal::SlotFull {
                 slot: SEPARATE_SLOT,
                 bound_bytes,

@@ -160,6 +160,7 @@ impl Daemon {
             retried_as: None,
             headers_dropped: status.recipients.iter().any(|it| it.headers_dropped),
             headers_in_doubt: status.recipients.iter().any(|it| it.headers_in_doubt),
+            arrived: false,
             local: false,
             recipients: recipients.collect(),
             left_out: Vec::new(),

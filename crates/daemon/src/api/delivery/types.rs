@@ -64,6 +64,9 @@ pub struct MessageStatus {
     /// Whether that is still unknown, because the destination has not answered.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub headers_in_doubt: bool,
+    /// Whether the destination has confirmed a `cancelled_unconfirmed` or `expired_unconfirmed` message afterwards.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub arrived: bool,
     /// Whether the destination is this node.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub local: bool,

@@ -205,6 +205,7 @@ impl Daemon {
             receipt: None,
             headers_dropped: status.headers_dropped,
             headers_in_doubt: status.headers_in_doubt,
+            arrived: status.arrived,
             local: status.to == self.node.did(),
             retried_as: status.retried_as.map(|id| id.to_string()),
             recipients: Vec::new(),

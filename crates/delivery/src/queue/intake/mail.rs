@@ -4,7 +4,8 @@
 //! that from the acknowledgement, and sends them again in a new epoch. The sender of mail may be offline, so the
 //! receive queue derives that epoch itself and stores the bundle there.
 
-use super::{MailRequest, ReceiveQueue};
+use super::deferred::Obstacle;
+use super::{MailRequest, ReceiveQueue, unread};
 use crate::lineage::{BRANCHES_MAX, Lineage};
 use crate::machine::Context;
 use crate::rows::Stored;
@@ -31,7 +32,8 @@ impl ReceiveQueue {
         std::mem::take(&mut intake.deferred.requests)
     }
 
-    /// Stores a mailed bundle, and returns the replies in it. Missing mail before it is skipped once that has expired.
+    /// Stores a mailed bundle, and returns the replies in it. Missing mail before it is skipped once that has expired,
+    /// or has been [`unread`] for too long.
     pub(crate) fn take_mail(
         &mut self,
         cx: &mut Context,
@@ -42,7 +44,14 @@ impl ReceiveQueue {
         let mut replies = self.place_mail(cx, arrival, (bundle.clone(), lineage.clone()))?;
         let age_ms = lineage.age_ms(&arrival.source);
         let life_ms = lineage.life_before(bundle.from);
-        let left_ms = life_ms.map(|life_ms| life_ms.saturating_sub(age_ms));
+        let mut left_ms = life_ms.map(|life_ms| life_ms.saturating_sub(age_ms));
+        let has_expired = left_ms == Some(0);
+        if !matches!(self.intake.deferred.obstacle, Some(Obstacle::Gap(..))) {
+            unread::note_placed(cx, arrival.source.from)?;
+        } else if let Some(first) = bundle.records.first() {
+            let wait_ms = unread::wait_ms(cx, &arrival.source, &lineage, first.offset)?;
+            left_ms = left_ms.into_iter().chain(wait_ms).min();
+        }
         if left_ms != Some(0) {
             self.intake.deferred.gap_life_ms = left_ms;
         } else if self.intake.unplaced.current.take().is_some() {
@@ -54,7 +63,10 @@ impl ReceiveQueue {
             if let Some(first) = bundle.records.first() {
                 lineage.low = first.offset;
                 bundle.from = 0;
-                replies.extend(self.place_mail(cx, arrival, (bundle, lineage))?);
+                self.intake.is_gap_unread = !has_expired;
+                let placed = self.place_mail(cx, arrival, (bundle, lineage));
+                self.intake.is_gap_unread = false;
+                replies.extend(placed?);
             }
         }
         Ok(replies)

@@ -17,8 +17,9 @@ use crate::queue::apps::namespace;
 use crate::rows::{Stored, Table};
 use crate::wire::{Bundle, Record, parts};
 
-/// The most runs of one conversation, and of all. The sender of a further one learns only that it was skipped.
-const RUNS_MAX: usize = 4_096;
+/// The most runs of one conversation, which then fill its history, and of all. The sender of a further one learns only
+/// that it was skipped.
+const RUNS_MAX: usize = 2_048;
 const ALL_RUNS_MAX: usize = 1 << 18;
 
 record! {

@@ -5,12 +5,14 @@ use std::net::SocketAddr;
 use overlane_core::mail::MAIL_LIFE_MAX_MS;
 use overlane_core::overlay::{OverlayId, Roster, Standing};
 use overlane_core::signal::Source;
-use overlane_delivery::PART_BYTES;
+use overlane_delivery::{App, AppRequest, NewMessage, PART_BYTES, Request};
 use overlane_peer::driver::{LinkOrigin, RoutingOptions};
+use overlane_peer::inbox::{Job, Work};
 use overlane_peer::membership::{Gate, Membership};
 use overlane_peer::policy::Policies;
+use overlane_relay::inbox::CopyFrame;
 use overlane_relay::inbox::bounds::{COPIES_MAX, INBOX_MAILS};
-use overlane_relay::log::{LogId, LogStore};
+use overlane_relay::log::{LogId, LogStore, Peer as LogPeer};
 
 use super::{MINUTE_MS, arrived, behind, letters};
 use crate::mesh::{Mesh, NETWORK};
@@ -515,5 +517,103 @@ fn law_early_mail_stays_at_its_server() {
 fn law_more_early_mail_than_custody_holds_arrives_also_after_a_restart() {
     for restarts in [false, true] {
         early_mail_stays_at_its_server(&file(140), restarts);
+    }
+}
+
+impl Team {
+    fn send_message(&mut self, message: NewMessage) {
+        let send = Request::Send(self.mesh.nodes[BEN].did, vec![message]);
+        self.mesh.request_of_queues(self.ann, send);
+        self.run(10_000);
+    }
+
+    fn cancel_all(&mut self) {
+        let cancel = Request::CancelAll(self.mesh.nodes[BEN].did);
+        self.mesh.request_of_queues(self.ann, cancel);
+    }
+}
+
+#[test]
+fn law_refused_mail_blocks_no_copy_behind_it() {
+    let mut team = Team::new(0, 1, |_| ());
+    let mut billing = App::new("billing");
+    billing.senders.insert(team.mesh.nodes[team.servers[0]].did);
+    let mut invoice = NewMessage::new(vec![7; 2 * PART_BYTES]);
+    invoice.namespace = "billing".to_owned();
+    team.send_message(invoice);
+    team.send(&notes(2));
+    team.sleep();
+    team.start(BEN);
+    let add = Request::App(AppRequest::Add(billing, [7; 32]));
+    team.mesh.request_of_queues(BEN, add);
+    team.run(25_000);
+    let queued = team.mesh.nodes[BEN].mail.queued.iter();
+    assert_eq!(
+        Vec::from_iter(queued.map(|(_, body)| body.clone())),
+        notes(2)
+    );
+    assert_eq!(team.copies_at(0), 0);
+}
+
+#[test]
+fn law_a_full_server_swaps_expired_mail_for_a_bridge() {
+    let mut team = Team::new(0, 1, |team| team.copies = 4);
+    let mut expiring = NewMessage::new(vec![7; 2 * PART_BYTES]);
+    expiring.ttl_ms = 40_000;
+    team.send_message(expiring);
+    team.send(&notes(2));
+    assert_eq!(team.copies_at(0), 4);
+    team.run(20_000);
+    assert_eq!(team.copies_at(0), 2);
+    team.sleep();
+    assert_eq!(team.morning(), notes(2));
+}
+
+#[test]
+fn law_a_retracted_copy_stays_deleted_without_its_sender() {
+    let mut team = Team::new(0, 2, |_| ());
+    let servers = team.servers.clone();
+    team.send(&notes(2));
+    assert_eq!([team.copies_at(0), team.copies_at(1)], [2, 2]);
+    team.stop(&servers[1..]);
+    team.cancel_all();
+    team.run(5_000);
+    team.sleep();
+    team.stop(&servers[..1]);
+    servers.into_iter().for_each(|server| team.start(server));
+    team.run(40_000);
+    assert_eq!([team.copies_at(0), team.copies_at(1)], [0, 0]);
+}
+
+#[test]
+fn law_only_its_sender_retracts_a_copy() {
+    let mut team = Team::new(1, 1, |_| ());
+    team.send(&notes(1));
+    let (server, recipient) = (team.servers[0], team.mesh.nodes[BEN].did);
+    let now_ms = team.mesh.now(server).wall_ms;
+    let inboxes = team.mesh.nodes[server].mail.keeper().inboxes();
+    let listed = inboxes.list_copies(&recipient, None, now_ms).unwrap().items;
+    let mails = vec![CopyFrame::short_digest(listed[0].digest)];
+    let retract = CopyFrame::Retract {
+        nonce: 1,
+        recipient,
+        mails,
+    };
+    for (node, left) in [(team.laptops[0], 1), (BEN, 1), (team.ann, 0), (team.ann, 0)] {
+        let by = LogPeer {
+            account: team.mesh.nodes[node].did,
+            slot: 1,
+        };
+        let job = Job::Frame {
+            by,
+            frame: retract.to_bytes(),
+        };
+        let work = Work {
+            job,
+            now_ms,
+            holds_place: false,
+        };
+        team.mesh.nodes[server].mail.keeper().handle(work);
+        assert_eq!(team.copies_at(0), left);
     }
 }

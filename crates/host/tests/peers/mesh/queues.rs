@@ -116,10 +116,15 @@ impl Mesh {
 
     /// Puts a message in a node's outbox.
     pub(crate) fn enqueue(&mut self, from: usize, to: usize, body: &[u8]) {
-        let (now, to) = (self.now(from), self.nodes[to].did);
-        let send = Request::Send(to, vec![NewMessage::new(body.to_vec())]);
-        self.nodes[from].queues.request(send, now);
-        self.run_queues(from);
+        let send = Request::Send(self.nodes[to].did, vec![NewMessage::new(body.to_vec())]);
+        self.request_of_queues(from, send);
+    }
+
+    /// Gives a node's queues a request that must succeed.
+    pub(crate) fn request_of_queues(&mut self, index: usize, request: Request) {
+        let now = self.now(index);
+        self.nodes[index].queues.request(request, now);
+        self.run_queues(index);
     }
 
     /// Commits the pending inputs. The application acknowledges its messages within the same step,

@@ -281,6 +281,9 @@ fn reason(status: &MessageStatus) -> Option<String> {
             format!("{cause}; it stays in the outbox{}", unheld(status))
         }
         "cancelled" | "expired" => "it was never transmitted".to_owned(),
+        _ if status.arrived => {
+            "it has arrived all the same: the destination confirmed it later".to_owned()
+        }
         "cancelled_unconfirmed" | "expired_unconfirmed" => {
             "it was sent or stored as mail, so it may have arrived or may still arrive".to_owned()
         }

@@ -1,7 +1,7 @@
-//! Asks servers which of the outbox's mails they have.
+//! Asks servers which of the outbox's mails they have, and to delete those that it retracts.
 
 use overlane_core::{Did, TransactionDigest};
-use overlane_delivery::wire::Inventory;
+use overlane_delivery::wire::{Inventory, Retraction};
 use overlane_delivery::{Input, Stock};
 use overlane_relay::inbox::CopyFrame;
 
@@ -60,6 +60,29 @@ impl MailContext<'_> {
             self.send_copy_frame(server, &request);
             // Release 0.8.0 answers only this request, which tells it apart from a server behind a slow line.
             self.send_copy_frame(server, &CopyFrame::Get(vec![absent_digest(nonce)]));
+        }
+    }
+
+    pub(crate) fn retract_copies(&mut self, recipient: Did, nonce: u64, retraction: Retraction) {
+        let mails = retraction
+            .mails
+            .into_iter()
+            .map(CopyFrame::short_digest)
+            .collect();
+        let request = CopyFrame::Retract {
+            nonce,
+            recipient,
+            mails,
+        };
+        for server in retraction.servers {
+            self.send_copy_frame(server, &request);
+        }
+    }
+
+    pub(super) fn handle_retracted(&mut self, server: Did, token: u64, to: Did) {
+        if self.view().copies.servers.contains(server) {
+            self.queues_mut()
+                .report(Input::Retracted { to, token, server });
         }
     }
 

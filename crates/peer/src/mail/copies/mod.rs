@@ -2,7 +2,8 @@
 //!
 //! A sender gives a copy to one server (`sender::copy`), which replicates it to the others (`overlane_mailstore`). A
 //! recipient requests a listing from each of its servers (`servers`), and fetches each copy once, in order (`fetch`).
-//! A copy that comes early is `deferred`. The sender verifies its copies with `checks`. This file routes their frames.
+//! A copy that comes early is `deferred`. The sender verifies its copies with `checks`, which also retracts
+//! them. This file routes their frames.
 
 mod checks;
 mod deferred;
@@ -10,7 +11,7 @@ mod fetch;
 mod servers;
 
 use overlane_core::ordered::OrderedMap;
-use overlane_core::{Coded, Did};
+use overlane_core::{Coded, Did, TransactionDigest};
 use overlane_mailstore::{CopyNote, claims};
 use overlane_relay::inbox::CopyFrame;
 use overlane_relay::log::{Peer as LogPeer, SEPARATE_SLOT};
@@ -77,7 +78,14 @@ impl MailContext<'_> {
             Ok(CopyFrame::Keep {
                 payload,
                 is_deposit,
-            }) => return self.handle_keep(Deposit { payload, by, lane }, is_deposit),
+            }) => return self.handle_keep(Deposit { payload, by, lane }, is_deposit, None),
+            Ok(CopyFrame::Replace {
+                payload,
+                is_deposit,
+                replaced,
+            }) => {
+                return self.handle_keep(Deposit { payload, by, lane }, is_deposit, Some(replaced));
+            }
             Ok(frame) => self.uses_copies() && self.handle_copy_frame(by.account, frame),
             Err(_) => !self.take_probe_answer(by.account, &frame),
         };
@@ -93,6 +101,9 @@ impl MailContext<'_> {
         self.note_check_answer(from, &frame);
         match frame {
             CopyFrame::Checked { .. } => {}
+            CopyFrame::Retracted { nonce, recipient } => {
+                self.handle_retracted(from, nonce, recipient)
+            }
             CopyFrame::Kept(proof) => self.handle_copy_kept(from, *proof),
             CopyFrame::Declined { digest, is_full } => {
                 self.handle_copy_declined(from, digest, is_full)
@@ -112,13 +123,21 @@ impl MailContext<'_> {
         false
     }
 
-    fn handle_keep(&mut self, deposit: Deposit, is_deposit: bool) {
+    fn handle_keep(
+        &mut self,
+        deposit: Deposit,
+        is_deposit: bool,
+        replaced: Option<TransactionDigest>,
+    ) {
         let Some((owner, digest)) = claims(&deposit.payload) else {
             self.state().counters.malformed += 1;
             return self.release(deposit.lane);
         };
         let (sender, allowed) = (deposit.by.account, self.may_hold(owner, &deposit));
         let keeps = allowed.is_ok() && self.uses_copies() && !self.is_leaf();
+        if let Some(replaced) = replaced.filter(|_| keeps) {
+            self.notify_store(&CopyNote::Replaces(digest, replaced));
+        }
         match keeps {
             true => self.submit_copy(
                 sender,
@@ -201,7 +220,13 @@ impl MailContext<'_> {
                     || (mail.len() > SMALL_MAIL_BYTES && !self.is_linked(to))
             }
             Ok(CopyFrame::Declined { is_full: true, .. }) => {
-                count(&mut self.state().counters.turned_away, "inbox/copies_full");
+                let turned_away = &mut self.state().counters.turned_away;
+                if !turned_away.contains_key("inbox/copies_full") {
+                    tracing::warn!(
+                        "no room for a member's mail; raise inbox.copies or free disk space"
+                    );
+                }
+                count(turned_away, "inbox/copies_full");
                 false
             }
             _ => false,

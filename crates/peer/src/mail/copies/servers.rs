@@ -402,9 +402,13 @@ impl MailContext<'_> {
             }
         }
         if may_have_restarted || !usable.iter().eq(&copies.servers.reported) {
-            let servers = usable.iter().copied().collect();
+            let servers = Vec::from_iter(usable.iter().copied());
             copies.servers.reported = usable;
             copies.checks.clear();
+            // Reopened queues know no cards.
+            for &server in &servers {
+                self.report_features(server);
+            }
             self.queues_mut().report(Input::Servers { servers, room });
         }
     }

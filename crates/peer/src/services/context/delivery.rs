@@ -8,7 +8,7 @@ use overlane_core::transaction::{Message, Payload};
 use overlane_core::wire::link_frame::LinkFrame;
 use overlane_core::{Class, Did, TransactionDigest, TxId};
 use overlane_delivery::Carrier;
-use overlane_delivery::wire::Inventory;
+use overlane_delivery::wire::{Inventory, Retraction};
 use overlane_mailstore::Recall;
 
 use super::attach;
@@ -126,6 +126,12 @@ impl DeliveryContext<'_> {
         self.peer
             .mail_service(self.now)
             .check_copies(to, token, inventory);
+    }
+
+    pub(crate) fn retract_copies(&mut self, to: Did, token: u64, retraction: Retraction) {
+        self.peer
+            .mail_service(self.now)
+            .retract_copies(to, token, retraction);
     }
 
     pub(crate) fn note_delivered(&mut self, digest: TransactionDigest) {

@@ -36,6 +36,15 @@ impl MailContext<'_> {
         self.peer.ring.is_server()
     }
 
+    /// The delivery features in a node's card, or zero without one.
+    pub(crate) fn features_of(&self, node: Did) -> u64 {
+        self.peer.features_of(node)
+    }
+
+    pub(crate) fn report_features(&mut self, of: Did) {
+        self.peer.report_features(of);
+    }
+
     pub(crate) fn servers(&self) -> Vec<Did> {
         self.peer.servers()
     }

@@ -120,14 +120,31 @@ impl<S: LogStore> Inboxes<S> {
         server: &Signer,
         now_ms: u64,
     ) -> Result<Option<Vec<u8>>, S> {
+        self.replace_copy(payload, None, by, server, now_ms)
+    }
+
+    /// Like [`keep_copy`](Self::keep_copy). If the same origin has the copy `replaced` here, the new one takes its place.
+    pub fn replace_copy(
+        &mut self,
+        payload: Verified<Payload>,
+        replaced: Option<TransactionDigest>,
+        by: Peer,
+        server: &Signer,
+        now_ms: u64,
+    ) -> Result<Option<Vec<u8>>, S> {
         let (log, author) = (
             LogId::copies(&payload.stream().destination),
             payload.origin(),
         );
         let room = self.logs.rules().retention(&log).entries;
         let own = self.logs.entries_by(&log, &author)?;
+        let replaced = match replaced {
+            Some(digest) => self.copy_from(&log, author, digest)?,
+            None => None,
+        };
         // A repeated deposit needs no room, and gets its receipt again.
-        if self.logs.size(&log)?.0 >= usable_room(room, own)
+        if replaced.is_none()
+            && self.logs.size(&log)?.0 >= usable_room(room, own)
             && self
                 .logs
                 .entry_of(&log, &mail_id(payload.digest()))?
@@ -135,7 +152,7 @@ impl<S: LogStore> Inboxes<S> {
         {
             return Err(Refusal::ShareFull { log, author }.into());
         }
-        self.deposit_in(log, payload, by, server, now_ms)
+        self.deposit_in(log, payload, by, server, replaced, now_ms)
     }
 
     /// Stores the held mail that another server has forwarded for an open log of copies.
@@ -151,7 +168,7 @@ impl<S: LogStore> Inboxes<S> {
         Ok(())
     }
 
-    /// Deletes copies that their recipient has rejected at another server.
+    /// Deletes copies that were rejected or retracted at another server.
     pub fn discard_copies(
         &mut self,
         owner: Did,

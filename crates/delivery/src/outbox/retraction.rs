@@ -1,0 +1,664 @@
+//! Retracts the copies at servers whose messages were cancelled or have expired, so that they take no room.
+//!
+//! A destination stores a mail only after the one before it, even if that has only ended messages. Such a copy is
+//! therefore retracted only after a **bridge**: the first mail behind it, sent again so that it continues the last mail
+//! before it. The server swaps one copy for the bridge, so a full server takes it too.
+//!
+//! Invariant: no copy is retracted while a mail with pending messages needs it, so the sender may leave at any step.
+
+use std::ops::Range;
+
+use overlane_core::ordered::{OrderedMap, OrderedSet};
+use overlane_core::{Did, TransactionDigest};
+
+use super::conversation::{Conversation, Deposit};
+use super::transmit::{Mode, REDEPOSIT, Span};
+use super::{Outbox, OutboxDrain};
+use crate::codec::{numbered, record};
+use crate::features::{REFUSAL_STEPS, RETRACTIONS};
+use crate::id::ConversationId;
+use crate::machine::Context;
+use crate::rows::{Stored, Table};
+use crate::wire::{Replacement, Retraction};
+use crate::{Action, Input, Outcome, Route};
+
+/// The most copies in one retraction: all that a server keeps for a recipient.
+const RETRACTED_MAX: usize = 4_096;
+
+/// The most tracked mails. Renewals leave further copies behind, of which the oldest are forgotten.
+const MAILS_MAX: usize = 2 * RETRACTED_MAX;
+
+/// The most tracked deposits without a result.
+const FLIGHTS_MAX: usize = 256;
+
+/// Attempts at a bridge, until the servers change.
+const BRIDGE_TRIES_MAX: u32 = 4;
+
+/// New mail waits for a bridge, which makes room, unless the previous one began within this time. Messages that keep
+/// expiring would otherwise stop all deposits.
+const CALM_MS: u64 = 10_000;
+
+/// An older destination needs all mail behind a bridge again. That is done for up to this many mails, and two more for
+/// each copy that it frees.
+const REPEATED_MAILS: usize = 8;
+
+numbered! {
+    enum Standing {
+        /// It has pending messages, and may be what delivers them.
+        Live = 0,
+        /// It has pending messages, but was never counted as holding them.
+        Stray = 1,
+        /// Its messages have ended, or a bridge has them.
+        Dead = 2,
+        /// No other mail needs it either.
+        Retracted = 3,
+    }
+}
+
+record! {
+    /// A deposited mail.
+    #[derive(Clone, Copy)]
+    struct Mail {
+        /// Counts the conversation's mails in the order of their departure, in which the destination reads them.
+        number: u64,
+        /// The offset that the destination must reach first.
+        from: u64,
+        first: u64,
+        end: u64,
+        digest: TransactionDigest,
+        /// The server that has kept it, unless that is known to retract nothing.
+        server: Option<Did>,
+        until_ms: u64,
+        standing: Standing,
+    }
+}
+
+impl Mail {
+    fn overlaps(&self, offsets: &Range<u64>) -> bool {
+        self.first < offsets.end && offsets.start < self.end
+    }
+}
+
+struct Flight {
+    number: u64,
+    from: u64,
+    span: Span,
+}
+
+/// The place for a bridge.
+#[derive(Clone)]
+struct Gap {
+    /// The end of the last live mail before it.
+    from: u64,
+    /// The mail behind it.
+    next: Mail,
+    /// The dead copies in it. Without any, `next` has only left before its predecessor.
+    dead: Vec<TransactionDigest>,
+}
+
+/// A bridge without a result.
+struct Bridge {
+    token: u64,
+    next: Mail,
+    replaced: Option<TransactionDigest>,
+    holds_uploads: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Retractions {
+    /// The mails that the destination has not acknowledged, by number. It is empty until a server keeps one.
+    mails: OrderedMap<u64, Mail>,
+    /// Those that are being retracted, each with the token of the first request that named it.
+    retracted: OrderedMap<u64, (Mail, Option<u64>)>,
+    next_number: u64,
+    flights: OrderedMap<u64, Flight>,
+    /// The servers of the mails whose results follow.
+    copied: Vec<(TransactionDigest, Did)>,
+    /// The offsets among which messages have ended since the last review.
+    ended: Option<Range<u64>>,
+    is_outdated: bool,
+    last_token: u64,
+    /// When the request is repeated, and how often it was sent.
+    request_due_ms: Option<u64>,
+    request_tries: u32,
+    gap: Option<Gap>,
+    bridge: Option<Bridge>,
+    bridge_due_ms: Option<u64>,
+    bridge_tries: u32,
+    calm_at_ms: u64,
+}
+
+/// The servers that retract copies for a destination.
+fn servers(cx: &Context, to: Did) -> impl Iterator<Item = Did> {
+    let retracts = |server: &Did| cx.peers.announced(*server).unwrap_or(0) & RETRACTIONS != 0;
+    cx.peers.servers_for(to).filter(retracts)
+}
+
+fn is_older(cx: &Context, server: Did) -> bool {
+    let features = cx.peers.announced(server);
+    features.is_some_and(|features| features & RETRACTIONS == 0)
+}
+
+impl Retractions {
+    pub(super) fn load(cx: &mut Context, id: ConversationId) -> Stored<Self> {
+        let mut loaded = Self::default();
+        while let Some((number, mail)) =
+            (cx.rows).seek::<Mail>(Table::Mailed, &id, loaded.next_number)?
+        {
+            if mail.standing == Standing::Retracted {
+                loaded.retracted.insert(number, (mail, None));
+            } else {
+                loaded.mails.insert(number, mail);
+            }
+            loaded.next_number = number.saturating_add(1);
+        }
+        loaded.wake();
+        Ok(loaded)
+    }
+
+    fn is_empty(&self) -> bool {
+        self.mails.is_empty() && self.retracted.is_empty()
+    }
+
+    /// Tries again at once, because the servers or their features have changed. Returns whether it tracks any mail.
+    pub(super) fn wake(&mut self) -> bool {
+        self.is_outdated = true;
+        self.request_due_ms = (!self.retracted.is_empty()).then_some(0);
+        self.request_tries = 0;
+        self.bridge_due_ms = None;
+        self.bridge_tries = 0;
+        !self.is_empty()
+    }
+
+    /// Notes a mail that the transport is given.
+    pub(super) fn depart(&mut self, token: u64, from: u64, span: Span) {
+        let number = self.next_number;
+        self.next_number += 1;
+        self.flights.insert(token, Flight { number, from, span });
+        if self.flights.len() > FLIGHTS_MAX {
+            self.flights.pop_first();
+        }
+    }
+
+    pub(super) fn note_ended(&mut self, offsets: Range<u64>) {
+        if !self.mails.is_empty() {
+            let earlier = self.ended.take().unwrap_or(offsets.clone());
+            self.ended = Some(earlier.start.min(offsets.start)..earlier.end.max(offsets.end));
+            self.is_outdated = true;
+        }
+    }
+
+    /// The destination has passed the mails up to an offset, and removes them itself.
+    pub(super) fn note_acknowledged(&mut self, cx: &mut Context, id: ConversationId, next: u64) {
+        self.forget(cx, id, |mail| mail.end <= next);
+    }
+
+    /// Stops tracking mails, and leaves their copies where they are.
+    fn forget(&mut self, cx: &mut Context, id: ConversationId, is_gone: impl Fn(&Mail) -> bool) {
+        let retracted = self.retracted.values().map(|(mail, _)| mail);
+        let gone = self
+            .mails
+            .values()
+            .chain(retracted)
+            .filter(|mail| is_gone(mail));
+        for number in Vec::from_iter(gone.map(|mail| mail.number)) {
+            self.is_outdated |= self.mails.remove(&number).is_some();
+            self.retracted.remove(&number);
+            cx.rows.delete(Table::Mailed.at(&id, number));
+        }
+    }
+
+    /// Forgets everything, because mail that this history does not know may need its copies.
+    pub(super) fn clear(&mut self, cx: &mut Context, id: ConversationId) {
+        self.forget(cx, id, |_| true);
+        *self = Self {
+            next_number: self.next_number,
+            ..Self::default()
+        };
+    }
+
+    fn set(&mut self, cx: &mut Context, id: ConversationId, mail: Mail) {
+        cx.rows.put(Table::Mailed.at(&id, mail.number), &mail);
+        if mail.standing == Standing::Retracted {
+            self.mails.remove(&mail.number);
+            self.retracted.insert(mail.number, (mail, None));
+            self.request_due_ms = Some(0);
+            self.request_tries = 0;
+        } else {
+            self.mails.insert(mail.number, mail);
+        }
+    }
+
+    fn dead(&self) -> impl Iterator<Item = &Mail> {
+        let mails = self.mails.values();
+        mails.filter(|mail| mail.standing == Standing::Dead)
+    }
+
+    /// Whether a server reports this mail as evicted only because a bridge has replaced it.
+    pub(super) fn is_replacing(&self, digest: TransactionDigest) -> bool {
+        (self.bridge.as_ref()).is_some_and(|bridge| bridge.replaced == Some(digest))
+    }
+
+    pub(super) fn holds_uploads(&self) -> bool {
+        (self.bridge.as_ref()).is_some_and(|bridge| bridge.holds_uploads)
+    }
+
+    pub(super) fn due_ms(&self) -> Option<u64> {
+        self.request_due_ms
+            .into_iter()
+            .chain(self.bridge_due_ms)
+            .min()
+    }
+}
+
+impl Outbox {
+    pub(super) fn wake_retractions(&mut self) {
+        for conversation in self.conversations.values_mut() {
+            if conversation.retractions.wake() {
+                self.touched.insert(conversation.head.to);
+            }
+        }
+    }
+
+    /// Adds the retractions to what a stop hands over. It waits only for their first attempts.
+    pub(crate) fn drain_retractions(&self, state: &mut OutboxDrain) {
+        for conversation in self.conversations.values() {
+            let retractions = &conversation.retractions;
+            if !retractions.retracted.is_empty() {
+                state.is_stalled |= retractions.request_tries == 0;
+                state.is_moving |= retractions.request_tries == 1;
+            }
+            if retractions.bridge_tries == 0 {
+                state.is_stalled |= retractions.gap.is_some() && conversation.needs_mail();
+                state.is_moving |= retractions.bridge.is_some();
+            }
+        }
+    }
+}
+
+impl Conversation {
+    fn needs_mail(&self) -> bool {
+        !self.linked && self.tx.mode != Mode::Open
+    }
+
+    /// Returns whether the input was about its copies. These outlast the last pending message.
+    pub(super) fn follow_copies(&mut self, cx: &mut Context, input: &Input) -> Stored<bool> {
+        let retractions = &mut self.retractions;
+        match *input {
+            Input::Copied {
+                digest,
+                ref servers,
+                ..
+            } if !retractions.flights.is_empty() => {
+                if retractions.copied.len() >= FLIGHTS_MAX {
+                    retractions.copied.remove(0);
+                }
+                let server = servers.first().filter(|server| !is_older(cx, **server));
+                retractions
+                    .copied
+                    .extend(server.map(|server| (digest, *server)));
+                Ok(false)
+            }
+            Input::Result(_, token, ref outcome) => match retractions.flights.remove(&token) {
+                Some(flight) => self.land(cx, token, &flight, outcome).map(|()| true),
+                None => Ok(false),
+            },
+            Input::Retracted { token, server, .. } if token <= retractions.last_token => {
+                // Each request names all copies that are being retracted.
+                retractions.retracted.retain(|number, (mail, first_token)| {
+                    let is_done = mail.server == Some(server)
+                        && first_token.is_some_and(|first| first <= token);
+                    if is_done {
+                        cx.rows.delete(Table::Mailed.at(&self.id, *number));
+                    }
+                    !is_done
+                });
+                retractions.is_outdated = true;
+                // The server may now take what it has declined, also of the destination's other conversations.
+                self.tx.checks.note_room();
+                self.tx.wake();
+                Ok(true)
+            }
+            _ => Ok(false),
+        }
+    }
+
+    /// Takes the result of a deposit.
+    fn land(&mut self, cx: &mut Context, token: u64, flight: &Flight, outcome: &Outcome) -> Stored {
+        let bridge = self
+            .retractions
+            .bridge
+            .take_if(|bridge| bridge.token == token);
+        let mut is_kept = false;
+        if let Outcome::Held(carrier, holds) = outcome {
+            let deposit = Deposit::new(flight.span, *carrier, holds);
+            let copied = &mut self.retractions.copied;
+            let copy = copied
+                .extract_if(.., |(digest, _)| *digest == deposit.digest)
+                .last();
+            is_kept = copy.is_some();
+            let is_awaited = bridge.is_some() || !self.progress().capable || self.is_mailing(token);
+            let mail = Mail {
+                number: flight.number,
+                from: flight.from,
+                first: deposit.first,
+                end: deposit.end,
+                digest: deposit.digest,
+                server: copy.map(|(_, server)| server),
+                until_ms: deposit.until_ms(),
+                standing: if is_awaited {
+                    Standing::Live
+                } else {
+                    Standing::Stray
+                },
+            };
+            if is_kept || !self.retractions.mails.is_empty() {
+                self.track(cx, mail);
+            }
+            if let Some(bridge) = bridge.as_ref().filter(|_| is_kept) {
+                self.insert_bridge(cx, deposit, bridge.next)?;
+            }
+        }
+        if bridge.is_some() && !is_kept {
+            let retractions = &mut self.retractions;
+            let delay_ms = REDEPOSIT.next_ms(&mut retractions.bridge_tries);
+            retractions.bridge_due_ms = Some(cx.after(delay_ms));
+            retractions.is_outdated = true;
+            // The server may have made the swap all the same.
+            self.tx.checks.note_dropped(flight.span.first);
+            self.tx.checks.schedule();
+        }
+        Ok(())
+    }
+
+    fn track(&mut self, cx: &mut Context, mail: Mail) {
+        self.retractions.set(cx, self.id, mail);
+        if self.progress().low > mail.first || self.progress().ended_to > 0 {
+            // Its messages may have ended while it was in flight.
+            self.retractions.note_ended(mail.first..mail.end);
+        }
+        if self.retractions.mails.len() > MAILS_MAX {
+            let current = self.deposited();
+            let mut mails = self.retractions.mails.values();
+            let oldest = mails.find(|mail| !current.contains(&mail.digest));
+            let oldest = oldest.map(|mail| mail.number);
+            (self.retractions).forget(cx, self.id, |mail| Some(mail.number) == oldest);
+        }
+    }
+
+    fn deposited(&self) -> OrderedSet<TransactionDigest> {
+        self.all_deposits().map(|deposit| deposit.digest).collect()
+    }
+
+    /// Puts a bridge before the mail whose start it repeats, or in its place.
+    fn insert_bridge(&mut self, cx: &mut Context, bridge: Deposit, next: Mail) -> Stored {
+        self.retractions.bridge_tries = 0;
+        self.retractions.is_outdated = true;
+        let mut deposits = self.progress().deposits.iter();
+        let Some(index) = deposits.position(|deposit| deposit.digest == next.digest) else {
+            return Ok(());
+        };
+        let rest = self.record(cx, bridge.end)?;
+        let is_replaced = rest.is_none_or(|record| record.offset >= next.end);
+        let replaced = index..index + usize::from(is_replaced);
+        self.progress_mut().deposits.splice(replaced, [bridge]);
+        if is_replaced && self.retractions.mails.contains_key(&next.number) {
+            let standing = Standing::Dead;
+            self.retractions.set(cx, self.id, Mail { standing, ..next });
+        }
+        self.find_lapse(cx)
+    }
+
+    /// Decides which copies to retract, and sends what is due. It precedes new deposits, which need the room.
+    pub(super) fn retract(&mut self, cx: &mut Context, is_active: bool) -> Stored {
+        if std::mem::take(&mut self.retractions.is_outdated) {
+            self.retractions.gap = None;
+            if !self.retractions.is_empty() {
+                self.mark_dead(cx)?;
+                self.review_dead(cx);
+                self.retractions.is_outdated = false;
+            }
+        }
+        self.request_retraction(cx);
+        let now_ms = cx.now.steady_ms;
+        let retractions = &mut self.retractions;
+        retractions
+            .bridge_due_ms
+            .take_if(|due_ms| *due_ms <= now_ms);
+        let is_due = retractions.bridge.is_none()
+            && retractions.bridge_due_ms.is_none()
+            && retractions.bridge_tries < BRIDGE_TRIES_MAX;
+        if let Some(gap) = &self.retractions.gap
+            && is_due
+            && is_active
+            && self.needs_mail()
+            && !cx.linked.is_empty()
+            && !self.copies.recalling
+            && servers(cx, self.head.to).next().is_some()
+        {
+            self.send_bridge(cx, &gap.clone())?;
+        }
+        Ok(())
+    }
+
+    /// Marks the mails without a pending record, and forgets those that no server would retract.
+    fn mark_dead(&mut self, cx: &mut Context) -> Stored {
+        let ended = self.retractions.ended.take().unwrap_or_default();
+        let low = self.progress().low;
+        let mails = self.retractions.mails.values().copied();
+        let mut suspects = Vec::from_iter(mails.filter(|mail| {
+            mail.standing != Standing::Dead && (mail.end <= low || mail.overlaps(&ended))
+        }));
+        suspects.sort_unstable_by_key(|mail| mail.first);
+        // Most suspects share the next pending record, whose page is read only once.
+        let mut pending = None;
+        for mail in suspects {
+            if pending.is_none_or(|offset| offset < mail.first) {
+                let record = self.record(cx, mail.first)?;
+                pending = Some(record.map_or(u64::MAX, |record| record.offset));
+            }
+            if pending >= Some(mail.end) {
+                let standing = Standing::Dead;
+                self.retractions.set(cx, self.id, Mail { standing, ..mail });
+            }
+        }
+        let now_ms = cx.now.wall_ms;
+        let retracted = self.retractions.retracted.values().map(|(mail, _)| mail);
+        let older: OrderedSet<_> = (self.retractions.dead().chain(retracted))
+            .filter_map(|mail| mail.server.filter(|server| is_older(cx, *server)))
+            .collect();
+        self.retractions.forget(cx, self.id, |mail| {
+            let is_dead = matches!(mail.standing, Standing::Dead | Standing::Retracted);
+            let stays = mail.server.is_none_or(|server| older.contains(&server));
+            mail.until_ms <= now_ms || (is_dead && stays)
+        });
+        Ok(())
+    }
+
+    /// Retracts the dead copies that no mail needs, and finds the first gap that is worth a bridge.
+    fn review_dead(&mut self, cx: &mut Context) {
+        // Single transactions are signed once, so even one that has not left may depend on earlier mail.
+        if !self.progress().capable && self.progress().messages > 0 {
+            return;
+        }
+        let mails = self.retractions.mails.values();
+        if self.retractions.dead().next().is_none() && mails.is_sorted_by_key(|mail| mail.first) {
+            return;
+        }
+        let (mut free, reach) = loop {
+            match self.walk_deposits(cx) {
+                Ok(found) => break found,
+                // No server has this mail, so nothing was promised, and it is simply deposited again.
+                Err(reach) => _ = self.drop_deposit(|deposit| deposit.end > reach),
+            }
+        };
+        free.truncate(RETRACTED_MAX.saturating_sub(self.retractions.retracted.len()));
+        if free.is_empty() {
+            return;
+        }
+        let mailing = reach..self.mailing_end();
+        if !mailing.is_empty() && free.iter().any(|mail| mail.overlaps(&mailing)) {
+            self.tx.mailing.clear();
+        }
+        let digests: OrderedSet<_> = free.iter().map(|mail| mail.digest).collect();
+        let deposits = &mut self.progress_mut().deposits;
+        deposits.retain(|deposit| !digests.contains(&deposit.digest));
+        for mail in free {
+            let standing = Standing::Retracted;
+            self.retractions.set(cx, self.id, Mail { standing, ..mail });
+        }
+    }
+
+    /// Follows the live deposits as the destination would, and notes the gap to bridge. Returns the dead copies that
+    /// are not needed, and the end of the last live deposit. Fails with the end so far at a deposit that needs a dead
+    /// copy and is at no server.
+    fn walk_deposits(&mut self, cx: &Context) -> Result<(Vec<Mail>, u64), u64> {
+        let tracked = self.retractions.mails.values();
+        let by_digest: OrderedMap<_, _> = tracked.map(|mail| (mail.digest, *mail)).collect();
+        let deposits = &self.head.progress.deposits;
+        let protected_to = self.protected_to(&by_digest);
+        let dead = self.retractions.dead().copied();
+        let mut free = Vec::from_iter(dead.filter(|mail| mail.first >= protected_to));
+        // Release 0.9.0 drops a mail that comes before its predecessor, and its features equal those of 0.10.0.
+        let needs_order = !self.supports(cx, REFUSAL_STEPS);
+        let mut gap = None;
+        let mut reach = 0;
+        let mut previous = 0;
+        for (index, deposit) in deposits.iter().enumerate() {
+            let mail = by_digest.get(&deposit.digest);
+            if mail.is_some_and(|mail| mail.standing == Standing::Dead) {
+                continue;
+            }
+            let hole = reach..mail.map_or(deposit.first, |mail| mail.from);
+            let mut dead = Vec::new();
+            if !hole.is_empty() {
+                let needed = free.extract_if(.., |mail| mail.overlaps(&hole));
+                dead.extend(needed.map(|mail| mail.digest));
+            }
+            match mail.filter(|mail| mail.server.is_some()) {
+                None if !dead.is_empty() => return Err(reach),
+                None => {}
+                Some(&next) => {
+                    let is_due = if dead.is_empty() {
+                        needs_order && next.from > 0 && next.number < previous
+                    } else {
+                        !needs_order || deposits.len() - index <= REPEATED_MAILS + 2 * dead.len()
+                    };
+                    if is_due && gap.is_none() {
+                        gap = Some(Gap {
+                            from: reach,
+                            next,
+                            dead,
+                        });
+                    }
+                    previous = next.number;
+                }
+            }
+            reach = reach.max(deposit.end);
+        }
+        self.retractions.gap = gap;
+        Ok((free, reach))
+    }
+
+    /// Mail that is being deposited again still delivers its messages meanwhile. It needs the copies below this offset.
+    fn protected_to(&self, by_digest: &OrderedMap<TransactionDigest, Mail>) -> u64 {
+        let at_server = self.progress().deposits.iter().map_while(|deposit| {
+            let server = by_digest.get(&deposit.digest)?.server;
+            server.map(|_| deposit.end)
+        });
+        let repeated_to = at_server.max().unwrap_or(0);
+        let current = self.deposited();
+        let replaced = by_digest.values().filter(|mail| {
+            mail.standing == Standing::Live
+                && mail.server.is_some()
+                && mail.end > repeated_to
+                && !current.contains(&mail.digest)
+        });
+        replaced.map(|mail| mail.from).max().unwrap_or(0)
+    }
+
+    fn request_retraction(&mut self, cx: &mut Context) {
+        let retractions = &mut self.retractions;
+        if retractions.retracted.is_empty() {
+            retractions.request_due_ms = None;
+        }
+        let is_due = |due_ms: &mut u64| *due_ms <= cx.now.steady_ms;
+        if retractions.request_due_ms.take_if(is_due).is_none() {
+            return;
+        }
+        // Without a server to ask, the next change of the servers resumes the requests.
+        let servers = Vec::from_iter(servers(cx, self.head.to));
+        if servers.is_empty() {
+            return;
+        }
+        let token = cx.token();
+        let mut mails = Vec::new();
+        for (mail, first_token) in retractions.retracted.values_mut() {
+            first_token.get_or_insert(token);
+            mails.push(mail.digest);
+        }
+        let is_asked = |mail: &Mail| mail.server.is_some_and(|server| servers.contains(&server));
+        if retractions
+            .retracted
+            .values()
+            .any(|(mail, _)| is_asked(mail))
+        {
+            let delay_ms = REDEPOSIT.next_ms(&mut retractions.request_tries);
+            retractions.request_due_ms = Some(cx.after(delay_ms));
+        }
+        retractions.last_token = token;
+        cx.act(Action::Send {
+            to: self.head.to,
+            token,
+            frame: Retraction { servers, mails }.encode(),
+            route: Route::Control,
+        });
+    }
+
+    fn send_bridge(&mut self, cx: &mut Context, gap: &Gap) -> Stored {
+        let from = gap.from.max(self.tx.expected);
+        let next = gap.next;
+        // A pending record before the gap's end has no mail, and the ordinary repair deposits everything from there.
+        let first = self.record(cx, from)?;
+        let is_clear = first.is_some_and(|record| (next.first..next.end).contains(&record.offset));
+        let is_current = self
+            .all_deposits()
+            .any(|deposit| deposit.digest == next.digest);
+        if !is_clear || !is_current || !self.terms.are_sent() || !self.accepts_extensions() {
+            self.retractions.gap = None;
+            return Ok(());
+        }
+        let Some((mut draft, _)) = self.mailable_bundle(cx, from..next.end)? else {
+            // Its first message is about to expire, which brings another review.
+            self.retractions.gap = None;
+            return Ok(());
+        };
+        self.date_predecessors(cx, &mut draft)?;
+        // A bridge whose result was lost may have replaced any of them already.
+        let chosen = cx.random().checked_rem(gap.dead.len() as u64);
+        let replaced = match chosen {
+            Some(index) => gap.dead.get(index as usize).copied(),
+            None => (draft.span.end == next.end).then_some(next.digest),
+        };
+        let token = cx.token();
+        if let Some(mail) = replaced {
+            cx.act(Action::Send {
+                to: self.head.to,
+                token,
+                frame: Replacement { mail }.encode(),
+                route: Route::Control,
+            });
+        }
+        self.send_bundle(cx, draft, token, Route::Mail);
+        let retractions = &mut self.retractions;
+        retractions.gap = None;
+        retractions.bridge = Some(Bridge {
+            token,
+            next,
+            replaced,
+            holds_uploads: !gap.dead.is_empty() && retractions.calm_at_ms <= cx.now.steady_ms,
+        });
+        retractions.calm_at_ms = cx.after(CALM_MS);
+        Ok(())
+    }
+}

@@ -1,0 +1,372 @@
+//! An outbox that retracts its cancelled and expired mail at a server with little room.
+
+use std::mem::take;
+
+use overlane_core::TransactionDigest;
+use overlane_delivery::wire::{Inventory, Replacement, Retraction};
+use overlane_delivery::*;
+use overlane_storage_native::disk::Seeded;
+
+use crate::node::{Node, arrival, carrier};
+use crate::pair::{A, B, DAY_MS, HOLDER};
+
+/// The features of releases 0.9.0 and 0.10.0.
+const OLDER_FEATURES: u64 = 15;
+
+/// A sender and its server. The destination is offline.
+struct Team {
+    ann: Node,
+    /// The features of the server and of the destination.
+    features: [u64; 2],
+    room: usize,
+    /// In the order of their sequences.
+    copies: Vec<Arrival>,
+    sequence: u64,
+    replacement: Option<(u64, TransactionDigest)>,
+    /// The server's answers that are on their way.
+    answers: Vec<Input>,
+    retractions: usize,
+}
+
+impl Team {
+    fn new(room: usize, features: [u64; 2]) -> Self {
+        let mut team = Self {
+            ann: Node::new(A, QueueLimits::default()),
+            features,
+            room,
+            copies: Vec::new(),
+            sequence: 0,
+            replacement: None,
+            answers: Vec::new(),
+            retractions: 0,
+        };
+        team.link();
+        team
+    }
+
+    fn link(&mut self) {
+        self.ann.input(Input::Features(HOLDER, self.features[0]));
+        self.ann.input(Input::Features(B, self.features[1]));
+        self.ann.input(Input::Linked(HOLDER));
+        self.ann.input(Input::Servers {
+            servers: vec![HOLDER],
+            room: self.room as u64,
+        });
+    }
+
+    fn restart(&mut self) {
+        self.answers.clear();
+        self.ann.restart();
+    }
+
+    /// Sends a message whose bytes are all `mark`.
+    fn send(&mut self, mark: u8, bytes: usize, ttl_ms: u64) -> MessageId {
+        let mut message = NewMessage::new(vec![mark; bytes]);
+        message.ttl_ms = ttl_ms;
+        self.ann.statuses(Request::Send(B, vec![message])).unwrap()[0].id
+    }
+
+    fn promise(&mut self, mark: u8, parts: usize) -> MessageId {
+        let id = self.send(mark, parts * PART_BYTES + 1, 6 * DAY_MS);
+        self.run(100);
+        assert!(self.is_promised(id), "message {mark}");
+        id
+    }
+
+    fn is_promised(&mut self, id: MessageId) -> bool {
+        self.ann.status(id).server_until_ms.is_some()
+    }
+
+    fn cancel(&mut self, id: MessageId) {
+        self.ann.ask(Request::Cancel(id)).unwrap();
+    }
+
+    fn run(&mut self, steps: usize) {
+        for _ in 0..steps {
+            for answer in take(&mut self.answers) {
+                self.ann.input(answer);
+            }
+            self.ann.pass(100);
+            for action in take(&mut self.ann.actions) {
+                self.serve(action);
+            }
+        }
+    }
+
+    fn position(&self, digest: TransactionDigest) -> Option<usize> {
+        let mut copies = self.copies.iter();
+        copies.position(|copy| copy.source.carrier.digest == digest)
+    }
+
+    fn delete(&mut self, digest: TransactionDigest) {
+        assert_ne!(self.features[0], OLDER_FEATURES);
+        if let Some(index) = self.position(digest) {
+            self.copies.remove(index);
+            let (to, taken) = (B, false);
+            self.answers.push(Input::MailEnded { to, digest, taken });
+        }
+    }
+
+    fn serve(&mut self, action: Action) {
+        let Action::Send {
+            to,
+            token,
+            frame,
+            route,
+        } = action
+        else {
+            return;
+        };
+        let server = HOLDER;
+        if let Some(retraction) = Retraction::decode(&frame) {
+            retraction
+                .mails
+                .into_iter()
+                .for_each(|mail| self.delete(mail));
+            self.retractions += 1;
+            self.answers.push(Input::Retracted { to, token, server });
+        } else if let Some(replacement) = Replacement::decode(&frame) {
+            self.replacement = Some((token, replacement.mail));
+        } else if let Some(inventory) = Inventory::decode(&frame) {
+            let has_room = self.copies.len() < self.room;
+            let missing = inventory
+                .mails
+                .into_iter()
+                .find(|mail| self.position(*mail).is_none());
+            let stock = missing.map_or(Stock::Complete, |first| Stock::Lacks { first, has_room });
+            self.answers.push(Input::Checked {
+                to,
+                token,
+                server,
+                stock,
+            });
+        } else if route == Route::Mail {
+            self.keep(token, arrival(A, frame));
+        } else {
+            self.answers.push(Input::Unreachable(to));
+        }
+    }
+
+    fn keep(&mut self, token: u64, mut mail: Arrival) {
+        if let Some((_, replaced)) = self.replacement.take_if(|(next, _)| *next == token) {
+            self.delete(replaced);
+        }
+        let mut outcome = Outcome::Failed("inbox/not_held");
+        if self.copies.len() < self.room {
+            self.sequence += 1;
+            let (carrier, held_ms) = (carrier(self.sequence), self.ann.now.wall_ms);
+            mail.source.carrier = carrier;
+            mail.source.mail = Some(MailInfo {
+                holder: HOLDER,
+                held_ms,
+            });
+            self.copies.push(mail);
+            self.answers.push(Input::Copied {
+                to: B,
+                digest: carrier.digest,
+                servers: vec![HOLDER],
+                is_ample: true,
+            });
+            let until_ms = held_ms + 7 * DAY_MS;
+            outcome = Outcome::Held(
+                carrier,
+                vec![Hold {
+                    by: HOLDER,
+                    until_ms,
+                }],
+            );
+        }
+        self.answers.push(Input::Result(B, token, outcome));
+    }
+
+    /// The marks of the messages that the destination would get now. Unless it `defers`, it drops early mail.
+    fn fetched(&self, defers: bool) -> Vec<u8> {
+        let mut ben = Node::new(B, QueueLimits::default());
+        let mut due = self.copies.clone();
+        while !due.is_empty() {
+            for mut mail in take(&mut due) {
+                mail.source.received_ms = self.ann.now.wall_ms;
+                ben.arrive(mail);
+            }
+            for request in take(&mut ben.mail_requests) {
+                if let (MailRequest::Fetch(digest), true) = (request, defers) {
+                    due.push(self.copies[self.position(digest).unwrap()].clone());
+                }
+            }
+        }
+        ben.drain().iter().map(|message| message.body[0]).collect()
+    }
+}
+
+fn current() -> u64 {
+    card_features(CARD_TTL_MS)
+}
+
+#[test]
+fn law_cancelled_and_expired_mail_takes_no_room_from_new_mail() {
+    for expires in [false, true] {
+        for destination in [current(), OLDER_FEATURES] {
+            for (before, after) in [(false, false), (true, false), (false, true), (true, true)] {
+                // The server is full once these are deposited.
+                let room = 6 + usize::from(before) + 2 * usize::from(after);
+                let mut team = Team::new(room, [current(), destination]);
+                let mut expected = Vec::new();
+                if before {
+                    team.promise(1, 0);
+                    expected.push(1);
+                }
+                let wrong = team.send(2, 6 * PART_BYTES, if expires { 60_000 } else { DAY_MS });
+                team.run(100);
+                if after {
+                    team.promise(3, 0);
+                    team.promise(4, 0);
+                    expected.extend([3, 4]);
+                }
+                assert_eq!(team.copies.len(), room);
+                if expires {
+                    team.run(600);
+                } else {
+                    team.cancel(wrong);
+                }
+                team.promise(5, 5);
+                expected.push(5);
+                assert_eq!(team.fetched(destination == current()), expected);
+            }
+        }
+    }
+}
+
+#[test]
+fn law_a_retraction_survives_a_restart_and_a_stop_waits_for_it() {
+    for has_successor in [false, true] {
+        let mut team = Team::new(8, [current(); 2]);
+        let wrong = team.promise(1, 4);
+        let later = has_successor.then(|| team.promise(2, 0));
+        team.restart();
+        team.cancel(wrong);
+        team.restart();
+        assert!(team.ann.queues.drain_state().is_stalled);
+        team.link();
+        for _ in 0..10 {
+            if team.ann.queues.drain_state() != OutboxDrain::default() {
+                team.run(1);
+            }
+        }
+        assert_eq!(team.ann.queues.drain_state(), OutboxDrain::default());
+        assert_eq!(team.copies.len(), usize::from(has_successor));
+        assert_eq!(team.fetched(true), Vec::from_iter(later.map(|_| 2)));
+    }
+}
+
+#[test]
+fn law_an_older_server_keeps_its_copies_and_delays_no_stop() {
+    let mut team = Team::new(8, [OLDER_FEATURES, current()]);
+    let wrong = team.promise(1, 2);
+    team.promise(2, 0);
+    let copies = team.copies.len();
+    team.cancel(wrong);
+    team.run(100);
+    assert_eq!((team.copies.len(), team.retractions), (copies, 0));
+    assert_eq!(team.ann.queues.drain_state(), OutboxDrain::default());
+    assert_eq!(team.fetched(false), [1, 2]);
+}
+
+#[test]
+fn law_mail_is_promised_behind_a_message_that_has_partly_arrived() {
+    for restarts in [false, true] {
+        let mut team = Team::new(8, [current(); 2]);
+        team.promise(1, 4);
+        let mut ben = Node::new(B, QueueLimits::default());
+        team.copies.drain(..2).for_each(|mail| ben.arrive(mail));
+        ben.pass(1_000);
+        for action in ben.actions {
+            if let Action::Send {
+                frame,
+                route: Route::LiveOrMail,
+                ..
+            } = action
+            {
+                let mut ack = arrival(B, frame);
+                ack.source.mail = team.copies[0].source.mail;
+                team.ann.arrive(ack);
+            }
+        }
+        if restarts {
+            team.restart();
+            team.link();
+        }
+        team.promise(2, 0);
+        assert_eq!(team.copies.len(), 4);
+        assert_eq!(team.ann.queues.drain_state(), OutboxDrain::default());
+    }
+}
+
+#[test]
+fn law_a_restored_sender_retracts_nothing() {
+    let mut team = Team::new(8, [current(); 2]);
+    let wrong = team.promise(1, 0);
+    let backup = team.ann.backup();
+    team.promise(2, 0);
+    team.ann.restore(backup);
+    team.cancel(wrong);
+    team.link();
+    team.run(100);
+    assert_eq!(team.fetched(true), [1, 2]);
+}
+
+/// The sender may vanish after any step. Small messages share bundles.
+#[test]
+fn law_no_retraction_blocks_a_promised_message() {
+    for seed in 0..30 {
+        let mut random = Seeded::new(seed);
+        let destination = if seed % 2 == 0 {
+            current()
+        } else {
+            OLDER_FEATURES
+        };
+        let mut team = Team::new(6 + random.below(30) as usize, [current(), destination]);
+        let (mut pending, mut promised) = (Vec::new(), Vec::new());
+        let restarts = seed % 3 == 0;
+        for mark in 0..40 {
+            match random.below(10) {
+                0..5 => {
+                    let bytes =
+                        [1, 1, 1, 20_000, PART_BYTES + 9, 3 * PART_BYTES][random.below(6) as usize];
+                    pending.push((mark, team.send(mark, bytes, 6 * DAY_MS)));
+                }
+                5..9 if !pending.is_empty() => {
+                    let (cancelled, id) =
+                        pending.remove(random.below(pending.len() as u64) as usize);
+                    promised.retain(|mark| *mark != cancelled);
+                    team.cancel(id);
+                }
+                9 if restarts => {
+                    team.restart();
+                    team.link();
+                }
+                _ => {}
+            }
+            for _ in 0..random.below(4) {
+                let before = team.sequence + team.retractions as u64;
+                team.run(1);
+                for &(mark, id) in &pending {
+                    if !promised.contains(&mark) && team.is_promised(id) {
+                        promised.push(mark);
+                    }
+                }
+                if before < team.sequence + team.retractions as u64 {
+                    let fetched = team.fetched(true);
+                    assert!(fetched.is_sorted_by(|one, next| one < next), "seed {seed}");
+                    let lacks = promised.iter().find(|mark| !fetched.contains(mark));
+                    assert_eq!(lacks, None, "seed {seed}");
+                }
+            }
+        }
+        for (_, id) in pending {
+            team.cancel(id);
+        }
+        team.run(200);
+        // Only the mail that was in flight at a restart is unknown to its sender.
+        assert!(restarts || team.copies.is_empty(), "seed {seed}");
+    }
+}
