@@ -137,6 +137,9 @@ pub(crate) struct Mesh {
     /// How many of a thousand admitted messages a group worker loses.
     pub(crate) group_loss_permille: u64,
     broken: Option<Broken>,
+    /// Whether the lifecycle's timers advance the time, as they do once a test has reported a dial or has waited. Otherwise
+    /// they only run as it passes, so that settling a new mesh takes no time.
+    times_lifecycle: bool,
     /// Whether drivers delay putting a frame in its lane.
     pub(crate) slow_lanes: bool,
     /// Whether incoming offers are never answered.
@@ -173,6 +176,7 @@ impl Mesh {
             frame_faults: FrameFaults::default(),
             group_loss_permille: 0,
             broken: broken::now(),
+            times_lifecycle: false,
             holds_offers: false,
             slow_lanes: false,
             apart: BTreeSet::new(),

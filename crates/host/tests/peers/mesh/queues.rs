@@ -80,6 +80,10 @@ impl QueueWorker {
         Some(stored)
     }
 
+    pub(super) fn is_open(&self) -> bool {
+        self.queues.is_some()
+    }
+
     pub(super) fn crash(&mut self) {
         self.queues = None;
         self.due_ms = None;

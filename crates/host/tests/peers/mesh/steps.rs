@@ -122,7 +122,8 @@ impl Mesh {
             let host = node.host.as_ref();
             [
                 host.and_then(|host| host.poll_timeout()),
-                host.and_then(Host::advance_due_ms),
+                host.filter(|_| self.times_lifecycle)
+                    .and_then(Host::advance_due_ms),
                 groups,
             ]
         });
@@ -314,6 +315,8 @@ impl Mesh {
                     self.report(index, Report::Queues(Action::Release(ticket)));
                 }
             }
+            // The lifecycle reports its dials whether or not there are queues.
+            StoreInput::Queues(Input::Dials(_)) if !node.queues.is_open() => {}
             StoreInput::Queues(input) => node.queues.inputs.push_back(input),
         }
     }

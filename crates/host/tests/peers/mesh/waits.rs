@@ -13,6 +13,7 @@ const WAIT_MAX_MS: u64 = 60_000;
 impl Mesh {
     /// Reports the progress of a node's dial to its configured peer.
     pub(crate) fn report_dial(&mut self, index: usize, dial: Dial) {
+        self.times_lifecycle = true;
         let now = self.now(index);
         self.peer(index).handle_dial(SOURCE, dial, now);
         self.drain(index);
@@ -27,6 +28,7 @@ impl Mesh {
 
     /// Runs the mesh until `poll` has a result. Also returns the time that this took.
     pub(crate) fn time<T>(&mut self, mut poll: impl FnMut(&mut Self) -> Option<T>) -> (T, u64) {
+        self.times_lifecycle = true;
         let began_ms = self.now_ms;
         loop {
             if let Some(result) = poll(self) {
