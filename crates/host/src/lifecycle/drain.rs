@@ -100,6 +100,15 @@ impl Drain {
         }
     }
 
+    pub(super) fn has_work(&self) -> bool {
+        self.outbox
+            .is_some_and(|outbox| outbox.is_moving || outbox.is_stalled)
+            || self
+                .groups
+                .as_ref()
+                .is_some_and(|groups| !groups.awaited.is_empty())
+    }
+
     fn deadline_ms(&self, sources: &Sources) -> u64 {
         let mut deadline_ms = self.grace_ends_ms;
         if !self.outbox.is_some_and(|outbox| outbox.has_reply) {
@@ -126,16 +135,12 @@ impl Drain {
         linked_ms: u64,
         awaits_dial: bool,
     ) -> bool {
-        let Some((outbox, groups)) = self.outbox.zip(self.groups.as_ref()) else {
+        let (Some(outbox), Some(_)) = (self.outbox, &self.groups) else {
             return true;
         };
         if awaits_dial {
             // The inviter admits this node when it answers, but learns its key only from the link.
-            return sources.is_joining
-                || outbox.is_moving
-                || outbox.is_stalled
-                || changes.is_unshared()
-                || !groups.awaited.is_empty();
+            return sources.is_joining || self.has_work() || changes.is_unshared();
         }
         let Some(neighbour) = sources
             .linked()

@@ -240,6 +240,11 @@ impl Host {
         self.stop_by_ms().is_some()
     }
 
+    /// Whether the drain last saw messages or posts that a link could take.
+    pub fn has_undrained(&self) -> bool {
+        self.lifecycle.drain.as_ref().is_some_and(Drain::has_work)
+    }
+
     /// Once the drain has ended, the monotonic time after which the stop must wait for no other node.
     pub fn stop_by_ms(&self) -> Option<u64> {
         self.lifecycle.drain.as_ref()?.stop_by_ms

@@ -7,7 +7,7 @@ use futures_channel::oneshot;
 use futures_util::future::{Either, join, select};
 use overlane_core::Did;
 use overlane_core::lane::bounds::HANDSHAKE_DEADLINE_MS;
-use overlane_peer::driver::link::dialling::{DIAL_ATTEMPTS, Dial, Route, Step};
+use overlane_peer::driver::link::dialling::{DIAL_ATTEMPTS, Dial, Route, Step, WEBSOCKET_LAG};
 use overlane_peer::driver::link::error::LinkError;
 use overlane_peer::driver::link::fallback::{
     WebSocketMode, fallback_delay, is_webrtc_failure, with_fallback_cause,
@@ -86,6 +86,7 @@ impl Links {
             address: Some(&address.text),
         };
         let (mut untried, mut first_error, mut offline) = (address.urls.clone(), None, None);
+        self.0.paths.borrow().sort_urls(&address.text, &mut untried);
         while let Some((first, others)) = untried.split_first() {
             let url = match others.is_empty() {
                 true => first.clone(),
@@ -97,7 +98,10 @@ impl Links {
             untried.retain(|it| *it != url);
             let has_failed = offline.is_some();
             match self.dial_at(target, &url).await {
-                Ok(peer) => return Ok((peer, url)),
+                Ok(peer) => {
+                    self.note_path(|paths| paths.note_answer(&address.text, &url, peer, None));
+                    return Ok((peer, url));
+                }
                 // A private address may lead to another server here.
                 Err(
                     LinkError::Http(HttpError::NotANode { .. }) | LinkError::OtherSigner { .. },
@@ -151,14 +155,21 @@ impl Links {
         if self.0.options.websocket == WebSocketMode::Always {
             return websocket.await;
         }
+        let source = target.address.unwrap_or_default();
+        let needs_websocket = self.0.paths.borrow().needs_websocket(source);
+        let (offered, offer_made) = oneshot::channel();
         let (answered, signalling) = oneshot::channel();
         let post = async |offer: Vec<u8>| {
+            let _ = offered.send(());
             let started_ms = steady_ms();
             let answer = post_offer(url, &offer).await?;
             let _ = answered.send(Duration::from_millis(steady_ms() - started_ms));
             Ok(answer)
         };
         let overdue = pin!(async {
+            if needs_websocket && offer_made.await.is_ok() {
+                return sleep(WEBSOCKET_LAG.as_millis() as u64).await;
+            }
             match signalling.await {
                 // On loopback a slow handshake means a busy machine, so WebRTC gets its full deadline.
                 Ok(took) if !url.is_local() => sleep(fallback_delay(took).as_millis() as u64).await,

@@ -19,13 +19,13 @@ use overlane_peer::driver::link::transport::{Ended, TransportError, tunnel_key};
 use overlane_peer::driver::link::url::NodeUrl;
 use overlane_peer::driver::registry::Direction;
 
-use super::Links;
 use super::connection::Remote;
 use super::http::within;
 use super::platform::{random, steady_ms, timeout, wall_ms};
 use super::transport::Transport;
 use super::webrtc::{Gather, WebRtc};
 use super::websocket::{self, Socket};
+use super::{Links, WebSocketMode};
 
 /// The target of a dial.
 #[derive(Debug, Clone, Copy)]
@@ -63,7 +63,18 @@ impl Links {
         let sdp = negotiated(connection.offer(gather)).await?;
         let (remote, _, answer) = self.exchange(&slot, target, sdp, carry).await?;
         negotiated(connection.conclude(&self.read(answer.sdp())?)).await?;
-        self.open(slot, remote, Box::new(connection)).await
+        let peer = self.open(slot, remote, Box::new(connection)).await?;
+        self.note_transport(target, false);
+        Ok(peer)
+    }
+
+    fn note_transport(&self, target: Target<'_>, is_websocket: bool) {
+        // A configured transport says nothing about the network.
+        if let Some(address) = target.address
+            && self.0.options.websocket == WebSocketMode::Fallback
+        {
+            self.note_path(|paths| paths.note_link(address, is_websocket));
+        }
     }
 
     /// Dials over a WebSocket, and returns the peer once the link is open.
@@ -82,7 +93,11 @@ impl Links {
         let secured = socket.secure(keys, key, &offer, &answer);
         let secured = timeout(HANDSHAKE_DEADLINE_MS, secured).await;
         match secured.unwrap_or(Err(Ended::Lost)) {
-            Ok(transport) => self.open(slot, remote, Box::new(transport)).await,
+            Ok(transport) => {
+                let peer = self.open(slot, remote, Box::new(transport)).await?;
+                self.note_transport(target, true);
+                Ok(peer)
+            }
             Err(ended) => Err(LinkError::NotOpened {
                 peer: remote.did,
                 reason: ended.into(),

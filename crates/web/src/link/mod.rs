@@ -27,10 +27,12 @@ use std::task::{Poll, Waker};
 use futures_util::future::LocalBoxFuture;
 use overlane_core::Did;
 use overlane_core::identity::Signer;
-use overlane_core::lane::QuotaHint;
+use overlane_core::lane::{CloseReason, QuotaHint};
 use overlane_core::signal::OfferGuard;
+use overlane_core::wire::cbor::to_vec;
 use overlane_host::lifecycle::Dial;
 use overlane_peer::LinkId;
+use overlane_peer::driver::link::dialling::LastPaths;
 use overlane_peer::driver::registry::{Registry, Stage};
 use overlane_peer::driver::{HANDSHAKES_DEFAULT_MAX, PEERS_DEFAULT_MAX};
 use overlane_peer::membership::Gate;
@@ -56,6 +58,9 @@ pub(crate) trait Host {
 
     /// Durably replaces the saved membership, or returns why it cannot. Calls never overlap.
     fn save_membership(&self, bytes: Vec<u8>) -> LocalBoxFuture<'static, Result<(), String>>;
+
+    /// Saves how the nodes were last reached. Nothing waits for it.
+    fn save_paths(&self, bytes: Vec<u8>);
 
     /// The progress of a dial to a joined node, which decides how long calls wait for it.
     fn report_dial(&self, url: &str, dial: Dial);
@@ -97,6 +102,7 @@ struct Shared {
     inputs: RefCell<VecDeque<Input>>,
     asks: RefCell<RingRequests>,
     kept: RefCell<BTreeMap<String, JoinedPeer>>,
+    paths: RefCell<LastPaths>,
     /// Whether the application named a node on this machine. Only then may peers direct
     /// connectivity checks to loopback.
     uses_loopback: Cell<bool>,
@@ -112,6 +118,7 @@ impl Links {
     pub(crate) fn new(
         options: LinkOptions,
         gate: Gate,
+        paths: LastPaths,
         host: Rc<dyn Host>,
     ) -> Result<Self, LinkError> {
         webrtc::check(&options)?;
@@ -124,6 +131,7 @@ impl Links {
             inputs: RefCell::default(),
             asks: RefCell::default(),
             kept: RefCell::default(),
+            paths: RefCell::new(paths),
             uses_loopback: Cell::new(false),
             is_frozen: Cell::new(false),
             is_stopping: Cell::new(false),
@@ -149,6 +157,21 @@ impl Links {
         self.changed();
         let ended = || self.0.registry.borrow().links().is_empty().then_some(());
         self.until(ended).await;
+    }
+
+    /// Ends every link at once, without waiting for its queued frames.
+    pub(crate) fn cut_all(&self, cause: &str) {
+        let mut registry = self.0.registry.borrow_mut();
+        for (link, _) in registry.links() {
+            registry.cut(link.id(), CloseReason::Transport(cause.to_owned()).into());
+        }
+    }
+
+    /// Saves the paths if `note` returns that it has changed them.
+    pub(crate) fn note_path(&self, note: impl FnOnce(&mut LastPaths) -> bool) {
+        if note(&mut self.0.paths.borrow_mut()) {
+            self.0.host.save_paths(to_vec(&*self.0.paths.borrow()));
+        }
     }
 
     fn link(&self, id: LinkId) -> Option<Link> {

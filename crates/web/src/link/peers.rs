@@ -72,6 +72,7 @@ impl Links {
             registry.leave(link.id(), CloseReason::Local.into());
         }
         self.report(url, Dial::Removed);
+        self.note_path(|paths| paths.note_removed(url));
         self.0.kept.borrow_mut().remove(url).is_some()
     }
 
@@ -146,11 +147,7 @@ impl Links {
     /// would send into them for a minute before they used mail.
     fn freeze(&self) {
         self.0.is_frozen.set(true);
-        let mut registry = self.0.registry.borrow_mut();
-        for (link, _) in registry.links() {
-            let reason = CloseReason::Transport("the browser froze this page".to_owned());
-            registry.cut(link.id(), reason.into());
-        }
+        self.cut_all("the browser froze this page");
     }
 
     /// Follows the page's lifecycle, and redials when the network or the page comes back.

@@ -11,12 +11,19 @@ use overlane_host::lifecycle::{
 };
 use overlane_peer::groups::Ask;
 use overlane_storage_web::now;
+use wasm_bindgen::prelude::wasm_bindgen;
 use wasm_bindgen_futures::spawn_local;
 
 use super::{Driver, Node};
 use crate::error::Result;
 use crate::link::platform::{race, timeout, wall_ms};
 use crate::stores::Input;
+
+#[wasm_bindgen]
+extern "C" {
+    #[wasm_bindgen(js_namespace = console)]
+    fn warn(text: &str);
+}
 
 /// The grace period of `close`, which equals a daemon's default.
 const GRACE_MS: u64 = 5_000;
@@ -148,6 +155,20 @@ impl Node {
             driver.abandon_receives();
             driver.stores.push(Input::Drain);
         });
-        self.until(|driver| driver.host.stop_by_ms()).await
+        let stop_by_ms = self.until(|driver| driver.host.stop_by_ms()).await?;
+        let slow_dials = self.until(|driver| {
+            let is_missed = driver.host.has_undrained() && driver.host.has_unfinished_dial(now());
+            Some(is_missed.then(|| driver.host.answered_dials()))
+        });
+        if let Some(answered) = slow_dials.await? {
+            warn(
+                "overlane: the node closes with unsent messages or posts while it is still dialling its server; \
+                 its next start sends them. To wait longer, call `sendStatus` with `waitMs` before `close`.",
+            );
+            for source in answered {
+                self.links.note_path(|paths| paths.note_unfinished(&source));
+            }
+        }
+        Ok(stop_by_ms)
     }
 }

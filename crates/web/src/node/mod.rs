@@ -162,6 +162,10 @@ impl Host for Shared {
         Box::pin(async { saved.await.map_err(|_| Error::closed().message) })
     }
 
+    fn save_paths(&self, bytes: Vec<u8>) {
+        drop(self.save(open::LAST_PATHS.to_owned(), Some(bytes)));
+    }
+
     fn report_dial(&self, url: &str, dial: Dial) {
         let url = url.to_owned();
         self.post(move |driver| driver.host.handle_dial(&url, dial, now()));
@@ -246,6 +250,7 @@ impl Node {
             let has_left = self.until(|it| it.host.has_left().then_some(()));
             timeout(CLOSE_STEP_MS.min(left_ms()), has_left).await;
             timeout(left_ms(), self.links.shutdown()).await;
+            self.links.cut_all("the node has closed");
             // Nothing arrives any more, so only the disk can delay this.
             let _ = self.until(is_durable).await;
             self.stop(Error::closed());

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use futures_channel::mpsc::unbounded;
 use overlane_core::identity::Signer;
 use overlane_core::store::{Scan, StoreError};
+use overlane_core::wire::cbor::from_slice;
 use overlane_core::{Did, Fault, NetworkId};
 use overlane_delivery::QueueLimits;
 use overlane_host::Host;
@@ -37,6 +38,9 @@ pub(super) const MEMBERSHIP: &str = "membership";
 
 /// The setting that holds the daily keys.
 pub(super) const DAILY_KEYS: &str = "daily-keys";
+
+/// The setting that holds how each node was last reached.
+pub(super) const LAST_PATHS: &str = "last-paths";
 
 const DEFAULT_NETWORK: NetworkId = NetworkId(1);
 
@@ -89,6 +93,11 @@ impl Node {
             gate.publish(Membership::from_bytes(membership)?);
         }
         let saved_peers = peers::saved(&image);
+        // The paths are only hints, so unreadable ones count as none.
+        let paths = image.settings.get(LAST_PATHS);
+        let paths = paths
+            .and_then(|bytes| from_slice(bytes).ok())
+            .unwrap_or_default();
         let signer = identity.delegate(random()?.into(), now().wall_ms)?;
         let rows = (store.scan().await?, image);
         let (host, stores) = restore(rows, (&identity, &signer), &gate, options.limits)?;
@@ -124,7 +133,7 @@ impl Node {
             on_event: options.on_event,
             may_run: options.holds_lock.unwrap_or_else(|| Box::new(|| true)),
         });
-        let links = Links::new(options.links, gate, Rc::clone(&shared) as _)?;
+        let links = Links::new(options.links, gate, paths, Rc::clone(&shared) as _)?;
         let node = Self { shared, links };
         let running = node.clone();
         node.shared.scheduler.start(move || running.turn());
