@@ -407,3 +407,21 @@ test("an idle limit begins once the node has read its mail", LIMIT, async (t) =>
   assert.equal(await ben.ready(), true);
   assert.equal((await ben.queue()).length, 1);
 });
+
+const CONTAINER = ["--pid", "--fork", "--mount-proc"];
+const hasContainers = await promisify(execFile)("unshare", [...CONTAINER, "true"]).then(() => true, () => false);
+
+test("an exit without close hands over before the container ends", { ...LIMIT, skip: !hasContainers && "needs root" }, async (context) => {
+  const hub = await open(join(root, "exits/hub"));
+  context.after(() => hub.close());
+  const meter = await open(join(root, "exits/meter"));
+  await meter.join(await hub.invite());
+  await meter.close();
+  for (const end of ["", "process.exit(0);"]) {
+    const program = `import { open } from "overlane/node"; await (await open("exits/meter")).send("${hub.did}", "reading"); ${end}`;
+    await run("unshare", ...CONTAINER, process.execPath, "--input-type=module", "-e", program);
+    // A killed daemon leaves its socket behind.
+    assert.equal(existsSync(join(root, "exits/meter/overlane.sock")), false);
+  }
+  assert.equal((await hub.queue()).length, 2);
+});

@@ -212,12 +212,14 @@ impl LocalApi {
         let drained = self.daemon.consumers.drain();
         let _ = tokio::time::timeout(super::state::consumers::DRAIN_WITHIN, drained).await;
         self.stop.send_replace(true);
+        let began = tokio::time::Instant::now();
         if tokio::time::timeout(STOP_WITHIN, &mut self.server)
             .await
             .is_err()
         {
             self.server.abort();
         }
+        self.daemon.node.note_stop_delay(began.elapsed());
     }
 }
 

@@ -375,3 +375,32 @@ async fn short_runs_post_and_read_through_a_spare_host() -> Result<()> {
     );
     Ok(())
 }
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_stop_tells_an_unfinished_dial_from_a_removed_recipient() -> Result<()> {
+    let dir = temp_dir()?;
+    let left_by = |name| Leftovers::read(&Home::at(dir.path().join(name)));
+    let hub = open_hub(dir.path()).await?;
+    join(&hub, dir.path(), "ann").await?.shutdown().await;
+    let leaver = join(&hub, dir.path(), "leaver").await?;
+    leaver.shutdown().await;
+    hub.message(leaver.did(), "too late").await?;
+    hub.members().remove(leaver.did()).await?;
+    hub.shutdown().await;
+    let left = left_by("hub");
+    assert_eq!(
+        (left.messages, left.removed_messages, left.dialling),
+        (1, 1, false)
+    );
+
+    let _never_answers =
+        TcpListener::bind(hub.url().context("no URL")?.trim_start_matches("http://"))?;
+    std::fs::write(dir.path().join("ann/last-paths"), b"\xff")?;
+    let ann = Node::open(dir.path().join("ann")).await?;
+    ann.message(hub.did(), "reading").await?;
+    ann.shutdown().await;
+    let left = left_by("ann");
+    assert_eq!((left.deliverable_messages(), left.dialling), (1, true));
+    Ok(())
+}
