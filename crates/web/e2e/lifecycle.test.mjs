@@ -34,6 +34,26 @@ export default [
     },
   },
   {
+    name: "lifecycle: an idle timeout begins once the waiting mail has arrived",
+    async run(world) {
+      const { ben, tab } = await returningMember(world);
+      for (const [text, shared] of Object.entries({ alone: false, shared: true })) {
+        assert.equal((await ben.json("send", "ann", text, "--wait", "60s")).state, "held");
+        const seen = await tab.run(async (_, shared) => {
+          const node = await window.overlane.open("ann", { shared });
+          /** @type {string[]} */
+          const texts = [];
+          const consumer = await node.consume((message) => void texts.push(message.text()), { idleTimeoutMs: 1 });
+          await consumer.wait();
+          const isCurrent = await node.ready();
+          await node.close();
+          return { texts, isCurrent };
+        }, shared);
+        assert.deepEqual(seen, { texts: [text], isCurrent: true });
+      }
+    },
+  },
+  {
     name: "lifecycle: a silent server holds up neither saved names, reads nor close",
     async run(world) {
       const { hub, ben, tab } = await returningMember(world);
