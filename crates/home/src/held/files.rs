@@ -218,7 +218,7 @@ struct Seen {
 #[derive(Debug)]
 pub(super) struct StoreFiles {
     folder: PathBuf,
-    /// It is locked during a check, so the store's own rename or removal never looks like a loss.
+    /// It is locked during a check and during the store's own renames and removals, so those never look like a loss.
     pub(super) watched: Mutex<Vec<Watched>>,
     seen: Mutex<Option<Seen>>,
     /// A loss is final. A store that reopened would silently go on from an older copy.

@@ -27,6 +27,27 @@ fn needs_pin(path: &Path) -> bool {
     name.is_some_and(|name| name == "kind" || name.starts_with("snapshot-")) && !is_disposable(path)
 }
 
+fn watched(path: &Path, open: Arc<Mutex<OpenFile>>, is_pinned: bool) -> io::Result<Watched> {
+    Ok(Watched {
+        path: path.to_owned(),
+        // This follows the open, at which overlayfs may copy the file to another layer.
+        id: file_id(path)?,
+        open,
+        is_pinned,
+    })
+}
+
+/// Keeps a file open until its store closes. If that fails, only the next open notices a loss of the file.
+fn pin(files: &mut Vec<Watched>, path: &Path) {
+    // With write access, overlayfs cannot change the file's identity later.
+    if needs_pin(path)
+        && files.iter().all(|file| file.path != path)
+        && let Ok(file) = RealVfs.open(path, OpenMode::Update)
+    {
+        files.extend(watched(path, OpenFile::new(file), true));
+    }
+}
+
 impl HeldVfs {
     fn checked(&self) -> io::Result<RealVfs> {
         let home_lock = self.home.check_lock();
@@ -46,36 +67,10 @@ impl HeldVfs {
         Ok(())
     }
 
-    fn watch(&self, path: &Path, open: &Arc<Mutex<OpenFile>>, is_pinned: bool) -> io::Result<()> {
-        let watched = Watched {
-            path: path.to_owned(),
-            // This follows the open, at which overlayfs may copy the file to another layer.
-            id: file_id(path)?,
-            open: Arc::clone(open),
-            is_pinned,
-        };
+    fn watch(&self, path: &Path, file: &HeldFile) -> io::Result<()> {
+        let watched = watched(path, Arc::clone(&file.open), false)?;
         locked(&self.store.watched).push(watched);
         Ok(())
-    }
-
-    /// The store itself is about to rename, remove or truncate this file.
-    fn unwatch(&self, path: &Path) {
-        locked(&self.store.watched).retain(|file| file.path != path);
-    }
-
-    /// Keeps a file open until the store closes. If that fails, only the next open notices a loss of the file.
-    fn pin(&self, path: &Path) {
-        let is_watched = || {
-            let watched = locked(&self.store.watched);
-            watched.iter().any(|file| file.path == path)
-        };
-        // With write access, overlayfs cannot change the file's identity later.
-        if needs_pin(path)
-            && !is_watched()
-            && let Ok(file) = RealVfs.open(path, OpenMode::Update)
-        {
-            let _ = self.watch(path, &OpenFile::new(file), true);
-        }
     }
 
     fn wrap(&self, file: Box<dyn VfsFile>, is_lock: bool) -> Box<HeldFile> {
@@ -99,13 +94,13 @@ impl Vfs for HeldVfs {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn VfsFile>> {
         let real = self.checked()?;
         if mode == OpenMode::Create {
-            self.unwatch(path);
+            locked(&self.store.watched).retain(|file| file.path != path);
         }
         let file = self.wrap(real.open(path, mode)?, false);
         if mode == OpenMode::Read {
-            self.pin(path);
+            pin(&mut locked(&self.store.watched), path);
         } else if !is_disposable(path) {
-            self.watch(path, &file.open, false)?;
+            self.watch(path, &file)?;
         }
         Ok(file)
     }
@@ -113,16 +108,17 @@ impl Vfs for HeldVfs {
     /// Stores close a file before they rename it.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let real = self.checked()?;
-        self.unwatch(from);
-        self.unwatch(to);
+        let mut files = locked(&self.store.watched);
+        files.retain(|file| file.path != from && file.path != to);
         real.rename(from, to)?;
-        self.pin(to);
+        pin(&mut files, to);
         Ok(())
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
         let real = self.checked()?;
-        self.unwatch(path);
+        let mut files = locked(&self.store.watched);
+        files.retain(|file| file.path != path);
         real.remove(path)
     }
 
@@ -133,7 +129,7 @@ impl Vfs for HeldVfs {
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn VfsFile>> {
         let file = self.wrap(self.checked()?.lock(path)?, true);
-        self.watch(path, &file.open, false)?;
+        self.watch(path, &file)?;
         Ok(file)
     }
 
