@@ -69,7 +69,7 @@ impl Node {
 
     /// Sends a sealed message through the durable outbox. Awaiting the builder returns once the
     /// message is on disk; the node then retransmits it until the destination has stored it.
-    /// [`message_to`](Self::message_to) also takes a contact's name. A message to the node's own
+    /// Prefer [`message_to`](Self::message_to), which takes a name as well as a DID. A message to the node's own
     /// [`did`](Self::did) enters its own receive queue.
     ///
     /// ```
