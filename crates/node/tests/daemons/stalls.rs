@@ -120,9 +120,8 @@ fn cli_long_work_outlasts_the_watchdog() {
 #[test]
 #[ignore = "slow"]
 fn cli_consumers_can_outwait_a_suspended_node() {
-    let places = [(); 2].map(|()| Place::with_node());
-    let daemons = places.each_ref().map(Place::daemon);
-    let [place, watched] = &places;
+    let (place, watched) = (&Place::with_node(), &Place::with_node());
+    let daemons = [place.daemon(), watched.daemon()];
     run_text(place, &["group", "create", "notes"]);
     let start = |place: &Place, line: &str| {
         place.start(format!("{line} --response-timeout never --json").split(' '))
@@ -146,7 +145,9 @@ fn cli_consumers_can_outwait_a_suspended_node() {
     run_text(place, &["send", "self", "late"]);
     run_text(place, &["group", "post", "notes", "late"]);
     run_text(place, &["send", "self", "job", "--namespace", "jobs"]);
-    run_text(watched, &["send", "self", "late"]);
+    // `watch` shows only the messages of other nodes.
+    run_text(place, &["peer", "add", daemons[1].url()]);
+    run_text(place, &["send", daemons[1].did(), "late"]);
     for reader in &mut readers {
         assert_eq!(reader.line()["text"], "late");
     }

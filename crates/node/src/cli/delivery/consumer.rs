@@ -92,7 +92,11 @@ impl Polls {
     ) -> Result<Vec<ReceivedMessage>, Failure> {
         let (mut since, mut patience) = (Instant::now(), timeout);
         while !self.stop.is_requested() {
-            let left = patience.map_or(POLL, |it| it.saturating_sub(since.elapsed()));
+            // A timeout must not be rounded down to zero, for which the node does not wait for its mail.
+            let left = patience.map_or(POLL, |limit| {
+                let least = limit.min(Duration::from_millis(1));
+                limit.saturating_sub(since.elapsed()).max(least)
+            });
             let (mut call, mut wait) = (self.receive.clone().param("max", max), left);
             if let Some(window) = &mut self.window {
                 let extend = Call::post("/v1/extend").duration("lease", window.lease);
