@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use overlane_node::api::{Client, ClientError, ModeReport};
-use overlane_node::home::Home;
+use overlane_node::home::{Home, Leftovers};
 use serde::Deserialize;
 use tokio::time::timeout;
 
@@ -151,7 +151,7 @@ impl AgeCheck {
             .as_ref()
             .is_some_and(|release| release.is_before([0, 10, 0]))
         {
-            let _ = std::fs::remove_file(home.dir().join("leftovers.json"));
+            let _ = Leftovers::discard(home);
         }
         Self {
             shortfalls: shortfalls(command),

@@ -148,7 +148,11 @@ impl Daemon {
     async fn identify(&self, text: &str) -> Result<Identifier, ContactError> {
         let members = self.node.members();
         let resolved = members.resolve(text).await;
-        if members.may_be_published(text) && members.ready().now_or_never() != Some(true) {
+        // Every send passes here, and the first condition spares it the others while the node is linked.
+        if !self.node.queue().has_read_inbox()
+            && members.may_be_published(text)
+            && members.ready().now_or_never() != Some(true)
+        {
             Deadline::note_stale();
         }
         resolved
