@@ -6,6 +6,7 @@ Its arguments are an empty directory and the name of an incident, or `--list`.
 
 from __future__ import annotations
 
+import json
 import shutil
 import signal
 import subprocess
@@ -199,9 +200,9 @@ def refused_devices(work: Path) -> None:
     assert_alerts(set(), before, scrape(server))
     assert_alerts({"OverlaneUnhealthy on ann", "OverlaneAlone on ann", "OverlaneProblem on ann"}, scrape(ann))
 
-    ticket = server.run("invite", "ben", "--expires", "1s")
-    until("the ticket expires", lambda: '"state":"expired"' in server.run("member", "list", "--json"))
-    Node(work / "ben").attempt("start", "--name", "ben", ticket)
+    invitation = json.loads(server.run("invite", "ben", "--json"))
+    server.run("member", "revoke", invitation["id"])
+    Node(work / "ben").attempt("start", "--name", "ben", invitation["ticket"])
     until("the device is refused", lambda: server.metric('overlane_refused_nodes{code="overlay/invitation') == 1)
     assert_alerts({"OverlaneDevicesRefused on server"}, before, scrape(server))
 

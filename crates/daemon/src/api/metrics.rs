@@ -102,7 +102,7 @@ impl Sample {
                 .max_by_key(|ms| ms.unsigned_abs())
                 .unwrap_or_default(),
             oldest_job_ms: oldest_job.map_or(0, |job| job.age_ms),
-            members: checks::members_by_state(&facts),
+            members: checks::members_by_state(&facts, &running),
             refused_nodes: refused
                 .map(|(code, nodes)| (code.to_owned(), nodes.len() as u64))
                 .collect(),

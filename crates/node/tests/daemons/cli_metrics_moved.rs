@@ -396,6 +396,8 @@ fn cli_each_metric_moves_with_its_event() {
     let still = families
         .iter()
         .filter(|it| !moved.contains(it) && *it != "overlane_active")
+        // It is a constant.
+        .filter(|it| *it != "overlane_build_info")
         .filter(|it| !by_incidents.contains(it))
         .filter(|it| !it.starts_with("overlane_sql_"));
     let still: Vec<_> = still.collect();

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::words::{describe_doubts, doubts_remedy, list, span, to_do};
-use super::{DAY_MS, Facts, Finding, Nature, Step};
+use super::{DAY_MS, Facts, Finding, Nature, Running, Step};
 use crate::api::{
     InvitationReport, MemberReport, OverlayReport, RefusedNodeReport, counted, instant,
 };
@@ -59,9 +59,13 @@ fn others(report: &OverlayReport) -> impl Iterator<Item = &MemberReport> {
 /// How long a member has been unseen, if that is too long.
 ///
 /// Only the owner and the servers are dialled by every member. Any other node may never meet one that is active.
-fn absence_ms(facts: &Facts, report: &OverlayReport, member: &MemberReport) -> Option<u64> {
-    let status = &facts.running.as_ref()?.status.node;
-    let meets_all = report.role == "owner" || status.peers.is_empty();
+fn absence_ms(
+    facts: &Facts,
+    running: &Running,
+    report: &OverlayReport,
+    member: &MemberReport,
+) -> Option<u64> {
+    let meets_all = report.role == "owner" || running.status.node.peers.is_empty();
     // A founder has no date of admission.
     let seen_ms = member.last_seen_ms.unwrap_or_default().max(member.since_ms);
     let unseen_ms = facts.now_ms.saturating_sub(seen_ms);
@@ -69,7 +73,7 @@ fn absence_ms(facts: &Facts, report: &OverlayReport, member: &MemberReport) -> O
 }
 
 /// Counts the other members that are `linked`, `unlinked` and `absent`. An open network has none.
-pub(in crate::api) fn members_by_state(facts: &Facts) -> BTreeMap<String, u64> {
+pub(in crate::api) fn members_by_state(facts: &Facts, running: &Running) -> BTreeMap<String, u64> {
     let Some(report) = facts
         .overlay
         .as_ref()
@@ -80,7 +84,7 @@ pub(in crate::api) fn members_by_state(facts: &Facts) -> BTreeMap<String, u64> {
     let mut counts =
         BTreeMap::from(["linked", "unlinked", "absent"].map(|state| (state.to_owned(), 0)));
     for member in others(report) {
-        let state = match absence_ms(facts, report, member) {
+        let state = match absence_ms(facts, running, report, member) {
             Some(_) => "absent",
             None if member.online => "linked",
             None => "unlinked",
@@ -91,8 +95,9 @@ pub(in crate::api) fn members_by_state(facts: &Facts) -> BTreeMap<String, u64> {
 }
 
 fn absent(facts: &Facts, report: &OverlayReport) -> Option<Step> {
+    let running = facts.running.as_ref()?;
     let absences = Vec::from_iter(others(report).filter_map(|member| {
-        let unseen_ms = absence_ms(facts, report, member)?;
+        let unseen_ms = absence_ms(facts, running, report, member)?;
         Some(format!("{} for {}", member.did, span(unseen_ms)))
     }));
     (!absences.is_empty()).then(|| {

@@ -32,6 +32,8 @@ pub(in crate::api) enum Purpose {
 
 impl Daemon {
     /// Runs the checks. `overlane` is the command for remedies, if the caller has its own.
+    ///
+    /// The facts are returned with [`Facts::running`] taken out of them.
     pub(in crate::api) async fn check(
         self: &Arc<Self>,
         purpose: Purpose,
