@@ -6,9 +6,11 @@ Its arguments are an empty directory and the name of an incident, or `--list`.
 
 from __future__ import annotations
 
+import http.client
 import json
 import shutil
 import signal
+import socket
 import subprocess
 import sys
 from pathlib import Path
@@ -22,8 +24,12 @@ OFFLINE = 'overlane_outbox_destinations{code="delivery/offline"'
 def team(work: Path, *names: str) -> list[Node]:
     """A server and its members."""
     server = Node(work / "server").start("--team", "--listen", "127.0.0.1:7420")
-    members = [Node(work / name).start("--listen", "127.0.0.1:0", server.run("invite", name)) for name in names]
-    return [server, *members]
+    return [server, *(join(server, name) for name in names)]
+
+
+def join(server: Node, name: str) -> Node:
+    """A new member of the server's team."""
+    return Node(server.home.with_name(name)).start("--listen", "127.0.0.1:0", server.run("invite", name))
 
 
 def await_links(node: Node, count: int) -> None:
@@ -33,12 +39,13 @@ def await_links(node: Node, count: int) -> None:
 
 def healthy_team(work: Path) -> None:
     """Laptops sleep with messages and posts waiting for them, and bounds that refuse nothing are full."""
-    nodes = team(work, *(f"laptop{number}" for number in range(1, TEAM_SIZE)))
-    server, awake, sleepers = nodes[0], nodes[1:8], nodes[8:]
+    server, first = nodes = team(work, "laptop1")
+    fill_header_ring(first, server)
+    nodes += [join(server, f"laptop{number}") for number in range(2, TEAM_SIZE)]
+    awake, sleepers = nodes[1:8], nodes[8:]
     server.run("group", "create", "news")
     for member in (awake[0], sleepers[0]):
         member.run("group", "join", server.run("group", "invite", "news", member.name).split()[0])
-    until("the ring of headers is full", lambda: is_ring_full(server))
     working = scrape(*nodes)
 
     for laptop in sleepers:
@@ -64,10 +71,19 @@ def healthy_team(work: Path) -> None:
     assert server.run("bounds").startswith("every limit is less")
 
 
-def is_ring_full(node: Node) -> bool:
-    """Whether a bound that refuses nothing is past the threshold of the rule."""
+def fill_header_ring(sender: Node, receiver: Node) -> None:
+    """Fills a bound that refuses nothing past the threshold of the rule. Each message is a transaction of its own."""
     bound = '{bound="replay_accepted_headers"}'
-    return node.metric(f"overlane_bound_current{bound}") > 0.9 * node.metric(f"overlane_bound_limit{bound}")
+    count = int(receiver.metric(f"overlane_bound_limit{bound}"))
+    connection = http.client.HTTPConnection("overlane")
+    connection.sock = socket.socket(socket.AF_UNIX)
+    connection.sock.connect(str(sender.home / "overlane.sock"))
+    for _ in range(count):
+        connection.request("POST", f"/v1/messages?to={receiver.name}&alone=true", b"21.5")
+        assert "id" in json.load(connection.getresponse())
+    connection.close()
+    receiver.run("recv", "--count", str(count))
+    assert receiver.metric(f"overlane_bound_current{bound}") > 0.9 * count
 
 
 def dead_server(work: Path) -> None:

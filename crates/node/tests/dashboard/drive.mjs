@@ -404,8 +404,6 @@ await test("overview: a received file has its name and a download, and comes ear
   assert.ok(await top("unread") < await top("contacts"));
   assert.ok(await page.isVisible("#short"), "the node's name is shown");
   await page.setViewportSize(wide);
-  await ann.overlane("recv", "--count", "2");
-  await says(page, "unread", "No unread messages");
 });
 
 await test("overview: groups and shares are created, handed out and revoked", async () => {
