@@ -35,6 +35,8 @@ pub struct FirstSync {
     until_ms: Option<u64>,
     /// A relay reports an absent host to a ping at once, but not to a sync.
     ping: Option<Ping>,
+    /// The pings to the spares without a link. A sync makes its host the member's own, so none goes to an absent one.
+    spare_pings: Vec<(Did, Ping)>,
     /// How the latest sync has ended.
     result: Option<Freshness>,
 }
@@ -80,6 +82,7 @@ impl FirstSync {
             },
             until_ms: None,
             ping: None,
+            spare_pings: Vec::new(),
             result: None,
         }
     }
@@ -95,19 +98,24 @@ impl FirstSync {
         });
     }
 
-    fn begin(&mut self, turn: &mut Turn<'_>) -> SyncStep {
+    fn begin(&mut self, turn: &mut Turn<'_>, may_fail_over: bool) -> SyncStep {
         self.until_ms = Some(turn.now.steady_ms + FIRST_SYNC_MS);
-        let unlinked = self.host.filter(|&host| !turn.peer.has_usable_link(host));
-        self.ping = unlinked.map(|host| turn.ping(host));
+        let Some(host) = self.host.filter(|&host| !turn.peer.has_usable_link(host)) else {
+            return SyncStep::Sync(None);
+        };
+        self.ping = Some(turn.ping(host));
+        let own = turn.peer.did();
+        self.spares
+            .retain(|&spare| may_fail_over && spare != host && spare != own);
+        for &spare in &self.spares {
+            if !turn.peer.has_usable_link(spare) {
+                self.spare_pings.push((spare, turn.ping(spare)));
+            }
+        }
         SyncStep::Sync(None)
     }
 
-    fn follow(
-        &mut self,
-        turn: &mut Turn<'_>,
-        until_ms: u64,
-        may_fail_over: bool,
-    ) -> Option<SyncStep> {
+    fn follow(&mut self, turn: &mut Turn<'_>, until_ms: u64) -> Option<SyncStep> {
         let is_host_in_doubt = self.ping.as_ref().is_some_and(|ping| !ping.is_answered());
         match self.result {
             // The ping decides whether another host is tried.
@@ -115,16 +123,27 @@ impl FirstSync {
             Some(result) => return Some(SyncStep::Done(result)),
             None => {}
         }
-        if self.ping.take_if(|ping| ping.has_failed()).is_some() {
-            self.result = None;
-            let mut spares = self.spares.iter().copied();
-            let spare = spares.find(|&host| may_fail_over && turn.peer.has_usable_link(host));
-            return Some(spare.map_or(SyncStep::Done(Freshness::Offline), |spare| {
-                SyncStep::Sync(Some(spare))
-            }));
+        if self.ping.as_ref().is_some_and(Ping::has_failed) {
+            if let Some(spare) = self.reachable_spare(turn) {
+                self.ping = None;
+                self.result = None;
+                return Some(SyncStep::Sync(Some(spare)));
+            }
+            if self.spare_pings.iter().all(|(_, ping)| ping.has_failed()) {
+                return Some(SyncStep::Done(Freshness::Offline));
+            }
         }
         let gave_up = SyncStep::Done(self.result.unwrap_or(Freshness::Unfinished));
         (!turn.is_before(until_ms)).then_some(gave_up)
+    }
+
+    fn reachable_spare(&self, turn: &Turn<'_>) -> Option<Did> {
+        let linked = self
+            .spares
+            .iter()
+            .find(|&&spare| turn.peer.has_usable_link(spare));
+        let answering = self.spare_pings.iter().find(|(_, ping)| ping.is_answered());
+        linked.or(answering.map(|(spare, _)| spare)).copied()
     }
 }
 
@@ -134,10 +153,10 @@ impl Wait for FirstSync {
     fn poll(&mut self, host: &mut Host, now: Now) -> Option<SyncStep> {
         let may_fail_over = !host.lifecycle.keeps_group_hosts;
         match self.until_ms {
-            Some(until_ms) => host.in_turn(now, |turn| self.follow(turn, until_ms, may_fail_over)),
+            Some(until_ms) => host.in_turn(now, |turn| self.follow(turn, until_ms)),
             None => host
                 .poll_ready(now)
-                .then(|| host.in_turn(now, |turn| self.begin(turn))),
+                .then(|| host.in_turn(now, |turn| self.begin(turn, may_fail_over))),
         }
     }
 }

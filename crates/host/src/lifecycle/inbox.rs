@@ -70,7 +70,7 @@ impl Inbox {
             return Some(Freshness::Current);
         }
         let is_in_time = sources
-            .dialled_ms()
+            .first_dialled_ms()
             .is_some_and(|dialled_ms| turn.is_before(dialled_ms + READY_MS));
         if self.freshness == Some(Freshness::Unfinished) || !is_in_time {
             return Some(Freshness::Unfinished);

@@ -221,6 +221,12 @@ impl Sources {
         self.all.iter().find(|source| source.is_linked())?.peer
     }
 
+    /// When the earliest dial began that has led to a present link.
+    pub(super) fn first_dialled_ms(&self) -> Option<u64> {
+        let linked = self.all.iter().filter(|source| source.is_linked());
+        linked.map(|source| source.since_ms).min()
+    }
+
     /// When the latest dial began that has succeeded, or still may.
     pub(super) fn dialled_ms(&self) -> Option<u64> {
         let promising = self

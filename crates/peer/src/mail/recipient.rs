@@ -34,6 +34,12 @@ pub const FETCHED_MAX_BYTES: usize = 32 * 1024 * 1024;
 /// How long to wait for the slowest holder before admitting the fetched mail, in milliseconds.
 pub const GATHER_MS: u64 = 10_000;
 
+/// The same once a server that keeps copies is answering, counted from the last request or mail. In a team, the ring's
+/// holders are laptops, and a short run must not spend its time on one that has just gone offline.
+const QUIET_MS: u64 = 3_000;
+
+const _: () = assert!(QUIET_MS < GATHER_MS);
+
 /// How long taken mails are collected before one removal is signed for them all, in milliseconds.
 pub const SIGN_AFTER_MS: u64 = 200;
 
@@ -49,6 +55,8 @@ pub(super) struct Recipient {
     /// The nodes that announced mail during a fetch from them, which is repeated if it fails.
     announced: OrderedSet<Did>,
     gather_until_ms: Option<u64>,
+    /// [`QUIET_MS`] after the last request to a holder or fetched mail. It counts only during a fetch.
+    quiet_until_ms: Option<u64>,
     /// The number of mails fetched since the start.
     fetched_ever: u64,
     fetched: OrderedMap<(StreamKey, u64, TransactionDigest), Box<Mail>>,
@@ -77,7 +85,8 @@ struct InCustody {
 
 impl Recipient {
     pub(super) fn due_ms(&self) -> Option<u64> {
-        [self.gather_until_ms, self.sign_at_ms]
+        let quiet_until_ms = self.gather_until_ms.and(self.quiet_until_ms);
+        [self.gather_until_ms, quiet_until_ms, self.sign_at_ms]
             .into_iter()
             .flatten()
             .min()
@@ -316,6 +325,7 @@ impl MailContext<'_> {
         owner.asked.extend(fresh.iter().map(|it| (*it, before)));
         let until_ms = now.steady_ms.saturating_add(GATHER_MS);
         owner.gather_until_ms.get_or_insert(until_ms);
+        owner.quiet_until_ms = Some(now.steady_ms.saturating_add(QUIET_MS));
         self.submit_mail_job(Job::Fetch(fresh), false);
     }
 
@@ -333,7 +343,9 @@ impl MailContext<'_> {
             }
             return self.submit_mail_job(Job::NotKept(digest), false);
         }
+        let quiet_until_ms = self.now().steady_ms.saturating_add(QUIET_MS);
         let owner = &mut self.state().recipient;
+        owner.quiet_until_ms = Some(quiet_until_ms);
         let key = (payload.stream(), payload.sequence(), digest);
         let room = owner.fetched.len() < FETCHED_MAX
             && owner.fetched_bytes.saturating_add(bytes) <= FETCHED_MAX_BYTES;
@@ -563,8 +575,14 @@ impl MailContext<'_> {
     pub(super) fn recipient_timeout(&mut self) {
         let now = self.now();
         let over = |due: &mut u64| *due <= now.steady_ms;
+        let has_server = self.view().copies.servers.ready().next().is_some();
         let owner = &mut self.state().recipient;
-        if owner.gather_until_ms.take_if(over).is_some() {
+        let is_quiet = owner.quiet_until_ms.take_if(over).is_some() && has_server;
+        if owner
+            .gather_until_ms
+            .take_if(|until_ms| is_quiet || over(until_ms))
+            .is_some()
+        {
             // A holder that has not answered is asked again at the next maintenance.
             owner.asked.clear();
             self.admit_fetched();

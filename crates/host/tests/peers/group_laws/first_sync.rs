@@ -8,12 +8,16 @@ use overlane_peer::groups::Ask;
 
 use super::fixture::Net;
 use super::parts::{ANN, BEN, CEM, add_host, post};
+use crate::mesh::Mesh;
+
+/// It is no member.
+const RELAY: usize = 3;
 
 const POSTS: u64 = 5;
 
 /// Ben has just started without a link. He lacks some posts, which Ann and the second host Cem both have.
 fn behind() -> (Net, GroupId) {
-    let mut net = Net::linked(3, 1);
+    let mut net = Net::linked(4, 1);
     let group = net.create(ANN, &[]);
     let ticket = net.invite(ANN, group, BEN);
     net.join(BEN, ticket);
@@ -21,6 +25,7 @@ fn behind() -> (Net, GroupId) {
     net.run_for(2_000);
     net.unlink(BEN, ANN);
     net.unlink(BEN, CEM);
+    net.unlink(BEN, RELAY);
     net.crash(BEN);
     post(&mut net, ANN, group, 0..POSTS.try_into().unwrap());
     net.run_until_all_hold(&[ANN, CEM], group, POSTS);
@@ -76,6 +81,25 @@ fn law_a_first_read_has_the_posts_of_its_host_or_of_a_linked_spare() {
         assert_eq!(net.held(BEN, group), POSTS);
         assert!(needed_sync(&mut net, group).is_none());
     }
+}
+
+#[test]
+fn law_a_first_read_finds_a_spare_host_behind_a_relay() {
+    let (mut net, group) = behind();
+    let (own, spare) = hosts(&mut net, group);
+    net.crash(own);
+    let mesh: &mut Mesh = &mut net;
+    mesh.may_close = true;
+    mesh.strangers.insert([BEN, spare]);
+    mesh.join_one(spare);
+    mesh.join_one(RELAY);
+    mesh.run_for(1_000);
+    mesh.join_leaf(BEN);
+    mesh.link(BEN, RELAY);
+    mesh.run_for(100);
+    assert_eq!(first_sync(&mut net, group).0, Freshness::Current);
+    assert!(!Mesh::linked(&net, BEN, spare));
+    assert_eq!(net.held(BEN, group), POSTS);
 }
 
 #[test]

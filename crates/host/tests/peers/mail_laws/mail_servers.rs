@@ -617,3 +617,15 @@ fn law_only_its_sender_retracts_a_copy() {
         assert_eq!(team.copies_at(0), left);
     }
 }
+
+#[test]
+fn law_a_silent_holder_delays_a_servers_copy_only_briefly() {
+    let mut team = Team::new(1, 1, |_| {});
+    let bodies = [b"work".to_vec()];
+    team.send(&bodies);
+    team.mesh.nodes[team.laptops[0]].mail.is_stuck = true;
+    team.start(BEN);
+    team.run(5_000);
+    assert_eq!(team.mesh.nodes[BEN].mail.queued.len(), bodies.len());
+    assert!(!team.mesh.peer(BEN).is_reading_inbox());
+}
