@@ -146,6 +146,7 @@ impl DeliveryContext<'_> {
             }
             Action::Ping(to) => {
                 self.report_key(to);
+                self.search_card(to);
             }
             _ => {}
         }

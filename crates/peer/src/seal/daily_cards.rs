@@ -28,6 +28,9 @@ const CHECK_WAIT_MS: u64 = 1_000;
 /// A message starts a check if the last one is this old, and waits for it at twice that age.
 const CHECK_AGAIN_MS: u64 = 300_000;
 
+/// The least time between two checks of an absent member whose card is unknown.
+const SEARCH_AGAIN_MS: u64 = 10_000;
+
 /// The least time between two cards to the sender of messages that do not open.
 const CORRECTION_PAUSE_MS: u64 = 1_000;
 
@@ -74,6 +77,22 @@ impl Peer {
         self.start_check(to, now)
             && age_ms >= 2 * CHECK_AGAIN_MS
             && (self.links.to(to).is_none() || self.services.delivery.is_signing_for(to))
+    }
+
+    /// Looks for the card of an absent member that the outbox keeps pinging.
+    ///
+    /// Without the card, the outbox mails only one part of a large message, and then seals nothing that would start a
+    /// check. The first check can miss it, because it ends with its run, or asks before all servers are known.
+    pub(crate) fn search_card(&mut self, to: Did, now: Now) {
+        let checked_ms = self.sealing.keys.checked_ms(to);
+        if self.sealing.entropy.is_some()
+            && self.policies.gate().current().is_some()
+            && self.features_of(to) == 0
+            && self.links.to(to).is_none()
+            && checked_ms.is_none_or(|checked_ms| now.steady_ms >= checked_ms + SEARCH_AGAIN_MS)
+        {
+            self.start_check(to, now);
+        }
     }
 
     /// Like [`check_card`](Self::check_card), and resumes the messages when the wait ends.

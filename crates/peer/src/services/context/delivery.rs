@@ -101,6 +101,10 @@ impl DeliveryContext<'_> {
         self.peer.report_features(of);
     }
 
+    pub(crate) fn search_card(&mut self, of: Did) {
+        self.peer.search_card(of, self.now);
+    }
+
     pub(crate) fn take_mailed_card(&mut self, from: Did, card: &[u8]) {
         self.peer.take_daily_card(from, card, true, self.now);
     }
