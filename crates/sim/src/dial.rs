@@ -114,9 +114,7 @@ impl World<'_> {
     /// Tells a node's host how a dial to a configured peer is going.
     pub(super) fn report_dial(&mut self, node: usize, to: usize, dial: Dial) {
         let now = self.now_at(node);
-        if self.short_runs.is_some()
-            && let Some(running) = self.running(node)
-        {
+        if let Some(running) = self.running(node) {
             running.host.handle_dial(&to.to_string(), dial, now);
             self.dirty_nodes.insert(node);
         }
@@ -191,7 +189,7 @@ impl World<'_> {
             return self.after(SIGNAL_DEADLINE_MS, Event::DialFails(incarnation, id, to));
         }
         // One round trip to connect, then one way for the offer.
-        let takes_ms = 3 * self.net.latency_ms(node, to);
+        let takes_ms = self.net.uplink(node).dial_ms + 3 * self.net.latency_ms(node, to);
         let from = incarnation;
         let offered = OfferInFlight {
             from,
@@ -424,12 +422,17 @@ impl World<'_> {
         let nodes = self.links.get(&at.0).map(|link| link.nodes);
         let [one, other] = nodes.unwrap_or_default();
         let round_ms = 2 * self.net.latency_ms(one, other);
+        let open_ms = self
+            .net
+            .uplink(one)
+            .open_ms
+            .max(self.net.uplink(other).open_ms);
         let is_routed = self.links.get(&at.0).is_some_and(|link| link.by_ring);
         // Without a path no channel opens, and the handshake times out.
         let has_path =
             !is_routed || (self.can_link(one, other) && self.net.firewalled != Some(one));
         for class in Class::ALL.into_iter().filter(|_| has_path) {
-            let wait_ms = round_ms + self.between(0, 100);
+            let wait_ms = open_ms + round_ms + self.between(0, 100);
             self.after(wait_ms, Event::OpenChannel(at, class));
         }
         self.dirty_ends.insert(at);

@@ -61,11 +61,10 @@ impl World<'_> {
                 }
             }
             let now = self.now_at(node);
-            let has_lifecycle = self.short_runs.is_some();
             let Some(host) = self.running(node).map(|running| &mut running.host) else {
                 return;
             };
-            if !(host.read_frame(now) || (has_lifecycle && host.advance(now))) {
+            if !(host.read_frame(now) || host.advance(now)) {
                 return;
             }
         }
@@ -597,7 +596,7 @@ impl World<'_> {
         }
     }
 
-    fn schedule_node(&mut self, node: usize) {
+    pub(super) fn schedule_node(&mut self, node: usize) {
         let (incarnation, now_ms) = (self.incarnation(node), self.now_ms);
         let clock = self.nodes.get(node).map(|it| it.clock);
         let Some((running, clock)) = self.running(node).zip(clock) else {

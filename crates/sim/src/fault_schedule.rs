@@ -388,7 +388,8 @@ impl World<'_> {
     pub(super) fn missing_links(&self) -> Vec<String> {
         let mut missing = Vec::new();
         for node in self.nodes.iter().filter(|it| !self.is_retired(it.number)) {
-            if node.running.is_none() {
+            let process = node.running.as_ref();
+            if process.is_none_or(|running| running.handover.is_some()) {
                 missing.push(format!("node {} is down", node.number));
             }
             let linked = node.linked();

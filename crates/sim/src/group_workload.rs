@@ -240,9 +240,9 @@ impl World<'_> {
             *refused.entry(error.code()).or_default() += 1;
         }
         match (requested, result) {
-            (GroupRequest::ShortRuns, result) => {
-                if let Some(script) = &mut self.short_runs {
-                    script.replies.insert(node, result);
+            (GroupRequest::Life(call), result) => {
+                if let Some(life) = &mut self.life {
+                    life.replies.insert(call, result);
                 }
             }
             (GroupRequest::Create(number), Ok(Reply::Group(view))) => {

@@ -7,6 +7,7 @@ use overlane_core::Did;
 use overlane_core::group::{GroupId, RosterSubject};
 use overlane_core::identity::Signer;
 use overlane_core::transaction::Data;
+use overlane_host::setup::GroupParts;
 use overlane_host::{Report, feed_groups};
 use overlane_peer::groups::{Ask, AskId, Effect, GroupTicket, Groups, Own, WireMessage};
 use overlane_peer::{Heard, Now};
@@ -57,8 +58,8 @@ pub(super) enum GroupRequest {
     Sync,
     /// Any request of the access scenario.
     Access,
-    /// Any request of the script of short runs.
-    ShortRuns,
+    /// The call of a life with this number.
+    Life(u64),
     /// Any request of the turnover scenario, with the texts that it posts.
     Turnover(Vec<Vec<u8>>),
 }
@@ -286,11 +287,11 @@ impl World<'_> {
             self.is_broken(Broken::AnyPost),
         );
         let deaf = deaf || self.ignores_rosters(number);
-        let retention = self.limits_of(number).retention;
+        let setup = self.setup_of(number);
         let forgets = self.breaks_retention(BrokenRetention::EvictedReturn);
         let is_unordered = self.delivery.is_broken(BrokenDelivery::ArrivalOrder);
         let seed = seed_of(&mut self.rng);
-        let (now, is_leaf) = (self.now_at(number), self.leaf(number).is_some());
+        let now = self.now_at(number);
         let Some(node) = self.nodes.get_mut(number) else {
             return Ok(());
         };
@@ -303,8 +304,16 @@ impl World<'_> {
             secret,
             seed,
         };
-        let mut groups = Groups::open(store, own, now).map_err(|error| error.to_string())?;
-        groups.set_retention(retention);
+        let parts = GroupParts {
+            store,
+            own,
+            entropy: Some(crate::entropy::draw),
+            workers: None,
+            store_copy: None,
+            restored_ms: None,
+        };
+        let opened = setup.open_groups(parts, now);
+        let mut groups = opened.map_err(|error| error.to_string())?;
         if forgets {
             groups.logs().rules().forget_evictions();
         }
@@ -312,9 +321,8 @@ impl World<'_> {
             groups.forget_order();
         }
         if let Some(turnover) = &self.turnover {
-            turnover.configure(number, is_leaf, &mut groups);
+            turnover.configure(number, &mut groups);
         }
-        groups.use_entropy(crate::entropy::draw);
         running.groups = Some(GroupWorker {
             groups,
             signer: Arc::clone(&running.signer),
@@ -382,7 +390,7 @@ impl World<'_> {
         let node = incarnation.node;
         let now = self.now_at(node);
         let forgets = self.breaks_retention(BrokenRetention::EndlessOffers);
-        let maintains_always = self.turnover.is_none();
+        let maintains_always = self.turnover.is_none() && self.life.is_none();
         // The scenario asks only while the clock is right, but a stalled node can have a wrong one by now.
         let is_misdated = self.turnover.is_some() && !self.is_dated_right(node);
         let watched = self.turnover.as_ref().and_then(|scenario| scenario.log());

@@ -162,15 +162,22 @@ impl World<'_> {
         missing.iter().all(is_impossible) && (missing.len() < 2 || self.is_server(node))
     }
 
+    /// Lets each node test, save and seek its servers.
+    pub(crate) fn maintain_servers(&mut self) {
+        for node in 0..self.nodes.len() {
+            self.run_probes(node);
+            self.save_servers(node);
+            self.seek_server(node);
+        }
+    }
+
     /// Runs with the periodic checks.
     pub(crate) fn advance_internet(&mut self) {
         if self.sites.is_none() {
             return;
         }
+        self.maintain_servers();
         for node in 0..self.nodes.len() {
-            self.run_probes(node);
-            self.save_servers(node);
-            self.seek_server(node);
             if self.phase == Phase::Faults && self.rng.below(MOVE_EVERY_MS) < CHECK_EVERY_MS {
                 self.move_laptop(node);
             }

@@ -9,6 +9,8 @@
 //! sequence signed twice, no honest message refused and no table over its limit. After healing,
 //! **liveness** must hold too: every link recovers, and new messages arrive. Each invariant has a
 //! checker that sees only external behaviour, and [`Broken`] variants that the checker must catch.
+//!
+//! A [`Life`] has no healing. It follows the steps of a team's users, and holds the nodes to the promises of the manual.
 
 mod access;
 mod apps;
@@ -30,6 +32,7 @@ mod holders;
 mod hostile;
 mod hosts;
 mod internet;
+mod life;
 mod lifecycle;
 mod link;
 mod load;
@@ -46,7 +49,9 @@ mod refs;
 mod report;
 mod reverts;
 mod ring;
+mod setup;
 mod signalling;
+mod stopping;
 mod store;
 mod tiny;
 mod trace;
@@ -54,7 +59,6 @@ mod turnover;
 mod world;
 mod wrong_clocks;
 
-pub use access::short_runs::{ShortRuns, ShortRunsError};
 pub use access::{ACCESS_NODES_MIN, Access, AccessError};
 pub use apps::{APPLICATIONS_NAMESPACE, Application, Outbox};
 pub use check::{VIOLATIONS_KEPT_MAX, Violation};
@@ -64,11 +68,12 @@ pub use config::{
 };
 pub use delivery::{DELIVERIES_PER_MINUTE_MAX, Deliveries, DeliveriesError, DeliveryCounts};
 pub use internet::Internet;
+pub use life::{Coverage, Life, LifeReport, ParseLifeError, ShortRuns, ShortRunsError};
 pub use names::{
-    Act, Acts, Broken, BrokenAccess, BrokenDelivery, BrokenRetention, BrokenTurnover, Chosen,
-    Condition, Conditions, Fault, Faults, Named, Topology, UnknownAct, UnknownBroken,
-    UnknownBrokenAccess, UnknownBrokenDelivery, UnknownBrokenRetention, UnknownBrokenTurnover,
-    UnknownCondition, UnknownFault, UnknownTopology,
+    Act, Acts, Broken, BrokenAccess, BrokenDelivery, BrokenLife, BrokenRetention, BrokenTurnover,
+    Chosen, Condition, Conditions, Fault, Faults, Named, Topology, UnknownAct, UnknownBroken,
+    UnknownBrokenAccess, UnknownBrokenDelivery, UnknownBrokenLife, UnknownBrokenRetention,
+    UnknownBrokenTurnover, UnknownCondition, UnknownFault, UnknownTopology,
 };
 pub use nights::Nights;
 pub use refs::slow_relays::SlowRelays;

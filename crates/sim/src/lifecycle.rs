@@ -1,15 +1,15 @@
-//! The lifecycle of a node: start, graceful shutdown, kill and power cut.
+//! The lifecycle of a node: start, kill and power cut.
 
 use std::sync::Arc;
 
 use overlane_core::Entropy;
-use overlane_host::Host;
+use overlane_host::lifecycle::Dial;
 use overlane_host::parts::{
     DailyKeyStore, Delegating, Keys, OpenStores, Parts, Policy, Randomness, Role, StoredQueues,
 };
+use overlane_peer::membership::Gate;
 use overlane_peer::{Limits, Relaying};
 
-use super::delivery::Leaf;
 use super::entropy;
 use super::fault_schedule::FaultEvent;
 use super::names::{Broken, Fault, Topology};
@@ -19,8 +19,6 @@ use super::world::{Event, Incarnation, World};
 
 /// The longest time that a transport takes to detect a dead peer.
 pub(super) const LINK_DEAD_WITHIN_MS: u64 = 15_000;
-/// How long a shutdown keeps the links open to notify the neighbours.
-const LEAVE_WITHIN_MS: u64 = 100;
 
 impl World<'_> {
     pub(super) fn start(&mut self, number: usize) {
@@ -86,6 +84,7 @@ impl World<'_> {
             false => scan,
         };
         node.clock.started_ms = now_ms;
+        node.open_gate = Gate::default();
         let (refs_store, references) = references.unzip();
         let stores = OpenStores {
             replay: Some(scan),
@@ -122,6 +121,10 @@ impl World<'_> {
         }
         self.begin_queues(number, queues);
         self.join(number);
+        let configured = self.nodes.get(number).map(|node| node.wanted.keys());
+        for to in Vec::from_iter(configured.into_iter().flatten().copied()) {
+            self.report_dial(number, to, Dial::Added);
+        }
         self.dial_all(number);
     }
 
@@ -178,18 +181,9 @@ impl World<'_> {
         if parts.policy.role == Role::Leaf {
             self.checks.note_leaf(signer.did());
         }
-        let mut host = Host::build(parts, now);
-        host.use_pipeline();
-        if let Some(options) = self.routing_of(number) {
-            host.adapt_routing(options);
-        }
+        let mut host = self.setup_of(number).build(parts, now);
         self.start_spares(number, &mut host);
         self.forget_pings(number);
-        host.discard_rejected_mail();
-        if self.night.settings.has_ring_mail_only {
-            host.disable_mail_copies();
-        }
-        host.set_metered(self.leaf(number) != Some(Leaf::Default));
         self.nodes.get_mut(number)?.start(host, signer);
         self.running(number)
     }
@@ -206,71 +200,6 @@ impl World<'_> {
         }
         let wait_ms = self.between(1_000, 5_000);
         self.after(wait_ms, Event::Start(number));
-    }
-
-    /// Begins a graceful shutdown.
-    pub(super) fn leave(&mut self, number: usize) {
-        let (incarnation, now) = (self.incarnation(number), self.now_at(number));
-        let Some(running) = self.running(number).filter(|it| !it.leaving) else {
-            return;
-        };
-        running.leaving = true;
-        running
-            .host
-            .update_references(now, |references| references.close(now));
-        running.host.pause_intake();
-        running.host.leave_ring(now);
-        self.dirty_nodes.insert(number);
-        self.ring_lost_a_node();
-        self.note_fault("leave", || format!("node {number} stops"));
-        self.after(LEAVE_WITHIN_MS, Event::EndLinks(incarnation));
-    }
-
-    /// Closes the links of a node that is shutting down.
-    pub(super) fn end_links(&mut self, incarnation: Incarnation) {
-        let now = self.now_at(incarnation.node);
-        let Some(running) = self.process_of(incarnation) else {
-            return;
-        };
-        running.registry.shut_down();
-        running.host.finish_intake(now);
-        self.dirty_nodes.insert(incarnation.node);
-        self.apply_registry(incarnation.node);
-        self.after(100, Event::Stop(incarnation));
-    }
-
-    /// Finishes a shutdown once the links are down and the host is idle.
-    pub(super) fn stop(&mut self, incarnation: Incarnation) {
-        let Some(running) = self.process_of(incarnation) else {
-            return;
-        };
-        if !running.links.is_empty() || !running.host.is_idle() {
-            return self.after(100, Event::Stop(incarnation));
-        }
-        let unsaved_keys = running.host.unsaved_daily_keys();
-        self.collect_rollback_reports(incarnation.node);
-        self.counts.stops += 1;
-        let now_ms = self.now_ms;
-        self.mail_ended(incarnation.node, true);
-        if let Some(node) = self.nodes.get_mut(incarnation.node) {
-            let running = node.running.take();
-            node.down_since_ms = Some(now_ms);
-            node.store.close();
-            node.key_file.saved = unsaved_keys.or(node.key_file.saved.take());
-            let workers = running.map(|it| (it.mail, it.groups, it.refs));
-            let workers = workers.unwrap_or_default();
-            if let Some(mail) = workers.0 {
-                node.mail.close(mail);
-            }
-            if let Some(groups) = workers.1 {
-                node.group_disk.close(groups);
-            }
-            if let Some(references) = workers.2 {
-                node.refs_disk.close(references);
-            }
-        }
-        let away_ms = self.between(500, 60_000);
-        self.after(away_ms, Event::Start(incarnation.node));
     }
 
     /// Kills the process. The operating system keeps its unsynced writes.

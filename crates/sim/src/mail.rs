@@ -10,7 +10,6 @@ use overlane_peer::inbox::{
 };
 use overlane_peer::{Delivery, Outgoing, Receipt, SealSeed, SendId};
 use overlane_relay::inbox::OutcomeKind;
-use overlane_relay::inbox::bounds::COPIES_MAX;
 use overlane_relay::log::{Frame as LogFrame, LogId, SEPARATE_SLOT};
 use overlane_storage_native::LogsStore;
 
@@ -18,7 +17,7 @@ use super::check::{Inspection, Observation, Signed, Start, StoreSnapshot};
 use super::load::data;
 use super::mailbox::MailWorker;
 use super::names::{Broken, Fault};
-use super::node::{PendingSend, has_queues, seed_of};
+use super::node::{NETWORK, PendingSend, has_queues, seed_of};
 use super::report::Phase;
 use super::world::{Event, Incarnation, World};
 
@@ -37,22 +36,20 @@ impl World<'_> {
         if !self.config.has_mail() {
             return Ok(None);
         }
-        let (now_ms, mails) = (self.now_at(number).wall_ms, self.limits_of(number).mails);
+        let (now_ms, setup) = (self.now_at(number).wall_ms, self.setup_of(number));
+        let policies = self.policies_of(number, crate::BrokenAccess::ServingHolder);
         let Some(node) = self.nodes.get_mut(number) else {
             return Ok(None);
         };
-        node.mail.open_mail(node.did, mails, now_ms).map(Some)
+        let keeper = setup.open_mail(node.mail.open_store()?, NETWORK, node.did, policies, now_ms);
+        keeper.map(Some).map_err(|error| error.to_string())
     }
 
     /// Attaches the mail worker to a node that has just started.
     pub(super) fn begin_mail(&mut self, number: usize, keeper: Option<Keeper<LogsStore>>) {
-        let Some(mut keeper) = keeper else {
+        let Some(keeper) = keeper else {
             return;
         };
-        if self.delivery.holiday.has_begun() && self.is_server(number) {
-            keeper.inboxes().set_copies_max(COPIES_MAX);
-        }
-        keeper.ask_policy(self.policies_of(number, crate::BrokenAccess::ServingHolder));
         let now = self.now_at(number);
         let Some(node) = self.nodes.get_mut(number) else {
             return;
@@ -260,6 +257,7 @@ impl World<'_> {
     fn handle_mail_worker_output(&mut self, incarnation: Incarnation, mut told: Vec<Told>) {
         let node = incarnation.node;
         self.delay_first_mail(node, &mut told);
+        self.keep_late_mail(node, &mut told);
         let mut failed = false;
         for told in &told {
             match told {
@@ -301,6 +299,11 @@ impl World<'_> {
             return;
         };
         let worker = node.running.as_mut().and_then(|it| it.mail.as_mut());
+        if self.checks.mail.is_none() {
+            return worker
+                .into_iter()
+                .for_each(|worker| worker.deposited.clear());
+        }
         let inspect = |worker: &mut MailWorker| {
             Some((std::mem::take(&mut worker.deposited), worker.inspect()?))
         };

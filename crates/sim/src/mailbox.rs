@@ -11,7 +11,6 @@ use overlane_storage_native::disk::{Disk, Image, Seeded};
 use overlane_storage_native::{LogsStore, RefsStore};
 
 use super::check::StoredMail;
-use super::node::NETWORK;
 use super::store::{crashed, plan};
 
 const FOLDER: &str = "/home/logs";
@@ -175,16 +174,6 @@ impl LogsDisk {
         store.map_err(|error| error.to_string())
     }
 
-    pub(super) fn open_mail(
-        &mut self,
-        own: Did,
-        mails: u64,
-        now_ms: u64,
-    ) -> Result<Keeper<LogsStore>, String> {
-        let keeper = Keeper::open(self.open_store()?, NETWORK, own, mails, now_ms);
-        keeper.map_err(|error| error.to_string())
-    }
-
     /// Other programs fill the volume up to this much free space, or free it again.
     pub(super) fn leave_free(&mut self, free_bytes: Option<u64>) {
         self.free_bytes = free_bytes;
@@ -280,7 +269,7 @@ mod tests {
     use overlane_storage_native::disk::{FaultKind, FaultPlan};
 
     use super::*;
-    use overlane_peer::inbox::Job;
+    use crate::node::NETWORK;
 
     /// A holder deletes mail after a handoff. If that write fails, the mail may still be gone at the next
     /// start.
@@ -288,7 +277,8 @@ mod tests {
     fn a_process_whose_transaction_failed_does_not_end_at_rest() {
         for fails in [false, true] {
             let mut disk = LogsDisk::default();
-            let mut worker = MailWorker::new(disk.open_mail(Did([1; 20]), 64, 1).unwrap());
+            let keeper = Keeper::open(disk.open_store().unwrap(), NETWORK, Did([1; 20]), 64, 1);
+            let mut worker = MailWorker::new(keeper.unwrap());
             if fails {
                 disk.disk.fail(FaultPlan {
                     kind: FaultKind::FileFlush,

@@ -121,6 +121,23 @@ ShortWakes = "short-wakes",
 }
 
 named! {
+    /// A deliberate defect that the promises of a [`Life`](crate::Life) must catch.
+    #[non_exhaustive]
+    BrokenLife, UnknownBrokenLife, "defect of a life" {
+        /// A node neither waits until it is ready nor drains.
+        HastyRuns = "hasty-runs",
+        /// Only the ring's holders keep mail.
+        RingMailOnly = "ring-mail-only",
+        /// Mail is discarded if the mail before it has expired.
+        ChainedExpiry = "chained-expiry",
+        /// Mail that comes before its predecessor counts as taken.
+        DiscardedEarlyMail = "discarded-early-mail",
+        /// A returning sender's messages expire before it has read its inbox.
+        HastyExpiry = "hasty-expiry",
+    }
+}
+
+named! {
     /// A misbehaviour of hostile nodes during the fault phase.
     Act, UnknownAct, "hostile act" {
         /// Reports false neighbours, false owners and nonexistent nodes.

@@ -29,12 +29,24 @@ pub(super) struct Net {
     one_way: BTreeMap<(usize, usize), u64>,
     /// Whether half of the paths take at most a millisecond.
     near_paths: bool,
-    /// A node whose paths all have this latency.
-    pub(super) distant: Option<(usize, u64)>,
+    /// The nodes whose own line to the internet decides the quality of their paths.
+    pub(super) uplinks: BTreeMap<usize, Uplink>,
     /// The slow lines, by direction.
     lines: BTreeMap<(usize, usize), Line>,
     /// A node whose firewall admits only its shared port, so that no WebRTC link opens that it has dialled.
     pub(super) firewalled: Option<usize>,
+}
+
+/// One node's line to the internet.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Uplink {
+    /// The delay in each direction.
+    pub(super) latency_ms: u64,
+    pub(super) loss_permille: u64,
+    /// The time before its offer leaves, as with a slow resolver.
+    pub(super) dial_ms: u64,
+    /// The time between an answer and the open channels, as with a fallback from blocked UDP.
+    pub(super) open_ms: u64,
 }
 
 /// One direction of a slow line. It carries one message at a time, in the order of sending.
@@ -65,18 +77,21 @@ impl Net {
             parted_until_ms: 0,
             one_way: BTreeMap::new(),
             near_paths: false,
-            distant: None,
+            uplinks: BTreeMap::new(),
             lines: BTreeMap::new(),
             firewalled: None,
         }
     }
 
+    pub(super) fn uplink(&self, node: usize) -> Uplink {
+        self.uplinks.get(&node).copied().unwrap_or_default()
+    }
+
     /// The base latency of a path: 1 to 120 ms, fixed for each pair of nodes, and skewed towards low
     /// values.
     pub(super) fn latency_ms(&self, one: usize, other: usize) -> u64 {
-        if let Some((_, latency_ms)) = self.distant.filter(|(node, _)| [one, other].contains(node))
-        {
-            return latency_ms;
+        if self.uplinks.contains_key(&one) || self.uplinks.contains_key(&other) {
+            return self.uplink(one).latency_ms + self.uplink(other).latency_ms;
         }
         let (low, high) = (one.min(other) as u64, one.max(other) as u64);
         let path = self.seed ^ (low << 32 | high).wrapping_mul(0x9e37_79b9_7f4a_7c15);
@@ -147,7 +162,8 @@ impl Net {
         let latency_ms = self.latency_ms(from, to);
         let jitter_ms = rng.below(latency_ms / 4 + 2);
         let (mut took_ms, mut wait_ms, mut losses) = (latency_ms + jitter_ms, RESEND_MS, 0);
-        while rng.below(1_000) < self.loss_permille {
+        let uplink_loss = self.uplink(from).loss_permille + self.uplink(to).loss_permille;
+        while rng.below(1_000) < self.loss_permille + uplink_loss {
             losses += 1;
             if losses >= LOSSES_MAX {
                 return Transmission::Breaks;

@@ -21,6 +21,7 @@ use overlane_peer::driver::Redial;
 use overlane_peer::driver::registry::EndReason;
 use overlane_peer::driver::registry::{Handle, Registry};
 use overlane_peer::driver::{HANDSHAKES_DEFAULT_MAX, LinkBudget, PEERS_DEFAULT_MAX};
+use overlane_peer::membership::Gate;
 use overlane_peer::{AskId, PlaceId, SendId, VerifyJob, VerifyTicket};
 use overlane_storage_native::disk::Seeded;
 use zeroize::Zeroizing;
@@ -32,6 +33,7 @@ use super::groups::GroupWorker;
 use super::mailbox::{LogsDisk, MailWorker};
 use super::refs::{RefsWorker, SharedObject};
 use super::signalling::RingDial;
+use super::stopping::Handover;
 use super::store::SimStore;
 
 /// The network of every simulation.
@@ -57,6 +59,8 @@ pub(super) struct SimNode {
     pub(super) clock: Clock,
     pub(super) store: SimStore,
     pub(super) key_file: KeyFile,
+    /// Its gate in an open network, which remembers the handshakes of this run.
+    pub(super) open_gate: Gate,
     pub(super) mail: LogsDisk,
     pub(super) group_disk: LogsDisk,
     pub(super) refs_disk: LogsDisk,
@@ -128,7 +132,9 @@ pub(super) struct Running {
     pub(super) waiting: [VecDeque<PlaceId>; Class::ALL.len()],
     /// When its timer is scheduled.
     pub(super) wake_ms: Option<u64>,
-    /// It is shutting down gracefully, and takes no new work.
+    /// Set from the beginning of a graceful stop.
+    pub(super) handover: Option<Handover>,
+    /// Its handover has ended, and it takes no new work.
     pub(super) leaving: bool,
     pub(super) next_send: u64,
     pub(super) asked: BTreeMap<SendId, PendingSend>,
@@ -218,6 +224,7 @@ impl SimNode {
             },
             store: SimStore::new(forgetful),
             key_file: KeyFile::default(),
+            open_gate: Gate::default(),
             mail: LogsDisk::default(),
             group_disk: LogsDisk::default(),
             refs_disk: LogsDisk::default(),
@@ -262,6 +269,7 @@ impl SimNode {
             writing: VecDeque::new(),
             waiting: Default::default(),
             wake_ms: None,
+            handover: None,
             leaving: false,
             next_send: 0,
             asked: BTreeMap::new(),

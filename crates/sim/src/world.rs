@@ -92,6 +92,8 @@ pub(super) enum Event {
     RoutedOfferArrives(Incarnation, Box<RoutedOffer>),
     /// A dial that waits for another link checks for it.
     ContinueDial(Incarnation, Did, Box<Dial>),
+    /// A stopping node checks whether its handover has ended.
+    Handover(Incarnation),
     /// A leaving node closes its links.
     EndLinks(Incarnation),
     /// A hostile node acts.
@@ -138,8 +140,10 @@ pub(super) enum Event {
     Outage,
     /// An event of the fault schedule.
     Fault(FaultEvent),
-    /// In short runs, every node reads its clock, as a daemon does each second.
+    /// Every node reads its clock, as a daemon does each second.
     Tick,
+    /// The mail that a life has kept from this node reaches it.
+    LateMail(usize),
     /// The periodic checks run.
     PeriodicCheck,
     /// A simulated minute ends.
@@ -202,7 +206,7 @@ pub(super) struct World<'t> {
     pub(super) delivery: Workload,
     pub(super) tiny: Option<Tiny>,
     pub(super) access: Option<Scenario>,
-    pub(super) short_runs: Option<crate::access::short_runs::Script>,
+    pub(super) life: Option<crate::life::Stage>,
     /// The number of events so far.
     events: u64,
     pub(super) turnover: Option<crate::turnover::Scenario>,
@@ -271,7 +275,7 @@ impl<'t> World<'t> {
             delivery: Workload::default(),
             tiny: None,
             access: None,
-            short_runs: None,
+            life: None,
             events: 0,
             turnover: None,
             ring_checker: RingChecker::default(),
@@ -300,8 +304,10 @@ impl<'t> World<'t> {
 
     /// Runs events to the end or until all `laws` are violated, calling `minute` after each simulated minute.
     pub(super) fn run(&mut self, minute: &mut dyn FnMut(&Self), laws: &[&str]) {
-        if self.short_runs.is_some() {
-            return self.run_short_programs();
+        // The thread may have run another simulation, and a node can start before the first event.
+        crate::entropy::begin_event(self.config.seed, 0);
+        if self.life.is_some() {
+            return self.live();
         }
         self.begin();
         while self.phase != Phase::Over {
@@ -339,6 +345,7 @@ impl<'t> World<'t> {
             self.mail_later(number);
             self.references_later(number);
         }
+        self.after(0, Event::Tick);
         self.begin_fault_schedule();
         self.begin_hostility();
         self.begin_groups();
@@ -364,6 +371,8 @@ impl<'t> World<'t> {
                 _ = self.daily_keys_saved(incarnation, keys)
             }
             Event::Take(incarnation, class) => self.take(incarnation, class),
+            // In a life, only a step starts a node.
+            Event::Start(_) if self.life.is_some() => {}
             Event::Start(node) => self.start(node),
             Event::Stop(incarnation) => self.stop(incarnation),
             Event::Dial(incarnation, to) => self.dial(incarnation, to),
@@ -373,6 +382,7 @@ impl<'t> World<'t> {
             Event::ContinueDial(incarnation, peer, policy) => {
                 self.continue_dial(incarnation, peer, policy)
             }
+            Event::Handover(incarnation) => self.continue_handover(incarnation),
             Event::EndLinks(incarnation) => self.end_links(incarnation),
             Event::Act(node) => self.act(node),
             Event::Unmute(incarnation) => self.unmute(incarnation),
@@ -400,6 +410,11 @@ impl<'t> World<'t> {
                 self.after(overlane_peer::CLOCK_CHECK_MS, Event::Tick);
                 self.dirty_nodes.extend(0..self.nodes.len());
                 self.rotate();
+            }
+            Event::LateMail(node) => _ = self.release_late_mail(node),
+            Event::PeriodicCheck if self.life.is_some() => {
+                self.after(CHECK_EVERY_MS, Event::PeriodicCheck);
+                self.maintain_servers();
             }
             Event::PeriodicCheck => self.run_periodic_checks(),
             Event::Minute => {}

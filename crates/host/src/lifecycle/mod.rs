@@ -27,7 +27,7 @@ mod wait;
 
 use overlane_core::Did;
 use overlane_delivery::{Input, OutboxDrain};
-use overlane_peer::groups::{GroupDrain, GroupView};
+use overlane_peer::groups::GroupDrain;
 use overlane_peer::membership::Membership;
 use overlane_peer::{Now, Peer};
 
@@ -249,21 +249,6 @@ impl Host {
     pub fn stop_by_ms(&self) -> Option<u64> {
         self.lifecycle.drain.as_ref()?.stop_by_ms
     }
-}
-
-/// The host that a group's first read should sync with; `None` if a sync has completed since the node was last offline.
-pub fn first_sync_host(group: &GroupView, readiness: Readiness) -> Option<Did> {
-    if group.revision == 0
-        || group
-            .courses
-            .iter()
-            .any(|course| course.settled_ms >= Some(readiness.stale_ms))
-    {
-        return None;
-    }
-    group
-        .asks
-        .or(group.courses.first().map(|course| course.with))
 }
 
 /// Whether another node decides what this one's names mean.

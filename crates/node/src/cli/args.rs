@@ -364,7 +364,8 @@ pub(super) enum Command {
     /// Simulate a network with faults and check the protocol's invariants
     ///
     /// The nodes run production code on a virtual clock, network and disk. The same seed always gives
-    /// the same run. Faults are injected for --minutes; messages sent after that must arrive. Exit
+    /// the same run. Faults are injected for --minutes; messages sent after that must arrive. With
+    /// --life, a team's users act instead, nothing heals, and the manual's promises must hold. Exit
     /// code 1 if an invariant is violated.
     #[cfg(feature = "sim")]
     #[command(after_help = SIM_HELP)]
@@ -387,6 +388,8 @@ Example: overlane sim --nodes 16 --minutes 10 --seed 7
          overlane sim --seed 7 --references 20          more file sharing and remote calls
          overlane sim --seed 7 --deliveries 20          outboxes and receive queues
          overlane sim --seed 1 --seeds 400              seeds 1 to 400, one line each
+         overlane sim --life --seeds 200                200 lives of a team, and the checks of each promise
+         overlane sim --life --steps 'ann sends ben 100 bytes; ben stays online'
          overlane sim --seed 7 --trace 2>trace.txt      log every event
          overlane sim --seed 7 --broken early-release   inject a bug that the checks must find";
 
@@ -466,7 +469,17 @@ pub(super) struct Sim {
     /// With --turnover: let members fetch parts of the log and read from now and last, around failovers
     #[arg(long, requires = "turnover")]
     pub(super) starts: bool,
-    /// Instead of the workloads and faults, run programs that open a team's node, do one thing and exit
+    /// Instead of the workloads and faults, draw a team's ordinary life from the seed, and judge it by what its users
+    /// see. A failure shrinks to a short list of steps. From 200 seeds on, a promise that no life has checked fails too
+    #[arg(long, conflicts_with_all = [
+        "nodes", "minutes", "topology", "faults", "hostile", "messages", "mails", "groups", "references", "deliveries",
+        "conditions", "fleet", "tiny_limits", "internet", "blackout", "access", "turnover", "short_runs",
+    ])]
+    pub(super) life: bool,
+    /// With --life: run these steps, separated by semicolons or line breaks; an unknown step lists the choices
+    #[arg(long, value_name = "STEPS", requires = "life", conflicts_with_all = ["seed", "seeds"])]
+    pub(super) steps: Option<overlane_node::sim::Life>,
+    /// Run a fixed life, whose programs open a team's node, do one thing and exit
     #[arg(long, conflicts_with_all = ["access", "turnover", "nights", "blackout", "slow_relays", "tiny_limits", "deliveries"])]
     pub(super) short_runs: bool,
     /// Inject a known bug; an unknown name lists the choices

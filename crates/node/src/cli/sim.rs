@@ -1,5 +1,7 @@
 //! `sim`: many nodes of this program in one process, on a virtual clock, network and disk.
 
+mod life;
+
 use std::io::{IsTerminal, Write};
 use std::time::Instant;
 
@@ -42,7 +44,7 @@ pub(super) enum Defect {
     PlainChord,
     RingMailOnly,
     /// One of [`HOLIDAY_DEFECTS`].
-    Holiday(BreakNights),
+    Holiday(&'static str, BreakNights),
     UntestedServers,
     Delivery(BrokenDelivery),
     Retention(BrokenRetention),
@@ -62,8 +64,8 @@ impl std::str::FromStr for Defect {
         if name == "ring-mail-only" {
             return Ok(Self::RingMailOnly);
         }
-        if let Some(&(_, apply)) = HOLIDAY_DEFECTS.iter().find(|(known, _)| *known == name) {
-            return Ok(Self::Holiday(apply));
+        if let Some(&(name, apply)) = HOLIDAY_DEFECTS.iter().find(|(known, _)| *known == name) {
+            return Ok(Self::Holiday(name, apply));
         }
         if name == "plain-chord" {
             return Ok(Self::PlainChord);
@@ -98,7 +100,7 @@ impl std::str::FromStr for Defect {
             let turnover = turnover.join(", ");
             let holiday = HOLIDAY_DEFECTS.map(|(name, _)| name).join(", ");
             format!(
-                "{unknown}; with --slow-relays also eager-retransmission; with --short-runs also hasty-runs; \
+                "{unknown}; with --slow-relays also eager-retransmission; with --life or --short-runs also hasty-runs; \
                  with --deliveries also {names}; with --tiny-limits also {tiny}; \
                  with --access also {access}; with --turnover also {turnover}; \
                  with --nights also ring-mail-only; with --holiday also {holiday}; \
@@ -110,6 +112,9 @@ impl std::str::FromStr for Defect {
 
 /// Runs one simulation per seed, printing each simulated minute and each result.
 pub(super) fn sim(asked: &args::Sim, output: &Output) -> Result<Done, Failure> {
+    if asked.life {
+        return life::sim(asked, output);
+    }
     let seeds = asked.seed..asked.seed.saturating_add(asked.seeds.max(1));
     let began = Instant::now();
     let (mut runs, mut failed, mut violations) = (0_u64, Vec::new(), 0_u64);
@@ -228,10 +233,10 @@ fn run(config: SimConfig, asked: &args::Sim, output: &Output) -> Result<Report, 
         && asked.holiday
     {
         nights.has_holiday = true;
-        if let Some(Defect::Holiday(apply)) = asked.broken {
+        if let Some(Defect::Holiday(_, apply)) = asked.broken {
             apply(nights);
         }
-    } else if let Some(Defect::Holiday(_)) = asked.broken {
+    } else if let Some(Defect::Holiday(..)) = asked.broken {
         return Err(cannot(
             "this defect only shows in a long absence: add --holiday".to_owned(),
         ));

@@ -8,7 +8,7 @@ mod group;
 mod names;
 mod overlay;
 mod script;
-pub(crate) mod short_runs;
+mod team;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -147,7 +147,7 @@ impl World<'_> {
         self.nodes.len().saturating_sub(2)..self.nodes.len()
     }
 
-    fn account_of(&self, node: usize) -> Option<Did> {
+    pub(crate) fn account_of(&self, node: usize) -> Option<Did> {
         self.nodes.get(node).map(|it| it.did)
     }
 

@@ -41,7 +41,7 @@ impl World<'_> {
     }
 
     /// `None` if the owner is down.
-    pub(super) fn rename(&mut self, node: usize, number: usize) -> Option<()> {
+    pub(crate) fn rename(&mut self, node: usize, number: usize) -> Option<()> {
         self.running(OWNER)?;
         let mut renamed = entry(self.account_of(node)?, number);
         renamed.changed_ms = self.now_at(OWNER).wall_ms;
@@ -51,7 +51,7 @@ impl World<'_> {
     }
 
     /// The owner signs whatever its contacts add to the published names.
-    pub(super) fn publish_names(&mut self) -> Option<()> {
+    pub(crate) fn publish_names(&mut self) -> Option<()> {
         let (mut membership, now_ms) = (self.membership(OWNER)?, self.now_at(OWNER).wall_ms);
         let redates = self.breaks_access(BrokenAccess::RedatedNames);
         let mut wanted = Vec::new();

@@ -13,7 +13,7 @@ use overlane_peer::membership::{Gate, Membership};
 use overlane_peer::policy::{Decision, Policies, Policy};
 use overlane_peer::{Receipt, Refusal};
 
-use super::{ADMIN, OWNER};
+use super::OWNER;
 use crate::BrokenAccess;
 use crate::check::Signed;
 use crate::clock::DAY_MS;
@@ -82,7 +82,15 @@ impl World<'_> {
         self.access.as_ref()?.homes.get(node)
     }
 
-    pub(super) fn membership(&self, node: usize) -> Option<Membership> {
+    /// The gate that a node's queues consult.
+    pub(crate) fn gate_of(&self, node: usize) -> Gate {
+        let private = self.home(node).map(|home| &home.gate);
+        let open = self.nodes.get(node).map(|node| &node.open_gate);
+        let gate = private.or(self.night.gates.get(node)).or(open);
+        gate.cloned().unwrap_or_default()
+    }
+
+    pub(crate) fn membership(&self, node: usize) -> Option<Membership> {
         let current = self.home(node)?.gate.current()?;
         Some(Membership::clone(&current))
     }
@@ -149,8 +157,8 @@ impl World<'_> {
     }
 
     /// `None` if the owner is down.
-    pub(super) fn appoint_admin(&mut self) -> Option<()> {
-        let (mut membership, account) = (self.membership(OWNER)?, self.account_of(ADMIN)?);
+    pub(crate) fn appoint_admin(&mut self, admin: usize) -> Option<()> {
+        let (mut membership, account) = (self.membership(OWNER)?, self.account_of(admin)?);
         let now_ms = self.now_at(OWNER).wall_ms;
         let signer = &self.running(OWNER)?.signer;
         membership.appoint(account, signer, now_ms).ok()?;

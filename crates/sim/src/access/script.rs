@@ -176,7 +176,7 @@ impl World<'_> {
                 owner_can_sign.and_then(|()| self.remove_from_group(node))?;
             }
             Action::Rename(node, name) => self.rename(node, name)?,
-            Action::Appoint => owner_can_sign.and_then(|()| self.appoint_admin())?,
+            Action::Appoint => owner_can_sign.and_then(|()| self.appoint_admin(ADMIN))?,
             Action::RemoveFromOverlay(remover, node) => {
                 let can_sign = self.is_dated_right(remover).then_some(());
                 can_sign.and_then(|()| self.remove_from_overlay(remover, node))?;

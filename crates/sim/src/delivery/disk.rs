@@ -5,7 +5,7 @@ use std::mem::take;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use overlane_core::store::StoreError;
-use overlane_delivery::{Changes, QueueStore, Row};
+use overlane_delivery::{Changes, Flush, QueueStore, Row};
 
 use crate::check::queues::{Serial, serials_in};
 
@@ -31,6 +31,8 @@ pub(super) struct Contents {
     undo: Changes,
     /// Commits report an error. The next start decides whether they took effect.
     pub(super) failing: bool,
+    /// Every commit since the last sync was made aside, so no round waits for that sync.
+    pub(super) is_aside: bool,
 }
 
 impl Disk {
@@ -113,6 +115,7 @@ impl Contents {
 
     /// Makes the changes durable, and returns the messages whose bodies end in them.
     pub(super) fn sync(&mut self) -> Vec<Serial> {
+        self.is_aside = false;
         let keys = take(&mut self.undo).into_keys();
         keys.filter_map(|key| self.rows.get(&key))
             .flat_map(|value| serials_in(value))
@@ -120,6 +123,7 @@ impl Contents {
     }
 
     pub(super) fn roll_back(&mut self) {
+        self.is_aside = false;
         for (key, value) in take(&mut self.undo) {
             self.set(key, value);
         }
@@ -146,8 +150,20 @@ impl QueueStore for Disk {
         contents.free_bytes().filter(|_| !contents.blind)
     }
 
+    fn commit_aside(&mut self, changes: &Changes) -> Result<Option<Flush>, StoreError> {
+        let can_wait = {
+            let contents = self.lock();
+            contents.is_aside || !contents.is_dirty()
+        };
+        self.commit(changes)?;
+        self.lock().is_aside = can_wait;
+        // The worker lets the time of the sync pass before it calls this.
+        Ok(Some(Box::new(|| Ok(()))))
+    }
+
     fn commit(&mut self, changes: &Changes) -> Result<(), StoreError> {
         let mut contents = self.lock();
+        contents.is_aside = false;
         for (key, value) in changes {
             let before = contents.set(key.clone(), value.clone());
             contents.undo.entry(key.clone()).or_insert(before);

@@ -190,6 +190,8 @@ pub(crate) enum Step {
     Wake,
     /// The worker's commit is durable.
     Synced,
+    /// The oldest commit that was made aside is durable.
+    SyncedAside,
     /// The producer acts.
     Produce,
     /// This consumer has processed its batch.
@@ -264,6 +266,7 @@ impl World<'_> {
         match step {
             Step::Wake => self.run_round(incarnation.node),
             Step::Synced => self.finish_round(incarnation.node),
+            Step::SyncedAside => _ = self.finish_aside(incarnation.node),
             Step::Produce => self.produce(incarnation.node),
             Step::Consume(consumer) => self.consume(incarnation.node, consumer),
         }

@@ -4,15 +4,17 @@ use std::collections::{BTreeMap, VecDeque};
 
 use overlane_core::store::StoreError;
 use overlane_delivery::{
-    DeliveryError, Input, MessageId, Output, QueueLimits, QueueStats, Queues, Request, RequestId,
-    Response,
+    Aside, DeliveryError, Input, MessageId, Output, QueueLimits, QueueStats, Queues, Request,
+    RequestId, Response,
 };
 use overlane_host::Report;
 use overlane_host::parts::StoredQueues;
+use overlane_host::setup::QueueParts;
 
 use super::Step;
 use crate::check::queues::{FULL_MEANS_WAIT, Observed, PROGRESS, Serial};
 use crate::node::{has_queues, seed_of};
+use crate::stopping::Handover;
 use crate::world::World;
 use crate::{BrokenDelivery, Fault, Phase};
 
@@ -37,8 +39,10 @@ pub(super) enum Purpose {
     Ack(Vec<MessageId>),
     ListParked,
     Stats,
-    /// Any request of the script of short runs.
-    ShortRuns,
+    /// The call of a life with this number.
+    Life(u64),
+    /// The last step of a handover.
+    MailAcks,
     /// The answer is not needed.
     Other,
 }
@@ -56,6 +60,8 @@ pub(crate) struct Worker {
     requests: BTreeMap<RequestId, Purpose>,
     last_request: u64,
     committing: bool,
+    /// The answers that wait for a sync on another thread.
+    asides: VecDeque<Aside>,
     failed: bool,
     /// When it last began to work without a pause; `None` during a stalled commit or after a failure.
     pub(super) working_since_ms: Option<u64>,
@@ -76,7 +82,7 @@ pub(crate) struct Worker {
 impl Worker {
     /// Whether its store holds exactly what it has reported.
     pub(super) fn is_at_rest(&self) -> bool {
-        !self.committing && !self.failed
+        !self.committing && !self.failed && self.asides.is_empty()
     }
 }
 
@@ -96,42 +102,35 @@ impl World<'_> {
             self.sync_queues(node);
         }
         disk.lock().roll_back();
-        let mut limits = QueueLimits::default();
-        (limits.outbox_bytes, limits.failures_max) = (self.delivery.budgets.outbox_bytes, 2);
-        // The files of a holiday can exceed the small budget, which the checker assumes.
-        let fills_queues = self.delivery.config.per_minute > 0 || self.night.settings.has_holiday;
-        if fills_queues && !self.delivery.is_broken(BrokenDelivery::UnboundedQueue) {
-            limits.queue_bytes = self.delivery.budgets.queue_bytes;
-        }
-        let now = self.now_at(node);
-        let opened = Queues::open(Box::new(disk), did, limits, *seed_of(&mut self.rng), now)
-            .and_then(|mut queues| Ok((queues.receiptable()?, queues.account_keys()?, queues)));
-        let (receiptable, account_keys, mut queues) = opened
+        let parts = QueueParts {
+            store: Box::new(disk),
+            own: did,
+            seed: *seed_of(&mut self.rng),
+            gate: self.gate_of(node),
+            refusals: None,
+            is_reopened: had_failed,
+        };
+        let opened = self.setup_of(node).open_queues(parts, self.now_at(node));
+        opened
             .map_err(|error| {
                 self.record_violation(
                     "a store opens after any crash",
                     format!("node {node}: {error}"),
                 )
             })
-            .ok()?;
-        queues.use_allowance();
-        if !self.night.settings.has_hasty_expiry {
-            queues.await_confirmations();
+            .ok()
+    }
+
+    /// Lowers the limits to those that the checkers of the workloads assume.
+    pub(crate) fn small_queue_limits(&self, limits: QueueLimits) -> QueueLimits {
+        let budgets = self.delivery.budgets;
+        let limits = limits.outbox_bytes(budgets.outbox_bytes).failures_max(2);
+        // The files of a holiday can exceed the small budget.
+        let fills_queues = self.delivery.config.per_minute > 0 || self.night.settings.has_holiday;
+        if fills_queues && !self.delivery.is_broken(BrokenDelivery::UnboundedQueue) {
+            return limits.queue_bytes(budgets.queue_bytes);
         }
-        queues.always_isolate_suspects();
-        if node.is_multiple_of(2) {
-            queues.spare_disk();
-        }
-        if had_failed {
-            queues.excuse_interruption();
-        }
-        Some((
-            queues,
-            StoredQueues {
-                receiptable,
-                account_keys,
-            },
-        ))
+        limits
     }
 
     /// Starts the worker and the programs of a node that has just started.
@@ -143,6 +142,7 @@ impl World<'_> {
             requests: BTreeMap::new(),
             last_request: 0,
             committing: false,
+            asides: VecDeque::new(),
             failed: false,
             working_since_ms: Some(now_ms),
             returning_ms: now_ms,
@@ -161,8 +161,8 @@ impl World<'_> {
         if self.delivery.config.fleet {
             self.declare_control(node);
         }
-        self.start_producer(node);
-        if self.short_runs.is_none() {
+        if self.life.is_none() {
+            self.start_producer(node);
             self.start_consumers(node);
         }
         self.schedule_worker(node)
@@ -195,11 +195,17 @@ impl World<'_> {
         }
     }
 
-    pub(crate) fn request_for_script(&mut self, node: usize, request: Request) {
-        if let Some(script) = &mut self.short_runs {
-            script.responses.remove(&node);
-        }
-        self.request(node, request, Purpose::ShortRuns);
+    pub(crate) fn request_for_life(&mut self, node: usize, request: Request, call: u64) {
+        self.request(node, request, Purpose::Life(call));
+    }
+
+    /// Makes the worker run a round.
+    pub(crate) fn wake_queues(&mut self, node: usize) {
+        self.request(node, Request::CountUnshared, Purpose::Other);
+    }
+
+    pub(crate) fn mail_acks(&mut self, node: usize) {
+        self.request(node, Request::MailAcks, Purpose::MailAcks);
     }
 
     pub(super) fn give_work(&mut self, node: usize, work: Work) {
@@ -265,7 +271,8 @@ impl World<'_> {
         if worker.failed || stalled {
             worker.working_since_ms = None;
         }
-        let writes = !worker.failed && disk.lock().is_dirty();
+        let is_aside = disk.lock().is_aside;
+        let writes = !worker.failed && !is_aside && disk.lock().is_dirty();
         if worker.overdue_rounds == OVERDUE_ROUNDS_MAX {
             self.record_violation(PROGRESS, format!("a timer of node {node} spins"));
         }
@@ -287,6 +294,11 @@ impl World<'_> {
         if !writes {
             return self.finish_round(node);
         }
+        self.sync_later(node, Step::Synced);
+    }
+
+    /// Lets the time of a sync pass, in which the power may fail.
+    fn sync_later(&mut self, node: usize, synced: Step) {
         let slow = self.permille(50);
         let wait_ms = self.idle_ms(node) + self.rng.below(if slow { 400 } else { 8 });
         // Other stores write more often, and would otherwise take nearly all power cuts.
@@ -298,7 +310,7 @@ impl World<'_> {
             state.doomed = true;
         }
         self.maybe_cut_power(self.incarnation(node), wait_ms);
-        self.step_after(wait_ms, node, Step::Synced);
+        self.step_after(wait_ms, node, synced);
     }
 
     fn sync_queues(&mut self, node: usize) {
@@ -320,7 +332,16 @@ impl World<'_> {
         worker.committing = false;
         if !worker.failed {
             worker.working_since_ms.get_or_insert(now_ms);
-            self.sync_queues(node);
+            if !self.disk_of(node).lock().is_aside {
+                self.sync_queues(node);
+            }
+        }
+        while let Some(worker) = self.worker(node)
+            && let Some(aside) = worker.queues.poll_aside()
+        {
+            worker.asides.push_back(aside);
+            self.note_delivery(node, "commits aside");
+            self.sync_later(node, Step::SyncedAside);
         }
         self.read_clock(node);
         if let Some(mut allowance) = self.worker(node).map(|it| it.queues.allowance()) {
@@ -336,16 +357,33 @@ impl World<'_> {
                 Output::Response(id, response) => self.respond(node, id, response),
             }
         }
-        if self.short_runs.is_some()
-            && let Some(running) = self.running(node)
+        if let Some(running) = self.running(node)
+            && running.handover == Some(Handover::Draining)
             && let Some(worker) = &mut running.queues
         {
             running
                 .host
                 .handle_outbox_drain(worker.queues.drain_state());
+            self.dirty_nodes.insert(node);
         }
         self.observe(&Observed::CommitEnded);
         self.schedule_worker(node);
+    }
+
+    /// The sync of the oldest commit that was made aside has returned.
+    pub(super) fn finish_aside(&mut self, node: usize) -> Option<()> {
+        let worker = self.worker(node).filter(|worker| !worker.failed)?;
+        // The disk syncs everything at once, and the round's own commit must take its time.
+        if worker.committing {
+            self.step_after(5, node, Step::SyncedAside);
+            return None;
+        }
+        let aside = worker.asides.pop_front()?;
+        self.sync_queues(node);
+        for (id, response) in aside.finish() {
+            self.respond(node, id, response);
+        }
+        self.schedule_worker(node)
     }
 
     fn respond(&mut self, node: usize, id: RequestId, response: Result<Response, DeliveryError>) {
@@ -365,9 +403,14 @@ impl World<'_> {
             return;
         }
         match (purpose, response) {
-            (Purpose::ShortRuns, response) => {
-                if let Some(script) = &mut self.short_runs {
-                    script.responses.insert(node, response);
+            (Purpose::Life(call), response) => {
+                if let Some(life) = &mut self.life {
+                    life.responses.insert(call, response);
+                }
+            }
+            (Purpose::MailAcks, _) => {
+                if let Some(running) = self.running(node) {
+                    running.handover = Some(Handover::Done);
                 }
             }
             (Purpose::Call(number), response) => self.call_answered(number, response),

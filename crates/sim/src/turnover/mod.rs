@@ -181,8 +181,7 @@ impl Scenario {
     }
 
     /// Configures the groups of a node that has just started.
-    pub(crate) fn configure(&self, node: usize, is_leaf: bool, groups: &mut Groups<LogsStore>) {
-        groups.set_leaf(is_leaf);
+    pub(crate) fn configure(&self, node: usize, groups: &mut Groups<LogsStore>) {
         if let Some(retention) = self.nodes.get(&node).and_then(|home| home.retention) {
             groups.set_retention(retention);
         }

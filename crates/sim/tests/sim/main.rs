@@ -13,6 +13,7 @@ mod access;
 mod blackout;
 mod delivery;
 mod internet;
+mod life;
 mod nights;
 mod pins;
 mod services;

@@ -1,0 +1,459 @@
+//! Draws a life from a seed.
+//!
+//! Faults need several particular steps to meet, which a uniform choice among all verbs rarely achieves. So most seeds
+//! take one pair of machines and a few related verbs. Sizes lie on both sides of the limits that apply to them.
+
+use overlane_delivery::{BATCH_MAX, BODY_MAX_BYTES, PART_BYTES};
+use overlane_relay::inbox::bounds::{COPIES_MAX, INBOX_MAILS};
+use overlane_storage_native::disk::Seeded;
+
+use super::steps::{Step, Verb, Who};
+
+const PART: u64 = PART_BYTES as u64;
+
+/// Up to this size, a body is mailed to a linked recipient too, and a fan-out needs no room.
+const SMALL_BYTES: u64 = 4_096;
+
+/// The backlog that a drain must not give up on.
+const BACKLOG: u64 = 10_000;
+
+/// The longest that a life sleeps in all. After a month, the owner of a group must renew its roster.
+const SLEEP_MAX_HOURS: u64 = 20 * 24;
+
+/// Verbs that belong together. The first of each is always among those of a seed.
+const TOPICS: [&[Verb]; 13] = [
+    &[
+        Verb::RefuseInvoices,
+        Verb::Invoice,
+        Verb::Invoice,
+        Verb::AcceptInvoices,
+    ],
+    &[Verb::LimitQueue, Verb::Receive, Verb::Backlog, Verb::Block],
+    &[Verb::Block, Verb::Unblock, Verb::Receive],
+    &[
+        Verb::Cancel,
+        Verb::CancelAll,
+        Verb::Repeat,
+        Verb::Queue,
+        Verb::SendToAll,
+    ],
+    &[
+        Verb::SendBriefly,
+        Verb::Sleep,
+        Verb::Wait,
+        Verb::Retry,
+        Verb::RetryAll,
+    ],
+    &[Verb::Backlog, Verb::Job, Verb::LimitOutbox, Verb::CutOff],
+    &[
+        Verb::Post,
+        Verb::ReadGroup,
+        Verb::CutOff,
+        Verb::Leave,
+        Verb::Invite,
+    ],
+    &[
+        Verb::Remove,
+        Verb::CutOff,
+        Verb::Post,
+        Verb::Invite,
+        Verb::ReadGroup,
+    ],
+    &[
+        Verb::Admit,
+        Verb::Expel,
+        Verb::Rename,
+        Verb::ListMembers,
+        Verb::CutOff,
+    ],
+    &[
+        Verb::Start,
+        Verb::Stop,
+        Verb::Kill,
+        Verb::PowerCut,
+        Verb::Wait,
+    ],
+    &[
+        Verb::Receive,
+        Verb::Glance,
+        Verb::LateMail,
+        Verb::StayOnline,
+    ],
+    &[
+        Verb::Sleep,
+        Verb::StayOnline,
+        Verb::SendBriefly,
+        Verb::Queue,
+    ],
+    &[Verb::Ask, Verb::SendToAll, Verb::Queue, Verb::Start],
+];
+
+struct Draw {
+    rng: Seeded,
+    steps: Vec<Step>,
+    sender: Who,
+    recipient: Who,
+    servers: u64,
+    room: u64,
+    /// The recipient's budget, if it is small.
+    budget: Option<u64>,
+    /// How many sends in a thousand are files.
+    files: u64,
+    slept_hours: u64,
+}
+
+pub(super) fn steps(seed: u64) -> Vec<Step> {
+    let mut draw = Draw {
+        rng: Seeded::new(seed ^ 0x11fe),
+        steps: Vec::new(),
+        sender: Who::Ann,
+        recipient: Who::Ben,
+        servers: 1,
+        room: COPIES_MAX,
+        budget: None,
+        files: 0,
+        slept_hours: 0,
+    };
+    draw.add(Verb::Seed, Who::Server, [seed, 0]);
+    let is_wide = draw.permille(80);
+    let mut verbs = Vec::new();
+    for _ in 0..if is_wide { TOPICS.len() } else { 2 } {
+        let topic = draw.any(&TOPICS).unwrap_or_default();
+        verbs.extend(topic.first());
+        verbs.extend([draw.any(topic), draw.any(topic)].into_iter().flatten());
+    }
+    verbs.extend(vec![Verb::Send; verbs.len() / 3]);
+    draw.setting(&verbs);
+    for _ in 0..draw.logarithmic(6, if is_wide { 40 } else { 20 }) {
+        if is_wide {
+            draw.pair();
+        }
+        let verb = draw.any(&verbs).unwrap_or(Verb::Send);
+        draw.step(verb);
+    }
+    draw.ending(&verbs);
+    draw.steps
+}
+
+impl Draw {
+    fn permille(&mut self, permille: u64) -> bool {
+        self.rng.below(1_000) < permille
+    }
+
+    fn any<T: Copy>(&mut self, choices: &[T]) -> Option<T> {
+        choices
+            .get(self.rng.below(choices.len() as u64) as usize)
+            .copied()
+    }
+
+    /// A number whose logarithm is about uniform.
+    fn logarithmic(&mut self, low: u64, high: u64) -> u64 {
+        let floor = low
+            << self
+                .rng
+                .below(u64::from(high.div_ceil(low).next_power_of_two().ilog2()).max(1));
+        floor
+            + self
+                .rng
+                .below((2 * floor).min(high).saturating_sub(floor) + 1)
+    }
+
+    /// A number at a limit, just beyond it, or up to a third away from it.
+    fn near(&mut self, limit: u64) -> u64 {
+        match self.rng.below(4) {
+            0 => limit,
+            1 => limit + 1,
+            2 => limit - self.rng.below(limit / 3 + 1),
+            _ => limit + self.rng.below(limit / 3 + 1),
+        }
+    }
+
+    fn add(&mut self, verb: Verb, who: Who, amounts: [u64; 2]) {
+        let other = if who == self.recipient {
+            self.sender
+        } else {
+            self.recipient
+        };
+        self.steps.push(Step::new(verb, who, other, amounts));
+    }
+
+    fn laptop(&mut self) -> Who {
+        self.any(&Who::LAPTOPS).unwrap_or(Who::Ann)
+    }
+
+    fn server(&mut self) -> Who {
+        let number = self.rng.below(self.servers) as usize;
+        Who::SERVERS.get(number).copied().unwrap_or_default()
+    }
+
+    fn pair(&mut self) {
+        self.sender = self.laptop();
+        self.recipient = self.laptop();
+        if self.recipient == self.sender {
+            self.recipient = if self.sender == Who::Ben {
+                Who::Ann
+            } else {
+                Who::Server
+            };
+        }
+    }
+
+    /// Mostly this machine, and now and then any laptop.
+    fn mostly(&mut self, who: Who) -> Who {
+        if self.permille(150) {
+            self.laptop()
+        } else {
+            who
+        }
+    }
+
+    fn setting(&mut self, verbs: &[Verb]) {
+        if self.permille(400) {
+            self.pair();
+        }
+        // A collector takes what a periodic job sends.
+        if verbs.contains(&Verb::Backlog) && self.permille(400) {
+            self.recipient = Who::Server;
+        }
+        if self.permille(300) {
+            self.servers = 2 + self.rng.below(2);
+            self.add(Verb::Servers, Who::Server, [self.servers, 0]);
+        }
+        let frees_room = verbs.contains(&Verb::Cancel) || verbs.contains(&Verb::SendBriefly);
+        if self.permille(if frees_room { 700 } else { 400 }) {
+            // A private overlay has the first, and the others make a full server cheap.
+            self.room = self.any(&[INBOX_MAILS, 12, 16, 24]).unwrap_or(INBOX_MAILS);
+            self.add(Verb::Room, Who::Server, [self.room, 24]);
+        }
+        let is_cramped = frees_room && self.room < INBOX_MAILS;
+        let files = if is_cramped {
+            [300, 800, 800]
+        } else {
+            [0, 100, 300]
+        };
+        self.files = self.any(&files).unwrap_or(0);
+        if verbs.iter().any(|verb| super::group::VERBS.contains(verb)) && self.permille(650) {
+            self.add(Verb::Owner, self.sender, [0; 2]);
+        }
+        if self.permille(500) {
+            self.add(Verb::OrdinaryRouters, Who::Server, [0; 2]);
+        }
+        for who in [self.sender, self.recipient]
+            .into_iter()
+            .filter(|who| !who.is_server())
+        {
+            self.line(who);
+        }
+        // A first contact follows other rules than a conversation.
+        if self.permille(600) {
+            self.add(Verb::Start, self.recipient, [0; 2]);
+            self.add(Verb::Send, self.sender, [100, 0]);
+            if !self.recipient.is_server() && self.permille(800) {
+                self.add(Verb::Stop, self.recipient, [0; 2]);
+            }
+        }
+    }
+
+    fn line(&mut self, who: Who) {
+        let round_trip_ms = self.logarithmic(40, 600);
+        self.add(Verb::RoundTrip, who, [round_trip_ms, 0]);
+        if self.permille(120) {
+            let kilobits = self.logarithmic(128, 8_000);
+            self.add(Verb::Rate, who, [kilobits, 0]);
+        }
+        if self.permille(150) {
+            let delays_ms = [(); 2].map(|()| self.rng.below(3) * self.rng.below(3_751));
+            self.add(Verb::Linking, who, delays_ms);
+        }
+        if self.permille(100) {
+            let losses = self.logarithmic(5, 40);
+            self.add(Verb::Loss, who, [losses, 0]);
+        }
+    }
+
+    fn bytes(&mut self) -> u64 {
+        if let Some(budget) = self.budget.filter(|_| self.rng.below(3) == 0) {
+            let share = 1 + self.rng.below(2);
+            return self.near(budget / share);
+        }
+        if !self.permille(self.files) {
+            return self.logarithmic(8, 1_000);
+        }
+        // A team's room holds two of the largest messages, so there the limit of the ring's inbox stands in for it.
+        let room_bytes = self.room.min(INBOX_MAILS) * PART;
+        match self.rng.below(40) {
+            0 => BODY_MAX_BYTES as u64 + 1,
+            1..8 => self.near(SMALL_BYTES),
+            8..16 => self.near(PART),
+            16 => self.near(room_bytes),
+            17..28 if self.room <= INBOX_MAILS => room_bytes - self.rng.below(room_bytes / 4),
+            28..36 if self.room <= INBOX_MAILS => self.near(room_bytes / 4),
+            _ => self.logarithmic(PART, room_bytes / 8),
+        }
+    }
+
+    fn sleep(&mut self) {
+        // A downtime above an hour needs a link to count. Mail lasts a day or a week, and a message a week.
+        let hours = match self.rng.below(6) {
+            0 => self.near(24),
+            1 => self.near(7 * 24),
+            _ => self.logarithmic(1, 40),
+        };
+        if self.slept_hours + hours <= SLEEP_MAX_HOURS {
+            self.slept_hours += hours;
+            self.add(Verb::Sleep, Who::Server, [hours, 0]);
+        }
+    }
+
+    fn step(&mut self, verb: Verb) {
+        let (sender, recipient) = (self.mostly(self.sender), self.mostly(self.recipient));
+        let anybody = self.any(&[sender, recipient]).unwrap_or(sender);
+        let (who, amounts) = match verb {
+            Verb::Sleep => return self.sleep(),
+            // These have an effect only behind a send, or after an outage.
+            Verb::Cancel | Verb::CancelAll if self.permille(700) => {
+                let bytes = self.bytes();
+                self.add(Verb::Send, sender, [bytes, 0]);
+                (sender, [0; 2])
+            }
+            Verb::Job if self.permille(700) => return self.job_after_outage(),
+            Verb::Stop | Verb::Kill | Verb::PowerCut
+                if anybody.is_server() || self.permille(300) =>
+            {
+                return self.reboot_server(verb);
+            }
+            Verb::Send | Verb::Queue | Verb::Invoice | Verb::SendToAll => {
+                (sender, [self.bytes(), 0])
+            }
+            Verb::SendBriefly => (sender, [self.bytes(), self.logarithmic(2, 200_000)]),
+            Verb::Backlog => (sender, [self.readings(), 0]),
+            Verb::Ask => (
+                anybody,
+                [self.rng.below(3) * self.logarithmic(8, 2 * PART), 0],
+            ),
+            Verb::Receive => (
+                recipient,
+                [self.rng.below(5).min(1) * self.logarithmic(100, 3_000), 0],
+            ),
+            Verb::LateMail => (recipient, [self.logarithmic(1, 30), 0]),
+            Verb::LimitQueue => {
+                let budget = self.logarithmic(2 * PART, 10 * PART);
+                self.budget = Some(budget);
+                (recipient, [budget, 0])
+            }
+            Verb::LimitOutbox => (sender, [self.logarithmic(2 * PART, 30 * PART), 0]),
+            Verb::CutOff => (sender, [self.logarithmic(2, 60), 0]),
+            Verb::Wait => (sender, [self.logarithmic(1, 60), 0]),
+            Verb::Post => (
+                self.any(&[sender, sender, recipient, Who::Server])
+                    .unwrap_or(sender),
+                [self.count(), 0],
+            ),
+            Verb::Admit => (sender, [self.count(), 0]),
+            Verb::Expel => (
+                self.any(&[Who::Ann, Who::Server]).unwrap_or(Who::Ann),
+                [0; 2],
+            ),
+            Verb::Remove | Verb::Invite | Verb::Leave | Verb::Rename => (self.laptop(), [0; 2]),
+            Verb::Repeat
+            | Verb::Cancel
+            | Verb::CancelAll
+            | Verb::Retry
+            | Verb::RetryAll
+            | Verb::Job => (sender, [0; 2]),
+            Verb::Glance | Verb::RefuseInvoices | Verb::Block | Verb::Unblock => {
+                (recipient, [0; 2])
+            }
+            _ => (anybody, [0; 2]),
+        };
+        self.add(verb, who, amounts);
+    }
+
+    /// Mostly one or two, and rarely more than a page of posts or a roster that is sent unasked.
+    fn count(&mut self) -> u64 {
+        if self.permille(80) {
+            self.logarithmic(30, 200)
+        } else {
+            1 + self.rng.below(2)
+        }
+    }
+
+    fn readings(&mut self) -> u64 {
+        match self.rng.below(12) {
+            0 => self.near(BATCH_MAX as u64),
+            1 | 2 => self.near(BACKLOG),
+            _ => self.logarithmic(2, 2_000),
+        }
+    }
+
+    fn job_after_outage(&mut self) {
+        self.add(Verb::CutOff, self.sender, [10, 0]);
+        let (verb, amount) = if self.permille(500) {
+            (Verb::Backlog, self.readings())
+        } else {
+            (Verb::Queue, self.bytes())
+        };
+        self.add(verb, self.sender, [amount, 0]);
+        self.add(Verb::Wait, self.sender, [12, 0]);
+        self.add(Verb::Job, self.sender, [0; 2]);
+    }
+
+    /// A server goes down, and returns at once or after the next send.
+    fn reboot_server(&mut self, verb: Verb) {
+        let server = self.server();
+        self.add(verb, server, [0; 2]);
+        if self.permille(400) {
+            self.step(Verb::Send);
+        }
+        self.add(Verb::Start, server, [0; 2]);
+    }
+
+    /// Nothing heals. The lines stay as they are, and the two laptops never meet again: first the recipient is alone
+    /// with the servers or one of them, and then the sender.
+    fn ending(&mut self, verbs: &[Verb]) {
+        let (sender, recipient) = (self.sender, self.recipient);
+        let has = |verb| verbs.contains(&verb);
+        if has(Verb::Backlog) || self.permille(200) {
+            self.step(Verb::Job);
+        }
+        for who in Who::LAPTOPS {
+            if self
+                .steps
+                .iter()
+                .any(|step| (step.verb, step.who) == (Verb::Start, who))
+            {
+                self.add(Verb::Stop, who, [0; 2]);
+            }
+        }
+        if self.servers > 1 && self.permille(400) {
+            self.add(Verb::Wait, Who::Server, [61, 0]);
+            let core = self.server();
+            for server in Who::SERVERS.into_iter().take(self.servers as usize) {
+                if server != core {
+                    self.add(Verb::PowerCut, server, [0; 2]);
+                }
+            }
+        }
+        if self.permille(300) {
+            self.sleep();
+        }
+        if self.permille(400) {
+            let idle_ms = self.logarithmic(100, 2_000);
+            self.add(Verb::Receive, recipient, [idle_ms, 0]);
+        }
+        self.add(Verb::StayOnline, recipient, [0; 2]);
+        if has(Verb::Post) || has(Verb::Remove) {
+            self.add(Verb::Post, Who::Server, [1, 0]);
+            for who in Who::LAPTOPS.into_iter().filter(|&who| who != sender) {
+                self.add(Verb::ReadGroup, who, [0; 2]);
+            }
+        }
+        if has(Verb::Admit) {
+            self.add(Verb::ListMembers, Who::Cat, [0; 2]);
+        }
+        if self.permille(500) {
+            self.sleep();
+        }
+        self.add(Verb::StayOnline, sender, [0; 2]);
+    }
+}

@@ -1,0 +1,456 @@
+//! The team's machines and lines: starts, stops and crashes, and the conditions that the promises depend on.
+
+use overlane_delivery::{PART_BYTES, QueueLimits, Request, Response};
+use overlane_host::lifecycle::{ANSWER_MS, READY_MS};
+
+use super::coverage::{BOUNDED, HANDED_OVER};
+use super::run::{CALL_MS, Run};
+use super::steps::{Verb, Who};
+use crate::lifecycle::LINK_DEAD_WITHIN_MS;
+use crate::net::Uplink;
+use crate::stopping::GRACE_MS;
+use crate::world::{Event, World};
+
+/// The most that a stop may wait for other nodes.
+const STOP_MS: u64 = 9_000;
+
+/// What a slow commit or a timer's tick may add to a time limit.
+pub(super) const MOMENT_MS: u64 = 600;
+
+/// After this time, the nodes have noticed that one has vanished or that a line has returned.
+const CALM_MS: u64 = 2 * LINK_DEAD_WITHIN_MS;
+
+/// The time for which the team runs before its first step, so that every member has met every server.
+const FOUNDING_MS: u64 = 6_000;
+
+/// A line that is slower than 256 kbit/s may not carry one part of a message within a drain.
+const WORKING_BYTES_PER_SECOND: u64 = 32_000;
+
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Machine {
+    bytes_per_second: Option<u64>,
+    /// These three are simulated times.
+    cut_until_ms: u64,
+    pub(super) started_ms: u64,
+    pub(super) stopped_ms: u64,
+    /// It has lost its server or its line in this run, and is not known to have linked since.
+    is_disturbed: bool,
+    /// When it last ran without an answering server, in true time.
+    pub(super) troubled_ms: u64,
+    pub(super) refuses_invoices: bool,
+    /// The messages that its last stop has named.
+    pub(super) left_messages: u64,
+    /// Whether that stop has named anything.
+    has_leftovers: bool,
+}
+
+/// What a stop says that it has left.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Left {
+    pub(super) messages: u64,
+    pub(super) posts: u64,
+    pub(super) has_roster: bool,
+    pub(super) has_membership: bool,
+}
+
+impl Who {
+    /// Its node. The number 4 is that of a node without queues.
+    pub(super) const fn node(self) -> usize {
+        match self {
+            Self::Server => 0,
+            Self::Server2 => 1,
+            Self::Server3 => 2,
+            Self::Ann => 3,
+            Self::Ben => 5,
+            Self::Cat => 6,
+        }
+    }
+
+    pub(super) fn is_server(self) -> bool {
+        Self::SERVERS.contains(&self)
+    }
+}
+
+impl<'t> Run<'_, 't> {
+    /// Lets everybody join on good lines, and leaves the servers running.
+    pub(super) fn found_team(&mut self) -> Option<()> {
+        let servers = self
+            .life
+            .setting(Verb::Servers)
+            .map_or(1, |step| step.amounts[0]);
+        let servers = Who::SERVERS.into_iter().take(servers.max(1) as usize);
+        self.machines = servers
+            .chain(Who::LAPTOPS)
+            .map(|who| (who, Machine::default()))
+            .collect();
+        self.world.found_team()?;
+        for who in self.everybody() {
+            self.uplink_mut(who).latency_ms = if who.is_server() { 2 } else { 10 };
+            let server = self.server_of(who);
+            if server != who {
+                let wanted = &mut self.world.nodes.get_mut(who.node())?.wanted;
+                wanted.entry(server.node()).or_default();
+            }
+            self.start(who)?;
+        }
+        self.world.publish_names()?;
+        self.world.appoint_admin(Who::Ann.node())?;
+        self.pass(FOUNDING_MS);
+        if self.life.has_group() {
+            self.found_group()?;
+        }
+        for who in Who::LAPTOPS {
+            self.world.leave(who.node());
+        }
+        self.world.wait_for(CALL_MS, |world| {
+            let is_off = |who: &Who| world.running(who.node()).is_none();
+            Who::LAPTOPS.iter().all(is_off).then_some(())
+        })
+    }
+
+    pub(super) fn everybody(&self) -> Vec<Who> {
+        self.machines.keys().copied().collect()
+    }
+
+    pub(super) fn servers(&self) -> Vec<Who> {
+        Vec::from_iter(self.machines.keys().copied().filter(|who| who.is_server()))
+    }
+
+    /// Its configured peer. Ben has joined through the last server.
+    pub(super) fn server_of(&self, who: Who) -> Who {
+        let last = self.servers().pop().filter(|_| who == Who::Ben);
+        last.unwrap_or(Who::Server)
+    }
+
+    pub(super) fn machine(&self, who: Who) -> Machine {
+        self.machines.get(&who).copied().unwrap_or_default()
+    }
+
+    pub(super) fn machine_mut(&mut self, who: Who) -> &mut Machine {
+        self.machines.entry(who).or_default()
+    }
+
+    pub(super) fn limits(&self, who: Who) -> QueueLimits {
+        self.world.setup_of(who.node()).queue_limits
+    }
+
+    // Lines.
+
+    pub(super) fn uplink_mut(&mut self, who: Who) -> &mut Uplink {
+        self.world.net.uplinks.entry(who.node()).or_default()
+    }
+
+    pub(super) fn limit_rate(&mut self, who: Who, kilobits: u64) {
+        let rate = kilobits.max(16) * 125;
+        self.machine_mut(who).bytes_per_second = Some(rate);
+        for other in self.everybody() {
+            let others = self.machine(other).bytes_per_second.unwrap_or(rate);
+            self.world
+                .net
+                .slow_down(who.node(), other.node(), rate.min(others));
+        }
+    }
+
+    /// The line drops everything, without a word to either end.
+    pub(super) fn cut_off(&mut self, who: Who, duration_ms: u64) {
+        let until_ms = self
+            .machine(who)
+            .cut_until_ms
+            .max(self.world.now_ms + duration_ms);
+        self.machine_mut(who).cut_until_ms = until_ms;
+        self.upset_ms = self
+            .upset_ms
+            .max(self.is_on(who).then_some(self.world.now_ms));
+        for other in self.everybody() {
+            let until_ms = until_ms.max(self.machine(other).cut_until_ms);
+            self.world.net.cut(who.node(), other.node(), until_ms);
+            self.world.net.cut(other.node(), who.node(), until_ms);
+        }
+        let links = self.world.links.iter();
+        let links = links.filter(|(_, link)| link.nodes.contains(&who.node()));
+        for link in Vec::from_iter(links.map(|(&link, _)| link)) {
+            for side in [0, 1] {
+                let wait_ms = self.world.between(5_000, LINK_DEAD_WITHIN_MS);
+                self.world
+                    .after(wait_ms, Event::TransportTimeout((link, side)));
+            }
+        }
+    }
+
+    pub(super) fn round_trip_ms(&self, who: Who) -> u64 {
+        // A jitter of up to a quarter comes on top.
+        self.world
+            .net
+            .latency_ms(who.node(), self.server_of(who).node())
+            * 9
+            / 4
+    }
+
+    /// The time from a start until the server's signed answer.
+    fn answer_ms(&self, who: Who) -> u64 {
+        MOMENT_MS + self.world.net.uplink(who.node()).dial_ms + 2 * self.round_trip_ms(who)
+    }
+
+    /// The time from a start until the link is open.
+    pub(super) fn link_ms(&self, who: Who) -> u64 {
+        let uplink = |who: Who| self.world.net.uplink(who.node());
+        let open_ms = uplink(who).open_ms.max(uplink(self.server_of(who)).open_ms);
+        self.answer_ms(who) + open_ms + 2 * self.round_trip_ms(who)
+    }
+
+    /// A generous estimate of the time that these bytes take on its line.
+    pub(super) fn transfer_ms(&self, who: Who, bytes: u64) -> u64 {
+        let rates = [who, self.server_of(who)].map(|end| self.machine(end).bytes_per_second);
+        let rate = rates.into_iter().flatten().min();
+        let round_trips = bytes / (2 * PART_BYTES as u64);
+        rate.map_or(0, |rate| 2_000 * bytes / rate) + round_trips * self.round_trip_ms(who)
+    }
+
+    // The conditions of the promises.
+
+    pub(super) fn is_on(&self, who: Who) -> bool {
+        let node = self.world.nodes.get(who.node());
+        node.is_some_and(|node| node.running.is_some())
+    }
+
+    pub(super) fn has_line(&self, who: Who) -> bool {
+        let until_ms = self.machine(who).cut_until_ms;
+        // What the line has held back is retransmitted within a second.
+        until_ms == 0 || self.world.now_ms > until_ms + 1_000
+    }
+
+    pub(super) fn is_up(&self, who: Who) -> bool {
+        self.is_on(who) && self.has_line(who)
+    }
+
+    /// Whether both ends list the link in their status.
+    pub(super) fn is_linked(&self, one: Who, other: Who) -> bool {
+        let ends = [one, other].map(|who| self.world.nodes.get(who.node()));
+        let [Some(one), Some(other)] = ends else {
+            return false;
+        };
+        one.linked().contains(&other.did) && other.linked().contains(&one.did)
+    }
+
+    /// Whether it can reach its server, however slowly.
+    pub(super) fn reaches_server(&self, who: Who) -> bool {
+        self.has_line(who) && self.is_up(self.server_of(who))
+    }
+
+    /// Whether it reaches its server at a rate at which a short program can send.
+    pub(super) fn has_working_line(&self, who: Who) -> bool {
+        let rates = [who, self.server_of(who)].map(|end| self.machine(end).bytes_per_second);
+        let mut rates = rates.into_iter().flatten();
+        self.reaches_server(who) && rates.all(|rate| rate >= WORKING_BYTES_PER_SECOND)
+    }
+
+    /// Whether its server is answering, as "Start and stop" defines that: the signed answer comes within
+    /// [`ANSWER_MS`], and the rest within [`READY_MS`].
+    pub(super) fn is_answered(&self, who: Who) -> bool {
+        let is_lossy = |who: Who| self.world.net.uplink(who.node()).loss_permille > 0;
+        self.has_working_line(who)
+            && !(self.is_on(who) && self.machine(who).is_disturbed)
+            && !is_lossy(who)
+            && !is_lossy(self.server_of(who))
+            && self.answer_ms(who) + MOMENT_MS < ANSWER_MS
+            && self.spare_ms(who) > 0
+    }
+
+    /// What remains of [`READY_MS`] once it has linked, and exchanged its first messages.
+    pub(super) fn spare_ms(&self, who: Who) -> u64 {
+        READY_MS.saturating_sub(self.link_ms(who) + 6 * self.round_trip_ms(who) + 3 * MOMENT_MS)
+    }
+
+    /// Whether its line is so good that a drain has time for any small job, with every server up.
+    pub(super) fn has_quick_line(&self, who: Who) -> bool {
+        self.is_answered(who)
+            && self.link_ms(who) <= 2_000
+            && self.machine(who).bytes_per_second.is_none()
+            && self.is_calm()
+    }
+
+    /// Whether every server is up, and no link leads to a machine that has vanished.
+    pub(super) fn is_calm(&self) -> bool {
+        let is_settled =
+            |who| !self.is_on(who) || (self.has_line(who) && !self.machine(who).is_disturbed);
+        self.upset_ms
+            .is_none_or(|upset_ms| self.world.now_ms > upset_ms + CALM_MS)
+            && self.servers().into_iter().all(|server| self.is_on(server))
+            && self.everybody().into_iter().all(is_settled)
+    }
+
+    pub(super) fn has_late_mail(&self, who: Who) -> bool {
+        let stage = self.world.life.as_ref();
+        stage.is_some_and(|stage| stage.late_mail.contains_key(&who.node()))
+    }
+
+    /// Notes the conditions after a step or a start. They can only improve until the next.
+    pub(super) fn survey(&mut self) {
+        let has_all_servers = self.servers().into_iter().all(|server| self.is_up(server));
+        for who in self.everybody() {
+            if !self.is_on(who) {
+                continue;
+            }
+            let server = self.server_of(who);
+            if !self.reaches_server(who) {
+                self.machine_mut(who).is_disturbed = true;
+            } else if who == server || self.is_linked(who, server) {
+                self.machine_mut(who).is_disturbed = false;
+            }
+            if !self.is_answered(who) || !has_all_servers || self.has_late_mail(who) {
+                self.machine_mut(who).troubled_ms = self.world.true_ms();
+            }
+        }
+        self.note_replication();
+    }
+
+    // Starts and stops.
+
+    pub(super) fn start(&mut self, who: Who) -> Option<()> {
+        if self.is_on(who) {
+            return Some(());
+        }
+        self.world.start(who.node());
+        if self.machine(who).has_leftovers {
+            self.world.running(who.node())?.host.note_leftovers();
+        }
+        self.world.settle();
+        self.machine_mut(who).started_ms = self.world.now_ms;
+        self.machine_mut(who).is_disturbed = false;
+        if who.is_server() && self.upset_ms.is_some() {
+            self.upset_ms = Some(self.world.now_ms);
+        }
+        self.survey();
+        self.is_on(who).then_some(())
+    }
+
+    /// Checks the time limit of a wait for readiness or for the inbox.
+    pub(super) fn await_news<T>(
+        &mut self,
+        who: Who,
+        wait: impl FnOnce(&mut Self) -> Option<T>,
+    ) -> Option<T> {
+        let (began_ms, machine) = (self.world.now_ms, self.machine(who));
+        let is_silent =
+            began_ms == machine.started_ms && machine.cut_until_ms > began_ms + READY_MS;
+        let limit_ms = if is_silent { ANSWER_MS } else { READY_MS };
+        let result = wait(self)?;
+        let took_ms = self.world.now_ms - began_ms;
+        self.check(BOUNDED, took_ms <= limit_ms + MOMENT_MS, |_| {
+            format!("{who} has waited {took_ms} ms for news")
+        });
+        Some(result)
+    }
+
+    /// Stops a node gracefully, and compares its report with what the others have.
+    pub(super) fn stop(&mut self, who: Who) -> Option<()> {
+        if !self.is_on(who) {
+            return Some(());
+        }
+        let node = who.node();
+        self.refresh(who)?;
+        let is_quick = self.has_quick_line(who);
+        let can_send_all = is_quick && self.can_hand_over_messages(who);
+        let began_ms = self.world.now_ms;
+        self.world
+            .begin_drain(node, if self.is_hasty() { 0 } else { GRACE_MS })?;
+        self.world
+            .wait_for(CALL_MS, |world| world.has_handed_over(node).then_some(()))?;
+        let took_ms = self.world.now_ms - began_ms;
+        self.check(BOUNDED, took_ms <= STOP_MS, |_| {
+            format!("the stop of {who} has waited for {took_ms} ms")
+        });
+        let left = self.report_of(who)?;
+        self.refresh(who)?;
+        if is_quick {
+            self.note_confirmations(who);
+        }
+        self.world.leave_ring(node);
+        self.world
+            .wait_for(CALL_MS, |world| world.running(node).is_none().then_some(()))?;
+        self.machine_mut(who).stopped_ms = self.world.now_ms;
+        self.machine_mut(who).left_messages = left.messages;
+        self.machine_mut(who).has_leftovers = left != Left::default();
+        if who.is_server() {
+            self.upset_ms = Some(self.world.now_ms);
+        }
+        let unshared = self.letters.unshared(who).count() as u64;
+        if self.letters.has_pending(who) {
+            self.check(HANDED_OVER, left.messages >= unshared, |_| {
+                format!(
+                    "{who} has {unshared} sends that nobody else has, but its stop names {left:?}"
+                )
+            });
+        }
+        if can_send_all {
+            self.check(HANDED_OVER, unshared == 0, |run| {
+                let letters = Vec::from_iter(run.letters.unshared(who));
+                format!("{who} stops on a good line, and leaves {letters:?}")
+            });
+        }
+        self.check_group_handover(who, left, is_quick)?;
+        self.check_team_handover(who, left, is_quick)
+    }
+
+    /// What `overlane stop` would print.
+    fn report_of(&mut self, who: Who) -> Option<Left> {
+        let Response::Count(messages) = self.call(who, Request::CountUnshared)?.ok()? else {
+            return None;
+        };
+        let now = self.world.now_at(who.node());
+        let running = self.world.running(who.node())?;
+        let groups = running
+            .groups
+            .as_mut()
+            .and_then(|worker| worker.groups.drain_state(now));
+        let groups = groups.unwrap_or_default();
+        Some(Left {
+            messages,
+            posts: groups.posts,
+            has_roster: groups
+                .unshared
+                .iter()
+                .any(|(.., unshared)| !unshared.removals.is_empty()),
+            has_membership: running.host.unshared_removals().is_some(),
+        })
+    }
+
+    pub(super) fn crash(&mut self, who: Who, end: fn(&mut World<'t>, usize)) {
+        if self.is_on(who) {
+            end(self.world, who.node());
+            self.machine_mut(who).stopped_ms = self.world.now_ms;
+            self.upset_ms = Some(self.world.now_ms);
+        }
+    }
+
+    /// Skips time with every machine off. Those that were on start again, the laptops after the servers have linked.
+    pub(super) fn sleep(&mut self, duration_ms: u64) -> Option<()> {
+        let awake = Vec::from_iter(self.everybody().into_iter().filter(|&who| self.is_on(who)));
+        self.world.switch_off(duration_ms);
+        // No link has an end that could mistake it for alive.
+        self.upset_ms = None;
+        for &server in awake.iter().filter(|who| who.is_server()) {
+            self.start(server)?;
+        }
+        self.pass(FOUNDING_MS);
+        self.survey();
+        awake.into_iter().try_for_each(|who| self.start(who))
+    }
+
+    /// Changes the budgets, which takes a restart.
+    pub(super) fn reconfigure(
+        &mut self,
+        who: Who,
+        change: impl FnOnce(QueueLimits) -> QueueLimits,
+    ) -> Option<()> {
+        let (was_on, limits) = (self.is_on(who), change(self.limits(who)));
+        self.stop(who)?;
+        self.survey();
+        self.stage()?.limits.insert(who.node(), limits);
+        self.note_refusals();
+        if was_on {
+            self.start(who)?;
+        }
+        Some(())
+    }
+}

@@ -1,0 +1,151 @@
+//! What the rest of the simulator knows of a life, and the event loop of its steps.
+
+use std::collections::BTreeMap;
+
+use overlane_core::TransactionDigest;
+use overlane_delivery::{DeliveryError, QueueLimits, Response};
+use overlane_host::setup::Setup;
+use overlane_peer::groups::{GroupsError, Reply};
+use overlane_peer::inbox::{Job, Told, Work};
+use overlane_relay::inbox::bounds::COPIES_MAX;
+
+use super::run::Run;
+use super::steps::{Verb, Who};
+use super::{Coverage, Life};
+use crate::world::{Event, World};
+use crate::{BrokenLife, Faults, Internet, Phase, Sim};
+
+pub(super) const HOUR_MS: u64 = 3_600_000;
+
+#[derive(Debug)]
+pub(crate) struct Stage {
+    pub(super) life: Life,
+    pub(super) coverage: Coverage,
+    /// The answers that no step has taken yet, by the number of their call.
+    pub(crate) responses: BTreeMap<u64, Result<Response, DeliveryError>>,
+    pub(crate) replies: BTreeMap<u64, Result<Reply, GroupsError>>,
+    /// The budgets that users have set, by node.
+    pub(super) limits: BTreeMap<usize, QueueLimits>,
+    pub(super) late_mail: BTreeMap<usize, LateMail>,
+}
+
+/// A node's next mail, which the others overtake as if its only holder were slow.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct LateMail {
+    pub(super) delay_ms: u64,
+    /// Set once the node has fetched it.
+    pub(super) digest: Option<TransactionDigest>,
+}
+
+impl Life {
+    /// How many mails a server keeps for one member, and for how many milliseconds. The default is a team's.
+    pub(super) fn room(&self) -> (u64, u64) {
+        let [mails, hours] = self
+            .setting(Verb::Room)
+            .map_or([COPIES_MAX, 7 * 24], |step| step.amounts);
+        (mails.max(1), hours.max(1) * HOUR_MS)
+    }
+}
+
+impl Stage {
+    /// Applies a node's configuration file.
+    pub(crate) fn configure(&self, node: usize, mut setup: Setup) -> Setup {
+        if Who::SERVERS.iter().any(|server| server.node() == node) {
+            (setup.copies_max, setup.mail_lifetime_ms) = self.life.room();
+        }
+        if let Some(&limits) = self.limits.get(&node) {
+            setup.queue_limits = limits;
+        }
+        setup
+    }
+}
+
+impl Sim<'_> {
+    /// Replaces the workloads and faults by these steps.
+    pub(super) fn with_life(mut self, life: Life) -> Self {
+        if self.world.sites.is_none() {
+            self = self.with_internet(Internet::default());
+        }
+        let world = &mut self.world;
+        world.config.faults = Faults::none();
+        // That checker reads the stores, and expects a network that heals.
+        world.checks.mail = None;
+        let defects = &mut world.night.settings;
+        match life.broken {
+            Some(BrokenLife::RingMailOnly) => defects.has_ring_mail_only = true,
+            Some(BrokenLife::ChainedExpiry) => defects.has_chained_expiry = true,
+            Some(BrokenLife::DiscardedEarlyMail) => defects.has_discarded_early_mail = true,
+            Some(BrokenLife::HastyExpiry) => defects.has_hasty_expiry = true,
+            Some(BrokenLife::HastyRuns) | None => {}
+        }
+        world.life = Some(Stage {
+            life,
+            coverage: Coverage::default(),
+            responses: BTreeMap::new(),
+            replies: BTreeMap::new(),
+            limits: BTreeMap::new(),
+            late_mail: BTreeMap::new(),
+        });
+        self
+    }
+}
+
+impl World<'_> {
+    pub(crate) fn live(&mut self) {
+        if let Some(life) = self.life.as_ref().map(|stage| stage.life.clone()) {
+            self.after(0, Event::Tick);
+            self.after(0, Event::PeriodicCheck);
+            Run::new(self, life).follow_steps();
+        }
+        self.phase = Phase::Over;
+    }
+
+    /// Runs the simulation until `found` yields a value, or the time is up.
+    pub(super) fn wait_for<T>(
+        &mut self,
+        limit_ms: u64,
+        mut found: impl FnMut(&mut Self) -> Option<T>,
+    ) -> Option<T> {
+        let until_ms = self.now_ms + limit_ms;
+        // Without an event at the limit, the next one could be a second later.
+        self.after(limit_ms, Event::Minute);
+        self.settle();
+        loop {
+            let value = found(self);
+            if value.is_some() || self.now_ms >= until_ms {
+                return value;
+            }
+            let (at_ms, event) = self.queue.pop()?;
+            self.now_ms = self.now_ms.max(at_ms);
+            self.step(event);
+        }
+    }
+
+    /// Takes a node's late mail out of the outputs of its mail worker.
+    pub(crate) fn keep_late_mail(&mut self, node: usize, outputs: &mut Vec<Told>) -> Option<()> {
+        let late = self.life.as_mut()?.late_mail.get_mut(&node)?;
+        let was_fetched = late.digest.is_some();
+        outputs.retain(|output| match output {
+            Told::Fetched(mail) => *late.digest.get_or_insert(mail.digest()) != mail.digest(),
+            _ => true,
+        });
+        if late.digest.is_some() && !was_fetched {
+            let delay_ms = late.delay_ms;
+            self.after(delay_ms, Event::LateMail(node));
+        }
+        Some(())
+    }
+
+    /// Lets the node fetch that mail again.
+    pub(crate) fn release_late_mail(&mut self, node: usize) -> Option<()> {
+        let digest = self.life.as_mut()?.late_mail.remove(&node)?.digest?;
+        self.running(node)?;
+        let work = Work {
+            job: Job::NotKept(digest),
+            now_ms: self.now_at(node).wall_ms,
+            holds_place: false,
+        };
+        self.queue_mail_job(node, work);
+        Some(())
+    }
+}
