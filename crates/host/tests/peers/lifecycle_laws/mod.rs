@@ -1,6 +1,7 @@
-//! The deadlines and invariants of a node's start, on virtual time.
+//! The deadlines and invariants of a node's start and stop, on virtual time.
 
 mod changes;
+mod drain;
 mod inbox;
 mod line;
 mod names;

@@ -1,0 +1,177 @@
+//! A stop waits for a peer that is answering, never for an absent one, and never beyond its limits.
+
+use overlane_delivery::OutboxDrain;
+use overlane_host::lifecycle::{ANSWER_MS, Dial, READY_MS};
+use overlane_peer::groups::GroupDrain;
+
+use super::{LAPTOP, SERVER, answer, connect, dialling};
+use crate::mesh::Mesh;
+
+const GRACE_MS: u64 = 5_000;
+
+const IDLE: OutboxDrain = OutboxDrain {
+    is_moving: false,
+    has_reply: false,
+    is_stalled: false,
+    has_leftovers: false,
+};
+const MOVING: OutboxDrain = OutboxDrain {
+    is_moving: true,
+    ..IDLE
+};
+const STALLED: OutboxDrain = OutboxDrain {
+    is_stalled: true,
+    ..IDLE
+};
+const LEFT_OVER: OutboxDrain = OutboxDrain {
+    has_leftovers: true,
+    ..MOVING
+};
+
+fn begin(mesh: &mut Mesh, grace_ms: u64, outbox: OutboxDrain) {
+    let now = mesh.now(LAPTOP);
+    let host = mesh.peer(LAPTOP);
+    host.begin_drain(grace_ms, 0, now);
+    host.handle_outbox_drain(outbox);
+    host.handle_group_drain(GroupDrain::default());
+    mesh.drain(LAPTOP);
+}
+
+fn time_to_end(mesh: &mut Mesh) -> u64 {
+    mesh.time(|mesh| mesh.peer(LAPTOP).is_drained().then_some(()))
+        .1
+}
+
+fn time_to_drain(mesh: &mut Mesh, outbox: OutboxDrain) -> u64 {
+    begin(mesh, GRACE_MS, outbox);
+    time_to_end(mesh)
+}
+
+fn answered() -> Mesh {
+    let mut mesh = dialling(2);
+    answer(&mut mesh);
+    mesh
+}
+
+fn refused() -> Mesh {
+    let mut mesh = dialling(2);
+    mesh.report_dial(LAPTOP, Dial::Failed);
+    mesh
+}
+
+fn just_linked() -> Mesh {
+    let mut mesh = dialling(2);
+    connect(&mut mesh);
+    mesh
+}
+
+fn long_linked() -> Mesh {
+    let mut mesh = just_linked();
+    mesh.run_for(READY_MS);
+    mesh
+}
+
+fn has_unfinished_dial(mesh: &mut Mesh) -> bool {
+    let now = mesh.now(LAPTOP);
+    mesh.peer(LAPTOP).has_unfinished_dial(now)
+}
+
+#[test]
+fn law_a_node_with_nothing_to_hand_over_waits_for_nobody() {
+    for mut mesh in [
+        dialling(2),
+        answered(),
+        refused(),
+        just_linked(),
+        long_linked(),
+    ] {
+        mesh.peer(LAPTOP).note_leftovers();
+        assert_eq!(time_to_drain(&mut mesh, IDLE), 0);
+    }
+}
+
+#[test]
+fn law_a_stop_does_not_wait_for_an_absent_peer() {
+    for outbox in [MOVING, LEFT_OVER] {
+        assert_eq!(time_to_drain(&mut Mesh::new(2, 1), outbox), 0);
+        assert_eq!(time_to_drain(&mut refused(), outbox), 0);
+
+        let mut retrying = refused();
+        retrying.report_dial(LAPTOP, Dial::Began);
+        assert_eq!(time_to_drain(&mut retrying, outbox), 0);
+        assert!(!has_unfinished_dial(&mut retrying));
+
+        let mut dead_line = long_linked();
+        dead_line.deaf.extend([LAPTOP, SERVER]);
+        assert_eq!(time_to_drain(&mut dead_line, outbox), 2_000);
+    }
+    assert_eq!(time_to_drain(&mut dialling(2), MOVING), ANSWER_MS);
+}
+
+#[test]
+fn law_a_drain_that_never_finishes_leaves_a_second_to_close_within_nine() {
+    for (mut mesh, outbox, drain_ms) in [
+        (long_linked(), MOVING, 5_000),
+        (long_linked(), LEFT_OVER, 5_000),
+        (just_linked(), MOVING, 8_000),
+        (answered(), MOVING, 8_000),
+        (answered(), LEFT_OVER, 8_000),
+        (just_linked(), STALLED, 2_500),
+        (long_linked(), STALLED, 0),
+    ] {
+        let began_ms = mesh.now(LAPTOP).steady_ms;
+        assert_eq!(time_to_drain(&mut mesh, outbox), drain_ms, "{outbox:?}");
+        assert_eq!(mesh.peer(LAPTOP).stop_by_ms(), Some(began_ms + 9_000));
+    }
+}
+
+#[test]
+fn law_a_short_grace_period_limits_every_drain_and_a_long_one_helps_only_replies() {
+    let reply = OutboxDrain {
+        has_reply: true,
+        ..MOVING
+    };
+    for (mut mesh, grace_ms, outbox, drain_ms) in [
+        (answered(), 1_000, LEFT_OVER, 1_000),
+        (just_linked(), 1_000, reply, 1_000),
+        (long_linked(), 20_000, MOVING, 5_000),
+        (long_linked(), 20_000, reply, 20_000),
+    ] {
+        begin(&mut mesh, grace_ms, outbox);
+        assert_eq!(time_to_end(&mut mesh), drain_ms);
+    }
+}
+
+#[test]
+fn law_after_leftovers_a_running_dial_gets_the_whole_drain() {
+    let mut unanswered = dialling(2);
+    assert_eq!(time_to_drain(&mut unanswered, LEFT_OVER), 8_000);
+    assert!(has_unfinished_dial(&mut unanswered));
+    assert!(unanswered.peer(LAPTOP).answered_dials().is_empty());
+
+    // The program has already waited for names, for as long as any caller does.
+    for (has_leftovers, drain_ms) in [(false, 0), (true, 8_000)] {
+        let mut mesh = answered();
+        mesh.run_for(READY_MS);
+        if has_leftovers {
+            mesh.peer(LAPTOP).note_leftovers();
+        }
+        assert_eq!(time_to_drain(&mut mesh, MOVING), drain_ms);
+        assert!(has_unfinished_dial(&mut mesh));
+        assert_eq!(mesh.peer(LAPTOP).answered_dials().len(), 1);
+    }
+}
+
+#[test]
+fn law_a_late_link_is_used_until_everything_is_handed_over() {
+    let mut mesh = answered();
+    mesh.run_for(READY_MS);
+    begin(&mut mesh, GRACE_MS, LEFT_OVER);
+    mesh.run_for(6_000);
+    mesh.link(LAPTOP, SERVER);
+    mesh.run_for(1_000);
+    assert!(!mesh.peer(LAPTOP).is_drained() && !has_unfinished_dial(&mut mesh));
+    mesh.peer(LAPTOP).handle_outbox_drain(IDLE);
+    mesh.drain(LAPTOP);
+    assert_eq!(time_to_end(&mut mesh), 0);
+}
