@@ -296,7 +296,7 @@ fn law_mail_is_promised_behind_a_message_that_has_partly_arrived() {
             team.link();
         }
         team.promise(2, 0);
-        assert_eq!(team.copies.len(), 4);
+        assert_eq!(team.copies.len(), 3);
         assert_eq!(team.ann.queues.drain_state(), OutboxDrain::default());
     }
 }

@@ -173,7 +173,7 @@ fn ended(mail: &EndedReport) -> String {
             "expired: {destination} did not collect {digest} in time (reported by {by}, {at})"
         ),
         "evicted" => format!(
-            "evicted: {digest} for {destination} was dropped from a full mailbox (reported by {by}, {at}); the outbox retransmits its own messages"
+            "evicted: {digest} for {destination} was dropped from a full mailbox (reported by {by}, {at}), unless this node retracted it or its destination rejected it; the outbox retransmits its own messages"
         ),
         outcome => format!("{outcome} by {destination}: {digest} (reported by {by}, {at})"),
     }

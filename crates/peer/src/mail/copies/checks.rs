@@ -77,10 +77,19 @@ impl MailContext<'_> {
         for server in retraction.servers {
             self.send_copy_frame(server, &request);
         }
+        let retractions = &mut self.state().copies.retractions;
+        if retractions.len() >= CHECKS_MAX {
+            retractions.pop_first();
+        }
+        retractions.insert(recipient, request);
     }
 
     pub(super) fn handle_retracted(&mut self, server: Did, token: u64, to: Did) {
         if self.view().copies.servers.contains(server) {
+            // If this node is a holder, it may have replicated the mail from that server since it withdrew its own.
+            if let Some(request) = self.state().copies.retractions.remove(&to) {
+                self.submit_own_frame(request.to_bytes());
+            }
             self.queues_mut()
                 .report(Input::Retracted { to, token, server });
         }

@@ -30,6 +30,8 @@ pub(super) struct Copies {
     pub(super) deferred: deferred::Deferred,
     /// By nonce and server.
     checks: OrderedMap<(u64, Did), checks::Check>,
+    /// The latest retraction for each recipient, until a server answers.
+    retractions: OrderedMap<Did, CopyFrame>,
     /// On a server, the number of copies for each recipient that has any.
     pub(super) held: OrderedMap<Did, u64>,
     /// The senders of those copies.
