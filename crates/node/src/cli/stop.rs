@@ -100,8 +100,14 @@ fn report_leftovers(home: &Home, left: &Leftovers, output: &Output) {
         ));
     }
     if left.dialling {
+        let is_for_groups = left.messages == 0 && (left.posts > 0 || !left.groups.is_empty());
+        let wait = if is_for_groups {
+            "group sync GROUP"
+        } else {
+            "outbox show ID --wait 1m"
+        };
         notice(format_args!(
-            "note: the node was still dialling its server; to wait longer, run `{overlane} outbox show ID --wait 1m` before `stop`"
+            "note: the node was still dialling its server; to wait longer, run `{overlane} {wait}` before `stop`"
         ));
     }
 }
