@@ -509,6 +509,7 @@ impl<S: LogStore> Groups<S> {
             self.commit(now);
         }
         self.continue_key_searches(now);
+        self.report_withheld_syncs(now);
         self.correct_posted();
         self.out.extend(std::mem::take(&mut self.held));
         self.pump();

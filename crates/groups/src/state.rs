@@ -5,6 +5,7 @@ use overlane_core::group::{GroupKey, Roster};
 use overlane_core::identity::Verified;
 use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::seal::SealingKey;
+use overlane_recon::Report;
 
 use super::AskId;
 use super::audit::{Audit, Doubts};
@@ -97,6 +98,8 @@ pub(super) struct HostSync {
     /// The end of this node's log when the last reconciliation began.
     pub(super) covers_below: u64,
     pub(super) requests: Vec<HostRequest>,
+    /// A settled sync that is not reported yet, because the keys of its posts are in flight.
+    pub(super) withheld: Option<Withheld>,
     pub(super) regreetings: Regreetings,
     pub(super) direct: Direct,
     pub(super) give_back: GiveBack,
@@ -114,6 +117,16 @@ pub(super) struct HostSync {
     pub(super) resumes_ms: Option<u64>,
     /// The progress of fetching past rosters from this host.
     pub(super) asking: RosterFetch,
+}
+
+/// The result of a settled sync.
+#[derive(Debug)]
+pub(super) struct Withheld {
+    pub(super) report: Report,
+    /// When it settled, on the wall clock.
+    pub(super) settled_ms: u64,
+    /// When it is reported without the keys, on the monotonic clock.
+    pub(super) due_ms: u64,
 }
 
 /// The current step of a sync.

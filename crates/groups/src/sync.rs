@@ -7,7 +7,7 @@ use overlane_relay::log::{
 };
 
 use super::regreet::Regreetings;
-use super::state::{Group, HostRequest, HostSync, Stage};
+use super::state::{Group, HostRequest, HostSync, Stage, Withheld};
 use super::wire::WireMessage;
 use super::{
     AskId, EVERY_MS, Effect, GREETING_MS, Groups, GroupsError, PAUSE_MS, RETRY, Reply, SYNCS_MAX,
@@ -29,6 +29,9 @@ const GREETING_DOUBLINGS_MAX: u32 = 3;
 /// How much later than a spare host the primary may answer a node that is stopping, in milliseconds.
 const STAND_BY_MS: u64 = 750;
 
+/// How long the report of a settled sync waits for the keys of missed epochs, in milliseconds. Each takes a round trip.
+const KEYS_WAIT_MS: u64 = 3_000;
+
 impl Group {
     /// When this group next has work, on the monotonic clock.
     pub(super) fn due_ms(&self) -> Option<u64> {
@@ -42,8 +45,13 @@ impl Group {
             Stage::Ready | Stage::Planning | Stage::Syncing => None,
         });
         let regreetings = self.syncs.values().filter_map(HostSync::regreeting_due_ms);
+        let withheld = self
+            .syncs
+            .values()
+            .filter_map(|sync| sync.withheld.as_ref());
         syncs
             .chain(regreetings)
+            .chain(withheld.map(|withheld| withheld.due_ms))
             .chain(self.keyring.search.due_ms())
             .min()
     }
@@ -64,6 +72,8 @@ impl<S: LogStore> Groups<S> {
                 HostRequest::Plan(_) => sync.resumes_ms,
                 HostRequest::Sync(_) => None,
             };
+            // That result is older than this request.
+            sync.withheld = None;
             sync.requests.push(want);
             sync.due_ms = now.steady_ms;
             sync.again = sync.stage != Stage::Idle;
@@ -338,13 +348,34 @@ impl<S: LogStore> Groups<S> {
                 .refused_by_peer
                 .iter()
                 .any(|refused| is_passing(&refused.why));
+        let is_member = self
+            .groups
+            .get(&log)
+            .is_some_and(|group| group.has(&self.did));
         let Some(sync) = self.sync(&log, &with) else {
             return;
         };
-        let requests = sync
-            .requests
-            .extract_if(.., |it| matches!(it, HostRequest::Sync(_)));
-        let requests: Vec<_> = requests.collect();
+        // A reader that goes on after this sync would find posts whose keys arrive a moment later.
+        let awaits_keys = end == End::Settled && is_member && sync.asking.is_running();
+        let earlier = sync.withheld.take();
+        let mut requests = Vec::new();
+        let mut answer = report.clone();
+        if let Some(earlier) = &earlier {
+            answer.received += earlier.report.received;
+            answer.sent += earlier.report.sent;
+        }
+        if awaits_keys {
+            sync.withheld = Some(Withheld {
+                report: answer.clone(),
+                settled_ms: now.wall_ms,
+                due_ms: earlier.map_or(now.steady_ms + KEYS_WAIT_MS, |earlier| earlier.due_ms),
+            });
+        } else {
+            requests = sync.take_sync_requests();
+            sync.settled_ms = earlier
+                .map(|earlier| earlier.settled_ms)
+                .or(sync.settled_ms);
+        }
         sync.lacks_room = lacks_room;
         if lacks_room {
             sync.progress.interrupt();
@@ -360,7 +391,7 @@ impl<S: LogStore> Groups<S> {
             };
             sync.failures = 0;
             sync.error = None;
-            if end == End::Settled {
+            if end == End::Settled && !awaits_keys {
                 sync.settled_ms = Some(now.wall_ms);
             }
             sync.go_idle(now, pause_ms);
@@ -386,8 +417,27 @@ impl<S: LogStore> Groups<S> {
             self.failed(log, with, &code, now);
         }
         for want in requests {
-            let report = Box::new(report.clone());
+            let report = Box::new(answer.clone());
             self.answer_request(want, Ok(Reply::Synced(with, report)));
+        }
+    }
+
+    /// Reports the settled syncs whose wait for keys has ended.
+    pub(super) fn report_withheld_syncs(&mut self, now: Now) {
+        let mut answers = Vec::new();
+        for (host, sync) in self.groups.values_mut().flat_map(|group| &mut group.syncs) {
+            let has_keys = !sync.asking.is_running();
+            let is_due = |withheld: &mut Withheld| has_keys || withheld.due_ms <= now.steady_ms;
+            if let Some(withheld) = sync.withheld.take_if(is_due) {
+                sync.settled_ms = Some(withheld.settled_ms);
+                for request in sync.take_sync_requests() {
+                    let reply = Reply::Synced(*host, Box::new(withheld.report.clone()));
+                    answers.push((request, reply));
+                }
+            }
+        }
+        for (request, reply) in answers {
+            self.answer_request(request, Ok(reply));
         }
     }
 
@@ -580,6 +630,11 @@ impl HostSync {
             self.late_answers += 1;
             self.failing_since_ms = None;
         }
+    }
+
+    fn take_sync_requests(&mut self) -> Vec<HostRequest> {
+        let is_sync = |request: &mut HostRequest| matches!(request, HostRequest::Sync(_));
+        self.requests.extract_if(.., is_sync).collect()
     }
 
     /// Whether a request for a plan is waiting.

@@ -124,6 +124,11 @@ impl EarlierRosters {
 }
 
 impl RosterFetch {
+    /// Whether a request is unanswered.
+    pub(crate) fn is_running(&self) -> bool {
+        self.asked.is_some()
+    }
+
     /// The host lacks the requested roster. It may get it later, so the request is retried with
     /// backoff.
     fn missed(&mut self, now: Now) {

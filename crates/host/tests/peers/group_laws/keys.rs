@@ -406,3 +406,24 @@ fn law_group_readmitted_member_lacks_keys_of_its_absence() {
     let broken = in_again_after_a_break(false).unwrap_err();
     assert!(broken.contains("[1, 6]"), "{broken}");
 }
+
+#[test]
+fn law_group_a_sync_ends_with_the_keys_of_missed_epochs() {
+    for seed in 0..3 {
+        let mut net = Net::linked(3, seed);
+        let group = net.team();
+        net.crash(1);
+        let account = net.nodes[2].did;
+        for _ in 0..6 {
+            net.asked(0, Ask::Remove { group, account }).unwrap();
+            net.post(0, group, &["missed"]);
+            net.invite(0, group, 2);
+        }
+        net.start(1);
+        let synced = net.asked(1, Ask::Sync { group, with: None });
+        assert!(matches!(synced, Ok(Reply::Synced(_, report)) if report.received == 6));
+        let own = net.groups(0).view_of(group).unwrap().keys;
+        assert_eq!(net.groups(1).view_of(group).unwrap().keys, own);
+        assert_eq!(net.bodies(1, group), ["missed"; 6]);
+    }
+}
