@@ -8,7 +8,8 @@
 //! succeeds. The stores of a renamed home are left as after a crash.
 
 mod files;
-#[cfg(all(test, unix))]
+#[cfg(test)]
+#[cfg(unix)]
 mod tests;
 mod vfs;
 
