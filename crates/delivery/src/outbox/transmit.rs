@@ -500,7 +500,10 @@ impl Conversation {
             self.forget_deposits();
         }
         let deposits = &mut self.head.progress.deposits;
+        let deposited = deposits.len();
         deposits.retain(|deposit| deposit.end > ack.next);
+        // The first parts of a large message change nothing else in the head.
+        self.changed |= deposits.len() < deposited;
         if by_mail && ack.flow != Flow::Open && !refused {
             self.drop_deposit(|_| true);
         }

@@ -432,12 +432,9 @@ impl ReceiveQueue {
         intake.begin(cx, key, via);
         let admitted = intake.admits(cx, arrival, &bundle, lineage, hint)?;
         let is_mail = arrival.source.mail.is_some();
-        intake.passed.review(
-            cx,
-            key,
-            (&bundle, lineage),
-            admitted && !intake.is_gap_unread,
-        );
+        // A bundle is not admitted if its extents were evicted. With proofs, forgetting a run confirms nothing falsely.
+        let settles = (admitted || lineage.is_some()) && !intake.is_gap_unread;
+        intake.passed.review(cx, key, (&bundle, lineage), settles);
         if let Some(run) = intake.passed.runs(key).first()
             && !is_mail
             && !intake.histories.gives_proofs(key)

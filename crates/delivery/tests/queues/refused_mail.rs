@@ -293,7 +293,10 @@ fn more_refusals_than_are_tracked_block_nothing_and_confirm_nothing_falsely() {
     pair.run(300);
     for (letter, id) in letters.into_iter().zip(ids) {
         let found = outcome(&mut pair, id);
-        assert!(found == letter.outcome() || found == (SendState::Unconfirmed, None));
+        assert!(
+            found == letter.outcome() || found == (SendState::Unconfirmed, None),
+            "{id} {letter:?} {found:?}"
+        );
     }
 }
 

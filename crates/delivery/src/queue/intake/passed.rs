@@ -143,18 +143,18 @@ impl Passed {
         self.retain(cx, key, |run| run.end > low);
     }
 
-    /// Takes what a bundle shows about its sender. `is_admitted` says that it continues the stored history.
+    /// Takes what a bundle shows about its sender. If it `settles`, its lowest pending offset is believed.
     pub(super) fn review(
         &mut self,
         cx: &mut Context,
         key: Key,
         (bundle, lineage): (&Bundle, Option<&Lineage>),
-        is_admitted: bool,
+        settles: bool,
     ) {
         if self.runs(key).is_empty() {
             return;
         }
-        if is_admitted {
+        if settles {
             let oldest = bundle.records.first().filter(|_| bundle.from == 0);
             let low = oldest.map_or(bundle.acked, Record::start);
             self.settle(cx, key, lineage.map_or(low, |lineage| lineage.low));
