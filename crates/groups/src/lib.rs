@@ -210,6 +210,8 @@ pub use signatures::{Task, Workers};
 pub use status::GroupStatus;
 pub use ticket::{BadGroupTicket, GROUP_TICKET_URL_MAX_BYTES, GroupTicket};
 pub use unsent::UnsentPost;
+#[doc(hidden)]
+pub use unshared::Pending as UnsharedRow;
 pub use unshared::Unshared;
 pub use view::{GroupCounters, GroupNumbers};
 pub use wire::{FRAMES_PER_MESSAGE, GROUPS_NAMESPACE};

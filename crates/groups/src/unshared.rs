@@ -61,7 +61,7 @@ pub struct Unshared {
 
 /// `[1, since_ms, from, own posts, member posts, has roster, [removed account, …], [removed host, …]]`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Pending {
+pub struct Pending {
     /// When something was last confirmed, or else when the record began, in Unix milliseconds.
     since_ms: u64,
     /// The counted posts are at this place in the log or later.

@@ -1,9 +1,9 @@
 #![no_main]
 
 use overlane_core::wire::cbor::{from_slice, to_vec};
-use overlane_groups::{History, KeyBundle, PeriodList, WireMessage};
+use overlane_groups::{History, KeyBundle, PeriodList, UnsharedRow, WireMessage};
 
-// A group message, and the body of a signed history, is either canonical or rejected.
+// A group message, the body of a signed history, and a host's row of unshared changes, is either canonical or rejected.
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
     if let Ok(said) = WireMessage::read(bytes) {
         assert_eq!(to_vec(&said), bytes);
@@ -13,6 +13,9 @@ libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
     }
     if let Ok(list) = from_slice::<PeriodList>(bytes) {
         assert_eq!(to_vec(&list), bytes);
+    }
+    if let Ok(row) = from_slice::<UnsharedRow>(bytes) {
+        assert_eq!(to_vec(&row), bytes);
     }
     if let Ok(history) = from_slice::<History>(bytes) {
         assert_eq!(to_vec(&history), bytes);
