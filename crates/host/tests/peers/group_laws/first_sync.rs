@@ -27,7 +27,7 @@ fn behind() -> (Net, GroupId) {
     net.unlink(BEN, CEM);
     net.unlink(BEN, RELAY);
     net.crash(BEN);
-    post(&mut net, ANN, group, 0..POSTS.try_into().unwrap());
+    post(&mut net, ANN, group, 0..POSTS);
     net.run_until_all_hold(&[ANN, CEM], group, POSTS);
     net.start(BEN);
     (net, group)
