@@ -65,8 +65,13 @@ impl Inbox {
             // A node without sources is a server itself, and no link of its own marks its return.
             return Some(Freshness::Current);
         };
+        let heard_ms = turn.heard_ms;
+        self.line_check.take_if(|ping| ping.sent_ms <= heard_ms);
+        // The peer also ends its read when nobody answers, which proves nothing about the inbox.
+        let is_line_alive = heard_ms > self.linked_ms && self.line_check.is_none();
+        let is_read = is_line_alive && !turn.peer.is_reading_inbox();
         // Later links and later mail make the peer read again, which is no reason to wait.
-        if self.freshness == Some(Freshness::Current) || !turn.peer.is_reading_inbox() {
+        if self.freshness == Some(Freshness::Current) || is_read {
             return Some(Freshness::Current);
         }
         let is_in_time = sources
@@ -75,8 +80,6 @@ impl Inbox {
         if self.freshness == Some(Freshness::Unfinished) || !is_in_time {
             return Some(Freshness::Unfinished);
         }
-        let heard_ms = turn.heard_ms;
-        self.line_check.take_if(|ping| ping.sent_ms <= heard_ms);
         if !self.is_wanted || turn.is_before(heard_ms + QUIET_MS) {
             return None;
         }
