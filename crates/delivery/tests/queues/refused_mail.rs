@@ -290,7 +290,8 @@ fn more_refusals_than_are_mailed_together_follow_in_later_answers() {
 fn more_refusals_than_are_tracked_block_nothing_and_confirm_nothing_falsely() {
     let (mut pair, letters, ids) = alternate(3_000);
     pair.link(true);
-    pair.run(300);
+    // Each probe brings 32 steps, and a linked sender probes every 5 seconds.
+    pair.run(500);
     for (letter, id) in letters.into_iter().zip(ids) {
         let found = outcome(&mut pair, id);
         assert!(
