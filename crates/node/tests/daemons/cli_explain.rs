@@ -87,11 +87,11 @@ fn in_sources() -> BTreeSet<String> {
     }
     // The codes of retention, and those that `doctor` takes from older nodes, are constants.
     for file in [
+        "daemon/src/api/checks/delivery.rs",
         "daemon/src/api/client.rs",
         "daemon/src/api/groups/problems.rs",
         "groups/src/audit.rs",
         "groups/src/refused.rs",
-        "node/src/cli/doctor/delivery.rs",
         "relay/src/log/evicted.rs",
         "relay/src/log/refusal.rs",
     ] {
