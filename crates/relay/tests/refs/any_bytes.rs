@@ -52,7 +52,10 @@ fn golden_corpus_of_frames_is_frames() {
         overlane_relay::log::Frame::from_bytes(&bytes).unwrap();
     }
     for bytes in corpus("inbox_frame") {
-        overlane_relay::inbox::Frame::from_bytes(&bytes).unwrap();
+        // The same target reads the frames about servers' copies.
+        if overlane_relay::inbox::CopyFrame::from_bytes(&bytes).is_err() {
+            overlane_relay::inbox::Frame::from_bytes(&bytes).unwrap();
+        }
     }
 }
 
