@@ -109,7 +109,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
     }
 
     /// With `is_full`, also deletes what no peer would accept at the date that peers confirm.
-    pub(super) fn expire_some(
+    pub(crate) fn expire_some(
         &mut self,
         log: &LogId,
         is_full: bool,

@@ -137,6 +137,10 @@ impl<S: LogStore> Inboxes<S> {
             payload.origin(),
         );
         let room = self.logs.rules().retention(&log).entries;
+        // After a long downtime, maintenance keeps expired copies for an hour, in case the clock is wrong.
+        if self.logs.size(&log)?.0 >= usable_room(room, self.logs.entries_by(&log, &author)?) {
+            while self.logs.expire_some(&log, true, &[], now_ms)? {}
+        }
         let own = self.logs.entries_by(&log, &author)?;
         let replaced = match replaced {
             Some(digest) => self.copy_from(&log, author, digest)?,
