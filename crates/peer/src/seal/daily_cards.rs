@@ -89,9 +89,10 @@ impl Peer {
             && self.policies.gate().current().is_some()
             && self.features_of(to) == 0
             && self.links.to(to).is_none()
+            && self.route_own(to, (None, None)).is_some()
             && checked_ms.is_none_or(|checked_ms| now.steady_ms >= checked_ms + SEARCH_AGAIN_MS)
         {
-            self.start_check(to, now);
+            self.look_up_absent(to, now);
         }
     }
 

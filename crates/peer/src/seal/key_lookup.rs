@@ -50,6 +50,8 @@ fn subject((of, wanted): Lookup) -> Did {
 /// The current step of a lookup.
 #[derive(Debug)]
 enum Step {
+    /// Asking a server before the account itself. These others remain.
+    Server(Vec<Did>),
     /// Asking the account itself, after this many requests without an answer.
     Itself(u8),
     /// Asking the ring for the account's successors.
@@ -103,6 +105,30 @@ impl Peer {
         Ok(true)
     }
 
+    /// Looks up the daily card of an account that is absent, first at the linked servers. A request to the account itself
+    /// can take longer to fail than a short program runs.
+    pub(super) fn look_up_absent(&mut self, of: Did, now: Now) {
+        let lookup = (of, Wanted::Daily);
+        let asked = &self.sealing.lookups.asked;
+        let running = asked.iter().filter(|(_, wanted)| *wanted == Wanted::Daily);
+        if running.count() < ASKED_KEYS_MAX
+            && !asked.contains(&lookup)
+            && self
+                .ask_next_server(lookup, self.key_servers(of), now)
+                .is_some()
+        {
+            self.sealing.lookups.asked.insert(lookup);
+        }
+    }
+
+    /// Asks the next server, or else the account itself.
+    fn ask_next_server(&mut self, lookup: Lookup, mut rest: Vec<Did>, now: Now) -> Option<()> {
+        match rest.pop() {
+            Some(server) => self.ask_for_key(server, (lookup, Step::Server(rest)), now),
+            None => self.ask_for_key(lookup.0, (lookup, Step::Itself(0)), now),
+        }
+    }
+
     /// A transaction of `origin` was admitted, so it is worth another request if the current one fails.
     pub(crate) fn note_key_owner_online(&mut self, origin: Did) {
         let KeyLookups { asked, online, .. } = &mut self.sealing.lookups;
@@ -133,6 +159,7 @@ impl Peer {
                 self.ask_next_successor(lookup, rest, now)
             }
             (true, ..) => None,
+            (false, Step::Server(rest), _) => self.ask_next_server(lookup, rest, now),
             (false, Step::Itself(tries), Err(_)) if is_online && tries < ONLINE_RETRIES => {
                 self.ask_for_key(destination, (lookup, Step::Itself(tries + 1)), now)
             }
