@@ -38,6 +38,12 @@ pub const HELD_WITHIN_MS: u64 = 10_000;
 /// How long the other holders have once one remote holder has sent its receipt, in milliseconds.
 pub const HELD_TOO_WITHIN_MS: u64 = 2_000;
 
+/// How long the lookup of the ring's holders may delay the copy at a team's server, in milliseconds.
+///
+/// A node that has just joined the ring stalls the lookups near it until it has linked to its neighbours. On a slow
+/// line, that outlasts every run of a short program.
+const LOOKUP_BEFORE_COPY_MS: u64 = 500;
+
 /// The maximum number of deposit attempts per message. Each uses a fresh lookup of the chain.
 pub const DEPOSITS_MAX: u8 = 3;
 
@@ -386,7 +392,11 @@ impl MailContext<'_> {
             let state = self.state().sender.sending.get(&digest).map(|it| &it.state);
             match state {
                 Some(State::Asked) => self.look_for_holders(digest),
-                Some(State::Looking) => self.no_holders(digest, "ring/no_answer"),
+                Some(State::Looking) => {
+                    if !self.copy_to_ample_server(digest) {
+                        self.no_holders(digest, "ring/no_answer");
+                    }
+                }
                 Some(State::Given { .. }) => self.end_deposit(digest),
                 None => {}
             }
@@ -417,6 +427,11 @@ impl MailContext<'_> {
         }
         if self.copy_without_ring(digest) {
             return;
+        }
+        if self.has_ample_server(digest)
+            && let Some(sending) = self.state().sender.sending.get_mut(&digest)
+        {
+            sending.due_ms = now.steady_ms.saturating_add(LOOKUP_BEFORE_COPY_MS);
         }
         // If the lookup queue is full, the timeout retries it.
         self.look_up(destination, true);

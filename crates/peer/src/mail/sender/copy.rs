@@ -28,7 +28,7 @@ pub(super) struct ServerCopy {
     attempts: usize,
     /// Whether a server has declined it for another reason than room.
     is_unwanted: bool,
-    /// Whether the ring's holders are left out, because they have no room for its message.
+    /// Whether the ring's holders are left out, because they have no room for its message or were not found in time.
     is_sole: bool,
 }
 
@@ -111,24 +111,27 @@ impl MailContext<'_> {
     /// Gives a mail only to a server, if the ring has no room for it. Returns whether it did.
     pub(super) fn copy_without_ring(&mut self, digest: TransactionDigest) -> bool {
         self.review_servers();
-        let is_sole = self
-            .view()
-            .sender
-            .sending
-            .get(&digest)
-            .is_some_and(|sending| {
-                matches!(sending.copy.step, Step::New)
-                    && self
-                        .next_server(sending)
-                        .is_some_and(|server| self.view().copies.servers.is_ample(server))
-                    && match self.queues().load_of(sending.id) {
-                        MailLoad::Bulk => true,
-                        MailLoad::Continuation => {
-                            self.has_backlog(sending.receipt.stream.destination)
-                        }
-                        MailLoad::Independent => false,
-                    }
-            });
+        let sending = self.view().sender.sending.get(&digest);
+        let exceeds_ring = sending.is_some_and(|sending| match self.queues().load_of(sending.id) {
+            MailLoad::Bulk => true,
+            MailLoad::Continuation => self.has_backlog(sending.receipt.stream.destination),
+            MailLoad::Independent => false,
+        });
+        exceeds_ring && self.copy_to_ample_server(digest)
+    }
+
+    /// Whether a team's server could take this mail now.
+    pub(super) fn has_ample_server(&self, digest: TransactionDigest) -> bool {
+        let sending = self.view().sender.sending.get(&digest);
+        let server = sending
+            .filter(|sending| matches!(sending.copy.step, Step::New))
+            .and_then(|sending| self.next_server(sending));
+        server.is_some_and(|server| self.view().copies.servers.is_ample(server))
+    }
+
+    /// Leaves the ring out, if a team's server can take the mail. Returns whether it did.
+    pub(super) fn copy_to_ample_server(&mut self, digest: TransactionDigest) -> bool {
+        let is_sole = self.has_ample_server(digest);
         if let Some(sending) = self.sending(digest).filter(|_| is_sole) {
             sending.copy.is_sole = true;
             self.finish_with_copy(digest);
