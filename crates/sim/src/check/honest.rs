@@ -121,6 +121,14 @@ impl Honest {
         above.any(|&of| path_of(of) != own)
     }
 
+    /// Whether the message that has moved the window to `lowest` took a different route than this sequence. It may be
+    /// admitted long before it is dispatched, and a frame of a service never is.
+    fn is_window_rerouted(&self, stream: StreamKey, sequence: u64, lowest: u64) -> bool {
+        let highest = lowest.saturating_add(WINDOW_SLOTS as u64 - 1);
+        let path_of = |sequence| self.paths.get(&stream)?.get(&sequence);
+        path_of(highest).is_some_and(|path| Some(path) != path_of(sequence))
+    }
+
     /// Whether a chunk was sent to `node` twice. Each repetition explains one refusal.
     fn take_repeated_chunk(&mut self, node: usize) -> bool {
         let left = self.repeated_chunks.entry(node).or_default();
@@ -142,8 +150,14 @@ impl Honest {
                     self.offered_once(*stream, *sequence)
                 }
                 replay::Refusal::Stale {
-                    stream, sequence, ..
-                } => self.offered_once(*stream, *sequence) && !self.overtaken(*stream, *sequence),
+                    stream,
+                    sequence,
+                    lowest,
+                } => {
+                    self.offered_once(*stream, *sequence)
+                        && !self.overtaken(*stream, *sequence)
+                        && !self.is_window_rerouted(*stream, *sequence, *lowest)
+                }
                 replay::Refusal::StoreFailed { .. } => !store_failed,
                 replay::Refusal::ClockSuspect { .. } => !wrong_clock,
                 replay::Refusal::Fenced { .. } => !restored,

@@ -1,6 +1,6 @@
 //! Invariants **mail is kept** and **mail is let go of when taken**. An honest holder deletes mail only
 //! when the recipient's application has taken it or the recipient has rightly rejected it,
-//! when it expires or is evicted, or when every honest
+//! when it expires or is evicted, when its sender retracts it, or when every honest
 //! replica in the holder's view has had it. A server's copy is never evicted. A restart never deletes mail,
 //! and all stored mail is
 //! eventually taken. Rejected mail leaves every honest holder.
@@ -129,6 +129,8 @@ pub(crate) struct MailChecker {
     over: BTreeSet<TransactionDigest>,
     /// Mail that a sender has withdrawn from its own store.
     withdrawn: BTreeSet<(Did, TransactionDigest)>,
+    /// Mail that its sender has retracted from the servers, or replaced there.
+    retracted: BTreeSet<TransactionDigest>,
     /// Keyed by observing node and inbox owner.
     chains: BTreeMap<(Did, Did), Views>,
     /// The number of inspections of each node's store.
@@ -268,6 +270,11 @@ impl MailChecker {
             .extend(mails.iter().map(|&digest| (sender, digest)));
     }
 
+    /// Records that a sender's outbox asks the servers to delete these mails.
+    pub(crate) fn retracted(&mut self, mails: impl IntoIterator<Item = TransactionDigest>) {
+        self.retracted.extend(mails);
+    }
+
     /// Records that the request to take a mail failed.
     pub(crate) fn not_taken(&mut self, digest: TransactionDigest) {
         self.gone.remove(&digest);
@@ -358,6 +365,7 @@ impl MailChecker {
             } else if mail.may_expire(stored.true_ms)
                 || (full && !mail.is_copy)
                 || self.withdrawn.contains(&(*node, digest))
+                || self.retracted.contains(&digest)
             {
                 self.over.insert(digest);
             } else {

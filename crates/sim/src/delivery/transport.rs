@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use overlane_core::replay::DELIVERY_NAMESPACE;
 use overlane_core::{Did, StreamKey, TransactionDigest};
-use overlane_delivery::wire::{Frame, Withdrawal};
+use overlane_delivery::wire::{Frame, Replacement, Retraction, Withdrawal};
 use overlane_delivery::{Action, Arrival, Carrier, Input, MessageId, Outcome, Route};
 use overlane_host::Report;
 
@@ -237,6 +237,14 @@ impl World<'_> {
                 && let Some(sender) = self.nodes.get(node)
             {
                 checker.withdrawn(sender.did, &withdrawal.mails);
+            }
+            if let Some(checker) = &mut self.checks.mail {
+                checker.retracted(
+                    Retraction::decode(frame)
+                        .into_iter()
+                        .flat_map(|retraction| retraction.mails),
+                );
+                checker.retracted(Replacement::decode(frame).map(|replacement| replacement.mail));
             }
         }
         let now_ms = self.now_ms;

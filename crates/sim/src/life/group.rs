@@ -25,9 +25,6 @@ pub(super) const VERBS: [Verb; 5] = [
 /// The most posts that a drain on a good line must hand over.
 const FEW_POSTS: usize = 50;
 
-/// The time for a host to send the keys of earlier epochs.
-const KEY_MS: u64 = 5_000;
-
 /// The size of a post in a sync, at most.
 const POST_BYTES: u64 = 600;
 
@@ -231,14 +228,7 @@ impl Run<'_, '_> {
             if !run.is_hasty() {
                 run.await_first_sync(who)?;
             }
-            let mut posts = run.posts_at(who)?;
-            // "A cursor stops at a post whose key may still come": a read asks for the keys of skipped epochs.
-            if expected.keys().all(|id| posts.contains_key(id))
-                && posts.values().any(|is_readable| !is_readable)
-            {
-                run.pass(KEY_MS);
-                posts = run.posts_at(who)?;
-            }
+            let posts = run.posts_at(who)?;
             if !expected.is_empty() && sync_ms + 2 * MOMENT_MS < FIRST_SYNC_MS {
                 let missing = expected
                     .keys()

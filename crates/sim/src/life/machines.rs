@@ -248,10 +248,11 @@ impl<'t> Run<'_, 't> {
     /// [`ANSWER_MS`], and the rest within [`READY_MS`].
     pub(super) fn is_answered(&self, who: Who) -> bool {
         let is_lossy = |who: Who| self.world.net.uplink(who.node()).loss_permille > 0;
+        let is_any_lossy = is_lossy(who) || is_lossy(self.server_of(who));
+        let is_disturbed = self.is_on(who) && self.machine(who).is_disturbed;
         self.has_working_line(who)
-            && !(self.is_on(who) && self.machine(who).is_disturbed)
-            && !is_lossy(who)
-            && !is_lossy(self.server_of(who))
+            && !is_disturbed
+            && !is_any_lossy
             && self.answer_ms(who) + MOMENT_MS < ANSWER_MS
             && self.spare_ms(who) > 0
     }

@@ -56,7 +56,7 @@ fn sim_each_access_checker_finds_its_broken_variant() {
             BrokenAccess::DeafOwner => (&["removals merge", "members end on one key"], 1),
             BrokenAccess::OpenGate => (&["a removed member is refused"], 1),
             BrokenAccess::ServingHolder => (&["holders refuse a removed member's mail"], 2),
-            BrokenAccess::IgnoredBlock => (&["a blocked sender is refused"], 2),
+            BrokenAccess::IgnoredBlock => (&["a blocked sender is refused"], 1),
             BrokenAccess::StaleDelegation => (&["a newer delegation displaces a cached key"], 1),
             BrokenAccess::RedatedNames => (&["no rename is undone"], 1),
             BrokenAccess::SilentMoves => (&["a name leads to one account"], 1),

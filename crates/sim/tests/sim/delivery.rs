@@ -176,7 +176,7 @@ fn assert_caught(broken: BrokenDelivery, pinned: u64, conditions: &str, invarian
 fn sim_the_old_credit_rule_makes_a_flow_stand_still() {
     assert_caught(
         BrokenDelivery::OldCredit,
-        3,
+        2,
         "round-trips,bulk",
         "no flow stands still",
     );
@@ -187,7 +187,7 @@ fn sim_the_old_credit_rule_makes_a_flow_stand_still() {
 fn sim_a_store_that_ignores_its_volume_is_caught() {
     assert_caught(
         BrokenDelivery::BlindDisk,
-        1,
+        6,
         "bulk,small-disks",
         "full means wait",
     );
@@ -198,7 +198,7 @@ fn sim_a_store_that_ignores_its_volume_is_caught() {
 fn sim_an_outbox_unaware_of_a_restore_is_caught() {
     assert_caught(
         BrokenDelivery::UnmarkedRestore,
-        4,
+        15,
         "restores",
         "accepted is durable",
     );
@@ -222,7 +222,7 @@ fn sim_an_acknowledgement_of_a_position_is_caught() {
             .unwrap()
     };
     let broken = BrokenDelivery::PositionalAcks;
-    let seed = catch(broken.name(), 4, &["delivered is stored"], |seed| {
+    let seed = catch(broken.name(), 1, &["delivered is stored"], |seed| {
         sim(seed, Some(broken))
     });
     assert_eq!(sim(seed, None).run(|_| ()).first, [], "seed {seed}");
@@ -290,7 +290,7 @@ fn sim_a_fleet_gets_its_replies_and_commands_through_rollbacks() {
 #[ignore = "slow"]
 fn sim_each_broken_fleet_is_caught_by_its_checker() {
     for (broken, pinned, invariant) in [
-        (BrokenDelivery::StrippedCopy, 10, "headers arrive"),
+        (BrokenDelivery::StrippedCopy, 11, "headers arrive"),
         (
             BrokenDelivery::StaleReply,
             1,

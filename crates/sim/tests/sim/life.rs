@@ -10,12 +10,148 @@ fn assert_keeps(promise: &str, steps: &str) {
     assert!(result.coverage.promises[promise] > 0, "{}", life.command());
 }
 
+/// A first contact follows other rules than a conversation.
+const MEETING: &str = "ben starts; ann sends ben 100 bytes; ben stops";
+
 #[test]
-fn sim_promised_mail_arrives() {
+fn sim_refused_mail_blocks_no_promised_mail() {
     assert_keeps(
         "the sender may leave",
-        "ann sends ben 100 bytes; ben stays online",
+        "ann sends ben an invoice of 9 bytes; ann sends ben 810 bytes; ben refuses invoices; ben stays online",
     );
+}
+
+/// Each of these lives has once broken its promise.
+const REGRESSIONS: &[(&str, &str)] = &[
+    (
+        "a removed member reads nothing new",
+        "ben owns the group; ben is cut off for 39 seconds; cat is removed from the group; 40 seconds pass; \
+         ben runs a periodic job; server posts 1 times; cat reads the group",
+    ),
+    (
+        "a stop hands over",
+        "cat owns the group; cat is cut off for 51 seconds; cat posts 2 times; cat runs a periodic job; \
+         40 seconds pass; cat runs a periodic job",
+    ),
+    (
+        "a periodic job empties its outbox",
+        "ann is cut off for 10 seconds; ann queues 12000 readings for server; 12 seconds pass; ann runs a periodic job",
+    ),
+    (
+        "ended mail frees its room",
+        "servers keep 12 mails for 24 hours; ann sends ben 360000 bytes; ann cancels all messages to ben; \
+         ann sends ben 31000 bytes",
+    ),
+    (
+        "ended mail frees its room",
+        "servers keep 24 mails for 24 hours; ann sends ben 510000 bytes; ann sends ben 4000 bytes; \
+         cat sends ben 14 bytes; ann sends ben 30000 bytes; ann sends ben 21000 bytes that expire in 32000 seconds; \
+         all sleep for 169 hours; ann sends ben 100000 bytes",
+    ),
+    (
+        "the sender may leave",
+        "the seed is 46; the team has 3 servers; ben has a round trip of 166 ms; ann queues 1900000 bytes for ben; \
+         ben posts 2 times; ann sends ben 16 bytes",
+    ),
+    (
+        "the sender may leave",
+        "the seed is 116; the team has 2 servers; ann sends ben 120000 bytes that expire in 3400 seconds",
+    ),
+    (
+        "a periodic job empties its outbox",
+        "ann has a round trip of 520 ms; ben has a round trip of 580 ms; ben starts; ann sends everyone 270000 bytes; \
+         ann runs a periodic job",
+    ),
+    (
+        "a start uses the current state",
+        "the team has 2 servers; ann owns the group; server posts 1 times; ben reads the group",
+    ),
+    (
+        "a start uses the current state",
+        "cat is removed from the group; ben is removed from the group; server posts 2 times; \
+         ben is invited to the group; cat is invited to the group; ann reads the group",
+    ),
+    (
+        "nobody waits for an absent peer",
+        "the seed is 240; the team has 2 servers; ann has a round trip of 87 ms; ann has 504 kbit/s; \
+         ann sends server 29 bytes; ann asks cat for 33475 bytes; server receives for 390 ms; \
+         ann sends server 89 bytes; ann accepts invoices; cat receives for 150 ms",
+    ),
+];
+
+#[test]
+#[ignore = "slow"]
+fn sim_shrunk_lives_keep_their_promises() {
+    for (promise, steps) in REGRESSIONS {
+        assert_keeps(promise, steps);
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn sim_a_life_catches_each_broken_variant() {
+    for &broken in BrokenLife::ALL {
+        let (promise, steps) = match broken {
+            BrokenLife::HastyRuns => (
+                "an empty receive means no mail",
+                "ben receives for 0 ms; ben has a round trip of 400 ms; ann sends ben 100 bytes; ben receives for 100 ms",
+            ),
+            BrokenLife::RingMailOnly => ("the sender may leave", "ann sends ben 100 bytes"),
+            BrokenLife::ChainedExpiry => (
+                "the sender may leave",
+                "servers keep 64 mails for 24 hours; ann sends ben 100 bytes that expire in 86400 seconds; \
+                 all sleep for 15 hours; ann sends ben 100 bytes; all sleep for 15 hours; ben stays online",
+            ),
+            BrokenLife::DiscardedEarlyMail => (
+                "the sender may leave",
+                "ann sends ben 100 bytes; ann sends ben 100 bytes; ben gets the next mail 20 seconds late; ben stays online",
+            ),
+            BrokenLife::HastyExpiry => (
+                "arrived means delivered",
+                "ann sends ben 100 bytes that expire in 3600 seconds; ben stays online; all sleep for 2 hours; \
+                 ann stays online",
+            ),
+            other => panic!("no life is known to catch {other}"),
+        };
+        let steps = format!("{MEETING}; {steps}");
+        assert_keeps(promise, &steps);
+        let report = steps
+            .parse::<Life>()
+            .unwrap()
+            .with_broken(broken)
+            .run()
+            .report;
+        assert!(
+            report.by_law.contains_key(promise),
+            "{broken}: {:?}",
+            report.first
+        );
+    }
+}
+
+/// The nodes' entropy belongs to the thread, which a sweep reuses.
+#[test]
+fn sim_a_life_has_the_same_trace_alone_and_after_another() {
+    let trace = |steps: &str| steps.parse::<Life>().unwrap().run().report.trace;
+    let steps = "the seed is 2; ann sends server 100 bytes";
+    let alone = std::thread::spawn(move || trace(steps)).join().unwrap();
+    assert_ne!(trace("the seed is 1; ann sends server 100 bytes"), alone);
+    assert_eq!(trace(steps), alone);
+}
+
+#[test]
+fn the_guide_lists_each_checked_promise() {
+    let guide = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/guides/delivery.md");
+    let guide = std::fs::read_to_string(guide).unwrap().to_lowercase();
+    let listed = guide.lines().filter_map(|line| {
+        let (number, rest) = line.split_once(". **")?;
+        number
+            .parse::<u32>()
+            .ok()
+            .and(Some(rest.split_once(".**")?.0))
+    });
+    let listed = std::collections::BTreeSet::from_iter(listed);
+    assert_eq!(listed, Coverage::default().promises.into_keys().collect());
 }
 
 /// Set `SIM_SEED` and `SIM_LIVES` to try others.

@@ -266,7 +266,8 @@ fn sim_hostile_acts_are_contained() {
         let pinned = match act {
             Act::OldMail => 6,
             Act::Mute => 2,
-            Act::BackDates | Act::Hosts => 1,
+            Act::BackDates => 3,
+            Act::Hosts => 1,
             _ => config.seed,
         };
         find_seed(act.name(), pinned, |seed| {
@@ -401,17 +402,19 @@ fn caught(broken: Broken) -> (&'static str, SimConfig) {
 
 fn pinned_seed(broken: Broken) -> u64 {
     match broken {
-        Broken::HeldMessage
+        Broken::EarlyRelease
+        | Broken::SwallowedFailure
         | Broken::LostMessage
+        | Broken::LostCredit
+        | Broken::EarlyPlace
+        | Broken::EarlyRemoval
         | Broken::NoRing
-        | Broken::OldLease
         | Broken::DeadPredecessor
         | Broken::Unasked => 2,
-
         Broken::ForgetfulInbox => 5,
         Broken::ForgetfulReferences => 6,
-        Broken::AnyPost => 4,
-        Broken::EarlyPlace => 7,
+        Broken::AnyPost => 9,
+        Broken::EarlyTake => 13,
         _ => 1,
     }
 }

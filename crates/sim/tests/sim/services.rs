@@ -163,7 +163,7 @@ fn sim_references_serve_once_and_never_after_revocation() {
 #[test]
 #[ignore = "slow"]
 fn sim_epochs_outlast_bursts_slow_services_and_absent_clients() {
-    find_seed("bursts, slow services and absent clients", 1, |seed| {
+    find_seed("bursts, slow services and absent clients", 2, |seed| {
         let mut missing = vec![
             "a burst of calls",
             "is slow",
@@ -216,7 +216,7 @@ fn sim_posts_keep_their_order_across_reverts_and_the_order_of_arrival_is_caught(
     let deliveries = || Deliveries::new(1).with_conditions(&"restores,rollbacks".parse().unwrap());
     catch(
         "arrival-order",
-        1,
+        11,
         &["posts are read in their author's order"],
         |seed| {
             let mut broken = deliveries();

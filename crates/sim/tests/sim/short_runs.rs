@@ -39,3 +39,11 @@ fn sim_short_programs_fail_on_a_node_that_does_not_wait() {
         );
     }
 }
+
+#[test]
+#[ignore = "slow"]
+fn sim_short_programs_have_the_same_trace_alone_and_in_a_sweep() {
+    let alone = std::thread::spawn(|| run(2, None, false)).join().unwrap();
+    run(1, None, false);
+    assert_eq!(run(2, None, false), alone);
+}

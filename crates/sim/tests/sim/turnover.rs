@@ -67,7 +67,7 @@ fn with_starts(seed: u64, broken: Option<BrokenTurnover>) -> Sim<'static> {
 fn sim_starts_hold_across_failovers_and_restores_unless_they_are_numbers() {
     for (law, pinned) in [
         ("a reader from now gets only and all new posts", 2),
-        ("a host regains its members' posts", 2),
+        ("a host regains its members' posts", 9),
         ("every post is read or counted as missed", 1),
     ] {
         let seed = catch(law, pinned, &[law], |seed| {
