@@ -47,7 +47,7 @@ fn sim_held_mail_arrives_unless_only_the_ring_holds_it() {
 fn sim_the_sender_may_leave_unless_expiry_is_chained_or_copies_are_unchecked() {
     let mut holiday = Nights::default();
     holiday.has_holiday = true;
-    for (variant, pinned) in [("chained-expiry", 6), ("unchecked-copies", 5)] {
+    for (variant, pinned) in [("chained-expiry", 9), ("unchecked-copies", 5)] {
         let mut broken = holiday;
         broken.has_chained_expiry = variant == "chained-expiry";
         broken.has_unchecked_copies = variant == "unchecked-copies";
@@ -65,8 +65,8 @@ fn sim_the_sender_may_leave_unless_copies_end_early_or_expiry_is_hasty() {
     let mut holiday = Nights::default();
     holiday.has_holiday = true;
     for (variant, pinned, invariant) in [
-        ("evicting-servers", 1, "mail is let go of when taken"),
-        ("discarded-early-mail", 2, "the sender may leave"),
+        ("evicting-servers", 2, "mail is let go of when taken"),
+        ("discarded-early-mail", 5, "the sender may leave"),
         ("hasty-expiry", 2, "the sender may leave"),
     ] {
         let mut broken = holiday;
