@@ -41,16 +41,16 @@ fn in_words(
     let node = &report.node;
     let mut text = Text::new(format_args!("running for {}", span(node.uptime_ms)));
     text.append(team::name_field(home, output))
-        .append(identity::fields(&node.identity))
-        .field("url", node.url.as_deref().unwrap_or("not listening"));
+        .append(identity::fields(&node.identity));
+    if let Some(version) = &report.version {
+        text.field("release", version);
+    }
+    text.field("url", node.url.as_deref().unwrap_or("not listening"));
     if let Some(port) = report.udp_port {
         text.field("udp port", port);
     }
     text.field("role", role::summary(&report.role))
         .field("home", &node.home);
-    if let Some(version) = &report.version {
-        text.field("release", version);
-    }
     if let Some(api) = &node.api {
         text.field("api", api);
     }
