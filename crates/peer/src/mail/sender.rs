@@ -392,14 +392,16 @@ impl MailContext<'_> {
             let state = self.state().sender.sending.get(&digest).map(|it| &it.state);
             match state {
                 Some(State::Asked) => self.look_for_holders(digest),
-                Some(State::Looking) => {
-                    if !self.copy_to_ample_server(digest) {
-                        self.no_holders(digest, "ring/no_answer");
-                    }
-                }
+                Some(State::Looking) => self.give_up_lookup(digest),
                 Some(State::Given { .. }) => self.end_deposit(digest),
                 None => {}
             }
+        }
+    }
+
+    fn give_up_lookup(&mut self, digest: TransactionDigest) {
+        if !self.copy_to_ample_server(digest) {
+            self.no_holders(digest, "ring/no_answer");
         }
     }
 
