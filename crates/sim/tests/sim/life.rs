@@ -7,7 +7,8 @@ fn assert_keeps(promise: &str, steps: &str) {
     let life: Life = steps.parse().unwrap();
     let result = life.run();
     assert_eq!(result.report.first, [], "{}", life.command());
-    assert!(result.coverage.promises[promise] > 0, "{}", life.command());
+    let checks = result.coverage.promises.get(promise);
+    assert!(checks > Some(&0), "{}", life.command());
 }
 
 /// A first contact follows other rules than a conversation.
