@@ -6,7 +6,7 @@ use overlane_core::Coded;
 use overlane_link::socket::{RECEIVE_BUFFER_WANTED_BYTES, granted_receive_buffer_bytes};
 
 use super::words::{size, to_do};
-use super::{Facts, Finding, Nature, Step};
+use super::{Facts, Finding, Nature, Running, Step};
 use crate::home::{Home, StoreName};
 
 /// The most files of one store whose dates are read. A store may have a file for each stream.
@@ -117,6 +117,18 @@ pub fn clock(home: &Home) -> Step {
             Step::good("clock", tried, found).but(Finding::Bad, meaning, next.to_owned())
         }
     }
+}
+
+/// Like [`clock`], for a running node, whose linked peers are better evidence than its files.
+pub(super) fn running_clock(facts: &Facts, running: &Running) -> Step {
+    let step = clock(&facts.home);
+    let peers = super::running::clocks(&running.status.node);
+    // A clock that was ahead and has been corrected leaves files in the future, and needs no remedy.
+    if step.finding != Finding::Good && peers.is_some_and(|peers| peers.finding == Finding::Good) {
+        let found = format!("{}, but agrees with the linked peers", step.found);
+        return Step::good("clock", step.tried, found);
+    }
+    step
 }
 
 /// Warns of a home that lives in memory.

@@ -156,7 +156,7 @@ impl Running {
 pub fn list(facts: &Facts) -> Vec<Step> {
     let mut steps = Vec::from_iter(overlay::own(facts));
     if let Some(running) = &facts.running {
-        steps.extend([disk(&facts.home), clock(&facts.home)]);
+        steps.extend([disk(&facts.home), machine::running_clock(facts, running)]);
         steps.extend(of_machine(&facts.home));
         steps.extend(machine::deleted_stores(facts));
         steps.extend(running::steps(facts, running));

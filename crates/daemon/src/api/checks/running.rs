@@ -123,7 +123,7 @@ pub fn ending(step: Step, ends_ms: u64, now_ms: u64, next: String) -> Step {
 }
 
 /// The clock, compared with those of peers that answered this node's offers.
-fn clocks(status: &StatusReport) -> Option<Step> {
+pub(super) fn clocks(status: &StatusReport) -> Option<Step> {
     let skews: Vec<i64> = status
         .links
         .iter()
