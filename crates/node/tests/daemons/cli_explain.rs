@@ -71,6 +71,8 @@ fn in_sources() -> BTreeSet<String> {
         ("delivery/src/subscriptions.rs", "problem:"),
         ("peer/src/mail/copies/mod.rs", "turned_away"),
         ("daemon/src/api/bridge/error.rs", "usage("),
+        ("daemon/src/api/mode.rs", "error: \""),
+        ("delivery/src/error.rs", "const "),
     ] {
         let source = fs::read_to_string(workspace().join("crates").join(file)).expect("text");
         for line in source.lines().filter(|line| line.contains(marker)) {
@@ -106,6 +108,8 @@ fn in_sources() -> BTreeSet<String> {
     codes.remove("recon/settled");
     // Never shown, because its reader is gone.
     codes.remove("cli/reader_gone");
+    // Releases up to 0.10.0 report it, because their command encodes the metrics itself.
+    codes.insert("cli/metrics".to_owned());
     codes
 }
 
