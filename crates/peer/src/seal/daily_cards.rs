@@ -28,7 +28,7 @@ const CHECK_WAIT_MS: u64 = 1_000;
 /// A message starts a check if the last one is this old, and waits for it at twice that age.
 const CHECK_AGAIN_MS: u64 = 300_000;
 
-/// The least time between two checks of an absent member whose card is unknown.
+/// The least time between two searches for an absent member's card, unless another server has become known.
 const SEARCH_AGAIN_MS: u64 = 10_000;
 
 /// The least time between two cards to the sender of messages that do not open.
@@ -79,21 +79,27 @@ impl Peer {
             && (self.links.to(to).is_none() || self.services.delivery.is_signing_for(to))
     }
 
-    /// Looks for the card of an absent member that the outbox keeps pinging.
+    /// Looks for the card of an absent member that the outbox pings, or signs single transactions for.
     ///
-    /// Without the card, the outbox mails only one part of a large message, and then seals nothing that would start a
-    /// check. The first check can miss it, because it ends with its run, or asks before all servers are known.
-    pub(crate) fn search_card(&mut self, to: Did, now: Now) {
-        let checked_ms = self.sealing.keys.checked_ms(to);
-        if self.sealing.entropy.is_some()
+    /// Without the card, the outbox mails each message alone, and only one part of a large one. The usual check can miss
+    /// it, because that ends with its run, or asks before all servers are known.
+    pub(crate) fn search_card(&mut self, to: Did, now: Now) -> Option<()> {
+        let is_missing = self.sealing.entropy.is_some()
             && self.policies.gate().current().is_some()
             && self.features_of(to) == 0
-            && self.links.to(to).is_none()
-            && self.route_own(to, (None, None)).is_some()
-            && checked_ms.is_none_or(|checked_ms| now.steady_ms >= checked_ms + SEARCH_AGAIN_MS)
-        {
-            self.look_up_absent(to, now);
+            && self.links.to(to).is_none();
+        if !is_missing || self.route_own(to, (None, None)).is_none() {
+            return None;
         }
+        let servers = self.servers().len();
+        let searched = *self.sealing.keys.searched_mut(to)?;
+        if searched.is_none_or(|(at_ms, known)| {
+            known < servers || now.steady_ms >= at_ms + SEARCH_AGAIN_MS
+        }) {
+            self.look_up_absent(to, now)?;
+            *self.sealing.keys.searched_mut(to)? = Some((now.steady_ms, servers));
+        }
+        Some(())
     }
 
     /// Like [`check_card`](Self::check_card), and resumes the messages when the wait ends.

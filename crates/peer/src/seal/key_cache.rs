@@ -39,6 +39,8 @@ struct Known {
     delegated_ms: u64,
     /// When its daily card was last checked, on the monotonic clock.
     checked_ms: Option<u64>,
+    /// When its missing daily card was last searched for, and how many servers were known by then.
+    searched: Option<(u64, usize)>,
     /// Whether it has asked for this node's daily card.
     checks_us: bool,
     /// When it may next be sent this node's card: live, and as mail.
@@ -97,6 +99,7 @@ impl Keys {
             daily: None,
             delegated_ms: 0,
             checked_ms: None,
+            searched: None,
             checks_us: false,
             correct_at_ms: (0, 0),
             used: self.uses,
@@ -240,6 +243,10 @@ impl Keys {
 
     pub(super) fn checked_ms(&self, did: Did) -> Option<u64> {
         self.known.get(&did)?.checked_ms
+    }
+
+    pub(super) fn searched_mut(&mut self, did: Did) -> Option<&mut Option<(u64, usize)>> {
+        Some(&mut self.known.get_mut(&did)?.searched)
     }
 
     pub(super) fn set_checked(&mut self, did: Did, checked_ms: Option<u64>) {

@@ -105,20 +105,23 @@ impl Peer {
         Ok(true)
     }
 
-    /// Looks up the daily card of an account that is absent, first at the linked servers. A request to the account itself
-    /// can take longer to fail than a short program runs.
-    pub(super) fn look_up_absent(&mut self, of: Did, now: Now) {
+    /// Looks up the daily card of an account that is absent, first at the servers. A request to the account itself can
+    /// take longer to fail than a short program runs. `None` if no lookup has begun.
+    pub(super) fn look_up_absent(&mut self, of: Did, now: Now) -> Option<()> {
         let lookup = (of, Wanted::Daily);
         let asked = &self.sealing.lookups.asked;
         let running = asked.iter().filter(|(_, wanted)| *wanted == Wanted::Daily);
-        if running.count() < ASKED_KEYS_MAX
-            && !asked.contains(&lookup)
-            && self
-                .ask_next_server(lookup, self.key_servers(of), now)
-                .is_some()
-        {
-            self.sealing.lookups.asked.insert(lookup);
+        if running.count() >= ASKED_KEYS_MAX || asked.contains(&lookup) {
+            return None;
         }
+        let mut servers = self.servers();
+        servers.retain(|&server| server != of && server != self.did);
+        servers.truncate(SERVERS_MAX);
+        // The last is asked first, and a linked one answers soonest.
+        servers.sort_by_key(|&server| self.links.to(server).is_some());
+        self.ask_next_server(lookup, servers, now)?;
+        self.sealing.lookups.asked.insert(lookup);
+        Some(())
     }
 
     /// Asks the next server, or else the account itself.

@@ -311,9 +311,22 @@ impl Draw {
         let (who, amounts) = match verb {
             Verb::Sleep => return self.sleep(),
             // These have an effect only behind a send, or after an outage.
-            Verb::Cancel | Verb::CancelAll if self.permille(700) => {
+            Verb::Cancel | Verb::CancelAll if self.room < INBOX_MAILS && self.permille(500) => {
+                return self.replace_file(verb);
+            }
+            Verb::Cancel | Verb::CancelAll | Verb::Repeat if self.permille(700) => {
+                let is_fanout = verb == Verb::Cancel && self.permille(400);
+                let send = if is_fanout {
+                    Verb::SendToAll
+                } else {
+                    Verb::Send
+                };
                 let bytes = self.bytes();
-                self.add(Verb::Send, sender, [bytes, 0]);
+                self.add(send, sender, [bytes, 0]);
+                (sender, [0; 2])
+            }
+            Verb::Retry | Verb::RetryAll if self.permille(700) => {
+                self.fail_a_send(sender);
                 (sender, [0; 2])
             }
             Verb::Job if self.permille(700) => return self.job_after_outage(),
@@ -383,6 +396,27 @@ impl Draw {
             0 => self.near(BATCH_MAX as u64),
             1 | 2 => self.near(BACKLOG),
             _ => self.logarithmic(2, 2_000),
+        }
+    }
+
+    /// A file that fills the server is cancelled, and the next message needs its room.
+    fn replace_file(&mut self, cancel: Verb) {
+        let file_bytes = self.room * PART - 1 - self.rng.below(PART);
+        self.add(Verb::Send, self.sender, [file_bytes, 0]);
+        self.add(cancel, self.sender, [0; 2]);
+        let bytes = self.logarithmic(8, 2 * PART);
+        self.add(Verb::Send, self.sender, [bytes, 0]);
+    }
+
+    /// A message expires or is cancelled, unless its recipient is online.
+    fn fail_a_send(&mut self, sender: Who) {
+        let bytes = self.bytes();
+        if self.permille(500) {
+            self.add(Verb::SendBriefly, sender, [bytes, 2]);
+            self.add(Verb::Wait, sender, [20, 0]);
+        } else {
+            self.add(Verb::Queue, sender, [bytes, 0]);
+            self.add(Verb::Cancel, sender, [0; 2]);
         }
     }
 

@@ -25,6 +25,12 @@ fn sim_refused_mail_blocks_no_promised_mail() {
 /// Each of these lives has once broken its promise.
 const REGRESSIONS: &[(&str, &str)] = &[
     (
+        "a stop hands over",
+        "the seed is 100110; the team has 2 servers; servers keep 12 mails for 24 hours; ann owns the group; \
+         ann has a round trip of 264 ms; cat sends ann 30721 bytes; ann receives for 273 ms; \
+         ann queues 24 readings for ben; cat queues 54 readings for ben; ann reads the group",
+    ),
+    (
         "a removed member reads nothing new",
         "ben owns the group; ben is cut off for 39 seconds; cat is removed from the group; 40 seconds pass; \
          ben runs a periodic job; server posts 1 times; cat reads the group",
