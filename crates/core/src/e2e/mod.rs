@@ -25,6 +25,10 @@ mod error;
 mod frame;
 #[macro_use]
 mod mutant;
+#[doc(hidden)]
+pub mod keys;
+#[doc(hidden)]
+pub mod live;
 pub(crate) mod noise;
 mod sessions;
 

@@ -7,23 +7,18 @@ use super::bounds::{
 };
 use super::error::{SessionError, SessionRefusal};
 use super::frame::{E2E_MARKER, SessionId, WireMessage};
-use super::noise::{self, FIRST_BYTES, SECOND_BYTES, TAG_BYTES};
+use super::keys::{Handshake, Prologue, SessionKeys};
+use super::noise::{FIRST_BYTES, SECOND_BYTES};
 use crate::Entropy;
-use crate::identity::transcript;
 use crate::ids::{Did, NetworkId};
 use crate::ordered::OrderedMap;
 use crate::seal::{SealingKey, SealingSecret};
-use crate::wire::cbor::{Encode, Writer};
-use snow::{HandshakeState, StatelessTransportState};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use zeroize::Zeroizing;
 
 /// The hash context for the handshake's prologue.
 const PROLOGUE_CONTEXT: &str = "overlane session";
-
-/// The hash context for a session's ID.
-const NAME_CONTEXT: &str = "overlane session name";
 
 /// The hash context for deriving an ephemeral key.
 const EPHEMERAL_CONTEXT: &str = "overlane session ephemeral";
@@ -122,8 +117,7 @@ struct PeerSessions {
 #[derive(Debug)]
 struct Opening {
     id: SessionId,
-    handshake: HandshakeState,
-    first: [u8; FIRST_BYTES],
+    handshake: Handshake,
     due_ms: u64,
     tries: u8,
 }
@@ -131,13 +125,12 @@ struct Opening {
 #[derive(Debug)]
 struct Session {
     id: SessionId,
-    keys: StatelessTransportState,
+    keys: SessionKeys,
     since_ms: u64,
     /// Whether the peer has proved that it has the keys.
     confirmed: bool,
     /// The handshake response, kept for retransmission until the session is confirmed.
     accept: Option<[u8; SECOND_BYTES]>,
-    sent: u64,
     taken: ReplayWindow,
 }
 
@@ -328,7 +321,7 @@ impl Sessions {
             }
             opening.tries += 1;
             opening.due_ms = now_ms.saturating_add(SESSION_ANSWER_MS);
-            again.push((peer, WireMessage::Open(&opening.first).to_body()));
+            again.push((peer, WireMessage::Open(opening.handshake.first()).to_body()));
         }
         for (to, body) in again {
             self.send_message(to, body);
@@ -368,7 +361,7 @@ impl Sessions {
         first: &[u8; FIRST_BYTES],
         now_ms: u64,
     ) -> Result<(), SessionRefusal> {
-        let id = name(first);
+        let id = SessionId::of(first);
         let known = self.peers.get(&from).into_iter();
         let mut known = known.flat_map(|with| &with.sessions);
         if let Some(session) = known.find(|session| session.id == id) {
@@ -381,20 +374,9 @@ impl Sessions {
         if !self.with(from, now_ms).opens.take(now_ms) {
             return Err(SessionRefusal::Paced);
         }
-        let wrong = |_| SessionRefusal::Handshake;
         let ephemeral = self.draw();
         let prologue = self.prologue(from, self.own);
-        let handshake = noise::responder(&self.secret, &prologue, ephemeral);
-        let mut handshake = handshake.map_err(wrong)?;
-        handshake.read_message(first, &mut []).map_err(wrong)?;
-        // The static key must belong to the account that signed the enclosing message.
-        let proved = handshake.get_remote_static();
-        if proved != Some(key.as_bytes().as_slice()) && !mutant!(TakesAnyKey) {
-            return Err(SessionRefusal::Handshake);
-        }
-        let mut second = [0; SECOND_BYTES];
-        handshake.write_message(&[], &mut second).map_err(wrong)?;
-        let keys = handshake.into_stateless_transport_mode().map_err(wrong)?;
+        let (keys, second) = SessionKeys::accept(&self.secret, key, &prologue, ephemeral, first)?;
         self.counters.accepted = self.counters.accepted.saturating_add(1);
         let session = Session::new(id, keys, now_ms, Some(second));
         self.with(from, now_ms).keep(session);
@@ -413,7 +395,7 @@ impl Sessions {
         let with = self.peers.get_mut(&from);
         let with = with.ok_or(SessionRefusal::Unasked(id))?;
         let opening = with.opening.take_if(|opening| opening.id == id);
-        let Some(mut opening) = opening else {
+        let Some(opening) = opening else {
             // A retransmitted handshake may be answered twice.
             let known = with.sessions.iter().any(|session| session.id == id);
             return if known {
@@ -423,9 +405,7 @@ impl Sessions {
             };
         };
         // An invalid response ends the handshake. The next body starts a new one.
-        let read = opening.handshake.read_message(second, &mut []);
-        let keys = read.and_then(|_| opening.handshake.into_stateless_transport_mode());
-        let Ok(keys) = keys else {
+        let Ok(keys) = opening.handshake.finish(second) else {
             with.waiting_bytes = 0;
             let bodies = std::mem::take(&mut with.waiting);
             self.fail(from, bodies, SessionError::NoAnswer);
@@ -463,9 +443,7 @@ impl Sessions {
         if session.taken.has(number) && !mutant!(TakesAgain) {
             return Err(SessionRefusal::Again { number });
         }
-        let mut body = Zeroizing::new(vec![0; sealed.len().saturating_sub(TAG_BYTES)]);
-        let read = session.keys.read_message(number, sealed, &mut body);
-        read.map_err(|_| SessionRefusal::DoesNotOpen)?;
+        let body = session.keys.open(number, sealed)?;
         session.taken.take(number);
         let newly = !std::mem::replace(&mut session.confirmed, true);
         session.accept = None;
@@ -503,7 +481,10 @@ impl Sessions {
         let Some(at) = with.sessions.iter().position(|session| session.id == id) else {
             return;
         };
-        let sent = with.sessions.remove(at).map_or(0, |session| session.sent);
+        let sent = with
+            .sessions
+            .remove(at)
+            .map_or(0, |session| session.keys.sent());
         self.counters.lost = self.counters.lost.saturating_add(1);
         self.actions
             .push_back(SessionAction::Lost { with: from, sent });
@@ -512,15 +493,11 @@ impl Sessions {
     fn open(&mut self, to: Did, key: &SealingKey, now_ms: u64) -> Result<(), SessionError> {
         let ephemeral = self.draw();
         let prologue = self.prologue(self.own, to);
-        let weak = |_| SessionError::WeakKey;
-        let handshake = noise::initiator(&self.secret, key.as_bytes(), &prologue, ephemeral);
-        let mut handshake = handshake.map_err(weak)?;
-        let mut first = [0; FIRST_BYTES];
-        handshake.write_message(&[], &mut first).map_err(weak)?;
+        let handshake = Handshake::start(&self.secret, key, &prologue, ephemeral)?;
+        let first = *handshake.first();
         let opening = Opening {
-            id: name(&first),
+            id: SessionId::of(&first),
             handshake,
-            first,
             due_ms: now_ms.saturating_add(SESSION_ANSWER_MS),
             tries: 1,
         };
@@ -593,11 +570,13 @@ impl Sessions {
         drawn
     }
 
-    fn prologue(&self, initiator: Did, responder: Did) -> [u8; 32] {
-        transcript(
-            PROLOGUE_CONTEXT,
-            &Prologue(self.network, initiator, responder),
-        )
+    fn prologue(&self, initiator: Did, responder: Did) -> Prologue {
+        Prologue {
+            context: PROLOGUE_CONTEXT,
+            network: self.network,
+            initiator,
+            responder,
+        }
     }
 }
 
@@ -615,7 +594,7 @@ impl PeerSessions {
 
     /// Whether this node has sent to the peer, or is about to.
     fn is_spoken_to(&self) -> bool {
-        self.opening.is_some() || self.sessions.iter().any(|it| it.sent > 0)
+        self.opening.is_some() || self.sessions.iter().any(|it| it.keys.sent() > 0)
     }
 
     fn is_rested(&self, now_ms: u64) -> bool {
@@ -630,7 +609,7 @@ impl PeerSessions {
 impl Session {
     fn new(
         id: SessionId,
-        keys: StatelessTransportState,
+        keys: SessionKeys,
         since_ms: u64,
         accept: Option<[u8; SECOND_BYTES]>,
     ) -> Self {
@@ -641,7 +620,6 @@ impl Session {
             // For the initiator, the response already proves that the peer has the keys.
             confirmed: accept.is_none(),
             accept,
-            sent: 0,
             taken: ReplayWindow::default(),
         }
     }
@@ -652,7 +630,8 @@ impl Session {
 
     /// Whether the session is due for rekeying.
     fn is_old(&self, now_ms: u64) -> bool {
-        let old = self.sent >= REKEY_MESSAGES || now_ms.saturating_sub(self.since_ms) >= REKEY_MS;
+        let old =
+            self.keys.sent() >= REKEY_MESSAGES || now_ms.saturating_sub(self.since_ms) >= REKEY_MS;
         old && !mutant!(NeverRekeys)
     }
 
@@ -671,12 +650,7 @@ impl Session {
 
     /// Encrypts a body into a data message.
     fn seal(&mut self, body: &[u8]) -> Vec<u8> {
-        let number = self.sent;
-        self.sent += 1;
-        let mut sealed = vec![0; body.len().saturating_add(TAG_BYTES)];
-        // This cannot fail: bodies are limited to less than the maximum Noise message.
-        let written = self.keys.write_message(number, body, &mut sealed);
-        sealed.truncate(written.unwrap_or(0));
+        let (number, sealed) = self.keys.seal(body);
         WireMessage::Data(self.id, number, &sealed).to_body()
     }
 }
@@ -731,26 +705,5 @@ impl Pacer {
 
     fn full_ms(&self) -> u64 {
         self.since_ms.saturating_add(Self::MINUTE_MS)
-    }
-}
-
-/// The ID of the session that this handshake message starts.
-fn name(first: &[u8; FIRST_BYTES]) -> SessionId {
-    let [id @ .., _, _, _, _, _, _, _, _, _, _, _, _, _, _, _, _] =
-        blake3::derive_key(NAME_CONTEXT, first);
-    SessionId(id)
-}
-
-/// The handshake's prologue: the network, the initiator and the responder.
-struct Prologue(NetworkId, Did, Did);
-
-impl Encode for Prologue {
-    fn encode(&self, writer: &mut Writer) {
-        let Self(network, initiator, responder) = self;
-        writer
-            .array(3)
-            .value(network)
-            .value(initiator)
-            .value(responder);
     }
 }

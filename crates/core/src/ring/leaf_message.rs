@@ -9,15 +9,15 @@ use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice};
 /// Starts every leaf message. A signed offer starts with a CBOR array instead.
 const MARKER: [u8; 4] = *b"OvLf";
 
-pub(super) const VERSION: u8 = 1;
+pub(crate) const VERSION: u8 = 1;
 
-pub(super) fn encode_marked(message: &impl Encode) -> Vec<u8> {
+pub(crate) fn encode_marked(message: &impl Encode) -> Vec<u8> {
     let mut writer = Writer::append(MARKER.to_vec());
     message.encode(&mut writer);
     writer.into_bytes()
 }
 
-pub(super) fn decode_marked<'a, T: Decode<'a>>(bytes: &'a [u8]) -> Result<T, CborError> {
+pub(crate) fn decode_marked<'a, T: Decode<'a>>(bytes: &'a [u8]) -> Result<T, CborError> {
     match bytes.strip_prefix(&MARKER) {
         Some(message) => from_slice(message),
         None => Err(Reader::invalid(0, "leaf marker")),

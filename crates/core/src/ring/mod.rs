@@ -19,7 +19,7 @@ mod error;
 mod explore;
 mod fingers;
 mod leaf;
-mod leaf_message;
+pub(crate) mod leaf_message;
 mod lookup;
 mod machine;
 mod members;
