@@ -4,6 +4,7 @@
 //! with each destination, and the destination's gives it a budget in the receive queue.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use overlane_core::Did;
@@ -87,6 +88,10 @@ impl App {
         self.groups.is_empty() || self.messages
     }
 
+    fn allows(&self, from: Did) -> bool {
+        self.senders.is_empty() || self.senders.contains(&from)
+    }
+
     fn validate(&self) -> Result<(), DeliveryError> {
         check_namespace(self.name.as_bytes())?;
         if !is_name(&self.name) {
@@ -163,6 +168,51 @@ impl Grant {
     pub fn new(app: impl Into<String>, token: Option<TokenHash>) -> Self {
         let (app, groups) = (app.into(), BTreeSet::new());
         Self { app, token, groups }
+    }
+}
+
+/// A copy of the declarations, for traffic that does not pass through the queues.
+#[doc(hidden)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct AppRules(Arc<Vec<(App, TokenHash)>>);
+
+impl AppRules {
+    /// Whether another node may send in a namespace.
+    pub fn allows(&self, from: Did, namespace: &str) -> bool {
+        let mut apps = self.0.iter().map(|(app, _)| app);
+        apps.find(|app| owns(app.name.as_bytes(), namespace.as_bytes()))
+            .is_none_or(|app| app.allows(from))
+    }
+
+    /// Checks that a namespace is valid, and that a grant reaches its messages. `rules` is `None` while the declarations
+    /// are unknown.
+    ///
+    /// # Errors
+    /// The namespace is invalid or another application's, or the grant has ended or is only for groups.
+    pub fn check(
+        rules: Option<&Self>,
+        namespace: &str,
+        grant: Option<&Grant>,
+    ) -> Result<(), DeliveryError> {
+        check_namespace(namespace.as_bytes())?;
+        let Some(grant) = grant else {
+            return Ok(());
+        };
+        if let Some(rules) = rules {
+            let declared = rules.0.iter().find(|(app, _)| app.name == grant.app);
+            let (app, token) = declared.ok_or_else(|| unknown(&grant.app))?;
+            grant.check_token(token)?;
+            if grant.token.is_some() && !app.can_send() {
+                return Err(grant.forbid("use messages with a token for groups".to_owned()));
+            }
+        }
+        grant.check_namespace(namespace)
+    }
+}
+
+fn unknown(name: &str) -> DeliveryError {
+    DeliveryError::UnknownApp {
+        name: name.chars().take(64).collect(),
     }
 }
 
@@ -330,6 +380,7 @@ impl Declared {
 /// The declared applications. None lies below another.
 pub(crate) struct Apps {
     pub(crate) declared: Vec<Declared>,
+    pub(crate) rules: AppRules,
     /// The number of the latest declaration, even if it was removed.
     last_number: u64,
     /// Pending bytes in the conversations of each application, removed ones included.
@@ -340,6 +391,7 @@ impl Apps {
     pub(crate) fn open(rows: &mut Rows) -> Stored<Self> {
         let mut apps = Self {
             declared: Vec::new(),
+            rules: AppRules::default(),
             last_number: rows.get(&Table::LastApp.key(&[]))?.unwrap_or_default(),
             outbox_bytes: OrderedMap::new(),
         };
@@ -358,6 +410,7 @@ impl Apps {
             let declared = Declared::new(row.number, app, row.token, totals.unwrap_or_default());
             apps.declared.push(declared);
         }
+        apps.copy_rules();
         Ok(apps)
     }
 
@@ -428,15 +481,20 @@ impl Apps {
 
     pub(crate) fn named_mut(&mut self, name: &str) -> Result<&mut Declared, DeliveryError> {
         let found = self.declared.iter_mut().find(|it| it.app.name == name);
-        found.ok_or_else(|| DeliveryError::UnknownApp {
-            name: name.chars().take(64).collect(),
-        })
+        found.ok_or_else(|| unknown(name))
     }
 
     /// Whether another node may send in a namespace.
     pub(crate) fn allows(&self, from: Did, namespace: &[u8]) -> bool {
-        let senders = self.owner(namespace).map(|it| &it.app.senders);
-        senders.is_none_or(|it| it.is_empty() || it.contains(&from))
+        self.owner(namespace)
+            .is_none_or(|owner| owner.app.allows(from))
+    }
+
+    /// Brings [`rules`](Self::rules) up to date.
+    pub(crate) fn copy_rules(&mut self) {
+        let declared = self.declared.iter();
+        let rules = declared.map(|declared| (declared.app.clone(), declared.token));
+        self.rules = AppRules(Arc::new(rules.collect()));
     }
 
     pub(crate) fn count_refusal(&mut self, namespace: &[u8]) {

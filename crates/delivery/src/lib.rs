@@ -122,6 +122,8 @@ mod subscriptions;
 mod verdict;
 pub mod wire;
 
+#[doc(hidden)]
+pub use apps::AppRules;
 pub use apps::{
     APP_GROUPS_MAX, APP_SENDERS_MAX, APPS_MAX, App, AppCounters, AppDepth, AppRequest, AppStats,
     Grant, TokenHash, matches,

@@ -177,6 +177,7 @@ impl Coded for PolicyRefusal {
 pub struct Policies {
     hooks: Option<Arc<dyn Policy>>,
     contacts: Option<Arc<dyn Policy>>,
+    is_contact: Option<Arc<dyn Fn(Did) -> bool + Send + Sync>>,
     overlay: Gate,
     holding_off: bool,
 }
@@ -194,6 +195,20 @@ impl Policies {
     #[doc(hidden)]
     pub fn set_contacts(&mut self, contacts: impl Policy) {
         self.contacts = Some(Arc::new(contacts));
+    }
+
+    /// Lets [`is_stranger`](Self::is_stranger) recognise the node's contacts.
+    #[doc(hidden)]
+    pub fn know_contacts(&mut self, is_contact: impl Fn(Did) -> bool + Send + Sync + 'static) {
+        self.is_contact = Some(Arc::new(is_contact));
+    }
+
+    /// Whether an account is neither a contact nor a member of this node's private overlay.
+    #[doc(hidden)]
+    pub fn is_stranger(&self, account: Did) -> bool {
+        let membership = self.overlay.current();
+        let is_member = membership.is_some_and(|membership| membership.check(account).is_ok());
+        !is_member && !self.is_contact.as_ref().is_some_and(|knows| knows(account))
     }
 
     /// Also refuses the links, messages and mail of accounts that `gate` excludes.

@@ -6,7 +6,7 @@
 use std::mem::take;
 
 use super::Queues;
-use crate::apps::{App, AppDepth, AppRequest, AppStats, Grant, owns};
+use crate::apps::{App, AppDepth, AppRequest, AppStats, Grant, TokenHash, owns};
 use crate::outbox::Operation;
 use crate::{
     DeliveryError, Filter, LeaseToken, MessageId, QueueStats, Request, RequestId, Response,
@@ -14,7 +14,14 @@ use crate::{
 };
 
 impl Grant {
-    fn check_namespace(&self, namespace: &str) -> Result<(), DeliveryError> {
+    pub(crate) fn check_token(&self, current: &TokenHash) -> Result<(), DeliveryError> {
+        if self.token.is_none_or(|token| token == *current) {
+            return Ok(());
+        }
+        Err(self.forbid("use a token that was replaced".to_owned()))
+    }
+
+    pub(crate) fn check_namespace(&self, namespace: &str) -> Result<(), DeliveryError> {
         match owns(self.app.as_bytes(), namespace.as_bytes()) {
             true => Ok(()),
             false => Err(self.forbid(format!("use the namespace {namespace:?}"))),
@@ -26,7 +33,7 @@ impl Grant {
         self.check_namespace(filter.namespace.get_or_insert_with(all))
     }
 
-    fn forbid(&self, action: String) -> DeliveryError {
+    pub(crate) fn forbid(&self, action: String) -> DeliveryError {
         let app = self.app.clone();
         DeliveryError::Forbidden { app, action }
     }
@@ -83,17 +90,14 @@ impl Queues {
                 Some(app)
             }
         };
+        self.cx.apps.copy_rules();
         self.queue.retry_blocked();
         self.end_lapsed_grants();
         Ok(app.into_iter().collect())
     }
 
     fn check_grant(&mut self, grant: &Grant) -> Result<(), DeliveryError> {
-        let current = self.cx.apps.named_mut(&grant.app)?.token;
-        match grant.token.is_none_or(|token| token == current) {
-            true => Ok(()),
-            false => Err(grant.forbid("use a token that was replaced".to_owned())),
-        }
+        grant.check_token(&self.cx.apps.named_mut(&grant.app)?.token)
     }
 
     /// Refuses the waiting requests whose application or token is gone.

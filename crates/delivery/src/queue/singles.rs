@@ -35,6 +35,7 @@ pub struct Allowance {
     /// The queued bytes of each large sender. The others are far from their limit and count as 0.
     held_bytes: OrderedMap<Did, u64>,
     pub(crate) mail_requests: Vec<MailRequest>,
+    pub(crate) apps: Option<crate::AppRules>,
 }
 
 impl Allowance {
@@ -42,6 +43,12 @@ impl Allowance {
     #[doc(hidden)]
     pub fn take_mail_requests(&mut self) -> Vec<MailRequest> {
         std::mem::take(&mut self.mail_requests)
+    }
+
+    /// The declared applications. `None` while the store has failed.
+    #[doc(hidden)]
+    pub fn apps(&self) -> Option<&crate::AppRules> {
+        self.apps.as_ref()
     }
 
     /// Whether a sender holds less than `percent` of the remaining space. 100 is its share.
@@ -125,6 +132,7 @@ impl ReceiveQueue {
             let least = (free_bytes / 16, Did([0; 20]));
             let senders = self.pages.usage.large.range(least..);
             *allowance = Allowance {
+                apps: None,
                 free_bytes,
                 budget_bytes: cx.limits.queue_bytes,
                 held_bytes: senders.map(|&(held, from)| (from, held)).collect(),
