@@ -184,6 +184,7 @@ impl Host {
         }
 
         peer.open_with(Arc::clone(&keys.sealing));
+        peer.open_live(Zeroizing::new(seed("live")));
         if let Some(generator) = entropy.generator {
             peer.use_entropy(generator);
         }

@@ -75,6 +75,10 @@ pub struct Setup {
     pub uses_mail_copies: bool,
     /// After an absence, the node reads its waiting confirmations before a message expires.
     pub awaits_confirmations: bool,
+    /// The node answers the handshake of live messages.
+    pub has_live_messages: bool,
+    /// It takes a live message only if that is newer than all before it.
+    pub keeps_live_order: bool,
 }
 
 impl Default for Setup {
@@ -98,6 +102,8 @@ impl Default for Setup {
             blames_restarts: true,
             uses_mail_copies: true,
             awaits_confirmations: true,
+            has_live_messages: true,
+            keeps_live_order: true,
         }
     }
 }
@@ -155,6 +161,12 @@ impl Setup {
         }
         if !self.uses_mail_copies {
             host.disable_mail_copies();
+        }
+        if !self.has_live_messages {
+            host.disable_live();
+        }
+        if !self.keeps_live_order {
+            host.forget_live_order();
         }
         host
     }

@@ -18,6 +18,12 @@ pub const ENTRIES: &[Entry] = &[
         "send it an ordinary sealed message first, which fetches its contact card",
     ),
     entry(
+        "e2e/unread",
+        "The program has left its session messages unread. A further one was dropped, because \
+         it would have stopped the live messages behind it.",
+        "read them with `Session::recv`, or send live or ordinary messages instead",
+    ),
+    entry(
         "inbox/busy",
         "A holder has too many mail requests waiting for ring lookups.",
         MAY_ARRIVE,
@@ -79,6 +85,35 @@ pub const ENTRIES: &[Entry] = &[
         "leaf/unsupported",
         "The other node runs a release without the leaf role. A leaf cannot link to it, and is reachable only if one of the two ring nodes next to its DID supports leaves.",
         "upgrade that node, join through a newer one, or set `role` to \"ring\"",
+    ),
+    entry(
+        "live/full",
+        "This node has its maximum of listeners for live messages, or the destination has its \
+         maximum of senders.",
+        "close listeners that are no longer read; or make the sender a contact of the \
+         destination, which prefers contacts to strangers",
+    ),
+    entry(
+        "live/offline",
+        "The destination does not answer, so live messages to it are dropped.",
+        "check it with `{overlane} ping`, or send an ordinary message, which waits for it",
+    ),
+    entry(
+        "live/refused",
+        "The destination does not accept messages from this node, or it is no member of this \
+         node's private overlay.",
+        "ask its operator to unblock this node or to add it as a contact, and check \
+         `{overlane} member list`",
+    ),
+    entry(
+        "live/too_large",
+        "The body of a live message is larger than 16 KiB.",
+        "send it as an ordinary message",
+    ),
+    entry(
+        "live/unsupported",
+        "The destination runs a release without live messages, so it gets none.",
+        "upgrade the destination to 0.11.0 or later, or send ordinary messages",
     ),
     entry(
         "payload/bad_origins",

@@ -34,6 +34,8 @@ mod effect;
 mod inbound;
 mod limits;
 mod links;
+#[doc(hidden)]
+pub mod live;
 mod mail;
 mod outbound;
 mod positions;
@@ -58,6 +60,7 @@ pub mod inbox {
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use overlane_core::e2e::live::LiveFrame;
 use overlane_core::identity::{Signer, Verified, VerifyContext};
 use overlane_core::ordered::OrderedMap;
 use overlane_core::replay::{BatchId, Engine, EngineConfig, Gather, Introducer, Outcome, Ticket};
@@ -143,6 +146,7 @@ pub struct Peer {
     outbound: Outbound,
     ring: RingState,
     sealing: Sealing,
+    live: live::LiveState,
     counters: Counters,
     failure_reported: bool,
     services: Services,
@@ -197,6 +201,7 @@ impl Peer {
             outbound: Outbound::default(),
             ring: RingState::new(did, now.steady_ms),
             sealing: Sealing::default(),
+            live: live::LiveState::default(),
             counters: Counters::default(),
             failure_reported: false,
             services: Services::default(),
@@ -306,7 +311,8 @@ impl Peer {
             return Ok(());
         }
         let message = payload.message();
-        if is_reserved(&message) {
+        // The hook sees a live message once it is open, so that it does not see acknowledgements and probes.
+        if is_reserved(&message) || LiveFrame::is_claimed_by(&message) {
             return Ok(());
         }
         self.check_queue(payload)?;
@@ -348,6 +354,7 @@ impl Peer {
         self.ring.routing_link_up(peer, now);
         self.router().links_changed(peer, now);
         self.check_linked(peer, now);
+        self.live_link_changed(peer, now);
         for subsystem in SUBSYSTEMS {
             subsystem.link_up(self, peer, now);
         }
@@ -375,6 +382,7 @@ impl Peer {
             self.ring.routing_link_down(peer, now);
             // A refused leaf closes its link.
             self.share_leaf_refusals(now);
+            self.live_link_changed(peer, now);
             for subsystem in SUBSYSTEMS {
                 subsystem.link_down(self, peer, now);
             }
@@ -404,6 +412,7 @@ impl Peer {
             self.reserve(stream, now);
         }
         self.sessions_timeout(now);
+        self.live_timeout(now);
         self.checks_timeout(now);
         self.router().timeout(now);
         for subsystem in SUBSYSTEMS {
@@ -449,6 +458,7 @@ impl Peer {
             self.outbound.due_ms(),
             self.ring.due_ms(),
             self.sessions_due_ms(),
+            self.live.due_ms(),
             self.checks_due_ms(),
             self.inbound.chunks.due_ms(),
             SUBSYSTEMS.iter().filter_map(|it| it.due_ms(self)).min(),
@@ -498,6 +508,7 @@ impl Peer {
 
     fn emit(&mut self, event: Event) {
         self.services.delivery.observe(&event);
+        self.live.observe(&event);
         self.effects.push_back(Effect::Event(event));
     }
 

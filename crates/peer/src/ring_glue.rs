@@ -150,6 +150,10 @@ impl Protocols for Peer {
         Peer::answer_lookup(self, requester, account, now);
     }
 
+    fn answer_live_open(&mut self, requester: Requester, offer: &[u8], now: Now) -> bool {
+        self.take_live_open(requester, offer, now)
+    }
+
     fn take_daily_card(&mut self, from: Did, card: &[u8], now: Now) {
         Peer::take_daily_card(self, from, card, false, now);
     }
@@ -171,6 +175,7 @@ impl Protocols for Peer {
     ) -> bool {
         self.mail_service(now).chain_answered(request, result)
             || self.reference_ping_done(request, result.is_ok(), now)
+            || self.live_answered(request, result, now)
     }
 
     fn report_answer(&mut self, id: AskId, result: Result<RingAnswer, RingError>) {

@@ -138,6 +138,10 @@ impl Drain {
         let (Some(outbox), Some(_)) = (self.outbox, &self.groups) else {
             return true;
         };
+        // A program that sends a live message and stops expects it to leave. It waits for three seconds at most.
+        if turn.peer.live().has_waiting(self.began_ms) {
+            return true;
+        }
         if awaits_dial {
             // The inviter admits this node when it answers, but learns its key only from the link.
             return sources.is_joining || self.has_work() || changes.is_unshared();

@@ -6,6 +6,7 @@
 //! | `ready` | When the roster and the names are as current as they can be |
 //! | `names` | How long the use of a published name waits |
 //! | `line` | The order of the sends that wait |
+//! | `live` | How long a caller waits for the destination of live messages |
 //! | `first_sync` | How long a group's first read waits, and for which host |
 //! | `inbox` | When the waiting mail has been read, so that an idle limit may begin |
 //! | `changes` | Whether another node has this node's own changes of membership |
@@ -20,6 +21,7 @@ mod drain;
 mod first_sync;
 mod inbox;
 mod line;
+mod live;
 mod names;
 mod ping;
 mod ready;
@@ -39,6 +41,7 @@ pub use first_sync::{FirstSync, FirstSyncs, SyncStep};
 use inbox::Inbox;
 pub use inbox::InboxWait;
 pub use line::{Place, SendLine, unsent_request};
+pub use live::LiveWait;
 pub use names::NameWait;
 pub use overlane_delivery::Dials;
 use ping::Pings;
@@ -137,6 +140,7 @@ impl Host {
     /// Updates the readiness and the drain, once every output has been carried out. Returns whether there are new outputs.
     pub fn advance(&mut self, now: Now) -> bool {
         let state = &mut self.lifecycle;
+        state.sources.is_wanted |= self.peer.take_live_wants_ready();
         let mut turn = Turn {
             peer: &mut self.peer,
             pings: &mut state.pings,
@@ -146,6 +150,8 @@ impl Host {
             has_pinged: false,
         };
         state.sources.advance(&mut turn);
+        let is_dialling = state.sources.readiness.dials.is_opening;
+        turn.peer.set_live_dialling(is_dialling);
         state.inbox.advance(&mut turn, &state.sources);
         state.changes.advance(&mut turn, &state.sources);
         if let Some(drain) = &mut state.drain {

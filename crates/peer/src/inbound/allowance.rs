@@ -36,6 +36,9 @@ impl Peer {
             return;
         }
         self.mail_service(now).handle_mail_requests(requests);
+        if let Some(apps) = allowance.apps() {
+            self.live.set_apps(apps);
+        }
         self.resume_senders(&allowance);
         self.inbound.allowance = Some(allowance);
         for lane in std::mem::take(&mut self.inbound.undecided) {
@@ -120,11 +123,11 @@ impl Peer {
     }
 
     /// Refuses the first message of a lane, and returns its credit. It may be sent again.
-    pub(crate) fn refuse_full(&mut self, lane: InboundLane, now: Now) {
+    pub(crate) fn refuse_head(&mut self, lane: InboundLane, refusal: Refusal, now: Now) {
         let Some((link, Ok(payload))) = self.inbound.arrivals.pop(lane) else {
             return;
         };
-        let (refusal, class) = (Refusal::QueueFull, lane.1);
+        let class = lane.1;
         let code = refusal.code();
         self.note_step(trace_key(&payload), Step::Refused { code }, now);
         self.whole_not_admitted(&payload);

@@ -187,6 +187,11 @@ impl Dispatch {
         self.get(class).waiters.contains(&peer)
     }
 
+    /// The peers whose lanes wait for their turn.
+    pub(crate) fn waiters(&self, class: Class) -> impl Iterator<Item = Did> {
+        self.get(class).waiters.iter().copied()
+    }
+
     /// Whether the lane has a message that is staged, or admitted and not yet consumed.
     pub(crate) fn holds(&self, class: Class, peer: Did) -> bool {
         let slots = self.get(class);

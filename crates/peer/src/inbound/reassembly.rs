@@ -5,6 +5,7 @@
 //! only when the message leaves the lane, so a peer cannot pile up complete messages. Chunks use no
 //! quota and no replay window; the whole message uses both once.
 
+use overlane_core::e2e::live::LiveFrame;
 use overlane_core::identity::Verified;
 use overlane_core::lane::chunks::{ChunkRefusal, ChunksOf, Gathered};
 use overlane_core::replay;
@@ -81,11 +82,11 @@ impl Peer {
         }
     }
 
-    /// The dispatch size of the lane's first message, if it is verified, valid and for this node.
+    /// The dispatch size of the lane's first message, if it is verified, valid, for this node and not live.
     pub(crate) fn waiting_bytes(&self, lane: InboundLane) -> Option<u64> {
         let head = self.inbound.arrivals.head(lane)?.as_ref().ok()?;
         let here = head.stream().destination == self.did && head.chunk().is_none();
-        here.then(|| slot_bytes(head))
+        (here && !LiveFrame::is_claimed_by(&head.message())).then(|| slot_bytes(head))
     }
 }
 

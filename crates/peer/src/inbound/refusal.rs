@@ -112,6 +112,9 @@ pub enum Refusal {
     /// The receive queue has no room for this sender's single transaction, so it was not admitted.
     #[error("the receive queue or its disk is full for this sender")]
     QueueFull,
+    /// The program has left too many session messages unread, and this one would have stopped live messages.
+    #[error("too many session messages are unread")]
+    Unread,
 }
 
 impl Refusal {
@@ -159,6 +162,7 @@ impl Refusal {
             | Self::Orphaned
             | Self::QueueFailed { .. }
             | Self::QueueFull
+            | Self::Unread
             | Self::VerifierStopped => false,
         }
     }
@@ -189,6 +193,7 @@ impl Coded for Refusal {
             Self::VerifierStopped => "payload/verifier_stopped",
             Self::QueueFailed { .. } => "delivery/store_failed",
             Self::QueueFull => "delivery/receiver_full",
+            Self::Unread => "e2e/unread",
         }
     }
 
@@ -215,6 +220,7 @@ impl Coded for Refusal {
             | Self::NoSessionKey { .. }
             | Self::Orphaned
             | Self::QueueFull
+            | Self::Unread
             | Self::VerifierStopped => Fault::RefusedByBound,
         }
     }

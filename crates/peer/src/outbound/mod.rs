@@ -29,6 +29,7 @@ use overlane_core::wire::bounds::FRAME_MAX_BYTES;
 use overlane_core::{Class, Did, StreamKey, TransactionDigest};
 
 use crate::fair_share::Shares;
+use crate::live::is_live_send;
 use crate::ring::is_own;
 use crate::{LinkId, Outgoing, Receipt, SendId};
 use demand::Demand;
@@ -42,6 +43,10 @@ pub const PENDING_SENDS_MAX: usize = 1_024;
 
 /// The byte limit of those sends. While none is pending, a message of any size is accepted.
 pub const PENDING_SENDS_MAX_BYTES: u64 = 128 * 1024 * 1024;
+
+/// The same limits for the frames of live messages.
+const LIVE_PENDING_MAX: usize = 8_192;
+const LIVE_PENDING_MAX_BYTES: u64 = 32 * 1024 * 1024;
 
 /// The maximum number of messages per stream between pacing and the lane.
 pub const SIGNING_MAX: usize = 128;
@@ -92,6 +97,7 @@ pub(crate) struct Outbound {
     /// Streams with waiting messages that have regained room between pacing and the lane.
     freed: OrderedSet<OutKey>,
     pending: Pending,
+    live: LivePending,
     runs: RunCounts,
     /// The application's pending sends, if its driver limits them. They are only counted here.
     permitted: Option<Shares>,
@@ -116,6 +122,16 @@ struct Pending(Shares);
 impl Default for Pending {
     fn default() -> Self {
         Self(Shares::new(PENDING_SENDS_MAX, PENDING_SENDS_MAX_BYTES))
+    }
+}
+
+/// The frames of live messages that no lane has taken. They have their own budget, so that they starve no other send.
+#[derive(Debug)]
+struct LivePending(Shares);
+
+impl Default for LivePending {
+    fn default() -> Self {
+        Self(Shares::new(LIVE_PENDING_MAX, LIVE_PENDING_MAX_BYTES))
     }
 }
 
@@ -241,7 +257,7 @@ impl Outbound {
 
     /// Whether no send and no link frame waits.
     pub(crate) fn is_empty(&self) -> bool {
-        self.pending() == 0 && self.link_frames.is_empty()
+        self.pending() == 0 && self.live.0.places() == 0 && self.link_frames.is_empty()
     }
 
     /// Whether a send is signed without being routed.
@@ -255,6 +271,9 @@ impl Outbound {
     }
 
     fn budget_of(&mut self, id: SendId) -> &mut Shares {
+        if is_live_send(id) {
+            return &mut self.live.0;
+        }
         let permitted = self.permitted.as_mut().filter(|_| id.0 < DRIVER_SENDS_END);
         permitted.unwrap_or(&mut self.pending.0)
     }
@@ -324,7 +343,10 @@ impl Outbound {
             return None;
         }
         let is_paused = steady_ms < limits.paused_until_ms;
-        let may_pass = |it: &(SendId, Outgoing)| !is_paused || is_own(it.0) || it.1.via.is_some();
+        // A live message that overtakes others only leaves a gap, whereas a pause would make it late.
+        let may_pass = |(id, outgoing): &(SendId, Outgoing)| {
+            !is_paused || is_own(*id) || is_live_send(*id) || outgoing.via.is_some()
+        };
         let Some((at, (_, outgoing))) = stream.waiting.iter().enumerate().find(|it| may_pass(it.1))
         else {
             if !stream.waiting.is_empty() {

@@ -17,6 +17,7 @@ use super::{
 };
 use crate::counters::count;
 use crate::fair_share::Shares;
+use crate::live::is_live_send;
 use crate::ring::{is_own, sign_for_other_hop};
 use crate::seal::claims_sealed;
 use crate::trace::Step;
@@ -203,7 +204,8 @@ impl Peer {
             };
             self.skip_lost_history(key, now);
             let signing = Signing {
-                is_busy: self.outbound.is_busy(stream),
+                // An ordinary lease would cost a write for every 64 live messages.
+                is_busy: self.outbound.is_busy(stream) || is_live_send(id),
                 may_be_mail: claims_sealed(&outgoing.data.message()),
             };
             let ticket = self.engine.stage_signing(key, signing, now);

@@ -112,6 +112,20 @@ pub(crate) struct QuotaState {
     announcements: Announcements,
 }
 
+impl QuotaState {
+    /// Whether direct traffic is limited by backpressure alone.
+    pub(crate) fn has_direct_quota(&self) -> bool {
+        self.own.is_some()
+    }
+
+    /// The limits for all other traffic of an origin.
+    pub(crate) fn relayed_limits(&self, origin: Did) -> QuotaLimits {
+        self.own.as_ref().map_or(QuotaLimits::DEFAULT, |own| {
+            limits_of(own.notice_for(origin).relayed)
+        })
+    }
+}
+
 impl Peer {
     /// Applies the operator's quotas. Call it before the first link, and put
     /// `quotas.direct.direct_hint()` in each link's HELLO. Without this call, every stream has the

@@ -245,6 +245,9 @@ impl<C: Context> Router<'_, C> {
             _ => {}
         }
         if let RingMessage::Offer { id, offer } = message {
+            if self.cx.answer_live_open((from, via, id), &offer, now) {
+                return Ok(());
+            }
             if LeafMessage::is_leaf_message(&offer) {
                 self.take_leaf_request((from, via, id), &offer, carrier, now);
             } else {

@@ -76,7 +76,7 @@ impl Coded for KeyNotSupplied {
 impl Peer {
     /// Starts a lookup of a destination's key, unless one is in progress. It fails without a route,
     /// so a message to be held on an isolated node needs a cached key.
-    pub(super) fn ask_key(&mut self, destination: Did, now: Now) -> Result<(), SendError> {
+    pub(crate) fn ask_key(&mut self, destination: Did, now: Now) -> Result<(), SendError> {
         if self.route_own(destination, (None, None)).is_none() {
             return Err(SendError::Unreachable { destination });
         }
@@ -191,6 +191,9 @@ impl Peer {
             Err(error) => no_key(destination, error),
             Ok(_) => no_key(destination, &KeyNotSupplied),
         };
+        if !found {
+            self.live_key_missing(destination, &why, now);
+        }
         for stream in self.sealing.queues.of(destination) {
             if !found {
                 self.give_up_keys(stream, &why);

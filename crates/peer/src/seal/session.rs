@@ -152,6 +152,7 @@ impl Peer {
                     let free = PlaceId(self.inbound.next_place);
                     self.inbound.next_place += 1;
                     self.inbound.dispatched.insert(free, held);
+                    self.live.unread.note_dispatched(free, lane, now);
                     self.effects.push_back(Effect::InSession {
                         place: free,
                         from,

@@ -7,6 +7,7 @@
 //! trace. Evictions are counted.
 
 use foldhash::HashMap;
+use overlane_core::e2e::live::LiveFrame;
 use overlane_core::identity::Verified;
 use overlane_core::ordered::OrderedMap;
 use overlane_core::replay::Verdict;
@@ -315,6 +316,7 @@ impl Peer {
         let hops = made.saturating_add(1);
         let control = payload.stream().class == Class::Control;
         let is_internal = control
+            || LiveFrame::is_claimed_by(&payload.message())
             || is_mail_protocol(&payload.message())
             || self.services.delivery.is_own(&payload.message());
         self.note_in_buffer(

@@ -4,6 +4,7 @@
 //! the server fails to reach is **bypassed**: its messages take the ring.
 
 use overlane_core::Did;
+use overlane_core::e2e::live::LiveHandshake;
 use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::ring::{RequestId, RingMessage};
 
@@ -110,7 +111,7 @@ impl<C: Context> Router<'_, C> {
         let follows_messages = matches!(
             message,
             RingMessage::Ping { .. } | RingMessage::KeyOf { .. }
-        );
+        ) || LiveHandshake::is_in(message);
         let server = self
             .view()
             .relay_server_to(self.links(), to)

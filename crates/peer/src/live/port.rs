@@ -1,0 +1,350 @@
+//! The state that the application's threads share with the peer, so that neither a send nor a read waits for the driver.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use overlane_core::Did;
+use overlane_core::ordered::{OrderedMap, OrderedSet};
+use overlane_delivery::{AppRules, Grant};
+
+use super::counts::add;
+use super::listener::Mailbox;
+use super::outflow::Outflow;
+use super::timers::Timers;
+use super::{BODY_MAX_BYTES, LiveCounts, LiveError, LiveListener, LiveMessage};
+use crate::Now;
+
+/// The most destinations with a session or waiting messages. A further one replaces the least recently used.
+pub const DESTINATIONS_MAX: usize = 4_096;
+
+/// The most bytes that wait for all destinations together.
+pub const WAITING_MAX_BYTES: u64 = 32 << 20;
+
+/// The most listeners of one node.
+pub const LISTENERS_MAX: usize = 1_024;
+
+/// A destination counts as in use for this long after a send.
+const IN_USE_MS: u64 = 60_000;
+
+/// Why a caller has dropped messages before they reached the port.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Skip {
+    /// The destination's name is not yet current.
+    NotReady,
+    /// A client could not pass them on quickly enough.
+    Congested,
+}
+
+/// The application's end of live messages. After each call, the driver must call
+/// [`handle_live`](crate::Peer::handle_live) if [`take_wake`](Self::take_wake) says so.
+#[derive(Debug, Clone, Default)]
+pub struct LivePort(Arc<Mutex<Shared>>);
+
+#[derive(Debug, Default)]
+pub(super) struct Shared {
+    /// `None` unless the node is running.
+    own: Option<Did>,
+    pub(super) counts: LiveCounts,
+    /// `None` until the queues have reported them.
+    pub(super) apps: Option<AppRules>,
+
+    outflows: OrderedMap<Did, Box<Outflow>>,
+    waiting_bytes: u64,
+    next_stream: u64,
+    pub(super) timers: Timers,
+    /// The destinations that have changed since the peer last advanced them.
+    pub(super) changed: OrderedSet<Did>,
+    pub(super) wants_ready: bool,
+    /// Whether the driver has been asked for a turn that it has yet to take.
+    pub(super) is_woken: bool,
+
+    mailboxes: OrderedMap<String, Vec<Mailbox>>,
+    listeners: usize,
+    next_listener: u64,
+}
+
+impl LivePort {
+    pub(super) fn lock(&self) -> MutexGuard<'_, Shared> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Checks what [`send`](Self::send) checks before it looks at the destination.
+    ///
+    /// # Errors
+    /// The body or the namespace is invalid, the grant does not reach it, or the node has shut down.
+    pub fn check(
+        &self,
+        namespace: &str,
+        body_bytes: usize,
+        grant: Option<&Grant>,
+    ) -> Result<(), LiveError> {
+        self.lock().check(namespace, body_bytes, grant)
+    }
+
+    /// Queues a message, which may displace older ones.
+    ///
+    /// # Errors
+    /// Those of [`check`](Self::check), and a refusal with which the destination answered the last handshake.
+    pub fn send(
+        &self,
+        to: Did,
+        namespace: &str,
+        body: &[u8],
+        grant: Option<&Grant>,
+        now: Now,
+    ) -> Result<(), LiveError> {
+        let mut shared = self.lock();
+        shared.check(namespace, body.len(), grant)?;
+        if shared.own == Some(to) {
+            let message = LiveMessage {
+                from: to,
+                body: Bytes::copy_from_slice(body),
+                missed: 0,
+            };
+            shared.counts.sent += 1;
+            let overrun = shared.deliver(namespace, &message);
+            shared.counts.undelivered += overrun.map_or(1, |overrun| overrun.len() as u64);
+            return Ok(());
+        }
+        shared.use_outflow(to, |flow, shared| {
+            flow.note_send(now.steady_ms);
+            if let Some(error) = flow.obstacle.clone().filter(LiveError::is_answer) {
+                flow.backlog.skip(namespace, 1, &mut shared.next_stream);
+                shared.counts.refused += 1;
+                return Err(error);
+            }
+            flow.backlog
+                .push(namespace, body, &mut shared.next_stream, now.steady_ms);
+            let budget_bytes = WAITING_MAX_BYTES.saturating_sub(shared.waiting_bytes);
+            flow.trim(budget_bytes, &mut shared.counts);
+            Ok(())
+        })
+    }
+
+    /// Counts messages that the caller has dropped. A listener at `to` learns of them with the next one.
+    pub fn skip(&self, to: Option<Did>, namespace: &str, messages: u64, cause: Skip, now: Now) {
+        let mut shared = self.lock();
+        match cause {
+            Skip::NotReady => {
+                add(&mut shared.counts.not_ready, messages);
+                shared.wants_ready = true;
+            }
+            // The count is a client's, so it must leave room for the node's own.
+            Skip::Congested => shared.counts.congested += messages.min(u32::MAX.into()),
+        }
+        if let Some(to) = to.filter(|&to| shared.own.is_some_and(|own| own != to)) {
+            shared.use_outflow(to, |flow, shared| {
+                flow.keep(now.steady_ms);
+                let messages = messages.min(u32::MAX.into());
+                flow.backlog
+                    .skip(namespace, messages, &mut shared.next_stream);
+            });
+        }
+    }
+
+    /// Asks a destination for an answer, unless it has just given one. [`reached`](Self::reached) gives the result.
+    pub fn begin_reach(&self, to: Did, now: Now) {
+        let mut shared = self.lock();
+        if shared.own != Some(to) {
+            shared.use_outflow(to, |flow, _| flow.begin_reach(now.steady_ms));
+        }
+    }
+
+    /// The result of a [`begin_reach`](Self::begin_reach) at this monotonic time, once there is one.
+    pub fn reached(&self, to: Did, since_ms: u64) -> Option<Result<(), LiveError>> {
+        let shared = self.lock();
+        if shared.own == Some(to) {
+            return Some(Ok(()));
+        }
+        shared.outflows.get(&to)?.reached(since_ms)
+    }
+
+    /// Whether the driver must be asked for a turn. It returns `true` once for each turn.
+    pub fn take_wake(&self) -> bool {
+        let mut shared = self.lock();
+        let has_work = shared.wants_ready || !shared.changed.is_empty();
+        has_work && !std::mem::replace(&mut shared.is_woken, true)
+    }
+
+    /// Starts a listener, which gets every message that arrives from now on.
+    ///
+    /// # Errors
+    /// Those of [`check`](Self::check), and [`LiveError::Full`].
+    pub fn listen(
+        &self,
+        namespace: &str,
+        grant: Option<&Grant>,
+    ) -> Result<LiveListener, LiveError> {
+        let mut shared = self.lock();
+        shared.check(namespace, 0, grant)?;
+        if shared.listeners >= LISTENERS_MAX {
+            return Err(LiveError::Full);
+        }
+        shared.listeners += 1;
+        shared.next_listener += 1;
+        let id = shared.next_listener;
+        let mailboxes = shared.mailboxes.entry(namespace.to_owned()).or_default();
+        mailboxes.push(Mailbox::new(id, grant.cloned()));
+        Ok(LiveListener {
+            port: self.clone(),
+            namespace: namespace.to_owned(),
+            id,
+        })
+    }
+
+    /// The counts since the start.
+    pub fn counts(&self) -> LiveCounts {
+        self.lock().counts
+    }
+
+    /// The destinations that are in use, and that refuse live messages or run an older release.
+    pub fn obstacles(&self, now: Now) -> Vec<(Did, LiveError)> {
+        let shared = self.lock();
+        let flows = shared.outflows.iter();
+        let in_use = flows.filter(|(_, flow)| now.steady_ms < flow.used_ms() + IN_USE_MS);
+        let obstacles = in_use.filter_map(|(to, flow)| Some((*to, flow.obstacle.clone()?)));
+        obstacles.filter(|(_, error)| error.is_answer()).collect()
+    }
+
+    /// Whether a message from this monotonic time or before is waiting for a destination that may still answer.
+    pub fn has_waiting(&self, since_ms: u64) -> bool {
+        self.lock().outflows.values().any(|flow| {
+            let oldest_ms = flow.backlog.oldest_ms();
+            flow.obstacle.is_none() && oldest_ms.is_some_and(|oldest_ms| oldest_ms <= since_ms)
+        })
+    }
+
+    /// Whether the application sends or listens.
+    pub(super) fn is_in_use(&self) -> bool {
+        let shared = self.lock();
+        shared.listeners > 0 || !shared.outflows.is_empty()
+    }
+
+    pub(super) fn open(&self, own: Did, first_stream: u64) {
+        let mut shared = self.lock();
+        shared.own = Some(own);
+        shared.next_stream = first_stream;
+    }
+
+    /// Erases the keys and ends the listeners, although handles outlive the node.
+    pub(super) fn close(&self) {
+        let shared = &mut *self.lock();
+        shared.own = None;
+        for flow in std::mem::take(&mut shared.outflows).into_values() {
+            flow.end(&mut shared.counts);
+        }
+        for mailbox in shared.mailboxes.values_mut().flatten() {
+            mailbox.close(LiveError::Closed);
+        }
+    }
+
+    pub(super) fn set_apps(&self, apps: &AppRules) {
+        let mut shared = self.lock();
+        if shared.apps.as_ref() == Some(apps) {
+            return;
+        }
+        shared.apps = Some(apps.clone());
+        for (namespace, mailboxes) in shared.mailboxes.iter_mut() {
+            for mailbox in mailboxes {
+                if let Err(error) = AppRules::check(Some(apps), namespace, mailbox.grant.as_ref()) {
+                    mailbox.revoke(error.into());
+                }
+            }
+        }
+    }
+
+    /// Calls [`Outflow::restart`], and returns whether there is a flow to `to`.
+    pub(super) fn restart(&self, to: Did) -> bool {
+        let mut shared = self.lock();
+        let has_flow = shared.outflows.contains_key(&to);
+        if has_flow {
+            shared.use_outflow(to, |flow, shared| flow.restart(&mut shared.counts));
+        }
+        has_flow
+    }
+}
+
+impl Shared {
+    fn check(
+        &self,
+        namespace: &str,
+        body_bytes: usize,
+        grant: Option<&Grant>,
+    ) -> Result<(), LiveError> {
+        if self.own.is_none() {
+            return Err(LiveError::Closed);
+        }
+        AppRules::check(self.apps.as_ref(), namespace, grant)?;
+        if body_bytes > BODY_MAX_BYTES {
+            return Err(LiveError::TooLarge { bytes: body_bytes });
+        }
+        Ok(())
+    }
+
+    /// Takes a flow out of the table, so that it can be changed beside the counts. Put it back or end it.
+    pub(super) fn take_outflow(&mut self, to: Did) -> Option<Box<Outflow>> {
+        let flow = self.outflows.remove(&to)?;
+        self.waiting_bytes -= flow.backlog.bytes();
+        Some(flow)
+    }
+
+    pub(super) fn put_outflow(&mut self, to: Did, flow: Box<Outflow>) {
+        self.waiting_bytes += flow.backlog.bytes();
+        self.outflows.insert(to, flow);
+    }
+
+    /// Changes a flow, which is created if necessary, and marks it for the peer's next turn.
+    fn use_outflow<T>(&mut self, to: Did, change: impl FnOnce(&mut Outflow, &mut Self) -> T) -> T {
+        let mut flow = self.take_outflow(to).unwrap_or_default();
+        if self.outflows.len() >= DESTINATIONS_MAX {
+            self.evict_outflow();
+        }
+        let result = change(&mut flow, self);
+        self.put_outflow(to, flow);
+        self.changed.insert(to);
+        result
+    }
+
+    fn evict_outflow(&mut self) -> Option<()> {
+        let flows = self.outflows.iter();
+        let (&to, _) = flows.min_by_key(|(_, flow)| flow.used_ms())?;
+        self.take_outflow(to)?.end(&mut self.counts);
+        self.timers.set(to, None);
+        self.changed.remove(&to);
+        Some(())
+    }
+
+    /// Gives a message to its namespace's listeners. Returns the senders of the messages that it has displaced, or `None`
+    /// if nobody listens.
+    pub(super) fn deliver(&mut self, namespace: &str, message: &LiveMessage) -> Option<Vec<Did>> {
+        let mailboxes = self.mailboxes.get_mut(namespace).into_iter().flatten();
+        let mut overrun = None;
+        for mailbox in mailboxes.filter(|mailbox| mailbox.is_open()) {
+            mailbox.push(message.clone(), overrun.get_or_insert_default());
+        }
+        match &overrun {
+            Some(overrun) => {
+                self.counts.received += 1;
+                self.counts.overrun += overrun.len() as u64;
+            }
+            None => self.counts.no_listener += 1,
+        }
+        overrun
+    }
+
+    pub(super) fn mailbox(&mut self, namespace: &str, id: u64) -> Option<&mut Mailbox> {
+        let mut mailboxes = self.mailboxes.get_mut(namespace)?.iter_mut();
+        mailboxes.find(|mailbox| mailbox.id == id)
+    }
+
+    pub(super) fn remove_mailbox(&mut self, namespace: &str, id: u64) {
+        let Some(mailboxes) = self.mailboxes.get_mut(namespace) else {
+            return;
+        };
+        mailboxes.retain(|mailbox| mailbox.id != id);
+        self.listeners -= 1;
+        if mailboxes.is_empty() {
+            self.mailboxes.remove(namespace);
+        }
+    }
+}

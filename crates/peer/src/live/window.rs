@@ -1,0 +1,96 @@
+//! Limits what is in flight to one destination.
+//!
+//! Lanes are reliable and lose nothing, so only end-to-end acknowledgements keep a slow line from queueing old values.
+//! The window is delay-based, like LEDBAT (RFC 6817): it halves when the round trip shows a queue, and otherwise grows.
+
+use super::ACK_DELAY_MS;
+
+pub(super) const WINDOW_MAX_BYTES: u64 = 32 * 1024;
+
+const WINDOW_MIN_BYTES: u64 = 2 * 1024;
+
+/// The growth for each acknowledgement that shows no queue.
+const STEP_BYTES: u64 = 1024;
+
+/// What a frame costs beyond its namespace and body: signatures, routing and the link's headers.
+const OVERHEAD_BYTES: u64 = 512;
+
+/// A round trip that exceeds the shortest by this much shows a queue.
+const QUEUE_MS: u64 = 250;
+
+/// The bounds of the wait for an acknowledgement, after which the destination counts as silent.
+const SILENCE_MIN_MS: u64 = ACK_DELAY_MS + 1_000;
+const SILENCE_MAX_MS: u64 = 10_000;
+
+pub(super) const fn cost(bytes: usize) -> u64 {
+    bytes as u64 + OVERHEAD_BYTES
+}
+
+#[derive(Debug)]
+pub(super) struct Window {
+    bytes: u64,
+    shortest_ms: u64,
+    latest_ms: u64,
+    /// Frames that were sent before this time were part of the queue for which the window has been halved already.
+    halved_ms: u64,
+    /// The silences since the last acknowledgement.
+    silences: u32,
+}
+
+impl Default for Window {
+    fn default() -> Self {
+        Self {
+            bytes: WINDOW_MAX_BYTES,
+            shortest_ms: u64::MAX,
+            latest_ms: 0,
+            halved_ms: 0,
+            silences: 0,
+        }
+    }
+}
+
+/// A frame in flight.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Flight {
+    pub(super) number: u64,
+    pub(super) sent_ms: u64,
+    pub(super) bytes: u64,
+    /// What was in flight when it was sent.
+    pub(super) ahead_bytes: u64,
+    pub(super) has_message: bool,
+}
+
+impl Window {
+    pub(super) fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    pub(super) fn silence_ms(&self) -> u64 {
+        let silence_ms = SILENCE_MIN_MS + 3 * self.latest_ms.min(SILENCE_MAX_MS);
+        (silence_ms << self.silences.min(3)).min(SILENCE_MAX_MS)
+    }
+
+    /// The frames of a silent session may still be queued somewhere, so its successor adds little at first.
+    pub(super) fn handle_silence(&mut self) {
+        self.bytes = WINDOW_MIN_BYTES;
+        self.silences = self.silences.saturating_add(1);
+    }
+
+    pub(super) fn handle_ack(&mut self, flight: &Flight, held_ms: u64, now_ms: u64) {
+        let round_trip_ms = now_ms
+            .saturating_sub(flight.sent_ms)
+            .saturating_sub(held_ms);
+        self.silences = 0;
+        self.latest_ms = round_trip_ms;
+        // With so little ahead of it, a delay is the path's own, or that of a transfer. A smaller window would not help.
+        if flight.ahead_bytes < WINDOW_MIN_BYTES || round_trip_ms < self.shortest_ms {
+            self.shortest_ms = round_trip_ms;
+        }
+        if round_trip_ms <= self.shortest_ms + QUEUE_MS {
+            self.bytes = (self.bytes + STEP_BYTES).min(WINDOW_MAX_BYTES);
+        } else if flight.sent_ms >= self.halved_ms {
+            self.bytes = (self.bytes / 2).max(WINDOW_MIN_BYTES);
+            self.halved_ms = now_ms;
+        }
+    }
+}
