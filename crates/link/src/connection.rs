@@ -152,6 +152,7 @@ impl WebRtc {
             RemoteEnd {
                 bind: scope.pinned.then_some(self.config.bind),
                 end: runtime.far_end(),
+                runtime: Arc::clone(&runtime),
                 relayed: runtime.relayed().clone(),
                 tries: AttemptLog {
                     gathering: runtime.gathering().clone(),
@@ -427,6 +428,8 @@ async fn watch_state(
                         .filter(|taken| !taken.by_own_relay)
                         .and_then(|taken| taken.remote);
                     registration = direct.map(|remote| far.stun.register(&far.stun_peers, remote));
+                    far.runtime
+                        .release_records(taken.and_then(|taken| taken.candidate));
                     if let Some(path) = path {
                         let _ = events.send(TransportEvent::Path(path)).await;
                     }
@@ -471,6 +474,7 @@ impl AttemptLog {
 struct RemoteEnd {
     bind: Option<IpAddr>,
     end: FarEnd,
+    runtime: Arc<LinkRuntime>,
     relayed: Relayed,
     tries: AttemptLog,
     /// The peer's address, once the path is known and is not relayed.

@@ -25,8 +25,8 @@ pub(super) const SCTP_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 const _: () = assert!(LINK_WINDOW_WIDE_BYTES * WINDOW_SCALE_MAX as u32 <= SCTP_WINDOW_BYTES);
 
 /// SCTP's retransmission timeout on a link with loss recovery. A timeout would shrink SCTP's window for minutes,
-/// although the record is being repaired. A record can still be lost above loss recovery, because ICE discards those
-/// from an address that it has not authenticated. The link then stalls, and is closed and dialled again.
+/// although the record is being repaired. A record that DTLS rejects is still lost above loss recovery. The link
+/// may then stall, and is closed and dialled again.
 const SCTP_QUIET_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long a path through a NAT waits for one between the hosts' own addresses. Traffic is relayed meanwhile.

@@ -367,6 +367,30 @@ impl LinkRuntime {
         *lock(&self.path) = path;
     }
 
+    /// Starts passing the flow's records to the library, which has finished ICE and DTLS. `source` is the
+    /// peer's address in the selected pair, which stays authenticated for the life of the connection.
+    pub(super) fn release_records(&self, source: Option<SocketAddr>) {
+        // Collected first, because a flush locks the sockets before the path.
+        let sockets: Vec<_> = lock(&self.sockets)
+            .iter()
+            .filter_map(Weak::upgrade)
+            .collect();
+        // The lock is held to the end, so that no later record overtakes the early ones.
+        let mut path = lock(&self.path);
+        path.flow_source = source;
+        let records = path.flow.as_deref_mut().map(Flow::release);
+        // The first record to arrive sets the route, so without one there is nothing to deliver.
+        let Some((records, (local, route))) = records.zip(path.flow_via) else {
+            return;
+        };
+        if let Some(socket) = sockets
+            .iter()
+            .find(|socket| socket.endpoint.address == local)
+        {
+            socket.deliver(source.unwrap_or(route.peer), records);
+        }
+    }
+
     /// Says whether an acknowledgement is late, which makes the path's MTU suspect.
     pub(super) fn set_overdue(&self, overdue: bool) {
         if let Some(mtu) = &mut lock(&self.path).mtu {

@@ -15,6 +15,14 @@ libfuzzer_sys::fuzz_target!(|input: &[u8]| {
             flow.send(&[&[23, 0xfe, 0xfd, 0, 1][..], &[0; 1_220]].concat());
             continue;
         };
+        // Records are kept until the first long wait.
+        if wait_ms >= 64 {
+            assert!(
+                flow.release()
+                    .iter()
+                    .all(|record| record.len() < input.len())
+            );
+        }
         now += Duration::from_millis(wait_ms.into());
         flow.receive(packet, now, |record| assert!(record.len() < input.len()));
         while flow.poll_transmit(now).is_some() {}

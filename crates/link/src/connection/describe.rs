@@ -122,6 +122,7 @@ impl Connection {
         self.runtime.set_peer(PeerPath {
             flow: remote.mtu_tag.filter(|_| agreed).map(flow),
             flow_via: None,
+            flow_source: None,
             pacer: CheckPacer::new(addresses, relays, window),
             keepalives: Keepalives::of(config),
             mtu: remote.mtu_tag.map(|tag| PathMtu::new(self.mtu_tag, tag)),

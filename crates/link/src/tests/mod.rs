@@ -5,7 +5,9 @@
 mod closing;
 mod crossing;
 mod flow;
+mod handshake;
 mod http;
+mod line;
 pub(super) mod node;
 mod opening;
 mod paths;

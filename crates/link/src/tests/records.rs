@@ -16,7 +16,7 @@ use crate::socket::SACK_RECORD_BYTES;
 use crate::transport::{Recovery, Transport, TransportEvent};
 
 /// The first byte of a DTLS record that holds an SCTP packet.
-const APPLICATION_DATA: u8 = 23;
+pub(super) const APPLICATION_DATA: u8 = 23;
 
 /// Two tapped ends that will agree on loss recovery.
 async fn ends() -> (End, End) {

@@ -11,8 +11,15 @@ pub(super) const ACK_DELAY: Duration = Duration::from_millis(2);
 /// Packets that are acknowledged without a wait.
 const ACK_PACKETS: usize = 16;
 
-#[derive(Debug, Default)]
+/// Records that are accepted before DTLS can read them. The peer sends later ones again.
+pub(super) const EARLY_RECORDS_MAX: usize = 64;
+
+const _: () = assert!(EARLY_RECORDS_MAX <= WINDOW_PACKETS);
+
+#[derive(Debug)]
 pub(super) struct Receiver {
+    /// The records before `next`, until they are released.
+    early: Option<Vec<Vec<u8>>>,
     /// The first number that has not arrived.
     next: u64,
     /// Records from `next` on. The first is always missing, and the last never.
@@ -22,6 +29,20 @@ pub(super) struct Receiver {
 }
 
 impl Receiver {
+    pub(super) fn new() -> Self {
+        Self {
+            early: Some(Vec::new()),
+            next: 0,
+            held: VecDeque::new(),
+            unacknowledged: 0,
+            ack_due: None,
+        }
+    }
+
+    pub(super) fn release(&mut self) -> Vec<Vec<u8>> {
+        self.early.take().unwrap_or_default()
+    }
+
     pub(super) fn receive(
         &mut self,
         number: Number,
@@ -36,7 +57,11 @@ impl Receiver {
             *due = now;
         }
         let offset = number.since(self.next);
-        if offset >= WINDOW_PACKETS {
+        let window = match &self.early {
+            Some(early) => EARLY_RECORDS_MAX.saturating_sub(early.len()),
+            None => WINDOW_PACKETS,
+        };
+        if offset >= window {
             return;
         }
         if offset >= self.held.len() {
@@ -48,7 +73,10 @@ impl Receiver {
         while let Some(record) = self.held.front_mut().and_then(Option::take) {
             self.held.pop_front();
             self.next += 1;
-            deliver(record);
+            match &mut self.early {
+                Some(early) => early.push(record),
+                None => deliver(record),
+            }
         }
     }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use proptest::prelude::*;
 
 use super::packet::WINDOW_PACKETS;
+use super::receiver::EARLY_RECORDS_MAX;
 use super::sacks::{SACK_INTERVAL, SACK_RECORD_BYTES};
 use super::*;
 
@@ -23,11 +24,20 @@ fn record(number: u64) -> Vec<u8> {
     record
 }
 
-fn ends(now: Instant) -> [Flow; 2] {
+/// Two ends whose DTLS handshake has not ended.
+fn early_ends(now: Instant) -> [Flow; 2] {
     [
         Flow::new([1; 8], [2; 8], now),
         Flow::new([2; 8], [1; 8], now),
     ]
+}
+
+fn ends(now: Instant) -> [Flow; 2] {
+    let mut ends = early_ends(now);
+    for end in &mut ends {
+        end.release();
+    }
+    ends
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -537,6 +547,23 @@ fn queues_are_bounded_and_false_acknowledgements_are_ignored() {
     a.receive(&packet::ack([1; 4], 2, &[]), now, drop);
     a.receive(&packet::ack([1; 4], 0, &[0xfe; 9]), now, drop);
     assert_eq!(a.poll_transmit(a.poll_timeout().unwrap()), first);
+}
+
+#[test]
+fn law_early_records_are_kept_or_left_unacknowledged() {
+    let mut simulation = Simulation::new(NARROW, 1);
+    simulation.ends = early_ends(simulation.now);
+    simulation.records = 2 * EARLY_RECORDS_MAX as u64;
+    simulation.run(1_000);
+    assert_eq!(simulation.delivered, 0);
+    let kept = simulation.ends[1].release();
+    assert!(
+        kept.into_iter()
+            .eq((0..EARLY_RECORDS_MAX as u64).map(record))
+    );
+    simulation.delivered = EARLY_RECORDS_MAX as u64;
+    simulation.run(3_000);
+    assert_eq!(simulation.delivered, simulation.records);
 }
 
 #[test]
