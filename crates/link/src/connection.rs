@@ -58,6 +58,7 @@ use super::transport::{
 };
 use super::tried::{Attempt, AttemptEnd, Attempts};
 
+mod allowance;
 mod bound;
 mod describe;
 mod monitor;
@@ -190,6 +191,7 @@ impl WebRtc {
             sent_bytes,
             progress_at,
             send_turn: tokio::sync::Mutex::default(),
+            allowances: Mutex::default(),
             peer_listens_on_loopback: AtomicBool::new(false),
             peer_accepts_runs: AtomicBool::new(false),
             peer_has_fast_path: AtomicBool::new(false),
@@ -568,6 +570,7 @@ pub(crate) struct Connection {
     progress_at: Arc<Mutex<Option<Instant>>>,
     /// Makes the data channels take turns.
     send_turn: tokio::sync::Mutex<()>,
+    allowances: Mutex<allowance::Allowances>,
     peer_listens_on_loopback: AtomicBool,
     peer_has_fast_path: AtomicBool,
     peer_accepts_runs: AtomicBool,

@@ -12,6 +12,7 @@ use tokio::time::timeout;
 use webrtc::data_channel::DataChannel;
 
 use super::Connection;
+use crate::driver::lock;
 use crate::settings::SCTP_WINDOW_BYTES;
 use crate::transport::{SEND_BUFFER_MAX_BYTES, TransportError};
 
@@ -31,16 +32,30 @@ impl Connection {
         }
         self.holds_less(channel, SCTP_WINDOW_BYTES as usize).await?;
         if class != Class::Control {
-            let _turn = self.send_turn.lock().await;
-            while timeout(BACKLOG_WAIT_MAX, self.short_backlog())
-                .await
-                .is_err()
-                && !self.state.borrow().stalled
-                && !self.closed.load(Ordering::Acquire)
-            {}
+            self.share_path(class, message_bytes).await;
         }
         self.runtime.with_flow(|flow| flow.expect(message_bytes));
         Ok(())
+    }
+
+    /// Waits for a data lane's turn, unless its allowance covers the message.
+    async fn share_path(&self, class: Class, message_bytes: usize) {
+        let spend = || lock(&self.allowances).spend(class, message_bytes);
+        if spend() {
+            return;
+        }
+        let _turn = self.send_turn.lock().await;
+        // The turns of the lanes ahead have renewed the allowance.
+        if spend() {
+            return;
+        }
+        while timeout(BACKLOG_WAIT_MAX, self.short_backlog())
+            .await
+            .is_err()
+            && !self.state.borrow().stalled
+            && !self.closed.load(Ordering::Acquire)
+        {}
+        lock(&self.allowances).on_turn(class, message_bytes);
     }
 
     async fn holds_less(

@@ -9,7 +9,9 @@ use tokio::net::UdpSocket;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
+use super::transport::End;
 use crate::sdp::Candidate;
+use crate::transport::Transport;
 
 /// How much later than the others a delayed datagram arrives.
 const FAULT_DELAY: Duration = Duration::from_millis(40);
@@ -120,6 +122,13 @@ impl Line {
         let host = |address: SocketAddr| format!("{} {} typ host", address.ip(), address.port());
         assert_eq!(sdp.matches(" typ ").count(), 1, "{sdp}");
         sdp.replace(&host(address), &host(self.entries[1 - side]))
+    }
+
+    /// Exchanges descriptions, so that the dialler is side 0 and the listener side 1.
+    pub(super) async fn introduce(&self, dialler: &End, listener: &End) {
+        let offer = self.divert(0, &dialler.connection.offer().await.unwrap());
+        let answer = self.divert(1, &listener.connection.answer(&offer).await.unwrap());
+        dialler.connection.conclude(&answer).await.unwrap();
     }
 }
 

@@ -14,6 +14,7 @@ mod paths;
 mod records;
 mod recovery;
 mod shared;
+mod sharing;
 mod signalling;
 mod transport;
 mod turn;
