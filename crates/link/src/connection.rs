@@ -675,7 +675,7 @@ impl Transport for Connection {
             self.runtime.idle().activity.notify_one();
             Ok(())
         };
-        unless_stalled(self, (class, deadline), send).await
+        unless_stalled(|| self.progress_at(), (class, deadline), send).await
     }
 
     fn reopen_with(&self) -> Option<Recovery> {

@@ -165,6 +165,7 @@ fn close_after(mut response: Response) -> Response {
 async fn connection(stream: TcpStream, router: Router, remote: Remote, limits: ServerLimits) {
     // Small frames of a WebSocket link must not wait for an acknowledgement.
     let _ = stream.set_nodelay(true);
+    crate::websocket::limit_unsent(&stream);
     // A layer would copy every route for each connection.
     let router = TowerToHyperService::new(router);
     let is_first = AtomicBool::new(true);

@@ -177,9 +177,9 @@ pub trait Transport: fmt::Debug + Send + Sync + 'static {
     async fn close(&self);
 }
 
-/// Waits for a send on `transport` until `deadline` has passed without progress.
+/// Waits for a send until `deadline` has passed without progress.
 pub(crate) async fn unless_stalled(
-    transport: &impl Transport,
+    progress_at: impl Fn() -> Option<Instant>,
     (class, deadline): (Class, Duration),
     send: impl Future<Output = Result<(), TransportError>>,
 ) -> Result<(), TransportError> {
@@ -188,7 +188,7 @@ pub(crate) async fn unless_stalled(
         if let Ok(sent) = timeout_at(since + deadline, &mut send).await {
             return sent;
         }
-        let progress = transport.progress_at().filter(|at| *at > since);
+        let progress = progress_at().filter(|at| *at > since);
         since = progress.ok_or(TransportError::SendDeadline {
             class,
             deadline_ms: u64::try_from(deadline.as_millis()).unwrap_or(u64::MAX),

@@ -25,6 +25,7 @@ pub(super) async fn connect(addresses: Vec<SocketAddr>) -> io::Result<TcpStream>
             .unwrap_or_else(|| io::Error::other("the name has no address"))
     })?;
     stream.set_nodelay(true)?;
+    crate::websocket::limit_unsent(&stream);
     Ok(stream)
 }
 

@@ -35,6 +35,8 @@ pub(super) struct Activity {
     slow_at: Option<Instant>,
     /// When part of a slow record last arrived.
     trickled_at: Option<Instant>,
+    /// When a frame last left its queue for the socket.
+    pub(super) dequeued_at: Option<Instant>,
     /// Set on a metered link, which has no regular pings.
     pub(super) keepalive: Option<Keepalive>,
 }
@@ -48,6 +50,7 @@ impl Activity {
             pong_at: now,
             slow_at: None,
             trickled_at: None,
+            dequeued_at: None,
             keepalive: None,
         }
     }

@@ -6,6 +6,7 @@
 mod activity;
 mod keepalive;
 pub(crate) mod nat;
+mod outgoing;
 mod pump;
 mod transport;
 
@@ -36,6 +37,7 @@ use crate::links::{Links, Stopping};
 use crate::transport::Ended;
 use crate::web::WebConfig;
 use activity::MonitoredStream;
+pub(crate) use outgoing::limit_unsent;
 use pump::Pump;
 pub(crate) use transport::open;
 

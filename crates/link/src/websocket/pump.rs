@@ -21,7 +21,8 @@ use tokio_tungstenite::tungstenite::{self, protocol::Role};
 use super::activity::Activity;
 use super::keepalive::{Due, LISTENER_INTERVAL};
 use super::nat::{self, NatState};
-use super::{Signalled, Socket, binary, broken, receive, send};
+use super::outgoing::Outgoing;
+use super::{BUFFER_BYTES, Signalled, Socket, binary, broken, receive, send};
 use crate::connection::ConnectionConfig;
 use crate::count::Counted;
 use crate::driver::lock;
@@ -67,27 +68,6 @@ impl Liveness {
             disturbed_after: Duration::from_millis(config.disconnected_ms),
             lost_after: Duration::from_millis(config.failed_ms),
         }
-    }
-}
-
-/// Frames waiting for the socket. The control lane has its own queue, so that it passes the others.
-pub(super) struct Outgoing {
-    pub(super) control: mpsc::Receiver<Message>,
-    pub(super) data: mpsc::Receiver<Message>,
-}
-
-impl Outgoing {
-    /// The next frame. If both queues have one, the choice is random, so neither starves.
-    async fn next(&mut self) -> Option<Message> {
-        tokio::select! {
-            Some(message) = self.control.recv() => Some(message),
-            Some(message) = self.data.recv() => Some(message),
-            else => None,
-        }
-    }
-
-    fn is_empty(&self) -> bool {
-        self.control.is_empty() && self.data.is_empty()
     }
 }
 
@@ -301,8 +281,12 @@ impl Open<'_> {
     fn note_sent(&self, message: &Message) {
         let mut activity = lock(self.activity);
         let heard_at = activity.last_activity();
+        let now = Instant::now();
+        if matches!(message, Message::Frame(..)) {
+            activity.dequeued_at = Some(now);
+        }
         if let Some(keepalive) = &mut activity.keepalive {
-            keepalive.on_send(message, heard_at, Instant::now());
+            keepalive.on_send(message, heard_at, now);
         }
     }
 
@@ -362,7 +346,7 @@ impl Open<'_> {
                 () = self.pong_due.notified() => Message::Pong,
                 () = self.ping_due.notified() => Message::Ping,
                 _ = pings.tick(), if !self.is_metered => Message::Ping,
-                Some(message) = outgoing.next() => message,
+                (class, frame) = outgoing.next() => Message::Frame(class, frame),
                 () = &mut closed => return sink.close().await.map_err(broken),
             };
             self.note_sent(&message);
@@ -372,7 +356,10 @@ impl Open<'_> {
                     .await
                     .map_err(broken)?;
             }
-            if outgoing.is_empty() {
+            // The next frame is chosen only once a large one has left, so that small ones can still arrive and go first.
+            let is_large =
+                matches!(&message, Message::Frame(_, frame) if frame.len() > BUFFER_BYTES);
+            if is_large || outgoing.is_empty() {
                 sink.flush().await.map_err(broken)?;
             }
         }

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use overlane_core::Class;
-use overlane_core::lane::bounds::{LANES, LINK_WINDOW_DEFAULT_BYTES, WINDOW_SCALE_MAX};
-use overlane_core::tunnel::{Keys, Message};
+use overlane_core::lane::PerLane;
+use overlane_core::lane::bounds::{LINK_WINDOW_DEFAULT_BYTES, WINDOW_SCALE_MAX};
+use overlane_core::tunnel::Keys;
 use overlane_core::wire::bounds::FRAME_MAX_BYTES;
 use overlane_signal::transport::tunnel_key;
 use tokio::sync::{mpsc, watch};
@@ -14,14 +15,11 @@ use tokio::time::Instant;
 use zeroize::Zeroizing;
 
 use super::activity::Activity;
-use super::pump::{Features, Liveness, Outgoing, Pump, State};
+use super::outgoing::Outgoing;
+use super::pump::{Features, Liveness, Pump, State};
 use crate::driver::lock;
 use crate::links::Shared;
 use crate::transport::{EVENTS_MAX, Opened, RUNS, Transport, TransportError, unless_stalled};
-
-/// Frames in each queue for the socket. Each lane sends one at a time and the queue is fair, so lanes
-/// take turns when it is full.
-const QUEUED_FRAMES_MAX: usize = 2 * LANES;
 
 /// Announces the fast path.
 const FAST_PATH: &str = "a=x-overlane-fast:1";
@@ -32,8 +30,7 @@ const METERED: &str = "a=x-overlane-metered:1";
 /// A transport with fresh keys, and the pump to run once the offer is answered.
 pub(crate) fn open(shared: &Shared) -> Result<(Opened, Pump), TransportError> {
     let keys = Keys::new(secret()?, secret()?);
-    let (control, control_rx) = mpsc::channel(QUEUED_FRAMES_MAX);
-    let (data, data_rx) = mpsc::channel(QUEUED_FRAMES_MAX);
+    let (queues, outgoing) = Outgoing::new();
     let liveness = Liveness::of(&shared.config.connection);
     let activity = Activity::new(liveness.ping_interval, Instant::now());
     let activity = Arc::new(Mutex::new(activity));
@@ -42,17 +39,13 @@ pub(crate) fn open(shared: &Shared) -> Result<(Opened, Pump), TransportError> {
     let transport = Arc::new(WebSocketTransport {
         description: format!("{}{RUNS}\r\n{FAST_PATH}\r\n", keys.description()),
         asks_metered: shared.web.metered,
-        control,
-        data,
+        queues,
         activity: Arc::clone(&activity),
         state,
     });
     let pump = Pump {
         keys,
-        outgoing: Outgoing {
-            control: control_rx,
-            data: data_rx,
-        },
+        outgoing,
         activity,
         events: events_tx,
         state: state_rx,
@@ -75,8 +68,7 @@ fn secret() -> Result<Zeroizing<[u8; 32]>, TransportError> {
 struct WebSocketTransport {
     description: String,
     asks_metered: bool,
-    control: mpsc::Sender<Message>,
-    data: mpsc::Sender<Message>,
+    queues: PerLane<mpsc::Sender<Vec<u8>>>,
     activity: Arc<Mutex<Activity>>,
     state: watch::Sender<State>,
 }
@@ -157,15 +149,16 @@ impl Transport for WebSocketTransport {
         if bytes > FRAME_MAX_BYTES {
             return Err(TransportError::MessageTooLong { bytes });
         }
-        let queue = match class {
-            Class::Control => &self.control,
-            _ => &self.data,
-        };
         let send = async {
-            let queued = queue.send(Message::Frame(class, message)).await;
+            let queued = self.queues.of(class).send(message).await;
             queued.map_err(|_| TransportError::Closed)
         };
-        unless_stalled(self, (class, deadline), send).await
+        // A frame may wait for the other lanes' shares, which is no stall while their frames leave.
+        let progress_at = || {
+            let dequeued_at = lock(&self.activity).dequeued_at;
+            self.progress_at().max(dequeued_at)
+        };
+        unless_stalled(progress_at, (class, deadline), send).await
     }
 
     fn progress_at(&self) -> Option<Instant> {
@@ -183,6 +176,6 @@ impl Transport for WebSocketTransport {
     async fn close(&self) {
         self.state.send_replace(State::Closed);
         // The link keeps its slot until the pump has released the socket.
-        self.data.closed().await;
+        self.queues.of(Class::Control).closed().await;
     }
 }
