@@ -23,6 +23,7 @@ mod handlers;
 pub mod home;
 mod leaf;
 mod lifecycle;
+pub mod live;
 mod mail;
 pub mod membership;
 mod messages;

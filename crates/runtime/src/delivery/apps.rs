@@ -100,7 +100,15 @@ impl Apps {
 
     async fn ask(&self, request: AppRequest) -> Result<Option<App>, DeliveryError> {
         let mut apps: Vec<App> = match &self.0 {
-            Backend::Running(client) => client.ask(Request::App(request)).await?,
+            Backend::Running(client) => {
+                let is_change = !matches!(request, AppRequest::Authenticate(_));
+                let apps = client.ask(Request::App(request)).await?;
+                if is_change {
+                    // Live messages follow the driver's copy of the declarations, which it updates before any command.
+                    client.turns().waits.on_host(|_, _| ()).await;
+                }
+                apps
+            }
             Backend::Stopped(held) => {
                 let mut held = held.lock().unwrap_or_else(PoisonError::into_inner);
                 held.0.change_apps(request)?
@@ -198,6 +206,11 @@ impl AppHandle {
         body: impl Into<Bytes>,
     ) -> RequestBuilder {
         self.node.request(to, body).namespace(self.name())
+    }
+
+    /// As [`Node::live`]. The namespace must be one of the application's.
+    pub fn live(&self, namespace: impl Into<String>) -> crate::live::Live {
+        self.node.live(namespace)
     }
 
     /// As [`Node::outbox`]. Each message must name one of the application's namespaces.

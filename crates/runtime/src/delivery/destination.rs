@@ -53,14 +53,14 @@ impl Recipient {
     }
 
     /// The account by the saved names.
-    pub(super) fn expected(&self) -> Option<Did> {
+    pub(crate) fn expected(&self) -> Option<Did> {
         match self {
             Self::Resolved(to) => to.as_ref().ok().copied(),
             Self::Awaited(node, name) => Some(node.resolve(name).ok()?.did),
         }
     }
 
-    pub(super) async fn resolve(self) -> Result<Did, DeliveryError> {
+    pub(crate) async fn resolve(self) -> Result<Did, DeliveryError> {
         match self {
             Self::Resolved(to) => to,
             Self::Awaited(node, name) => {

@@ -96,6 +96,8 @@ pub(crate) enum Posted {
     Cancel(SendId),
     /// The progress of a dial to a configured peer or a spare. Its backoff limits the rate.
     Dial(String, Dial),
+    /// The port of live messages has work. At most one of these is in the channel.
+    Live,
 }
 
 /// The caller of a send, and the permit that it holds until the result.
@@ -573,6 +575,7 @@ impl Driver {
                 self.host.offer_or_hold(id, signed, now);
             }
             Posted::Cancel(id) => self.host.cancel(id, now),
+            Posted::Live => self.host.handle_live(now),
             Posted::Dial(source, dial) => self.host.handle_dial(&source, dial, now),
         }
     }

@@ -135,6 +135,10 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     let contacts = builder.contacts.clone();
     contacts.configure(identity.did(), builder.name.take(), builder.accept);
     builder.policies.set_contacts(contacts.clone());
+    let known = contacts.clone();
+    builder
+        .policies
+        .know_contacts(move |account| known.list().get(account).is_some());
     // Fallible steps come first, so that a failed start leaves nothing running.
     let delegating = Delegating::new(std::mem::take(&mut builder.delegating))
         .map_err(|namespace| NodeError::DelegatingFull { namespace })?;
@@ -323,6 +327,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     let refs = Shared::new(handles_out, commands.downgrade());
     let groups = stores.groups.clone();
     let (publisher, watches) = WatchPublisher::new(&host);
+    let live = host.live().clone();
     let mut driver = Driver {
         host,
         publisher,
@@ -399,6 +404,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         posts,
         permits: SendPermits::new(limits.sends_max_bytes),
         next_send: AtomicU64::new(0),
+        live,
         messages,
         queues,
         events,

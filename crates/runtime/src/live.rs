@@ -1,0 +1,158 @@
+//! Live messages, which are never stored: for readings, cursors and heartbeats, where the next value replaces a lost one.
+//!
+//! A live message is signed and encrypted end to end. It arrives at most once and never out of order. If nobody listens,
+//! the destination is offline, or a line or a reader is slow, the oldest are dropped and counted.
+
+use overlane_core::Did;
+use overlane_host::lifecycle::LiveWait;
+use overlane_peer::live::Skip;
+pub use overlane_peer::live::{
+    BODY_MAX_BYTES, LISTENER_MESSAGES_MAX, LiveCounts, LiveError, LiveListener, LiveMessage,
+};
+
+use crate::Node;
+use crate::deadline::bounded;
+use crate::delivery::{DeliveryError, Destination, Recipient};
+use crate::runtime::Posted;
+
+/// # Live messages
+impl Node {
+    /// Sends and receives the [live messages](crate::live) of one namespace. They are never stored, and can be lost.
+    ///
+    /// ```
+    /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let [arm, screen] = overlane_runtime::testing::linked(["arm", "screen"]).await?;
+    /// let mut poses = screen.live("pose").listen()?;
+    ///
+    /// arm.live("pose").send(screen.did(), "12.5 40.0")?;
+    ///
+    /// let pose = poses.recv().await?;
+    /// assert_eq!((pose.text(), pose.missed), (Some("12.5 40.0"), 0));
+    /// # Ok(()) }
+    /// ```
+    pub fn live(&self, namespace: impl Into<String>) -> Live {
+        Live {
+            node: self.clone(),
+            namespace: namespace.into(),
+        }
+    }
+}
+
+/// The live messages of one namespace; see [`Node::live`].
+#[derive(Debug, Clone)]
+pub struct Live {
+    node: Node,
+    namespace: String,
+}
+
+impl Live {
+    /// Sends a body of at most [`BODY_MAX_BYTES`]. It never waits, and may be called from any thread.
+    ///
+    /// `Ok` is no proof of delivery. A message is dropped and [counted](Self::counts) if the destination is offline, the line is
+    /// slow, or its name is not yet current, as in a node's first moments. Call [`reach`](Self::reach) first if the first
+    /// message matters.
+    ///
+    /// # Errors
+    /// The body, the namespace or the destination is invalid. Or the destination has answered an earlier message by
+    /// refusing this node, or by showing that it runs an older release. Sending again finds out when that has changed.
+    pub fn send<'a>(
+        &self,
+        to: impl Into<Destination<'a>>,
+        body: impl AsRef<[u8]>,
+    ) -> Result<(), LiveError> {
+        let parts = self.node.parts();
+        let body = body.as_ref();
+        let grant = self.node.grant();
+        let now = parts.clock.now();
+        let sent = match self.resolve(to.into())? {
+            Resolved::Current(to) => parts.live.send(to, &self.namespace, body, grant, now),
+            Resolved::Saved(to) => {
+                parts.live.check(&self.namespace, body.len(), grant)?;
+                parts.live.skip(to, &self.namespace, 1, Skip::NotReady, now);
+                Ok(())
+            }
+        };
+        self.wake_driver();
+        sent
+    }
+
+    /// Waits until the node has the current names and the destination has answered, and returns its account. It sends no
+    /// message. A short program calls it before its first send.
+    ///
+    /// # Errors
+    /// The destination is unknown or offline, refuses this node, or runs an older release.
+    pub async fn reach<'a>(&self, to: impl Into<Destination<'a>>) -> Result<Did, LiveError> {
+        let parts = self.node.parts();
+        parts.live.check(&self.namespace, 0, self.node.grant())?;
+        let to = Recipient::of(to.into(), &self.node).resolve().await?;
+        match bounded(parts.waits.run(LiveWait::new(to))).await {
+            Some(Some((_, result))) => result.map(|()| to),
+            Some(None) => Err(LiveError::Closed),
+            None => {
+                let cause = "no answer within the caller's time limit".to_owned();
+                Err(LiveError::Offline { to, cause })
+            }
+        }
+    }
+
+    /// Starts a listener, which gets every message of this namespace that arrives from now on.
+    ///
+    /// # Errors
+    /// The namespace is invalid or another application's, or the node has too many listeners.
+    pub fn listen(&self) -> Result<LiveListener, LiveError> {
+        let port = &self.node.parts().live;
+        port.listen(&self.namespace, self.node.grant())
+    }
+
+    /// What has become of the node's live messages, in all namespaces.
+    pub fn counts(&self) -> LiveCounts {
+        self.node.parts().live.counts()
+    }
+
+    /// Counts messages that a client has dropped before its next send.
+    #[doc(hidden)]
+    pub fn skip<'a>(&self, to: impl Into<Destination<'a>>, messages: u64) {
+        let parts = self.node.parts();
+        let to = match self.resolve(to.into()) {
+            Ok(Resolved::Current(to)) => Some(to),
+            Ok(Resolved::Saved(to)) => to,
+            Err(_) => return,
+        };
+        let checked = parts.live.check(&self.namespace, 0, self.node.grant());
+        if checked.is_ok() && messages > 0 {
+            let now = parts.clock.now();
+            parts
+                .live
+                .skip(to, &self.namespace, messages, Skip::Congested, now);
+            self.wake_driver();
+        }
+    }
+
+    /// The destinations of the last minute that refuse live messages, or run an older release.
+    #[doc(hidden)]
+    pub fn obstacles(&self) -> Vec<(Did, LiveError)> {
+        let parts = self.node.parts();
+        parts.live.obstacles(parts.clock.now())
+    }
+
+    fn resolve(&self, to: Destination<'_>) -> Result<Resolved, DeliveryError> {
+        match Recipient::of(to, &self.node) {
+            Recipient::Resolved(to) => to.map(Resolved::Current),
+            awaited => Ok(Resolved::Saved(awaited.expected())),
+        }
+    }
+
+    fn wake_driver(&self) {
+        let parts = self.node.parts();
+        if parts.live.take_wake() {
+            // A driver that has ended has closed the port.
+            let _ = parts.posts.send(Posted::Live);
+        }
+    }
+}
+
+enum Resolved {
+    Current(Did),
+    /// A name whose meaning is about to arrive, and the account that it has had so far.
+    Saved(Option<Did>),
+}
