@@ -6,6 +6,8 @@ mod ring_bounds;
 mod ring_daily_keys;
 mod ring_hostile;
 mod ring_leaf;
+mod ring_live;
+mod ring_live_fleet;
 mod ring_routing;
 mod ring_seal;
 mod ring_servers;

@@ -83,6 +83,8 @@ pub(crate) struct SimNode {
     pub(crate) daily_keys: Option<daily_keys::KeyFile>,
     /// The sender and body of each message received in a session.
     pub(crate) in_sessions: Vec<(Did, Vec<u8>)>,
+    /// Whether those free their dispatch slots.
+    pub(crate) reads_sessions: bool,
     starts: u8,
     writing: Option<Batch>,
     waiting: VecDeque<(PlaceId, Taken)>,
@@ -202,6 +204,7 @@ impl Mesh {
                 sealing: None,
                 daily_keys: None,
                 in_sessions: Vec::new(),
+                reads_sessions: true,
                 starts: 0,
                 writing: None,
                 waiting: VecDeque::new(),

@@ -337,7 +337,9 @@ impl Mesh {
             }
             Notice::SessionMessage(place, from, body) => {
                 node.in_sessions.push((from, body.to_vec()));
-                self.peer(index).handle_dispatch_taken(place, now);
+                if node.reads_sessions {
+                    self.peer(index).handle_dispatch_taken(place, now);
+                }
             }
             Notice::Answer(id, result) => self.asked(index, id, result),
             Notice::Sent(id, result) => {
