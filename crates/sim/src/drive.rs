@@ -205,6 +205,9 @@ impl World<'_> {
         };
         self.note_access_frame(node, &frame);
         let payload = self.decode_outgoing(node, &frame);
+        if let Some(payload) = &payload {
+            self.note_relayed_live(node, payload, &frame);
+        }
         let chunk = payload.as_ref().and_then(chunk_of);
         let seen = payload.and_then(claims_of);
         let at = self
@@ -398,6 +401,7 @@ impl World<'_> {
                     && !self.involves_hostile(node, peer, &refusal)
                     && !self.is_caused_by_tiny_table(node, &refusal)
                     && !self.is_caused_by_access(&refusal)
+                    && !self.is_caused_by_repeats(&refusal)
                     && !self.is_caused_by_confinement(node, &refusal)
                 {
                     let state = self.nodes.get(node);

@@ -134,6 +134,8 @@ named! {
         DiscardedEarlyMail = "discarded-early-mail",
         /// A returning sender's messages expire before it has read its inbox.
         HastyExpiry = "hasty-expiry",
+        /// A live message is taken whatever its number.
+        RepeatedLive = "repeated-live",
     }
 }
 

@@ -52,6 +52,7 @@ pub(super) enum Defect {
     Turnover(BrokenTurnover),
     EagerRetransmission,
     HastyRuns,
+    RepeatedLive,
 }
 
 impl std::str::FromStr for Defect {
@@ -85,6 +86,9 @@ impl std::str::FromStr for Defect {
         if name == "hasty-runs" {
             return Ok(Self::HastyRuns);
         }
+        if name == "repeated-live" {
+            return Ok(Self::RepeatedLive);
+        }
         if name == "eager-retransmission" {
             return Ok(Self::EagerRetransmission);
         }
@@ -101,6 +105,7 @@ impl std::str::FromStr for Defect {
             let holiday = HOLIDAY_DEFECTS.map(|(name, _)| name).join(", ");
             format!(
                 "{unknown}; with --slow-relays also eager-retransmission; with --life or --short-runs also hasty-runs; \
+                 with --life also repeated-live; \
                  with --deliveries also {names}; with --tiny-limits also {tiny}; \
                  with --access also {access}; with --turnover also {turnover}; \
                  with --nights also ring-mail-only; with --holiday also {holiday}; \
@@ -190,6 +195,10 @@ fn run(config: SimConfig, asked: &args::Sim, output: &Output) -> Result<Report, 
             cannot("eager-retransmission only shows on slow lines: add --slow-relays".to_owned())
         };
         slow_relays.as_mut().ok_or_else(off)?.is_eager = true;
+    }
+    if let Some(Defect::RepeatedLive) = asked.broken {
+        let words = "repeated-live only shows in a life: add --life".to_owned();
+        return Err(cannot(words));
     }
     let mut short_runs = asked.short_runs.then(ShortRuns::default);
     if let Some(Defect::HastyRuns) = asked.broken {

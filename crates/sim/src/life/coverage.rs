@@ -22,8 +22,9 @@ pub(super) const HANDED_OVER: &str = "a stop hands over";
 pub(super) const JOB: &str = "a periodic job empties its outbox";
 pub(super) const BOUNDED: &str = "nobody waits for an absent peer";
 pub(super) const REMOVED: &str = "a removed member reads nothing new";
+pub(super) const LIVE: &str = "live messages are fresh, and never repeated";
 
-const PROMISES: [&str; 16] = [
+const PROMISES: [&str; 17] = [
     DURABLE,
     STORED,
     ORDERED,
@@ -40,6 +41,7 @@ const PROMISES: [&str; 16] = [
     JOB,
     BOUNDED,
     REMOVED,
+    LIVE,
 ];
 
 /// Every name that [`of_request`] and [`of_ask`] give to a drawn call.

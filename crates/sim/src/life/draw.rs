@@ -21,7 +21,7 @@ const BACKLOG: u64 = 10_000;
 const SLEEP_MAX_HOURS: u64 = 20 * 24;
 
 /// Verbs that belong together. The first of each is always among those of a seed.
-const TOPICS: [&[Verb]; 13] = [
+const TOPICS: [&[Verb]; 14] = [
     &[
         Verb::RefuseInvoices,
         Verb::Invoice,
@@ -86,6 +86,13 @@ const TOPICS: [&[Verb]; 13] = [
         Verb::Queue,
     ],
     &[Verb::Ask, Verb::SendToAll, Verb::Queue, Verb::Start],
+    &[
+        Verb::Stream,
+        Verb::RepeatFrames,
+        Verb::Kill,
+        Verb::CutOff,
+        Verb::Block,
+    ],
 ];
 
 struct Draw {
@@ -329,6 +336,14 @@ impl Draw {
                 self.fail_a_send(sender);
                 (sender, [0; 2])
             }
+            Verb::RepeatFrames if self.permille(600) => return self.repeat_after_kill(),
+            Verb::Stream => {
+                if self.permille(600) {
+                    self.add(Verb::Start, self.recipient, [0; 2]);
+                    self.add(Verb::Start, sender, [0; 2]);
+                }
+                (sender, [self.logarithmic(1, 200), 0])
+            }
             Verb::Job if self.permille(700) => return self.job_after_outage(),
             Verb::Stop | Verb::Kill | Verb::PowerCut
                 if anybody.is_server() || self.permille(300) =>
@@ -418,6 +433,21 @@ impl Draw {
             self.add(Verb::Queue, sender, [bytes, 0]);
             self.add(Verb::Cancel, sender, [0; 2]);
         }
+    }
+
+    /// One end of a stream is killed and returns, and then meets the frames of its earlier run.
+    fn repeat_after_kill(&mut self) {
+        let ends = [self.recipient, self.sender];
+        for end in ends {
+            self.add(Verb::Start, end, [0; 2]);
+        }
+        self.step(Verb::Stream);
+        let killed = self.any(&ends).unwrap_or(self.recipient);
+        self.add(Verb::Kill, killed, [0; 2]);
+        self.add(Verb::Start, killed, [0; 2]);
+        self.add(Verb::Wait, killed, [3, 0]);
+        self.add(Verb::RepeatFrames, killed, [0; 2]);
+        self.step(Verb::Stream);
     }
 
     fn job_after_outage(&mut self) {

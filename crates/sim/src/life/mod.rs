@@ -11,12 +11,13 @@
 //! | `stage`, `run` | The hooks in the simulator, and the calls of one run |
 //! | `machines` | Lines, starts and stops |
 //! | `letters` | What users were told about their messages |
-//! | `sending`, `receiving`, `progress`, `group`, `team` | The other steps, each with its checks |
+//! | `sending`, `receiving`, `progress`, `group`, `team`, `live` | The other steps, each with its checks |
 
 mod coverage;
 mod draw;
 mod group;
 mod letters;
+mod live;
 mod machines;
 mod progress;
 mod receiving;

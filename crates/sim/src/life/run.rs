@@ -12,6 +12,7 @@ use super::Life;
 use super::coverage::{self, Use};
 use super::group::Group;
 use super::letters::Letters;
+use super::live::Streams;
 use super::machines::Machine;
 use super::stage::{HOUR_MS, LateMail, Stage};
 use super::steps::{Step, Verb, Who};
@@ -32,6 +33,7 @@ pub(super) struct Run<'w, 't> {
     pub(super) letters: Letters,
     pub(super) group: Option<Group>,
     pub(super) team: Team,
+    pub(super) streams: Streams,
     /// When a machine last vanished or a line last returned, in simulated time. Links take a while to notice.
     pub(super) upset_ms: Option<u64>,
     calls: u64,
@@ -48,6 +50,7 @@ impl<'w, 't> Run<'w, 't> {
             letters: Letters::default(),
             group: None,
             team: Team::default(),
+            streams: Streams::default(),
             upset_ms: None,
             calls: 0,
             position: 0,
@@ -121,6 +124,8 @@ impl<'w, 't> Run<'w, 't> {
             Verb::Glance => self.as_program(who, |run| run.glance(who))?,
             Verb::StayOnline => self.as_program(who, |run| run.stay_online(who))?,
             Verb::Job => self.run_job(who)?,
+            Verb::Stream => self.stream(who, other, amount)?,
+            Verb::RepeatFrames => self.start_repeating()?,
             Verb::RefuseInvoices => self.as_program(who, |run| run.declare_billing(who, true))?,
             Verb::AcceptInvoices => self.as_program(who, |run| run.declare_billing(who, false))?,
             Verb::LimitQueue => self.reconfigure(who, |limits| limits.queue_bytes(amount))?,

@@ -9,6 +9,7 @@ use overlane_peer::groups::{GroupsError, Reply};
 use overlane_peer::inbox::{Job, Told, Work};
 use overlane_relay::inbox::bounds::COPIES_MAX;
 
+use super::live::Relayed;
 use super::run::Run;
 use super::steps::{Verb, Who};
 use super::{Coverage, Life};
@@ -27,6 +28,7 @@ pub(crate) struct Stage {
     /// The budgets that users have set, by node.
     pub(super) limits: BTreeMap<usize, QueueLimits>,
     pub(super) late_mail: BTreeMap<usize, LateMail>,
+    pub(super) relayed: Relayed,
 }
 
 /// A node's next mail, which the others overtake as if its only holder were slow.
@@ -56,6 +58,7 @@ impl Stage {
         if let Some(&limits) = self.limits.get(&node) {
             setup.queue_limits = limits;
         }
+        setup.keeps_live_order = self.life.broken != Some(BrokenLife::RepeatedLive);
         setup
     }
 }
@@ -76,7 +79,7 @@ impl Sim<'_> {
             Some(BrokenLife::ChainedExpiry) => defects.has_chained_expiry = true,
             Some(BrokenLife::DiscardedEarlyMail) => defects.has_discarded_early_mail = true,
             Some(BrokenLife::HastyExpiry) => defects.has_hasty_expiry = true,
-            Some(BrokenLife::HastyRuns) | None => {}
+            Some(BrokenLife::HastyRuns | BrokenLife::RepeatedLive) | None => {}
         }
         world.life = Some(Stage {
             life,
@@ -85,6 +88,7 @@ impl Sim<'_> {
             replies: BTreeMap::new(),
             limits: BTreeMap::new(),
             late_mail: BTreeMap::new(),
+            relayed: Relayed::default(),
         });
         self
     }

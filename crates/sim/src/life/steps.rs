@@ -114,6 +114,9 @@ verbs! {
     StayOnline = "A stays online";
     Job = "A runs a periodic job";
 
+    Stream = "A streams N live messages to B", 10_000;
+    RepeatFrames = "servers repeat live frames";
+
     RefuseInvoices = "A refuses invoices";
     AcceptInvoices = "A accepts invoices";
     LimitQueue = "A limits the receive queue to N bytes", BUDGET;

@@ -22,6 +22,16 @@ fn sim_refused_mail_blocks_no_promised_mail() {
     );
 }
 
+#[test]
+fn sim_a_repeating_relay_doubles_no_live_message_across_kills() {
+    assert_keeps(
+        "live messages are fresh, and never repeated",
+        "ann starts; ben starts; ann streams 10 live messages to ben; ben is killed; ben starts; 3 seconds pass; \
+         servers repeat live frames; ann streams 10 live messages to ben; ann is killed; \
+         ann streams 10 live messages to ben; servers repeat live frames",
+    );
+}
+
 /// Each of these lives has once broken its promise.
 const REGRESSIONS: &[(&str, &str)] = &[
     (
@@ -117,6 +127,10 @@ fn sim_a_life_catches_each_broken_variant() {
                 "arrived means delivered",
                 "ann sends ben 100 bytes that expire in 3600 seconds; ben stays online; all sleep for 2 hours; \
                  ann stays online",
+            ),
+            BrokenLife::RepeatedLive => (
+                "live messages are fresh, and never repeated",
+                "servers repeat live frames; ann streams 20 live messages to ben",
             ),
             other => panic!("no life is known to catch {other}"),
         };

@@ -64,6 +64,7 @@ pub(super) fn sim(asked: &args::Sim, output: &Output) -> Result<Done, Failure> {
 fn defect_of(defect: Defect) -> Result<BrokenLife, Failure> {
     let name = match defect {
         Defect::HastyRuns => BrokenLife::HastyRuns.name(),
+        Defect::RepeatedLive => BrokenLife::RepeatedLive.name(),
         Defect::RingMailOnly => BrokenLife::RingMailOnly.name(),
         Defect::Holiday(name, _) => name,
         _ => "",
