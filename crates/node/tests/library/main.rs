@@ -10,6 +10,7 @@
 
 mod embedding;
 mod fast_path;
+mod live;
 mod objects;
 mod over_webrtc;
 mod policy;
