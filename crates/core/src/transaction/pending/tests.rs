@@ -301,7 +301,7 @@ fn a_known_root_does_not_extend_a_lifetime() {
 fn an_origin_cannot_sign_for_another_hop_in_its_run() {
     let nodes = Nodes::new();
     let mut forged = nodes.direct(0);
-    forged.payload.hop = Proof::unsigned(&nodes.origin, LIFE);
+    forged.payload.parts.hop = Proof::unsigned(&nodes.origin, LIFE);
     let refused = verify_cold(&frames([forged])[0]).unwrap_err();
     assert_eq!(
         refused,
