@@ -4,6 +4,7 @@
 //! also holds for a key of mixed order. All inputs are public, so nothing here needs to take constant time.
 
 use std::array::from_fn;
+use std::borrow::Cow;
 use std::iter::successors;
 use std::sync::LazyLock;
 
@@ -19,10 +20,10 @@ const SCALAR_BITS: usize = 253;
 const COLUMNS: usize = 11;
 
 /// A key's comb is small, because there are thousands. It takes 44 additions.
-type KeyComb = Comb<4, 6>;
+type KeyComb<'a> = Comb<'a, 4, 6>;
 
 /// The base point's comb has 640 KiB and takes 22 additions.
-static BASE: LazyLock<Comb<2, 12>> = LazyLock::new(|| Comb::of(ED25519_BASEPOINT_POINT));
+static BASE: LazyLock<Comb<'static, 2, 12>> = LazyLock::new(|| Comb::of(ED25519_BASEPOINT_POINT));
 
 /// The encodings of all points of small order.
 pub(super) static SMALL_ORDER: LazyLock<[[u8; 32]; 8]> =
@@ -32,10 +33,10 @@ pub(super) static SMALL_ORDER: LazyLock<[[u8; 32]; 8]> =
 ///
 /// An odd scalar is written with the binary digits +1 and -1, in `BLOCKS * TEETH` rows of `COLUMNS` digits. The `TEETH`
 /// digits in one column of a block select a precomputed sum. Inverting them negates that sum, so only half are stored.
-struct Comb<const BLOCKS: usize, const TEETH: usize> {
+struct Comb<'a, const BLOCKS: usize, const TEETH: usize> {
     point: EdwardsPoint,
     /// For each block, the sums whose top digit is -1. Bit `n` of the index is set if digit `n` is +1.
-    sums: Vec<EdwardsPoint>,
+    sums: Cow<'a, [EdwardsPoint]>,
 }
 
 struct Term {
@@ -43,7 +44,7 @@ struct Term {
     is_negative: bool,
 }
 
-impl<const BLOCKS: usize, const TEETH: usize> Comb<BLOCKS, TEETH> {
+impl<const BLOCKS: usize, const TEETH: usize> Comb<'_, BLOCKS, TEETH> {
     const ROWS: usize = BLOCKS * TEETH;
     const BLOCK_SUMS: usize = 1 << (TEETH - 1);
     const SUMS: usize = BLOCKS * Self::BLOCK_SUMS;
@@ -64,6 +65,7 @@ impl<const BLOCKS: usize, const TEETH: usize> Comb<BLOCKS, TEETH> {
                 sums.iter_mut().skip(known).for_each(|sum| *sum += step);
             }
         }
+        let sums = Cow::Owned(sums);
         Self { point, sums }
     }
 
@@ -137,20 +139,25 @@ impl<const BLOCKS: usize, const TEETH: usize> Comb<BLOCKS, TEETH> {
     }
 }
 
-/// The multiples of a negated key. Building them takes as long as about two verifications.
+/// The multiples of a negated key. Building them takes as long as about two verifications. It owns no allocation, so
+/// that many can share one.
 pub(super) struct Table {
-    comb: KeyComb,
+    point: EdwardsPoint,
+    sums: [EdwardsPoint; KeyComb::SUMS],
     is_weak: bool,
 }
 
 impl Table {
-    pub(super) const BYTES: usize = size_of::<Self>() + KeyComb::SUMS * size_of::<EdwardsPoint>();
-
     pub(super) fn new(key: &VerifyingKey) -> Self {
-        Self {
-            comb: Comb::of(-key.to_edwards()),
+        let comb = KeyComb::of(-key.to_edwards());
+        let mut table = Self {
+            point: comb.point,
+            sums: [comb.point; KeyComb::SUMS],
             is_weak: key.is_weak(),
-        }
+        };
+        // A comb has exactly that many sums, whatever the key.
+        table.sums.copy_from_slice(&comb.sums);
+        table
     }
 
     /// Whether `s` is reduced, `R` is the encoding of `[s]B - [k]A`, and neither `R` nor the key has small order.
@@ -170,7 +177,11 @@ impl Table {
             .chain_update(key)
             .chain_update(message);
         let k = Scalar::from_bytes_mod_order_wide(&hash.finalize().into());
-        self.comb.with_base(&s, &k).compress().as_bytes() == signature.r_bytes()
+        let comb = KeyComb {
+            point: self.point,
+            sums: Cow::Borrowed(&self.sums),
+        };
+        comb.with_base(&s, &k).compress().as_bytes() == signature.r_bytes()
     }
 }
 

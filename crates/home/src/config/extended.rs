@@ -60,6 +60,8 @@ pub struct ExtendedConfig {
     pub stays_in_ring: bool,
     /// The most leaves that the node serves. `None` follows the link limit.
     pub leaves_max: Option<usize>,
+    /// The process's memory budget for key tables. `None` leaves it as it is.
+    pub key_tables_max_bytes: Option<u64>,
     /// The name that the node's tickets give it.
     pub name: Option<String>,
 }
@@ -89,6 +91,7 @@ impl Default for ExtendedConfig {
             leaf: false,
             stays_in_ring: false,
             leaves_max: None,
+            key_tables_max_bytes: None,
             name: None,
         }
     }

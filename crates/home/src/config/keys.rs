@@ -5,6 +5,7 @@ use super::http::{ALLOWED_ORIGINS_MAX, TRUSTED_PROXIES_MAX};
 use super::quota;
 use crate::{MAIL_LIFE_MIN_MS, PEERS_MAX};
 use overlane_core::group::GROUP_MEMBERS_MAX;
+use overlane_core::identity::KEY_TABLES_MAX_BYTES;
 use overlane_core::lane::bounds::QUEUED_SHARED_BYTES;
 use overlane_core::lane::chunks::LINK_CHUNKS_MAX_BYTES;
 use overlane_core::mail::MAIL_LIFE_MAX_MS;
@@ -77,6 +78,7 @@ pub(super) enum Key {
     LimitsDispatch,
     LimitsChunks,
     LimitsQueued,
+    LimitsKeyTables,
     OutboxMaxBytes,
     OutboxTtl,
     OutboxResend,
@@ -497,6 +499,15 @@ pub const KEYS: &[KeySpec] = &[
         unit: "bytes",
         what: "Memory budget for the send queues of all links, beyond each lane's reserve. When it \
              is full, lanes accept no more frames until they drain.",
+    },
+    KeySpec {
+        key: Key::LimitsKeyTables,
+        name: "limits.key_tables_max_bytes",
+        kind: Kind::Number(0, KEY_TABLES_MAX_BYTES),
+        unit: "bytes",
+        what: "Memory budget for key tables. A busy sender gets one of 20 KiB, which shortens its \
+             signature checks by about a third. Further senders are checked without one, and 0 \
+             turns tables off.",
     },
     KeySpec {
         key: Key::OutboxMaxBytes,

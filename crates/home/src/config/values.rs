@@ -10,6 +10,7 @@ use crate::input::{
     parse_boolean, parse_duration_in, parse_listen_address, parse_local_address, parse_size,
 };
 use overlane_core::NetworkId;
+use overlane_core::identity::KEY_TABLES_DEFAULT_BYTES;
 use overlane_core::seal::SEALED_NAMESPACE;
 use overlane_core::wire::bounds::NAMESPACE_MAX_BYTES;
 use overlane_delivery::{Compatibility, DeliveryError};
@@ -145,6 +146,7 @@ pub(super) fn set(
         Key::LimitsDispatch => config.limits.dispatch_max_bytes = number(spec, value)?,
         Key::LimitsChunks => config.limits.chunks_max_bytes = number(spec, value)?,
         Key::LimitsQueued => config.limits.queued_max_bytes = size(number(spec, value)?),
+        Key::LimitsKeyTables => extended.key_tables_max_bytes = Some(number(spec, value)?),
         Key::OutboxMaxBytes => extended.queues.outbox_bytes = number(spec, value)?,
         Key::OutboxTtl => extended.queues.ttl_ms = number(spec, value)?,
         Key::OutboxResend => extended.queues.resends_expired = boolean(value)?,
@@ -271,6 +273,11 @@ pub(super) fn written(config: &Config, extended: &ExtendedConfig, key: Key) -> O
         Key::LimitsDispatch => number(limits.dispatch_max_bytes),
         Key::LimitsChunks => number(limits.chunks_max_bytes),
         Key::LimitsQueued => number(limits.queued_max_bytes as u64),
+        Key::LimitsKeyTables => number(
+            extended
+                .key_tables_max_bytes
+                .unwrap_or(KEY_TABLES_DEFAULT_BYTES),
+        ),
         Key::OutboxMaxBytes => number(extended.queues.outbox_bytes),
         Key::OutboxTtl => number(extended.queues.ttl_ms),
         Key::OutboxResend => extended.queues.resends_expired.into(),

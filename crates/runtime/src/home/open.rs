@@ -226,6 +226,10 @@ impl Configurable for NodeBuilder {
             .leaves_max
             .into_iter()
             .fold(builder, NodeBuilder::leaves_max);
+        let builder = config
+            .key_tables_max_bytes
+            .into_iter()
+            .fold(builder, NodeBuilder::key_tables_max_bytes);
         let builder = config.name.iter().fold(builder, NodeBuilder::name);
         let builder = config
             .overlay_owner

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use overlane_core::identity::Signer;
+use overlane_core::identity::{Signer, expire_key_tables};
 use overlane_core::ring::{RingAnswer, RingError, ServerAddress};
 use overlane_core::{Class, Did, TransactionDigest};
 use overlane_delivery::{Action, Route};
@@ -260,6 +260,7 @@ impl Driver {
                     self.note_neighbours();
                 }
                 _ = clock_check.tick() => {
+                    expire_key_tables(std::time::Instant::now());
                     let now = self.read_clock();
                     if self.handles.len() > BACKLOG_SCAN_MAX {
                         self.report_backlogs(now);

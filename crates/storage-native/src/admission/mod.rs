@@ -28,6 +28,7 @@
 
 mod commit;
 mod error;
+mod expiry;
 mod options;
 mod receiver;
 mod sender;

@@ -5,13 +5,16 @@ use std::fmt;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
-use overlane_core::identity::{Delegation, DelegationDigest, Verified, VerifyContext};
+use overlane_core::identity::{
+    Delegation, DelegationDigest, Verified, VerifyContext, set_key_tables_max_bytes,
+};
 use overlane_core::replay::{Counters, Introducer};
 use overlane_core::store::{RecordName, RecordStore, StoreError};
 use overlane_core::transaction::{Message, Payload, Series};
 use overlane_core::{Class, Did, StreamKey, TransactionDigest};
 
 use super::commit::{Committer, Outcome, lock};
+use super::expiry::watch_key_tables;
 use super::{Error, Options, stored};
 
 /// The most frames that one caller stages at once.
@@ -136,11 +139,15 @@ impl Receiver {
         senders: Senders,
         options: &Options,
     ) -> Result<Self, Error> {
+        let committer = Committer::open(open, options)?;
+        if let Some(bytes) = options.key_tables_max_bytes {
+            set_key_tables_max_bytes(bytes);
+        }
         Ok(Self {
             did,
             senders,
             delegations: Mutex::new(Cache::new(options.capacity)),
-            committer: Committer::open(open, options)?,
+            committer,
         })
     }
 
@@ -224,6 +231,7 @@ impl Receiver {
                 now_ms,
             },
         )?;
+        watch_key_tables();
         if !(self.senders.0)(payload.origin()) {
             return Err(Error::NotAllowed(payload.origin()));
         }

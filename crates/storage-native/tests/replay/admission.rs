@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use overlane_core::identity::Account;
+use overlane_core::identity::{Account, KEY_TABLES_DEFAULT_BYTES, key_tables_bytes};
 use overlane_core::replay::record::{RecordId, Table};
 use overlane_core::replay::{Fence, GAPS_MAX, Now, QuotaLimits};
 use overlane_core::store::{Change, RecordName, RecordStore, Scan, StoreError};
@@ -185,6 +185,28 @@ fn the_defaults_admit_bursts_of_senders_and_of_requests() {
             .count(),
         8_000
     );
+}
+
+#[test]
+#[ignore = "slow"]
+fn key_tables_follow_their_budget_and_are_freed_without_traffic() {
+    let busy = sender(1, &Options::default());
+    let serve = |budget| {
+        let receiver = in_memory(&Options::default().key_tables_max_bytes(budget));
+        for _ in 0..200 {
+            receiver.admit(&sign(&busy)).unwrap();
+        }
+        receiver
+    };
+    let _without_tables = serve(0);
+    assert_eq!(key_tables_bytes(), 0);
+    let _with_tables = serve(KEY_TABLES_DEFAULT_BYTES);
+    assert!(key_tables_bytes() > 0);
+    let is_freed = (0..300).any(|_| {
+        std::thread::sleep(Duration::from_secs(1));
+        key_tables_bytes() == 0
+    });
+    assert!(is_freed);
 }
 
 #[test]
