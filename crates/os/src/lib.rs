@@ -8,6 +8,7 @@ use std::io;
 use std::ops::{Deref, DerefMut};
 use std::path::Path;
 
+mod heap;
 mod shell;
 #[cfg(unix)]
 mod unix;
@@ -18,6 +19,7 @@ mod windows;
 #[cfg(windows)]
 use windows as system;
 
+pub use heap::trim_heap;
 pub use shell::could_not_run;
 pub use system::{
     Dir, access, access_at, check_writable, create_private_dir, create_private_dirs,

@@ -30,6 +30,8 @@ mod keys;
 mod listeners;
 mod log;
 mod members;
+#[cfg(target_os = "linux")]
+mod memory;
 mod metrics;
 mod migrate;
 mod name_doubts;

@@ -38,6 +38,8 @@ fn node_runtime() -> std::io::Result<tokio::runtime::Runtime> {
             std::thread::available_parallelism().map_or(1, |cores| cores.get().div_ceil(2)),
         );
     }
+    #[cfg(target_os = "linux")]
+    super::memory::return_when_quiet(&mut builder);
     builder.enable_all().build()
 }
 

@@ -24,6 +24,8 @@ mod cli_input;
 mod cli_keys;
 mod cli_logs;
 mod cli_mail;
+#[cfg(target_os = "linux")]
+mod cli_memory;
 mod cli_metrics;
 mod cli_metrics_moved;
 mod cli_node;
