@@ -1,4 +1,5 @@
-//! Criterion benches of admission: the cost of each step, and a node's durable admission rate.
+//! Criterion benches of admission: the cost of each step, and a node's durable admission rate. Live messages, which
+//! need no admission, are measured beside it.
 //!
 //! `cargo bench -p overlane-benches --bench admissions`
 //!
@@ -12,6 +13,7 @@
     reason = "a bench that cannot set up has nothing to measure"
 )]
 
+mod live;
 mod node;
 mod slow_disk;
 mod support;
@@ -23,6 +25,7 @@ use criterion::{
     BatchSize, BenchmarkGroup, BenchmarkId, Criterion, SamplingMode, Throughput, criterion_group,
     criterion_main,
 };
+use live::LivePair;
 use node::Loaded;
 use overlane_core::TransactionDigest;
 use overlane_core::replay::Window;
@@ -187,6 +190,21 @@ fn slow_sync(c: &mut Criterion) {
     group.finish();
 }
 
+/// Live messages a second between two real nodes.
+fn live_messages(c: &mut Criterion) {
+    let mut group = node_group(c, "live");
+    let runtime = or_panic(Runtime::new().map_err(Into::into));
+    let scratch = Scratch::new();
+    let mut pair = None;
+    group.bench_function("messages", |bencher| {
+        let start = || or_panic(runtime.block_on(LivePair::start(scratch.path())));
+        let pair = pair.get_or_insert_with(start);
+        bencher.iter_custom(|iters| or_panic(runtime.block_on(pair.carry(count(iters)))));
+    });
+    runtime.block_on(async { drop(pair) });
+    group.finish();
+}
+
 /// The transactions, messages or posts in one iteration of a row with real nodes.
 const ROUND: usize = 8_192;
 
@@ -264,6 +282,7 @@ criterion_group!(
     verification,
     durable,
     real_node,
-    slow_sync
+    slow_sync,
+    live_messages
 );
 criterion_main!(benches);

@@ -61,7 +61,7 @@ pub(crate) fn verify_strict(count: usize) -> Duration {
 }
 
 /// The address that the node listens on. Links on loopback have no loss recovery, and so hide its cost.
-fn host() -> Result<IpAddr> {
+pub(crate) fn host() -> Result<IpAddr> {
     let Ok(host) = std::env::var("OVERLANE_BENCH_HOST") else {
         return Ok(Ipv4Addr::LOCALHOST.into());
     };

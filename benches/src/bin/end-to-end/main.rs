@@ -47,6 +47,8 @@ const fn row(in_flight: usize, bytes: usize, batches: bool) -> Row {
 enum Part {
     /// Rates and latencies with a fixed number of messages in flight
     Window,
+    /// The rate and latency of live messages with one in flight, against core NATS
+    Live,
     /// Allocations, system calls, thread switches, packets and CPU time for each message of those rows
     Counts,
     /// The rate from `send --lines` to `recv`, with and without `--json`
@@ -194,6 +196,24 @@ fn window_run(options: &Options, row: Row) -> Result<Run> {
     Ok(run)
 }
 
+fn live_run(options: &Options) -> Result<Run> {
+    let one = row(1, 100, false);
+    let ours = window::live(&options.pair(&options.program)?, one, options.duration())?;
+    let mut run = vec![
+        ("overlane_per_s", ours.per_s),
+        ("overlane_ms", ours.median_ms),
+    ];
+    if !options.alone {
+        let theirs = window::core_nats(one, options.duration())?;
+        run.extend([
+            ("nats_per_s", theirs.per_s),
+            ("nats_ms", theirs.median_ms),
+            ("over_nats", ours.per_s / theirs.per_s),
+        ]);
+    }
+    Ok(run)
+}
+
 fn counts_run(options: &Options, row: Row) -> Result<Run> {
     counts::per_message(&options.program, |pair| {
         Ok(window::overlane(pair, row, options.duration(), options.encoding)?.messages)
@@ -270,6 +290,9 @@ fn main() -> Result<()> {
     }
     if runs(Part::Window) {
         each_row(&options, window_run)?;
+    }
+    if runs(Part::Live) {
+        options.repeat("1 in flight, 100 B, live", || live_run(&options))?;
     }
     if runs(Part::Counts) {
         each_row(&options, counts_run)?;

@@ -1,4 +1,4 @@
-//! NATS JetStream with file storage and message ids. The server does not sync before it answers.
+//! NATS JetStream with file storage and message ids, and core NATS. The server does not sync before it answers.
 
 use std::fmt::Write;
 use std::sync::Arc;
@@ -125,6 +125,39 @@ pub(crate) fn jetstream(row: Row, duration: Duration) -> Result<Figures> {
             clients.spawn(produce(Arc::clone(window), connection, name));
         }
         clients.spawn(consume(Arc::clone(window), consumer));
+        Ok(clients)
+    })
+}
+
+async fn publish(window: Arc<Window>, mut connection: Connection) -> Result<()> {
+    loop {
+        let (body, _) = window.take(1).await?;
+        let text = format!("PUB out {}\r\n{body}\r\n", body.len());
+        connection.send(&text).await?;
+    }
+}
+
+async fn subscribe(window: Arc<Window>, mut connection: Connection) -> Result<()> {
+    loop {
+        connection.read_message().await?;
+        window.received(std::iter::once(connection.content.as_slice()))?;
+    }
+}
+
+/// Publish and subscribe, which stores and acknowledges nothing.
+pub(crate) fn core_nats(row: Row, duration: Duration) -> Result<Figures> {
+    let server = Server::start(&["nats-server"], |command, port| {
+        command.args(["-a", "127.0.0.1", "-p", port]);
+    })?;
+    run(row, duration, async |window: &Arc<Window>| {
+        let mut subscriber = Connection::open(&server, "out").await?;
+        // Its own message shows that the subscription is in effect.
+        subscriber.send("PUB out 0\r\n\r\n").await?;
+        subscriber.read_message().await?;
+        let publisher = Connection::open(&server, "unused").await?;
+        let mut clients = Clients::new();
+        clients.spawn(publish(Arc::clone(window), publisher));
+        clients.spawn(subscribe(Arc::clone(window), subscriber));
         Ok(clients)
     })
 }

@@ -15,8 +15,8 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
 pub(crate) use floor::floor;
-pub(crate) use jetstream::jetstream;
-pub(crate) use overlane::{Encoding, overlane};
+pub(crate) use jetstream::{core_nats, jetstream};
+pub(crate) use overlane::{Encoding, live, overlane};
 pub(crate) use redis::redis;
 
 /// Messages that arrive during this time are not counted.

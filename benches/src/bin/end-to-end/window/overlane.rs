@@ -33,6 +33,11 @@ struct InJson<'a> {
     text: &'a str,
 }
 
+#[derive(Deserialize)]
+struct LiveLine<'a> {
+    text: &'a str,
+}
+
 /// A keep-alive connection that posts to one path.
 struct Route {
     socket: BufReader<UnixStream>,
@@ -180,6 +185,45 @@ pub(crate) fn overlane(
         };
         let route = Route::open(&pair.receiver, &path, accept).await?;
         clients.spawn(consume(Arc::clone(window), route, encoding, acks));
+        Ok(clients)
+    })
+}
+
+/// Opens the stream of live messages. The listener is in effect once this returns.
+async fn listen(daemon: &Daemon) -> Result<BufReader<UnixStream>> {
+    let mut socket = BufReader::new(UnixStream::connect(daemon.path("overlane.sock")).await?);
+    let request = b"GET /v1/live HTTP/1.1\r\nhost: localhost\r\n\r\n";
+    socket.write_all(request).await?;
+    let mut head = String::new();
+    while socket.read_line(&mut head).await? > 2 {}
+    ensure!(head.starts_with("HTTP/1.1 200"), "{head}");
+    Ok(socket)
+}
+
+async fn consume_live(window: Arc<Window>, mut stream: BufReader<UnixStream>) -> Result<()> {
+    let mut line = String::new();
+    loop {
+        line.clear();
+        ensure!(stream.read_line(&mut line).await? > 0, "the stream ended");
+        // The other lines frame the chunks of the response.
+        if line.starts_with('{') {
+            let LiveLine { text } = serde_json::from_str(&line)?;
+            window.received(std::iter::once(text.as_bytes()))?;
+        }
+    }
+}
+
+/// Live messages, a request each. One that is dropped keeps its place in the window, which must therefore be small.
+pub(crate) fn live(pair: &Pair, row: Row, duration: Duration) -> Result<Figures> {
+    let path = format!("/v1/live?to={}", pair.receiver.did);
+    let reach = format!("POST {path}&reach=true");
+    pair.sender.http()?.call(&reach, &[])?;
+    run(row, duration, async |window: &Arc<Window>| {
+        let stream = listen(&pair.receiver).await?;
+        let route = Route::open(&pair.sender, &path, "").await?;
+        let mut clients = Clients::new();
+        clients.spawn(produce(Arc::clone(window), route, Encoding::Text));
+        clients.spawn(consume_live(Arc::clone(window), stream));
         Ok(clients)
     })
 }
