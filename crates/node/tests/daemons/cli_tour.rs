@@ -2,6 +2,7 @@
 //! and print what is shown; every page is in the book, and every link leads somewhere.
 
 mod collector;
+mod figures;
 
 use std::collections::BTreeSet;
 use std::fs;
