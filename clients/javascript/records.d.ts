@@ -220,6 +220,48 @@ export interface Message extends MessageInfo {
   extend(leaseMs: number): Promise<boolean>;
 }
 
+/** A message that was never stored. It needs no acknowledgement. */
+export interface LiveMessage {
+  /** The sender's DID, which the node has verified. */
+  from: string;
+  /** The sender's contact name. Only a daemon has contacts. */
+  fromName?: string;
+  /** The name that the overlay's owner has published for the sender. It grants nothing. */
+  fromPublishedName?: string;
+  body: Uint8Array<ArrayBuffer>;
+  /** How many messages of this sender in this namespace were dropped since the previous one that this listener got. */
+  missed: number;
+  /** Decodes the body as UTF-8. */
+  text(): string;
+}
+
+/** Yields live messages until it or its node is closed. It keeps the newest 64 of each sender, and senders take turns. */
+export interface LiveListener {
+  /** Resolves once the listener is in effect. It gets no message that arrived before that. */
+  readonly ready: Promise<void>;
+  /** Stops listening, as leaving a `for await` loop does. */
+  close(): void;
+  /** Waits for the next message. */
+  next(): Promise<IteratorResult<LiveMessage, undefined>>;
+  /** Like `close`. */
+  return(): Promise<IteratorResult<LiveMessage, undefined>>;
+  [Symbol.asyncIterator](): LiveListener;
+}
+
+/** The live messages of one namespace. Each arrives at most once and in order, or is dropped and counted. */
+export interface Live {
+  readonly namespace: string;
+  /**
+   * Sends up to 16 KiB, and never waits for the destination. Calls keep their order without being awaited.
+   * Rejects for bad input, or if the destination is known to be older (`live/unsupported`) or to refuse (`live/refused`).
+   */
+  send(to: string, body: string | ArrayBuffer | ArrayBufferView): Promise<void>;
+  /** Resolves to the destination's DID once it has answered. Rejects with `live/offline`, `live/unsupported` or `live/refused`. */
+  reach(to: string, options?: Abortable): Promise<string>;
+  /** Starts a listener. Every listener gets every message. */
+  listen(options?: Abortable): LiveListener;
+}
+
 export interface GroupInfo {
   id: string;
   name: string;
