@@ -7,16 +7,22 @@ import subprocess
 import sys
 from contextlib import closing
 from http.client import HTTPConnection
+from itertools import islice
 from typing import Any
 from urllib.parse import urlencode
 
 home, text, *steps = sys.argv[1:]
 
 
+def connect() -> closing[HTTPConnection]:
+    connection = HTTPConnection("overlane")
+    connection.sock = socket.socket(socket.AF_UNIX)
+    connection.sock.connect(f"{home}/overlane.sock")
+    return closing(connection)
+
+
 def post(path: str, body: bytes | dict[str, object], **query: str) -> Any:
-    with closing(HTTPConnection("overlane")) as connection:
-        connection.sock = socket.socket(socket.AF_UNIX)
-        connection.sock.connect(f"{home}/overlane.sock")
+    with connect() as connection:
         target = f"/v1/{path}?{urlencode(query)}"
         if isinstance(body, bytes):
             connection.request("POST", target, body)
@@ -50,6 +56,17 @@ def take(step: str) -> None:
             post("reply", bytes(int(size)), id=request["lease"])
         case ["remove", name]:
             post("overlay/remove", {"member": name})
+        case ["reach", name]:
+            post("live", b"", to=name, namespace=text, reach="true")
+        case ["live", argument]:
+            name, body = argument.split(":")
+            with connect() as connection:
+                connection.request("POST", f"/v1/live?to={name}&namespace={text}", body)
+                print(json.load(connection.getresponse()).get("error", ""))
+        case ["listen", count]:
+            with connect() as connection:
+                connection.request("GET", f"/v1/live?namespace={text}")
+                sys.stdout.buffer.writelines(islice(connection.getresponse(), int(count)))
         case _:
             sys.exit(f"unknown step {step}")
 

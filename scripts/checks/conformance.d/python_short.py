@@ -1,7 +1,9 @@
 """The short program of team.py, with the Python client."""
 
+import json
 import os
 import sys
+from itertools import islice
 
 import overlane
 
@@ -26,5 +28,15 @@ with overlane.Node(home, program=os.environ["PROGRAM"]) as node:
             case ["reply", size]:
                 [request] = node.receive(namespace=text, wait=30)
                 node.reply(request, bytes(int(size)))
+            case ["reach", name]:
+                node.live(text).reach(name)
+            case ["live", argument]:
+                try:
+                    node.live(text).send(*argument.split(":"))
+                except overlane.OverlaneError as error:
+                    print(error.code)
+            case ["listen", count]:
+                for message in islice(node.live(text).listen(), int(count)):
+                    print(json.dumps({"text": message.text, "missed": message.missed}))
             case _:
                 sys.exit(f"unknown step {step}")

@@ -27,6 +27,18 @@ export async function takeSteps(node, text, steps) {
       lines.push((await node.request(name, text, { namespace: text, timeoutMs: 30_000 })).text());
     },
     reply: (size) => node.consume(() => new Uint8Array(Number(size)), { namespace: text, count: 1 }).then((consumer) => consumer.wait()),
+    reach: (name) => node.live(text).reach(name),
+    async live(argument) {
+      const [name, body] = argument.split(":");
+      await node.live(text).send(name, body).catch((error) => lines.push(error.code));
+    },
+    async listen(count) {
+      let left = Number(count);
+      for await (const message of node.live(text).listen()) {
+        lines.push(JSON.stringify({ text: message.text(), missed: message.missed }));
+        if (--left === 0) break;
+      }
+    },
   };
   try {
     for (const step of steps) {

@@ -17,6 +17,9 @@ for step in "${@:3}"; do
     request) "$PROGRAM" request "$argument" "$text" --namespace "$text" --timeout 30s ;;
     reply) "$PROGRAM" recv --namespace "$text" --count 1 --reply --exec "head -c $argument /dev/zero" ;;
     remove) "$PROGRAM" member remove "$argument" ;;
+    reach) ;; # `send --live` does this by itself.
+    live) "$PROGRAM" send --live "${argument%%:*}" "${argument#*:}" --namespace "$text" --json || true ;;
+    listen) "$PROGRAM" recv --live --namespace "$text" --count "$argument" --json ;;
     *) echo "unknown step $step" >&2; exit 2 ;;
   esac
 done

@@ -3,8 +3,11 @@
 The team changes while the program's node is off, and each effect is checked after that node has ended.
 """
 
+import json
+import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from itertools import count, islice, pairwise
 
 from stage import PATIENCE_SECONDS, until
 from team import Team
@@ -14,6 +17,10 @@ import overlane
 ShortScenario = Callable[[Team], None]
 # This takes several round trips, so a node that closes at once cuts it short.
 REPLY_BYTES = 300_000
+LIVE_BODY_MAX_BYTES = 16 << 10
+# One burst is more than a sender has in flight and waiting, so some of it is dropped.
+BURST_MESSAGES = 40
+BURST_BODY_BYTES = 4000
 
 
 def expect_message(node: overlane.Node, text: str) -> None:
@@ -103,6 +110,52 @@ def short_removal(team: Team) -> None:
     until(lambda: (former.did, "removed") in [(each.did, each.state) for each in team.hub.members()], "the removal")
 
 
+def live_until(listener: overlane.LiveListener, last: str) -> list[overlane.LiveMessage]:
+    messages: list[overlane.LiveMessage] = []
+    while not messages or messages[-1].text != last:
+        message = listener.receive(wait=PATIENCE_SECONDS)
+        assert message, f"waited in vain for {last} after {[each.text for each in messages]}"
+        messages.append(message)
+    return messages
+
+
+def short_live_send(team: Team) -> None:
+    team.join()
+    with team.admit("newcomer").live("hello").listen() as listener:
+        bodies = ["1", "2", "x" * (LIVE_BODY_MAX_BYTES + 1), "3"]
+        output = team.run("hello", "reach=newcomer", *(f"live=newcomer:{body}" for body in bodies))
+        assert output.count("live/") == output.count("live/too_large") == 1, output
+        messages = [(each.sender_published_name, each.text, each.missed) for each in live_until(listener, "3")]
+        assert messages == [("app", "1", 0), ("app", "2", 0), ("app", "3", 0)], messages
+
+
+def short_live_send_at_once(team: Team) -> None:
+    """A message straight after the opening may be dropped. It causes no error, and never overtakes a later one."""
+    team.join()
+    with team.admit("newcomer").live("hello").listen() as listener:
+        steps = ["live=newcomer:1", "live=newcomer:2", "reach=newcomer", "live=newcomer:3", "live=newcomer:4"]
+        output = team.run("hello", *steps)
+        assert "/" not in output, output
+        numbers = [int(each.text) for each in live_until(listener, "4")]
+        assert numbers == sorted(set(numbers)) and 3 in numbers, numbers
+
+
+def short_live_listen(team: Team) -> None:
+    team.join()
+    live, numbers = team.hub.live("hello"), count()
+    with ThreadPoolExecutor() as pool:
+        program = pool.submit(team.run, "hello", f"listen={BURST_MESSAGES}")
+        while not program.done():
+            for number in islice(numbers, BURST_MESSAGES):
+                live.send("app", str(number).ljust(BURST_BODY_BYTES))
+            time.sleep(0.2)
+    lines = [json.loads(line) for line in program.result().splitlines()]
+    messages = [(int(line["text"]), line["missed"]) for line in lines]
+    assert len(messages) == BURST_MESSAGES, messages
+    assert all(later == earlier + 1 + missed for (earlier, _), (later, missed) in pairwise(messages)), messages
+    assert any(missed for _, missed in messages), f"nothing was dropped: {messages}"
+
+
 INTERFACES = ["command", "HTTP", "Rust", "Python", "Node.js", "tab"]
 # Each scenario, with the interfaces that have its call.
 SHORT_PROGRAMS: dict[ShortScenario, list[str]] = {
@@ -114,4 +167,7 @@ SHORT_PROGRAMS: dict[ShortScenario, list[str]] = {
     short_request: INTERFACES,
     short_reply: INTERFACES,
     short_removal: ["command", "HTTP", "Rust"],
+    short_live_send: INTERFACES,
+    short_live_send_at_once: INTERFACES,
+    short_live_listen: INTERFACES,
 }

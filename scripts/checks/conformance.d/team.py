@@ -12,6 +12,9 @@ It never sleeps, polls or repeats a call. TEXT is the body of all that it sends,
     request=NAME       prints the reply to a request
     reply=BYTES        answers one request with so many bytes
     remove=NAME        removes a member
+    reach=NAME         waits until a member can get live messages
+    live=NAME:BODY     sends BODY as a live message, and prints the code of an error
+    listen=COUNT       prints so many live messages, each as a line of JSON with `text` and `missed`
 """
 
 import json

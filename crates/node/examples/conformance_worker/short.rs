@@ -3,9 +3,10 @@
 use std::io::{self, Write};
 use std::time::Duration;
 
-use overlane_node::Node;
 use overlane_node::delivery::NewMessage;
 use overlane_node::objects::MethodResult;
+use overlane_node::{Coded, Node};
+use serde_json::json;
 
 async fn take(node: &Node, text: &str, step: &str) -> MethodResult<()> {
     let body = text.to_owned();
@@ -52,6 +53,24 @@ async fn take(node: &Node, text: &str, step: &str) -> MethodResult<()> {
         Some(("remove", name)) => {
             let member = node.members().resolve(name).await?;
             node.members().remove(member.did).await?;
+        }
+        Some(("reach", name)) => {
+            node.live(text).reach(name).await?;
+        }
+        Some(("live", argument)) => {
+            let (name, body) = argument.split_once(':').ok_or("expected NAME:BODY")?;
+            if let Err(error) = node.live(text).send(name, body) {
+                writeln!(io::stdout(), "{}", error.code())?;
+            }
+        }
+        Some(("listen", count)) => {
+            let mut listener = node.live(text).listen()?;
+            for _ in 0..count.parse::<usize>()? {
+                let message = listener.recv().await?;
+                let text = str::from_utf8(&message.body)?;
+                let line = json!({"text": text, "missed": message.missed});
+                writeln!(io::stdout(), "{line}")?;
+            }
         }
         _ => return Err(format!("unknown step {step}").into()),
     }
