@@ -67,7 +67,7 @@ fn charset(headers: &HeaderMap) -> Option<String> {
 pub(super) fn carries_one_message(request: &Request) -> bool {
     matches!(
         request.uri().path(),
-        "/v1/messages" | "/v1/messages/many" | "/v1/request" | "/v1/reply"
+        "/v1/messages" | "/v1/messages/many" | "/v1/request" | "/v1/reply" | "/v1/live"
     )
 }
 

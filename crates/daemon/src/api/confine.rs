@@ -44,7 +44,7 @@ const CONSUMING: &[(&str, &str)] = &[
     ("GET", "/v1/openapi.json"),
 ];
 
-/// Those for an application that can send. They do all of their work through the two queues.
+/// Those for an application that can send. They do all of their work through the two queues, or through [`Node::live`].
 const MESSAGING: &[(&str, &str)] = &[
     ("POST", "/v1/messages"),
     ("POST", "/v1/messages/batch"),
@@ -57,6 +57,8 @@ const MESSAGING: &[(&str, &str)] = &[
     ("POST", "/v1/outbox/{id}/retry"),
     ("POST", "/v1/request"),
     ("POST", "/v1/reply"),
+    ("POST", "/v1/live"),
+    ("GET", "/v1/live"),
 ];
 
 /// Those for an application with groups. Each finds its group with [`Node::find_group`] or [`Node::groups`], which
@@ -73,7 +75,7 @@ const IN_GROUPS: &[(&str, &str)] = &[
     ("POST", "/v1/groups/unsubscribe"),
 ];
 
-/// The one stream that does not pass through the queues, which end the others with their token.
+/// The one stream that the node does not end with its token.
 const FOLLOW: &str = "/v1/groups/follow";
 
 /// How long that stream can outlive its token or its declaration.
@@ -85,6 +87,7 @@ const SENDING: &[&str] = &[
     "/v1/messages/batch",
     "/v1/messages/many",
     "/v1/request",
+    "/v1/live",
 ];
 
 fn is_allowed(app: &App, method: &str, path: &str) -> bool {

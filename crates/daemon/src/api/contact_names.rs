@@ -48,6 +48,7 @@ const SKIPPED: &[&str] = &[
     "/v1/fetch",
     "/v1/groups/post",
     "/v1/groups/read",
+    "/v1/live",
     "/v1/messages",
     "/v1/nack",
     "/v1/openapi.json",

@@ -11,6 +11,7 @@ use overlane_core::{Coded, Did, Fault, NetworkId};
 use overlane_runtime::delivery::DeliveryError;
 use overlane_runtime::groups::{BadGroupTicket, GroupsError};
 use overlane_runtime::inbox::InboxError;
+use overlane_runtime::live::LiveError;
 use overlane_runtime::refs::{BadTicket, ReferenceError};
 use overlane_runtime::share::ShareError;
 use overlane_runtime::{NodeError, SendError};
@@ -199,6 +200,9 @@ pub enum ApiError {
     /// The outbox or the receive queue.
     #[error(transparent)]
     Delivery(#[from] DeliveryError),
+    /// A live message cannot be sent or received.
+    #[error(transparent)]
+    Live(LiveError),
     /// The request exceeds a limit.
     #[error("the request has more than {limit} {unit}: split it")]
     TooLarge {
@@ -264,6 +268,7 @@ impl Coded for ApiError {
             Self::Contact(error) => error.code(),
             Self::Ticket(_) => "refs/bad_ticket",
             Self::Delivery(error) => error.code(),
+            Self::Live(error) => error.code(),
             Self::TooLarge { .. } => "api/too_large",
             Self::TooManyWaiting { .. } => "api/too_many_waiting",
             Self::NoSuchConsumer => "api/no_such_consumer",
@@ -309,6 +314,7 @@ impl Coded for ApiError {
             Self::TicketOfOtherNetwork { .. } => Fault::Usage,
             Self::Contact(error) => error.fault(),
             Self::Delivery(error) => error.fault(),
+            Self::Live(error) => error.fault(),
             Self::TooLarge { .. } | Self::TooManyWaiting { .. } => Fault::RefusedByBound,
             Self::NoSuchConsumer => Fault::Usage,
         }
@@ -319,6 +325,16 @@ impl From<JsonRejection> for ApiError {
     fn from(rejection: JsonRejection) -> Self {
         Self::BadRequest {
             cause: rejection.body_text(),
+        }
+    }
+}
+
+impl From<LiveError> for ApiError {
+    fn from(error: LiveError) -> Self {
+        match error {
+            // It gets the status that it has on the other routes.
+            LiveError::Invalid(error) => Self::Delivery(error),
+            error => Self::Live(error),
         }
     }
 }
@@ -382,13 +398,16 @@ impl ApiError {
                 _,
             ) => StatusCode::NOT_FOUND,
             (Self::Delivery(DeliveryError::Forbidden { .. }), _) => StatusCode::FORBIDDEN,
+            (Self::Live(LiveError::Refused { .. }), _) => StatusCode::FORBIDDEN,
+            (Self::Live(LiveError::Unsupported { .. }), _) => StatusCode::FAILED_DEPENDENCY,
             (Self::NoToken, _) => StatusCode::UNAUTHORIZED,
             (Self::HostNotAllowed | Self::OriginNotAllowed, _) => StatusCode::FORBIDDEN,
             (
                 Self::Stopping
                 | Self::Standby { .. }
                 | Self::Node(NodeError::Closed)
-                | Self::Delivery(DeliveryError::Closed),
+                | Self::Delivery(DeliveryError::Closed)
+                | Self::Live(LiveError::Closed),
                 _,
             ) => StatusCode::SERVICE_UNAVAILABLE,
             (_, Fault::Usage) => StatusCode::BAD_REQUEST,

@@ -45,6 +45,7 @@ pub(super) struct Sample {
     group_problems: BTreeMap<String, u64>,
     delivery: Option<DeliveryReport>,
     sql: Option<SqlReport>,
+    live: super::LiveReport,
     bounds: Vec<BoundReport>,
     /// `None` if the sample was made from reports, outside the node.
     checked: Option<Checked>,
@@ -76,6 +77,7 @@ impl Sample {
             group_problems: status.group_problem_counts,
             delivery: status.delivery,
             sql: status.sql,
+            live: status.live.unwrap_or_default(),
             bounds,
             checked,
         }
@@ -167,6 +169,7 @@ pub fn metrics_text(status: StatusReport, bounds: Vec<BoundReport>) -> Result<St
         ticket_warnings: Default::default(),
         subscriptions: Vec::new(),
         group_problem_counts: Default::default(),
+        live: None,
     }
     .metrics_text(bounds)
 }

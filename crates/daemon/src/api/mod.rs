@@ -6,6 +6,8 @@
 //! | `GET /v1/status` | [`FullStatusReport`], which extends [`StatusReport`] |
 //! | `POST /v1/send` with [`SendRequest`] | [`SendReceipt`], once the lease is durable, the frame is in its lane and, if it is forwarded, a failure report or the destination's reply has arrived |
 //! | `/v1/messages`, `/v1/request`, `/v1/reply`, `/v1/outbox`, `/v1/receive`, `/v1/consumer`, `/v1/consumers`, `/v1/ack`, `/v1/nack`, `/v1/queue` | see [`delivery`] |
+//! | `POST /v1/live` with the body | [`LiveAccepted`], at once |
+//! | `GET /v1/live` | a [`LiveLine`] per line |
 //! | `POST /v1/sign` with [`SendRequest`] | [`SendReceipt`] of a transaction that is signed and not sent |
 //! | `POST /v1/offer_again` with [`OfferAgainRequest`] | [`SendReceipt`] of the bytes offered |
 //! | `POST /v1/attach`, `POST /v1/detach` | see [`LocalApi::unused`] |
@@ -109,6 +111,7 @@ mod handlers;
 mod inbox;
 mod join_status;
 mod json;
+mod live;
 mod member_names;
 mod metrics;
 mod mode;
@@ -124,6 +127,7 @@ mod reference_peers;
 mod references;
 mod report;
 mod role;
+mod send_buffer;
 mod server;
 mod share_copies;
 #[cfg_attr(windows, path = "pipe.rs")]
@@ -188,6 +192,7 @@ pub use inbox::{
 };
 pub use join_status::JoinStatusReport;
 pub use json::to_json;
+pub use live::{LiveAccepted, LiveLine, LiveObstacleReport, LiveReport};
 pub use metrics::STANDBY_METRICS;
 pub use metrics::{METRICS_CONTENT_TYPE, metrics_page, metrics_text};
 pub use mode::{FullHealthReport, ModeName, ModeReport};

@@ -51,6 +51,9 @@ pub struct FullStatusReport {
     /// How many groups or subscriptions have each kind of problem that `GET /v1/health` describes.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub group_problem_counts: BTreeMap<String, u64>,
+    /// The live messages, if there have been any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub live: Option<super::LiveReport>,
 }
 
 /// The state of the outbox and the receive queue.

@@ -34,6 +34,7 @@ use super::gate::{self, Gate, Guard, by_address};
 use super::json::Json;
 use super::openapi::{ApiDoc, PublishedOpenApi, complete};
 use super::probes::ProbeDetector;
+use super::send_buffer::{Connection, Shrink, Shrinkable, limit_unsent};
 use super::socket::{LocalListener, client_process_id};
 use super::state::admissions::Admissions;
 use super::state::capacity::Capacity;
@@ -42,7 +43,7 @@ use super::state::watching::Watching;
 use super::state::{Daemon, OpenedStore, Renewal, Shared, stopped};
 use super::{
     apps, backup, body, contact_names, contacts, dashboard, delivery, groups, handlers, inbox,
-    reference_peers, references, share_copies, story, streams, upload,
+    live, reference_peers, references, share_copies, story, streams, upload,
 };
 use crate::home::Home;
 use crate::logs::Logs;
@@ -127,13 +128,21 @@ impl LocalApi {
         });
         let (served, router) = (Arc::clone(&daemon), router(Arc::clone(&daemon)));
         let (probers, last_prober) = watch::channel(None);
-        let accept = move |stream: &_| {
+        let accept = move |connection: &Connection| {
             let caller = Caller {
-                pid: client_process_id(stream),
+                pid: client_process_id(&connection.stream),
             };
             let detector = ProbeDetector::new(caller.pid, probers.clone());
-            on_socket(Arc::clone(&served), router.clone(), caller, detector)
+            let shrink = connection.shrink.clone();
+            on_socket(
+                Arc::clone(&served),
+                router.clone(),
+                caller,
+                detector,
+                shrink,
+            )
         };
+        let listener = Shrinkable(listener);
         let server = tokio::spawn(keep_alive::serve(listener, accept, stopped(stopping)));
         Self {
             stop,
@@ -318,6 +327,7 @@ fn routes() -> OpenApiRouter<Arc<Daemon>> {
         .routes(routes!(inbox::fetch))
         .routes(routes!(inbox::take))
         .routes(routes!(inbox::probe))
+        .routes(routes!(live::send_live, live::listen_live))
         .routes(routes!(streams::watch))
         .routes(routes!(streams::take))
         .routes(routes!(streams::events))
@@ -374,12 +384,14 @@ fn on_socket(
     router: Router,
     caller: Caller,
     detector: ProbeDetector,
+    shrink: Shrink,
 ) -> keep_alive::Handler {
     let routed = keep_alive::routed(router);
     Box::new(move |mut request| {
         detector.note_request();
         let direct = delivery::direct(&request);
         let Some(handler) = direct.filter(|_| gate::app_token(request.headers()).is_none()) else {
+            shrink.if_listening(&request);
             request.extensions_mut().insert(ConnectInfo(caller));
             return routed(request);
         };
@@ -429,7 +441,10 @@ async fn checked<F: Future<Output = Response>>(
         }),
         _ => body::check_wrapping(&mut request).await.err(),
     };
-    let admitted = refused.map_or_else(|| daemon.capacity.admit(request.uri()), Err);
+    let admitted = refused.map_or_else(
+        || daemon.capacity.admit(request.method(), request.uri()),
+        Err,
+    );
     let refused = match admitted {
         Ok(permit) => {
             let deadline = super::ready::deadline(&request, &daemon.delays);
@@ -475,6 +490,7 @@ fn serve_tcp(daemon: &Arc<Daemon>, listener: TcpListener, gate: Gate) {
     if let Err(error) = socket2::SockRef::from(&listener).listen(BACKLOG) {
         tracing::warn!(%error, "cannot raise the backlog of the API's listener");
     }
+    limit_unsent(&listener);
     let limits = ServerLimits {
         connections_max: daemon.capacity.connections_max(),
         connection_deadline: Duration::MAX,

@@ -79,6 +79,7 @@ impl Daemon {
             udp_port_failed: port.and_then(|it| it.failure()).map(|it| it.to_string()),
             subscriptions: Vec::new(),
             group_problem_counts: Default::default(),
+            live: super::LiveReport::of(&self.node),
         })
     }
 

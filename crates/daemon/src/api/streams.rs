@@ -1,6 +1,7 @@
 //! Streams events, and grants the right to take messages while the client stays connected.
 
 use std::future::ready;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,7 +18,7 @@ use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{broadcast, watch};
 
 use super::error::{ApiError, Refused};
-use super::extract::JsonRequest;
+use super::extract::{JsonRequest, Period, bad_request};
 use super::json::{Json, to_json};
 use super::object::Object;
 use super::report;
@@ -27,6 +28,8 @@ use super::types::{EventLine, TakeRequest, TakenMessage};
 
 /// Tells nginx to pass each line on at once. It would otherwise wait for a full buffer.
 const UNBUFFERED: (&str, &str) = ("x-accel-buffering", "no");
+
+const HEARTBEAT: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(3_600);
 
 /// Streams node events and makes the client the watcher.
 ///
@@ -45,8 +48,7 @@ pub(super) async fn watch(State(daemon): State<Arc<Daemon>>) -> Result<Response,
     responses((status = 200, description = "success", content(
         (EventLine = "application/x-ndjson"), (EventLine = "text/event-stream"))), Refused))]
 pub(super) async fn events(State(daemon): State<Arc<Daemon>>, headers: HeaderMap) -> Response {
-    let accepts = headers.get(ACCEPT).and_then(|it| it.to_str().ok());
-    if !accepts.is_some_and(|it| it.contains("text/event-stream")) {
+    if !accepts_events(&headers) {
         return events_of(&daemon, None, None);
     }
     let next = |mut watcher: Watcher| async move {
@@ -60,6 +62,32 @@ pub(super) async fn events(State(daemon): State<Arc<Daemon>>, headers: HeaderMap
         Sse::new(stream).keep_alive(KeepAlive::default()),
     )
         .into_response()
+}
+
+pub(super) fn accepts_events(headers: &HeaderMap) -> bool {
+    let accepted = headers.get(ACCEPT).and_then(|value| value.to_str().ok());
+    accepted.is_some_and(|types| types.contains("text/event-stream"))
+}
+
+/// Streams each value as an unnamed event, and each `None` as a comment.
+pub(super) fn server_sent(
+    values: impl Stream<Item = Option<impl Serialize>> + Send + 'static,
+) -> Response {
+    let events = values.map(|value| match value {
+        Some(value) => SseEvent::default().json_data(&value),
+        None => Ok(SseEvent::default().comment("")),
+    });
+    let events = Sse::new(events).keep_alive(KeepAlive::default());
+    ([UNBUFFERED], events).into_response()
+}
+
+/// Checks a stream's `heartbeat` parameter.
+pub(super) fn heartbeat_interval(period: Option<Period>) -> Result<Option<Duration>, ApiError> {
+    let interval = period.map(|period| period.0);
+    if interval.is_some_and(|interval| !HEARTBEAT.contains(&interval)) {
+        return Err(bad_request("`heartbeat` must be from 1s to 1h"));
+    }
+    Ok(interval)
 }
 
 fn events_of(daemon: &Daemon, watch: Option<u64>, right: Option<Right>) -> Response {

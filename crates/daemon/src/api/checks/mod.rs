@@ -13,6 +13,7 @@ mod fleet;
 mod gather;
 mod groups;
 mod leaf;
+mod live;
 mod machine;
 mod mail;
 mod overlay;
@@ -166,6 +167,7 @@ pub fn list(facts: &Facts) -> Vec<Step> {
     steps.extend(delivery::steps(facts));
     if let Some(running) = &facts.running {
         steps.extend(consumers::check(facts, running));
+        steps.extend(live::steps(facts, running));
         steps.extend(groups::steps(facts, running));
         steps.extend(references::steps(facts, running));
         steps.extend(sql::steps(facts, running));

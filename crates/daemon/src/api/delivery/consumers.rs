@@ -1,8 +1,6 @@
 //! Consumers whose leases last as long as a connection, so that a crash returns them at once.
 
-use std::ops::RangeInclusive;
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::extract::{Query, State};
 use axum::response::Response;
@@ -18,11 +16,9 @@ use crate::api::inbox::parse_digest;
 use crate::api::json::Json;
 use crate::api::state::Shared;
 use crate::api::state::consumers::Consumer;
-use crate::api::streams::{held_open, line, repeated};
+use crate::api::streams::{heartbeat_interval, held_open, line, repeated};
 
 const NAME_MAX_BYTES: usize = 128;
-
-const HEARTBEAT: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(3_600);
 
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
@@ -68,10 +64,7 @@ pub(super) async fn open_consumer(
             "a consumer's name must have 1 to {NAME_MAX_BYTES} bytes"
         )));
     }
-    let heartbeat = params.heartbeat.map(|period| period.0);
-    if heartbeat.is_some_and(|interval| !HEARTBEAT.contains(&interval)) {
-        return Err(bad_request("`heartbeat` must be from 1s to 1h"));
-    }
+    let heartbeat = heartbeat_interval(params.heartbeat)?;
     let mut filter = filter(&daemon, params.from.as_deref(), params.namespace).await?;
     filter.mail = params.mail == Some(true);
     filter.digest = params.digest.as_deref().map(parse_digest).transpose()?;

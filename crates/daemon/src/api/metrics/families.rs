@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use overlane_runtime::live::LiveCounts;
+
 use super::{Checked, Family, Kind, Sample, Value};
 use crate::api::checks::Nature;
 use crate::api::queue_status::{AppReport, DeliveryReport};
@@ -595,6 +597,18 @@ pub(super) const FAMILIES: &[Family] = &[
         "1 if something is refused or held back at a bound's limit; 0 for a bound that a healthy node fills",
         |sample| of_bounds(sample, |bound| bound.refuses().into()),
     ),
+    counter(
+        "live_outgoing",
+        &["event"],
+        "Live messages of this node: sent, or dropped as not_ready, offline, congested or refused. Sent ones can end as undelivered or unconfirmed",
+        |sample| with_zeros(&sample.live.outgoing, &LiveCounts::default().outgoing()),
+    ),
+    counter(
+        "live_incoming",
+        &["event"],
+        "Live messages to this node: received, or dropped as lost, late, no_listener, rejected or overrun",
+        |sample| with_zeros(&sample.live.incoming, &LiveCounts::default().incoming()),
+    ),
 ];
 
 const fn counter(
@@ -645,6 +659,15 @@ fn table(counts: &BTreeMap<String, u64>) -> Vec<Value> {
     counts
         .map(|(name, &count)| (vec![name.clone()], count as f64))
         .collect()
+}
+
+/// A series must exist before its first event, or Prometheus misses that increase.
+fn with_zeros(counts: &BTreeMap<String, u64>, zeros: &[(&str, u64)]) -> Vec<Value> {
+    let mut all = counts.clone();
+    for (name, _) in zeros {
+        all.entry((*name).to_owned()).or_default();
+    }
+    table(&all)
 }
 
 fn of_replay(sample: &Sample, wanted: fn(&str) -> bool) -> Vec<Value> {

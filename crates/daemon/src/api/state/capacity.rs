@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use axum::http::Uri;
+use axum::http::{Method, Uri};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::api::error::ApiError;
@@ -101,14 +101,21 @@ impl Capacity {
     }
 
     /// `None` for a call that does not wait.
-    pub(in crate::api) fn admit(&self, uri: &Uri) -> Result<Option<Permit>, ApiError> {
+    pub(in crate::api) fn admit(
+        &self,
+        method: &Method,
+        uri: &Uri,
+    ) -> Result<Option<Permit>, ApiError> {
         let pairs = uri.query().unwrap_or_default().split('&');
-        let mut waits = pairs.filter_map(|pair| pair.strip_prefix("wait="));
+        let reaches = || pairs.clone().any(|pair| pair == "reach=true");
+        let mut waits = pairs.clone().filter_map(|pair| pair.strip_prefix("wait="));
         let waits = waits.next().map(|wait| !matches!(wait, "0" | "0s" | "0ms"));
         let pool = match (uri.path(), waits) {
             ("/v1/consumer" | "/v1/attach" | "/v1/events" | "/v1/groups/follow", _) => {
                 &self.streams
             }
+            ("/v1/live", _) if method == Method::GET => &self.streams,
+            ("/v1/live", _) if reaches() => &self.polls,
             ("/v1/receive" | "/v1/request" | "/v1/take", None) | (_, Some(true)) => &self.polls,
             _ => return Ok(None),
         };

@@ -1,0 +1,266 @@
+//! Sends and streams live messages, and reports their counts.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::future::pending;
+use std::time::Duration;
+
+use axum::body::Bytes;
+use axum::extract::{Query, State};
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::Response;
+use data_encoding::HEXLOWER;
+use futures_util::stream::{StreamExt, unfold};
+use overlane_core::Did;
+use overlane_runtime::Node;
+use overlane_runtime::live::{BODY_MAX_BYTES, Live, LiveListener, LiveMessage};
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+use super::error::{ApiError, Refused};
+use super::extract::{Answer, Params, Period, RawBody, bad_request};
+use super::json::Json;
+use super::state::{Daemon, Shared, stopped};
+use super::streams::{accepts_events, heartbeat_interval, line, lines, server_sent};
+use super::types::Cause;
+
+pub(super) const PATH: &str = "/v1/live";
+
+/// The namespace of a request that names none, as for other messages.
+const NAMESPACE_DEFAULT: &str = "text";
+
+/// A live message, as one line of `GET /v1/live`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct LiveLine {
+    /// The sender.
+    pub from: String,
+    /// The sender's name, if it is a contact.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from_name: Option<String>,
+    /// The name that the overlay's owner has published for `from`. It grants nothing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from_published_name: Option<String>,
+    /// The size of the body.
+    pub bytes: u64,
+    /// The body, if it is UTF-8.
+    pub text: Option<String>,
+    /// The body in hexadecimal, if it is not UTF-8.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hex: Option<String>,
+    /// How many messages of this sender in this namespace were dropped since its previous one in this stream.
+    pub missed: u64,
+}
+
+impl LiveLine {
+    fn of(message: &LiveMessage, daemon: &Daemon) -> Self {
+        let text = str::from_utf8(&message.body).ok();
+        Self {
+            from: message.from.to_string(),
+            from_name: daemon.name_of(message.from),
+            from_published_name: daemon.published_name(message.from),
+            bytes: message.body.len() as u64,
+            text: text.map(str::to_owned),
+            hex: text.is_none().then(|| HEXLOWER.encode(&message.body)),
+            missed: message.missed,
+        }
+    }
+
+    /// The body, from `text` or `hex`.
+    pub fn body(&self) -> Option<Cow<'_, [u8]>> {
+        if let Some(text) = &self.text {
+            return Some(Cow::Borrowed(text.as_bytes()));
+        }
+        let digits = self.hex.as_ref()?.as_bytes();
+        HEXLOWER.decode(digits).ok().map(Cow::Owned)
+    }
+}
+
+/// The node has taken a live message. That does not prove its delivery.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct LiveAccepted {
+    /// With `reach`, the destination that has answered.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reached: Option<String>,
+}
+
+/// The node's live messages since it started.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct LiveReport {
+    /// How many were `sent`, and how many were dropped for each reason. Zeros are left out.
+    pub outgoing: BTreeMap<String, u64>,
+    /// How many were `received`, and how many were dropped for each reason. Zeros are left out.
+    pub incoming: BTreeMap<String, u64>,
+    /// The destinations of the last minute that cannot get live messages.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub obstacles: Vec<LiveObstacleReport>,
+}
+
+/// A destination that cannot get live messages.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct LiveObstacleReport {
+    /// The destination.
+    pub to: String,
+    /// The error that a send to it gets.
+    pub cause: Cause,
+}
+
+impl LiveReport {
+    /// `None` if there is nothing to report.
+    pub(super) fn of(node: &Node) -> Option<Self> {
+        let live = node.live(NAMESPACE_DEFAULT);
+        let counts = live.counts();
+        let obstacles = live.obstacles().into_iter();
+        let obstacles = obstacles.map(|(to, error)| LiveObstacleReport {
+            to: to.to_string(),
+            cause: Cause::of(&error),
+        });
+        let report = Self {
+            outgoing: above_zero(&counts.outgoing()),
+            incoming: above_zero(&counts.incoming()),
+            obstacles: obstacles.collect(),
+        };
+        (report != Self::default()).then_some(report)
+    }
+}
+
+fn above_zero(counts: &[(&str, u64)]) -> BTreeMap<String, u64> {
+    let counts = counts.iter().filter(|(_, count)| *count > 0);
+    counts
+        .map(|&(name, count)| (name.to_owned(), count))
+        .collect()
+}
+
+fn in_namespace(daemon: &Daemon, namespace: Option<&str>) -> Live {
+    let namespace = namespace.map_or(NAMESPACE_DEFAULT, str::trim);
+    daemon.node.live(namespace)
+}
+
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(super) struct SendLiveParams {
+    /// The destination: a name, 40 hexadecimal digits, `did:key:z…` or `self`.
+    to: String,
+    /// The namespace in which the destination listens. The default is `text`.
+    namespace: Option<String>,
+    /// Send nothing, and wait until the destination has answered. The request has no body.
+    reach: Option<bool>,
+    /// How many messages the caller has dropped since its previous one. Listeners get them in `missed`.
+    skipped: Option<u64>,
+}
+
+/// Sends the request body, of at most 16 KiB, as a live message. It is never stored, and the call never waits.
+///
+/// A message that cannot leave is dropped and counted. The call fails with `live/unsupported` or `live/refused` if that
+/// is known. With `reach` it finds that out, and can also fail with `live/offline`.
+#[utoipa::path(post, path = "/v1/live", params(SendLiveParams),
+    request_body(content = String, content_type = "application/octet-stream"),
+    responses((status = 200, description = "the message is in flight, or was dropped and counted", body = LiveAccepted), Refused))]
+pub(super) async fn send_live(
+    State(daemon): Shared,
+    params: Params<SendLiveParams>,
+    body: RawBody,
+) -> Answer<LiveAccepted> {
+    let Query(params) = params?;
+    let body = body.map_err(|rejection| match rejection.status() {
+        StatusCode::PAYLOAD_TOO_LARGE => ApiError::TooLarge {
+            limit: BODY_MAX_BYTES,
+            unit: "bytes",
+        },
+        _ => rejection.into(),
+    })?;
+    let reaches = params.reach == Some(true);
+    if reaches && !body.is_empty() {
+        return Err(bad_request(
+            "a call with `reach` sends nothing: omit the body, and send it in a second call",
+        ));
+    }
+    let live = in_namespace(&daemon, params.namespace.as_deref());
+    let to = params.to.as_str();
+    if let Some(skipped @ 1..) = params.skipped {
+        live.skip(to, skipped);
+    }
+    let reached = if reaches {
+        tokio::select! {
+            reached = live.reach(to) => Some(reached?.to_string()),
+            () = stopped(daemon.stopping.clone()) => return Err(ApiError::Stopping),
+        }
+    } else {
+        live.send(to, body)?;
+        None
+    };
+    super::name_doubts::note(daemon.node.contacts().list().doubt_about(to));
+    Ok(Json(LiveAccepted { reached }))
+}
+
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(super) struct ListenLiveParams {
+    /// Exactly one namespace. The default is `text`.
+    namespace: Option<String>,
+    /// Only this sender's messages.
+    from: Option<String>,
+    /// After this long without a message, from 1 s to 1 h, send an empty line, so that a proxy or client keeps the connection open.
+    #[param(value_type = Option<String>)]
+    heartbeat: Option<Period>,
+}
+
+/// Streams the live messages of a namespace as JSON lines, or as server-sent events if the client accepts them.
+///
+/// The listener is in effect once the head of the response has arrived. Every listener gets every message, and a slow
+/// one gets the newest of each sender.
+#[utoipa::path(get, path = "/v1/live", params(ListenLiveParams),
+    responses((status = 200, description = "a line for each message; the stream ends when the node stops or the token is replaced", content(
+        (LiveLine = "application/x-ndjson"), (LiveLine = "text/event-stream"))), Refused))]
+pub(super) async fn listen_live(
+    State(daemon): Shared,
+    params: Params<ListenLiveParams>,
+    headers: HeaderMap,
+) -> Result<Response, ApiError> {
+    let Query(params) = params?;
+    let heartbeat = heartbeat_interval(params.heartbeat)?;
+    // A name may wait until the node is ready, and no message must be lost meanwhile.
+    let listener = in_namespace(&daemon, params.namespace.as_deref()).listen()?;
+    let from = daemon.resolve_optional(params.from.as_deref()).await?;
+    let end = stopped(daemon.stopping.clone());
+    let messages = unfold(listener, move |mut listener| {
+        let daemon = daemon.clone();
+        async move {
+            let line = tokio::select! {
+                message = next_from(&mut listener, from) => Some(LiveLine::of(&message?, &daemon)),
+                () = silence(heartbeat) => None,
+            };
+            Some((line, listener))
+        }
+    });
+    let messages = messages.take_until(end);
+    if accepts_events(&headers) {
+        return Ok(server_sent(messages));
+    }
+    Ok(lines(messages.map(|message| match message {
+        Some(message) => line(&message),
+        None => Ok(Bytes::from_static(b"\n")),
+    })))
+}
+
+/// `None` once the node has ended the listener.
+async fn next_from(listener: &mut LiveListener, from: Option<Did>) -> Option<LiveMessage> {
+    loop {
+        let message = listener.recv().await.ok()?;
+        if from.is_none_or(|from| from == message.from) {
+            return Some(message);
+        }
+    }
+}
+
+async fn silence(heartbeat: Option<Duration>) {
+    match heartbeat {
+        Some(interval) => tokio::time::sleep(interval).await,
+        None => pending().await,
+    }
+}
