@@ -83,6 +83,7 @@ pub(super) fn requested(typed: &[OsString]) -> Option<clap::Error> {
 }
 
 /// For an unknown command, suggests the commands with that meaning instead of one with a similar spelling.
+/// For options that conflict with `--live`, names the remedy.
 pub(super) fn suggest(mut error: clap::Error, typed: &[OsString]) -> clap::Error {
     if error.kind() == ErrorKind::InvalidSubcommand
         && let Ok(parsed) = Cli::command()
@@ -96,7 +97,32 @@ pub(super) fn suggest(mut error: clap::Error, typed: &[OsString]) -> clap::Error
             ContextValue::StyledStrs(vec![tip.into()]),
         );
     }
+    if let Some(tip) = tip_for_live(&error) {
+        error.insert(
+            ContextKind::Suggested,
+            ContextValue::StyledStrs(vec![tip.into()]),
+        );
+    }
     error
+}
+
+/// The remedy for an option that conflicts with `--live`.
+fn tip_for_live(error: &clap::Error) -> Option<&'static str> {
+    let named = [ContextKind::InvalidArg, ContextKind::PriorArg].map(|kind| error.get(kind));
+    let named = Vec::from_iter(named.into_iter().flatten().map(ToString::to_string)).join(" ");
+    let has = |option| named.split([' ', ',', '[']).any(|word| word == option);
+    if error.kind() != ErrorKind::ArgumentConflict || !has("--live") {
+        return None;
+    }
+    Some(if has("--all") || has("--tag") {
+        "a live message has one recipient; send it to each, or omit --live"
+    } else if has("--wait") {
+        "a live message is not confirmed; omit --wait, or omit --live to wait for the delivery"
+    } else if has("--exec") || has("--save") {
+        "pipe `recv --live` into a command or a file, or omit --live to read the receive queue"
+    } else {
+        "a live message is only a body, always encrypted and never stored; omit the other option, or omit --live"
+    })
 }
 
 fn tip_for(word: &str) -> Option<String> {

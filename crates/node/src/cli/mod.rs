@@ -220,6 +220,7 @@ fn run(
             name_doubts::warn(Some(&args.peer), None, &output);
             delivery::request(&home, &args, &output)
         }
+        Command::Recv(args) if args.live => delivery::recv_live(&home, &args, &output),
         Command::Recv(args) => delivery::recv(&home, &args, &output),
         Command::Nack(args) => delivery::nack(&home, &args, &output),
         Command::Ack { ids } => delivery::ack(&home, &ids, &output),

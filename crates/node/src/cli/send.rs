@@ -21,7 +21,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::args::Send;
-use super::delivery::{notice, send_durably, send_lines, send_many};
+use super::delivery::{notice, send_durably, send_lines, send_live, send_many};
 use super::files;
 use super::keep::{Keep, check_output_files};
 use super::output::{Done, Failure, Output, Text, size};
@@ -58,7 +58,7 @@ pub(super) fn send(home: &Home, send: Send, output: &Output) -> Result<Done, Fai
     check_output_files(&send)?;
     super::name_doubts::warn(send.did.as_deref(), send.tag.as_deref(), output);
     // A single message in the outbox reports this in its own status.
-    if send.lines || !send.uses_outbox() {
+    if send.lines || send.live || !send.uses_outbox() {
         warn_of_exclusion(home);
     }
     if output.is_terminal()
@@ -111,6 +111,9 @@ fn note_saved_names(home: &Home, to: Option<&String>) {
 }
 
 fn dispatch(home: &Home, send: Send, output: &Output) -> Result<Done, Failure> {
+    if send.live {
+        return send_live(home, &send, output);
+    }
     if send.all || send.tag.is_some() {
         return send_many(home, send, output);
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use overlane_node::api::{FullStatusReport, LinkReport, OpenedStore, StatusReport};
+use overlane_node::api::{FullStatusReport, LinkReport, LiveReport, OpenedStore, StatusReport};
 use overlane_node::home::Home;
 
 use super::dials::is_linked;
@@ -79,6 +79,9 @@ fn in_words(
     if let Some(delivery) = &report.delivery {
         text.line("").append(depths::summary(delivery));
     }
+    if let Some(live) = &report.live {
+        text.line("").append(live_summary(live));
+    }
     let up = node.links.iter().filter(|link| link.up).count();
     text.line("").line(format_args!("links: {up}"));
     for link in node.links.iter().filter(|link| link.up || output.verbose) {
@@ -134,6 +137,31 @@ fn problems(node: &StatusReport) -> Vec<String> {
         ))
     });
     stores.chain(servers).collect()
+}
+
+fn live_summary(live: &LiveReport) -> Text {
+    let mut text = Text::new("live messages:");
+    for (label, first, counts) in [
+        ("outgoing", "sent", &live.outgoing),
+        ("incoming", "received", &live.incoming),
+    ] {
+        let mut counts = Vec::from_iter(counts);
+        counts.sort_by_key(|(name, _)| *name != first);
+        let words = counts
+            .iter()
+            .map(|(name, count)| format!("{count} {}", name.replace('_', " ")));
+        if !counts.is_empty() {
+            text.field(label, Vec::from_iter(words).join(", "));
+        }
+    }
+    for obstacle in &live.obstacles {
+        let cause = &obstacle.cause;
+        text.field(
+            "problem",
+            format_args!("{} ({})", cause.message, cause.error),
+        );
+    }
+    text
 }
 
 fn link_summary(link: &LinkReport) -> String {

@@ -14,6 +14,7 @@ Example: overlane recv                            print messages until Ctrl-C
          overlane recv --exec ./handle.sh --concurrency 8 --time-limit 5m
          overlane recv --save downloads           one file per message
          overlane recv --no-ack --count 1 --json  later: overlane ack ID
+         overlane recv --live --namespace pose    print what `send --live` sends from now on
 
 A terminal shows who wrote, and leaves files queued for --save. A pipe gets only the bodies.
 SIGTERM lets the current messages finish.
@@ -46,6 +47,14 @@ pub(in crate::cli) struct Recv {
     pub(in crate::cli) timeout: Option<Duration>,
     #[command(flatten)]
     pub(in crate::cli) selection: Selection,
+    /// Print live messages instead of the receive queue, in one namespace [default: text]
+    ///
+    /// They are never stored, so only those that arrive while this runs are printed. A slow reader gets
+    /// the newest of each sender. The number of missed messages goes to standard error, or with --json
+    /// into `missed`. With --verbose, a line on standard error says when the listener is in effect.
+    #[arg(long, conflicts_with_all = ["save", "no_ack", "lease", "prefetch", "unordered", "name"])]
+    #[arg(conflicts_with_all = ["exec", "reply", "error_exit", "concurrency", "time_limit"])]
+    pub(in crate::cli) live: bool,
     /// Save each body in DIR, under its file name or as ID.body, and print the path
     #[arg(long, value_name = "DIR")]
     pub(in crate::cli) save: Option<PathBuf>,

@@ -21,7 +21,9 @@ Example: overlane send ben \"hello\"
          overlane send ben --lines <events.log          one message per line
          overlane send ben --file photo.jpg             up to 60 MB
          overlane send ben \"hello\" --receipt-file r     save a signed proof of delivery
-         overlane send ben \"hello\" --wait 0             do not wait; the outbox delivers it";
+         overlane send ben \"hello\" --wait 0             do not wait; the outbox delivers it
+         overlane send ben --live \"21.5 C\"              never stored; for `recv --live`
+         ./sensor | overlane send ben --live --lines    a stream in which only the newest counts";
 
 const SINGLE_HEADING: &str = "Sent once; can be lost";
 
@@ -51,6 +53,14 @@ pub(in crate::cli) struct Send {
     /// Send each line of standard input as a message; exit code 0 once all are accepted
     #[arg(long, conflicts_with_all = SINGLE, conflicts_with_all = ["text", "file", "receipt", "receipt_file"])]
     pub(in crate::cli) lines: bool,
+    /// Send a live message of up to 16 KiB: never stored or retransmitted, and only for `recv --live`
+    ///
+    /// The command first waits until the recipient has answered, and exits with 5 if it is offline.
+    /// With --lines it goes on instead. Lines are dropped while the recipient is offline or the
+    /// network is too slow, and the recipient learns how many it has missed.
+    #[arg(long, conflicts_with_all = SINGLE)]
+    #[arg(conflicts_with_all = ["all", "tag", "id", "ttl", "header", "wait", "receipt", "receipt_file"])]
+    pub(in crate::cli) live: bool,
     /// With --lines: how long to wait for a node that stops or restarts meanwhile; 0 does not wait
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "60s", requires = "lines")]
     pub(in crate::cli) reconnect: Duration,

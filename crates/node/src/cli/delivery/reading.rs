@@ -136,6 +136,11 @@ fn describe(
     if with_id {
         sender = format!("{} {sender}", message.id);
     }
+    Ok(attributed(&sender, &body))
+}
+
+/// A body after its sender.
+pub(super) fn attributed(sender: &str, body: &str) -> Text {
     let mut lines = body.lines();
     let mut text = Text::new(format_args!(
         "{sender}: {}",
@@ -143,5 +148,5 @@ fn describe(
     ));
     // The margin keeps a body from forging another sender's line.
     text.append(lines.map(|line| format!("  | {line}")).collect());
-    Ok(text)
+    text
 }

@@ -1,0 +1,311 @@
+//! `recv --live`: prints live messages, and gives a slow reader the newest.
+//!
+//! A line in a pipe can no longer be replaced by a newer one. The command therefore writes only to an empty pipe, and
+//! meanwhile keeps the newest messages of each sender.
+
+use std::collections::{HashMap, VecDeque};
+use std::future::pending;
+use std::io::{self, IsTerminal, Write};
+use std::time::{Duration, Instant};
+
+use overlane_core::Fault;
+use overlane_node::api::{Call, Client, ClientError, Lines, LiveLine, counted};
+use overlane_node::home::Home;
+use overlane_node::live::LISTENER_MESSAGES_MAX;
+use overlane_node::logs::escape_json;
+use overlane_os::unread_stdout_bytes;
+use tokio::time::sleep;
+
+use super::{PATH, failed};
+use crate::cli::args::Recv;
+use crate::cli::delivery::notice;
+use crate::cli::delivery::stop::Stop;
+use crate::cli::output::{Done, Failure, Output, Text, names};
+use crate::cli::watchdog::ask_within;
+use crate::cli::{no_runtime, taken};
+
+/// With so many messages waiting, the command stops reading, and the node drops the oldest instead.
+const WAITING_MAX: usize = 4_096;
+
+/// A batch ends with the line that takes it over this size, so that it fits into an empty pipe.
+const BATCH_BYTES: usize = 16 << 10;
+
+/// Batches grow while the reader empties the pipe within this time.
+const BATCH_TIME: Duration = Duration::from_millis(10);
+
+/// The bounds of the interval at which a pipe is checked.
+const POLL_MIN: Duration = Duration::from_millis(1);
+const POLL_MAX: Duration = Duration::from_millis(50);
+
+/// Only a write finds out that the reader has exited. A pipe that stays occupied gets one line after this time, which
+/// then doubles.
+const PROBE_AFTER: Duration = Duration::from_secs(4);
+
+/// Missed messages are reported at most this often.
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+
+pub(in crate::cli) fn recv_live(
+    home: &Home,
+    args: &Recv,
+    output: &Output,
+) -> Result<Done, Failure> {
+    if args.timeout == Some(Duration::ZERO) {
+        let message = "live messages are never queued, so --timeout 0 would read nothing";
+        return Err(Failure::new("cli/usage", Fault::Usage, message)
+            .with_remedy("give a time such as --timeout 5s, or omit the option"));
+    }
+    let stop = Stop::catch(false).map_err(no_runtime)?;
+    let mut printer = Printer {
+        output,
+        namespace: args.selection.namespace.as_deref().unwrap_or("text"),
+        unreported: 0,
+        reported_at: None,
+    };
+    let done = ask_within(args.timeout, async {
+        let call = args.selection.apply(Call::get(PATH));
+        let stream = Client::of(home).lines(call.target()).await;
+        let stream = stream.map_err(failed)?;
+        if output.verbose || io::stderr().is_terminal() {
+            let namespace = printer.namespace;
+            notice(format_args!(
+                "listening for live messages in the namespace {namespace}"
+            ));
+        }
+        listen(stream, &mut printer, args, &stop).await
+    });
+    printer.report_missed();
+    done
+}
+
+async fn listen(
+    mut stream: Lines,
+    printer: &mut Printer<'_>,
+    args: &Recv,
+    stop: &Stop,
+) -> Result<Done, Failure> {
+    let mut left = args.count.unwrap_or(u64::MAX);
+    let mut waiting = Newest::default();
+    let mut pipe = Pipe::new();
+    while left > 0 {
+        let lines = pipe.room(waiting.len).min(left);
+        if lines > 0 {
+            let written = printer.print(&mut waiting, lines)?;
+            pipe.wrote(written);
+            left -= written;
+            continue;
+        }
+        let limit = args.timeout.filter(|_| waiting.len == 0);
+        tokio::select! {
+            biased;
+            () = stop.requested() => break,
+            message = stream.next(), if waiting.len < WAITING_MAX => match message {
+                Ok(Some(message)) => waiting.push(message),
+                Ok(None) | Err(ClientError::Broken { .. }) => {
+                    let message = "the node has stopped";
+                    return Err(Failure::new("cli/node_stopped", Fault::Unreachable, message));
+                }
+                Err(error) => return Err(failed(error)),
+            },
+            () = sleep(pipe.poll_interval()), if waiting.len > 0 => {}
+            () = idle(limit) => break,
+        }
+    }
+    if left > 0 && args.count.is_some() {
+        return Ok(Done::No);
+    }
+    Ok(Done::Yes)
+}
+
+async fn idle(limit: Option<Duration>) {
+    match limit {
+        Some(limit) => sleep(limit).await,
+        None => pending().await,
+    }
+}
+
+/// The newest messages of each sender. Senders take turns.
+#[derive(Default)]
+struct Newest {
+    /// No queue is empty.
+    by_sender: HashMap<String, VecDeque<LiveLine>>,
+    turns: VecDeque<String>,
+    len: usize,
+}
+
+impl Newest {
+    fn push(&mut self, message: LiveLine) {
+        let queue = self.by_sender.entry(message.from.clone()).or_default();
+        if queue.is_empty() {
+            self.turns.push_back(message.from.clone());
+        }
+        queue.push_back(message);
+        self.len += 1;
+        if queue.len() > LISTENER_MESSAGES_MAX
+            && let Some(oldest) = queue.pop_front()
+            && let Some(next) = queue.front_mut()
+        {
+            next.missed = next.missed.saturating_add(oldest.missed).saturating_add(1);
+            self.len -= 1;
+        }
+    }
+
+    fn pop(&mut self) -> Option<LiveLine> {
+        let sender = self.turns.pop_front()?;
+        let queue = self.by_sender.get_mut(&sender)?;
+        let message = queue.pop_front()?;
+        self.len -= 1;
+        if queue.is_empty() {
+            self.by_sender.remove(&sender);
+        } else {
+            self.turns.push_back(sender);
+        }
+        Some(message)
+    }
+}
+
+/// Follows the pace of the reader. Any output but a pipe on Linux always counts as empty.
+struct Pipe {
+    batch: u64,
+    /// Since when messages have waited for the reader.
+    blocked_since: Option<Instant>,
+    probe_after: Duration,
+}
+
+impl Pipe {
+    fn new() -> Self {
+        Self {
+            batch: 1,
+            blocked_since: None,
+            probe_after: PROBE_AFTER,
+        }
+    }
+
+    /// How many lines to write now.
+    fn room(&mut self, waiting: usize) -> u64 {
+        if waiting == 0 {
+            return 0;
+        }
+        let blocked = self.blocked_since.get_or_insert_with(Instant::now);
+        let blocked = blocked.elapsed();
+        if unread_stdout_bytes() == 0 {
+            self.probe_after = PROBE_AFTER;
+            return if blocked < BATCH_TIME { self.batch } else { 1 };
+        }
+        if blocked < self.probe_after {
+            return 0;
+        }
+        self.probe_after = self.probe_after.saturating_mul(2);
+        1
+    }
+
+    fn wrote(&mut self, lines: u64) {
+        self.batch = lines * 2;
+        self.blocked_since = None;
+    }
+
+    fn poll_interval(&self) -> Duration {
+        let blocked = self.blocked_since.map(|since| since.elapsed());
+        (blocked.unwrap_or_default() / 4).clamp(POLL_MIN, POLL_MAX)
+    }
+}
+
+struct Printer<'a> {
+    output: &'a Output,
+    namespace: &'a str,
+    /// Missed messages that bare bodies do not show.
+    unreported: u64,
+    reported_at: Option<Instant>,
+}
+
+impl Printer<'_> {
+    /// Prints up to `limit` messages, and returns their number.
+    fn print(&mut self, waiting: &mut Newest, limit: u64) -> Result<u64, Failure> {
+        let mut batch = Vec::new();
+        let mut written = 0;
+        while written < limit
+            && batch.len() < BATCH_BYTES
+            && let Some(message) = waiting.pop()
+        {
+            written += 1;
+            if self.output.is_terminal() {
+                self.output.text(describe(&message, self.namespace))?;
+            } else {
+                self.render(&message, &mut batch)?;
+            }
+        }
+        let is_due = |at: Instant| at.elapsed() >= REPORT_INTERVAL;
+        if self.reported_at.is_none_or(is_due) {
+            self.report_missed();
+        }
+        let mut out = io::stdout().lock();
+        let flushed = out.write_all(&batch).and_then(|()| out.flush());
+        flushed.map_err(|cause| Failure::of_output(&cause))?;
+        Ok(written)
+    }
+
+    fn render(&mut self, message: &LiveLine, batch: &mut Vec<u8>) -> Result<(), Failure> {
+        if self.output.json {
+            let json = serde_json::to_string(message);
+            let json = json.map_err(|cause| Failure::of_output(&cause.into()))?;
+            batch.extend_from_slice(escape_json(&json).as_bytes());
+            batch.push(b'\n');
+            return Ok(());
+        }
+        let body = message.body().ok_or_else(|| {
+            let message = "the node sent a message without its body";
+            Failure::new("api/broken", Fault::Unreachable, message)
+        })?;
+        batch.extend_from_slice(&body);
+        if !body.ends_with(b"\n") {
+            batch.push(b'\n');
+        }
+        self.unreported = self.unreported.saturating_add(message.missed);
+        Ok(())
+    }
+
+    fn report_missed(&mut self) {
+        if self.unreported > 0 {
+            let missed = counted(std::mem::take(&mut self.unreported), "live message");
+            notice(format_args!("note: missed {missed}"));
+            self.reported_at = Some(Instant::now());
+        }
+    }
+}
+
+/// A message for a terminal.
+fn describe(message: &LiveLine, namespace: &str) -> Text {
+    let mut sender = taken::heading(&names::label(&message.from), true, Some(namespace));
+    if message.missed > 0 {
+        sender += &format!(" ({} missed)", message.missed);
+    }
+    let body = match &message.text {
+        Some(text) => text.replace('\t', "    "),
+        None => format!("0x{}", message.hex.as_deref().unwrap_or_default()),
+    };
+    crate::cli::delivery::reading::attributed(&sender, &body)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn message(from: &str, text: &str, missed: u64) -> LiveLine {
+        let line = json!({"from": from, "bytes": text.len(), "text": text, "missed": missed});
+        serde_json::from_value(line).expect("a line")
+    }
+
+    #[test]
+    fn a_fast_sender_displaces_only_its_own_messages() {
+        let mut waiting = Newest::default();
+        for number in 0..100 {
+            waiting.push(message("fast", &number.to_string(), 1));
+        }
+        waiting.push(message("slow", "only", 0));
+        assert_eq!(waiting.len, LISTENER_MESSAGES_MAX + 1);
+        assert_eq!(waiting.pop(), Some(message("fast", "36", 2 * 36 + 1)));
+        assert_eq!(waiting.pop(), Some(message("slow", "only", 0)));
+        assert_eq!(waiting.pop(), Some(message("fast", "37", 1)));
+    }
+}
