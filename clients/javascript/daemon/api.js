@@ -17,6 +17,7 @@ import { TIMER_MAX_MS } from "../worker.js";
  * @property {string} [upgrade] The protocol to switch to.
  * @property {AbortSignal} [signal]
  * @property {number} [waitMs] How long the daemon may wait.
+ * @property {number} [workMs] How long a route without a `wait` may take by design.
  * @property {number} [limitMs] Replaces the time limit that follows from `waitMs`.
  * @property {Promise<unknown>} [after] The call starts after this, which counts towards its time limit.
  */
@@ -137,6 +138,32 @@ export class Api {
   }
 
   /**
+   * Passes on each line of JSON until the call's signal aborts. Resolves at the response's head, and `ended` at its end.
+   * @param {string} method
+   * @param {string} path
+   * @param {Call} call
+   * @param {(report: any) => void} onLine
+   * @returns {Promise<{ ended: Promise<void> }>}
+   */
+  stream(method, path, call, onLine) {
+    return this.#exchange(method, path, call, async (response) => {
+      const abort = () => response.destroy();
+      if (call.signal?.aborted) abort();
+      call.signal?.addEventListener("abort", abort);
+      const read = async () => {
+        let rest = "";
+        for await (const chunk of response.setEncoding("utf8")) {
+          const lines = (rest + chunk).split("\n");
+          rest = lines.pop() ?? "";
+          for (const line of lines) if (line) onLine(JSON.parse(line));
+        }
+      };
+      const ended = read().catch((cause) => Promise.reject(this.#failure(cause, call.signal)));
+      return { ended: ended.finally(() => call.signal?.removeEventListener("abort", abort)) };
+    });
+  }
+
+  /**
    * Resolves to a socket that speaks `protocol`, in which the client sends first. The caller must close it.
    * @param {string} path
    * @param {string} protocol
@@ -154,7 +181,7 @@ export class Api {
    * @param {Call} call
    * @param {(response: import("node:http").IncomingMessage) => Promise<T>} read
    */
-  async #exchange(method, path, { query = {}, body = "", json: document, key, headers = {}, signal, waitMs, limitMs, after, upgrade }, read) {
+  async #exchange(method, path, { query = {}, body = "", json: document, key, headers = {}, signal, waitMs, workMs = 0, limitMs, after, upgrade }, read) {
     signal?.throwIfAborted();
     const url = new URL(path, this.#address.url ?? "http://overlane");
     for (const [name, value] of Object.entries({ ...query, wait: duration(waitMs) })) if (value !== undefined) url.searchParams.set(name, String(value));
@@ -178,7 +205,7 @@ export class Api {
       ...(key !== undefined && { "idempotency-key": `%"${encodeURIComponent(key)}"` }),
     };
     const patienceMs = this.responseTimeoutMs ?? (waitMs ? GRACE_MS : RESPONSE_MS);
-    const totalMs = limitMs ?? Number(waitMs ?? 0) + patienceMs + content.length / SLOW_DISK_BYTES_PER_MS;
+    const totalMs = limitMs ?? Number(waitMs ?? 0) + workMs + patienceMs + content.length / SLOW_DISK_BYTES_PER_MS;
     const limit = new AbortController(), abort = () => limit.abort(signal?.reason);
     const lift = this.#limitTime(limit, totalMs, limitMs === undefined ? READY_MAX_MS : 0);
     signal?.addEventListener("abort", abort);

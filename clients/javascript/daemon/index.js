@@ -17,6 +17,9 @@ export { OverlaneError, OverlaneNode };
  * @typedef {import("../records.js").Consumer} Consumer
  * @typedef {import("../records.js").Fault} Fault
  * @typedef {import("../records.js").JoinGroupOptions} JoinGroupOptions
+ * @typedef {import("../records.js").Live} Live
+ * @typedef {import("../records.js").LiveListener} LiveListener
+ * @typedef {import("../records.js").LiveMessage} LiveMessage
  * @typedef {import("../records.js").NackOptions} NackOptions
  * @typedef {import("../records.js").Page} Page
  * @typedef {import("../records.js").Post} Post

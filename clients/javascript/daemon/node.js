@@ -11,6 +11,7 @@ import { RECONNECT_MS, duration, hasCode, isGone, isUnanswered } from "./api.js"
 import { Bridge } from "./bridge.js";
 import { Consumer } from "./consumer.js";
 import { Group, Groups, needs } from "./groups.js";
+import { LiveMessages } from "./live.js";
 import { leasedMessage } from "./message.js";
 import { Objects, makeProxy } from "./objects.js";
 import * as reports from "./reports.js";
@@ -18,7 +19,7 @@ import { Sends } from "./sends.js";
 import { DaemonWorker } from "./worker.js";
 
 /** @import { Abortable, Body, CodedError, ConsumeOptions, JoinGroupOptions, Reply, Selection, SendStatus, Usage } from "../records.js" */
-/** @import { PublishedName } from "../records.js" */
+/** @import { Live, PublishedName } from "../records.js" */
 /** @import { Call } from "./api.js" */
 /** @import { BatchMessage, Contact, Handler, InviteOptions, Message, MessageInfo, ReceiveOptions, RequestOptions, SendOptions } from "./records.js" */
 /** @import { Fetched, Share, ShareStatus } from "./records.js" */
@@ -54,6 +55,7 @@ export class OverlaneNode {
   #bodies = new BodyReader();
   #sends;
   #groups;
+  #live;
   #bridge;
   /** @type {Set<AbortController>} Each ends a command that may wait without end. */
   #transfers = new Set();
@@ -77,6 +79,7 @@ export class OverlaneNode {
     this.#api = api;
     this.#sends = new Sends(api);
     this.#groups = new Groups(api, (handler, options) => this.consume(handler, options), (operation, signal) => this.#persist(operation, signal));
+    this.#live = new LiveMessages(session);
     this.#home = home;
     this.#bridge = new Bridge(session, makeProxy);
     /** @readonly Publishes and calls remote objects. */
@@ -280,6 +283,15 @@ export class OverlaneNode {
     });
     const bytes = reports.body(reply);
     return { id: reply.id, body: bytes, ...(reply.headers && { headers: reply.headers }), text: () => decodeText(bytes) };
+  }
+
+  /**
+   * Sends and receives messages that are never stored, such as readings and cursors.
+   * @param {string} namespace
+   * @returns {Live}
+   */
+  live(namespace) {
+    return this.#live.of(namespace);
   }
 
   /**
@@ -670,7 +682,7 @@ export class OverlaneNode {
       await Promise.allSettled(workers.flatMap((worker) => [worker.stop(), worker.done]));
       await this.#bridge.close();
       await this.#bodies.drained();
-      await Promise.all([this.#sends.settled, this.#groups.settled(), ...[...this.#consumers].map((it) => it.close())]);
+      await Promise.all([this.#sends.settled, this.#groups.settled(), this.#live.close(), ...[...this.#consumers].map((it) => it.close())]);
       for (const transfer of this.#transfers) transfer.abort(new OverlaneError("node/closed", "usage", "this client is closed"));
       await this.#session.close();
       this.#resolveClosed(undefined);

@@ -1,6 +1,6 @@
 // Converts the daemon's JSON to the objects that a tab returns.
 
-/** @import { SendStatus } from "../records.js" */
+/** @import { LiveMessage, SendStatus } from "../records.js" */
 /** @import { Contact, MessageInfo, ShareStatus } from "./records.js" */
 
 const encoder = new TextEncoder();
@@ -65,6 +65,18 @@ export const message = (report) => present({
   sealed: report.sealed,
   receivedMs: report.received_ms,
   body: body(report),
+});
+
+/**
+ * @param {any} report
+ * @returns {Omit<LiveMessage, "text">}
+ */
+export const liveMessage = (report) => present({
+  from: report.from,
+  fromName: report.from_name,
+  fromPublishedName: report.from_published_name,
+  body: body(report),
+  missed: report.missed,
 });
 
 /**

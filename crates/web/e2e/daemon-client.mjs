@@ -11,6 +11,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { Sends } from "../../../clients/javascript/daemon/sends.js";
 import { OverlaneError } from "../../../clients/javascript/errors.js";
+import { testLive } from "./daemon-live.mjs";
 import { testObjects } from "./daemon-objects.mjs";
 
 /** @import { Message, OverlaneNode } from "../../../clients/javascript/daemon/index.js" */
@@ -81,6 +82,8 @@ test("the manual's example runs, and the declarations check it", LIMIT, async ()
     (await node.receive()).txt();`);
   await run("tsc", "--noEmit", "--strict", "--skipDefaultLibCheck", "--target", "es2022", "--module", "nodenext", "example.mts");
 });
+
+test("live messages", LIMIT, (context) => testLive(context, root, daemon));
 
 test("remote objects", LIMIT, (context) => testObjects(context, root, run, daemon));
 

@@ -9,9 +9,10 @@ from pathlib import Path
 SOURCES = Path(__file__).parents[3] / "clients/python/src/overlane"
 FIRST = ["Node", "AsyncNode", "NodeOptions", "ConsumeOptions", "Consumer", "AsyncConsumer", "Message"]
 FIRST += ["Group", "AsyncGroup", "Subscription", "AsyncSubscription"]
+FIRST += ["Live", "AsyncLive", "LiveListener", "AsyncLiveListener", "LiveMessage"]
 FIRST += ["Object", "Call", "Objects", "AsyncObjects", "Remote", "AsyncRemote", "Method", "AsyncMethod"]
 # Only the client creates these.
-HANDLES = ("Consumer", "Group", "Subscription", "Objects", "Remote", "Method")
+HANDLES = ("Consumer", "Group", "Subscription", "Live", "LiveListener", "Objects", "Remote", "Method")
 LINE_MAX_CHARS = 100
 INTRODUCTION = """# Python reference
 

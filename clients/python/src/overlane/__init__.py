@@ -1,6 +1,6 @@
 """A client of the Overlane daemon: `Node` blocks, and `AsyncNode` has the same methods for asyncio."""
 
-from ._blocking import Consumer, Group, Node, Subscription
+from ._blocking import Consumer, Group, Live, LiveListener, Node, Subscription
 from ._consumer import AsyncConsumer, ErrorReply, Retry
 from ._files import Fetched, Share, ShareStatus
 from ._groups import (
@@ -18,6 +18,7 @@ from ._groups import (
     UnsentPost,
 )
 from ._handlers import TimeLimitExceeded
+from ._live import AsyncLive, AsyncLiveListener, LiveMessage
 from ._methods import Call, Object
 from ._node import AsyncNode
 from ._objects import AsyncMethod, AsyncObjects, AsyncRemote, Method, Objects, Remote
@@ -41,6 +42,8 @@ from ._records import (
 __all__ = [
     "AsyncConsumer",
     "AsyncGroup",
+    "AsyncLive",
+    "AsyncLiveListener",
     "AsyncMethod",
     "AsyncNode",
     "AsyncObjects",
@@ -58,6 +61,9 @@ __all__ = [
     "GroupInfo",
     "Invitation",
     "JoinStart",
+    "Live",
+    "LiveListener",
+    "LiveMessage",
     "Member",
     "Message",
     "Method",

@@ -13,8 +13,10 @@ from ._api import closed
 from ._consumer import AsyncConsumer, ConsumeOptions, running
 from ._groups import AsyncGroup, AsyncSubscription, JoinStart, Start
 from ._handlers import Handler
+from ._live import AsyncLive, AsyncLiveListener, LiveMessage
 from ._node import AsyncNode
 from ._objects import Objects
+from ._records import OverlaneError
 from ._session import NodeOptions
 from ._threads import outside_loop, require_threads, run_on_thread
 
@@ -34,9 +36,9 @@ def _blocking(
 
 def _blocking_handle(
     method: Callable[Concatenate[Any, P], Coroutine[Any, Any, T]],
-) -> Callable[Concatenate["Group | Subscription", P], T]:
+) -> Callable[Concatenate["Group | Subscription | Live | LiveListener", P], T]:
     @functools.wraps(method)
-    def call(self: "Group | Subscription", /, *args: P.args, **kwargs: P.kwargs) -> T:
+    def call(self: "Group | Subscription | Live | LiveListener", /, *args: P.args, **kwargs: P.kwargs) -> T:
         return self._node._run(method(self._handle, *args, **kwargs))
 
     return call
@@ -142,6 +144,10 @@ class Node:
             return asyncio.wrap_future(done[0])
 
         return Consumer(self._run(self._node._consume(spawn, handler, **options)), done[0])
+
+    def live(self, namespace: str) -> "Live":
+        """Sends and receives messages that are never stored, such as readings and cursors."""
+        return Live(self, self._node.live(namespace))
 
     def create_group(self, name: str, *, exist_ok: bool = False) -> "Group":
         """Creates a group that this node owns and hosts. With `exist_ok`, it may own one of this name already."""
@@ -256,6 +262,58 @@ class Subscription:
 
     status = _blocking_handle(AsyncSubscription.status)
     unsubscribe = _blocking_handle(AsyncSubscription.unsubscribe)
+
+
+class Live:
+    """A `Node`'s live messages of one namespace. It has every field and method of `AsyncLive`."""
+
+    def __init__(self, node: Node, live: AsyncLive) -> None:
+        self._node, self._handle, self.namespace = node, live, live.namespace
+
+    def listen(self) -> "LiveListener":
+        """Returns a listener that is in effect. Every listener gets every message."""
+
+        async def start() -> AsyncLiveListener:
+            return await self._handle.listen()
+
+        return LiveListener(self._node, self._node._run(start()))
+
+    send = _blocking_handle(AsyncLive.send)
+    reach = _blocking_handle(AsyncLive.reach)
+
+
+class LiveListener:
+    """Yields live messages in a `for` loop, until it or its node is closed. Leaving its `with` block closes it.
+
+    It has the method `receive` of `AsyncLiveListener`, and the same buffer.
+    """
+
+    def __init__(self, node: Node, listener: AsyncLiveListener) -> None:
+        self._node, self._handle = node, listener
+
+    def close(self) -> None:
+        """Stops listening. Any thread may call this."""
+        self._handle.close()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: Any) -> None:
+        self.close()
+
+    def __iter__(self) -> Self:
+        return self
+
+    def __next__(self) -> LiveMessage:
+        try:
+            if message := self.receive():
+                return message
+        except OverlaneError:
+            if not self._node._closed:
+                raise
+        raise StopIteration
+
+    receive = _blocking_handle(AsyncLiveListener.receive)
 
 
 class Consumer:

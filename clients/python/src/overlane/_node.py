@@ -13,6 +13,7 @@ from ._files import Fetched, Share, ShareStatus
 from ._groups import AsyncGroup, JoinStart, _call_new, find_group, request_join
 from ._handlers import Handler
 from ._home import Home
+from ._live import AsyncLive
 from ._objects import AsyncObjects
 from ._records import (
     BATCH_MAX,
@@ -80,6 +81,7 @@ class AsyncNode:
         try:
             await asyncio.gather(*(consumer.stop() for consumer in self._consumers), return_exceptions=True)
             await self.objects._close()
+            await session.live.close()
         finally:
             self._opened = None
             await session.close()
@@ -241,6 +243,10 @@ class AsyncNode:
                 message = f"{error.message}; the handler may have run"
                 raise OverlaneError("request/timed_out", "refused_by_bound", message) from None
             raise
+
+    def live(self, namespace: str) -> AsyncLive:
+        """Sends and receives messages that are never stored, such as readings and cursors."""
+        return AsyncLive(lambda: self._session, namespace)
 
     async def consume(self, handler: Handler, **options: Unpack[ConsumeOptions]) -> AsyncConsumer:
         """Starts a task that calls `handler`, which may be a coroutine function, with each message.

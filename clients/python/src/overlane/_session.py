@@ -15,6 +15,7 @@ from weakref import WeakSet
 
 from ._api import DAEMON_GONE, GRACE_SECONDS, RECONNECT_SECONDS, Address, Api, first_line, log
 from ._home import Home
+from ._live import LiveMessages
 from ._records import OverlaneError
 from ._sends import Sends
 from ._threads import green_library, require_threads, run_on_thread
@@ -74,6 +75,7 @@ class Session:
         _sessions.add(self)
         self.api = self.connect()
         self.sends = Sends(self.api)
+        self.live = LiveMessages(self)
         # Posts to one group take turns, since separate connections could overtake each other.
         self.post_locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
 

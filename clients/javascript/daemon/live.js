@@ -1,0 +1,157 @@
+// Live messages through a daemon.
+import { OverlaneError } from "../errors.js";
+import { LISTENER_MESSAGES_MAX, liveBody, startListener } from "../live.js";
+import { warnOfUnknown } from "../options.js";
+import { hasCode, isGone } from "./api.js";
+import { needs } from "./groups.js";
+import { liveMessage } from "./reports.js";
+
+/** @import { Live, LiveListener } from "../records.js" */
+/** @import { Session } from "./session.js" */
+/** @typedef {{ query: { to: string, namespace: string }, waiting: Send[], skipped: number }} Route */
+/** @typedef {{ key: string, route: Route, body: Uint8Array, calledAt: number, resolve(): void, reject(error: unknown): void }} Send */
+
+const PATH = "/v1/live";
+/** A send that has waited this long for the daemon is dropped, unless it is the newest. */
+const STALE_MS = 1000;
+/** How long the daemon waits for a destination's answer. */
+const REACH_MS = 6000;
+/** Keeps a proxy from closing a silent stream. */
+const HEARTBEAT = "15s";
+
+const explainAge = needs("live messages", "0.11.0");
+const closedError = () => new OverlaneError("node/closed", "usage", "this client is closed");
+
+/** The live messages of one client. Sends go to the daemon one at a time, since separate connections could overtake each other. */
+export class LiveMessages {
+  #session;
+  /** @type {Set<Send>} In call order. */
+  #sends = new Set();
+  /** @type {Map<string, Route>} Those that have waiting or skipped sends. */
+  #routes = new Map();
+  /** @type {Promise<void> | undefined} */
+  #draining;
+  /** @type {Set<LiveListener>} */
+  #listeners = new Set();
+  #closed = false;
+
+  /** @param {Session} session */
+  constructor(session) {
+    this.#session = session;
+  }
+
+  /**
+   * @param {string} namespace
+   * @returns {Live}
+   */
+  of(namespace) {
+    if (typeof namespace !== "string") throw new TypeError('live takes a namespace, as in live("pose")');
+    return {
+      namespace,
+      send: async (to, body) => this.#send({ to, namespace }, liveBody(body)),
+      reach: async (to, { signal, ...unknown } = {}) => {
+        warnOfUnknown("reach", unknown);
+        const call = { query: { to, namespace, reach: true }, signal, workMs: REACH_MS };
+        return (await this.#session.api.call("POST", PATH, call).catch(explainAge)).reached;
+      },
+      listen: ({ signal, ...unknown } = {}) => {
+        warnOfUnknown("listen", unknown);
+        return this.#listen(namespace, signal);
+      },
+    };
+  }
+
+  /**
+   * @param {Route["query"]} query
+   * @param {Uint8Array} body
+   * @returns {Promise<void>}
+   */
+  #send(query, body) {
+    return new Promise((resolve, reject) => {
+      if (this.#closed) throw closedError();
+      if (typeof query.to !== "string") throw new TypeError("the destination must be a name or a DID");
+      const key = JSON.stringify(query);
+      const route = this.#routes.get(key) ?? { query, waiting: [], skipped: 0 };
+      const send = { key, route, body, calledAt: performance.now(), resolve, reject };
+      this.#routes.set(key, route);
+      this.#sends.add(send);
+      if (route.waiting.push(send) > LISTENER_MESSAGES_MAX) this.#skip(route.waiting[0]);
+      this.#draining ??= this.#drain();
+    });
+  }
+
+  /** @param {Send} send The oldest of its route. */
+  #remove(send) {
+    send.route.waiting.shift();
+    this.#sends.delete(send);
+  }
+
+  /** @param {Send} send */
+  #skip(send) {
+    this.#remove(send);
+    send.route.skipped += 1;
+    send.resolve();
+  }
+
+  async #drain() {
+    // The iteration also visits the sends that are added meanwhile.
+    for (const send of this.#sends) {
+      if (send.route.waiting.length > 1 && performance.now() - send.calledAt > STALE_MS) this.#skip(send);
+      else await this.#post(send);
+    }
+    this.#draining = undefined;
+  }
+
+  /** @param {Send} send */
+  async #post(send) {
+    const { route, body } = send;
+    const { skipped } = route;
+    this.#remove(send);
+    route.skipped = 0;
+    try {
+      await this.#session.api.call("POST", PATH, { query: { ...route.query, skipped: skipped || undefined }, body }).catch(explainAge);
+      send.resolve();
+    } catch (error) {
+      // The daemon has not learnt the count.
+      if (hasCode(error, "api/not_running")) route.skipped += skipped;
+      send.reject(error);
+    }
+    if (route.waiting.length === 0 && route.skipped === 0) this.#routes.delete(send.key);
+  }
+
+  /**
+   * @param {string} namespace
+   * @param {AbortSignal | undefined} signal
+   */
+  #listen(namespace, signal) {
+    const listener = startListener(async (sink) => {
+      let hasListened = false;
+      const read = async () => {
+        if (this.#closed) throw closedError();
+        const call = { query: { namespace, heartbeat: HEARTBEAT }, signal: sink.signal };
+        const { ended } = await this.#session.api.stream("GET", PATH, call, (report) => sink.push(liveMessage(report))).catch(explainAge);
+        hasListened = true;
+        sink.listening();
+        await ended;
+        // The daemon has stopped, or the token was replaced. The next call finds out which.
+        throw new OverlaneError("api/stopping", "unreachable", "the node is stopping");
+      };
+      try {
+        await this.#session.persist(read, () => this.#closed || !hasListened, sink.signal);
+      } catch (error) {
+        if (!hasListened || !this.#closed || !isGone(error)) throw error;
+      } finally {
+        this.#listeners.delete(listener);
+      }
+    }, signal);
+    if (!signal?.aborted) this.#listeners.add(listener);
+    return listener;
+  }
+
+  /** Ends the listeners, and passes the waiting sends to the daemon. */
+  async close() {
+    this.#closed = true;
+    for (const listener of this.#listeners) listener.close();
+    await this.#draining;
+  }
+}

@@ -1,0 +1,125 @@
+"""Live messages, with the blocking client and with asyncio."""
+
+import asyncio
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+from test_client import BINARY, cli, daemon, fails
+
+from overlane import AsyncNode, LiveMessage, Node, OverlaneError
+from overlane._live import BODY_MAX_BYTES, LISTENER_MAX_BYTES, MESSAGES_MAX, Newest
+
+
+@pytest.fixture(scope="module")
+def home(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
+    with daemon(path := tmp_path_factory.mktemp("live") / "home"):
+        yield path
+
+
+def check_gaps(messages: list[LiveMessage]) -> None:
+    """The messages are numbered from 0, and each gap is counted."""
+    expected = 0
+    for message in messages:
+        assert int(message.text) == expected + message.missed
+        expected = int(message.text) + 1
+
+
+def test_every_listener_gets_the_body_and_its_sender(home: Path, tmp_path: Path) -> None:
+    with Node(home) as ben, Node(tmp_path / "ann") as ann:
+        ann.join(ben.invite())
+        ben.add_contact("ann", ann.did)
+        listeners = [ben.live("pose").listen(), ben.live("pose").listen()]
+        assert ann.live("pose").reach(ben.did) == ben.did
+        for body in BINARY, bytes(BODY_MAX_BYTES), b"":
+            ann.live("pose").send(ben.did, body)
+            assert [next(listener) for listener in listeners] == [LiveMessage(body, ann.did, 0, "ann")] * 2
+        assert listeners[0].receive(wait=0) is None
+        listeners[0].close()
+        assert list(listeners[0]) == []
+
+
+def test_bad_input_is_refused(home: Path) -> None:
+    with Node(home) as node:
+        with fails("live/too_large"):
+            node.live("pose").send("self", bytes(BODY_MAX_BYTES + 1))
+        with pytest.raises(TypeError, match=r"json\.dumps"):
+            node.live("pose").send("self", {"x": 1})  # type: ignore[arg-type]
+        with pytest.raises(OverlaneError, match="nobody"):
+            node.live("pose").send("nobody", "x")
+        with pytest.raises(OverlaneError, match="namespace"):
+            node.live("x" * 65).listen()
+
+
+def test_concurrent_sends_keep_their_order_and_build_no_backlog(home: Path) -> None:
+    async def main() -> list[LiveMessage]:
+        messages = []
+        async with AsyncNode(home) as node, node.live("burst").listen() as listener:
+            await asyncio.gather(*(node.live("burst").send("self", str(number)) for number in range(1000)))
+            async for message in listener:
+                messages.append(message)
+                if message.text == "999":
+                    break
+        return messages
+
+    check_gaps(messages := asyncio.run(main()))
+    assert len(messages) <= MESSAGES_MAX + 1
+
+
+def test_a_slow_reader_gets_the_newest(home: Path) -> None:
+    with Node(home) as node, node.live("slow").listen() as slow, node.live("slow").listen() as fast:
+        for number in range(300):
+            node.live("slow").send("self", str(number))
+            next(fast)
+        messages = [next(slow)]
+        while messages[-1].text != "299":
+            messages.append(next(slow))
+    check_gaps(messages)
+    assert len(messages) < 2 * MESSAGES_MAX
+
+
+def test_a_listeners_memory_is_bounded() -> None:
+    newest, body = Newest(), bytes(BODY_MAX_BYTES)
+    for sender in range(5000):
+        newest.push(LiveMessage(body, str(sender), 0))
+    assert LISTENER_MAX_BYTES / 2 < sum(BODY_MAX_BYTES for _ in iter(newest.pop, None)) <= LISTENER_MAX_BYTES
+
+
+def test_an_abandoned_listener_is_closed(home: Path) -> None:
+    async def main() -> None:
+        async with AsyncNode(home) as node:
+            await node.live("pose").listen()
+            while node._session.live.streams:
+                await asyncio.sleep(0.01)
+
+    asyncio.run(main())
+
+
+def test_a_listener_outlasts_the_daemon_and_ends_with_its_client(tmp_path: Path) -> None:
+    home = tmp_path / "home"
+    with daemon(home) as first, ThreadPoolExecutor() as pool, Node(home, start=False) as node:
+        listener = node.live("pose").listen()
+        first.kill()
+        first.wait()
+        with fails("api/not_running"):
+            node.live("other").listen()
+        with daemon(home):
+            while not (message := listener.receive(wait=0.05)):
+                node.live("pose").send("self", "again")
+            assert message.text == "again"
+            rest = pool.submit(list, listener)
+            node.close()
+            assert {message.text for message in rest.result()} <= {"again"}
+
+
+def test_a_listener_ends_with_its_token(home: Path) -> None:
+    with Node(home, token=cli(home, "app", "add", "game")["token"], start=False) as node:
+        with fails("app/forbidden"):
+            node.live("pose").listen()
+        listener = node.live("game.pose").listen()
+        node.live("game.pose").send("self", "1")
+        assert next(listener).text == "1"
+        cli(home, "app", "new-token", "game")
+        with fails("api/no_token"):
+            next(listener)
