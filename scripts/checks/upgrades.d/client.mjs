@@ -14,4 +14,5 @@ await message?.ack();
 await hub.consume((request) => request.text().toUpperCase(), { count: 1, idleTimeoutMs: 60_000 });
 assert.equal((await ann.request("hub", "ping", { timeoutMs: 60_000 })).text(), "PING");
 assert.equal((await ann.joinGroup("lunch", { name: "food" })).name, "food");
+if (!(await ann.status()).version) await assert.rejects(ann.live("pose").listen().ready, /the daemon is older/);
 await Promise.all([hub, ann, lone].map((node) => node.close()));

@@ -185,6 +185,42 @@ def node() -> None:
     subprocess.run(["node", HERE / "client.mjs", *arguments], check=True, timeout=3 * TIMEOUT_SECONDS)
 
 
+def live() -> None:
+    """The release forwards live messages, gets none itself, and is reported as older."""
+    if not is_before(0, 11, 0):
+        return
+    start(OLD, "hub", "--team", "--name", "hub")
+    # Leaves link only to their gateway, which must therefore forward.
+    for home in "ann", "ben":
+        start(NEW, home, "--leaf", invite(OLD, "hub", home))
+    with overlane.Node("ann", program=NEW, start=False) as ann, overlane.Node("ben", program=NEW, start=False) as ben:
+        with ben.live("text").listen() as listener:
+            until("Ben's answer", lambda: run(NEW, "ann", "send", "ben", "--live", "0").returncode == 0)
+            for number in range(20):
+                message = listener.receive(wait=TIMEOUT_SECONDS)
+                assert message and (message.sender, message.text) == (ann.did, str(number)), message
+                ann.live("text").send("ben", str(number + 1))
+        assert ben.did not in [link["peer"] for link in ann.status()["links"]]
+        with fails("live/unsupported"):
+            ann.live("text").reach("hub")
+        with fails("live/unsupported"):
+            ann.live("text").send("hub", "unread")
+    for option in "unread", "--lines":
+        refused = run(NEW, "ann", "send", "hub", "--live", option)
+        assert refused.returncode != 0 and "live/unsupported" in refused.stderr, refused
+    assert "live/unsupported" in must(NEW, "ann", "health").stdout
+    assert texts(OLD, "hub", "recv", "--timeout", "1s") == []
+
+    for words in ("send", "ann", "--live", "unsent"), ("recv", "--live"):
+        refused = run(NEW, "hub", *words)
+        assert refused.returncode == 2 and f"runs {release_of(OLD)}, and is older" in refused.stderr, refused
+    with overlane.Node("hub", program=NEW, start=False) as hub:
+        with fails("api/no_such_request"):
+            hub.live("text").listen()
+        with fails("api/no_such_request"):
+            hub.live("text").send("ann", "unsent")
+
+
 def rollback() -> None:
     """The release opens the homes in place, and loses nothing that the new program has stored."""
     old_team()
@@ -233,7 +269,7 @@ def rollback() -> None:
         must(NEW, home, "health", "--wait", "60")
 
 
-PARTS = {part.__name__: part for part in (commands, python, node, rollback)}
+PARTS = {part.__name__: part for part in (commands, python, node, live, rollback)}
 
 
 def main() -> None:

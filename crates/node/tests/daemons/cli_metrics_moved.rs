@@ -230,6 +230,9 @@ fn cli_each_metric_moves_with_its_event() {
             "durable_wait_seconds",
         ],
     );
+    run(&here, &["send", &to, "unheard", "--live"]);
+    a.until(&families, &["live_outgoing_total"]);
+    b.until(&families, &["live_incoming_total"]);
     run(&here, &["send", absent, "for later", "--json"]);
     a.until(
         &families,

@@ -194,6 +194,7 @@ fn cli_guide_examples_work_as_printed() {
         ("diagnostics", "Example"),
         ("files", "Example"),
         ("groups", "Example"),
+        ("live", "Example"),
         ("messaging", "Example"),
         ("networks", "Example"),
         ("operating", "Example"),

@@ -22,6 +22,7 @@ mod cli_group;
 mod cli_home;
 mod cli_input;
 mod cli_keys;
+mod cli_live;
 mod cli_logs;
 mod cli_mail;
 #[cfg(target_os = "linux")]
