@@ -96,7 +96,7 @@ pub const ENTRIES: &[Entry] = &[
     entry(
         "live/offline",
         "The destination does not answer, so live messages to it are dropped.",
-        "check it with `{overlane} ping`, or send an ordinary message, which waits for it",
+        "check it with `{overlane} peer ping DID`, or send an ordinary message, which waits for it",
     ),
     entry(
         "live/refused",
