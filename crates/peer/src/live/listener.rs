@@ -97,6 +97,8 @@ pub(super) struct Mailbox {
     /// The senders that have unread messages.
     turns: VecDeque<Did>,
     bytes: usize,
+    /// This node's own account, and how many messages to itself were dropped before the next one.
+    skipped: Option<(Did, u64)>,
     waker: Option<Waker>,
     end: Option<LiveError>,
 }
@@ -121,13 +123,21 @@ impl Mailbox {
         self.end.is_none()
     }
 
+    /// Counts messages of the node to itself that were dropped before they were sent. They have no stream that would show the gap.
+    pub(super) fn skip(&mut self, own: Did, messages: u64) {
+        add(&mut self.skipped.get_or_insert((own, 0)).1, messages);
+    }
+
     /// Adds a message, and appends to `overrun` the sender of each that it displaces.
-    pub(super) fn push(&mut self, message: LiveMessage, overrun: &mut Vec<Did>) {
+    pub(super) fn push(&mut self, mut message: LiveMessage, overrun: &mut Vec<Did>) {
         // Senders that never return would otherwise leave their counts here.
         if self.senders.len() >= self.turns.len() + SENDERS_MAX {
             self.senders.retain(|_, unread| !unread.messages.is_empty());
         }
         let from = message.from;
+        if let Some((_, skipped)) = self.skipped.take_if(|(own, _)| *own == from) {
+            add(&mut message.missed, skipped);
+        }
         self.bytes += message.body.len() + OVERHEAD_BYTES;
         let unread = self.senders.entry(from).or_default();
         if unread.messages.is_empty() {

@@ -132,14 +132,21 @@ impl LivePort {
             // The count is a client's, so it must leave room for the node's own.
             Skip::Congested => shared.counts.congested += messages.min(u32::MAX.into()),
         }
-        if let Some(to) = to.filter(|&to| shared.own.is_some_and(|own| own != to)) {
-            shared.use_outflow(to, |flow, shared| {
-                flow.keep(now.steady_ms);
-                let messages = messages.min(u32::MAX.into());
-                flow.backlog
-                    .skip(namespace, messages, &mut shared.next_stream);
-            });
+        let Some((to, own)) = to.zip(shared.own) else {
+            return;
+        };
+        let messages = messages.min(u32::MAX.into());
+        if to == own {
+            for mailbox in shared.mailboxes.get_mut(namespace).into_iter().flatten() {
+                mailbox.skip(own, messages);
+            }
+            return;
         }
+        shared.use_outflow(to, |flow, shared| {
+            flow.keep(now.steady_ms);
+            flow.backlog
+                .skip(namespace, messages, &mut shared.next_stream);
+        });
     }
 
     /// Asks a destination for an answer, unless it has just given one. [`reached`](Self::reached) gives the result.
