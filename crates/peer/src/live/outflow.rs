@@ -112,14 +112,17 @@ impl Outflow {
         self.session.as_ref().filter(|session| !session.is_silent)
     }
 
+    fn is_silent(&self) -> bool {
+        self.session.is_some() && self.usable().is_none()
+    }
+
     /// Whether its next Open follows a failed or unanswered one.
     pub(super) fn is_retrying(&self) -> bool {
         self.obstacle.is_some() || self.opening.is_some()
     }
 
     fn wait_ms(&self) -> u64 {
-        let is_silent = self.session.is_some() && self.usable().is_none();
-        if is_silent || self.obstacle.is_some() {
+        if self.is_silent() || self.obstacle.is_some() {
             OUTAGE_WAIT_MS
         } else {
             WAIT_MS
@@ -319,8 +322,10 @@ impl Outflow {
     pub(super) fn open_due_ms(&self, now_ms: u64) -> Option<u64> {
         let has_session = self.usable().is_some_and(|session| !session.is_old(now_ms));
         let due_ms = self.retry_ms.max(now_ms);
+        // A destination that has restarted or begun to refuse ignores a probe, but answers an Open.
+        let is_unanswered = self.wants_probe || self.is_silent();
         let is_wanted = self.backlog.bytes() > 0
-            || (self.wants_probe && due_ms < self.reach_ends_ms)
+            || (is_unanswered && due_ms < self.reach_ends_ms)
             || self
                 .sent_ms
                 .is_some_and(|sent_ms| due_ms < sent_ms + WAIT_MS);
