@@ -116,6 +116,11 @@ pub const ENTRIES: &[Entry] = &[
         "upgrade the destination to 0.11.0 or later, or send ordinary messages",
     ),
     entry(
+        "live/wildcard",
+        "A listener for live messages has exactly one namespace.",
+        "name the whole namespace, and start a listener for each",
+    ),
+    entry(
         "payload/bad_origins",
         "The peer forwarded too many transactions with invalid signatures, so its link was \
          closed.",

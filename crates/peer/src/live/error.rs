@@ -42,6 +42,11 @@ pub enum LiveError {
         "a node has at most {LISTENERS_MAX} listeners and {SENDERS_MAX} senders of live messages"
     )]
     Full,
+    /// A listener's namespace is a pattern, such as `tele.*`.
+    #[error(
+        "a listener for live messages takes one namespace, and no wildcard: start one for each"
+    )]
+    Wildcard,
     /// The namespace or the destination is invalid, or lies beyond the application's reach.
     #[error(transparent)]
     Invalid(#[from] DeliveryError),
@@ -68,6 +73,7 @@ impl Coded for LiveError {
             Self::Refused { .. } => "live/refused",
             Self::Offline { .. } => "live/offline",
             Self::Full => "live/full",
+            Self::Wildcard => "live/wildcard",
             Self::Invalid(error) => error.code(),
             Self::Closed => "node/closed",
         }
@@ -75,7 +81,9 @@ impl Coded for LiveError {
 
     fn fault(&self) -> Fault {
         match self {
-            Self::TooLarge { .. } | Self::Unsupported { .. } | Self::Closed => Fault::Usage,
+            Self::TooLarge { .. } | Self::Unsupported { .. } | Self::Wildcard | Self::Closed => {
+                Fault::Usage
+            }
             Self::Refused { .. } | Self::Full => Fault::RefusedByBound,
             Self::Offline { .. } => Fault::Unreachable,
             Self::Invalid(error) => error.fault(),

@@ -176,7 +176,7 @@ impl LivePort {
     /// Starts a listener, which gets every message that arrives from now on.
     ///
     /// # Errors
-    /// Those of [`check`](Self::check), and [`LiveError::Full`].
+    /// Those of [`check`](Self::check), [`LiveError::Wildcard`] and [`LiveError::Full`].
     pub fn listen(
         &self,
         namespace: &str,
@@ -184,6 +184,10 @@ impl LivePort {
     ) -> Result<LiveListener, LiveError> {
         let mut shared = self.lock();
         shared.check(namespace, 0, grant)?;
+        // The receive queue reads this as a pattern. Here it would silently match nothing.
+        if namespace == "*" || namespace.ends_with(".*") {
+            return Err(LiveError::Wildcard);
+        }
         if shared.listeners >= LISTENERS_MAX {
             return Err(LiveError::Full);
         }
