@@ -215,7 +215,7 @@ fn cli_bad_live_input_is_refused_with_its_remedy() {
     let refused = place.overlane_reading(lines, format!("a\n{large}\nb\n").as_bytes());
     assert_eq!(refused.is_refused(3, "live/too_large")["accepted"], 1);
     assert_eq!(run(&place, "send nobody --live x").code, 2);
-    assert_eq!(run(&place, "recv --live --namespace pose.*").code, 2);
+    run(&place, "recv --live --namespace pose.* --json").is_refused(2, "live/wildcard");
 
     post(&place, "to=self", &large).is_refused(413, "live/too_large");
     post(&place, "to=self&reach=true", "x").is_refused(400, "api/bad_request");
@@ -273,7 +273,12 @@ fn cli_a_block_stops_live_messages_at_once_and_health_says_why() {
     let mut listener = listen(&pair.there, "heartbeat=1s");
 
     out(&pair.there, &format!("contact block {from}"));
-    eventually(|| post(&pair.here, &to_receiver(&pair), "blocked").status != 200);
+    // The session is still open here, and the destination ignores it.
+    eventually(|| {
+        let sent = run(&pair.here, &format!("send {to} --live blocked --json"));
+        assert!(matches!(sent.code, 0 | 3), "{sent:?}");
+        sent.code == 3
+    });
     post(&pair.here, &to_receiver(&pair), "blocked").is_refused(403, "live/refused");
     let refused = run(&pair.here, &format!("send {to} --live blocked --json"));
     assert_eq!(refused.json()["error"], "live/refused", "{refused:?}");
