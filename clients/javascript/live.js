@@ -30,7 +30,7 @@ export function liveBody(body) {
   else throw new OverlaneError("api/bad_request", "usage", "a live body must be a string or bytes; use JSON.stringify for objects, and arrayBuffer() for a Blob");
   if (bytes.length > LIVE_BODY_MAX_BYTES) {
     const cause = `the body has ${bytes.length} bytes, and a live message holds at most ${LIVE_BODY_MAX_BYTES}`;
-    throw new OverlaneError("live/too_large", "refused_by_bound", `${cause}; send it as an ordinary message`);
+    throw new OverlaneError("live/too_large", "usage", `${cause}; send it as an ordinary message`);
   }
   return bytes.slice();
 }

@@ -338,7 +338,7 @@ class AsyncLive:
         data = encode(body)
         if len(data) > BODY_MAX_BYTES:
             cause = f"the body has {len(data)} bytes, and a live message holds at most {BODY_MAX_BYTES}"
-            raise OverlaneError("live/too_large", "refused_by_bound", f"{cause}; send it as an ordinary message")
+            raise OverlaneError("live/too_large", "usage", f"{cause}; send it as an ordinary message")
         await self._session().live.submit(to, self.namespace, data)
 
     async def reach(self, to: str) -> str:

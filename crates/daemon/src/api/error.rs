@@ -398,6 +398,7 @@ impl ApiError {
                 _,
             ) => StatusCode::NOT_FOUND,
             (Self::Delivery(DeliveryError::Forbidden { .. }), _) => StatusCode::FORBIDDEN,
+            (Self::Live(LiveError::TooLarge { .. }), _) => StatusCode::PAYLOAD_TOO_LARGE,
             (Self::Live(LiveError::Refused { .. }), _) => StatusCode::FORBIDDEN,
             (Self::Live(LiveError::Unsupported { .. }), _) => StatusCode::FAILED_DEPENDENCY,
             (Self::NoToken, _) => StatusCode::UNAUTHORIZED,

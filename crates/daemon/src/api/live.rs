@@ -5,20 +5,21 @@ use std::collections::BTreeMap;
 use std::future::pending;
 use std::time::Duration;
 
-use axum::body::Bytes;
+use axum::body::{Body, Bytes};
 use axum::extract::{Query, State};
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::HeaderMap;
 use axum::response::Response;
 use data_encoding::HEXLOWER;
 use futures_util::stream::{StreamExt, unfold};
 use overlane_core::Did;
+use overlane_core::wire::bounds::MESSAGE_MAX_BYTES;
 use overlane_runtime::Node;
-use overlane_runtime::live::{BODY_MAX_BYTES, Live, LiveListener, LiveMessage};
+use overlane_runtime::live::{BODY_MAX_BYTES, Live, LiveError, LiveListener, LiveMessage};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
 use super::error::{ApiError, Refused};
-use super::extract::{Answer, Params, Period, RawBody, bad_request};
+use super::extract::{Answer, Params, Period, bad_request};
 use super::json::Json;
 use super::state::{Daemon, Shared, stopped};
 use super::streams::{accepts_events, heartbeat_interval, line, lines, server_sent};
@@ -163,16 +164,10 @@ pub(super) struct SendLiveParams {
 pub(super) async fn send_live(
     State(daemon): Shared,
     params: Params<SendLiveParams>,
-    body: RawBody,
+    body: Body,
 ) -> Answer<LiveAccepted> {
+    let body = read_body(body).await?;
     let Query(params) = params?;
-    let body = body.map_err(|rejection| match rejection.status() {
-        StatusCode::PAYLOAD_TOO_LARGE => ApiError::TooLarge {
-            limit: BODY_MAX_BYTES,
-            unit: "bytes",
-        },
-        _ => rejection.into(),
-    })?;
     let reaches = params.reach == Some(true);
     if reaches && !body.is_empty() {
         return Err(bad_request(
@@ -195,6 +190,26 @@ pub(super) async fn send_live(
     };
     super::name_doubts::note(daemon.node.contacts().list().doubt_about(to));
     Ok(Json(LiveAccepted { reached }))
+}
+
+/// A body that is too large is read to its end but not kept. A client that is cut off while it sends misses the error.
+async fn read_body(body: Body) -> Result<Vec<u8>, ApiError> {
+    let mut chunks = body.into_data_stream();
+    let mut kept = Vec::new();
+    let mut bytes = 0;
+    while let Some(chunk) = chunks.next().await {
+        let chunk = chunk.map_err(bad_request)?;
+        bytes += chunk.len();
+        if bytes <= BODY_MAX_BYTES {
+            kept.extend_from_slice(&chunk);
+        } else if bytes > MESSAGE_MAX_BYTES {
+            break;
+        }
+    }
+    if bytes > BODY_MAX_BYTES {
+        return Err(LiveError::TooLarge { bytes }.into());
+    }
+    Ok(kept)
 }
 
 #[derive(Deserialize, IntoParams)]

@@ -210,14 +210,16 @@ fn cli_bad_live_input_is_refused_with_its_remedy() {
         );
     }
     let large = "x".repeat(BODY_MAX_BYTES + 1);
-    run(&place, &format!("send self --live {large} --json")).is_refused(3, "live/too_large");
+    run(&place, &format!("send self --live {large} --json")).is_refused(2, "live/too_large");
     let lines = ["send", "self", "--live", "--lines", "--json"];
     let refused = place.overlane_reading(lines, format!("a\n{large}\nb\n").as_bytes());
-    assert_eq!(refused.is_refused(3, "live/too_large")["accepted"], 1);
+    assert_eq!(refused.is_refused(2, "live/too_large")["accepted"], 1);
     assert_eq!(run(&place, "send nobody --live x").code, 2);
     run(&place, "recv --live --namespace pose.* --json").is_refused(2, "live/wildcard");
 
-    post(&place, "to=self", &large).is_refused(413, "live/too_large");
+    for body in [large.clone(), large.repeat(100)] {
+        post(&place, "to=self", body).is_refused(413, "live/too_large");
+    }
     post(&place, "to=self&reach=true", "x").is_refused(400, "api/bad_request");
     post(&place, "to=self&wait=1s", "x").is_refused(400, "api/bad_request");
     call(&place, "GET /v1/live?heartbeat=0", "", b"").is_refused(400, "api/bad_request");
