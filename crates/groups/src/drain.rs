@@ -85,6 +85,15 @@ impl Unfetched {
 }
 
 impl HostSync {
+    /// Whether an attempt is in progress. A host without a link can go offline at any step of it, unnoticed.
+    fn awaits_answer(&self) -> bool {
+        match self.stage {
+            Stage::Greeting(_) | Stage::Planning | Stage::Syncing => true,
+            Stage::Idle => self.direct.due_ms() != u64::MAX,
+            Stage::Ready => false,
+        }
+    }
+
     /// Since when it is the host's turn. An attempt that has failed gives it no more time.
     fn turn_ms(&self, began_ms: u64) -> u64 {
         if self.failures > 0 {
@@ -211,7 +220,7 @@ impl<S: LogStore> Groups<S> {
         Some(state)
     }
 
-    /// Whether a stop would leave posts behind because the primary host is silent. A short run never lasts the
+    /// Whether a stop would leave posts behind if the primary host stayed silent. A short run never lasts the
     /// [`GONE_MS`] of an ordinary failover. A longer configured time asks the node to keep its host.
     pub(super) fn seeks_spare(&mut self, log: &LogId) -> bool {
         if self.draining.is_none() || self.host_gone_ms > GONE_MS {
@@ -220,9 +229,8 @@ impl<S: LogStore> Groups<S> {
         let sync = self
             .primary_host(log)
             .and_then(|host| self.sync(log, &host));
-        sync.is_some_and(|sync| {
-            sync.failing_since_ms.is_some() || matches!(sync.stage, Stage::Greeting(_))
-        }) && self.unsent(log).is_ok_and(|posts| posts > 0)
+        sync.is_some_and(|sync| sync.failing_since_ms.is_some() || sync.awaits_answer())
+            && self.unsent(log).is_ok_and(|posts| posts > 0)
     }
 
     /// Any new link may lead to the other nodes through relays, so their time to answer begins again.

@@ -130,6 +130,8 @@ impl<S: LogStore> Groups<S> {
             return;
         };
         let gone = home.is_none_or(|home| group.is_gone(&home, gone_ms, now));
+        let primary = home.and_then(|home| group.syncs.get(&home));
+        let is_advancing = primary.is_some_and(|primary| primary.is_advancing(now));
         let stands_in = group.is_host(&from) && !group.is_host(&own) && home != Some(from);
         let Some(sync) = group.syncs.get_mut(&from) else {
             return;
@@ -141,7 +143,7 @@ impl<S: LogStore> Groups<S> {
             .any(|it| matches!(it, HostRequest::Sync(_)));
         // A spare host must answer twice, so that it cannot displace a primary that is merely further away.
         let stood_by = std::mem::replace(&mut sync.stands_by, stands_in && seeks_spare);
-        if stands_in && (gone || wanted || (stood_by && seeks_spare)) {
+        if stands_in && (gone || wanted || (stood_by && seeks_spare && !is_advancing)) {
             self.fail_over(log, from, now);
         } else if !stands_in {
             for sync in group.syncs.values_mut() {

@@ -44,6 +44,12 @@ impl Regreetings {
 }
 
 impl HostSync {
+    /// Whether a reconciliation is running, and has not stalled.
+    pub(super) fn is_advancing(&self, now: Now) -> bool {
+        matches!(self.stage, Stage::Planning | Stage::Syncing)
+            && now.steady_ms < self.regreetings.progress_ms + STALLED_MS
+    }
+
     /// When the greeting should be repeated, on the monotonic clock.
     pub(super) fn regreeting_due_ms(&self) -> Option<u64> {
         let (signs, is_first) = (&self.regreetings, self.settled_ms.is_none());
