@@ -34,9 +34,12 @@ pub(crate) const REFUSAL_STEPS: u64 = 16;
 #[doc(hidden)]
 pub const RETRACTIONS: u64 = 32;
 
+/// A mailed bundle may have [prerequisites](crate::lineage::Prerequisite).
+pub(crate) const PREREQUISITES: u64 = 64;
+
 /// This node's features.
 pub(crate) const OWN: u64 =
-    EXTENSIONS | LINEAGE | LOST_TAILS | EXPIRED_GAPS | REFUSAL_STEPS | RETRACTIONS;
+    EXTENSIONS | LINEAGE | LOST_TAILS | EXPIRED_GAPS | REFUSAL_STEPS | RETRACTIONS | PREREQUISITES;
 
 /// The lifetime of this node's daily cards, which announces its features.
 pub const CARD_TTL_MS: u64 = CARD_TTL_MAX_MS - OWN;

@@ -95,7 +95,8 @@ pub(crate) const BUNDLE_BYTES: usize = DATA_MAX_BYTES - ENVELOPE_BYTES;
 pub(crate) const MAIL_BUNDLE_BYTES: usize = MAIL_DATA_MAX_BYTES - ENVELOPE_BYTES;
 
 const _: () = assert!(
-    PART_BYTES + RECORD_OVERHEAD_BYTES + crate::label::LABEL_MAX_BYTES <= MAIL_BUNDLE_BYTES
+    PART_BYTES + RECORD_OVERHEAD_BYTES + crate::label::LABEL_MAX_BYTES
+        <= MAIL_BUNDLE_BYTES - crate::lineage::PREREQUISITES_BYTES
 );
 
 /// The release whose behaviour applies where releases conflict.

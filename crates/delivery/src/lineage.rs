@@ -86,6 +86,24 @@ record! {
     }
 }
 
+record! {
+    /// What the destination must have of another conversation before it stores a mailed bundle.
+    #[derive(Debug, Clone, Copy)]
+    pub(crate) struct Prerequisite {
+        pub(crate) epoch: u64,
+        /// The offset that the conversation in that epoch must reach.
+        pub(crate) end: u64,
+        /// The time from [`Lineage::sent_ms`] after which the earlier messages can no longer be stored.
+        pub(crate) left_ms: u64,
+    }
+}
+
+/// The prerequisites of one mail. A conversation that follows more others waits in the outbox.
+pub(crate) const PREREQUISITES_MAX: usize = 3;
+
+/// Their largest encoding, which takes its room from the bundle's records.
+pub(crate) const PREREQUISITES_BYTES: usize = 1 + 28 * PREREQUISITES_MAX;
+
 /// The value that applies at an offset, and the offset at which the next one starts.
 pub(crate) fn entry_at(entries: &[(u64, u64)], offset: u64) -> (Option<u64>, u64) {
     let (started, later) = entries.split_at(entries.partition_point(|entry| entry.0 <= offset));

@@ -8,7 +8,7 @@ use overlane_core::{Did, TransactionDigest, TxId};
 use crate::codec::{CborError, Field, Reader, Writer, numbered, record};
 use crate::features::{INTACT_MAX, Report};
 pub(crate) use crate::label::{label, split_label};
-use crate::lineage::{Lineage, Proof};
+use crate::lineage::{Lineage, PREREQUISITES_MAX, Prerequisite, Proof};
 use crate::{BODY_MAX_BYTES, DeliveryError, PART_BYTES, RECORD_OVERHEAD_BYTES};
 
 /// The version that every frame starts with.
@@ -194,7 +194,7 @@ record! {
 }
 
 /// The body of a transaction in the delivery namespace: `[version, kind, fields]`. A bundle or an
-/// acknowledgement may have an annex as a fourth element, which only the queues read.
+/// acknowledgement may have an annex as a fourth element, and a bundle prerequisites as a fifth. Only the queues read them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Frame {
     /// Kind 0.
@@ -236,6 +236,19 @@ pub(crate) fn encode(
     writer.into_bytes().into()
 }
 
+/// Encodes a mailed bundle that follows messages of other conversations.
+pub(crate) fn encode_follower(
+    bundle: &Bundle,
+    lineage: &Lineage,
+    prerequisites: Vec<Prerequisite>,
+) -> Bytes {
+    let mut writer = Writer::append(Vec::with_capacity(bundle.size_hint() + 128));
+    bundle.write(writer.array(5).uint(VERSION).uint(0));
+    lineage.write(&mut writer);
+    prerequisites.write(&mut writer);
+    writer.into_bytes().into()
+}
+
 impl Frame {
     /// The frame's one encoding without an annex.
     pub fn encode(&self) -> Bytes {
@@ -261,7 +274,7 @@ impl Frame {
     /// It is oversized, of another version, not canonical, or has inconsistent records.
     pub fn decode(source: &Bytes) -> Result<Self, CborError> {
         match Parsed::decode(source)? {
-            Parsed::Bundle(bundle, _) => Ok(Self::Bundle(bundle)),
+            Parsed::Bundle(bundle, ..) => Ok(Self::Bundle(bundle)),
             Parsed::Ack(ack, None, _) => Ok(Self::Ack(ack)),
             Parsed::Probe(probe) => Ok(Self::Probe(probe)),
             Parsed::Ack(..) => Err(Reader::invalid(1, "delivery frame version or kind")),
@@ -270,13 +283,13 @@ impl Frame {
 
     /// Whether an encoded frame has an annex.
     pub fn has_annex(source: &[u8]) -> bool {
-        Reader::new(source).expect_array(4).is_ok()
+        matches!(Reader::new(source).array(), Ok(4 | 5))
     }
 }
 
 /// A frame with all that accompanies it.
 pub(crate) enum Parsed {
-    Bundle(Bundle, Option<Lineage>),
+    Bundle(Bundle, Option<Lineage>, Vec<Prerequisite>),
     Ack(Ack, Option<Report>, Option<Proof>),
     Probe(Probe),
 }
@@ -297,8 +310,15 @@ impl Parsed {
         }
         let mut reader = Reader::new(source);
         let parsed = match (reader.array()?, reader.uint()?, reader.uint()?) {
-            (3 | 4, VERSION, 0) => {
-                read(&mut reader, source).map(|(bundle, lineage)| Self::Bundle(bundle, lineage))
+            (3 | 4, VERSION, 0) => read(&mut reader, source)
+                .map(|(bundle, lineage)| Self::Bundle(bundle, lineage, Vec::new())),
+            (5, VERSION, 0) => {
+                let (bundle, lineage) = read(&mut reader, source)?;
+                let prerequisites: Vec<_> = Field::read(&mut reader, source)?;
+                if !(1..=PREREQUISITES_MAX).contains(&prerequisites.len()) {
+                    return Err(Reader::invalid(0, "delivery frame prerequisites"));
+                }
+                Ok(Self::Bundle(bundle, lineage, prerequisites))
             }
             (3 | 4, VERSION, 1) => {
                 read(&mut reader, source).map(|(ack, proof)| Self::Ack(ack, None, proof))
@@ -317,7 +337,7 @@ impl Parsed {
 
     fn is_valid(&self) -> bool {
         match self {
-            Self::Bundle(Bundle { from, records, .. }, lineage) => {
+            Self::Bundle(Bundle { from, records, .. }, lineage, _) => {
                 records.first().is_some_and(|first| *from <= first.offset)
                     && records.is_sorted_by(|one, next| one.offset < next.offset)
                     && records.iter().all(Record::is_valid)

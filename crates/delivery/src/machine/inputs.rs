@@ -20,6 +20,7 @@ fn frame_of(arrival: &Arrival) -> Option<Option<Parsed>> {
     Some(Some(Parsed::Bundle(
         Bundle::of_single(position, arrival),
         None,
+        Vec::new(),
     )))
 }
 
@@ -70,7 +71,7 @@ impl Queues {
             Input::Refused(arrival) => {
                 self.retransmittable.push(arrival.ticket);
                 match (frame_of(&arrival), &self.failure) {
-                    (Some(Some(Parsed::Bundle(bundle, lineage))), None) => {
+                    (Some(Some(Parsed::Bundle(bundle, lineage, _))), None) => {
                         self.refuse(&arrival, bundle, lineage.as_ref())
                     }
                     _ => Ok(()),
@@ -187,7 +188,7 @@ impl Queues {
     /// New records without their headers count as following a gap. The answer makes their sender send them whole.
     fn handle_hinted(&mut self, arrival: Arrival, hint: Hint) -> Stored {
         let mut frame = frame_of(&arrival);
-        if let (Some(Some(Parsed::Bundle(bundle, _))), None) = (&mut frame, &self.failure)
+        if let (Some(Some(Parsed::Bundle(bundle, ..))), None) = (&mut frame, &self.failure)
             && hint.is_stripped()
         {
             let key = (arrival.source.from, bundle.epoch);
@@ -229,7 +230,7 @@ impl Queues {
         };
         self.retransmittable.push(arrival.ticket);
         match frame {
-            Some(Parsed::Bundle(Bundle { epoch, .. }, _) | Parsed::Probe(Probe { epoch, .. }))
+            Some(Parsed::Bundle(Bundle { epoch, .. }, ..) | Parsed::Probe(Probe { epoch, .. }))
                 if self.failure.is_some() =>
             {
                 let ack = Ack {
@@ -242,13 +243,14 @@ impl Queues {
                 cx.send(from, UNTRACKED, &Frame::Ack(ack), Route::Control);
             }
             _ if self.failure.is_some() => {}
-            Some(Parsed::Bundle(bundle, lineage)) if arrival.source.sealed => {
+            Some(Parsed::Bundle(bundle, lineage, prerequisites)) if arrival.source.sealed => {
                 for &skip in lineage.iter().flat_map(|lineage| &lineage.skips) {
                     self.queue.skip(cx, &arrival, skip)?;
                 }
                 let replies = match lineage {
                     Some(lineage) if arrival.source.mail.is_some() => {
-                        self.queue.take_mail(cx, &arrival, (bundle, lineage))?
+                        self.queue
+                            .take_mail(cx, &arrival, (bundle, lineage), &prerequisites)?
                     }
                     _ => self
                         .queue

@@ -11,7 +11,7 @@ use crate::lineage::{BREAKS_MAX, ENTRY_BYTES, SKIPS_MAX};
 use crate::machine::{Context, UNTRACKED};
 use crate::rows::Stored;
 use crate::skip::Skip;
-use crate::wire::{Bundle, Frame, Record};
+use crate::wire::{Bundle, Frame, Record, encode_follower};
 use crate::{Action, BUNDLE_BYTES, Route, TTL_MAX_MS};
 
 /// A bundle that is about to be sent.
@@ -138,7 +138,12 @@ impl Conversation {
         // Only mail can expire on its way, and no relay can turn this bundle into mail.
         let is_direct = self.linked && route == Route::Live;
         let lineage = self.lineage(cx, &bundle, if is_direct { Vec::new() } else { lives });
-        let frame = Frame::Bundle(bundle).encode_with(lineage.as_ref());
+        let frame = match &lineage {
+            Some(lineage) if self.following.is_mail_only() => {
+                encode_follower(&bundle, lineage, self.following.prerequisites(cx))
+            }
+            _ => Frame::Bundle(bundle).encode_with(lineage.as_ref()),
+        };
         cx.act(Action::Send {
             to,
             token,

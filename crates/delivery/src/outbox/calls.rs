@@ -384,6 +384,10 @@ impl Outbox {
         let Some(conversation) = self.conversations.get(&id.conversation) else {
             return false;
         };
+        if conversation.following.is_mail_only() {
+            let problem = conversation.following.earlier_problem();
+            return problem.is_none_or(|problem| problem == RETRANSMITTING);
+        }
         if !self.active(call.to).contains(&id.conversation) {
             return conversation
                 .behind

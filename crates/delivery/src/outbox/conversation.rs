@@ -9,6 +9,7 @@ use overlane_core::ordered::OrderedMap;
 use overlane_core::{Did, TransactionDigest};
 
 use super::copies::Copies;
+use super::following::Following;
 use super::order::Scope;
 use super::page::{Page, stubs};
 use super::retraction::Retractions;
@@ -128,6 +129,7 @@ pub(super) struct Conversation {
     pub(super) searched_to: u64,
     /// The problem of the conversation that it waits for.
     pub(super) behind: Option<&'static str>,
+    pub(super) following: Following,
     pub(super) tx: Transmitter,
     pub(super) terms: Terms,
     pub(super) copies: Copies,
@@ -180,6 +182,7 @@ impl Conversation {
             scope: Scope::default(),
             searched_to: 0,
             behind: None,
+            following: Following::default(),
             terms: Terms::default(),
             copies: Copies::default(),
             retractions: Retractions::default(),
@@ -528,6 +531,7 @@ impl Conversation {
     pub(super) fn answer_settled(&mut self, cx: &mut Context) -> Stored {
         if self.waiters.is_empty()
             || self.tx.checks.expects_answer()
+            || self.following.expects_answer()
             || self.retractions.holds_uploads()
             || self.is_paused(cx)
             || self.is_held_up_by_return(cx)?

@@ -16,6 +16,7 @@ use super::conversation::Conversation;
 use super::transmit::Mode;
 use crate::features::{EXTENSIONS, LINEAGE, Report, is_asked};
 use crate::label::Role;
+use crate::lineage::PREREQUISITES_BYTES;
 use crate::machine::Context;
 use crate::rows::{Stored, Table};
 use crate::wire::{Ack, Record};
@@ -163,7 +164,9 @@ impl Conversation {
             Role::Request => false,
             Role::Reply(..) => accepts,
         };
-        let Some(mut draft) = self.bundle(cx, from, MAIL_BUNDLE_BYTES, admits)? else {
+        let room =
+            MAIL_BUNDLE_BYTES - PREREQUISITES_BYTES * usize::from(self.following.is_mail_only());
+        let Some(mut draft) = self.bundle(cx, from, room, admits)? else {
             return Ok(None);
         };
         let records = &mut draft.bundle.records;

@@ -23,7 +23,7 @@ const REPAIRS_MAX: u32 = 2;
 #[derive(Default)]
 pub(super) struct Checks {
     /// A server has every pending record below this offset.
-    confirmed_to: u64,
+    pub(super) confirmed_to: u64,
     /// The server that has confirmed the last of them.
     pub(super) server: Option<Did>,
     next: Option<Start>,
@@ -129,8 +129,11 @@ impl Conversation {
 
     /// Until when a server can deliver a deposit without this node, in Unix milliseconds.
     pub(super) fn server_until_ms(&self, deposit: &Deposit) -> Option<u64> {
-        (deposit.end <= self.tx.checks.confirmed_to)
-            .then(|| self.tx.lifetimes.useful_until_ms(deposit))
+        if deposit.end > self.tx.checks.confirmed_to {
+            return None;
+        }
+        self.following
+            .useful_until_ms(self.tx.lifetimes.useful_until_ms(deposit))
     }
 
     /// The deposits up to offset `end`, in order.

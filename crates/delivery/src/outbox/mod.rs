@@ -15,6 +15,7 @@ mod copies;
 mod drain;
 mod expired;
 mod fanout;
+mod following;
 mod headers;
 mod inventory;
 mod keys;
@@ -66,6 +67,7 @@ pub use drain::OutboxDrain;
 pub(crate) use expired::make_room;
 use fanout::Starts;
 pub use fanout::{BACKLOG_FULL, BEHIND_SHARED, SHARED_TOO_LARGE};
+use following::Following;
 pub use headers::HEADERS_DROPPED;
 use page::Page;
 pub use pipes::PipePosition;
@@ -160,6 +162,7 @@ impl Outbox {
             conversation.features = conversation.features.or(features);
             let scope = cx.rows.get(&Table::Scope.key(&conversation.id))?;
             conversation.scope = scope.unwrap_or_default();
+            conversation.following = Following::load(cx, conversation.id)?;
             let bytes = conversation.progress().bytes;
             (cx.apps).charge_outbox(conversation.scope.app.as_ref(), bytes, 0);
             outbox.resends.note(cx, conversation.head.to);
@@ -224,6 +227,7 @@ impl Outbox {
                 cx.rows.delete(Table::Outgoing.key(id));
                 cx.rows.delete(Table::Features.key(id));
                 cx.rows.delete(Table::Scope.key(id));
+                cx.rows.delete(Table::Following.key(id));
                 cx.rows.delete(Table::Copies.key(id));
                 it.delete_terms(cx);
                 it.retractions.clear(cx, *id);
@@ -654,15 +658,19 @@ impl Outbox {
         self.release_followers(cx, to)?;
         self.release_stuck(cx, to)?;
         self.release_followers(cx, to)?;
+        self.review_followers(cx, &ids)?;
         let (mut active, mut skips, mut ends) = (self.active(to), Vec::new(), Vec::new());
         if self.is_cancelling(to) {
             active.clear();
         }
         for id in &ids {
+            let is_awaited = self.is_awaited(to, *id);
             let Some(conversation) = self.conversations.get_mut(id) else {
                 continue;
             };
-            let waits = conversation.linked && active.contains(id);
+            let waits = conversation.linked
+                && active.contains(id)
+                && !conversation.following.is_mail_only();
             (conversation.stall).observe(waits, conversation.tx.expected, cx.now.steady_ms);
             if active.contains(id) {
                 conversation.tx.waiting_destinations = waiting;
@@ -674,9 +682,10 @@ impl Outbox {
                 skips.extend(conversation.skip());
                 ends.extend(conversation.ends(cx).filter(|_| !active.is_empty()));
             }
-            conversation.retract(cx, active.contains(id))?;
+            conversation.retract(cx, active.contains(id), is_awaited)?;
         }
         let mut due_ms = self.transmit(cx, to, active)?;
+        self.update_followers(to, &ids);
         self.inherit_problems(to);
         for id in &ids {
             let Some(conversation) = self.conversations.get_mut(id) else {

@@ -3,6 +3,7 @@
 //! Each application has its own conversations with a destination, and the undeclared namespaces
 //! share theirs. Invariant: a conversation transmits only when no earlier message of its order is
 //! pending in another one. That happens after a restore, and when an application is added or removed.
+//! The exception is [mail that names those messages](super::following), whose order the destination keeps.
 
 use bytes::Bytes;
 use overlane_core::Did;
@@ -19,7 +20,7 @@ use crate::wire::{POSITION_END, Record, split_label};
 use crate::{CONVERSATION_IDLE_MS, CONVERSATIONS_MAX, DeliveryError, MessageId};
 
 /// Pages that a conversation searches in one round for the messages that it must follow.
-const ROUND_PAGES_MAX: usize = 32;
+pub(super) const ROUND_PAGES_MAX: usize = 32;
 
 /// A destination that keeps no lineage gets a new epoch in each run, so that no rollback reuses an
 /// offset. It keeps only 64 epochs of a sender, so that stops at this many recent conversations.
@@ -44,14 +45,20 @@ impl Conversation {
     }
 
     /// Whether it has messages that can still be delivered.
-    fn is_live(&self) -> bool {
+    pub(super) fn is_live(&self) -> bool {
         self.progress().messages > 0
     }
 
     /// Whether it may have to wait for a conversation that is older, or of another scope.
-    fn follows(&self, other: &Self) -> bool {
+    pub(super) fn follows(&self, other: &Self) -> bool {
         self.scope.after.contains(&other.id)
             || (self.scope.app == other.scope.app && self.head.generation > other.head.generation)
+    }
+
+    /// Whether a record of a conversation that it follows belongs to its order.
+    pub(super) fn comes_after(&self, record: &Record) -> bool {
+        let app = self.scope.app.as_deref();
+        app.is_none_or(|app| owns(app, split_label(&record.namespace).0))
     }
 
     fn set_scope(&mut self, cx: &mut Context, change: impl FnOnce(&mut Scope)) {
@@ -79,19 +86,25 @@ impl Outbox {
         (messages, own.find_map(Conversation::problem))
     }
 
-    /// The conversations that may transmit to a destination: at most one of each scope.
+    /// The conversations that may transmit to a destination: at most one of each scope, beside those that only mail.
     pub(super) fn active(&self, to: Did) -> Vec<ConversationId> {
         let mut scopes = OrderedSet::new();
         let live = self.to(to).filter(|it| it.is_live());
-        live.filter(|it| scopes.insert(it.scope.app.as_deref()) && it.scope.after.is_empty())
-            .map(|it| it.id)
-            .collect()
+        live.filter(|it| {
+            let is_first = scopes.insert(it.scope.app.as_deref());
+            (is_first && it.scope.after.is_empty()) || it.following.is_mail_only()
+        })
+        .map(|it| it.id)
+        .collect()
     }
 
     /// A conversation that waits for an earlier one of its scope reports that one's problem.
     pub(super) fn inherit_problems(&mut self, to: Did) {
         let live = || self.to(to).filter(|it| it.is_live());
-        let waiting = live().skip(1).filter_map(|later| {
+        let later = live()
+            .skip(1)
+            .filter(|later| !later.following.is_mail_only());
+        let waiting = later.filter_map(|later| {
             let first = live().find(|it| it.scope.app == later.scope.app)?;
             Some((later.id, first.problem().filter(|_| first.id != later.id)?))
         });
@@ -148,6 +161,9 @@ impl Outbox {
             let followers = self.to(to).filter(|it| it.scope.after.contains(&id));
             for follower in followers.map(|it| it.id).collect::<Vec<_>>() {
                 self.stop_following(cx, follower, id);
+            }
+            if let Some(conversation) = self.conversations.get_mut(&id) {
+                conversation.reset_following(cx);
             }
         }
         if let Some(conversation) = self.touch(id).filter(|_| !known) {
@@ -230,11 +246,10 @@ impl Outbox {
                 self.stop_following(cx, id, earlier_id);
                 continue;
             };
-            let app = follower.scope.app.as_deref();
-            let precedes =
-                |it: &Record| app.is_none_or(|app| owns(app, split_label(&it.namespace).0));
             let (waits, problem) = (
-                page.records.iter().any(precedes),
+                page.records
+                    .iter()
+                    .any(|record| follower.comes_after(record)),
                 earlier.and_then(Conversation::problem),
             );
             if let Some(follower) = self.conversations.get_mut(&id) {

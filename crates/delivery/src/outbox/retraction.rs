@@ -410,8 +410,15 @@ impl Conversation {
     }
 
     /// Decides which copies to retract, and sends what is due. It precedes new deposits, which need the room.
-    pub(super) fn retract(&mut self, cx: &mut Context, is_active: bool) -> Stored {
-        if std::mem::take(&mut self.retractions.is_outdated) {
+    ///
+    /// While the conversation `is_awaited` by [another one's mail](super::following), no further copy is retracted.
+    pub(super) fn retract(
+        &mut self,
+        cx: &mut Context,
+        is_active: bool,
+        is_awaited: bool,
+    ) -> Stored {
+        if !is_awaited && std::mem::take(&mut self.retractions.is_outdated) {
             self.retractions.gap = None;
             if !self.retractions.is_empty() {
                 self.mark_dead(cx)?;

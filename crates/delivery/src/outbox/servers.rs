@@ -39,10 +39,10 @@ impl MailLoad {
     /// Classifies an encoded frame.
     pub fn of(frame: &[u8]) -> Self {
         match Parsed::decode(&Bytes::copy_from_slice(frame)) {
-            Ok(Parsed::Bundle(bundle, _)) if bundle.records.iter().any(Record::is_bulk) => {
+            Ok(Parsed::Bundle(bundle, ..)) if bundle.records.iter().any(Record::is_bulk) => {
                 Self::Bulk
             }
-            Ok(Parsed::Bundle(bundle, _)) if bundle.from > 0 => Self::Continuation,
+            Ok(Parsed::Bundle(bundle, ..)) if bundle.from > 0 => Self::Continuation,
             _ => Self::Independent,
         }
     }

@@ -283,6 +283,12 @@ impl Conversation {
         if is_paused {
             return Ok(());
         }
+        if self.following.is_mail_only() {
+            if self.adopt_earlier_mode() {
+                self.deposit(cx)?;
+            }
+            return Ok(());
+        }
         if !self.progress().capable {
             return self.transmit_singles(cx, due);
         }

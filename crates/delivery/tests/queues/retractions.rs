@@ -370,3 +370,82 @@ fn law_no_retraction_blocks_a_promised_message() {
         assert!(restarts || team.copies.is_empty(), "seed {seed}");
     }
 }
+
+/// Messages with even marks belong to the application. The sender may vanish after any step.
+#[test]
+fn law_mail_keeps_its_order_and_promise_when_an_application_is_added_or_removed() {
+    let add = || AppRequest::Add(App::new("billing"), [1; 32]);
+    for seed in 0..24 {
+        let mut random = Seeded::new(seed);
+        let mut team = Team::new(4_096, [current(); 2]);
+        let mut change = add();
+        if seed % 3 == 0 {
+            team.ann.ask(Request::App(change)).unwrap();
+            change = AppRequest::Remove("billing".to_owned());
+        }
+        let mut change = Some(change);
+        let mut pending = Vec::new();
+        let mut promised = Vec::new();
+        for mark in 0..16_u8 {
+            if let Some(change) = change.take_if(|_| mark == 6) {
+                team.ann.ask(Request::App(change)).unwrap();
+            }
+            let namespace = ["billing", "text"][usize::from(mark % 2)];
+            let message = NewMessage::new(vec![mark]).namespace(namespace);
+            let statuses = team.ann.statuses(Request::Send(B, vec![message]));
+            pending.push((mark, statuses.unwrap()[0].id));
+            if random.below(3) == 0 {
+                let (cancelled, id) = pending.remove(random.below(pending.len() as u64) as usize);
+                promised.retain(|mark| *mark != cancelled);
+                team.cancel(id);
+            }
+            if random.below(5) == 0 {
+                team.restart();
+                team.link();
+            }
+            for _ in 0..random.below(8) {
+                team.run(1);
+                for &(mark, id) in &pending {
+                    if team.is_promised(id) && !promised.contains(&mark) {
+                        promised.push(mark);
+                    }
+                }
+                team.copies.reverse();
+                let fetched = team.fetched(true);
+                team.copies.reverse();
+                let has_all = promised.iter().all(|mark| fetched.contains(mark));
+                assert!(
+                    has_all,
+                    "seed {seed}: {fetched:?} lacks one of {promised:?}"
+                );
+                for parity in [0, 1] {
+                    let is_pending = |mark: &u8| pending.iter().any(|(other, _)| other == mark);
+                    let order = fetched
+                        .iter()
+                        .filter(|mark| *mark % 2 == parity && is_pending(mark));
+                    assert!(order.is_sorted(), "seed {seed}: {fetched:?}");
+                }
+            }
+        }
+        team.run(100);
+        for (mark, id) in pending {
+            assert!(team.is_promised(id), "seed {seed}: message {mark}");
+        }
+    }
+}
+
+#[test]
+fn law_an_older_destination_gets_no_mail_with_a_prerequisite() {
+    let mut team = Team::new(8, [current(), OLDER_FEATURES]);
+    let send = |team: &mut Team| {
+        let message = NewMessage::new(vec![1]).namespace("billing");
+        let id = team.ann.statuses(Request::Send(B, vec![message])).unwrap()[0].id;
+        team.run(100);
+        team.is_promised(id)
+    };
+    assert!(send(&mut team));
+    let add = AppRequest::Add(App::new("billing"), [1; 32]);
+    team.ann.ask(Request::App(add)).unwrap();
+    assert!(!send(&mut team));
+    assert_eq!(team.copies.len(), 1);
+}

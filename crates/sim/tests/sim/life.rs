@@ -36,6 +36,15 @@ fn sim_a_repeating_relay_doubles_no_live_message_across_kills() {
 const REGRESSIONS: &[(&str, &str)] = &[
     (
         "a stop hands over",
+        "ben owns the group; ann has a round trip of 49 ms; ann starts; ben posts 2 times; ann posts 1 times; ann stops",
+    ),
+    (
+        "the sender may leave",
+        "ann sends ben an invoice of 100 bytes; ann accepts invoices; ann sends ben an invoice of 100 bytes; \
+         ben gets the next mail 20 seconds late; ben stays online",
+    ),
+    (
+        "a stop hands over",
         "the seed is 100110; the team has 2 servers; servers keep 12 mails for 24 hours; ann owns the group; \
          ann has a round trip of 264 ms; cat sends ann 30721 bytes; ann receives for 273 ms; \
          ann queues 24 readings for ben; cat queues 54 readings for ben; ann reads the group",

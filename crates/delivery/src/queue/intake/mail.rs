@@ -6,7 +6,7 @@
 
 use super::deferred::Obstacle;
 use super::{MailRequest, ReceiveQueue, unread};
-use crate::lineage::{BRANCHES_MAX, Lineage};
+use crate::lineage::{BRANCHES_MAX, Lineage, Prerequisite};
 use crate::machine::Context;
 use crate::rows::Stored;
 use crate::wire::{Bundle, Record};
@@ -39,7 +39,13 @@ impl ReceiveQueue {
         cx: &mut Context,
         arrival: &Arrival,
         (mut bundle, mut lineage): (Bundle, Lineage),
+        prerequisites: &[Prerequisite],
     ) -> Stored<Vec<Record>> {
+        for &prerequisite in prerequisites {
+            if self.defer_follower(cx, arrival, (&bundle, &lineage), prerequisite)? {
+                return Ok(Vec::new());
+            }
+        }
         // The chain is tried first, because the earlier mail may have moved to another epoch.
         let mut replies = self.place_mail(cx, arrival, (bundle.clone(), lineage.clone()))?;
         let age_ms = lineage.age_ms(&arrival.source);
@@ -70,6 +76,41 @@ impl ReceiveQueue {
             }
         }
         Ok(replies)
+    }
+
+    /// Returns whether a mail must wait for the earlier messages of its order, which are in another conversation.
+    fn defer_follower(
+        &mut self,
+        cx: &mut Context,
+        arrival: &Arrival,
+        (bundle, lineage): (&Bundle, &Lineage),
+        prerequisite: Prerequisite,
+    ) -> Stored<bool> {
+        let own = (arrival.source.from, bundle.epoch);
+        self.revive(cx, own)?;
+        let next = self.intake.next(own);
+        let left_ms = prerequisite
+            .left_ms
+            .saturating_sub(lineage.age_ms(&arrival.source));
+        // Its replacement may have been stored already.
+        if left_ms == 0 || bundle.records.iter().all(|record| record.offset < next) {
+            return Ok(false);
+        }
+        let earlier = (arrival.source.from, prerequisite.epoch);
+        self.revive(cx, earlier)?;
+        // A conversation passes the mail of a blocked account only when more of its own follows.
+        let refused_to = self
+            .intake
+            .refusals
+            .last(earlier)
+            .map_or(0, |last| last + 1);
+        if self.intake.next(earlier).max(refused_to) >= prerequisite.end {
+            return Ok(false);
+        }
+        self.intake.deferred.obstacle =
+            Some(Obstacle::Gap(earlier, prerequisite.end..prerequisite.end));
+        self.intake.deferred.gap_life_ms = Some(left_ms);
+        Ok(true)
     }
 
     /// Stores a mailed bundle with [`take_bundle`](Self::take_bundle), and returns the replies in it.
