@@ -352,6 +352,13 @@ impl<S: LogStore> Groups<S> {
             .groups
             .get(&log)
             .is_some_and(|group| group.has(&self.did));
+        // A host that has restarted sends its roster only after the greeting, so the missed epochs show only now.
+        let is_asking = self
+            .sync(&log, &with)
+            .is_some_and(|sync| sync.asking.is_running());
+        if end == End::Settled && is_member && !is_asking {
+            self.ask_next_earlier(log, with, now);
+        }
         let Some(sync) = self.sync(&log, &with) else {
             return;
         };

@@ -240,7 +240,7 @@ impl<S: LogStore> Groups<S> {
     }
 
     /// Returns whether there was a roster left to ask for.
-    fn ask_next_earlier(&mut self, log: LogId, host: Did, now: Now) -> bool {
+    pub(crate) fn ask_next_earlier(&mut self, log: LogId, host: Did, now: Now) -> bool {
         let own = self.did;
         let Some(group) = self.groups.get_mut(&log) else {
             return false;

@@ -35,6 +35,11 @@ fn sim_a_repeating_relay_doubles_no_live_message_across_kills() {
 /// Each of these lives has once broken its promise.
 const REGRESSIONS: &[(&str, &str)] = &[
     (
+        "a start uses the current state",
+        "cat is removed from the group; server posts 1 times; ben is removed from the group; all sleep for 4 hours; \
+         ann reads the group",
+    ),
+    (
         "a stop hands over",
         "ben owns the group; ann has a round trip of 49 ms; ann starts; ben posts 2 times; ann posts 1 times; ann stops",
     ),
