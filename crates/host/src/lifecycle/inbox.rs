@@ -76,7 +76,8 @@ impl Inbox {
         }
         let is_in_time = sources
             .first_dialled_ms()
-            .is_some_and(|dialled_ms| turn.is_before(dialled_ms + READY_MS));
+            .is_some_and(|dialled_ms| turn.is_before(dialled_ms + READY_MS))
+            && sources.has_time(turn);
         if self.freshness == Some(Freshness::Unfinished) || !is_in_time {
             return Some(Freshness::Unfinished);
         }

@@ -149,7 +149,9 @@ impl Host {
             due_ms: None,
             has_pinged: false,
         };
-        state.sources.advance(&mut turn);
+        state
+            .sources
+            .advance(&mut turn, state.inbox.freshness.is_none());
         let is_dialling = state.sources.readiness.dials.is_opening;
         turn.peer.set_live_dialling(is_dialling);
         state.inbox.advance(&mut turn, &state.sources);

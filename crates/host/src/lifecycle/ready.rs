@@ -2,7 +2,8 @@
 //!
 //! A source is a configured peer or a spare server. The wait begins anew when its link ends, and after a suspend.
 //!
-//! Invariant: a source that gives no answer delays callers by at most [`ANSWER_MS`], once for each outage.
+//! Invariant: a source that gives no answer delays callers by at most [`ANSWER_MS`], once for each outage. All sources
+//! together delay a caller by at most [`READY_MS`].
 
 use overlane_core::Did;
 use overlane_peer::Now;
@@ -65,6 +66,10 @@ pub(super) struct Sources {
     returns_until_ms: u64,
     /// When the node last went from no linked source to one.
     pub(super) linked_ms: u64,
+    /// Whether a source was worth waiting for in the last turn.
+    was_awaited: bool,
+    /// The end of the latest wait, for readiness and then for the inbox. Later dials and links do not move it.
+    deadline_ms: Option<u64>,
 }
 
 /// Its times are monotonic.
@@ -159,7 +164,8 @@ impl Sources {
         }
     }
 
-    pub(super) fn advance(&mut self, turn: &mut Turn<'_>) {
+    /// `was_waiting` says whether callers still had to wait after the last turn, if only for the inbox.
+    pub(super) fn advance(&mut self, turn: &mut Turn<'_>, was_waiting: bool) {
         let now = turn.now;
         let last = self.last.replace(now);
         if last.is_none() && self.all.is_empty() {
@@ -194,12 +200,18 @@ impl Sources {
         self.is_joining = (self.is_joining || is_invited) && !is_linked;
         let is_stale = has_resumed || (was_linked && !is_linked);
         let is_answered = self.answered().next().is_some();
+        let mut links = self.all.iter().map(|source| &source.link);
+        is_awaited &= !links.clone().any(|link| matches!(link, Link::Current));
+        let has_begun = (is_awaited && !self.was_awaited) || is_linked != was_linked || has_resumed;
+        self.was_awaited = is_awaited;
+        if links.any(|link| matches!(link, Link::Suspended)) {
+            // The wait begins with its first caller.
+            self.deadline_ms = None;
+        } else if (has_begun && !was_waiting) || (is_awaited && self.deadline_ms.is_none()) {
+            self.deadline_ms = Some(now.steady_ms + READY_MS);
+        }
         self.readiness = Readiness {
-            is_ready: !is_awaited
-                || self
-                    .all
-                    .iter()
-                    .any(|source| matches!(source.link, Link::Current)),
+            is_ready: !is_awaited || !self.has_time(turn),
             is_offline: !is_linked && !self.all.is_empty(),
             stale_ms: if is_stale {
                 now.wall_ms
@@ -214,6 +226,12 @@ impl Sources {
             },
         };
         self.is_wanted &= !self.readiness.is_ready;
+    }
+
+    /// Whether the present wait may go on.
+    pub(super) fn has_time(&self, turn: &mut Turn<'_>) -> bool {
+        self.deadline_ms
+            .is_none_or(|deadline_ms| turn.is_before(deadline_ms))
     }
 
     /// The node of a linked source.
