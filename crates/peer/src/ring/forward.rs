@@ -233,6 +233,10 @@ impl<C: Context> Router<'_, C> {
             .view()
             .next_hop(self.links(), route)
             .ok_or(WhyUnreachable::NoRoute)?;
+        let onward = self
+            .view()
+            .other_server_for(self.links(), payload, route.relay, relay);
+        let (link, relay) = onward.unwrap_or((link, relay));
         let lane = (link, payload.class());
         let has_room = |router: &Self| router.cx.forwarded(lane) < FORWARDED_MAX;
         if has_room(self) {

@@ -35,6 +35,14 @@ fn sim_a_repeating_relay_doubles_no_live_message_across_kills() {
 /// Each of these lives has once broken its promise.
 const REGRESSIONS: &[(&str, &str)] = &[
     (
+        "a start uses the current state",
+        "the seed is 101608; the team has 2 servers; ben asks cat for 0 bytes",
+    ),
+    (
+        "a start uses the current state",
+        "the seed is 101511; the team has 3 servers; server posts 1 times; ben reads the group",
+    ),
+    (
         "nobody waits for an absent peer",
         "the seed is 101453; the team has 3 servers; servers keep 16 mails for 24 hours; cat has a round trip of 129 ms; \
          ann needs 2132 ms to dial and 7262 ms to link; ann starts; cat sends ann 100 bytes; cat sends ann 120000 bytes; \

@@ -7,13 +7,15 @@
 //! [`SEARCH_AGAIN_MS`] later at the earliest, so an offline destination costs a bounded number of messages.
 
 use overlane_core::Did;
+use overlane_core::identity::Verified;
 use overlane_core::ordered::OrderedMap;
-use overlane_core::ring::RoutingMessage;
 use overlane_core::ring::bounds::REQUEST_MS;
+use overlane_core::ring::{Route, RoutingMessage, route};
+use overlane_core::transaction::{Payload, RelayFields};
 
-use crate::Now;
 use crate::links::LinkTable;
 use crate::ring::{Context, RingState, Router};
+use crate::{LinkId, Now};
 
 const WAYPOINTS_MAX: usize = 5;
 
@@ -106,6 +108,46 @@ impl RingState {
     pub(in crate::ring) fn uplink_to(&self, links: &LinkTable, destination: Did) -> Option<Did> {
         let needs_uplink = self.is_poorly_linked() && links.to(destination).is_none();
         needs_uplink.then(|| self.uplink(links)).flatten()
+    }
+
+    /// The step to another server, for a message that the ring would return to a node that has no route for it.
+    ///
+    /// `arrived` has the relay fields before the ring's choice, and `chosen` those after it. The step obeys the ring's
+    /// rule among fewer peers, so the route still ends.
+    pub(in crate::ring) fn other_server_for(
+        &self,
+        links: &LinkTable,
+        payload: &Verified<Payload>,
+        arrived: RelayFields,
+        mut chosen: RelayFields,
+    ) -> Option<(LinkId, RelayFields)> {
+        let is_waypoint = payload.relay().destination == self.own;
+        let is_dead_end = chosen.next_hop == payload.hop() && !is_waypoint;
+        if !(is_dead_end || chosen.next_hop == payload.origin())
+            || !self.routing.is_on()
+            || chosen.destination != arrived.destination
+            || chosen.destination == chosen.next_hop
+        {
+            return None;
+        }
+        let servers = self.routing.servers.waypoints().into_iter();
+        let servers = servers.filter(|server| {
+            self.linked.contains(server) && ![payload.hop(), payload.origin()].contains(server)
+        });
+        let routed = route(
+            self.own,
+            &servers.collect(),
+            chosen.destination,
+            arrived.handed_off,
+        );
+        let is_across = matches!(routed, Route::Across(_));
+        // An origin that has sent through a waypoint may be where the destination is registered, so it keeps the hand-off.
+        if is_across && !is_dead_end {
+            return None;
+        }
+        chosen.next_hop = routed.next_hop()?;
+        chosen.handed_off = arrived.handed_off || is_across;
+        Some((links.to(chosen.next_hop)?, chosen))
     }
 
     /// The preferred server among those that are linked.
