@@ -16,6 +16,16 @@ pub(super) struct Backlog {
     bytes: u64,
 }
 
+/// How long messages may wait.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Waits {
+    /// For a message that has a newer one of its stream behind it.
+    pub(super) superseded_ms: u64,
+    pub(super) newest_ms: u64,
+    /// The newest of each stream is not dropped before this time.
+    pub(super) patience_ends_ms: u64,
+}
+
 #[derive(Debug)]
 struct Stream {
     namespace: Arc<str>,
@@ -155,23 +165,25 @@ impl Backlog {
         dropped
     }
 
-    /// When a message is dropped: `wait_ms` after its send, but the last of its stream not before `patience_ends_ms`.
-    fn ends_ms(&self, position: usize, wait_ms: u64, patience_ends_ms: u64) -> Option<u64> {
-        let ends_ms = self.waiting.get(position)?.since_ms + wait_ms;
-        let is_spared = ends_ms < patience_ends_ms && !self.is_superseded(position);
-        Some(if is_spared { patience_ends_ms } else { ends_ms })
+    /// When a message is dropped.
+    fn ends_ms(&self, position: usize, waits: Waits) -> Option<u64> {
+        let since_ms = self.waiting.get(position)?.since_ms;
+        if self.is_superseded(position) {
+            return Some(since_ms + waits.superseded_ms);
+        }
+        Some((since_ms + waits.newest_ms).max(waits.patience_ends_ms))
     }
 
-    pub(super) fn due_ms(&self, wait_ms: u64, patience_ends_ms: u64) -> Option<u64> {
-        let ends = (0..).map_while(|position| self.ends_ms(position, wait_ms, patience_ends_ms));
+    pub(super) fn due_ms(&self, waits: Waits) -> Option<u64> {
+        let ends = (0..).map_while(|position| self.ends_ms(position, waits));
         ends.min()
     }
 
     /// Drops the messages whose time is over, and returns their number.
-    pub(super) fn expire(&mut self, wait_ms: u64, patience_ends_ms: u64, now_ms: u64) -> u64 {
+    pub(super) fn expire(&mut self, waits: Waits, now_ms: u64) -> u64 {
         let before = self.waiting.len();
         let mut position = 0;
-        while let Some(ends_ms) = self.ends_ms(position, wait_ms, patience_ends_ms) {
+        while let Some(ends_ms) = self.ends_ms(position, waits) {
             if ends_ms <= now_ms {
                 self.remove(position);
             } else {

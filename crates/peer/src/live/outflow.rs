@@ -10,8 +10,8 @@ use overlane_core::ring::RequestId;
 use overlane_core::wire::cbor::{from_slice, to_vec};
 use zeroize::Zeroizing;
 
-use super::backlog::{Backlog, Waiting};
-use super::window::{Flight, Window, cost};
+use super::backlog::{Backlog, Waiting, Waits};
+use super::window::{Flight, WINDOW_MAX_BYTES, Window, cost};
 use super::{LiveCounts, LiveError, has_clock_jumped};
 use crate::Now;
 
@@ -20,6 +20,10 @@ const WAIT_MS: u64 = 1_000;
 
 /// The same during an outage, so that its end releases no backlog.
 const OUTAGE_WAIT_MS: u64 = 200;
+
+/// The same on a line that has shown a queue, unless the message is the newest of its stream. Some must be dropped
+/// anyway, and waiting would only make the others older.
+const SLOW_WAIT_MS: u64 = 60;
 
 /// After a pause of this length, the last message of each stream waits this long. A single message thus outlasts a dial
 /// and a handshake on a slow line.
@@ -121,11 +125,14 @@ impl Outflow {
         self.obstacle.is_some() || self.opening.is_some()
     }
 
-    fn wait_ms(&self) -> u64 {
-        if self.is_silent() || self.obstacle.is_some() {
-            OUTAGE_WAIT_MS
-        } else {
-            WAIT_MS
+    fn waits(&self) -> Waits {
+        let is_outage = self.is_silent() || self.obstacle.is_some();
+        let newest_ms = if is_outage { OUTAGE_WAIT_MS } else { WAIT_MS };
+        let is_slow = self.usable().is_some() && self.window.bytes() < WINDOW_MAX_BYTES;
+        Waits {
+            superseded_ms: if is_slow { SLOW_WAIT_MS } else { newest_ms },
+            newest_ms,
+            patience_ends_ms: self.patience_ends_ms,
         }
     }
 
@@ -206,9 +213,7 @@ impl Outflow {
             session.is_silent = true;
             self.window.handle_silence();
         }
-        let expired = self
-            .backlog
-            .expire(self.wait_ms(), self.patience_ends_ms, now_ms);
+        let expired = self.backlog.expire(self.waits(), now_ms);
         self.count_dropped(expired, counts);
 
         let mut frames = Vec::new();
@@ -454,7 +459,7 @@ impl Outflow {
     pub(super) fn due_ms(&self, now_ms: u64) -> u64 {
         let sessions = self.session.iter().chain(&self.previous);
         let timers = [
-            self.backlog.due_ms(self.wait_ms(), self.patience_ends_ms),
+            self.backlog.due_ms(self.waits()),
             self.silence_ms(),
             self.open_due_ms(now_ms),
             sessions.map(Session::ends_ms).min(),
