@@ -22,6 +22,7 @@ export { OverlaneError, OverlaneNode };
  * @typedef {import("./records.js").GroupInfo} GroupInfo
  * @typedef {import("./records.js").Handler} Handler
  * @typedef {import("./records.js").JoinGroupOptions} JoinGroupOptions
+ * @typedef {import("./records.js").Leftovers} Leftovers
  * @typedef {import("./records.js").Message} Message
  * @typedef {import("./records.js").MessageInfo} MessageInfo
  * @typedef {import("./records.js").NackOptions} NackOptions

@@ -371,8 +371,18 @@ export interface Status {
   unread: number;
   /** Refused incoming transactions, counted by error code. */
   refused: Record<string, number>;
+  /** Present once the node has closed, if it could not hand over everything. */
+  left?: Leftovers;
   /** The failure that stopped the node. */
   error?: CodedError;
+}
+
+/** The data that no other node had confirmed when the node closed. It stays stored, and the next `open` tries again. */
+export interface Leftovers {
+  messages: number;
+  posts: number;
+  /** Whether the node was still dialling its server. To wait longer, await `ready` or `outcome` before `close`. */
+  dialling: boolean;
 }
 
 export interface Usage {

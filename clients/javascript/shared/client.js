@@ -408,7 +408,8 @@ class Client {
     for (const [id, { method }] of this.#calls) if (WAITING.has(method)) this.#abort(id, end);
     await Promise.allSettled([...this.#calls.values()].map(({ result }) => result));
     await Promise.race([this.#acknowledge(), sleep(TICK_MS)]);
-    await this.#member?.close();
+    const left = await this.#member?.close();
+    if (left) this.#status.left = left;
     this.#finish(undefined);
   }
 

@@ -339,11 +339,12 @@ export class Leader {
     this.#endSessions();
   }
 
-  /** Shuts the node down gracefully. */
+  /** Shuts the node down gracefully, and resolves to its leftovers. */
   async close() {
     await this.#opening;
     const hasSuccessor = [...this.#sessions.keys()].some((tab) => tab !== this.#tab);
     this.#endSessions();
     await this.#node?.close(hasSuccessor);
+    return this.#node?.status().left;
   }
 }

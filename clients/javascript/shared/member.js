@@ -156,10 +156,11 @@ export class Member {
     this.#channel.close();
   }
 
-  /** Like `leave`, but a node that this tab runs shuts down gracefully. */
+  /** Like `leave`, but a node that this tab runs shuts down gracefully. Resolves to that node's leftovers. */
   async close() {
     this.#candidacy.abort();
-    await Promise.race([this.#leader?.close(), this.#hold()]);
+    const left = await Promise.race([this.#leader?.close(), this.#hold().then(() => undefined)]);
     this.leave();
+    return left;
   }
 }

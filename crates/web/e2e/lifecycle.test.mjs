@@ -73,6 +73,31 @@ export default [
     },
   },
   {
+    name: "lifecycle: close reports the messages and posts that it could not hand over",
+    async run(world) {
+      const { hub, ben, tab } = await returningMember(world);
+      /** @type {(shared: boolean, texts: string[]) => Promise<unknown>} */
+      const leftAfter = (shared, texts) => tab.run(async (_, shared, to, texts) => {
+        const node = await window.overlane.open("ann", { shared }), group = await node.group("news");
+        for (const text of texts) await Promise.all([node.send(to, text), node.send(to, text), group.post(text)]);
+        await node.close();
+        return node.status().left;
+      }, shared, hub.did, texts);
+      assert.equal(await leftAfter(false, ["online"]), undefined);
+      assert.doesNotMatch(tab.log, /overlane:/);
+
+      await ben.kill();
+      hub.signal("SIGSTOP");
+      assert.deepEqual(await leftAfter(false, ["silent"]), { messages: 2, posts: 1, dialling: true });
+      await until("the console has the report", () => /messages: 2, posts: 1.*still dialling/.test(tab.log));
+      await hub.kill();
+      assert.deepEqual(await leftAfter(true, ["refused"]), { messages: 4, posts: 2, dialling: false });
+      await hub.start();
+      assert.equal(await leftAfter(true, []), undefined);
+      assert.equal((await hub.receive(6)).length, 6);
+    },
+  },
+  {
     name: "lifecycle: a first read turns to the spare host if the group's owner is offline",
     async run(world) {
       const { hub, ben, tab } = await returningMember(world);

@@ -175,6 +175,13 @@ pub(super) fn status(node: &Node) -> JsValue {
             )
         })
         .unwrap_or_default();
+    let left = node.leftovers().map(|left| {
+        object! {
+            "messages": number(left.messages),
+            "posts": number(left.posts),
+            "dialling": left.is_dialling,
+        }
+    });
     object! {
         "links": links,
         "peers": peers,
@@ -182,6 +189,7 @@ pub(super) fn status(node: &Node) -> JsValue {
         "reachable": reachable,
         "unread": number(unread),
         "refused": with_fields(Object::new().into(), &refused),
+        "left": left,
         "error": node.failure().map(JsValue::from),
     }
 }

@@ -6,6 +6,7 @@ use futures_channel::oneshot;
 use futures_util::FutureExt;
 use futures_util::future::{Either, Fuse, Shared};
 use overlane_core::group::GroupId;
+use overlane_delivery::{Request, Response};
 use overlane_host::lifecycle::{
     Dials, FirstSync, Freshness, InboxWait, Readiness, SUSPEND_MS, SyncStep, Wait,
 };
@@ -14,6 +15,7 @@ use overlane_storage_web::now;
 use wasm_bindgen::prelude::wasm_bindgen;
 use wasm_bindgen_futures::spawn_local;
 
+use super::open::LEFT_POSTS;
 use super::{Driver, Node};
 use crate::error::Result;
 use crate::link::platform::{race, timeout, wall_ms};
@@ -30,6 +32,23 @@ const GRACE_MS: u64 = 5_000;
 
 /// Resolves when a group's first sync has ended.
 pub(super) type SharedSync = Shared<oneshot::Receiver<()>>;
+
+/// The data that a closed node could not hand over.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Leftovers {
+    pub(crate) messages: u64,
+    pub(crate) posts: u64,
+    /// Whether the drain ended during a dial that could have taken them.
+    pub(crate) is_dialling: bool,
+}
+
+/// The end of a drain.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Drained {
+    /// The monotonic time after which closing must wait for no other node.
+    pub(super) stop_by_ms: u64,
+    is_dialling: bool,
+}
 
 impl Node {
     pub(super) fn readiness(&self) -> Readiness {
@@ -142,9 +161,8 @@ impl Node {
         }
     }
 
-    /// Hands over what only this node has. Returns the monotonic time after
-    /// which closing must wait for no other node.
-    pub(super) async fn drain(&self) -> Result<u64> {
+    /// Hands over what only this node has.
+    pub(super) async fn drain(&self) -> Result<Drained> {
         self.shared.post(|driver| {
             driver.abandon_receives();
             driver.host.begin_drain(GRACE_MS, 0, now());
@@ -160,15 +178,50 @@ impl Node {
             let is_missed = driver.host.has_undrained() && driver.host.has_unfinished_dial(now());
             Some(is_missed.then(|| driver.host.answered_dials()))
         });
-        if let Some(answered) = slow_dials.await? {
-            warn(
-                "overlane: the node closes with unsent messages or posts while it is still dialling its server; \
-                 its next start sends them. To wait longer, call `sendStatus` with `waitMs` before `close`.",
-            );
-            for source in answered {
-                self.links.note_path(|paths| paths.note_unfinished(&source));
-            }
+        let answered = slow_dials.await?;
+        for source in answered.iter().flatten() {
+            self.links.note_path(|paths| paths.note_unfinished(source));
         }
-        Ok(stop_by_ms)
+        Ok(Drained {
+            stop_by_ms,
+            is_dialling: answered.is_some(),
+        })
+    }
+
+    /// Records the messages and posts that no other node has confirmed, and warns of them on the console.
+    pub(super) async fn report_leftovers(&self, drained: Drained) -> Result {
+        let messages = match self.request(Request::CountUnshared, None).await? {
+            Response::Count(messages) => messages,
+            _ => 0,
+        };
+        let groups = self.query_groups(|groups, now| Ok(groups.drain_state(now)));
+        let posts = groups.await?.map_or(0, |groups| groups.posts);
+        if messages == 0 && posts == 0 {
+            return Ok(());
+        }
+        if posts > 0 {
+            // The outbox keeps that record of its own messages.
+            drop(self.shared.save(LEFT_POSTS.to_owned(), Some(Vec::new())));
+        }
+        let advice = if drained.is_dialling {
+            " It was still dialling its server. To wait longer, await `ready` or `outcome` before `close`."
+        } else {
+            ""
+        };
+        warn(&format!(
+            "overlane: the node has closed with data that no other node has confirmed \
+             (messages: {messages}, posts: {posts}); the next `open` tries again.{advice}"
+        ));
+        self.shared.leftovers.set(Some(Leftovers {
+            messages,
+            posts,
+            is_dialling: drained.is_dialling,
+        }));
+        Ok(())
+    }
+
+    /// `None` until the node has closed, and if it has handed over everything.
+    pub(crate) fn leftovers(&self) -> Option<Leftovers> {
+        self.shared.leftovers.get()
     }
 }

@@ -102,6 +102,7 @@ struct Shared {
     readiness: Cell<(Readiness, u64)>,
     first_syncs: RefCell<FirstSyncs<lifecycle::SharedSync>>,
     line: RefCell<SendLine<oneshot::Sender<()>>>,
+    leftovers: Cell<Option<lifecycle::Leftovers>>,
     on_event: Box<dyn Fn(Event)>,
     /// Asked before each turn. After a refusal, the node waits for [`Node::proceed`].
     may_run: Box<dyn Fn() -> bool>,
@@ -237,11 +238,12 @@ impl Node {
     /// A tab that `has_successor` leaves the handing over, and the calls that wait for names, to that one.
     pub(crate) async fn close(&self, has_successor: bool) {
         if !self.shared.is_closing.replace(true) {
-            let stop_by_ms = if has_successor {
-                u64::MAX
+            let drained = if has_successor {
+                None
             } else {
-                self.drain().await.unwrap_or(0)
+                Some(self.drain().await.unwrap_or_default())
             };
+            let stop_by_ms = drained.map_or(u64::MAX, |drained| drained.stop_by_ms);
             let left_ms = || stop_by_ms.saturating_sub(now().steady_ms);
             self.shared.post(|driver| driver.stores.push(Input::Close));
             let is_durable = |it: &Driver| it.is_durable().then_some(());
@@ -252,6 +254,10 @@ impl Node {
             timeout(left_ms(), self.links.shutdown()).await;
             self.links.cut_all("the node has closed");
             // Nothing arrives any more, so only the disk can delay this.
+            if let Some(drained) = drained {
+                // A node that has failed reports that instead.
+                let _ = self.report_leftovers(drained).await;
+            }
             let _ = self.until(is_durable).await;
             self.stop(Error::closed());
         }

@@ -42,6 +42,9 @@ pub(super) const DAILY_KEYS: &str = "daily-keys";
 /// The setting that holds how each node was last reached.
 pub(super) const LAST_PATHS: &str = "last-paths";
 
+/// Present if the last `close` has left posts.
+pub(super) const LEFT_POSTS: &str = "left-posts";
+
 const DEFAULT_NETWORK: NetworkId = NetworkId(1);
 
 /// The memory for reassembling large transactions that did not come from an outbox.
@@ -99,6 +102,7 @@ impl Node {
             .and_then(|bytes| from_slice(bytes).ok())
             .unwrap_or_default();
         let signer = identity.delegate(random()?.into(), now().wall_ms)?;
+        let has_left_posts = image.settings.contains_key(LEFT_POSTS);
         let rows = (store.scan().await?, image);
         let (host, stores) = restore(rows, (&identity, &signer), &gate, options.limits)?;
         stores.quota.lock().is_draining = options.is_draining;
@@ -130,6 +134,7 @@ impl Node {
             readiness: Cell::default(),
             first_syncs: RefCell::default(),
             line: RefCell::default(),
+            leftovers: Cell::default(),
             on_event: options.on_event,
             may_run: options.holds_lock.unwrap_or_else(|| Box::new(|| true)),
         });
@@ -142,6 +147,10 @@ impl Node {
             (store, table),
             (batches_in, changes_in),
         ));
+        if has_left_posts {
+            node.shared.post(|driver| driver.host.note_leftovers());
+            drop(node.shared.save(LEFT_POSTS.to_owned(), None));
+        }
         node.redial_saved(saved_peers);
         Ok((node, saved.is_none()))
     }
