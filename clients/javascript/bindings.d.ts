@@ -1,6 +1,6 @@
 // The interface of bindings.js, which wasm-bindgen generates from the overlane-web crate.
 import type {
-  GroupInfo, MessageInfo, NackOptions, NodeEvent, NodeOptions, Page, Post, ReceiveOptions, RefusedPost, Reply,
+  GroupInfo, LiveMessage, MessageInfo, NackOptions, NodeEvent, NodeOptions, Page, Post, ReceiveOptions, RefusedPost, Reply,
   PublishedName, Selection, SendOptions, SendStatus, Status, TicketInfo, UnsentPost, Usage,
 } from "./records.js";
 
@@ -79,6 +79,11 @@ export interface WebNode {
   ready(signal?: AbortSignal): Promise<boolean>;
   nextRetry(options: Selection): Promise<number | undefined>;
   listQueue(options: Selection & { parked?: boolean; limit?: number; bodies?: boolean }): Promise<Listed[]>;
+  sendLive(to: string, namespace: string, body: Uint8Array): Promise<void>;
+  skipLive(to: string, namespace: string, messages: number): Promise<void>;
+  reachLive(to: string, namespace: string, signal?: AbortSignal): Promise<string>;
+  receiveLive(options: { listener: number; namespace: string; wait: boolean }, signal?: AbortSignal): Promise<Omit<LiveMessage, "text">[]>;
+  closeListener(listener: number): Promise<void>;
   groups(): Promise<GroupInfo[]>;
   joinGroup(
     ticket: string,

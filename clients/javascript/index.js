@@ -23,6 +23,9 @@ export { OverlaneError, OverlaneNode };
  * @typedef {import("./records.js").Handler} Handler
  * @typedef {import("./records.js").JoinGroupOptions} JoinGroupOptions
  * @typedef {import("./records.js").Leftovers} Leftovers
+ * @typedef {import("./records.js").Live} Live
+ * @typedef {import("./records.js").LiveListener} LiveListener
+ * @typedef {import("./records.js").LiveMessage} LiveMessage
  * @typedef {import("./records.js").Message} Message
  * @typedef {import("./records.js").MessageInfo} MessageInfo
  * @typedef {import("./records.js").NackOptions} NackOptions

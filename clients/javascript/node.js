@@ -3,6 +3,7 @@ import { Consumer, TabWorker } from "./consumer.js";
 import { Download } from "./download.js";
 import { call, callUnlessClosed, closedError, convert, OverlaneError } from "./errors.js";
 import { Group } from "./group.js";
+import { liveOf } from "./live-tab.js";
 import { warnOfUnknown } from "./options.js";
 import { joinStart } from "./posts.js";
 import { retryParked } from "./worker.js";
@@ -10,7 +11,7 @@ import { retryParked } from "./worker.js";
 /** @import { WebNode } from "./bindings.js" */
 /** @import { Events } from "./events.js" */
 /** @import { Abortable, Body, CodedError, Message, ReceiveOptions, Reply, RequestOptions, Selection, SendOptions } from "./records.js" */
-/** @import { ConsumeOptions, Handler, JoinGroupOptions } from "./records.js" */
+/** @import { ConsumeOptions, Handler, JoinGroupOptions, Live } from "./records.js" */
 
 /** After these events the network may have changed, or timers may have been suspended. */
 const WAKE_EVENTS = ["online", "pageshow", "resume", "visibilitychange"];
@@ -149,6 +150,15 @@ export class OverlaneNode {
     const options = { key, namespace, headers, ttlMs: timeoutMs };
     const reply = await call(() => this.#bodies.submit([body], ([body]) => this.#node.ask(this.#peer(to), { ...options, body }, signal)));
     return { ...reply, text: () => decodeText(reply.body) };
+  }
+
+  /**
+   * Returns the live messages of a namespace, which are never stored or sent again. They suit values that the next one replaces.
+   * @param {string} namespace
+   * @returns {Live}
+   */
+  live(namespace) {
+    return liveOf(this.#node, namespace);
   }
 
   /** @param {string} to A peer, or `self`. */
@@ -394,7 +404,7 @@ export class OverlaneNode {
     return call(() => this.#node.acceptName(name));
   }
 
-  /** Returns the links, the saved peers and any failure. */
+  /** Returns the links, the saved peers, the counts of live messages and any failure. */
   status() {
     const status = this.#node.status();
     for (const part of [status, ...status.peers]) part.error &&= convert(part.error);

@@ -2,7 +2,9 @@
 //
 // Another page may use the store meanwhile. So the node stops as the page enters the cache, and opens again when it returns.
 // A call that the old node did not answer has had no effect, and is repeated on the new one in its original order.
+// Live messages are the exception: they are dropped until the new node runs.
 import { closedError, convert, OverlaneError } from "./errors.js";
+import { Skipped } from "./live-tab.js";
 
 /** @import { WebFetch, WebNode } from "./bindings.js" */
 /** @import { Events } from "./events.js" */
@@ -48,6 +50,7 @@ export async function openResumable(open, events) {
     status: () => resumer.status(),
     wake: () => resumer.wake(),
     close: () => resumer.close(),
+    sendLive: (to, namespace, body) => resumer.sendLive(to, namespace, body),
     fetch: (ticket, signal) => fetchResumably((signal) => resumer.call("fetch", [ticket, signal]), events, signal),
   });
 }
@@ -80,6 +83,7 @@ class Resumer {
   #resuming;
   /** @type {Set<Call>} The unanswered calls, oldest first. */
   #calls = new Set();
+  #skipped = new Skipped();
   #closing = new AbortController();
   #listening = new AbortController();
   /** @type {CodedError | undefined} Why there is no next node. */
@@ -156,6 +160,7 @@ class Resumer {
       this.#node = await this.#openNode(this.#node.did, this.#closing.signal);
       this.#resuming = undefined;
       for (const call of this.#calls) this.#issue(call);
+      this.#skipped.report((...args) => this.#node.skipLive(...args));
       if (this.#closing.signal.aborted) await this.#node.close();
     } catch (cause) {
       const error = /** @type {CodedError} */ (convert(cause));
@@ -203,6 +208,13 @@ class Resumer {
     /** @type {Promise<unknown>} */
     const result = Reflect.get(this.#node, method).apply(this.#node, args);
     result.then((value) => (isCurrent() || !BOUND.includes(method)) && resolve(value), (error) => isCurrent() && reject(error));
+  }
+
+  /** @type {WebNode["sendLive"]} */
+  async sendLive(to, namespace, body) {
+    if (!this.#resuming) return this.#node.sendLive(to, namespace, body);
+    if (this.#end) throw this.#end;
+    this.#skipped.add(to, namespace);
   }
 
   status() {

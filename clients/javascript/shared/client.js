@@ -2,14 +2,16 @@
 //
 // A call that a leader has not answered may or may not have had its effect. It is repeated at the next leader in its
 // original order, and the node's record of its result keeps it from having its effect twice.
+// A live message is never repeated, and never waits for a leader.
 import { checkOptions } from "../bindings.js";
 import { call, closedError, hasCode, OverlaneError } from "../errors.js";
+import { Skipped } from "../live-tab.js";
 import { fetchResumably, standIn } from "../resume.js";
 import { sleep } from "../worker.js";
 import { Leases } from "./leases.js";
 import { Member } from "./member.js";
 import { differences, settingsOf } from "./options.js";
-import { decodeError, mapErrors, Port, TICK_MS, VERSION } from "./protocol.js";
+import { decodeError, LIVE_WAIT_MS, mapErrors, Port, TICK_MS, VERSION } from "./protocol.js";
 
 /** @import { WebFetch, WebNode } from "../bindings.js" */
 /** @import { Events } from "../events.js" */
@@ -33,11 +35,17 @@ import { decodeError, mapErrors, Port, TICK_MS, VERSION } from "./protocol.js";
 /** These may wait without end, so `close` ends them. Each takes a signal at this index. */
 const WAITING = new Map(Object.entries({
   receive: 1, ask: 2, sendStatus: 2, receipt: 1, join: 1, connect: 1, joinGroup: 2, readGroup: 2, readAfter: 2, fetch: 1, nextPart: 1,
-  ready: 0,
+  ready: 0, reachLive: 2, receiveLive: 1,
 }));
 
 /** These belong to one session, and are not repeated. */
 const BOUND = ["ask", "nextPart", "freeFetch"];
+
+/** A repeat of these would send or count live messages twice. They resolve when their session ends. */
+const LIVE = ["sendLive", "skipLive"];
+
+/** While this many live messages are unanswered, and the oldest is overdue, the leader gets no more. */
+const LIVE_UNANSWERED_MAX = 64;
 
 /** The most times that the wait before stealing the node is doubled. */
 const DEPOSALS_MAX = 4;
@@ -81,6 +89,7 @@ export async function openShared(name, { signal, wait, ...options }, events) {
     status: () => client.status(),
     wake: () => client.wake(),
     close: () => client.close(),
+    sendLive: (to, namespace, body) => client.sendLive(to, namespace, body),
     fetch: (ticket, signal) => fetchResumably((signal) => client.fetch(ticket, signal), client, signal),
   });
 }
@@ -115,6 +124,9 @@ class Client {
   /** @type {Map<number, Call>} Later calls of `receive`. They wait, as they would skip the leased messages. */
   #deferred = new Map();
   #leases = new Leases();
+  /** @type {Set<{ madeMs: number }>} The unanswered live messages, oldest first. */
+  #liveSends = new Set();
+  #skipped = new Skipped();
   #listening = new AbortController();
   /** @type {CodedError | undefined} Why it takes no more calls. */
   #end;
@@ -219,7 +231,9 @@ class Client {
       const isLost = BOUND.includes(call.method) && (call.issues > 0 || call.method !== "ask");
       // A request may have left already, so a repeat could be handled twice.
       if (isLost) call.reject(new OverlaneError("node/suspended", "usage", `${reason} before the reply`));
-      if (isLost || call.isAborted) this.#calls.delete(id);
+      const isLive = LIVE.includes(call.method);
+      if (isLive) call.resolve(undefined);
+      if (isLost || isLive || call.isAborted) this.#calls.delete(id);
     }
     const { links, peers } = this.#status;
     this.#status = { ...this.#status, links: [], peers: peers.map((peer) => ({ ...peer, linked: false })) };
@@ -272,6 +286,7 @@ class Client {
     this.#leases.forget(lost);
     this.#leases.confirmed(session.helloAt);
     for (const [id, call] of this.#calls) this.#issue(id, call);
+    this.#reportSkipped();
     this.#opening?.resolve(identity);
     if (!wasOpen) return;
     // This tab has missed the events since its last session.
@@ -287,6 +302,22 @@ class Client {
    */
   call(method, given) {
     return this.#end ? Promise.reject(this.#end) : this.#submit(method, given);
+  }
+
+  /** @type {WebNode["sendLive"]} */
+  async sendLive(to, namespace, body) {
+    if (this.#end) throw this.#end;
+    // The tabs of a browser share the wall clock.
+    const send = { madeMs: Date.now() }, [oldest] = this.#liveSends;
+    const isStuck = this.#liveSends.size >= LIVE_UNANSWERED_MAX && send.madeMs - oldest.madeMs > LIVE_WAIT_MS;
+    if (!this.#session?.isOpen || isStuck) return this.#skipped.add(to, namespace);
+    this.#reportSkipped();
+    this.#liveSends.add(send);
+    await this.#submit("sendLive", [to, namespace, body, send.madeMs]).finally(() => this.#liveSends.delete(send));
+  }
+
+  #reportSkipped() {
+    this.#skipped.report((...args) => this.call("skipLive", args));
   }
 
   /**

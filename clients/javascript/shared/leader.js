@@ -3,7 +3,7 @@ import { convert, hasCode, OverlaneError } from "../errors.js";
 import { openWithReserve } from "../reserve.js";
 import { sleep } from "../worker.js";
 import { settingsOf } from "./options.js";
-import { census, encodeError, mapErrors, Port, SILENT_TICKS_MAX, tabLock, TICK_MS } from "./protocol.js";
+import { census, encodeError, LIVE_WAIT_MS, mapErrors, Port, SILENT_TICKS_MAX, tabLock, TICK_MS } from "./protocol.js";
 
 /** @import { CallId, WebFetch, WebNode } from "../bindings.js" */
 /** @import { NodeEvent, NodeOptions } from "../records.js" */
@@ -22,6 +22,8 @@ class Session {
   calls = new Map();
   /** @type {Map<number, number>} The node's numbers for the tab's consumers. */
   consumers = new Map();
+  /** @type {Map<number, number>} The same for its listeners for live messages. */
+  listeners = new Map();
   /** @type {Map<number, WebFetch>} */
   fetches = new Map();
 }
@@ -150,6 +152,7 @@ export class Leader {
     for (const call of session.calls.values()) call.abort();
     for (const fetch of session.fetches.values()) fetch.free();
     for (const consumer of session.consumers.values()) this.#node?.releaseConsumer(consumer).catch(() => {});
+    for (const listener of session.listeners.values()) this.#node?.closeListener(listener).catch(() => {});
     if (!this.#hasEnded) session.port?.send({ type: "dropped" });
     session.port?.close();
     this.#checkRollCall();
@@ -255,7 +258,7 @@ export class Leader {
    * @param {any[]} args
    */
   async #perform(session, method, args) {
-    const node = /** @type {WebNode} */ (this.#node), [first, second, third] = args;
+    const node = /** @type {WebNode} */ (this.#node), [first, second, third, fourth] = args;
     switch (method) {
       case "receive":
         await this.#rollCall;
@@ -270,6 +273,18 @@ export class Leader {
         const consumer = this.#consumerOf(session, first);
         session.consumers.delete(first);
         return node[method](consumer);
+      }
+      case "sendLive":
+        return Date.now() - fourth > LIVE_WAIT_MS ? node.skipLive(first, second, 1) : node.sendLive(first, second, third);
+      case "receiveLive": {
+        const listener = session.listeners.get(first.listener) ?? ++this.#lastNumber;
+        session.listeners.set(first.listener, listener);
+        return node.receiveLive({ ...first, listener }, second);
+      }
+      case "closeListener": {
+        const listener = session.listeners.get(first);
+        session.listeners.delete(first);
+        return listener && node.closeListener(listener);
       }
       case "fetch": {
         const fetch = await node.fetch(first, second), { name, size, hash, from } = fetch, handle = ++this.#lastNumber;

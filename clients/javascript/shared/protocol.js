@@ -11,6 +11,9 @@ export const TICK_MS = 1000;
 /** A tab that is silent for more ticks than this loses the node, or its leases. */
 export const SILENT_TICKS_MAX = 5;
 
+/** A live message that takes longer than this to reach the leader is dropped. */
+export const LIVE_WAIT_MS = 1000;
+
 /**
  * @typedef {{ consumer: number, lease: string, leaseMs?: number | undefined }} Claim A lease that a tab holds.
  * @typedef {{ type: "hello", version: number, leader: string, tab: string, session: string, claims: Claim[],

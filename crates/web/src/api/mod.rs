@@ -8,6 +8,7 @@ mod args;
 mod delivery;
 mod fetch;
 mod groups;
+mod live;
 mod open;
 mod values;
 

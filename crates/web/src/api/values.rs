@@ -13,6 +13,7 @@ use overlane_delivery::{
 use overlane_peer::groups::{
     CursorPage, GroupView, Page, PostView, RefusedPost, Reply, UnsentPost,
 };
+use overlane_peer::live::{LiveCounts, LiveMessage};
 use wasm_bindgen::prelude::*;
 
 use crate::error::{Error, Result};
@@ -189,8 +190,26 @@ pub(super) fn status(node: &Node) -> JsValue {
         "reachable": reachable,
         "unread": number(unread),
         "refused": with_fields(Object::new().into(), &refused),
+        "live": live_counts(&node.live_counts()),
         "left": left,
         "error": node.failure().map(JsValue::from),
+    }
+}
+
+fn live_counts(counts: &LiveCounts) -> JsValue {
+    let named = |counts: &[(&'static str, u64)]| {
+        let field = |object, &(name, count)| with_fields(object, &[(name, number(count))]);
+        counts.iter().fold(JsValue::from(Object::new()), field)
+    };
+    object! {"outgoing": named(&counts.outgoing()), "incoming": named(&counts.incoming())}
+}
+
+pub(super) fn live_message(node: &Node, message: &LiveMessage) -> JsValue {
+    object! {
+        "from": did(message.from),
+        "fromPublishedName": node.published_name(message.from),
+        "body": bytes(&message.body),
+        "missed": number(message.missed),
     }
 }
 

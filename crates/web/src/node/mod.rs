@@ -12,6 +12,7 @@ mod fetch;
 mod groups;
 mod lifecycle;
 mod line;
+mod live;
 mod names;
 mod open;
 mod peers;
@@ -29,10 +30,12 @@ use futures_util::future::LocalBoxFuture;
 use futures_util::lock::Mutex;
 use overlane_core::group::GroupId;
 use overlane_core::identity::Signer;
+use overlane_core::ordered::OrderedMap;
 use overlane_core::{Did, Fault};
 use overlane_host::lifecycle::{Dial, FirstSyncs, Readiness, SendLine};
 use overlane_peer::Peer;
 use overlane_peer::driver::is_rotation_due;
+use overlane_peer::live::{LiveListener, LivePort};
 use overlane_peer::membership::Gate;
 use overlane_storage_web::now;
 use wasm_bindgen_futures::spawn_local;
@@ -82,6 +85,9 @@ struct Shared {
     identity: Identity,
     signer: RefCell<Arc<Signer>>,
     gate: Gate,
+    live: LivePort,
+    /// The listeners for live messages, by the numbers that the page has given them.
+    listeners: RefCell<OrderedMap<u64, LiveListener>>,
     /// `None` once the node has stopped.
     driver: RefCell<Option<Driver>>,
     commands: RefCell<VecDeque<Command>>,
@@ -316,6 +322,8 @@ impl Node {
         shared.is_closing.set(true);
         shared.scheduler.stop();
         drop((shared.driver.take(), shared.commands.take()));
+        // Dropping the driver has woken their calls.
+        drop(shared.listeners.take());
         let links = self.links.clone();
         spawn_local(async move { links.shutdown().await });
     }

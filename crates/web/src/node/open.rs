@@ -109,6 +109,7 @@ impl Node {
         stores.quota.lock().free_bytes = options.free_bytes;
 
         let ((batches, batches_in), (changes, changes_in)) = (unbounded(), unbounded());
+        let live = host.live().clone();
         let driver = Driver::new((host, stores), Arc::clone(&signer), (batches, changes));
         let scheduler = Scheduler::new().map_err(|_| {
             Error::new(
@@ -121,6 +122,8 @@ impl Node {
             identity,
             signer: RefCell::new(signer),
             gate: gate.clone(),
+            live,
+            listeners: RefCell::default(),
             driver: RefCell::new(Some(driver)),
             commands: RefCell::default(),
             scheduler,
