@@ -186,6 +186,53 @@ export default [
     },
   },
   {
+    name: "the example: who is typing",
+    async run(world) {
+      const { url } = await startExample(world, { port: 7461 });
+      const { page: ann } = await world.page(url);
+      await ann.setViewport({ width: 1000, height: 680 });
+      await shows(ann, "title", "# lobby");
+      await ann.type("#first-name", "Ann\n");
+      await ann.type("#text", "Who is in today?\n");
+      const { page: ben } = await world.page(await ann.$eval("a#second", (link) => link.href));
+      await ben.setViewport({ width: 360, height: 640 });
+      await shows(ben, "rooms", "# lobby");
+      await ben.type("#first-name", "<b>Ben\u202e</b>\n");
+      /** @type {(page: Page) => Promise<string>} */
+      const notice = (page) => page.$eval("#typing", (line) => line.textContent ?? "");
+      /** @type {(typist: Page, reader: Page) => Promise<string>} */
+      const typeUntilShown = (typist, reader) => until("the notice is shown", async () => {
+        await typist.$eval("textarea", (text) => Object.assign(text, { value: "I am" }).dispatchEvent(new Event("input")));
+        return notice(reader);
+      });
+
+      await ben.click("#toggle");
+      await ben.click("#rooms button");
+      assert.match(await typeUntilShown(ben, ann), /^<b>Ben<\/b> [0-9a-f]{8} is typing…$/);
+      assert.equal(await ann.$("b"), null);
+      await ann.bringToFront();
+      await inspect(ann, "typing");
+      await ben.bringToFront();
+      await ben.type("#text", "\n");
+      await shows(ann, "log", "I am");
+      await until("the notice has ended", async () => (await notice(ann)) === "");
+
+      // A notice for a person shows only in that conversation, and ends by itself.
+      /** @type {(page: Page, other: Page, name: string) => Promise<void>} */
+      const writeTo = async (page, other, name) => {
+        await page.evaluate((did) => void (location.hash = `to=${did}`), await other.$eval("#did", (code) => code.textContent));
+        await shows(page, "title", name);
+      };
+      await writeTo(ann, ben, "Ben");
+      await writeTo(ben, ann, "Ann");
+      assert.match(await typeUntilShown(ann, ben), /^Ann [0-9a-f]{8} is typing…$/);
+      await inspect(ben, "typing-phone");
+      assert.equal(await ben.$eval("#rooms button", (room) => (room.click(), document.getElementById("typing")?.textContent)), "");
+      await writeTo(ben, ann, "Ann");
+      await until("the notice has expired", async () => (await notice(ben)) === "");
+    },
+  },
+  {
     name: "the example: a team's names and rooms",
     async run(world) {
       const { hub, ben } = await world.team();

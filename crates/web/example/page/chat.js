@@ -3,6 +3,7 @@ import { describeTicket, open, OverlaneError } from "/package/index.js";
 import { openHistory } from "./history.js";
 import { cleanName, ownName, publishedNames, saveOwnName } from "./names.js";
 import { Room } from "./room.js";
+import { Typing } from "./typing.js";
 import {
   element, lastSelected, select, selectedPeer, settings, showColleagues, showDaemons, showEntry, showList, showOwnName,
   showProblem,
@@ -48,6 +49,7 @@ const otherTabs = new BroadcastChannel(`overlane-chat/${node.did}`);
 otherTabs.addEventListener("message", ({ data: entry }) => showEntry(entry, !entry.own));
 /** @type {Map<string, Room>} */
 const rooms = new Map();
+const typing = new Typing(node, (conversation) => rooms.get(conversation)?.members);
 
 /** @param {Entry} entry */
 async function record(entry) {
@@ -135,6 +137,7 @@ async function deliver(entry) {
 /** @param {string | File} content */
 async function send(content) {
   showProblem();
+  typing.stop();
   if (!selectedPeer()) throw new Error("Choose a conversation first.");
   const room = rooms.get(selectedPeer());
   if (room && typeof content !== "string") throw new Error("A room takes only text. Send the file to a person.");
@@ -244,6 +247,7 @@ element("text").onkeydown = (event) => {
   event.preventDefault();
   element("text").form?.requestSubmit();
 };
+element("text").oninput = () => (element("text").value ? typing.start(selectedPeer()) : typing.stop());
 element("attach").onclick = () => element("files").click();
 element("files").onchange = () => {
   sendFiles(element("files").files);
@@ -292,6 +296,7 @@ else if (!firstLink.has("join")) selectFirst();
 if (!selectedPeer() && !firstLink.has("join")) settings.showModal();
 void updateNames();
 void receive();
+void typing.watch();
 void follow(firstLink);
 
 // The page's Content Security Policy accepts a script's URL only from a policy.

@@ -1,6 +1,6 @@
 // A service worker that lets the page load without a network.
 const FILES = [
-  "./", "chat.css", "chat.js", "history.js", "names.js", "room.js", "view.js",
+  "./", "chat.css", "chat.js", "history.js", "names.js", "room.js", "typing.js", "view.js",
   "/package/index.js", "/package/bindings_bg.wasm",
 ];
 const CACHE = "overlane-chat";

@@ -8,6 +8,8 @@ import { showRoom } from "./view.js";
 const PAGE_POSTS = 50;
 
 export class Room {
+  /** @type {string[]} */
+  members = [];
   #group;
   #did;
   /** @type {Post[]} */
@@ -44,6 +46,7 @@ export class Room {
   /** @param {boolean} earlier */
   async #update(earlier) {
     const group = this.#group;
+    this.members = (await group.info()).members;
     // In this order, a post that a host accepts meanwhile is in at least one of the lists.
     const [unsent, refused] = await Promise.all([group.unsent(), group.refused()]);
     if (earlier || this.#posts.length === 0) {

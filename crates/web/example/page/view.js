@@ -62,6 +62,8 @@ let daemons = new Set();
 /** @type {Map<string, Entry>} The latest entry of each other account, which has its current name. */
 const latest = new Map();
 let selected = "";
+/** @type {Map<string, { conversation: string, name: string }>} Who is typing, by DID. */
+let typists = new Map();
 
 export const selectedPeer = () => selected;
 
@@ -99,6 +101,19 @@ export function showOwnName(did, name) {
 function label(peer) {
   const room = conversations.get(peer)?.room;
   return room === undefined ? person(peer, latest.get(peer)?.name) : `# ${room}`;
+}
+
+function renderTyping() {
+  const [first, ...others] = [...typists].filter(([, { conversation }]) => conversation === selected);
+  if (!first) return element("typing").replaceChildren();
+  const [did, { name }] = first;
+  element("typing").replaceChildren(person(did, name), others.length === 0 ? " is typing…" : ` and ${others.length} more are typing…`);
+}
+
+/** @param {typeof typists} current */
+export function showTyping(current) {
+  typists = current;
+  renderTyping();
 }
 
 function renderLabels() {
@@ -150,6 +165,7 @@ export function select(peer) {
   localStorage.setItem(selectionKey, peer);
   document.body.classList.toggle("room", conversation.room !== undefined);
   renderLabels();
+  renderTyping();
   showList(false);
   const log = element("log");
   log.replaceChildren(...conversation.rows.values());
