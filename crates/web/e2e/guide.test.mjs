@@ -27,6 +27,7 @@ export default [
       await hub.json("group", "invite", "lunch", "--all");
       const given = {
         invitation,
+        peer: daemon.did,
         ticket: await daemon.invite(),
         groupTicket: (await daemon.json("group", "invite", "team", tab.didKey)).ticket,
         fileTicket: await daemon.text(["share", randomFile("plan", 1000).path]),
@@ -37,6 +38,14 @@ export default [
       const scenes = {
         "Send and receive": { act: () => daemon.receive(1).then(() => answer()), logs: `${daemon.did} welcome` },
         "Consume with a handler": { act: () => answer("--namespace", "notices"), logs: "notice: welcome" },
+        "Live messages": {
+          act: () => until("the listener gets one", async () => {
+            // This fails until the reloaded page has linked.
+            await daemon.json("send", "--live", tab.did, "3,4", "--namespace", "cursor").catch(() => {});
+            return tab.log.includes("is at") || tab.uncaught.length > 0;
+          }),
+          logs: `${daemon.did} is at 3,4`,
+        },
         "Teams": { act: () => ben.receive(1), logs: "members: ann, ben, hub" },
         "Several tabs": { logs: tab.did },
         "Groups": { logs: `${tab.did} hello` },

@@ -8,6 +8,7 @@ import guide from "./guide.test.mjs";
 import identity from "./identity.test.mjs";
 import lifecycle from "./lifecycle.test.mjs";
 import links from "./links.test.mjs";
+import live from "./live.test.mjs";
 import messages from "./messages.test.mjs";
 import names from "./names.test.mjs";
 import packaging from "./package.test.mjs";
@@ -24,7 +25,7 @@ import { World } from "./world.mjs";
 const filters = process.argv.slice(2);
 const all = [
   messages, links, services, stores, faults, shared, starts, quota, groups, names, guide, identity, pages, packaging, released,
-  example, lifecycle,
+  example, lifecycle, live,
 ].flat();
 const selected = all.filter(({ name, core }) => (filters.length > 0 ? filters.some((it) => name.includes(it)) : core || !FIREFOX));
 if (selected.length === 0) {

@@ -17,7 +17,7 @@ import { MOUNTS, randomFile } from "./world.mjs";
  * Opens a node that takes Chromium for a browser whose cached pages lose their locks.
  * @param {World} world
  */
-async function cacheableTab(world) {
+export async function cacheableTab(world) {
   const tab = await world.page();
   await tab.run(() => Reflect.deleteProperty(Document.prototype, "onfreeze"));
   await tab.open("tab");
@@ -28,7 +28,7 @@ async function cacheableTab(world) {
  * @param {Tab} tab
  * @param {"pagehide" | "pageshow"} type
  */
-const fire = (tab, type) => tab.run((_, type) => dispatchEvent(new PageTransitionEvent(type, { persisted: true })), type);
+export const fire = (tab, type) => tab.run((_, type) => dispatchEvent(new PageTransitionEvent(type, { persisted: true })), type);
 
 /** @type {Test} */
 const webKit = {

@@ -10,7 +10,7 @@ import { randomFile } from "./world.mjs";
 /** @import { World } from "./world.mjs" */
 
 /** @param {World} world */
-const sharedTab = (world) => world.tab("tab", { shared: true });
+export const sharedTab = (world) => world.tab("tab", { shared: true });
 
 /** Whether this tab runs the node. @param {Tab} tab */
 const leads = (tab) => tab.run(() => navigator.locks.request("probe", async () => {
@@ -20,7 +20,7 @@ const leads = (tab) => tab.run(() => navigator.locks.request("probe", async () =
 }));
 
 /** @param {Tab[]} tabs */
-const leaderOf = (tabs) => until("a tab runs the node", async () => {
+export const leaderOf = (tabs) => until("a tab runs the node", async () => {
   for (const tab of tabs) if (await leads(tab)) return tab;
 });
 
@@ -29,7 +29,7 @@ const leaderOf = (tabs) => until("a tab runs the node", async () => {
  * @param {Tab} tab
  * @param {"freeze" | "hang"} how
  */
-async function stop(tab, how) {
+export async function stop(tab, how) {
   const session = await tab.page.createCDPSession();
   if (how === "freeze") {
     await session.send("Page.setWebLifecycleState", { state: "frozen" });
@@ -44,7 +44,7 @@ async function stop(tab, how) {
  * Kills the process of one tab.
  * @param {Tab} tab
  */
-async function crash(tab) {
+export async function crash(tab) {
   const crashed = new Promise((resolve) => tab.page.once("error", resolve));
   (await tab.page.createCDPSession()).send("Page.crash").catch(() => {});
   await crashed;
