@@ -199,3 +199,29 @@ impl Backlog {
         std::mem::take(&mut self.waiting).len() as u64
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_newest_of_each_stream_waits_longest() {
+        let mut backlog = Backlog::default();
+        let mut next_stream = 0;
+        for namespace in ["button", "pose", "pose"] {
+            backlog.push(namespace, b"", &mut next_stream, 0);
+        }
+        let mut waits = Waits {
+            superseded_ms: 60,
+            newest_ms: 1_000,
+            patience_ends_ms: 3_000,
+        };
+        assert_eq!(backlog.due_ms(waits), Some(60));
+        assert_eq!(backlog.expire(waits, 60), 1);
+        assert_eq!(backlog.due_ms(waits), Some(3_000));
+        waits.patience_ends_ms = 0;
+        assert_eq!(backlog.expire(waits, 999), 0);
+        assert_eq!(backlog.pop().unwrap().index, 0);
+        assert_eq!(backlog.pop().unwrap().index, 1);
+    }
+}
