@@ -65,6 +65,13 @@ pub(super) struct Stream {
     pub(super) missed: u64,
 }
 
+/// A frame that is newer than all before it.
+pub(super) struct Opened {
+    pub(super) plain: Zeroizing<Vec<u8>>,
+    /// The last acknowledgement of the session that it has ended.
+    pub(super) last_ack: Option<Vec<u8>>,
+}
+
 impl Session {
     fn ends_ms(&self) -> u64 {
         self.began.steady_ms + SESSION_LIFE_MS
@@ -142,14 +149,13 @@ impl Inflow {
         });
     }
 
-    /// Decrypts a frame that is newer than all before it, and makes its session the first. Also returns the last
-    /// acknowledgement of the session that this ends.
+    /// Decrypts a frame that is newer than all before it, and makes its session the first.
     pub(super) fn open(
         &mut self,
         frame: &LiveFrame<'_>,
         takes_repeats: bool,
         now: Now,
-    ) -> Result<(Zeroizing<Vec<u8>>, Option<Vec<u8>>), SessionRefusal> {
+    ) -> Result<Opened, SessionRefusal> {
         let mut sessions = self.sessions.iter_mut().enumerate();
         let found =
             sessions.find(|(_, session)| session.id == frame.session && !session.is_over(now));
@@ -162,7 +168,8 @@ impl Inflow {
         session.latest = Some((number, now.steady_ms));
         self.used_ms = now.steady_ms;
         let ended = self.sessions.drain(..position).next();
-        Ok((plain, ended.and_then(|mut ended| ended.ack(now.steady_ms))))
+        let last_ack = ended.and_then(|mut ended| ended.ack(now.steady_ms));
+        Ok(Opened { plain, last_ack })
     }
 
     /// Takes the header of the frame that was just opened. Returns whether it is late.

@@ -16,7 +16,7 @@ use overlane_policy::Arriving;
 use overlane_signal::LEAVES_MAX;
 
 use super::counts::add;
-use super::inflow::Inflow;
+use super::inflow::{Inflow, Opened};
 use super::timers::Timers;
 use super::{LiveError, LiveMessage};
 use crate::counters::count;
@@ -176,7 +176,7 @@ impl Peer {
         let receiver = &mut self.live.receiver;
         let flow = receiver.inflows.get_mut(&from);
         let flow = flow.ok_or(SessionRefusal::Unknown(frame.session))?;
-        let (plain, last_ack) = flow.open(frame, receiver.takes_repeats, now)?;
+        let Opened { plain, last_ack } = flow.open(frame, receiver.takes_repeats, now)?;
         let data = from_slice::<LiveData<'_>>(&plain);
         if let Some(ack) = last_ack {
             self.send_live_frame(from, &ack, now);
