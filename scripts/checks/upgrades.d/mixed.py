@@ -13,6 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import chdir, contextmanager
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import overlane
 
@@ -190,9 +191,10 @@ def live() -> None:
     if not is_before(0, 11, 0):
         return
     start(OLD, "hub", "--team", "--name", "hub")
-    # Leaves link only to their gateway, which must therefore forward.
-    for home in "ann", "ben":
-        start(NEW, home, "--leaf", invite(OLD, "hub", home))
+    # With one link each, the leaves cannot link to each other, so their gateway must forward.
+    with patch.dict(os.environ, OVERLANE_LINKS_MAX="1"):
+        for home in "ann", "ben":
+            start(NEW, home, "--leaf", invite(OLD, "hub", home))
     with overlane.Node("ann", program=NEW, start=False) as ann, overlane.Node("ben", program=NEW, start=False) as ben:
         with ben.live("text").listen() as listener:
             until("Ben's answer", lambda: run(NEW, "ann", "send", "ben", "--live", "0").returncode == 0)
