@@ -26,6 +26,7 @@ use super::bridge::{self, Confinement};
 use super::caller::Caller;
 use super::error::ApiError;
 use super::extract::bad_request;
+use super::live;
 use super::state::Daemon;
 
 /// The methods and paths that every application may use. A route belongs here only if it does all of
@@ -87,7 +88,6 @@ const SENDING: &[&str] = &[
     "/v1/messages/batch",
     "/v1/messages/many",
     "/v1/request",
-    "/v1/live",
 ];
 
 fn is_allowed(app: &App, method: &str, path: &str) -> bool {
@@ -200,6 +200,13 @@ impl Confiner {
             return Err(ApiError::Delivery(DeliveryError::Forbidden {
                 app: grant.app.clone(),
                 action: format!("use {} {}", request.method(), request.uri().path()),
+            }));
+        }
+        // Such a request would read the counts of the whole node, or send outside the application.
+        if request.uri().path() == live::PATH && !live::names_namespace(request.uri()) {
+            return Err(ApiError::Delivery(DeliveryError::Forbidden {
+                app: grant.app.clone(),
+                action: format!("use {} without the parameter `namespace`", live::PATH),
             }));
         }
         *request.uri_mut() = with_namespace(request.uri(), &grant.app)?;

@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use axum::body::{Body, Bytes};
 use axum::extract::{Query, State};
-use axum::http::HeaderMap;
-use axum::response::Response;
+use axum::http::{HeaderMap, Uri};
+use axum::response::{IntoResponse, Response};
 use data_encoding::HEXLOWER;
 use futures_util::stream::{StreamExt, unfold};
 use overlane_core::Did;
 use overlane_core::wire::bounds::MESSAGE_MAX_BYTES;
 use overlane_runtime::Node;
-use overlane_runtime::live::{BODY_MAX_BYTES, Live, LiveError, LiveListener, LiveMessage};
+use overlane_runtime::live::{BODY_MAX_BYTES, LiveError, LiveListener, LiveMessage};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -27,7 +27,7 @@ use super::types::Cause;
 
 pub(super) const PATH: &str = "/v1/live";
 
-/// The namespace of a request that names none, as for other messages.
+/// The namespace of a send that names none, as for other messages.
 const NAMESPACE_DEFAULT: &str = "text";
 
 /// A live message, as one line of `GET /v1/live`.
@@ -135,9 +135,10 @@ fn above_zero(counts: &[(&str, u64)]) -> BTreeMap<String, u64> {
         .collect()
 }
 
-fn in_namespace(daemon: &Daemon, namespace: Option<&str>) -> Live {
-    let namespace = namespace.map_or(NAMESPACE_DEFAULT, str::trim);
-    daemon.node.live(namespace)
+/// Whether a request to [`PATH`] has the parameter `namespace`.
+pub(super) fn names_namespace(uri: &Uri) -> bool {
+    let mut pairs = uri.query().unwrap_or_default().split('&');
+    pairs.any(|pair| pair.starts_with("namespace="))
 }
 
 #[derive(Deserialize, IntoParams)]
@@ -146,7 +147,7 @@ fn in_namespace(daemon: &Daemon, namespace: Option<&str>) -> Live {
 pub(super) struct SendLiveParams {
     /// The destination: a name, 40 hexadecimal digits, `did:key:z…` or `self`.
     to: String,
-    /// The namespace in which the destination listens. The default is `text`.
+    /// The namespace in which the destination listens. The default is `text`, but an application's token must name it.
     namespace: Option<String>,
     /// Send nothing, and wait until the destination has answered. The request has no body.
     reach: Option<bool>,
@@ -174,7 +175,8 @@ pub(super) async fn send_live(
             "a call with `reach` sends nothing: omit the body, and send it in a second call",
         ));
     }
-    let live = in_namespace(&daemon, params.namespace.as_deref());
+    let namespace = params.namespace.as_deref().unwrap_or(NAMESPACE_DEFAULT);
+    let live = daemon.node.live(namespace.trim());
     let to = params.to.as_str();
     if let Some(skipped @ 1..) = params.skipped {
         live.skip(to, skipped);
@@ -216,7 +218,7 @@ async fn read_body(body: Body) -> Result<Vec<u8>, ApiError> {
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(super) struct ListenLiveParams {
-    /// Exactly one namespace. The default is `text`.
+    /// The one namespace to listen in. Without it, the response has the node's counts instead.
     namespace: Option<String>,
     /// Only this sender's messages.
     from: Option<String>,
@@ -230,8 +232,8 @@ pub(super) struct ListenLiveParams {
 /// The listener is in effect once the head of the response has arrived. Every listener gets every message, and a slow
 /// one gets the newest of each sender.
 #[utoipa::path(get, path = "/v1/live", params(ListenLiveParams),
-    responses((status = 200, description = "a line for each message; the stream ends when the node stops or the token is replaced", content(
-        (LiveLine = "application/x-ndjson"), (LiveLine = "text/event-stream"))), Refused))]
+    responses((status = 200, description = "the counts or, with `namespace`, a line for each message; the stream ends when the node stops or the token is replaced", content(
+        (LiveReport = "application/json"), (LiveLine = "application/x-ndjson"), (LiveLine = "text/event-stream"))), Refused))]
 pub(super) async fn listen_live(
     State(daemon): Shared,
     params: Params<ListenLiveParams>,
@@ -239,8 +241,17 @@ pub(super) async fn listen_live(
 ) -> Result<Response, ApiError> {
     let Query(params) = params?;
     let heartbeat = heartbeat_interval(params.heartbeat)?;
+    let Some(namespace) = params.namespace else {
+        if params.from.is_some() || heartbeat.is_some() || accepts_events(&headers) {
+            return Err(bad_request(
+                "a listener needs the parameter `namespace`; that of `send --live` is `text` by default",
+            ));
+        }
+        let report = LiveReport::of(&daemon.node).unwrap_or_default();
+        return Ok(Json(report).into_response());
+    };
     // A name may wait until the node is ready, and no message must be lost meanwhile.
-    let listener = in_namespace(&daemon, params.namespace.as_deref()).listen()?;
+    let listener = daemon.node.live(namespace.trim()).listen()?;
     let from = daemon.resolve_optional(params.from.as_deref()).await?;
     let end = stopped(daemon.stopping.clone());
     let messages = unfold(listener, move |mut listener| {

@@ -7,7 +7,7 @@
 //! | `POST /v1/send` with [`SendRequest`] | [`SendReceipt`], once the lease is durable, the frame is in its lane and, if it is forwarded, a failure report or the destination's reply has arrived |
 //! | `/v1/messages`, `/v1/request`, `/v1/reply`, `/v1/outbox`, `/v1/receive`, `/v1/consumer`, `/v1/consumers`, `/v1/ack`, `/v1/nack`, `/v1/queue` | see [`delivery`] |
 //! | `POST /v1/live` with the body | [`LiveAccepted`], at once |
-//! | `GET /v1/live` | a [`LiveLine`] per line |
+//! | `GET /v1/live` | with a namespace, a [`LiveLine`] per line; otherwise [`LiveReport`] |
 //! | `POST /v1/sign` with [`SendRequest`] | [`SendReceipt`] of a transaction that is signed and not sent |
 //! | `POST /v1/offer_again` with [`OfferAgainRequest`] | [`SendReceipt`] of the bytes offered |
 //! | `POST /v1/attach`, `POST /v1/detach` | see [`LocalApi::unused`] |

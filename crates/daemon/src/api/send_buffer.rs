@@ -15,6 +15,7 @@ use axum::serve::Listener;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpListener;
 
+use super::live::{PATH, names_namespace};
 use super::socket::LocalListener;
 
 type Stream = <LocalListener as Listener>::Io;
@@ -61,7 +62,8 @@ pub(super) struct Shrink(Arc<AtomicBool>);
 
 impl Shrink {
     pub(super) fn if_listening(&self, request: &Request) {
-        if request.method() == Method::GET && request.uri().path() == super::live::PATH {
+        let uri = request.uri();
+        if request.method() == Method::GET && uri.path() == PATH && names_namespace(uri) {
             self.0.store(true, Ordering::Relaxed);
         }
     }

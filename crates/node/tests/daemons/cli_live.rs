@@ -14,6 +14,8 @@ use crate::support::{Pair, Place, Running, eventually, host, text};
 
 const PATIENCE: Duration = Duration::from_secs(90);
 
+const WITH_HEARTBEAT: &str = "namespace=text&heartbeat=1s";
+
 /// A response whose head has arrived.
 struct Response {
     status: u16,
@@ -111,7 +113,7 @@ fn read_up_to(last: u64, mut next: impl FnMut() -> Value) -> usize {
 
 /// Sends numbered messages to the node itself. A second listener proves that each has arrived before the next leaves.
 fn send_to_itself(place: &Place, count: u64, bytes: usize) {
-    let mut fast = listen(place, "");
+    let mut fast = listen(place, "namespace=text");
     for sent in 0..count {
         send(place, "to=self", format!("{sent:bytes$}"));
         assert_eq!(number(&fast.json()), sent);
@@ -179,6 +181,8 @@ fn cli_a_live_message_reaches_every_listener_and_no_queue() {
     assert_eq!(out(&pair.there, "recv --timeout 0"), "");
     assert_eq!(object(&pair.here, "status")["live"]["outgoing"]["sent"], 2);
     assert!(out(&pair.there, "status").contains("2 received"));
+    let counts = call(&pair.there, "GET /v1/live", "", b"").json();
+    assert_eq!(counts["incoming"], json!({"received": 2, "lost": 3}));
     let received = "overlane_live_incoming_total{event=\"received\"} 2";
     assert!(out(&pair.there, "metrics").contains(received));
 }
@@ -222,8 +226,10 @@ fn cli_bad_live_input_is_refused_with_its_remedy() {
     }
     post(&place, "to=self&reach=true", "x").is_refused(400, "api/bad_request");
     post(&place, "to=self&wait=1s", "x").is_refused(400, "api/bad_request");
-    call(&place, "GET /v1/live?heartbeat=0", "", b"").is_refused(400, "api/bad_request");
-    let mut listener = listen(&place, "heartbeat=1s");
+    for query in ["namespace=text&heartbeat=0", "from=self"] {
+        call(&place, &format!("GET /v1/live?{query}"), "", b"").is_refused(400, "api/bad_request");
+    }
+    let mut listener = listen(&place, WITH_HEARTBEAT);
     assert_eq!(listener.line(), "\n");
     send(&place, "to=self", vec![0; BODY_MAX_BYTES]);
     let line = std::iter::repeat_with(|| listener.line()).find(|line| line != "\n");
@@ -245,15 +251,17 @@ fn cli_a_token_sends_and_listens_only_in_its_application() {
         Response::to(stream, &head, b"")
     };
     for route in [
+        "GET /v1/live",
         "GET /v1/live?namespace=text",
+        "POST /v1/live?to=self",
         "POST /v1/live?to=self&namespace=gamer",
         "POST /v1/live?to=self&namespace=text&reach=true",
     ] {
         confined(route).is_refused(403, "app/forbidden");
     }
-    let mut own = confined("GET /v1/live");
+    let mut own = confined("GET /v1/live?namespace=game");
     let mut unconfined = listen(&place, "namespace=game");
-    assert_eq!(confined("POST /v1/live?to=self").status, 200);
+    assert_eq!(confined("POST /v1/live?to=self&namespace=game").status, 200);
     assert_eq!(own.json()["text"], "");
     assert_eq!(unconfined.json()["text"], "");
 
@@ -261,7 +269,7 @@ fn cli_a_token_sends_and_listens_only_in_its_application() {
     send(&place, "to=self&namespace=game", "secret");
     assert_eq!(unconfined.json()["text"], "secret");
     assert_eq!(own.line(), "");
-    confined("GET /v1/live").is_refused(401, "api/no_token");
+    confined("GET /v1/live?namespace=game").is_refused(401, "api/no_token");
 }
 
 #[test]
@@ -269,10 +277,10 @@ fn cli_a_token_sends_and_listens_only_in_its_application() {
 fn cli_a_block_stops_live_messages_at_once_and_health_says_why() {
     let pair = Pair::linked();
     let (from, to) = (pair.sender.did(), pair.receiver.did());
-    let mut listener = listen(&pair.there, "heartbeat=1s");
+    let mut listener = listen(&pair.there, WITH_HEARTBEAT);
     let mut next = 0;
     send_until_received(&pair, &mut listener, &mut next);
-    let mut listener = listen(&pair.there, "heartbeat=1s");
+    let mut listener = listen(&pair.there, WITH_HEARTBEAT);
 
     out(&pair.there, &format!("contact block {from}"));
     // The session is still open here, and the destination ignores it.
@@ -306,7 +314,7 @@ fn cli_a_block_stops_live_messages_at_once_and_health_says_why() {
 #[ignore = "slow"]
 fn cli_live_messages_resume_in_order_after_a_kill_of_either_end() {
     let mut pair = Pair::of(Place::with_node(), Place::with_fixed_port());
-    let mut listener = listen(&pair.there, "heartbeat=1s");
+    let mut listener = listen(&pair.there, WITH_HEARTBEAT);
     let mut next = 0;
     let first = send_until_received(&pair, &mut listener, &mut next);
 
@@ -329,7 +337,7 @@ fn cli_live_messages_resume_in_order_after_a_kill_of_either_end() {
         serde_json::from_str(&line).map_or(last, |message| number(&message))
     });
     pair.receiver = pair.there.daemon();
-    let mut listener = listen(&pair.there, "heartbeat=1s");
+    let mut listener = listen(&pair.there, WITH_HEARTBEAT);
     assert!(send_until_received(&pair, &mut listener, &mut next) > last);
     assert_eq!(pair.receiver.running.terminate(), Some(0));
 }
@@ -351,7 +359,7 @@ fn cli_a_pipe_of_live_lines_outlasts_its_peer_and_its_node() {
     writeln!(input, "dropped").expect("written");
     eventually(|| object(&pair.here, "status")["live"]["outgoing"]["offline"] == 1);
     pair.receiver = pair.there.daemon();
-    let mut listener = listen(&pair.there, "heartbeat=1s");
+    let mut listener = listen(&pair.there, WITH_HEARTBEAT);
     let mut write_until_received = |body: &str| {
         eventually(|| {
             write!(input, "{body}\r\n").expect("written");
@@ -377,7 +385,7 @@ fn cli_a_fast_producer_of_live_lines_builds_no_backlog() {
     const LINES: u64 = 200_000;
     let place = Place::with_node();
     let _daemon = place.daemon();
-    let mut listener = listen(&place, "");
+    let mut listener = listen(&place, "namespace=text");
     let input: String = (0..LINES).map(|line| format!("{line}\n")).collect();
     let lines = ["send", "self", "--live", "--lines", "--json"];
     let totals = place.overlane_reading(lines, input.as_bytes()).json();
@@ -392,7 +400,7 @@ fn cli_a_slow_reader_gets_the_newest_live_messages() {
     const SENT: u64 = 2_000;
     let place = Place::with_node();
     let daemon = daemon_with(&place, "api.listen=127.0.0.1:0");
-    let mut socket = listen(&place, "");
+    let mut socket = listen(&place, "namespace=text");
     let mut command = recv(&place, "--json");
     send_to_itself(&place, SENT, 0);
     let received = read_up_to(SENT - 1, || socket.json());
@@ -408,8 +416,9 @@ fn cli_a_slow_reader_gets_the_newest_live_messages() {
     let address = host(text(&daemon.up["api"]));
     let token = std::fs::read_to_string(place.home().join("api.token")).expect("a token");
     let token = token.trim();
-    let head =
-        format!("GET /v1/live HTTP/1.0\r\nHost: {address}\r\nAuthorization: Bearer {token}\r\n");
+    let head = format!(
+        "GET /v1/live?namespace=text HTTP/1.0\r\nHost: {address}\r\nAuthorization: Bearer {token}\r\n"
+    );
     let mut tcp = Response::to(TcpStream::connect(address).expect("it listens"), &head, b"");
     send_to_itself(&place, SENT, 2_000);
     let received = read_up_to(SENT - 1, || tcp.json());

@@ -62,7 +62,9 @@ pub(in crate::cli) fn recv_live(
         reported_at: None,
     };
     let done = ask_within(args.timeout, async {
-        let call = args.selection.apply(Call::get(PATH));
+        let call = Call::get(PATH)
+            .param("namespace", printer.namespace)
+            .optional("from", args.selection.from.as_ref());
         let stream = Client::of(home).lines(call.target()).await;
         let stream = stream.map_err(failed)?;
         if output.verbose || io::stderr().is_terminal() {
