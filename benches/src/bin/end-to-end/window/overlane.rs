@@ -192,7 +192,7 @@ pub(crate) fn overlane(
 /// Opens the stream of live messages. The listener is in effect once this returns.
 async fn listen(daemon: &Daemon) -> Result<BufReader<UnixStream>> {
     let mut socket = BufReader::new(UnixStream::connect(daemon.path("overlane.sock")).await?);
-    let request = b"GET /v1/live HTTP/1.1\r\nhost: localhost\r\n\r\n";
+    let request = b"GET /v1/live?namespace=text HTTP/1.1\r\nhost: localhost\r\n\r\n";
     socket.write_all(request).await?;
     let mut head = String::new();
     while socket.read_line(&mut head).await? > 2 {}
