@@ -50,7 +50,7 @@ impl Response {
     }
 
     #[track_caller]
-    fn is_refused(mut self, status: u16, code: &str) {
+    fn assert_refused(mut self, status: u16, code: &str) {
         let refusal = self.json();
         assert_eq!((self.status, text(&refusal["error"])), (status, code));
     }
@@ -222,12 +222,12 @@ fn cli_bad_live_input_is_refused_with_its_remedy() {
     run(&place, "recv --live --namespace pose.* --json").is_refused(2, "live/wildcard");
 
     for body in [large.clone(), large.repeat(100)] {
-        post(&place, "to=self", body).is_refused(413, "live/too_large");
+        post(&place, "to=self", body).assert_refused(413, "live/too_large");
     }
-    post(&place, "to=self&reach=true", "x").is_refused(400, "api/bad_request");
-    post(&place, "to=self&wait=1s", "x").is_refused(400, "api/bad_request");
+    post(&place, "to=self&reach=true", "x").assert_refused(400, "api/bad_request");
+    post(&place, "to=self&wait=1s", "x").assert_refused(400, "api/bad_request");
     for query in ["namespace=text&heartbeat=0", "from=self"] {
-        call(&place, &format!("GET /v1/live?{query}"), "", b"").is_refused(400, "api/bad_request");
+        call(&place, &format!("GET /v1/live?{query}"), "", b"").assert_refused(400, "api/bad_request");
     }
     let mut listener = listen(&place, WITH_HEARTBEAT);
     assert_eq!(listener.line(), "\n");
@@ -257,7 +257,7 @@ fn cli_a_token_sends_and_listens_only_in_its_application() {
         "POST /v1/live?to=self&namespace=gamer",
         "POST /v1/live?to=self&namespace=text&reach=true",
     ] {
-        confined(route).is_refused(403, "app/forbidden");
+        confined(route).assert_refused(403, "app/forbidden");
     }
     let mut own = confined("GET /v1/live?namespace=game");
     let mut unconfined = listen(&place, "namespace=game");
@@ -269,7 +269,7 @@ fn cli_a_token_sends_and_listens_only_in_its_application() {
     send(&place, "to=self&namespace=game", "secret");
     assert_eq!(unconfined.json()["text"], "secret");
     assert_eq!(own.line(), "");
-    confined("GET /v1/live?namespace=game").is_refused(401, "api/no_token");
+    confined("GET /v1/live?namespace=game").assert_refused(401, "api/no_token");
 }
 
 #[test]
@@ -289,7 +289,7 @@ fn cli_a_block_stops_live_messages_at_once_and_health_says_why() {
         assert!(matches!(sent.code, 0 | 3), "{sent:?}");
         sent.code == 3
     });
-    post(&pair.here, &to_receiver(&pair), "blocked").is_refused(403, "live/refused");
+    post(&pair.here, &to_receiver(&pair), "blocked").assert_refused(403, "live/refused");
     let refused = run(&pair.here, &format!("send {to} --live blocked --json"));
     assert_eq!(refused.json()["error"], "live/refused", "{refused:?}");
     assert!(out(&pair.here, "health").contains("live/refused"));
