@@ -246,6 +246,7 @@ impl Run<'_, '_> {
         let mut best = self.job_progress(who);
         let mut idle_runs = 0;
         for _ in 0..RUNS_MAX {
+            let read = self.read_within_budget(who);
             self.pass(JOB_PAUSE_MS);
             self.start(who)?;
             // Such a stop says that its dial was under way, and names the call that waits for the link.
@@ -262,7 +263,9 @@ impl Run<'_, '_> {
                 break;
             }
             let progress = self.job_progress(who);
-            idle_runs = if progress > best { 0 } else { idle_runs + 1 };
+            // A full queue sets the pace, and its report makes the sender count its mail as unsent again.
+            let has_moved = progress > best || self.read_within_budget(who) > read;
+            idle_runs = if has_moved { 0 } else { idle_runs + 1 };
             best = best.max(progress);
             if idle_runs == IDLE_RUNS_MAX {
                 break;
@@ -282,6 +285,13 @@ impl Run<'_, '_> {
         while !self.is_linked(who, self.server_of(who)) && self.world.now_ms < until_ms {
             self.pass(250);
         }
+    }
+
+    /// How many of a node's messages the consumers of small receive queues have seen.
+    fn read_within_budget(&self, who: Who) -> u64 {
+        let all = self.letters.all.iter();
+        let limited = all.filter(|letter| letter.from == who && letter.meets_budget);
+        limited.map(|letter| letter.seen).sum()
     }
 
     /// Grows with every byte of a node's messages that is known to have left it.
