@@ -229,14 +229,18 @@ impl<C: Context> Router<'_, C> {
         now: Now,
     ) -> Result<(LinkId, RelayFields, RouteInput), WhyUnreachable> {
         let route = self.route_input(payload)?;
-        let (link, relay) = self
-            .view()
-            .next_hop(self.links(), route)
+        let (view, links) = (self.view(), self.links());
+        let way = view.next_hop(links, route);
+        let (link, relay) = view
+            .next_server_for(
+                links,
+                payload,
+                route.relay,
+                way.map(|(_, relay)| relay.next_hop),
+            )
+            .or_else(|| view.other_server_for(links, payload, route.relay, way?.1))
+            .or(way)
             .ok_or(WhyUnreachable::NoRoute)?;
-        let onward = self
-            .view()
-            .other_server_for(self.links(), payload, route.relay, relay);
-        let (link, relay) = onward.unwrap_or((link, relay));
         let lane = (link, payload.class());
         let has_room = |router: &Self| router.cx.forwarded(lane) < FORWARDED_MAX;
         if has_room(self) {

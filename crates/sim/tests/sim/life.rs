@@ -35,6 +35,18 @@ fn sim_a_repeating_relay_doubles_no_live_message_across_kills() {
 /// Each of these lives has once broken its promise.
 const REGRESSIONS: &[(&str, &str)] = &[
     (
+        "a stop hands over",
+        "the seed is 191; the team has 2 servers; cat asks ben for 10 bytes",
+    ),
+    (
+        "a stop hands over",
+        "the seed is 186; the team has 3 servers; ben asks ann for 10 bytes",
+    ),
+    (
+        "a start uses the current state",
+        "the seed is 82; the team has 2 servers; ben asks ann for 10 bytes",
+    ),
+    (
         "a start uses the current state",
         "the seed is 101608; the team has 2 servers; ben asks cat for 0 bytes",
     ),

@@ -11,13 +11,16 @@ use overlane_core::identity::Verified;
 use overlane_core::ordered::OrderedMap;
 use overlane_core::ring::bounds::REQUEST_MS;
 use overlane_core::ring::{Route, RoutingMessage, route};
-use overlane_core::transaction::{Payload, RelayFields};
+use overlane_core::transaction::{HOP_BUDGET_MAX, Payload, RelayFields};
 
 use crate::links::LinkTable;
 use crate::ring::{Context, RingState, Router};
 use crate::{LinkId, Now};
 
 const WAYPOINTS_MAX: usize = 5;
+
+/// A server that is linked to more other servers does not try them in turn, because that would mostly add hops.
+const OTHER_SERVERS_MAX: usize = 2;
 
 const SEARCH_AGAIN_MS: u64 = 10_000;
 
@@ -108,6 +111,42 @@ impl RingState {
     pub(in crate::ring) fn uplink_to(&self, links: &LinkTable, destination: Did) -> Option<Did> {
         let needs_uplink = self.is_poorly_linked() && links.to(destination).is_none();
         needs_uplink.then(|| self.uplink(links)).flatten()
+    }
+
+    /// The step that makes another server the waypoint of a member's message, because the destination may be linked only
+    /// to that one. The hop budget shows how many servers have had the message, so each gets it once.
+    pub(in crate::ring) fn next_server_for(
+        &self,
+        links: &LinkTable,
+        payload: &Verified<Payload>,
+        mut relay: RelayFields,
+        ring_hop: Option<Did>,
+    ) -> Option<(LinkId, RelayFields)> {
+        let destination = payload.stream().destination;
+        let is_waypoint = payload.relay().destination == self.own;
+        let hops = usize::from(HOP_BUDGET_MAX.saturating_sub(payload.relay().hop_budget));
+        let is_stuck = hops == 0 && ring_hop.is_none_or(|hop| hop == payload.origin());
+        if !(is_waypoint || is_stuck)
+            || hops >= OTHER_SERVERS_MAX
+            || relay.destination != destination
+            || !self.routing.is_on()
+            || links.to(destination).is_some()
+            || self.gateway_of(destination).is_some()
+        {
+            return None;
+        }
+        let mut servers = self.routing.servers.waypoints();
+        servers.retain(|server| self.linked.contains(server) && *server != payload.origin());
+        if servers.len() > OTHER_SERVERS_MAX || (hops > 0 && !servers.contains(&payload.hop())) {
+            return None;
+        }
+        let server = servers
+            .into_iter()
+            .find(|server| *server != payload.hop())?;
+        relay.destination = server;
+        relay.next_hop = server;
+        relay.handed_off = false;
+        Some((links.to(server)?, relay))
     }
 
     /// The step to another server, for a message that the ring would return to a node that has no route for it.
