@@ -227,7 +227,8 @@ fn cli_bad_live_input_is_refused_with_its_remedy() {
     post(&place, "to=self&reach=true", "x").assert_refused(400, "api/bad_request");
     post(&place, "to=self&wait=1s", "x").assert_refused(400, "api/bad_request");
     for query in ["namespace=text&heartbeat=0", "from=self"] {
-        call(&place, &format!("GET /v1/live?{query}"), "", b"").assert_refused(400, "api/bad_request");
+        call(&place, &format!("GET /v1/live?{query}"), "", b"")
+            .assert_refused(400, "api/bad_request");
     }
     let mut listener = listen(&place, WITH_HEARTBEAT);
     assert_eq!(listener.line(), "\n");
