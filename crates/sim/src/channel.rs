@@ -79,7 +79,9 @@ impl World<'_> {
             match self.net.send(from, to, &mut self.rng) {
                 Transmission::Takes(ms) => {
                     let late_ms = state.lateness_ms(side, &message);
-                    let line_ms = self.net.occupy(from, to, message.len(), self.now_ms);
+                    let line_ms = self
+                        .net
+                        .occupy((from, to), class, message.len(), self.now_ms);
                     if line_ms > 0 {
                         self.delivery.note_slow_message(class, message.len());
                         self.trace.note(self.now_ms, &[b"slow line"], || {

@@ -4,8 +4,9 @@
 //! blocks the messages behind it. The transport closes after too many consecutive losses or too long a
 //! silence.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
+use overlane_core::Class;
 use overlane_storage_native::disk::Seeded;
 
 /// The initial retransmission timeout. It doubles with each loss.
@@ -16,6 +17,9 @@ const LOSSES_MAX: u32 = 8;
 
 /// A line has a backlog if a message takes longer than this.
 const BACKLOG_MS: u64 = 1_000;
+
+/// The largest message that a daemon's link sends without waiting for its lane's turn.
+const SMALL_MAX_BYTES: usize = 16 * 1024;
 
 /// Every path of the network.
 #[derive(Debug)]
@@ -33,6 +37,9 @@ pub(super) struct Net {
     pub(super) uplinks: BTreeMap<usize, Uplink>,
     /// The slow lines, by direction.
     lines: BTreeMap<(usize, usize), Line>,
+    /// Whether lanes share a slow line, as between daemons. Otherwise every message waits for all earlier ones, which
+    /// is the worst that a tab or an older node does.
+    pub(super) shares_lines: bool,
     /// A node whose firewall admits only its shared port, so that no WebRTC link opens that it has dialled.
     pub(super) firewalled: Option<usize>,
 }
@@ -49,7 +56,7 @@ pub(super) struct Uplink {
     pub(super) open_ms: u64,
 }
 
-/// One direction of a slow line. It carries one message at a time, in the order of sending.
+/// One direction of a slow line. It carries one message at a time.
 #[derive(Debug)]
 struct Line {
     bytes_per_second: u64,
@@ -57,6 +64,29 @@ struct Line {
     carried_bytes: u64,
     /// When the last message arrives that took longer than [`BACKLOG_MS`].
     backlog_until_ms: Option<u64>,
+    /// When each queued message has passed, if lanes share the line.
+    ends_ms: VecDeque<u64>,
+    /// When the latest message of each lane has passed.
+    lanes_until_ms: BTreeMap<Class, u64>,
+}
+
+impl Line {
+    /// When the message that was queued last has passed. A small one waits only for the message that is on the line and
+    /// for its own lane, and then gets half of the rate.
+    fn share(&mut self, class: Class, bytes: usize, takes_ms: u64, now_ms: u64) -> u64 {
+        let passed = self.ends_ms.partition_point(|&end_ms| end_ms <= now_ms);
+        self.ends_ms.drain(..passed);
+        let lane_until_ms = self.lanes_until_ms.entry(class).or_default();
+        let start_ms = (*lane_until_ms).max(self.ends_ms.front().copied().unwrap_or(now_ms));
+        let shared_ms = start_ms + 2 * takes_ms;
+        if bytes <= SMALL_MAX_BYTES && shared_ms < self.busy_until_ms {
+            *lane_until_ms = shared_ms;
+        } else {
+            *lane_until_ms = self.busy_until_ms;
+            self.ends_ms.push_back(self.busy_until_ms);
+        }
+        *lane_until_ms
+    }
 }
 
 /// The outcome of a transmission.
@@ -79,6 +109,7 @@ impl Net {
             near_paths: false,
             uplinks: BTreeMap::new(),
             lines: BTreeMap::new(),
+            shares_lines: false,
             firewalled: None,
         }
     }
@@ -115,6 +146,8 @@ impl Net {
                 busy_until_ms: 0,
                 carried_bytes: 0,
                 backlog_until_ms: None,
+                ends_ms: VecDeque::new(),
+                lanes_until_ms: BTreeMap::new(),
             });
             line.bytes_per_second = bytes_per_second;
         }
@@ -135,13 +168,22 @@ impl Net {
     }
 
     /// How long a message that is sent now waits for its line and occupies it.
-    pub(super) fn occupy(&mut self, from: usize, to: usize, bytes: usize, now_ms: u64) -> u64 {
-        self.lines.get_mut(&(from, to)).map_or(0, |line| {
+    pub(super) fn occupy(
+        &mut self,
+        direction: (usize, usize),
+        class: Class,
+        bytes: usize,
+        now_ms: u64,
+    ) -> u64 {
+        self.lines.get_mut(&direction).map_or(0, |line| {
             line.carried_bytes += bytes as u64;
             let takes_ms = (bytes as u64 * 1_000).div_ceil(line.bytes_per_second);
             line.busy_until_ms = line.busy_until_ms.max(now_ms) + takes_ms;
             if line.busy_until_ms > now_ms + BACKLOG_MS {
                 line.backlog_until_ms = Some(line.busy_until_ms);
+            }
+            if self.shares_lines {
+                return line.share(class, bytes, takes_ms, now_ms) - now_ms;
             }
             line.busy_until_ms - now_ms
         })
@@ -212,6 +254,20 @@ impl Net {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_small_message_passes_the_queue_of_another_lane_on_a_shared_line() {
+        let mut net = Net::new(3);
+        net.shares_lines = true;
+        net.slow_down(1, 2, 10_000);
+        let mut send = |class, bytes| net.occupy((1, 2), class, bytes, 0);
+        assert_eq!(send(Class::Storage, 30_000), 3_000);
+        assert_eq!(send(Class::Storage, 30_000), 6_000);
+        assert_eq!(send(Class::Application, 100), 3_020);
+        assert_eq!(send(Class::Application, 100), 3_040);
+        // The small messages have used the line too, and a lane keeps its order.
+        assert_eq!(send(Class::Storage, 100), 6_030);
+    }
 
     #[test]
     fn a_partition_is_directional_until_it_heals() {

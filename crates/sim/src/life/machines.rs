@@ -143,6 +143,7 @@ impl<'t> Run<'_, 't> {
     pub(super) fn limit_rate(&mut self, who: Who, kilobits: u64) {
         let rate = kilobits.max(16) * 125;
         self.machine_mut(who).bytes_per_second = Some(rate);
+        self.world.net.shares_lines = true;
         for other in self.everybody() {
             let others = self.machine(other).bytes_per_second.unwrap_or(rate);
             self.world

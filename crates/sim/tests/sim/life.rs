@@ -35,6 +35,10 @@ fn sim_a_repeating_relay_doubles_no_live_message_across_kills() {
 /// Each of these lives has once broken its promise.
 const REGRESSIONS: &[(&str, &str)] = &[
     (
+        "a start uses the current state",
+        "the seed is 102485; ben has 360 kbit/s; ann sends ben 390000 bytes; server posts 1 times; ben reads the group",
+    ),
+    (
         "a stop hands over",
         "the seed is 191; the team has 2 servers; cat asks ben for 10 bytes",
     ),
