@@ -50,6 +50,18 @@ impl Peer {
         self.settle(now);
     }
 
+    /// Whether a route to `destination` has failed recently. It is then probably offline, although a detour may still reach it.
+    #[doc(hidden)]
+    pub fn has_failed_route(&self, destination: Did, now: Now) -> bool {
+        self.ring.has_failed_route(destination, now)
+    }
+
+    /// Lets the outbox turn to mail when the first route to a destination fails, instead of when all have failed.
+    #[doc(hidden)]
+    pub fn mail_early(&mut self, is_early: bool) {
+        self.services.delivery.reports_early = is_early;
+    }
+
     /// Leaves the ring: notifies the neighbours, and makes no more requests.
     pub fn leave_ring(&mut self, now: Now) {
         self.ring.leave();

@@ -85,6 +85,10 @@ impl Drain {
         }
         let linked_ms = linked_ms.max(sources.linked_ms);
         self.has_leftovers |= self.outbox.is_some_and(|outbox| outbox.has_leftovers);
+        // Trying every route to an absent recipient can take all the time that a slow dial has left, in every run. While the
+        // node is settling, a recipient that a detour reaches after all still gets its messages.
+        let is_settling = turn.is_before(linked_ms + SETTLING_MS);
+        turn.peer.mail_early(self.has_leftovers && is_settling);
         let awaits_slow_dial = self.has_leftovers
             && self.grace_ms >= DRAIN_MS
             && sources

@@ -123,15 +123,18 @@ impl FirstSync {
             Some(result) => return Some(SyncStep::Done(result)),
             None => {}
         }
-        if self.ping.as_ref().is_some_and(Ping::has_failed) {
-            if let Some(spare) = self.reachable_spare(turn) {
-                self.ping = None;
-                self.result = None;
-                return Some(SyncStep::Sync(Some(spare)));
-            }
-            if self.spare_pings.iter().all(|(_, ping)| ping.has_failed()) {
-                return Some(SyncStep::Done(Freshness::Offline));
-            }
+        let is_host_absent = self.ping.as_ref().is_some_and(Ping::has_failed);
+        // A ping fails only when it has tried every route. On a slow line, that would leave no time for a spare.
+        let has_failed_route = |host| turn.peer.has_failed_route(host, turn.now);
+        if (is_host_absent || (is_host_in_doubt && self.host.is_some_and(has_failed_route)))
+            && let Some(spare) = self.reachable_spare(turn)
+        {
+            self.ping = None;
+            self.result = None;
+            return Some(SyncStep::Sync(Some(spare)));
+        }
+        if is_host_absent && self.spare_pings.iter().all(|(_, ping)| ping.has_failed()) {
+            return Some(SyncStep::Done(Freshness::Offline));
         }
         let gave_up = SyncStep::Done(self.result.unwrap_or(Freshness::Unfinished));
         (!turn.is_before(until_ms)).then_some(gave_up)

@@ -342,7 +342,7 @@ impl DeliveryContext<'_> {
         any
     }
 
-    /// Pings the destination of a stream whose route has failed. Returns whether the outbox will get the result.
+    /// Pings the destination of a stream whose route has failed. Returns whether the outbox waits for the result.
     pub(crate) fn check_route(&mut self, stream: &StreamKey) -> bool {
         let (port, to) = (self.view(), stream.destination);
         if !port.attached || stream.class != Class::Application || port.pings.len() >= PINGS_MAX {
@@ -351,7 +351,7 @@ impl DeliveryContext<'_> {
         if port.pings.values().all(|pinged| *pinged != to) {
             self.ping_for_queues(to);
         }
-        true
+        !self.view().reports_early
     }
 
     pub(super) fn ping_for_queues(&mut self, to: Did) {

@@ -35,6 +35,16 @@ fn sim_a_repeating_relay_doubles_no_live_message_across_kills() {
 /// Each of these lives has once broken its promise.
 const REGRESSIONS: &[(&str, &str)] = &[
     (
+        "a periodic job empties its outbox",
+        "the seed is 200050; cat has a round trip of 372 ms; cat needs 0 ms to dial and 2700 ms to link; \
+         cat sends everyone 54 bytes; cat runs a periodic job",
+    ),
+    (
+        "a start uses the current state",
+        "the seed is 200077; ann owns the group; ben has a round trip of 370 ms; ben has 360 kbit/s; \
+         ann sends ben 370000 bytes; server posts 1 times; ben reads the group",
+    ),
+    (
         "a start uses the current state",
         "the seed is 102485; ben has 360 kbit/s; ann sends ben 390000 bytes; server posts 1 times; ben reads the group",
     ),

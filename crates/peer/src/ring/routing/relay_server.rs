@@ -48,6 +48,12 @@ impl RelayServer {
 }
 
 impl RingState {
+    /// Whether a recent message to `destination` has failed on its first route.
+    pub(crate) fn has_failed_route(&self, destination: Did, now: Now) -> bool {
+        self.routing.relay.bypassed.contains_key(&destination)
+            || self.routing.detours.has_search(destination, now)
+    }
+
     /// The server that relays this node's messages to `destination`, unless they take a detour.
     pub(in crate::ring) fn relay_server_to(
         &self,
