@@ -69,7 +69,8 @@ def listen(stack: ExitStack, receiver: Daemon, is_live: bool) -> Iterator[str]:
     """The bodies that arrive, and an empty one after each second of silence. It listens once this returns."""
     api = receiver.api(stack)
     if is_live:
-        return (json.loads(line)["text"] if line.strip() else "" for line in api.begin("GET", "live?heartbeat=1s"))
+        lines = api.begin("GET", "live?namespace=text&heartbeat=1s")
+        return (json.loads(line)["text"] if line.strip() else "" for line in lines)
 
     def receive() -> Iterator[str]:
         ids = ""
