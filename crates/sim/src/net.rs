@@ -265,8 +265,10 @@ mod tests {
         assert_eq!(send(Class::Storage, 30_000), 6_000);
         assert_eq!(send(Class::Application, 100), 3_020);
         assert_eq!(send(Class::Application, 100), 3_040);
-        // The small messages have used the line too, and a lane keeps its order.
-        assert_eq!(send(Class::Storage, 100), 6_030);
+        // A lane keeps its order.
+        assert_eq!(send(Class::Storage, 100), 6_020);
+        // The small messages have used the line too.
+        assert_eq!(send(Class::Storage, 30_000), 9_030);
     }
 
     #[test]
