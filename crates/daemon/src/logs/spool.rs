@@ -388,7 +388,9 @@ mod tests {
             assert_eq!(spool.flush().unwrap_err().kind(), ErrorKind::StorageFull);
             held(&disk.0).1 = usize::MAX;
             prompt(&spool);
+            let began = Instant::now();
             while !held(&disk.0).0.contains("dropped") {
+                assert!(began.elapsed() < PATIENT, "the gap was never reported");
                 std::thread::sleep(HASTY);
             }
             assert_eq!(held(&disk.0).0, format!("one\ntw\ndropped 2\n{rest}"));
