@@ -1,5 +1,6 @@
 //! Cryptographic jobs, which may run on any thread and finish in any order.
 
+use overlane_core::transaction::Series;
 use overlane_peer::{
     Now, Refusal, SealJob, SealResult, SealTicket, VerifyJob, VerifyResult, VerifyTicket,
 };
@@ -56,6 +57,18 @@ impl Job {
         match self {
             Self::Verify(ticket, job) => JobResult::Verified(ticket, job.run()),
             Self::Seal(ticket, job) => JobResult::Sealed(ticket, job.run()),
+        }
+    }
+
+    /// Like [`run`](Self::run), for a thread that runs one job after another. Frames of a run share hashing.
+    #[doc(hidden)]
+    pub fn run_in(self, series: &Series) -> JobResult {
+        match self {
+            Self::Verify(ticket, job) => {
+                let result = job.run_with(|payload, context| series.verify(payload, context));
+                JobResult::Verified(ticket, result)
+            }
+            Self::Seal(..) => self.run(),
         }
     }
 

@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use ed25519_dalek::VerifyingKey;
 
-use super::proof::Recogniser;
 use super::{Payload, VerifyError};
 use crate::identity::{
     Delegation, DelegationDigest, KeyTable, Signature, Strict, Verified, Verifier, VerifyContext,
@@ -38,8 +37,7 @@ impl Series {
         frame: &[u8],
         known: &dyn Fn(DelegationDigest) -> Option<Arc<Verified<Delegation>>>,
     ) -> Result<Payload, VerifyError> {
-        let expected = self.expected.as_ref();
-        Payload::read_frame(frame, Some(Recogniser { expected, known }))
+        Payload::from_frame_expecting(frame, self.expected.as_ref(), known)
     }
 
     /// The same as [`Payload::verify`].

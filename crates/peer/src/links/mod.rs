@@ -68,6 +68,8 @@ pub(crate) struct Link {
     pub(crate) slot: Slot,
     bad_origins: Bucket,
     known: Delegations<DELEGATIONS_MAX>,
+    /// The delegation that was remembered last. The next frame probably has it too.
+    pub(crate) latest: Option<Arc<Verified<Delegation>>>,
     fast: FastPath,
     /// The most payloads in a signed run, if its peer accepts runs.
     pub(crate) run_max: Option<usize>,
@@ -85,6 +87,7 @@ impl LinkTable {
             slot,
             bad_origins: Bucket::full(&BAD_ORIGINS, steady_ms),
             known: Delegations::default(),
+            latest: None,
             fast: FastPath::default(),
             run_max: None,
         };
@@ -171,6 +174,9 @@ impl LinkTable {
     pub(crate) fn remember(&mut self, link: LinkId, delegation: &Arc<Verified<Delegation>>) {
         if let Some(link) = self.links.get_mut(&link) {
             link.known.insert(delegation);
+            if (link.latest.as_ref()).is_none_or(|latest| !Arc::ptr_eq(latest, delegation)) {
+                link.latest = Some(Arc::clone(delegation));
+            }
             if delegation.did() != link.peer {
                 self.forwarded.insert(delegation);
             }

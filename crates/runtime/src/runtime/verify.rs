@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::{iter, thread};
 
+use overlane_core::transaction::Series;
 use overlane_host::{Cost, Job, JobResult};
 use overlane_peer::driver::{VERIFY_OUTSTANDING_MAX, verify_batch_size};
 use overlane_peer::groups::{Task, Workers};
@@ -108,7 +109,7 @@ impl CryptoPool {
                 return refused.and_then(|error| error.into_inner().stopped().pop());
             }
         }
-        Some(run_job(job))
+        Some(run_job(job, &Series::default()))
     }
 
     /// Like [`submit`](Self::submit) for each job. A worker verifies a frame of a run sooner than the driver queues the
@@ -206,9 +207,9 @@ fn cores() -> usize {
 }
 
 /// A frame that causes a panic must not stop the pool.
-fn run_job(job: Job) -> JobResult {
+fn run_job(job: Job, series: &Series) -> JobResult {
     let stopped = job.stopped();
-    catch_panic(|| job.run()).unwrap_or(stopped)
+    catch_panic(|| job.run_in(series)).unwrap_or(stopped)
 }
 
 fn run(
@@ -216,6 +217,7 @@ fn run(
     results: &UnboundedSender<JobResult>,
     workers: usize,
 ) {
+    let series = Series::default();
     while let Ok(first) = queue.recv_blocking() {
         let count = verify_batch_size(1 + queue.len(), workers);
         let (mut done, mut help) = (Vec::new(), None);
@@ -224,9 +226,9 @@ fn run(
             .take(count)
         {
             match work {
-                Work::Job(job) => done.push(run_job(job)),
+                Work::Job(job) => done.push(run_job(job, &series)),
                 Work::Batch(jobs) => {
-                    done.extend(jobs.into_iter().map(run_job));
+                    done.extend(jobs.into_iter().map(|job| run_job(job, &series)));
                     break;
                 }
                 Work::Help(shared) => {
