@@ -62,6 +62,10 @@ impl Leases {
 
     /// The range with this message: its first id, and the message's index in it.
     fn find(&self, id: MessageId) -> Option<(MessageId, Range, u64)> {
+        // Only its own range can hold a conversation's first message, as every single transaction is.
+        if id.offset == 0 {
+            return Some((id, *self.ranges.get(&id)?, 0));
+        }
         let (&first, &range) = self.ranges.range(..=id).next_back()?;
         let index = index_of(id, first).filter(|index| *index < range.count)?;
         Some((first, range, index))
@@ -74,7 +78,8 @@ impl Leases {
     /// The message must have no lease.
     pub(super) fn insert(&mut self, id: MessageId, lease: Lease) {
         self.len += 1;
-        if let Some((&first, range)) = self.ranges.range_mut(..id).next_back()
+        if id.offset > 0
+            && let Some((&first, range)) = self.ranges.range_mut(..id).next_back()
             && index_of(id, first) == Some(range.count)
             && range.lease(range.count) == lease
         {
@@ -144,7 +149,7 @@ mod tests {
         for _ in 0..2_000 {
             let (start, consumer) = (random.below(64), random.below(3));
             for number in start..start + random.below(9) {
-                let id = MessageId::new([(number / 32) as u8; 12], number);
+                let id = MessageId::new([(number / 32) as u8; 12], number % 32);
                 assert_eq!(leases.remove(id), model.remove(&id));
                 if consumer > 0 {
                     leases.insert(id, lease(number, consumer));

@@ -326,9 +326,15 @@ impl Pages {
     }
 
     /// Stores the page of the latest messages.
-    pub(super) fn store(&mut self, cx: &mut Context, row: StoredPage) -> Stored {
+    pub(super) fn store(&mut self, cx: &mut Context, mut row: StoredPage) -> Stored {
         let last = self.totals.next - 1;
-        cx.rows.put(Table::QueuePage.number(last), &row);
+        let key = Table::QueuePage.number(last);
+        cx.rows.put(key.clone(), &row);
+        // Each member may be a slice of a different, larger buffer, which the cache would keep allocated. Members that
+        // are read back share one buffer of the page's size.
+        if matches!(row, StoredPage::Shared(_)) && self.cache.len() < CACHED_MAX {
+            row = cx.rows.get(&key)?.unwrap_or(row);
+        }
         if let StoredPage::Own(row) = &row
             && let Some(newest) = row.records.last()
         {

@@ -4,11 +4,11 @@
 //! digests and have no order, so those lists are loaded into memory at a start. Each transaction keeps its own number,
 //! mark and proofs, and its room in the budget is free as soon as it is acknowledged.
 
-use std::collections::HashMap;
 use std::mem::take;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use foldhash::HashMap;
 use overlane_core::Did;
 use overlane_core::ordered::OrderedSet;
 

@@ -2,8 +2,7 @@
 //!
 //! Only senders with queued messages have an entry, so the queue's budget bounds the table.
 
-use std::collections::HashMap;
-
+use foldhash::HashMap;
 use overlane_core::Did;
 use overlane_core::ordered::OrderedSet;
 
