@@ -19,7 +19,7 @@ mod windows;
 #[cfg(windows)]
 use windows as system;
 
-pub use heap::trim_heap;
+pub use heap::{limit_heap_slack, trim_heap};
 pub use shell::could_not_run;
 pub use system::{
     Dir, access, access_at, check_writable, create_private_dir, create_private_dirs,

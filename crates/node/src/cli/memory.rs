@@ -20,8 +20,13 @@ const WORK_MIN: Duration = Duration::from_millis(500);
 /// How long after that work the daemon goes on returning memory. Timers free some late, such as key tables.
 const AFTERMATH: Duration = Duration::from_secs(60);
 
+/// The free memory that each thread may keep at the end of its heap. With half of this, a fetch keeps returning pages and
+/// faulting them in again. With twice as much, a daemon can stay above 1.5 times its idle memory.
+const SLACK_MAX_BYTES: u32 = 2 << 20;
+
 /// Makes the workers of this runtime return free memory.
 pub(super) fn return_when_quiet(runtime: &mut tokio::runtime::Builder) {
+    overlane_os::limit_heap_slack(SLACK_MAX_BYTES);
     let schedule = Mutex::new(Schedule::new(Instant::now(), cpu_time()));
     runtime.on_thread_park(move || {
         let is_due = schedule
