@@ -10,6 +10,7 @@ use overlane_core::wire::cbor::Reader;
 use overlane_core::{Coded, Did};
 use overlane_peer::DailyKeys;
 use overlane_peer::policy::{Decision, Policies, Policy};
+use overlane_relay::inbox::OutcomeKind;
 use overlane_relay::inbox::bounds::INBOX_MAILS;
 use zeroize::Zeroizing;
 
@@ -272,8 +273,9 @@ fn a_restored_node_gives_its_card_to_holders_that_it_cannot_link_to() {
 #[test]
 #[ignore = "slow"]
 fn law_a_single_transaction_to_a_lost_key_is_reported_and_never_called_taken() {
-    for mailed in [false, true] {
+    for (mailed, skips_setup) in [(false, false), (false, true), (true, false), (true, true)] {
         let mut mesh = rotating();
+        mesh.skips_setup = skips_setup;
         let recipient = mesh.nodes[RECIPIENT].did;
         let single = |mesh: &mut Mesh| {
             let id = mesh.mail_to_seal(SENDER, recipient, data_in("chat", b"single"));
@@ -296,7 +298,13 @@ fn law_a_single_transaction_to_a_lost_key_is_reported_and_never_called_taken() {
                 mesh.mail_of(RECIPIENT).counters.lost["seal/does_not_open"],
                 1
             );
-            assert_eq!(mesh.held(RELAY, RECIPIENT), 1);
+            let ended = &mesh.mail_of(SENDER).ended;
+            let ends = Vec::from_iter(ended.iter().map(|mail| mail.end.unwrap().kind));
+            let expected = match skips_setup {
+                true => (1, vec![]),
+                false => (0, vec![OutcomeKind::Evicted]),
+            };
+            assert_eq!((mesh.held(RELAY, RECIPIENT), ends), expected);
         } else {
             assert_eq!(single(&mut mesh), Some("seal/does_not_open"));
         }
