@@ -39,7 +39,8 @@ def consume(receiver: Daemon, count: int) -> None:
 
 def first_message(setup: Setup) -> Table:
     def visit(server: Daemon, member: Daemon, rtt_s: float) -> float:
-        # Each visit starts when both ends are at rest. A member that stops sooner needs two more round trips on its return.
+        # Each visit starts when both ends are at rest.
+        # A member that stops sooner needs two more round trips on its return.
         time.sleep(4 * rtt_s)
         member.stop()
         time.sleep(rtt_s)
