@@ -3,13 +3,14 @@
 //! Neither mark occurs in UTF-8. The extension has the headers, and says whether the message is a
 //! request or a reply. Only a node with [`EXTENSIONS`](crate::features::EXTENSIONS) accepts one.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
 use crate::codec::{Field, numbered, record};
 use crate::wire::Record;
 use crate::{DeliveryError, HEADERS_MAX_BYTES, MessageId, NewMessage};
+use overlane_core::ordered::OrderedSet;
 
 const FILE_NAME_MARK: u8 = 0xff;
 const EXTENSION_MARK: u8 = 0xfe;
@@ -112,7 +113,7 @@ impl Extension {
 /// [`DeliveryError::BadHeader`], which names the first one that is wrong.
 pub fn check_headers(headers: &Headers) -> Result<(), DeliveryError> {
     let is_token = |it: char| it.is_ascii_alphanumeric() || "!#$%&'*+-.^_`|~".contains(it);
-    let (mut names, mut bytes) = (BTreeSet::new(), 0);
+    let (mut names, mut bytes) = (OrderedSet::new(), 0);
     for (name, value) in headers {
         bytes += name.len() + value.len() + HEADER_OVERHEAD_BYTES;
         let reason = if name.is_empty() || !name.chars().all(is_token) {

@@ -5,10 +5,11 @@
 //! Invariant: posts and their cursor are committed together, and only if the stored cursor is the one that they were
 //! read from. So a post enters the queue once for each subscription, whatever crashes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use overlane_core::Did;
+use overlane_core::ordered::OrderedMap;
 use overlane_core::store::StoreError;
 
 use crate::apps::is_name;
@@ -291,11 +292,11 @@ impl Subscription {
 
 #[derive(Default)]
 pub(crate) struct Subscriptions {
-    pub(crate) by_key: BTreeMap<u64, Subscription>,
+    pub(crate) by_key: OrderedMap<u64, Subscription>,
     /// The key of each, by its namespace.
-    by_name: BTreeMap<Vec<u8>, u64>,
+    by_name: OrderedMap<Vec<u8>, u64>,
     /// The requests that wait for room, each with its subscription's key.
-    pub(crate) waiting: BTreeMap<RequestId, u64>,
+    pub(crate) waiting: OrderedMap<RequestId, u64>,
     /// The requests that wait until a subscription is added or removed.
     pub(crate) watching: Vec<RequestId>,
 }

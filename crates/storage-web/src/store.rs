@@ -8,9 +8,10 @@
 //! Dropping a write before it finishes poisons the store, because it is then unknown what is
 //! durable.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::replay::record;
 use overlane_core::store::{
     Change, Effect, Found, Image, RECORD_BYTES_MAX, RecordName, Scan, StoreError, envelope,
@@ -75,9 +76,9 @@ pub struct WebStore {
     health: Health,
     idb: Idb,
     /// Every record, including corrupt ones.
-    held: BTreeMap<RecordName, CachedRecord>,
+    held: OrderedMap<RecordName, CachedRecord>,
     /// Records deleted since the last fold that still have a row.
-    removed: BTreeSet<RecordName>,
+    removed: OrderedSet<RecordName>,
     frames: std::ops::Range<u64>,
     frame_bytes: usize,
     newest: Vec<RecordName>,
@@ -179,8 +180,8 @@ impl WebStore {
             config,
             health,
             idb,
-            held: BTreeMap::new(),
-            removed: BTreeSet::new(),
+            held: OrderedMap::new(),
+            removed: OrderedSet::new(),
             frames: 0..0,
             frame_bytes: 0,
             newest: Vec::new(),

@@ -5,10 +5,10 @@
 //!
 //! Invariant: where one filter can select both posts and messages, no message is shown with a post's headers.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 
 use bytes::Bytes;
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::{Class, TransactionDigest};
 
 use super::ReceiveQueue;
@@ -189,13 +189,13 @@ impl ReceiveQueue {
         };
         let (spec, acked) = (subscription.spec.clone(), subscription.totals.acked);
         cx.rows.delete(Table::Refill.number(key));
-        let mut kept = BTreeMap::new();
+        let mut kept = OrderedMap::new();
         for conversation in refill.kept {
             kept.extend(self.take_post(cx, conversation)?);
         }
         self.pages.write(cx)?;
         // A consumer may have acknowledged a surviving post by its id.
-        let mut wanted: BTreeSet<_> = refill.lost.into_iter().collect();
+        let mut wanted: OrderedSet<_> = refill.lost.into_iter().collect();
         wanted.extend(kept.values().map(|post| post.conversation));
         let mut found: Vec<_> = found
             .into_iter()

@@ -13,7 +13,6 @@
 //!
 //! Invariant: a crash of the node counts only against a message on trial.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use super::marks::Mark;
@@ -21,6 +20,7 @@ use crate::codec::record;
 use crate::machine::Context;
 use crate::rows::{Stored, Table};
 use crate::{BATCH_MAX, Filter, MessageId};
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 
 /// Unanswered leases in a row that make a suspect. One crash says little, and trials are slow.
 const SUSPECT_FROM: u32 = 2;
@@ -158,13 +158,13 @@ impl Selection {
 #[derive(Default)]
 pub(crate) struct Trials {
     /// By the number of their message.
-    running: BTreeMap<u64, Trial>,
+    running: OrderedMap<u64, Trial>,
     /// For each selection, the suspects that were acknowledged since the last silence.
-    cleared: BTreeMap<Selection, usize>,
+    cleared: OrderedMap<Selection, usize>,
     /// Those that ran when the node crashed. The first round counts them.
     pub(super) interrupted: Vec<(MessageId, u64)>,
     /// If restarts are excused: the unacknowledged messages that a silence has hit in this run.
-    silenced: Option<BTreeSet<u64>>,
+    silenced: Option<OrderedSet<u64>>,
 }
 
 impl Trials {
@@ -187,7 +187,7 @@ impl Trials {
     /// The history of a message that is about to be leased, without the leases that are excused.
     pub(super) fn history(&self, cx: &mut Context, number: u64, mark: &Mark) -> Stored<History> {
         let history = History::of(cx, number, mark)?;
-        let is_excused = |silenced: &BTreeSet<u64>| !silenced.contains(&number);
+        let is_excused = |silenced: &OrderedSet<u64>| !silenced.contains(&number);
         if history.unanswered(mark) == 0 || !self.silenced.as_ref().is_some_and(is_excused) {
             return Ok(history);
         }

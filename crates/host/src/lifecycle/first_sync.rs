@@ -2,10 +2,9 @@
 //!
 //! Invariant: the wait ends within [`FIRST_SYNC_MS`] of readiness, and says whether a sync has completed.
 
-use std::collections::BTreeMap;
-
 use overlane_core::Did;
 use overlane_core::group::GroupId;
+use overlane_core::ordered::OrderedMap;
 use overlane_peer::Now;
 use overlane_peer::groups::{GROUPS_MAX, GroupView, Reply};
 use overlane_relay::inbox::End;
@@ -169,14 +168,14 @@ impl Wait for FirstSync {
 pub struct FirstSyncs<T> {
     /// [`Readiness::stale_ms`] when they began.
     stale_ms: u64,
-    all: BTreeMap<GroupId, T>,
+    all: OrderedMap<GroupId, T>,
 }
 
 impl<T> Default for FirstSyncs<T> {
     fn default() -> Self {
         Self {
             stale_ms: 0,
-            all: BTreeMap::new(),
+            all: OrderedMap::new(),
         }
     }
 }

@@ -2,9 +2,8 @@
 //!
 //! Invariant: no send overtakes a waiting one that may go to the same account.
 
-use std::collections::BTreeMap;
-
 use overlane_core::Did;
+use overlane_core::ordered::OrderedMap;
 use overlane_delivery::{Dials, RequestError};
 
 /// A send's place in the line.
@@ -18,9 +17,9 @@ pub struct Place(u64);
 #[derive(Debug)]
 pub struct SendLine<Hold> {
     joined: u64,
-    waiting: BTreeMap<Place, Waiting<Hold>>,
+    waiting: OrderedMap<Place, Waiting<Hold>>,
     /// How many sends wait for each destination.
-    counts: BTreeMap<Option<Did>, usize>,
+    counts: OrderedMap<Option<Did>, usize>,
 }
 
 #[derive(Debug)]
@@ -33,8 +32,8 @@ impl<Hold> Default for SendLine<Hold> {
     fn default() -> Self {
         Self {
             joined: 0,
-            waiting: BTreeMap::new(),
-            counts: BTreeMap::new(),
+            waiting: OrderedMap::new(),
+            counts: OrderedMap::new(),
         }
     }
 }

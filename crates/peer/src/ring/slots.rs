@@ -112,9 +112,8 @@ impl<C: Context> Router<'_, C> {
         if self.view().routing.is_on() {
             return self.release_spare_links(now);
         }
-        let mut spare = self.spare_peers();
-        spare.sort_by_key(|peer| *peer == newcomer);
-        if let Some(&peer) = spare.first() {
+        let spare = self.spare_peers().into_iter();
+        if let Some(peer) = spare.min_by_key(|peer| *peer == newcomer) {
             let evicted = &mut self.cx.counters().links_evicted;
             *evicted = evicted.saturating_add(1);
             self.close_link_to(peer, now);

@@ -1,11 +1,11 @@
 //! Turns results into JavaScript values.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::thread::LocalKey;
 
 use js_sys::{Array, Object, Reflect, Uint8Array};
+use overlane_core::ordered::OrderedMap;
 use overlane_core::{Did, Fault};
 use overlane_delivery::{
     Depth, Headers, MessageId, PART_BYTES, QueuedMessage, Response, SendStatus,
@@ -36,7 +36,7 @@ pub(super) use object;
 /// A property name. Names are cached, because decoding one costs more than setting the property.
 pub(super) fn key(name: &'static str) -> JsValue {
     thread_local! {
-        static KEYS: RefCell<BTreeMap<&'static str, JsValue>> = RefCell::default();
+        static KEYS: RefCell<OrderedMap<&'static str, JsValue>> = RefCell::default();
     }
     KEYS.with_borrow_mut(|keys| keys.entry(name).or_insert_with(|| name.into()).clone())
 }

@@ -19,7 +19,7 @@ mod webrtc;
 mod websocket;
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::rc::Rc;
 use std::task::{Poll, Waker};
@@ -28,6 +28,7 @@ use futures_util::future::LocalBoxFuture;
 use overlane_core::Did;
 use overlane_core::identity::Signer;
 use overlane_core::lane::{CloseReason, QuotaHint};
+use overlane_core::ordered::OrderedMap;
 use overlane_core::signal::OfferGuard;
 use overlane_core::wire::cbor::to_vec;
 use overlane_host::lifecycle::Dial;
@@ -101,7 +102,7 @@ struct Shared {
     /// Inputs queued for the peer. Each link's credit bounds its frames here.
     inputs: RefCell<VecDeque<Input>>,
     asks: RefCell<RingRequests>,
-    kept: RefCell<BTreeMap<String, JoinedPeer>>,
+    kept: RefCell<OrderedMap<String, JoinedPeer>>,
     paths: RefCell<LastPaths>,
     /// Whether the application named a node on this machine. Only then may peers direct
     /// connectivity checks to loopback.

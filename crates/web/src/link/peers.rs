@@ -1,12 +1,12 @@
 //! Keeps a link to each joined node: redials with backoff, and retries WebRTC while a WebSocket is
 //! in use.
 
-use std::collections::btree_map::Entry;
 use std::rc::Rc;
 
 use futures_util::future::{AbortHandle, Abortable};
 use overlane_core::Did;
 use overlane_core::lane::CloseReason;
+use overlane_core::ordered::Entry;
 use overlane_host::lifecycle::Dial;
 use overlane_peer::driver::link::error::LinkError;
 use overlane_peer::driver::link::fallback::{WEBRTC_RETRY, WebSocketMode};

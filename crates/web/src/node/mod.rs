@@ -21,7 +21,7 @@ mod transfer;
 mod writers;
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
@@ -101,7 +101,7 @@ struct Shared {
     /// Callers that wait for the stores to be released; `None` once they are.
     releases: RefCell<Option<Vec<Reply<()>>>>,
     /// The URLs that are redialled, and why.
-    kept: RefCell<BTreeMap<String, peers::LinkReasons>>,
+    kept: RefCell<OrderedMap<String, peers::LinkReasons>>,
     /// The groups that are being joined, each with the lock that its calls take in turn.
     joining: RefCell<Vec<(GroupId, Weak<Mutex<()>>)>>,
     /// The readiness after the driver's last turn, and that turn's Unix time.
