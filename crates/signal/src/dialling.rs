@@ -17,6 +17,7 @@ use crate::LinkId;
 use crate::error::{DownReason, LinkError};
 use crate::registry::{Direction, Handle, Registry};
 use crate::rule::CROSSING_MS;
+use crate::transport::Ended;
 
 pub use last_paths::{LastPaths, RESOLVER_HEAD_START, WEBSOCKET_LAG};
 
@@ -88,6 +89,8 @@ struct Rival {
     peer: Did,
     /// It has beaten this dial's offer, so it exists even if the registry does not know its peer yet.
     has_won: bool,
+    /// It may be a later offer of this node, for which the peer has closed this dial's link before its answer arrived.
+    may_be_unanswered: bool,
     /// The end of the wait if the handshake has ended.
     earliest: Duration,
     /// The end of the wait in any case.
@@ -96,6 +99,21 @@ struct Rival {
     settles: bool,
     /// Whether a handshake was in progress at the previous step.
     is_opening: bool,
+}
+
+impl Rival {
+    /// A handshake with `peer` that is awaited while it is in progress, for at most `limit`.
+    fn opening(peer: Did, limit: Duration, now: Duration) -> Self {
+        Self {
+            peer,
+            has_won: false,
+            may_be_unanswered: false,
+            earliest: now,
+            settles: false,
+            is_opening: false,
+            latest: now + limit,
+        }
+    }
 }
 
 impl Dial {
@@ -121,10 +139,11 @@ impl Dial {
             failure: None,
         };
         if let Route::Overlay(peer) = route {
+            let opening = |limit| Some(Rival::opening(peer, limit, now));
             match registry.opening_to(peer) {
                 // Another offer in the same direction would fare no better, however long this one takes.
-                Some(Direction::Outbound) => dial.await_opening(peer, handshake_deadline, now),
-                Some(Direction::Inbound(_)) => dial.await_opening(peer, OPENING_WAIT, now),
+                Some(Direction::Outbound) => dial.rival = opening(handshake_deadline),
+                Some(Direction::Inbound(_)) => dial.rival = opening(OPENING_WAIT),
                 None => dial.earlier = registry.up_to(peer),
             }
         }
@@ -146,6 +165,7 @@ impl Dial {
                 registry.may_reach(rival.peer)
             } else {
                 registry.opening_to(rival.peer).is_some()
+                    || (rival.may_be_unanswered && registry.has_unanswered_offer())
             };
             let was_opening = std::mem::replace(&mut rival.is_opening, may_open);
             if may_open && now < rival.latest {
@@ -183,7 +203,16 @@ impl Dial {
             (
                 LinkError::NotOpened { .. } | LinkError::Ring(RingError::NoAnswer { .. }),
                 Route::Overlay(peer),
-            ) => self.await_opening(peer, self.patience(), now),
+            ) => {
+                let closed = LinkError::NotOpened {
+                    peer,
+                    reason: Ended::Closed.into(),
+                };
+                self.rival = Some(Rival {
+                    may_be_unanswered: error == closed,
+                    ..Rival::opening(peer, self.patience(), now)
+                });
+            }
             _ => {}
         }
         let may_pass = matches!(&error, LinkError::NotOpened { reason, .. } if reason.may_pass());
@@ -204,25 +233,10 @@ impl Dial {
         }
     }
 
-    fn await_opening(&mut self, peer: Did, limit: Duration, now: Duration) {
-        self.rival = Some(Rival {
-            peer,
-            has_won: false,
-            earliest: now,
-            settles: false,
-            is_opening: false,
-            latest: now + limit,
-        });
-    }
-
     fn await_winner(&mut self, peer: Did, now: Duration) {
         let mut rival = Rival {
-            peer,
             has_won: true,
-            earliest: now,
-            settles: false,
-            is_opening: false,
-            latest: now + self.handshake_deadline,
+            ..Rival::opening(peer, self.handshake_deadline, now)
         };
         match std::mem::replace(&mut self.after_loss, AfterLoss::Fail) {
             AfterLoss::Overtake => {
@@ -251,7 +265,6 @@ mod tests {
 
     use super::*;
     use crate::rule::Mark;
-    use crate::transport::Ended;
 
     const PEER: Did = Did([1; 20]);
     const CROSSED: LinkError = LinkError::Crossed { peer: PEER };
@@ -267,13 +280,17 @@ mod tests {
 
     fn open(registry: &mut Registry<()>, direction: Direction) -> LinkId {
         let id = registry.begin(direction).unwrap();
+        admit(registry, id);
+        id
+    }
+
+    fn admit(registry: &mut Registry<()>, id: LinkId) {
         let mark = Mark {
             offerer: PEER,
             issued_ms: id.0,
             nonce: [0; 32],
         };
         registry.admit(id, PEER, mark).unwrap();
-        id
     }
 
     fn start(route: Route, registry: &Registry<()>) -> Dial {
@@ -344,6 +361,25 @@ mod tests {
             seconds(5),
         );
         assert_eq!(dial.next_step(&registry, seconds(5)), Step::Failed(CROSSED));
+    }
+
+    #[test]
+    fn a_dial_whose_link_is_closed_waits_for_the_answer_to_a_later_offer() {
+        let mut registry = Registry::new(4, 4);
+        let route = Route::Overlay(PEER);
+        let mut dial = Dial::new(route, 1, seconds(10), &registry, seconds(0));
+        let later = registry.begin(Direction::Outbound).unwrap();
+        let (closed, lost) = (Ended::Closed.into(), Ended::Lost.into());
+        for (reason, fails_at) in [(closed, 5), (lost, 0)] {
+            let offers = schedule(dial.clone(), &registry, &not_opened(reason));
+            assert_eq!(offers, (vec![0], fails_at));
+        }
+        assert_eq!(dial.next_step(&registry, seconds(0)), Step::Offer);
+        dial.handle_failure(not_opened(Ended::Closed.into()), seconds(0));
+        admit(&mut registry, later);
+        assert!(registry.up(later));
+        let step = dial.next_step(&registry, seconds(1));
+        assert_eq!(step, Step::Linked(later, PEER));
     }
 
     #[test]

@@ -290,6 +290,15 @@ impl<H: Handle + Clone> Registry<H> {
         Some(opening.direction)
     }
 
+    /// Whether an offer of this node has no answer yet. Only the answer tells the registry its peer.
+    pub(crate) fn has_unanswered_offer(&self) -> bool {
+        let mut entries = self.entries.values();
+        entries.any(|entry| {
+            (entry.direction, entry.stage) == (Direction::Outbound, Stage::Opening)
+                && entry.peer.is_none()
+        })
+    }
+
     /// Whether some link to `peer` is up or may come up.
     pub fn may_reach(&self, peer: Did) -> bool {
         self.entries.values().any(|entry| {
