@@ -51,18 +51,22 @@ pub(super) fn steps(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> 
     };
     let mut steps = super::facts::of_running(home, output)?;
     steps.retain(|step| {
-        matches!(
-            step.step.as_str(),
-            "holders" | "custody" | "lost" | "copies"
-        )
+        let name = step.step.as_str();
+        matches!(name, "holders" | "custody" | "lost" | "copies") || finds_disk_full(step)
     });
     steps.insert(0, store(&report, output));
     let tried = !report.holders.is_empty() && report.has_store && report.failed.is_none();
-    // With custody full, a probe would fail whatever the state of the holders.
-    if tried && report.custody < report.custody_max && !is_full(&report) {
+    // With custody or the disk full, a probe could fail whatever the state of the holders.
+    let has_room = report.custody < report.custody_max && !is_full(&report);
+    if tried && has_room && !steps.iter().any(finds_disk_full) {
         steps.push(probe(&client, output));
     }
     Ok(steps)
+}
+
+/// A node with a full disk refuses mail although its mail store has not failed.
+fn finds_disk_full(step: &Step) -> bool {
+    matches!(step.step.as_str(), "disk" | "room") && step.finding == Finding::Bad
 }
 
 fn store(report: &InboxReport, output: &Output) -> Step {
