@@ -202,12 +202,14 @@ impl Sources {
         let is_answered = self.answered().next().is_some();
         let mut links = self.all.iter().map(|source| &source.link);
         is_awaited &= !links.clone().any(|link| matches!(link, Link::Current));
-        let has_begun = (is_awaited && !self.was_awaited) || is_linked != was_linked || has_resumed;
+        let is_new = (is_awaited && !self.was_awaited) || is_linked != was_linked;
+        // A wait that a suspend has interrupted has used up its time, and what it has learned is stale.
+        let has_begun = (is_new && !was_waiting) || has_resumed;
         self.was_awaited = is_awaited;
         if links.any(|link| matches!(link, Link::Suspended)) {
             // The wait begins with its first caller.
             self.deadline_ms = None;
-        } else if (has_begun && !was_waiting) || (is_awaited && self.deadline_ms.is_none()) {
+        } else if has_begun || (is_awaited && self.deadline_ms.is_none()) {
             self.deadline_ms = Some(now.steady_ms + READY_MS);
         }
         self.readiness = Readiness {

@@ -91,3 +91,22 @@ fn law_after_a_suspend_a_dead_link_is_dialled_again_and_a_live_one_is_kept() {
         assert_eq!(mesh.peer(LAPTOP).poll_redial().is_some(), is_dead);
     }
 }
+
+#[test]
+fn law_a_suspend_during_a_wait_does_not_shorten_the_next_wait() {
+    // On some systems the monotonic clock runs on during a suspend.
+    for (both_clocks_ms, wall_clock_ms) in [(60_000, 0), (0, 60_000)] {
+        let mut mesh = team();
+        answer(&mut mesh);
+        mesh.run_for(READY_MS - 500);
+        mesh.deaf.insert(LAPTOP);
+        mesh.link(LAPTOP, SERVER);
+        assert!(!mesh.peer(LAPTOP).readiness().is_ready);
+
+        mesh.now_ms += both_clocks_ms;
+        mesh.nodes[LAPTOP].ahead_ms = wall_clock_ms;
+        // The end of the link is the first thing that the laptop notices.
+        mesh.unlink(LAPTOP, SERVER);
+        assert_eq!(time_to_ready(&mut mesh), ANSWER_MS);
+    }
+}
