@@ -193,11 +193,12 @@ async fn mail_holder_with_a_full_disk_loses_nothing() {
         doctor.code == 1 && doctor.out.contains("the disk is full"),
         "{doctor:?}"
     );
-    let doctor = run(&holder, &["doctor", "mail"]);
+    let doctor = run(&holder, &["doctor", "mail", "--json"]);
     assert!(
         doctor.code == 1 && doctor.out.contains("the disk is full"),
         "{doctor:?}"
     );
+    assert!(!doctor.out.contains(r#""probe""#), "{doctor:?}");
     assert!(number(&holder, "turned_away") >= 2, "each that it refused");
 
     // With space freed, the holder restarts alone and still has all the mail that it acknowledged.
