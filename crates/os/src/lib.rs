@@ -10,6 +10,7 @@ use std::path::Path;
 
 mod heap;
 mod shell;
+pub mod text;
 #[cfg(unix)]
 mod unix;
 #[cfg(unix)]
