@@ -45,7 +45,7 @@ def create_overlay(homes: list[Home], ports: dict[str, int]) -> None:
 
 
 def send_offline(sender: Home, receiver: Home, text: str) -> Json:
-    return {"id": sender("send", receiver.did, text, "--wait", "0", case="offline")["id"], "text": text}
+    return {"id": sender("send", receiver.did, text, "--wait", "0")["id"], "text": text}
 
 
 def revert(program: Program) -> Json:
@@ -130,7 +130,7 @@ def take_jobs(hub: Home, lease: str) -> list[Json]:
 
 def create_suspects(hub: Home) -> None:
     for text in JOBS:
-        await_state(hub, hub("send", "self", text, "--namespace", "jobs", case="self")["id"], "delivered")
+        await_state(hub, hub("send", "self", text, "--namespace", "jobs")["id"], "delivered")
     for _ in range(2):
         expect(len(take_jobs(hub, "1s")), len(JOBS), "size of a batch")
     expect(take_jobs(hub, "1h"), [{"text": JOBS[0], "attempt": 3}], "the trial")

@@ -153,7 +153,7 @@ def verify_forks(hub: Home, forks: list[Json]) -> None:
     """Listing verifies the signatures. The exported files are the release's until the last step replaces them."""
     for fork in forks:
         facts = {name: value for name, value in fork.items() if name not in ("record", "file")}
-        expect(hub("replay", "forks", "verify", fork["file"], case="verify"), facts, "exported fork evidence")
+        expect(hub("replay", "forks", "verify", fork["file"]), facts, "exported fork evidence")
     expect(export_forks(hub), forks, "stored fork evidence")
 
 

@@ -72,7 +72,7 @@ def kill_with_draft(home: Home) -> None:
         home.start()
         home.lines("recv", "--namespace", "local", "--timeout", "0")
         for text in ("acknowledged", "kept"):
-            await_state(home, home("send", "self", text, "--namespace", "local", case="self")["id"], "delivered")
+            await_state(home, home("send", "self", text, "--namespace", "local")["id"], "delivered")
         home("ack", home("recv", "--namespace", "local", "--no-ack", "--count", "1")["id"])
         home.stop(signal.SIGKILL)
         shutil.copytree(home.name, "copy", ignore=shutil.ignore_patterns("*.sock"))
@@ -127,7 +127,7 @@ def verify_hub_alone(hub: Home, expected: Json) -> None:
     expect(hub.lines("recv", *BILLING, "--timeout", "0"), [], "messages before their retry")
     hub("queue", "retry", expected["billing"][0]["id"])
     expect(hub.drain(2, "--namespace", "billing.*"), expected["billing"], "messages of the application")
-    expect(hub(*UPDATE, case="many"), {"id": expected["update"], "duplicate": True}, "repeated send to many")
+    expect(hub(*UPDATE), {"id": expected["update"], "duplicate": True}, "repeated send to many")
     hub.stop(signal.SIGKILL)
 
 
@@ -136,7 +136,7 @@ def verify_without_hub(program: Program, expected: Json) -> None:
     hub, admin, pump, _ = nodes(program)
     admin.start()
     expect(queued(admin), ["kept"], "messages of admin after its draft")
-    repeat = admin("send", hub.did, "delayed", "--id", "delayed", *BILLING, "--header", "trace=7", case="duplicate")
+    repeat = admin("send", hub.did, "delayed", "--id", "delayed", *BILLING, "--header", "trace=7")
     expect(repeat, {"id": expected["billing"][0]["id"], "duplicate": True}, "repeated send of the application")
     pump.start()
     expect(pump("recv", "--count", "1", "--timeout", "90s"), expected["mail"], "mail")

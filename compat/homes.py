@@ -13,8 +13,11 @@ import signal
 from pathlib import Path
 from typing import Any
 
-from harness import PORTS, Home, Program, expect, pack, unpack, wait_for
+from harness import WORK_DIR as HOMES_DIR
+from harness import Home, Program, expect, pack, unpack, wait_for
 
+WORK_DIR = HOMES_DIR
+PORTS = {"journal": 17431, "files": 17432, "sealed": 17433, "delegated": 17434}
 PASSPHRASE = ("--passphrase-file", "passphrase")
 FILE_TEXT = "a shared file\n" * 10_000
 
@@ -152,7 +155,6 @@ def create(program: Program, archive: Path) -> None:
 
 
 def verify(program: Program, archive: Path) -> None:
-    """Checks the archived homes, and leaves `journal`, `files` and `sealed` running."""
     expected = unpack(archive)
     for home in nodes(program):
         expect(home("id"), expected[home.name]["id"], f"{home.name}: identity")
@@ -183,20 +185,20 @@ def verify_window(home: Home, carrier: Home) -> None:
 
     carrier.reach(home)
     before = replays()
-    carrier("send", "--signed", f"{home.name}.signed", case="signed")
+    carrier("send", "--signed", f"{home.name}.signed")
     wait_for(f"{home.name} to reject a replay", lambda: replays() > before)
 
 
 def verify_together(program: Program, tickets: dict[str, str]) -> None:
     journal, files, sealed, delegated = nodes(program)
-    journal.start("--set", "api.listen=127.0.0.1:0")
+    journal.start()
     files.start()
     verify_window(journal, files)
     verify_window(files, journal)
     delegated.start()
     for home in (journal, files):
         delegated.reach(home)
-        delegated("send", "--signed", f"{home.name}.signed", case="signed")
+        delegated("send", "--signed", f"{home.name}.signed")
         delegated("send", home.key, "after the duplicate")
         expect(home.receive(), ["after the duplicate"], f"{home.name}: next message")
     delegate(program)
@@ -204,7 +206,7 @@ def verify_together(program: Program, tickets: dict[str, str]) -> None:
 
     files.reach(journal)
     fetch(files, tickets["shared"])
-    refusal = files("fetch", tickets["revoked"], "-o", "never", exits=(1,), case="error")
+    refusal = files("fetch", tickets["revoked"], "-o", "never", exits=(1,))
     expect("outdated" in refusal["message"], True, "revocation reason")
 
     sealed.start("--set", f"key.passphrase_file={Path('passphrase').resolve()}")

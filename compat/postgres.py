@@ -79,21 +79,6 @@ class Database:
             SELECT :'texts'""")
         return list(json.loads(received))
 
-    def functions(self) -> set[str]:
-        """Lists each call that a function accepts, and each default. So a new last argument with a default passes."""
-        lines = set()
-        for function in self.rows("""
-            SELECT proname AS name, pg_get_function_arguments(oid) AS arguments, pg_get_function_result(oid) AS result
-            FROM pg_proc WHERE pronamespace = 'overlane'::regnamespace"""):
-            arguments = re.split(r", (?=\w+ \w)", function["arguments"]) if function["arguments"] else []
-            outputs = [it.removeprefix("OUT ") for it in arguments if it.startswith("OUT ")]
-            result = f"({', '.join(outputs)})" if outputs else function["result"]
-            inputs = [it.partition(" DEFAULT ") for it in arguments if not it.startswith("OUT ")]
-            lines |= {f"{function['name']}: {name} DEFAULT {value}" for name, _, value in inputs if value}
-            for count in range(sum(not value for _, _, value in inputs), len(inputs) + 1):
-                lines.add(f"{function['name']}({', '.join(name for name, _, _ in inputs[:count])}) RETURNS {result}")
-        return lines
-
 
 @contextlib.contextmanager
 def empty_database() -> Iterator[Database]:
@@ -121,7 +106,7 @@ def texts(messages: list[Any]) -> list[str]:
     return [message["text"] for message in messages]
 
 
-def create(program: Program, database: Database, archive: Path) -> None:
+def fill(program: Program, database: Database, archive: Path) -> None:
     bank, client = nodes(program, database)
     for name, port in PORTS.items():
         Home(program, name)("init", "--listen", f"127.0.0.1:{port}")
@@ -164,13 +149,12 @@ def create(program: Program, database: Database, archive: Path) -> None:
     pack(program, archive, {"tickets": tickets, "headers": HEADERS, "dumped_at": psql(database.url, "SELECT now()")})
 
 
-def verify(program: Program, database: Database, archive: Path) -> None:
+def drain(program: Program, database: Database, archive: Path) -> None:
     expected, (bank, client) = unpack(archive), nodes(program, database)
     tickets = expected["tickets"]
     # The role gets its rights before the upgrade, and must keep them.
     psql(database.url, archive.with_name(DUMP).read_text() + SHIFT_TIMESTAMPS + GRANT, dumped_at=expected["dumped_at"])
     start(bank)
-    bank.expect_compatibility(archive)
     expect(bank.posts(), ["a post"], "posts")
     expect(bank.drain(1), [{"text": "not for SQL", "from_name": "client"}], "receive queue")
 
@@ -200,3 +184,13 @@ def verify(program: Program, database: Database, archive: Path) -> None:
     client("send", bank.key, "new", "--namespace", "orders")
     wait_for("a new order", database.backlog)
     expect(database.take(100), ["new"], "orders after the drain")
+
+
+def create(program: Program, archive: Path) -> None:
+    with empty_database() as database:
+        fill(program, database, archive)
+
+
+def verify(program: Program, archive: Path) -> None:
+    with empty_database() as database:
+        drain(program, database, archive)

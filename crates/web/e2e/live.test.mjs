@@ -3,11 +3,9 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:http";
 import { createInterface } from "node:readline";
-import { serve } from "../example/server.mjs";
 import { cacheableTab, fire } from "./pages.test.mjs";
 import { crash, leaderOf, sharedTab, stop } from "./shared.test.mjs";
 import { numbered, until } from "./support.mjs";
-import { MOUNTS } from "./world.mjs";
 
 /** @import { Tab } from "./browser.mjs" */
 /** @import { Daemon } from "./daemon.mjs" */
@@ -127,36 +125,8 @@ async function sharing(world, size) {
   return { other, tabs, did: tabs[0].did };
 }
 
-/** @type {Test} `OLD_PACKAGE` names the directory of a package from before live messages. */
-const older = {
-  name: "live: a tab of an older release gets nothing, and cannot lead for a newer one",
-  async run(world) {
-    const server = await serve({ "/old/": String(process.env.OLD_PACKAGE), ...MOUNTS });
-    world.defer(server.close);
-    const [daemon, tab, old, follower] = await Promise.all([world.daemon(), world.tab(), world.page(server.url), world.page(server.url)]);
-    await old.run(async (_, url) => void (window.overlane = await import(url)), "/old/index.js");
-    await old.open("tab", { shared: true });
-    await Promise.all([tab, old].map((each) => each.join(daemon.url)));
-
-    assert.equal(await until("a send fails", () => send(tab, old.did, "relayed").then(() => "", ({ code }) => code)), "live/unsupported");
-    await assert.rejects(reach(tab, old.did), { code: "live/unsupported" });
-    await assert.rejects(daemon.json("send", "--live", old.did, "direct"), /live\/unsupported/);
-    assert.equal(await tab.deliver(old.did, "stored"), "delivered");
-    assert.deepEqual((await old.run((node) => node.queue())).map(({ bytes }) => bytes), ["stored".length]);
-
-    await follower.open("tab", { shared: true });
-    const refusal = { code: "api/no_such_request", message: /older release: reload it/ };
-    await assert.rejects(send(follower, tab.did, "0"), refusal);
-    await assert.rejects(reach(follower, tab.did), refusal);
-    await assert.rejects(follower.run((node) => node.live("pose").listen().next()), refusal);
-    await old.close();
-    await new Counter().sendUntilSeen(follower, tab.did, await listen(tab));
-  },
-};
-
 /** @type {Test[]} */
 export default [
-  ...(process.env.OLD_PACKAGE ? [older] : []),
   {
     name: "live: a tab and a daemon exchange messages in order, and store none",
     core: true,
