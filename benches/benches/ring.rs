@@ -34,8 +34,8 @@ use overlane_core::transaction::{
     Draft, HOP_BUDGET_MAX, Message, Namespace, Payload, RelayFields, Transaction,
 };
 use overlane_core::{NetworkId, TxId};
-use overlane_node::link::LinkId;
-use overlane_node::peer::Peer;
+use overlane_link::LinkId;
+use overlane_peer::Peer;
 use world::{World, random_did};
 use zeroize::Zeroizing;
 

@@ -23,9 +23,10 @@ use overlane_core::transaction::{
 };
 use overlane_core::wire::cbor::to_vec;
 use overlane_core::{Class, Did, NetworkId, TxId};
+use overlane_link::{LinkConfig, LinkEvent, LinkHandle, LinkIdentity, Links};
 use overlane_node::delivery::{BATCH_MAX, Disposition};
-use overlane_node::link::{LinkConfig, LinkEvent, LinkHandle, LinkIdentity, Links};
 use overlane_node::{Node, NodeBuilder};
+use overlane_runtime::internal::Internals;
 use tokio::sync::{Notify, mpsc};
 use zeroize::Zeroizing;
 
@@ -338,9 +339,12 @@ pub(crate) async fn real_run_length(folder: &Path) -> Result<usize> {
     let from = Node::open(folder.join("from")).await?;
     let to = Node::open(folder.join("to")).await?;
     from.join_ticket(&to.own_ticket()?).await?;
-    let before = from.run_counts().await?;
+    let before = from.seen(|peer| peer.run_counts()).await?;
     stream(&from, &to, 16_384).await?;
-    let length = from.run_counts().await?.mean_length_since(before) as usize;
+    let length = from
+        .seen(|peer| peer.run_counts())
+        .await?
+        .mean_length_since(before) as usize;
     from.shutdown().await;
     to.shutdown().await;
     Ok(length.max(1))

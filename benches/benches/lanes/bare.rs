@@ -9,7 +9,7 @@ use overlane_core::lane::bounds::{
     LANE_WINDOW_FRAMES,
 };
 use overlane_core::wire::bounds::FRAME_MAX_BYTES;
-use overlane_node::link::transport::SEND_BUFFER_MAX_BYTES;
+use overlane_link::transport::SEND_BUFFER_MAX_BYTES;
 use rtc::ice::mdns::MulticastDnsMode;
 use rtc::peer_connection::configuration::setting_engine::SctpMaxMessageSize;
 use tokio::sync::{Notify, watch};

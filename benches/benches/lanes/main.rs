@@ -10,7 +10,7 @@
 //! quarters. Small messages are batched, up to 32 in 16 KiB.
 //!
 //! A lane differs in being one of four, with scheduling, queues and limits, and its links
-//! (`overlane_node::link`) send a message's datagrams in one system call. Nothing is signed or
+//! (`overlane_link`) send a message's datagrams in one system call. Nothing is signed or
 //! verified, because that cost belongs to messages, not to lanes.
 
 #![allow(

@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use overlane_node::link::socket::RECEIVE_BUFFER_WANTED_BYTES;
+use overlane_link::socket::RECEIVE_BUFFER_WANTED_BYTES;
 use webrtc::runtime::{
     AsyncInterval, AsyncTcpListener, AsyncTcpStream, AsyncUdpSocket, JoinHandle, Runtime,
     TokioRuntime,

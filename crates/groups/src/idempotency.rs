@@ -87,24 +87,6 @@ impl<S: LogStore> Groups<S> {
         self.post_keyed(id, group, bodies, &key, now);
     }
 
-    /// Like [`post_once`](Self::post_once), but each post has the key `KEY:N`, counting from `first`. Returns how many
-    /// of them were posted before.
-    pub fn post_each_once(
-        &mut self,
-        id: AskId,
-        group: GroupId,
-        bodies: &[Vec<u8>],
-        (key, first): (&str, u64),
-        now: Now,
-    ) -> usize {
-        let key = PostKey {
-            text: key.to_owned(),
-            app: None,
-            first: Some(first),
-        };
-        self.post_keyed(id, group, bodies, &key, now)
-    }
-
     /// Posts the bodies that `key` has not posted yet. With [`PostKey::first`], returns how many were posted before.
     pub fn post_keyed(
         &mut self,

@@ -7,9 +7,6 @@ use std::str::FromStr;
 
 use super::transport::TransportError;
 
-/// The fewest ports of a range.
-pub const PORTS_MIN: u16 = 1;
-
 /// The UDP ports that links bind to: a range, or any that the system assigns. Accepted links
 /// share the first free one. A dialled link takes another, or any port if none is left.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

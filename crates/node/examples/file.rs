@@ -11,11 +11,11 @@ use std::error::Error;
 use std::path::PathBuf;
 use std::pin::pin;
 
-use overlane_node::futures_util::StreamExt;
+use futures_util::StreamExt;
+use overlane_node::Node;
 use overlane_node::objects::{Object, Remote};
 use overlane_node::refs::{Reason, RefState};
 use overlane_node::share::{self, Fetch};
-use overlane_node::{Node, blake3};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {

@@ -5,13 +5,13 @@
 use std::error::Error;
 use std::time::Duration;
 
-use overlane_node::Node;
+use overlane_node::testing;
 use tokio::time::{interval, sleep};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let sensor = Node::in_memory().await?;
-    let screen = Node::in_memory().await?;
+    let sensor = testing::node().await?;
+    let screen = testing::node().await?;
     let to = sensor
         .connect(screen.url().ok_or("the screen is not listening")?)
         .await?;

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use overlane_node::Node;
 use overlane_node::objects::{MethodResult, Object, Objects, Remote};
+use overlane_node::testing;
 use tokio::sync::Mutex;
 
 /// Each member's listener and seat, by name.
@@ -44,7 +44,7 @@ async fn say((members, name): (Members, String), text: String) -> MethodResult<(
 
 #[tokio::main]
 async fn main() -> MethodResult<()> {
-    let (host, guest) = (Node::in_memory().await?, Node::in_memory().await?);
+    let (host, guest) = (testing::node().await?, testing::node().await?);
     host.objects()
         .set_absence_limit(Duration::from_secs(60))
         .await?;

@@ -136,6 +136,7 @@
 //! | [`Members`](membership::Members) | [`Node::members`] | A private overlay's members, invitations and administrators |
 //! | [`Objects`](objects::Objects), [`Refs`](refs::Refs) | [`Node::objects`], [`Node::refs`] | Remote objects and stored references |
 //! | [`Mailbox`] | [`Node::mailbox`] | Inspecting the mail that other nodes hold |
+//! | [`Inspect`] | [`Node::inspect`] | Details of addresses, links, routes and groups |
 //! | [`Delegatees`] | [`Node::delegatees`] | Replacing the signing key |
 //!
 //! The [at-most-once methods](Node#at-most-once-messages) bypass the queues' guarantees, and can lose messages.
@@ -158,15 +159,8 @@
 
 #[cfg(feature = "daemon")]
 pub use overlane_daemon::{api, logs};
-#[doc(hidden)]
-pub use overlane_link as link;
-#[doc(hidden)]
-pub use overlane_peer as peer;
 pub use overlane_peer::policy;
 pub use overlane_runtime::*;
-#[cfg(feature = "sim")]
-#[doc(hidden)]
-pub use overlane_sim as sim;
 
 pub use bytes::Bytes;
 pub use libp2p_identity::PeerId;
@@ -178,19 +172,16 @@ pub use overlane_core::transaction::Namespace;
 pub use overlane_core::{Class, Coded, Did, Fault, NetworkId, StreamKey, TransactionDigest, TxId};
 pub use zeroize::Zeroizing;
 
-// Crates that a caller needs in order to use the signatures above.
-#[cfg(feature = "postgres")]
-#[doc(hidden)]
-pub use overlane_storage_postgres;
-#[cfg(feature = "daemon")]
-#[doc(hidden)]
-pub use utoipa;
-#[doc(hidden)]
-pub use {
-    async_trait, axum, blake3, bytes, futures_util, serde, serde_json, tracing_subscriber, zeroize,
-};
-#[doc(hidden)]
-pub use {overlane_core, overlane_recon, overlane_relay, overlane_storage_native};
+/// The settings of links that [`NodeBuilder`] takes, and the state of links that [`Node`] reports.
+pub mod link {
+    pub use overlane_link::http::{Client, NodeUrl, Roots};
+    pub use overlane_link::ice::{IceServer, IceServerError};
+    pub use overlane_link::network::Host;
+    pub use overlane_link::ports::Ports;
+    pub use overlane_link::{
+        AllowedOrigins, LinkError, LinkId, LinkStatus, TrustedProxies, WebConfig, WebSocketMode,
+    };
+}
 
 /// The names that most programs use: `use overlane_node::prelude::*`.
 pub mod prelude {
@@ -209,5 +200,5 @@ pub mod prelude {
 /// code with a virtual clock, network and disk, and with seeded faults.
 #[cfg(feature = "sim")]
 pub mod testkit {
-    pub use crate::sim::{Application, ConfigError, Faults, Outbox, Report, Sim, SimConfig};
+    pub use overlane_sim::{Application, ConfigError, Faults, Outbox, Report, Sim, SimConfig};
 }

@@ -1,12 +1,11 @@
 //! Selects the node's local addresses, and reacts when they change.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::Ipv4Addr;
 
 use overlane_home::HomeDir;
 use overlane_link::StunMode;
 use overlane_link::http::NodeUrl;
 use overlane_link::network::{Host, Network, primary_address};
-use overlane_link::socket::SharedPort;
 
 use crate::contacts::Accept;
 use crate::{Node, NodeBuilder, PeerState};
@@ -74,31 +73,9 @@ impl NodeBuilder {
 }
 
 impl Node {
-    /// How links use the machine's interfaces; it lists and adds advertised hosts.
-    pub fn interfaces(&self) -> &Network {
-        self.parts().links.ice_servers().network()
-    }
-
-    /// The UDP port on which it accepts links; `None` over a custom transport. A node that does not
-    /// listen binds it for the first link that it accepts.
-    pub fn shared_port(&self) -> Option<&SharedPort> {
-        self.parts().links.shared_port()
-    }
-
-    /// As [`url`](Self::url), which is fixed at startup, but follows address changes.
-    pub fn current_url(&self) -> Option<String> {
-        let url = self.url()?;
-        let moved = || {
-            let mut address: SocketAddr = url.strip_prefix("http://")?.parse().ok()?;
-            address.set_ip(primary_address(self.interfaces().listener()?));
-            Some(format!("http://{address}"))
-        };
-        Some(moved().unwrap_or_else(|| url.to_owned()))
-    }
-
     /// Redials unlinked peers whenever the machine gets a new address, until the node stops.
     pub(crate) fn watch_addresses(&self) {
-        let network = self.interfaces().clone();
+        let network = self.inspect().interfaces().clone();
         let (supervisor, mut up) = (self.parts().supervisor.clone(), self.parts().up.clone());
         tokio::spawn(async move {
             let redial = || {

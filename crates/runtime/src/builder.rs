@@ -425,7 +425,11 @@ impl NodeBuilder {
             crate::home::loss::end_with_home(&node, home);
         }
         node.watch_addresses();
-        if let Some(port) = node.shared_port().filter(|_| node.url().is_some()) {
+        if let Some(port) = node
+            .inspect()
+            .shared_port()
+            .filter(|_| node.url().is_some())
+        {
             port.open().await;
         }
         if let Some(dir) = share_indexes {

@@ -49,7 +49,7 @@ impl Node {
     /// ```
     /// # use overlane_runtime::{Node, NodeBuilder};
     /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let ann = Node::in_memory().await?;
+    /// # let ann = overlane_runtime::testing::node().await?;
     /// let ben = NodeBuilder::in_memory()?.name("ben").spawn().await?;
     /// ann.join_ticket(&ben.own_ticket()?).await?;
     /// ann.message_to("ben", "hello").await?.delivered().await?;

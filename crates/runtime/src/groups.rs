@@ -23,7 +23,6 @@ mod subscriptions;
 use overlane_core::Did;
 use overlane_core::identity::AccountKey;
 use overlane_peer::groups::{Ask, Reply};
-use tokio::sync::broadcast;
 use tokio::time::{Duration, Instant, timeout};
 
 pub use invitation::GroupInvitation;
@@ -162,37 +161,6 @@ impl Node {
     /// Lists and finds this node's subscriptions. [`Group::subscribe`] creates one.
     pub fn subscriptions(&self) -> Subscriptions {
         Subscriptions(self.clone())
-    }
-
-    /// Returns totals and counters of all groups. They are empty if the node has no group store.
-    ///
-    /// # Errors
-    /// [`GroupsError::StoreFailed`], [`GroupsError::Closed`].
-    pub async fn group_numbers(&self) -> Result<GroupNumbers, GroupsError> {
-        if !self.parts().groups.is_open() {
-            return Ok(GroupNumbers::default());
-        }
-        match self.parts().groups.ask(Ask::Numbers).await? {
-            Reply::Numbers(numbers) => Ok(numbers),
-            _ => Err(GroupsError::Closed),
-        }
-    }
-
-    /// Returns the [`status`](Group::status) of every group. It is empty if the node has no group store.
-    ///
-    /// # Errors
-    /// [`GroupsError::StoreFailed`], [`GroupsError::Closed`].
-    pub async fn group_statuses(&self) -> Result<Vec<GroupStatus>, GroupsError> {
-        match self.parts().groups.is_open() {
-            true => self.parts().groups.query(GroupQuery::Statuses).await,
-            false => Ok(Vec::new()),
-        }
-    }
-
-    /// Subscribes to group events. A receiver that lags by more than
-    /// [`EVENTS_KEPT_MAX`](crate::EVENTS_KEPT_MAX) events is told how many it missed.
-    pub fn group_events(&self) -> broadcast::Receiver<GroupEvent> {
-        self.parts().groups.events.subscribe()
     }
 
     async fn group_view(&self, ask: Ask) -> Result<GroupView, GroupsError> {
@@ -363,7 +331,7 @@ impl Group {
     ///
     /// ```
     /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let node = overlane_runtime::Node::in_memory().await?;
+    /// # let node = overlane_runtime::testing::node().await?;
     /// let group = node.create_group("chat", &[]).await?;
     /// group.post_one("hello").await?;
     /// let mut posts = group.follow(0);
@@ -432,7 +400,7 @@ impl Group {
     /// ```
     /// # use overlane_runtime::{Node, groups::GroupRetention};
     /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let node = Node::in_memory().await?;
+    /// # let node = overlane_runtime::testing::node().await?;
     /// let config = node.create_group("config", &[]).await?;
     /// config.set_retention(GroupRetention::default().keep_latest(true)).await?;
     /// # Ok(()) }

@@ -131,16 +131,8 @@ impl Drop for Shutdown {
 
 impl Node {
     /// The local API has delayed a stop for this long, by waiting for its slow clients.
-    #[doc(hidden)]
-    pub fn note_stop_delay(&self, delay: Duration) {
+    pub(crate) fn note_stop_delay(&self, delay: Duration) {
         self.lifecycle().state().delay = delay;
-    }
-
-    /// The problem of a request that times out while it waits for its name.
-    #[doc(hidden)]
-    pub fn unready_problem(&self) -> &'static str {
-        let dials = self.parts().waits.readiness().dials;
-        dials.problem().unwrap_or("delivery/linking")
     }
 
     pub(crate) fn begin_shutdown(&self, grace: Duration) {

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use overlane_core::identity::AccountKey;
 use overlane_core::ring::Ring;
-use overlane_core::{Class, Did, NetworkId, replay};
+use overlane_core::{Class, Did, replay};
 use overlane_link::{LinkError, LinkId, LinkStatus, Links};
 use overlane_peer::{Counters, Event, NeighbourStatus, Peer, SlotUse, bounds};
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
@@ -22,11 +22,10 @@ use crate::messages::Messages;
 use crate::permits::SendPermits;
 use crate::refs::Shared as SharedRefs;
 use crate::runtime::{Clock, Command, GroupClient, Identity, LinksUp, Posted, Supervisor};
-use crate::servers::Servers;
 use crate::status::{PeerStatus, QueueStatus, Status, StoreStatus};
 use crate::store_times::StoreTimes;
 use crate::watch::Watches;
-use crate::{Delegatees, Diagnosis, RoleStatus};
+use crate::{Delegatees, Inspect};
 
 /// How long to wait for a direct link when the destination is already reachable through another.
 const LINK_OF_ITS_OWN: Duration = Duration::from_millis(500);
@@ -119,15 +118,6 @@ impl Node {
         NodeBuilder::new()
     }
 
-    /// Starts a node for a test, with a new account and all stores in memory. Everything is lost when it stops.
-    /// [`testing::linked`](crate::testing::linked) starts several.
-    ///
-    /// # Errors
-    /// Those of [`NodeBuilder::spawn`].
-    pub async fn in_memory() -> Result<Self, NodeError> {
-        NodeBuilder::in_memory()?.spawn().await
-    }
-
     /// Waits until the node has stopped, by shutdown or by a failure.
     pub async fn ended(&self) {
         self.parts().commands.closed().await;
@@ -156,11 +146,6 @@ impl Node {
         self.parts().identity.account().clone()
     }
 
-    /// The node's network.
-    pub fn network(&self) -> NetworkId {
-        self.parts().identity.network()
-    }
-
     /// Reads and replaces the temporary key that signs for the account.
     pub fn delegatees(&self) -> Delegatees {
         Delegatees(self.clone())
@@ -175,19 +160,13 @@ impl Node {
         self.parts().url.as_deref()
     }
 
-    /// The URLs for a ticket to this node: its public URLs, or else its advertised hosts and then its own addresses.
-    /// There are at most [`TICKET_URLS_MAX`](overlane_core::ring::TICKET_URLS_MAX), and none if the node does not listen.
-    pub fn urls(&self) -> Vec<String> {
-        self.reachable_urls()
-    }
-
     /// Dials the node at `url` once and returns its DID. Messages can be sent to it as soon as this
     /// returns. [`join_ticket`](Self::join_ticket) also redials, and remembers the node.
     ///
     /// ```
     /// # use overlane_runtime::Node;
     /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let (ann, ben) = (Node::in_memory().await?, Node::in_memory().await?);
+    /// # let (ann, ben) = (overlane_runtime::testing::node().await?, overlane_runtime::testing::node().await?);
     /// let peer = ann.connect(ben.url().ok_or("ben does not listen")?).await?;
     /// assert_eq!(peer, ben.did());
     /// # Ok(()) }
@@ -288,16 +267,6 @@ impl Node {
     pub fn links(&self) -> Vec<LinkStatus> {
         self.parts().links.status()
     }
-
-    /// This node as a server, and its spare servers.
-    pub fn servers(&self) -> Servers<'_> {
-        Servers(self)
-    }
-
-    /// Whether the open link to `peer` is disturbed, if there is one.
-    pub fn link_disturbed(&self, peer: Did) -> Option<bool> {
-        self.parts().links.is_disturbed(peer)
-    }
 }
 
 /// # Status and events
@@ -325,8 +294,8 @@ impl Node {
         }
         Ok(Status {
             did: self.did(),
-            network: self.network(),
-            url: self.current_url(),
+            network: self.inspect().network(),
+            url: self.inspect().current_url(),
             uptime_ms: parts.clock.now().steady_ms,
             store: seen.store,
             renews_itself: parts.identity.renews_itself(),
@@ -362,24 +331,13 @@ impl Node {
         })
     }
 
-    /// Returns the node's role and its linked leaves.
-    ///
-    /// # Errors
-    /// [`NodeError::Closed`].
-    pub async fn role(&self) -> Result<RoleStatus, NodeError> {
-        RoleStatus::of(self).await
+    /// Reads the details that [`status`](Self::status) leaves out, such as addresses, routes and the state of groups.
+    pub fn inspect(&self) -> Inspect<'_> {
+        Inspect(self)
     }
 
-    /// The clock offsets and duplicate identities observed in the last three minutes.
-    pub fn diagnosis(&self) -> Diagnosis {
-        Diagnosis::of(self)
-    }
-
-    /// Internal: the protocol's state is not a stable interface. Programs use [`status`](Self::status).
-    ///
     /// Runs `look` on the driver's current protocol state, and returns its result.
-    #[doc(hidden)]
-    pub async fn seen<T: Send + 'static>(
+    pub(crate) async fn seen<T: Send + 'static>(
         &self,
         look: impl FnOnce(&Peer) -> T + Send + 'static,
     ) -> Result<T, NodeError> {
@@ -403,11 +361,6 @@ impl Node {
         {
             let _ = done.await;
         }
-    }
-
-    /// The time since the node started, in milliseconds.
-    pub fn uptime_ms(&self) -> u64 {
-        self.parts().clock.now().steady_ms
     }
 
     /// Sends a command to the driver.
@@ -437,7 +390,7 @@ impl Node {
     }
 
     /// The application that this handle is confined to.
-    pub fn grant(&self) -> Option<&Grant> {
+    pub(crate) fn grant(&self) -> Option<&Grant> {
         self.grant.as_deref()
     }
 

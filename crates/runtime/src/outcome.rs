@@ -45,17 +45,14 @@ pub struct Outcomes {
     events: Receiver<Event>,
 }
 
-impl Node {
-    /// Starts observing the outcome of the next send.
-    pub fn outcomes(&self) -> Outcomes {
-        Outcomes {
-            node: self.clone(),
-            events: self.events(),
+impl Outcomes {
+    pub(crate) fn new(node: &Node) -> Self {
+        Self {
+            node: node.clone(),
+            events: node.events(),
         }
     }
-}
 
-impl Outcomes {
     /// Waits for the outcome of the message with this receipt.
     pub async fn of(mut self, receipt: &Receipt) -> Outcome {
         let destination = receipt.stream.destination;

@@ -1,7 +1,7 @@
 //! Pings, route traces and signalling through the ring.
 
 use overlane_core::Did;
-use overlane_core::ring::{Path, RingAnswer, RingError};
+use overlane_core::ring::{RingAnswer, RingError};
 use overlane_peer::Ask;
 use tokio::sync::oneshot;
 
@@ -37,22 +37,11 @@ impl Node {
         }
     }
 
-    /// Traces the current route to `peer` by querying each hop.
-    ///
-    /// # Errors
-    /// [`NodeError::Ring`].
-    pub async fn way(&self, peer: Did) -> Result<Path, NodeError> {
-        match self.ask_ring(Ask::Way(peer)).await? {
-            RingAnswer::Path(path) => Ok(path),
-            _ => Err(NodeError::Broken),
-        }
-    }
-
     /// Opens a direct link to `peer`, signalling through the ring, and waits until it is open.
     ///
     /// # Errors
     /// [`NodeError::Link`].
-    pub async fn link_to(&self, peer: Did) -> Result<(), NodeError> {
+    pub(crate) async fn link_to(&self, peer: Did) -> Result<(), NodeError> {
         let (reply, dialed) = oneshot::channel();
         self.command(Command::Dial(peer, reply)).await?;
         dialed.await.map_err(|_| NodeError::Closed)??;
@@ -62,7 +51,7 @@ impl Node {
         Ok(())
     }
 
-    async fn ask_ring(&self, ask: Ask) -> Result<RingAnswer, NodeError> {
+    pub(crate) async fn ask_ring(&self, ask: Ask) -> Result<RingAnswer, NodeError> {
         let (Ask::Ping(to) | Ask::Way(to) | Ask::Offer(to, _)) = ask;
         if self
             .parts()

@@ -5,17 +5,15 @@ use std::pin::Pin;
 use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 
-use overlane_core::identity::AccountKey;
 use overlane_core::transaction::{Data, Message, SignError};
 use overlane_core::wire::cbor;
 use overlane_core::{Class, Did};
 use overlane_peer::{Outgoing, Receipt, SendError, SendId, claims_sealed, is_reserved};
 use tokio::sync::{mpsc, oneshot, watch};
 
-use crate::error::NodeError;
 use crate::node::Node;
 use crate::permits::SendPermit;
-use crate::runtime::{Command, Posted, Progress, SendWaiter};
+use crate::runtime::{Posted, Progress, SendWaiter};
 
 /// Whether an application message is encrypted end to end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -61,24 +59,6 @@ impl Future for Sending {
 }
 
 impl Node {
-    /// Caches an account's public key, so that messages to it need no key lookup.
-    ///
-    /// # Errors
-    /// [`NodeError::Closed`].
-    pub async fn learn(&self, account: AccountKey) -> Result<(), NodeError> {
-        self.command(Command::host(move |it, now| it.learn(&account, now)))
-            .await?;
-        // The driver handles commands in order, so once this one is answered, later sends find the
-        // key.
-        self.seen(|_| ()).await
-    }
-
-    /// Internal: the runs that this node has signed, for benchmarks.
-    #[doc(hidden)]
-    pub async fn run_counts(&self) -> Result<overlane_peer::RunCounts, NodeError> {
-        self.seen(|peer| peer.run_counts()).await
-    }
-
     pub(crate) fn outgoing(
         &self,
         destination: Did,

@@ -30,7 +30,7 @@ pub struct SpareStatus {
     pub error: Option<LinkError>,
 }
 
-/// A handle to what a node knows of servers, from [`Node::servers`].
+/// A handle to what a node knows of servers, from [`Inspect::servers`](crate::Inspect::servers).
 #[derive(Debug, Clone, Copy)]
 pub struct Servers<'a>(pub(crate) &'a Node);
 
@@ -53,7 +53,7 @@ impl Servers<'_> {
             .parts()
             .supervisor
             .spares()
-            .claim(self.0.interfaces());
+            .claim(self.0.inspect().interfaces());
         claim.urls.iter().map(NodeUrl::to_string).collect()
     }
 
@@ -64,7 +64,7 @@ impl Servers<'_> {
     pub async fn add_urls(self, urls: Vec<NodeUrl>) -> Result<(), NodeError> {
         let spares = self.0.parts().supervisor.spares();
         spares.add_own_urls(urls);
-        let claim = spares.claim(self.0.interfaces());
+        let claim = spares.claim(self.0.inspect().interfaces());
         self.0
             .command(Command::host(|host, now| {
                 host.spares_mut().set_claim(claim, now)
@@ -90,13 +90,13 @@ impl Servers<'_> {
 
     /// The hosts that this node offers to its peers besides its own addresses.
     pub fn advertised(self) -> Vec<Host> {
-        self.0.interfaces().advertised()
+        self.0.inspect().interfaces().advertised()
     }
 
     /// Advertises the URLs of a ticket, except for the node's present addresses, which may change.
     pub(crate) async fn advertise_ticket(self, ticket: &Ticket) -> Result<(), NodeError> {
         let parse = |url: &String| NodeUrl::parse(url).ok();
-        let own = Vec::from_iter(self.0.urls().iter().filter_map(parse));
+        let own = Vec::from_iter(self.0.inspect().urls().iter().filter_map(parse));
         let mut stated = Vec::from_iter(ticket.urls.iter().filter_map(parse));
         stated.retain(|url| !own.contains(url));
         if !stated.is_empty() {
@@ -114,7 +114,7 @@ impl Servers<'_> {
         let full = format!(
             "links.advertise already has {ADVERTISED_MAX} hosts: remove one and restart the node"
         );
-        if !self.0.interfaces().advertise(host.clone()) {
+        if !self.0.inspect().interfaces().advertise(host.clone()) {
             return Err(format!("{host} is not advertised: {full}"));
         }
         let added = host.clone();

@@ -31,7 +31,15 @@ const NAMES_WITHIN: Duration = Duration::from_secs(60);
 
 const NAMES_RECHECK: Duration = Duration::from_millis(5);
 
-/// Starts one node [in memory](Node::in_memory) for each name. All are linked to each other, and have each other as
+/// Starts a node with a new account and all stores in memory. Everything is lost when it stops.
+///
+/// # Errors
+/// Those of [`NodeBuilder::spawn`].
+pub async fn node() -> Result<Node, NodeError> {
+    NodeBuilder::in_memory()?.spawn().await
+}
+
+/// Starts one [`node`] for each name. All are linked to each other, and have each other as
 /// contacts under these names. They form an open network; [`team`] starts a private one.
 ///
 /// ```
@@ -160,7 +168,7 @@ async fn link_all(nodes: &[Node], names: &[&str]) -> Result<(), NodeError> {
             node.contacts().add(earlier_name, earlier.account()).await?;
             earlier.contacts().add(name, node.account()).await?;
             // The ring may have linked them already, or be doing so.
-            if !node.known_peers().contains(&earlier.did()) {
+            if !node.inspect().known_peers().contains(&earlier.did()) {
                 match node
                     .connect(earlier.url().ok_or(MembershipError::NoUrl)?)
                     .await
@@ -177,7 +185,7 @@ async fn link_all(nodes: &[Node], names: &[&str]) -> Result<(), NodeError> {
 }
 
 impl NodeBuilder {
-    /// The builder of [`Node::in_memory`].
+    /// The builder of [`testing::node`](node).
     ///
     /// # Errors
     /// The system provides no randomness for the account.

@@ -3,8 +3,8 @@
 use std::net::{IpAddr, SocketAddr};
 
 use overlane_core::ring::TICKET_URLS_MAX;
+use overlane_link::WebConfig;
 use overlane_link::network::{Host, wildcard_addresses};
-use overlane_link::{LinkId, WebConfig};
 
 use crate::{Node, NodeBuilder};
 
@@ -41,7 +41,7 @@ impl Node {
                 .map(ToString::to_string)
                 .collect();
         }
-        let url = self.current_url();
+        let url = self.inspect().current_url();
         let Some(primary) = url
             .as_ref()
             .and_then(|it| it.strip_prefix("http://")?.parse().ok())
@@ -49,17 +49,13 @@ impl Node {
             return Vec::from_iter(url);
         };
         let ranked = self
+            .inspect()
             .interfaces()
             .listener()
             .into_iter()
             .flat_map(wildcard_addresses);
         let others = Vec::from_iter(ranked.map(|(ip, _)| ip));
-        ticket_urls(&self.interfaces().advertised(), primary, &others)
-    }
-
-    /// Whether one of [`links`](Self::links) runs over a WebSocket instead of WebRTC.
-    pub fn is_websocket(&self, link: LinkId) -> bool {
-        self.parts().links.is_websocket(link)
+        ticket_urls(&self.inspect().interfaces().advertised(), primary, &others)
     }
 }
 

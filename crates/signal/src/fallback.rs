@@ -10,9 +10,6 @@ use super::error::{DownReason, LinkError};
 /// How long WebRTC may take after the answer before a WebSocket is tried, on a fast path.
 const FALLBACK_DELAY: Duration = Duration::from_secs(4);
 
-/// The same if the last link to that URL was a WebSocket, so that UDP is probably still blocked.
-const FALLBACK_AGAIN_DELAY: Duration = Duration::from_millis(500);
-
 /// On a slow path WebRTC gets this many times the duration of signalling in addition. Signalling
 /// takes at least two round trips; ICE, DTLS and SCTP together take about eight.
 const FALLBACK_SIGNALLING_FACTOR: u32 = 4;
@@ -58,11 +55,6 @@ impl std::str::FromStr for WebSocketMode {
 /// How long WebRTC may take after the answer, if signalling took `signalling`.
 pub fn fallback_delay(signalling: Duration) -> Duration {
     FALLBACK_DELAY + signalling * FALLBACK_SIGNALLING_FACTOR
-}
-
-/// As [`fallback_delay`], if the last link to that URL was a WebSocket. A node no longer waits then, but dials both at once.
-pub fn repeated_fallback_delay(signalling: Duration) -> Duration {
-    FALLBACK_AGAIN_DELAY + signalling * FALLBACK_SIGNALLING_FACTOR
 }
 
 /// Whether the failure is particular to WebRTC, so that a WebSocket may work.

@@ -93,12 +93,6 @@ impl Verdicts {
     }
 }
 
-/// Calls `run`. Kept for compatibility: there is no implicit cache, so the counters are zero.
-/// Use a [`SignatureCache`] instead.
-pub fn remembering<R>(run: impl FnOnce() -> R) -> (R, Remembered) {
-    (run(), Remembered::default())
-}
-
 #[cfg(test)]
 mod tests {
     use zeroize::Zeroizing;

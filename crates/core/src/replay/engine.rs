@@ -342,12 +342,6 @@ impl<T: Candidate> Engine<T> {
         self.stage_judged(item, now, |state, item| state.judge(item, introducer, now))
     }
 
-    /// The same as [`stage_admission`](Self::stage_admission), for programs written against 0.7.0.
-    #[doc(hidden)]
-    pub fn stage_visit(&mut self, item: T, introducer: Introducer, now: Now) -> Ticket {
-        self.stage_admission(item, introducer, now)
-    }
-
     /// Like [`stage_admission`](Self::stage_admission), for a message whose handler survives repeats, such as a poll.
     /// On its origin's own connection it is link-local, and so costs no write.
     pub fn stage_poll(&mut self, item: T, introducer: Introducer, now: Now) -> Ticket {

@@ -36,7 +36,7 @@ pub(super) async fn advertise(
     let Json(Object(PeerRequest { url })) = asked?;
     let urls = peer_url(&url).map_err(|cause| ApiError::BadPeerUrl { cause })?;
     let _editing = daemon.editing.lock().await;
-    let servers = daemon.node.servers();
+    let servers = daemon.node.inspect().servers();
     let warnings = servers
         .advertise(NodeUrl::parse_list(&urls).unwrap_or_default())
         .await?;

@@ -20,6 +20,7 @@ use hyper::upgrade::OnUpgrade;
 use overlane_core::group::GroupId;
 use overlane_runtime::Node;
 use overlane_runtime::delivery::{App, DeliveryError, Grant, MessageId};
+use overlane_runtime::internal::Internals;
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
 use super::bridge::{self, Confinement};

@@ -223,7 +223,12 @@ impl From<&ContactList> for ContactsReport {
 impl Daemon {
     async fn edit_contact(&self, edit: ContactEdit<'_>, peer: &str) -> Answer<ContactChanged> {
         let node = &self.node;
-        let changed = edit.apply(peer, node.contacts(), node.known_peers(), node.network());
+        let changed = edit.apply(
+            peer,
+            node.contacts(),
+            node.inspect().known_peers(),
+            node.inspect().network(),
+        );
         Ok(Json(changed.await?))
     }
 }
@@ -253,7 +258,7 @@ pub(super) async fn add(
     })) = asked?;
     // With its key saved, a contact can be messaged and invited while it is offline.
     if let Ok(did) = daemon.resolve(&peer).await
-        && let Some(key) = daemon.node.account_key(did).await?
+        && let Some(key) = daemon.node.inspect().account_key(did).await?
     {
         peer = key.to_string();
     }
@@ -280,7 +285,7 @@ pub(super) async fn add_ticket_contact(
     let ticket = ticket.map_err(|it| NodeError::from(MembershipError::from(it)))?;
     let contacts = daemon.node.contacts();
     let changed = contacts
-        .add_from(&ticket, daemon.node.known_peers())
+        .add_from(&ticket, daemon.node.inspect().known_peers())
         .await?;
     Ok(Json(ContactChanged {
         contact: report(&contacts.list(), ticket.did),

@@ -59,7 +59,7 @@ pub(super) async fn diagnosis(State(daemon): Shared) -> Answer<DiagnosisReport> 
 
 impl Daemon {
     pub(super) fn diagnosis(&self, replay_table_full: bool) -> DiagnosisReport {
-        let diagnosis = self.node.diagnosis();
+        let diagnosis = self.node.inspect().diagnosis();
         let offsets = diagnosis.clock_offsets.into_iter();
         let offsets = offsets.map(|it| ClockOffsetReport {
             peer: it.peer,

@@ -327,7 +327,7 @@ pub struct LeftReport {
 pub(super) async fn list(State(daemon): Shared) -> Answer<FullGroupsReport> {
     let groups = daemon.node.groups().await?;
     let groups = groups.iter().map(report).collect();
-    let statuses = daemon.node.group_statuses().await?;
+    let statuses = daemon.node.inspect().group_statuses().await?;
     Ok(Json(FullGroupsReport::new(groups, &statuses)))
 }
 

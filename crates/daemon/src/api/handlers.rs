@@ -7,6 +7,7 @@ use axum::response::{IntoResponse, Response};
 use overlane_core::Class;
 use overlane_core::transaction::{Message, Namespace, Payload};
 use overlane_runtime::SentMail;
+use overlane_runtime::internal::Internals;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
@@ -294,7 +295,7 @@ pub(super) async fn peers(State(daemon): Shared) -> Answer<FullPeersReport> {
         peers: report::peers(&status, &links),
         neighbours: report::neighbours(&status, &links),
     };
-    let role = daemon.node.role().await?.into();
+    let role = daemon.node.inspect().role().await?.into();
     Ok(Json(FullPeersReport { peers, role }))
 }
 
@@ -324,7 +325,7 @@ pub(super) async fn route(
 ) -> Answer<RouteReport> {
     let Json(Object(asked)) = asked?;
     let to = daemon.resolve(&asked.destination).await?;
-    let path = daemon.node.way(to).await?;
+    let path = daemon.node.inspect().way(to).await?;
     Ok(Json(report::route(to, &path)))
 }
 

@@ -7,6 +7,7 @@ use axum::http::StatusCode;
 use axum::http::header::{CONNECTION, ORIGIN, UPGRADE};
 use axum::response::{IntoResponse, Response};
 use hyper_util::rt::TokioIo;
+use overlane_runtime::internal::Internals;
 use serde::Serialize;
 use utoipa::ToSchema;
 

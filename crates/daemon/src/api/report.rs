@@ -46,7 +46,10 @@ pub(super) struct Link {
 
 pub(super) fn links(node: &overlane_runtime::Node) -> Vec<Link> {
     let link = |status: LinkStatus| {
-        let websocket = node.is_websocket(status.link).then_some("WebSocket");
+        let websocket = node
+            .inspect()
+            .is_websocket(status.link)
+            .then_some("WebSocket");
         let path = status.path.map(|path| path.word()).or(websocket);
         Link { status, path }
     };

@@ -17,6 +17,7 @@ use overlane_link::keep_alive;
 use overlane_link::server::{ServerLimits, serve};
 use overlane_runtime::Node;
 use overlane_runtime::delivery::{BODY_MAX_BYTES, Compatibility};
+use overlane_runtime::internal::Internals;
 use tokio::net::TcpListener;
 use tokio::sync::{Mutex, watch};
 use tokio::task::JoinHandle;

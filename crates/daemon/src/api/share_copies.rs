@@ -20,7 +20,7 @@ use super::extract::{Answer, Params, bad_request};
 use super::json::Json;
 use super::references::{SharedContent, offer};
 use super::state::Shared;
-use crate::home::{Home, HomeError};
+use crate::home::HomeError;
 
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
@@ -90,7 +90,7 @@ async fn receive(dir: PathBuf, about: About, body: Body) -> Result<PathBuf, ApiE
         let mut body = body.into_data_stream();
         let mut chunks = std::iter::from_fn(|| runtime.block_on(body.next())?.ok()).fuse();
         let mut write = || -> Result<PathBuf, ApiError> {
-            Home::create_directory(&dir)?;
+            overlane_home::files::private_dir(&dir)?;
             let path: PathBuf = dir.join(&about.name).components().collect();
             let mut download = Download::open(&path, &about)?;
             chunks.try_for_each(|chunk| download.write(&chunk))?;

@@ -42,7 +42,7 @@ pub struct SpareReport {
 #[utoipa::path(get, path = "/v1/servers",
     responses((status = 200, description = "success", body = ServersReport), Refused))]
 pub(super) async fn servers(State(daemon): Shared) -> Answer<ServersReport> {
-    let servers = daemon.node.servers();
+    let servers = daemon.node.inspect().servers();
     let (reachability, spares) = tokio::join!(servers.reachability(), servers.test_spares());
     let (reachability, url) = match reachability? {
         Reachability::Reachable(url) => ("reachable", Some(url)),

@@ -1,6 +1,7 @@
 //! Collects the status of the node and of its services.
 
 use overlane_runtime::delivery::{DeliveryError, QueueStats};
+use overlane_runtime::internal::Internals;
 
 use super::error::ApiError;
 use super::mode::{ModeName, VERSION};
@@ -25,7 +26,7 @@ impl Daemon {
         numbers.extend(reference_peers::numbers(
             &self.node.objects().load().await.unwrap_or_default(),
         ));
-        let (groups_failed, groups) = groups::numbers(self.node.group_numbers().await);
+        let (groups_failed, groups) = groups::numbers(self.node.inspect().group_numbers().await);
         let (mail_failed, mail) = inbox::numbers(&self.node.mailbox().status().await?);
         Ok(StatusReport {
             references_failed: failed,
@@ -65,11 +66,11 @@ impl Daemon {
         }
         let has_parked = delivery.as_ref().is_some_and(|it| it.parked > 0);
         let sql = self.node.queue().sql_status();
-        let port = self.node.shared_port();
+        let port = self.node.inspect().shared_port();
         Ok(FullStatusReport {
             replay_table_full: self.is_replay_table_full(node.uptime_ms).await?,
             node,
-            role: self.node.role().await?.into(),
+            role: self.node.inspect().role().await?.into(),
             version: Some(VERSION.to_owned()),
             delivery,
             mode: ModeName::Active,

@@ -4,6 +4,7 @@ use axum::extract::State;
 use overlane_core::{Class, Coded, Did, StreamKey, TransactionDigest};
 use overlane_peer::{Peer, STORIES_MAX, Step, Story, StoryOf};
 use overlane_relay::inbox::OutcomeKind;
+use overlane_runtime::internal::Internals;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -120,7 +121,7 @@ pub(super) async fn explain(
             text: of.chars().take(100).collect(),
         })?),
     };
-    let uptime_ms = daemon.node.uptime_ms();
+    let uptime_ms = daemon.node.inspect().uptime_ms();
     let tell = move |peer: &Peer| report(peer, of, uptime_ms);
     Ok(Json(daemon.node.seen(tell).await?))
 }

@@ -13,6 +13,7 @@ use overlane_core::transaction::{Message, Namespace};
 use overlane_core::wire::bounds::FRAME_MAX_BYTES;
 use overlane_runtime::Progress;
 use overlane_runtime::input::TextEncoding;
+use overlane_runtime::internal::Internals;
 use tokio::sync::{mpsc, watch};
 
 use super::body::unsupported;

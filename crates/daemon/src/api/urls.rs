@@ -40,7 +40,7 @@ pub struct ListenAddressReport {
 #[utoipa::path(get, path = "/v1/urls",
     responses((status = 200, description = "success", body = UrlsReport), Refused))]
 pub(super) async fn urls(State(daemon): Shared) -> Json<UrlsReport> {
-    let urls = daemon.node.urls();
+    let urls = daemon.node.inspect().urls();
     let name = daemon.node.contacts().list().name_for_tickets();
     let addresses = addresses(&daemon.node).unwrap_or_default();
     Json(UrlsReport {
@@ -52,7 +52,7 @@ pub(super) async fn urls(State(daemon): Shared) -> Json<UrlsReport> {
 
 fn addresses(node: &Node) -> Option<Vec<ListenAddressReport>> {
     let port = NodeUrl::parse(node.url()?).ok()?.port();
-    let ranked = wildcard_addresses(node.interfaces().listener()?);
+    let ranked = wildcard_addresses(node.inspect().interfaces().listener()?);
     let reports = ranked.into_iter().map(|(ip, kind)| ListenAddressReport {
         url: format!("http://{}", SocketAddr::new(ip, port)),
         kind: kind.name().to_owned(),

@@ -136,13 +136,6 @@ impl GroupCursor {
         self.start.get_or_insert(Start::new(Kind::Now, started_ms));
     }
 
-    /// Removes its start, which release 0.6.0 cannot read. Returns whether it had one.
-    #[doc(hidden)]
-    #[deprecated(note = "a reader without its start gets earlier posts after a failover")]
-    pub fn drop_start(&mut self) -> bool {
-        self.start.take().is_some()
-    }
-
     /// The number after the last post that it has passed.
     pub fn number(&self) -> u64 {
         self.next

@@ -410,15 +410,15 @@ pub(super) struct Sim {
     pub(super) seeds: u64,
     /// ring (routed overlay) or mesh (a few fixed links, no forwarding)
     #[arg(long, value_name = "KIND", default_value = "ring")]
-    pub(super) topology: overlane_node::sim::Topology,
+    pub(super) topology: overlane_sim::Topology,
     /// all, none, or a comma-separated list of churn, crash, loss, partition, stall, disk, clock and
     /// duplicate
     #[arg(long, value_name = "FAULTS", default_value = "all")]
-    pub(super) faults: overlane_node::sim::Faults,
+    pub(super) faults: overlane_sim::Faults,
     /// Attacks by one node in eight: all, none, or a comma-separated list of lies, reports, offers,
     /// loops, mute, delegations, garbage, drops, old-mail, back-dates and hosts
     #[arg(long, value_name = "ACTS", default_value = "none")]
-    pub(super) hostile: overlane_node::sim::Acts,
+    pub(super) hostile: overlane_sim::Acts,
     /// Average messages per node per simulated minute
     #[arg(long, value_name = "NUMBER", default_value_t = 30)]
     pub(super) messages: u64,
@@ -438,7 +438,7 @@ pub(super) struct Sim {
     /// bulk, clock-steps, restores, small-disks, turns, rollbacks, clones, lost-tails and short-wakes
     /// [default: all with --deliveries, unless --faults is limited]
     #[arg(long, value_name = "CONDITIONS")]
-    pub(super) conditions: Option<overlane_node::sim::Conditions>,
+    pub(super) conditions: Option<overlane_sim::Conditions>,
     /// With --deliveries, run a collector with leaves, headers, requests and sends to many
     #[arg(long)]
     pub(super) fleet: bool,
@@ -478,7 +478,7 @@ pub(super) struct Sim {
     pub(super) life: bool,
     /// With --life: run these steps, separated by semicolons or line breaks; an unknown step lists the choices
     #[arg(long, value_name = "STEPS", requires = "life", conflicts_with_all = ["seed", "seeds"])]
-    pub(super) steps: Option<overlane_node::sim::Life>,
+    pub(super) steps: Option<overlane_sim::Life>,
     /// Run a fixed life, whose programs open a team's node, do one thing and exit
     #[arg(long, conflicts_with_all = ["access", "turnover", "nights", "blackout", "slow_relays", "tiny_limits", "deliveries"])]
     pub(super) short_runs: bool,

@@ -19,7 +19,7 @@ use overlane_node::api::{
 };
 use overlane_node::groups::{GroupId, GroupTicket};
 use overlane_node::home::Home;
-use overlane_node::peer::groups::GROUP_TICKET_URL_MAX_BYTES;
+use overlane_peer::groups::GROUP_TICKET_URL_MAX_BYTES;
 use serde::Serialize;
 use serde_json::json;
 

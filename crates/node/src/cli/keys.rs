@@ -8,7 +8,7 @@ use std::path::Path;
 use overlane_core::Fault;
 use overlane_core::identity::Account;
 use overlane_node::api::{DelegateeReport, Identity, instant};
-use overlane_node::home::{Config, Home, HomeError, KeyConfig, KeyLock, LockError};
+use overlane_node::home::{Config, Home, HomeDir, HomeError, KeyConfig, KeyLock, LockError};
 use serde_json::json;
 use zeroize::Zeroizing;
 
@@ -121,7 +121,7 @@ fn export(
         Ok(account) => account,
         Err(_) => (home.account(&opening(home, &config(home)?)?)).map_err(still_locked)?,
     };
-    Home::export_account(file, &account, &sealed)?;
+    HomeDir::export_account(file, &account, &sealed)?;
     let answer = json!({"file": file.display().to_string(), "sealed_under": sealed.name()});
     output.answer(&answer, |_| {
         format!(
@@ -154,7 +154,7 @@ pub(super) fn sealed_under(lock: &KeyLock) -> String {
 
 /// Reads the account that `key export` wrote to `file`.
 pub(super) fn exported(file: &Path, lock: &KeyLock) -> Result<Account, Failure> {
-    Home::exported_account(file, lock).map_err(|error| {
+    HomeDir::exported_account(file, lock).map_err(|error| {
         // The file is an argument, so its errors are usage errors and not errors of the home.
         let failure = Failure::from(error);
         match failure.code() {

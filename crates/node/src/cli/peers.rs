@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use axum::http::Method;
 use overlane_core::Fault;
+use overlane_link::http::URL_SEPARATOR;
 use overlane_node::api::{
     Cause, Client, FullPeersReport, NeighbourReport, PeerChanged, PeerReport, PeerRequest,
     PeersReport, RoleName, counted,
 };
-use overlane_node::home::{Home, Sources, peer_url};
-use overlane_node::link::http::URL_SEPARATOR;
+use overlane_node::home::{Home, HomeDir, Sources, peer_url};
 use serde::Serialize;
 
 use super::args::Peer;
@@ -71,7 +71,7 @@ fn add(home: &Home, url: String, wait: Option<Duration>, output: &Output) -> Res
             changed,
             running: true,
         },
-        None => without_daemon(home, &url, Home::add_peer)?,
+        None => without_daemon(home, &url, HomeDir::add_peer)?,
     };
     // Scripts that read JSON get an immediate answer unless they ask to wait.
     let wait = wait.unwrap_or(if output.json {
@@ -123,7 +123,7 @@ fn drop_peer(home: &Home, url: String, output: &Output) -> Result<Done, Failure>
             changed,
             running: true,
         },
-        None => without_daemon(home, &url, Home::drop_peer)?,
+        None => without_daemon(home, &url, HomeDir::drop_peer)?,
     };
     output.answer(&answer, |answer| {
         if answer.changed.changed {
@@ -236,13 +236,15 @@ pub(super) fn change(
 
 /// Adds a peer to the configuration for the next `run`, and returns whether it is new.
 pub(super) fn add_without_daemon(home: &Home, url: &str) -> Result<bool, Failure> {
-    Ok(without_daemon(home, url, Home::add_peer)?.changed.changed)
+    Ok(without_daemon(home, url, HomeDir::add_peer)?
+        .changed
+        .changed)
 }
 
 fn without_daemon(
     home: &Home,
     url: &str,
-    edit: impl FnOnce(&Home, &str) -> Result<bool, overlane_node::home::HomeError>,
+    edit: impl FnOnce(&HomeDir, &str) -> Result<bool, overlane_node::home::HomeError>,
 ) -> Result<Changed, Failure> {
     // Fails for a home that holds no node, before a file is made there.
     home.require_account()?;

@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use overlane_core::Fault as Whose;
 use overlane_node::api::counted;
-use overlane_node::sim::{
+use overlane_sim::{
     Access, Broken, BrokenAccess, BrokenDelivery, BrokenRetention, BrokenTurnover, Conditions,
     Deliveries, DeliveryCounts, Faults, GroupCounts, Internet, MailCounts, Minute, Nights,
     ReferenceCounts, Report, ShortRuns, Sim, SimConfig, SlowRelays, TinyLimits, Turnover,

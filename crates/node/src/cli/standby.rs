@@ -6,7 +6,7 @@ use overlane_core::Coded;
 use overlane_node::NodeError;
 use overlane_node::api::{Cause, Client, ModeName, ModeReport, StandbyApi};
 use overlane_node::home::{Home, HomeError, KeyLock, Mode, OpenHome, PostgresHome};
-use overlane_node::overlane_storage_postgres::is_transient;
+use overlane_storage_postgres::is_transient;
 use tokio::task::spawn_blocking;
 
 use super::ask;

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use overlane_node::api::{DestinationRequest, PingReport};
 use overlane_node::home::{Home, Sources};
 use overlane_node::membership::Membership;
-use overlane_node::peer::membership::{folded_name, is_publishable};
+use overlane_peer::membership::{folded_name, is_publishable};
 
 use super::output::{Output, Text, names, notice};
 use super::request;

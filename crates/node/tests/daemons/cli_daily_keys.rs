@@ -8,7 +8,7 @@ use overlane_core::NetworkId;
 use overlane_core::seal::{SealContext, SealingSecret, open};
 use overlane_core::wire::cbor::{Reader, Writer};
 use overlane_node::home::{Home, KeyLock};
-use overlane_node::peer::{DAILY_KEY_MS, DailyKeys, Now};
+use overlane_peer::{DAILY_KEY_MS, DailyKeys, Now};
 use serde_json::Value;
 
 use crate::support::{Daemon, Place};
@@ -66,7 +66,7 @@ fn steal(dir: &Path) -> Vec<SealingSecret> {
     let mut secrets = vec![SealingSecret::for_account(&account).expect("a secret")];
     let copy = Place::new();
     let thief = Home::at(copy.home());
-    Home::create_directory(thief.dir()).expect("a folder");
+    overlane_home::files::private_dir(thief.dir()).expect("a folder");
     fs::copy(dir.join("account.key"), thief.key_path()).expect("a copy");
     // The larger files are the stores' preallocated logs and databases.
     let is_small = |file: &PathBuf| fs::metadata(file).is_ok_and(|it| it.len() < 1 << 18);

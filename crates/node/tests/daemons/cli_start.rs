@@ -8,8 +8,8 @@ use std::net::TcpListener;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use overlane_core::ring::Ticket;
 use overlane_node::contacts::named_ticket;
-use overlane_node::overlane_core::ring::Ticket;
 use serde_json::{Value, json};
 
 use crate::support::{Answer, Place};

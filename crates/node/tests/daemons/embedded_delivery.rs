@@ -10,6 +10,7 @@ use overlane_node::delivery::{
 use overlane_node::home::Home;
 use overlane_node::inbox::Arrived;
 use overlane_node::{Coded, Message, Namespace, Node, NodeBuilder, Sealing};
+use overlane_runtime::internal::Internals;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::support::Place;
@@ -250,9 +251,9 @@ async fn mail_and_live_messages_share_the_queue() {
     }
     link(&alice, &bob).await;
     wait_for_depth(&bob, 2).await;
-    let mail = bob.take_mail(None).await.expect("a mail");
+    let mail = bob.mailbox().take(None).await.expect("a mail");
     assert_eq!(
-        bob.open_mail(&mail).expect("it opens").message(),
+        bob.mailbox().open(&mail).expect("it opens").message(),
         text(b"one")
     );
     let message = bob.receiver().recv().await.expect("a message");
@@ -262,7 +263,11 @@ async fn mail_and_live_messages_share_the_queue() {
     );
     message.ack().await.expect("acknowledged");
     assert_eq!(
-        bob.take_mail(None).await.expect_err("none is left").code(),
+        bob.mailbox()
+            .take(None)
+            .await
+            .expect_err("none is left")
+            .code(),
         "inbox/empty"
     );
 }

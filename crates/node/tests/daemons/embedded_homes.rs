@@ -7,6 +7,7 @@ use std::path::Path;
 use overlane_node::api::{Client, ServeApi};
 use overlane_node::home::{Home, KeyLock};
 use overlane_node::logs::Logs;
+use overlane_node::testing;
 use overlane_node::{Coded, Event, Message, Namespace, NetworkId, Node, NodeBuilder, share};
 use serde_json::Value;
 use tracing_subscriber::layer::SubscriberExt;
@@ -107,7 +108,7 @@ async fn the_configuration_applies_unless_the_builder_overrides_it() {
     let builder = NodeBuilder::open(place.home()).await.expect("opened");
     let node = builder.no_listen().spawn().await.expect("started");
     assert_eq!(made.json()["did"], node.did().to_string());
-    assert_eq!((node.network(), node.url()), (NetworkId(7), None));
+    assert_eq!((node.inspect().network(), node.url()), (NetworkId(7), None));
     node.shutdown().await;
     assert_eq!(place.daemon().up["store"]["kind"], "files");
 }
@@ -247,10 +248,7 @@ async fn the_log_command_reaches_a_program_or_says_why_not() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn the_dashboard_lists_the_problems_of_an_embedded_node() {
     let place = Place::new();
-    let (node, other) = (
-        serve(&place).await,
-        Node::in_memory().await.expect("a node"),
-    );
+    let (node, other) = (serve(&place).await, testing::node().await.expect("a node"));
     let client = Client::of(&Home::at(place.home()));
     let problems = async || {
         let report: Value = client.get("/v1/problems").await.expect("a report");
@@ -285,10 +283,7 @@ async fn the_dashboard_lists_the_problems_of_an_embedded_node() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn doctor_finds_the_mail_holders_right_after_a_join() {
     let place = Place::new();
-    let (node, other) = (
-        serve(&place).await,
-        Node::in_memory().await.expect("a node"),
-    );
+    let (node, other) = (serve(&place).await, testing::node().await.expect("a node"));
     node.join_ticket(&other.own_ticket().expect("a ticket"))
         .await
         .expect("joined");
@@ -326,5 +321,5 @@ async fn an_embedded_node_takes_a_renewed_delegation() {
     let node = serve(&place).await;
     let accepted = renew(14);
     assert_eq!(accepted["live"], true, "{accepted}");
-    assert_eq!(accepted["ends_ms"], node.delegatee().1);
+    assert_eq!(accepted["ends_ms"], node.delegatees().current().1);
 }

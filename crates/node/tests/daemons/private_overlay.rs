@@ -510,11 +510,14 @@ async fn an_embedded_node_owns_joins_and_removes() {
         .invite(InviteOptions::default())
         .await
         .expect("issued");
-    guest.join(&invitation).await.expect("admitted");
+    guest
+        .join_ticket(&invitation.to_string())
+        .await
+        .expect("admitted");
     guest.message(owner.did(), "hello").await.expect("queued");
     let message = owner.receiver().recv().await.expect("a message");
     assert_eq!(message.text(), Some("hello"));
-    owner.remove_member(guest.did()).await.expect("removed");
+    owner.members().remove(guest.did()).await.expect("removed");
     assert!(refusal().await.contains("overlay/removed"));
     guest.shutdown().await;
     owner.shutdown().await;
@@ -522,6 +525,7 @@ async fn an_embedded_node_owns_joins_and_removes() {
     let again = Node::open(dir.path().join("owner")).await.expect("a node");
     assert!(
         again
+            .members()
             .membership()
             .expect("private")
             .check(guest.did())

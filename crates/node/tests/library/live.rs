@@ -5,6 +5,7 @@ use std::time::Duration;
 use overlane_node::delivery::App;
 use overlane_node::live::{LiveError, LiveListener, LiveMessage};
 use overlane_node::{Coded, Node, testing};
+use overlane_runtime::internal::Internals;
 use tokio::time::{sleep, timeout};
 
 const PATIENCE: Duration = Duration::from_secs(30);

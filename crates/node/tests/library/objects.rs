@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use overlane_core::wire::cbor::to_vec;
-use overlane_node::link::http::Refusal;
+use overlane_link::http::Refusal;
 use overlane_node::objects::{CallContext, MethodResult, Object, Remote};
 use overlane_node::refs::{Answer, Call, RefState, Service, UNANSWERED_MAX};
 use overlane_node::{Coded, Node, NodeBuilder, testing};
@@ -91,7 +91,7 @@ async fn a_wrong_call_fails_alone_and_names_its_method() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_float_may_arrive_as_an_integer() {
-    let objects = Node::in_memory().await.unwrap().objects();
+    let objects = testing::node().await.unwrap().objects();
     let half = Object::new(()).method("half", async |(), (number, _): (f64, Remote)| {
         Ok(number / 2.0)
     });
@@ -111,7 +111,7 @@ async fn a_float_may_arrive_as_an_integer() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn golden_several_arguments_differ_from_one_list() {
-    let objects = Node::in_memory().await.unwrap().objects();
+    let objects = testing::node().await.unwrap().objects();
     let show = objects.export(async |call: Call| Answer::refuse(&hex::encode(call.bytes)));
     let show = show.await.unwrap();
     for (call, body) in [
@@ -125,7 +125,7 @@ async fn golden_several_arguments_differ_from_one_list() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn golden_typed_bodies() {
-    let node = Node::in_memory().await.unwrap();
+    let node = testing::node().await.unwrap();
     let adder = node.objects().export(adder()).await.unwrap();
     let raw = async |body: &'static [u8]| adder.reference().send(body, &[]).await.unwrap().await;
     assert_eq!(
@@ -292,7 +292,7 @@ async fn a_shutdown_finishes_running_calls_and_releases_what_is_not_stored() {
         listener.notify("work", ()).await.unwrap_err().code(),
         "refs/service_ended"
     );
-    while !server.kept().await.unwrap()[0].holders.is_empty() {}
+    while !server.refs().kept().await.unwrap()[0].holders.is_empty() {}
 }
 
 #[tokio::test(flavor = "multi_thread")]

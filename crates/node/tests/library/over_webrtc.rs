@@ -84,7 +84,7 @@ async fn replays_are_refused_after_restart_and_rotation() {
             .await;
         let receipt = receipt.expect("sent");
         assert!(there.messages().next().await.is_some());
-        here.rotate_delegatee().await.expect("rotated");
+        here.delegatees().rotate().await.expect("rotated");
         let after = here
             .transaction(there.did(), message(Class::Application, b"two"))
             .await;

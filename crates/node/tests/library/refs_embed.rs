@@ -57,8 +57,8 @@ async fn echo(call: Call) -> Answer {
 /// under.
 async fn given(owner: &Node, holder: &Node, service: &Ref) -> (Ref, Token) {
     let token = service.token(b"given").await.expect("kept");
-    let ticket = owner.ticket(token).await.expect("a ticket");
-    let of = holder.redeem(&ticket).await.expect("redeemed");
+    let ticket = owner.refs().ticket(token).await.expect("a ticket");
+    let of = holder.refs().redeem(&ticket).await.expect("redeemed");
     (of, token)
 }
 
@@ -67,20 +67,23 @@ async fn references_are_called_passed_dropped_and_revoked() {
     let (here, there) = (Place::new(1), Place::new(2));
     let (ann, ben) = (here.start().await, there.start().await);
     link(&ann, &ben).await;
-    let service = ann.export(echo).await.expect("exported");
+    let service = ann.refs().export(echo).await.expect("exported");
     let (at_ben, _) = given(&ann, &ben, &service).await;
     assert_eq!(at_ben.state(), RefState::Live);
 
     // Ben's own object goes to ann in a call, and comes back as itself.
     let (dropped_out, mut calls) = mpsc::unbounded_channel();
-    let own = ben.export(move |call: Call| {
-        let calls = dropped_out.clone();
-        async move {
-            let _ = calls.send(call.bytes.clone());
-            Answer::bytes("mine")
-        }
-    });
-    let own = own.await.expect("exported");
+    let own = ben
+        .refs()
+        .export(move |call: Call| {
+            let calls = dropped_out.clone();
+            async move {
+                let _ = calls.send(call.bytes.clone());
+                Answer::bytes("mine")
+            }
+        })
+        .await
+        .expect("exported");
     let reply = at_ben
         .send("look", std::slice::from_ref(&own))
         .await
@@ -91,14 +94,17 @@ async fn references_are_called_passed_dropped_and_revoked() {
     assert_eq!(back, own, "it is itself");
 
     // Ann calls the reference and then releases it. Ben's service sees both.
-    let keeper = ann.export(|call: Call| async move {
-        let given = call.refs.into_iter().next();
-        let given = given.expect("one").expect("a reference");
-        let said = given.send("hello", &[]).await.expect("sent").await;
-        // The last handle is dropped here.
-        Answer::bytes(said.expect("answered").bytes)
-    });
-    let keeper = keeper.await.expect("exported");
+    let keeper = ann
+        .refs()
+        .export(|call: Call| async move {
+            let given = call.refs.into_iter().next();
+            let given = given.expect("one").expect("a reference");
+            let said = given.send("hello", &[]).await.expect("sent").await;
+            // The last handle is dropped here.
+            Answer::bytes(said.expect("answered").bytes)
+        })
+        .await
+        .expect("exported");
     let (keeper, _) = given(&ann, &ben, &keeper).await;
     let said = keeper
         .send("", std::slice::from_ref(&own))
@@ -144,7 +150,7 @@ async fn references_are_called_passed_dropped_and_revoked() {
     assert_eq!(foreign.code(), "refs/not_owner");
     ann.shutdown().await;
     ben.shutdown().await;
-    let closed = ann.export(echo).await.unwrap_err();
+    let closed = ann.refs().export(echo).await.unwrap_err();
     assert_eq!(closed, ReferenceError::Closed);
 }
 
@@ -153,7 +159,7 @@ async fn a_token_restores_a_reference_after_restarts() {
     let (here, there) = (Place::new(1), Place::new(2));
     let (ann, ben) = (here.start().await, there.start().await);
     link(&ann, &ben).await;
-    let service = ann.export(echo).await.expect("exported");
+    let service = ann.refs().export(echo).await.expect("exported");
     let (at_ben, served) = given(&ann, &ben, &service).await;
     let held = at_ben.token(b"at ben").await.expect("kept");
     drop((service, at_ben));
@@ -161,19 +167,22 @@ async fn a_token_restores_a_reference_after_restarts() {
     ben.shutdown().await;
 
     let (ann, ben) = (here.start().await, there.start().await);
-    let at_ben = ben.restore(held).await.expect("restored");
+    let at_ben = ben.refs().restore(held).await.expect("restored");
     assert_eq!(at_ben.state(), RefState::Live);
     // Sent while ann is not even linked, answered once her service is back.
     let waits = at_ben.send("are you there", &[]).await.expect("sent");
     link(&ann, &ben).await;
-    let _service = ann.attach(served, echo).await.expect("attached");
+    let _service = ann.refs().attach(served, echo).await.expect("attached");
     assert_eq!(&waits.await.expect("answered").bytes[..], b"are you there");
-    let kept = ann.kept().await.expect("kept");
+    let kept = ann.refs().kept().await.expect("kept");
     assert_eq!(kept[0].note, b"given");
     assert_eq!(kept[0].holders, [ben.did()]);
     // Release it permanently.
-    ben.forget(held).await.expect("forgotten");
-    assert_eq!(ben.restore(held).await.unwrap_err().code(), "refs/not_kept");
+    ben.refs().forget(held).await.expect("forgotten");
+    assert_eq!(
+        ben.refs().restore(held).await.unwrap_err().code(),
+        "refs/not_kept"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -182,6 +191,7 @@ async fn service_panics_and_abandoned_calls_are_contained() {
     let (ann, ben) = (here.start().await, there.start().await);
     link(&ann, &ben).await;
     let service = ann
+        .refs()
         .export(|call: Call| async move {
             assert!(call.bytes != "panic", "as it was told to");
             Answer::Data(call.bytes, Vec::new())
@@ -200,12 +210,16 @@ async fn service_panics_and_abandoned_calls_are_contained() {
     let reply = at_ben.send("after it", &[]).await.expect("sent").await;
     assert_eq!(&reply.expect("answered").bytes[..], b"after it");
     // A promise can be called before it resolves.
-    let inner = ann.export(echo).await.expect("exported");
-    let outer = ann.export(move |_: Call| {
-        let inner = inner.clone();
-        async move { Answer::Reference(inner) }
-    });
-    let (outer, _) = given(&ann, &ben, &outer.await.expect("exported")).await;
+    let inner = ann.refs().export(echo).await.expect("exported");
+    let outer = ann
+        .refs()
+        .export(move |_: Call| {
+            let inner = inner.clone();
+            async move { Answer::Reference(inner) }
+        })
+        .await
+        .expect("exported");
+    let (outer, _) = given(&ann, &ben, &outer).await;
     let first = outer.send("", &[]).await.expect("sent");
     let second = first.promise().send("at once", &[]).await.expect("sent");
     assert_eq!(&second.await.expect("answered").bytes[..], b"at once");
@@ -218,13 +232,16 @@ async fn references_need_a_store() {
         .spawn()
         .await
         .expect("a node");
-    let refused = node.export(echo).await.unwrap_err();
+    let refused = node.refs().export(echo).await.unwrap_err();
     assert_eq!(
         (refused.clone(), refused.code()),
         (ReferenceError::NoStore, "refs/no_store")
     );
-    assert_eq!(node.kept().await.unwrap_err(), ReferenceError::NoStore);
-    assert_eq!(node.references().await.expect("a status").store, None);
+    assert_eq!(
+        node.refs().kept().await.unwrap_err(),
+        ReferenceError::NoStore
+    );
+    assert_eq!(node.refs().status().await.expect("a status").store, None);
     // The namespace stays reserved for the node.
     let message = Message::Application {
         namespace: Namespace::new("overlane/refs").expect("a namespace"),
@@ -238,7 +255,7 @@ async fn references_need_a_store() {
 async fn a_damaged_store_of_references_is_not_used() {
     let place = Place::new(1);
     let node = place.start().await;
-    let service = node.export(echo).await.expect("exported");
+    let service = node.refs().export(echo).await.expect("exported");
     service.token(b"kept").await.expect("kept");
     node.shutdown().await;
     drop(service);

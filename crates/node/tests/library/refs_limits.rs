@@ -27,7 +27,8 @@ struct Pair {
 
 async fn offer(server: &Node, client: &Node, object: Ref) -> Result<Ref, Code> {
     Ok(client
-        .redeem(&server.ticket(object.token(b"").await?).await?)
+        .refs()
+        .redeem(&server.refs().ticket(object.token(b"").await?).await?)
         .await?)
 }
 
@@ -36,7 +37,7 @@ impl Pair {
         offer(
             &self.server,
             &self.client,
-            self.server.export(service).await?,
+            self.server.refs().export(service).await?,
         )
         .await
     }
@@ -58,7 +59,7 @@ async fn burst(target: &Ref, calls: usize, bytes: usize) -> Result<(), Code> {
 }
 
 async fn exports(node: &Node, count: usize) -> Result<Vec<Ref>, Code> {
-    Ok(try_join_all((0..count).map(|_| node.export(echo))).await?)
+    Ok(try_join_all((0..count).map(|_| async { node.refs().export(echo).await })).await?)
 }
 
 /// Runs `exceed` on two new nodes, and expects that code, or "" for success.
@@ -69,7 +70,7 @@ fn row(
 ) -> LocalBoxFuture<'static, ()> {
     let check = async move {
         let [server, client] = testing::linked(["server", "client"]).await.unwrap();
-        let echo = offer(&server, &client, server.export(echo).await.unwrap())
+        let echo = offer(&server, &client, server.refs().export(echo).await.unwrap())
             .await
             .unwrap();
         let pair = Pair {
@@ -85,7 +86,7 @@ fn row(
         call(&pair.echo, 1, &[]).await.expect(limit);
         for node in [pair.client, pair.server] {
             assert_eq!(
-                node.references().await.unwrap().counters.ends,
+                node.refs().status().await.unwrap().counters.ends,
                 [].into(),
                 "{limit}"
             );
@@ -142,7 +143,7 @@ async fn law_no_limit_ends_the_epoch_of_an_honest_program() {
             let wrap = async |call: Call| {
                 Answer::Data(call.bytes, call.refs.into_iter().flatten().collect())
             };
-            let (wrap, mut chain) = (pair.client.export(wrap).await?, Vec::new());
+            let (wrap, mut chain) = (pair.client.refs().export(wrap).await?, Vec::new());
             for _ in 0..=RESOLUTIONS_PER_OP_MAX {
                 let pending = wrap.send("", &chain).await?;
                 chain = vec![pending.promise()];
@@ -154,6 +155,7 @@ async fn law_no_limit_ends_the_epoch_of_an_honest_program() {
             let text = "x".repeat(ERROR_MAX_BYTES + 1);
             Ok(pair
                 .server
+                .refs()
                 .export(echo)
                 .await?
                 .revoke_soft(Reason::FIRST_FREE, &text)
@@ -197,7 +199,7 @@ async fn law_no_limit_ends_the_epoch_of_an_honest_program() {
         }),
         row("calls to one promise", "", async move |pair| {
             let (object, (open, gate)) = (
-                pair.server.export(echo).await?,
+                pair.server.refs().export(echo).await?,
                 tokio::sync::watch::channel(()),
             );
             let factory = pair.serve(move |_| {
@@ -206,7 +208,7 @@ async fn law_no_limit_ends_the_epoch_of_an_honest_program() {
             });
             let promise = factory.await?.send("", &[]).await?.promise();
             let resolve = async {
-                while pair.server.references().await.unwrap().known.1
+                while pair.server.refs().status().await.unwrap().known.1
                     <= limits.queued_messages as usize
                 {}
                 drop(open);
@@ -233,7 +235,7 @@ async fn law_no_limit_ends_the_epoch_of_an_honest_program() {
             "calls to a revoked object",
             "refs/revoked",
             async move |pair| {
-                let object = pair.server.export(echo).await?;
+                let object = pair.server.refs().export(echo).await?;
                 let held = offer(&pair.server, &pair.client, object.clone()).await?;
                 object.revoke_soft(Reason::FIRST_FREE, "").await?;
                 burst(&held, 2 * limits.soft_violations as usize, 0).await
@@ -251,12 +253,12 @@ async fn law_no_limit_ends_the_epoch_of_an_honest_program() {
             Ok(pair.echo.token(&[0; NOTE_MAX_BYTES + 1]).await.map(drop)?)
         }),
         row("tickets", "refs/tickets_full", async |pair| {
-            let token = pair.server.kept().await?[0].id;
-            Ok(
-                try_join_all((0..TICKETS_MAX).map(|_| pair.server.ticket(token)))
-                    .await
-                    .map(drop)?,
+            let token = pair.server.refs().kept().await?[0].id;
+            Ok(try_join_all(
+                (0..TICKETS_MAX).map(|_| async { pair.server.refs().ticket(token).await }),
             )
+            .await
+            .map(drop)?)
         }),
     ];
     for check in table {

@@ -4,6 +4,7 @@ use overlane_core::ring::{PathEnd, WhyUnreachable};
 use overlane_core::transaction::{Message, Namespace};
 use overlane_core::{Coded, Did};
 use overlane_node::{Event, Neighbour, Node, NodeBuilder, Outcome, PeerState, Sealing};
+use overlane_runtime::internal::Internals;
 use overlane_storage_native::testkit::MemoryStore;
 use tokio::sync::mpsc;
 
@@ -70,7 +71,7 @@ async fn five_nodes_communicate_through_a_hub() {
     let outcomes = nodes[0].outcomes();
     let sent = nodes[0].transaction(middle.did(), message(b"to it")).await;
     assert_eq!(outcomes.of(&sent.expect("sent")).await, Outcome::Placed);
-    let path = nodes[0].way(nodes[1].did()).await.expect("a way");
+    let path = nodes[0].inspect().way(nodes[1].did()).await.expect("a way");
     assert_eq!(path.hops, [middle.did(), nodes[1].did()]);
     assert_eq!(path.end, PathEnd::Arrives);
     let status = middle.status().await.expect("its status");

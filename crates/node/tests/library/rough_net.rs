@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use overlane_core::Class;
-use overlane_node::link::connection::{ConnectionConfig, WebRtc};
-use overlane_node::link::count::Held;
-use overlane_node::link::sdp::SdpError;
-use overlane_node::link::transport::{Connector, Opened, Transport, TransportError};
+use overlane_link::connection::{ConnectionConfig, WebRtc};
+use overlane_link::count::Held;
+use overlane_link::sdp::SdpError;
+use overlane_link::transport::{Connector, Opened, Transport, TransportError};
 use overlane_node::{Node, StoreStatus};
 use overlane_storage_native::testkit::MemoryStore;
 use tokio::net::UdpSocket;

@@ -3,6 +3,7 @@
 use overlane_core::transaction::{Message, Namespace};
 use overlane_node::inbox::Arrived;
 use overlane_node::{NodeBuilder, StoreStatus};
+use overlane_runtime::internal::Internals;
 use overlane_storage_native::LogsStore;
 use overlane_storage_native::testkit::MemoryStore;
 
@@ -105,7 +106,7 @@ async fn a_watcher_sees_mail_that_waits_until_it_is_taken() {
         .await
         .expect("a link");
     waiting.wait_for(|it| it.mails == 1).await.expect("it runs");
-    ben.take_mail(None).await.expect("it waits");
+    ben.mailbox().take(None).await.expect("it waits");
     waiting.wait_for(|it| it.mails == 0).await.expect("it runs");
     ann.shutdown().await;
     ben.shutdown().await;

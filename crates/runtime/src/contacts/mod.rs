@@ -28,12 +28,11 @@ mod tickets;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 use overlane_core::Did;
-use overlane_core::identity::AccountKey;
 use overlane_home::HomeDir;
 use overlane_peer::membership::Gate;
 use overlane_peer::policy::{Decision, Policy};
 
-use crate::{Node, NodeBuilder, NodeError};
+use crate::{Node, NodeBuilder};
 
 pub(crate) use claims::Guest;
 pub use claims::NameDoubt;
@@ -260,7 +259,7 @@ impl Node {
     /// The text identifies no account, or several.
     pub fn resolve(&self, text: &str) -> Result<Identifier, ContactError> {
         // Lazy, because only a prefix needs the peers.
-        let known = std::iter::once(self).flat_map(Self::known_peers);
+        let known = std::iter::once(self).flat_map(|node| node.inspect().known_peers());
         let list = self.contacts().list();
         if let Some(contact) = list.named(text.trim())
             && let Some(published) = list.shadowed(contact)
@@ -270,24 +269,6 @@ impl Node {
         match text.trim() {
             "self" if list.named("self").is_none() => Ok(list.identify(self.did())),
             _ => list.resolve(text, known),
-        }
-    }
-
-    /// The accounts of the linked and configured peers. For the accounts of a team, use [`members`](Self::members).
-    pub fn known_peers(&self) -> Vec<Did> {
-        let linked = self.links().into_iter().map(|link| link.peer);
-        let configured = self.peers().into_iter().filter_map(|peer| peer.did);
-        linked.chain(configured).collect()
-    }
-
-    /// An account's public key, if this node has it: from a contact, the published names or recent traffic.
-    ///
-    /// # Errors
-    /// [`NodeError::Closed`].
-    pub async fn account_key(&self, did: Did) -> Result<Option<AccountKey>, NodeError> {
-        match self.contacts().list().identify(did).key {
-            Some(key) => Ok(Some(key)),
-            None => self.seen(move |peer| peer.account_key(did)).await,
         }
     }
 }

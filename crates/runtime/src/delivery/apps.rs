@@ -42,7 +42,7 @@ impl Node {
     }
 
     /// The application with this API token, and a handle that stops working when the token is replaced.
-    pub async fn app_of_token(
+    pub(crate) async fn app_of_token(
         &self,
         token: &str,
     ) -> Result<Option<(AppHandle, App)>, DeliveryError> {

@@ -207,7 +207,7 @@ impl Receiver {
     /// ```
     /// # use std::time::Duration;
     /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let node = overlane_runtime::Node::in_memory().await?;
+    /// # let node = overlane_runtime::testing::node().await?;
     /// let mut receiver = node.receiver();
     /// receiver.caught_up().await;
     /// while let Ok(message) = tokio::time::timeout(Duration::from_millis(500), receiver.recv()).await {

@@ -50,11 +50,11 @@ impl Group {
     /// # Errors
     /// [`GroupsError::NoKey`], or [`GroupsError::NoSealingKey`] if the account's type cannot receive group keys.
     pub async fn key_of(&self, account: Did) -> Result<AccountKey, GroupsError> {
-        let mut key = self.node.account_key(account).await;
+        let mut key = self.node.inspect().account_key(account).await;
         if matches!(key, Ok(None)) {
             // An account that is online shows its key in its answer.
             let _ = self.node.ping(account).await;
-            key = self.node.account_key(account).await;
+            key = self.node.inspect().account_key(account).await;
         }
         let key = key
             .map_err(|_| GroupsError::Closed)?
@@ -105,7 +105,7 @@ impl Group {
         let Reply::Ticket(mut ticket) = reply else {
             return Err(GroupsError::Closed);
         };
-        let url = self.node.current_url();
+        let url = self.node.inspect().current_url();
         ticket.url = url.filter(|url| url.len() <= GROUP_TICKET_URL_MAX_BYTES);
         Ok(*ticket)
     }

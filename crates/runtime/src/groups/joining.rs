@@ -191,10 +191,10 @@ impl Node {
         ticket: &GroupTicket,
         options: JoinOptions,
     ) -> Result<Group, GroupsError> {
-        if ticket.network != self.network() {
+        if ticket.network != self.inspect().network() {
             return Err(GroupsError::OtherNetwork {
                 invited: ticket.network,
-                own: self.network(),
+                own: self.inspect().network(),
             });
         }
         let group = self.group(ticket.group);

@@ -66,7 +66,7 @@ impl Group {
     /// ```
     /// # use overlane_runtime::delivery::to_json;
     /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let node = overlane_runtime::Node::in_memory().await?;
+    /// # let node = overlane_runtime::testing::node().await?;
     /// let chat = node.create_group("chat", &[]).await?;
     /// chat.post_one("hello").await?;
     /// chat.post_one(to_json(&[1, 2])?).await?;

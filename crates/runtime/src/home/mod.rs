@@ -40,7 +40,6 @@
 
 mod apps;
 mod editing;
-mod forward;
 mod last_port;
 mod leftovers;
 pub(crate) mod log_store;
@@ -60,9 +59,6 @@ use std::ops::Deref;
 use std::path::PathBuf;
 
 pub use editing::EditableHome;
-#[doc(hidden)]
-pub use forward::backup_bytes;
-pub use forward::{backup, check_ripe, check_start};
 pub(crate) use last_port::bind_last_port;
 #[doc(hidden)]
 pub use leftovers::{GroupLeftovers, Leftovers};
@@ -73,12 +69,13 @@ pub use overlane_home::{
     GroupsConfig, HomeDir, HomeError, HomeLock, HttpConfig, KEY_FILE_MAX_BYTES, KEY_FILE_MIN_BYTES,
     KEYS, Kept, KeyConfig, KeyLock, KeySpec, Kind, LinksConfig, LockError, LogFilter, LogsConfig,
     Loss, Origin, PASSPHRASE_MAX_BYTES, PASSPHRASE_MIN_BYTES, PostgresUrl, Profile, Recovered,
-    RestoreReview, Setting, Settings, Sources, Stillness, StoreName, clear_record, config_page,
-    key, peer_url, read_fence,
+    RestoreReview, Setting, Settings, Sources, Stillness, StoreName, backup, check_ripe,
+    check_start, clear_record, config_page, key, peer_url, read_fence,
 };
 #[doc(hidden)]
 pub use overlane_home::{
-    BackupWriter, Piece, backup_stopped, backup_with, confirm_backup, copy_backup, snapshot,
+    BackupWriter, Piece, backup_bytes, backup_stopped, backup_with, confirm_backup, copy_backup,
+    snapshot,
 };
 #[cfg(feature = "postgres")]
 pub use postgres::{ActiveHome, Destination, Migrated, MigratedStore, Mode, PostgresHome};

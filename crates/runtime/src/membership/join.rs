@@ -14,10 +14,14 @@ use crate::{Node, NodeError, PeerState};
 impl Node {
     /// Without `urls`, the ticket has the node's own.
     pub(super) fn ticket_at(&self, urls: Vec<String>) -> Result<Ticket, MembershipError> {
-        let urls = if urls.is_empty() { self.urls() } else { urls };
+        let urls = if urls.is_empty() {
+            self.inspect().urls()
+        } else {
+            urls
+        };
         let urls = peer_url(&urls.join(URL_SEPARATOR)).map_err(|_| MembershipError::NoUrl)?;
         let ticket = Ticket {
-            network: self.network(),
+            network: self.inspect().network(),
             did: self.did(),
             urls: urls.split(URL_SEPARATOR).map(str::to_owned).collect(),
         };
@@ -37,22 +41,21 @@ impl Node {
                 .map(|()| invitation.ticket().did);
         }
         let ticket: Ticket = ticket.parse().map_err(MembershipError::from)?;
-        super::check_ticket(&ticket, self.network(), self.did())?;
+        super::check_ticket(&ticket, self.inspect().network(), self.did())?;
         self.stay_linked(&ticket, false).await?;
         self.name_from(&ticket).await;
         Ok(ticket.did)
     }
 
-    /// Use [`join_ticket`](Self::join_ticket) with the invitation's text.
+    /// Accepts an invitation, and links to its issuer.
     ///
     /// From here on the node links only to members, also if the owner refuses the invitation.
     ///
     /// # Errors
     /// [`NodeError::Membership`] for an invitation that this node cannot use, and [`NodeError::Link`] if the owner
     /// refuses it, or is unreachable at the first join.
-    #[doc(hidden)]
-    pub async fn join(&self, invitation: &Invitation) -> Result<(), NodeError> {
-        self.accept_invitation(invitation).await?;
+    async fn join(&self, invitation: &Invitation) -> Result<(), NodeError> {
+        self.members().accept_invitation(invitation).await?;
         let is_member = self
             .membership()
             .is_some_and(|membership| membership.is_admitted());
@@ -60,7 +63,11 @@ impl Node {
     }
 
     pub(super) async fn name_from(&self, ticket: &Ticket) {
-        if let Err(error) = self.contacts().add_from(ticket, self.known_peers()).await {
+        if let Err(error) = self
+            .contacts()
+            .add_from(ticket, self.inspect().known_peers())
+            .await
+        {
             tracing::warn!(%error, "ignoring the name in a ticket");
         }
     }
@@ -101,7 +108,7 @@ impl Node {
         let linked = peer.and_then(|peer| peer.did);
         Ok(match linked {
             Some(found) => found != wanted && self.membership().is_none(),
-            None => self.overlay_refusal().is_some(),
+            None => self.members().own_refusal().is_some(),
         })
     }
 }

@@ -62,7 +62,7 @@ impl Members {
         ticket: &Ticket,
         within: Duration,
     ) -> Result<JoinStatus, NodeError> {
-        check_ticket(ticket, self.0.network(), self.0.did())?;
+        check_ticket(ticket, self.0.inspect().network(), self.0.did())?;
         let failure = self.dial_failure(ticket, within).await?;
         let has_joined = match &failure {
             None => {

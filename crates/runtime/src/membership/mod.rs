@@ -94,7 +94,7 @@ pub struct InviteOptions {
     pub lifetime: Duration,
     /// How many accounts it admits.
     pub uses: u32,
-    /// Where the invited node reaches this one; [`Node::urls`] if empty. The node [advertises](crate::servers::Servers::advertise) others.
+    /// Where the invited node reaches this one; [its own URLs](crate::Inspect::urls) if empty. The node [advertises](crate::servers::Servers::advertise) others.
     pub urls: Vec<String>,
     /// The contact name for the first account that it admits, unless that name is taken by then.
     pub name: Option<String>,
@@ -206,9 +206,7 @@ impl NodeBuilder {
 
 /// # Invitations and members
 impl Node {
-    /// Use [`members().membership`](Members::membership).
-    #[doc(hidden)]
-    pub fn membership(&self) -> Option<Arc<Membership>> {
+    pub(crate) fn membership(&self) -> Option<Arc<Membership>> {
         self.parts().registrar.gate().current()
     }
 
@@ -231,7 +229,7 @@ impl Node {
     /// let hub = NodeBuilder::in_memory()?.private().name("hub").spawn().await?;
     /// let ticket = hub.invite(InviteOptions::default().uses(5).tag("pumps")).await?.to_string();
     ///
-    /// let pump = Node::in_memory().await?;
+    /// let pump = overlane_runtime::testing::node().await?;
     /// pump.join_ticket(&ticket).await?;
     /// pump.message_to("hub", "hello").await?.delivered().await?;
     /// # Ok(()) }
@@ -275,7 +273,10 @@ impl Node {
             contacts.expect_guests(invitation.id(), name, tags).await?;
         }
         if has_urls {
-            self.servers().advertise_ticket(invitation.ticket()).await?;
+            self.inspect()
+                .servers()
+                .advertise_ticket(invitation.ticket())
+                .await?;
         }
         Ok(invitation)
     }

@@ -17,7 +17,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 pub(super) async fn redeem(node: &Node, ticket: &Ticket) -> Result<Ref, RedeemError> {
     let deadline = Instant::now() + WAIT_MAX;
     loop {
-        match node.redeem(ticket).await {
+        match node.refs().redeem(ticket).await {
             Err(RedeemError::Node(NodeError::Link(LinkError::RefusedByPeer { code, .. })))
                 if matches!(code.as_str(), "signal/guard_full" | "signal/share_full")
                     && Instant::now() < deadline =>

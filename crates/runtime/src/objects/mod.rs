@@ -81,6 +81,7 @@ impl Objects {
             Err(ObjectError::NotPublished { .. }) => {
                 let secret = node.parts().identity.nonce();
                 let token = node
+                    .refs()
                     .export(object)
                     .await?
                     .token(&Published { name, secret }.to_bytes())
@@ -89,7 +90,7 @@ impl Objects {
             }
             found => found?,
         };
-        match node.attach(kept.id, object).await?.state() {
+        match node.refs().attach(kept.id, object).await?.state() {
             RefState::Revoked(cause) | RefState::Broken(cause) => {
                 Err(CallError::Broken(cause).into())
             }
@@ -105,7 +106,7 @@ impl Objects {
     /// The name is not published, or is already revoked.
     pub async fn revoke(&self, name: &str, reason: &str) -> Result<(), ObjectError> {
         let (kept, _) = self.find(name).await?;
-        Remote::from(self.0.restore(kept.id).await?)
+        Remote::from(self.0.refs().restore(kept.id).await?)
             .revoke(reason)
             .await
     }
@@ -120,7 +121,7 @@ impl Objects {
         if kept.state == RefState::Live {
             self.revoke(name, "it is no longer published").await?;
         }
-        Ok(self.0.forget(kept.id).await?)
+        Ok(self.0.refs().forget(kept.id).await?)
     }
 
     /// Stops serving a published object, as if its process had ended. Its running methods are cancelled, and their calls
@@ -152,7 +153,7 @@ impl Objects {
     /// # Errors
     /// The node has too many objects, or its store has failed.
     pub async fn export(&self, object: impl Service) -> Result<Remote, ObjectError> {
-        Ok(self.0.export(object).await?.into())
+        Ok(self.0.refs().export(object).await?.into())
     }
 
     /// Exchanges a ticket for its object. If the owner is at its limit of new links, this waits for up to six minutes.
@@ -179,7 +180,7 @@ impl Objects {
             .await?;
         let token =
             token.ok_or_else(|| CallError::Broken(TakenBack::new(Reason::UNKNOWN_TICKET, &[])))?;
-        let reference = node.restore(token).await?;
+        let reference = node.refs().restore(token).await?;
         match reference.state() {
             RefState::Live => Ok(reference.into_holder().into()),
             RefState::Revoked(cause) | RefState::Broken(cause) => {
@@ -245,7 +246,7 @@ impl Objects {
 
     /// The stored reference of a name, and the secret of its ticket.
     async fn find(&self, name: &str) -> Result<(KeptView, [u8; 32]), ObjectError> {
-        let found = self.0.kept().await?.into_iter().find_map(|kept| {
+        let found = self.0.refs().kept().await?.into_iter().find_map(|kept| {
             let secret = Published::read(&kept.note)
                 .filter(|published| published.name == name)?
                 .secret;

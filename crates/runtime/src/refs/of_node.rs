@@ -200,6 +200,7 @@ impl Node {
     /// The ticket for a secret that is already registered.
     pub(crate) fn ticket_with(&self, secret: [u8; 32]) -> Ticket {
         let url = self
+            .inspect()
             .current_url()
             .filter(|url| url.len() <= TICKET_URL_MAX_BYTES);
         Ticket::new(self.did(), url, secret)

@@ -134,7 +134,7 @@ impl Leaves {
         let joins = self.spawn(self.nodes.iter().cloned().map(|node| {
             let (invitation, url) = (invitation.clone(), url.clone());
             async move {
-                node.accept_invitation(&invitation).await?;
+                node.members().accept_invitation(&invitation).await?;
                 Ok(node.add_peer(&url)?)
             }
         }));
@@ -167,7 +167,7 @@ impl Leaves {
     /// Waits until every leaf knows every other as a member.
     pub(super) fn await_rosters(&self) -> Result<()> {
         let is_complete = |node: &Node| {
-            let membership = node.membership();
+            let membership = node.members().membership();
             membership.is_some_and(|it| self.nodes.iter().all(|leaf| it.check(leaf.did()).is_ok()))
         };
         let end = Instant::now() + 2 * PATIENCE;

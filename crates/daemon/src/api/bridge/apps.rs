@@ -7,6 +7,7 @@ use std::time::Duration;
 use overlane_core::Did;
 use overlane_runtime::Node;
 use overlane_runtime::delivery::App;
+use overlane_runtime::internal::Internals;
 use overlane_runtime::refs::EXPORTS_MAX;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 

@@ -266,7 +266,6 @@ fn write_slots<'w>(frame: &'w mut Writer, slots: &[Mention]) -> &'w mut Writer {
 #[cfg(test)]
 mod tests {
     use futures_util::FutureExt;
-    use overlane_runtime::Node;
 
     use super::*;
 
@@ -283,7 +282,10 @@ mod tests {
 
     #[tokio::test]
     async fn handles_are_bounded() {
-        let (node, mut tables) = (Node::in_memory().await.unwrap(), Tables::default());
+        let (node, mut tables) = (
+            overlane_runtime::testing::node().await.unwrap(),
+            Tables::default(),
+        );
         let object = node
             .refs()
             .export(|_: Call| async { Answer::bytes("") })

@@ -154,7 +154,11 @@ pub(in crate::api) async fn invite(
         let ticket = invitation.to_string();
         return Ok(Json(NodeTicketReport { ticket }));
     }
-    let (network, did, urls) = (daemon.node.network(), daemon.node.did(), daemon.node.urls());
+    let (network, did, urls) = (
+        daemon.node.inspect().network(),
+        daemon.node.did(),
+        daemon.node.inspect().urls(),
+    );
     if urls.is_empty() {
         return Err(ApiError::NoUrl);
     }

@@ -9,6 +9,7 @@ use data_encoding::HEXLOWER;
 use overlane_runtime::delivery::{
     DeliveryError, Headers, NewMessage, REASON_MAX_BYTES, REQUEST_TIMEOUT_DEFAULT, RequestError,
 };
+use overlane_runtime::internal::Internals;
 use percent_encoding::utf8_percent_encode;
 use serde::Deserialize;
 use utoipa::IntoParams;

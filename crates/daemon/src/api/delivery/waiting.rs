@@ -45,7 +45,7 @@ impl Daemon {
 
     /// Waits for a link that is about to come up, so that a message does not become mail needlessly.
     pub(super) async fn await_dial(&self, to: Did, wait: Duration) {
-        if !wait.is_zero() && self.node.link_disturbed(to).is_none() {
+        if !wait.is_zero() && self.node.inspect().link_disturbed(to).is_none() {
             self.within(wait, self.node.outbox().await_link(to)).await;
         }
     }
@@ -60,7 +60,7 @@ impl Daemon {
                 .is_some_and(|code| code.starts_with("delivery/receiver_"));
             if status.state.is_final()
                 || refused
-                || self.node.link_disturbed(status.to) != Some(false)
+                || self.node.inspect().link_disturbed(status.to) != Some(false)
             {
                 return Some(status);
             }
@@ -160,7 +160,7 @@ impl Daemon {
 
     fn stream_to(&self, destination: Did) -> StreamKey {
         StreamKey {
-            network: self.node.network(),
+            network: self.node.inspect().network(),
             origin: self.node.did(),
             destination,
             class: Class::Application,
@@ -191,7 +191,7 @@ impl Daemon {
             stream,
             sequence: status.carrier.map(|it| it.sequence),
             digest: status.carrier.map(|it| it.digest.to_string()),
-            disturbed: self.node.link_disturbed(status.to) == Some(true),
+            disturbed: self.node.inspect().link_disturbed(status.to) == Some(true),
             pending: status.info.map(|info| PendingMessage {
                 namespace: info.namespace,
                 file_name: info.file_name,

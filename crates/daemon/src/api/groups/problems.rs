@@ -118,7 +118,7 @@ pub(in crate::api) async fn survey(node: &Node, patience: Option<Duration>) -> S
     let subscriptions = node.subscriptions();
     let (views, statuses, subscriptions) = tokio::join!(
         listed(node.groups(), patience),
-        listed(node.group_statuses(), patience),
+        listed(node.inspect().group_statuses(), patience),
         listed(subscriptions.list(), patience)
     );
     let contacts = node.contacts().list();

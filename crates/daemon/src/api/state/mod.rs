@@ -20,6 +20,7 @@ use overlane_core::identity::Signer;
 use overlane_core::wire::cbor::to_vec;
 use overlane_runtime::contacts::{ContactError, Identifier};
 use overlane_runtime::deadline::{Deadline, Delays};
+use overlane_runtime::internal::Internals;
 use overlane_runtime::{Node, Outcome, Receipt, Sealing};
 use tokio::net::TcpListener;
 use tokio::sync::{Mutex, watch};
@@ -195,8 +196,7 @@ impl Daemon {
         }
         let wait = Deadline::cap(Duration::from_millis(wait_ms.min(LINK_WAIT_MAX_MS)));
         let mut stopping = self.stopping.clone();
-        #[expect(deprecated, reason = "any link will do; only the name misleads")]
-        let linked = tokio::time::timeout(wait, self.node.reachable(destination));
+        let linked = tokio::time::timeout(wait, self.node.await_route(destination));
         tokio::select! {
             _ = linked => {}
             _ = stopping.wait_for(|stopping| *stopping) => {}
@@ -230,7 +230,7 @@ impl Daemon {
     /// Builds a send's report, including its outcome and whether its link had gone silent.
     pub(super) fn receipt(&self, receipt: Receipt, outcome: Option<Outcome>) -> SendReceipt {
         let to = receipt.stream.destination;
-        let disturbed = self.node.link_disturbed(to) == Some(true);
+        let disturbed = self.node.inspect().link_disturbed(to) == Some(true);
         SendReceipt {
             stream: receipt.stream.to_string(),
             sequence: receipt.sequence,

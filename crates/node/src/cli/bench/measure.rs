@@ -8,6 +8,7 @@ use indicatif::ProgressBar;
 use overlane_core::{Did, Fault};
 use overlane_node::delivery::{MessageId, NewMessage, SendState, Until};
 use overlane_node::{Message, Namespace, Node};
+use overlane_runtime::internal::Internals;
 
 use super::report::{Latency, Rate, Report};
 use super::respond::{COUNT, COUNTED, LOAD};
@@ -54,12 +55,19 @@ impl<'a> Client<'a> {
         let links = self.node.links();
         let latency = self.step("1/4 latency", self.latency(&body)).await?;
         let quick = BATCH_QUICK + latency.median() * BATCHES as u32;
-        let runs_before = self.node.run_counts().await?;
+        let runs_before = self.node.seen(|peer| peer.run_counts()).await?;
         let admissions = self.step("2/4 admissions", self.admissions(&body)).await?;
-        let run_length = self.node.run_counts().await?.mean_length_since(runs_before);
+        let run_length = self
+            .node
+            .seen(|peer| peer.run_counts())
+            .await?
+            .mean_length_since(runs_before);
         Ok(Report {
             remote: self.args.peer.is_some(),
-            transport: match links.iter().any(|it| self.node.is_websocket(it.link)) {
+            transport: match links
+                .iter()
+                .any(|it| self.node.inspect().is_websocket(it.link))
+            {
                 true => "websocket",
                 false => "webrtc",
             },

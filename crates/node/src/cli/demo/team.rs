@@ -3,9 +3,9 @@
 use std::path::Path;
 use std::pin::pin;
 
+use futures_util::StreamExt;
 use overlane_core::Fault;
 use overlane_node::Node;
-use overlane_node::futures_util::StreamExt;
 use overlane_node::groups::GroupInvitation;
 use overlane_node::refs::{Reason, RefState};
 use overlane_node::share::{self, Fetch};
@@ -85,7 +85,7 @@ async fn revoke(
     })?;
     let offer = share::share(plant, &path).await?;
     let fetch = in_time("the file", Fetch::of(office, &offer.ticket)).await??;
-    let held = office.restore(fetch.token()).await?;
+    let held = office.refs().restore(fetch.token()).await?;
     let (mut parts, mut content) = (pin!(fetch.parts(0)), Vec::new());
     while let Some(part) = in_time("the file", parts.next()).await? {
         content.extend(part?.1);
@@ -94,7 +94,7 @@ async fn revoke(
         "  the plant shares orders.txt, and the office fetches its {} bytes",
         content.len()
     ))?;
-    let owned = plant.restore(offer.token).await?;
+    let owned = plant.refs().restore(offer.token).await?;
     owned.revoke_soft(Reason::FIRST_FREE, REASON).await?;
     let RefState::Revoked(why) = in_time("the revocation", held.lost()).await? else {
         return Ok(None);

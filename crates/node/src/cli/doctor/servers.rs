@@ -3,9 +3,9 @@
 use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
+use overlane_link::http::NodeUrl;
 use overlane_node::api::{Client, ServersReport, SpareReport, StatusReport};
 use overlane_node::home::Home;
-use overlane_node::link::http::NodeUrl;
 
 use super::super::output::{Output, notice};
 use super::super::{ask, only_if_running, shell_word};

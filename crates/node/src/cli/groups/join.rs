@@ -6,7 +6,7 @@ use overlane_core::Fault;
 use overlane_node::api::{GroupFetchReport, GroupReport, InvitedGroupsReport, counted, instant};
 use overlane_node::groups::Start;
 use overlane_node::home::Home;
-use overlane_node::peer::groups::NAME_MAX_BYTES;
+use overlane_peer::groups::NAME_MAX_BYTES;
 use serde_json::{Map, Value};
 
 use crate::cli::args::GroupJoin;

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use overlane_core::Fault;
 use overlane_node::api::counted;
-use overlane_node::sim::{BrokenLife, Coverage, Life, Report};
+use overlane_sim::{BrokenLife, Coverage, Life, Report};
 use serde_json::json;
 
 use super::{Defect, VIOLATIONS_SHOWN};

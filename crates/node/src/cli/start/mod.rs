@@ -11,10 +11,10 @@ mod ports;
 use std::time::{Duration, Instant};
 
 use overlane_core::Fault;
+use overlane_link::http::NodeUrl;
 use overlane_node::api::{Client, ModeName, StatusReport};
 use overlane_node::contacts::valid_name;
 use overlane_node::home::{Config, Home, Sources};
-use overlane_node::link::http::NodeUrl;
 use serde::Serialize;
 
 use self::ports::{Ports, check_free};

@@ -54,7 +54,8 @@ fn cli_removing_a_member_lets_the_refused_newcomer_in() {
     let account = |number: usize| format!("{number:07}{}", "7".repeat(33));
     hub.embedded(async |node| {
         for number in 0..MEMBERS_MAX {
-            node.administration()
+            node.members()
+                .administration()
                 .readmit(account(number).parse().unwrap())
                 .await
                 .unwrap();
@@ -120,7 +121,7 @@ fn cli_an_unattached_reference_is_revoked() {
 fn cli_dropping_a_reference_makes_room_for_a_share() {
     let hub = after_clearing_a_reference("ref drop", async |node| {
         let echo = |call: Call| async move { Answer::bytes(call.bytes) };
-        let service = node.export(echo).await.unwrap();
+        let service = node.refs().export(echo).await.unwrap();
         try_join_all((1..KEPT_MAX).map(|_| service.token(b"")))
             .await
             .unwrap();

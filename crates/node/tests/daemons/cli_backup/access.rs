@@ -274,7 +274,7 @@ fn law_a_stalled_disk_delays_no_removal() {
         let join = async |builder: NodeBuilder| -> Node {
             let node = builder.spawn().await.expect("a node");
             let invitation = owner.invite(InviteOptions::default()).await;
-            node.join(&invitation.expect("a ticket"))
+            node.join_ticket(&invitation.expect("a ticket").to_string())
                 .await
                 .expect("admitted");
             node
@@ -285,14 +285,14 @@ fn law_a_stalled_disk_delays_no_removal() {
         (owner, ann, others)
     });
     let allows = |it: &Membership, node: &Node| it.check(node.did()).is_ok();
-    let current = || ann.membership().expect("private");
+    let current = || ann.members().membership().expect("private");
     until("ann has the roster", || {
         others.iter().all(|it| allows(&current(), it))
     });
     let stall = saved.lock().expect("a lock");
     for other in &others {
         runtime
-            .block_on(owner.remove_member(other.did()))
+            .block_on(owner.members().remove(other.did()))
             .expect("removed");
         until("the removal applies", || !allows(&current(), other));
     }

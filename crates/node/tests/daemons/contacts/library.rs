@@ -24,14 +24,16 @@ async fn removing_a_contact_ends_its_session_messages_and_its_calls() {
     assert_eq!(bob.resolve("ann").expect("a contact").did, ann.did());
 
     let service = bob
+        .refs()
         .export(|_: Call| async { Answer::bytes("pong") })
         .await
         .expect("a service");
     let ticket = bob
+        .refs()
         .ticket(service.token(b"").await.expect("kept"))
         .await
         .expect("a ticket");
-    let service = ann.redeem(&ticket).await.expect("a reference");
+    let service = ann.refs().redeem(&ticket).await.expect("a reference");
     let call = async || service.send("ping", &[]).await.expect("sent").await;
     call().await.expect("an answer");
     let (at_ann, at_bob) = (ann.session(bob.did()), bob.session(ann.did()));

@@ -4,6 +4,7 @@ use std::fs;
 
 use overlane_node::objects::{Object, Remote};
 use overlane_node::refs::{Answer, Call, RefState, ReferenceError};
+use overlane_node::testing;
 use overlane_node::{Coded, Node};
 use tempfile::TempDir;
 use tokio::sync::{mpsc, oneshot};
@@ -130,7 +131,7 @@ async fn a_reopened_store_keeps_only_durable_references() {
     let place = place_on(&disk);
     let node = Node::open(place.home()).await.expect("a node");
     let echo = |call: Call| async move { Answer::bytes(call.bytes) };
-    let old = node.export(echo).await.expect("exported");
+    let old = node.refs().export(echo).await.expect("exported");
     let token = old.token(b"kept").await.expect("kept");
 
     let ballast = disk.fill();
@@ -144,7 +145,7 @@ async fn a_reopened_store_keeps_only_durable_references() {
     assert!(matches!(old.state(), RefState::Broken(_)));
     let refused = old.send("old", &[]).await.map(drop);
     assert!(matches!(refused, Err(ReferenceError::StoreFailed { .. })));
-    let restored = node.restore(token).await.expect("restored");
+    let restored = node.refs().restore(token).await.expect("restored");
     // It must not release a handle of the reopened store.
     drop(old);
     let pending = restored.send("hello", &[]).await.expect("sent");
@@ -159,7 +160,7 @@ async fn law_a_full_disk_repeats_no_method_and_loses_no_answer() {
     let place = place_on(&disk);
     let (server, client) = (
         Node::open(place.home()).await.unwrap(),
-        Node::in_memory().await.unwrap(),
+        testing::node().await.unwrap(),
     );
     let (started, mut starts) = mpsc::unbounded_channel();
     let device = Object::new(started).method("flash", async |started, ()| {

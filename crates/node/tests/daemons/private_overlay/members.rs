@@ -129,7 +129,8 @@ async fn simultaneous_guests_get_only_the_uses_and_the_tags_of_their_invitation(
         let guest = builder.expect("a home").leaf(true).spawn().await;
         guests.push(guest.expect("a node"));
     }
-    let joins = guests.iter().map(|guest| guest.join(&invitation));
+    let ticket = invitation.to_string();
+    let joins = guests.iter().map(|guest| guest.join_ticket(&ticket));
     let joined = futures_util::future::join_all(joins).await;
     let admitted = guests.iter().zip(joined).filter(|it| it.1.is_ok());
     let mut admitted = Vec::from_iter(admitted.map(|it| Node::did(it.0)));
@@ -138,7 +139,7 @@ async fn simultaneous_guests_get_only_the_uses_and_the_tags_of_their_invitation(
 
     let members = owner.members();
     assert_eq!(members.tagged("sensor").expect("a tag"), admitted);
-    owner.remove_member(admitted[0]).await.expect("removed");
+    owner.members().remove(admitted[0]).await.expect("removed");
     assert_eq!(members.tagged("sensor").expect("a tag"), admitted[1..]);
     assert_eq!(members.accounts().expect("private"), admitted[1..]);
     let listed = members.list().await.expect("private");

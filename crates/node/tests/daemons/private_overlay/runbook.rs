@@ -241,15 +241,18 @@ async fn an_embedded_administrator_invites_and_takes_over() {
     let owner = builder.expect("a home").private().spawn().await;
     let owner = owner.expect("a node");
     let ann = Node::open(dir.path().join("ann")).await.expect("a node");
-    let (key, administration) = (new_recovery_key().expect("a key"), owner.administration());
+    let (key, administration) = (
+        new_recovery_key().expect("a key"),
+        owner.members().administration(),
+    );
     let registered = administration.set_recovery_key(key.anchor()).await;
     registered.expect("registered");
     let invitation = owner.invite(InviteOptions::default()).await;
-    ann.join(&invitation.expect("issued"))
+    ann.join_ticket(&invitation.expect("issued").to_string())
         .await
         .expect("admitted");
     administration.appoint(ann.did()).await.expect("appointed");
-    let membership = || ann.membership().expect("private");
+    let membership = || ann.members().membership().expect("private");
     until("the appointment spreads", || {
         membership().is_admin() && membership().roster().entry(ann.did()).is_some()
     });
@@ -257,7 +260,11 @@ async fn an_embedded_administrator_invites_and_takes_over() {
     owner.shutdown().await;
 
     ann.invite(InviteOptions::default()).await.expect("issued");
-    ann.administration().recover(&key).await.expect("recovered");
+    ann.members()
+        .administration()
+        .recover(&key)
+        .await
+        .expect("recovered");
     assert!(membership().is_owner() && membership().check(founder).is_err());
     ann.shutdown().await;
 }

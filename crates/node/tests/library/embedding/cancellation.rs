@@ -10,6 +10,7 @@ use overlane_node::groups::{GroupInvitation, GroupsError, Start};
 use overlane_node::prelude::*;
 use overlane_node::refs::{Answer, Call};
 use overlane_node::share::{Fetch, share};
+use overlane_node::testing;
 use overlane_node::testing::linked;
 use tokio::time::{sleep, timeout};
 
@@ -62,7 +63,7 @@ fn assert_first_attempt(message: &QueuedMessage, number: u32) {
 
 #[tokio::test]
 async fn a_receiver_makes_progress_although_every_wait_is_cancelled() -> Result<()> {
-    let node = Node::in_memory().await?;
+    let node = testing::node().await?;
     queue_numbers(&node, 60).await?;
     let mut receiver = node.receiver();
     for number in 0..60 {
@@ -93,7 +94,7 @@ async fn a_receiver_makes_progress_although_every_wait_is_cancelled() -> Result<
 
 #[tokio::test]
 async fn a_receiver_made_in_a_select_keeps_the_order_and_counts_no_failure() -> Result<()> {
-    let node = Node::in_memory().await?;
+    let node = testing::node().await?;
     queue_numbers(&node, 100).await?;
     for number in 0..100 {
         let mut receiver = node.receiver();
@@ -113,7 +114,7 @@ async fn a_receiver_made_in_a_select_keeps_the_order_and_counts_no_failure() -> 
 
 #[tokio::test]
 async fn an_idle_receiver_leaves_its_message_to_one_that_waits() -> Result<()> {
-    let node = Node::in_memory().await?;
+    let node = testing::node().await?;
     let (mut idle, mut idle_stream, mut active) =
         (node.receiver(), node.receiver(), node.receiver());
     assert!(cancel(0, idle.recv()).await.is_none());
@@ -136,7 +137,7 @@ async fn an_idle_receiver_leaves_its_message_to_one_that_waits() -> Result<()> {
 
 #[tokio::test]
 async fn receivers_that_are_polled_rarely_do_not_starve_each_other() -> Result<()> {
-    let node = Node::in_memory().await?;
+    let node = testing::node().await?;
     queue_numbers(&node, 1).await?;
     let mut receivers = [node.receiver(), node.receiver()];
     for turn in 0..100 {
@@ -229,7 +230,7 @@ async fn cancelled_opens_joins_and_shutdowns_can_be_repeated() -> Result<()> {
 
 #[tokio::test]
 async fn a_cancelled_connect_can_be_repeated() -> Result<()> {
-    let (ann, ben) = (Node::in_memory().await?, Node::in_memory().await?);
+    let (ann, ben) = (testing::node().await?, testing::node().await?);
     let url = ben.url().expect("a URL");
     for turn in [0, 1, 5] {
         cancel(turn, ann.connect(url)).await;
@@ -250,7 +251,7 @@ async fn resume<F: Future>(future: F) -> F::Output {
 
 #[tokio::test]
 async fn cancelled_settlements_take_effect() -> Result<()> {
-    let node = Node::in_memory().await?;
+    let node = testing::node().await?;
     queue_numbers(&node, 1).await?;
     let mut receiver = node.receiver();
     cancel(
@@ -321,10 +322,15 @@ async fn cancelled_group_calls_yield_each_post_once() -> Result<()> {
 #[tokio::test]
 async fn reference_calls_and_downloads_survive_cancelled_waits() -> Result<()> {
     let [ann, ben] = linked(["ann", "ben"]).await?;
-    let echo = repeat(|| ann.export(|call: Call| async move { Answer::bytes(call.bytes) })).await?;
+    let echo = repeat(|| async {
+        ann.refs()
+            .export(|call: Call| async move { Answer::bytes(call.bytes) })
+            .await
+    })
+    .await?;
     let token = repeat(|| echo.token(b"echo")).await?;
-    let ticket = repeat(|| ann.ticket(token)).await?;
-    let remote = repeat(|| ben.redeem(&ticket)).await?;
+    let ticket = repeat(|| async { ann.refs().ticket(token).await }).await?;
+    let remote = repeat(|| async { ben.refs().redeem(&ticket).await }).await?;
     assert_eq!(resume(remote.send("ping", &[]).await?).await?.bytes, "ping");
 
     let (file, content) = (tempfile::NamedTempFile::new()?, b"0123456".repeat(50_000));

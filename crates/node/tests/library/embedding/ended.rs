@@ -12,6 +12,7 @@ use overlane_node::objects::Object;
 use overlane_node::prelude::*;
 use overlane_node::refs::RefState;
 use overlane_node::share::{Fetch, share};
+use overlane_node::testing;
 use overlane_node::testing::linked;
 use tokio::time::timeout;
 
@@ -82,7 +83,7 @@ async fn every_public_wait_ends_with_its_node() -> Result<()> {
             node.watch_health().wait_for(|_| false),
             node.watch_waiting().wait_for(|_| false),
             closed(node.events()),
-            closed(node.group_events()),
+            closed(node.inspect().group_events()),
             group.follow(0).next(),
             group.read_after(GroupCursor::default(), 1, HOUR),
             subscription.receiver().recv(),
@@ -118,7 +119,7 @@ async fn closed<T: Clone>(mut events: tokio::sync::broadcast::Receiver<T>) {
 
 #[tokio::test]
 async fn the_readers_of_a_group_end_when_it_is_left() -> Result<()> {
-    let node = Node::in_memory().await?;
+    let node = testing::node().await?;
     let group = node.create_group("chat", &[]).await?;
     let mut posts = group.follow(0);
     let mut readers = Box::pin(async {

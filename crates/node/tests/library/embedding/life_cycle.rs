@@ -8,6 +8,7 @@ use anyhow::Result;
 use futures_util::future::try_join_all;
 use overlane_node::delivery::Filter;
 use overlane_node::prelude::*;
+use overlane_node::testing;
 use overlane_node::testing::linked;
 use tokio::sync::{Barrier, Notify};
 use tokio::time::{sleep, timeout};
@@ -22,7 +23,7 @@ async fn a_shutdown_lets_running_handlers_acknowledge_and_answer() -> Result<()>
         .shutdown_grace(PATIENCE)
         .spawn()
         .await?;
-    let client = Node::in_memory().await?;
+    let client = testing::node().await?;
     let to = client.join_ticket(&server.own_ticket()?).await?;
     for _ in 0..4 {
         client.message(to, "job").await?;
@@ -126,7 +127,7 @@ async fn a_worker_logs_that_its_node_was_dropped() -> Result<()> {
             .finish(),
     );
     for shuts_down in [true, false] {
-        let node = Node::in_memory().await?;
+        let node = testing::node().await?;
         let worker = Worker::new(node.receiver()).run(|_| async { Ok(()) });
         if shuts_down {
             node.shutdown().await;
@@ -195,29 +196,29 @@ async fn a_private_overlay_survives_restarts_in_any_order() -> Result<()> {
     let invitation = hub
         .invite(InviteOptions::default().uses(2).name("guest"))
         .await?;
-    guest.join(&invitation).await?;
+    guest.join_ticket(&invitation.to_string()).await?;
     guest.shutdown().await;
     hub.shutdown().await;
 
-    let stranger = Node::in_memory().await?;
+    let stranger = testing::node().await?;
     assert!(
-        stranger.join(&invitation).await.is_err(),
+        stranger.join_ticket(&invitation.to_string()).await.is_err(),
         "a first join needs the inviter"
     );
     let guest = Node::open(dir.path().join("guest")).await?;
     assert_eq!(guest.peers().len(), 1);
-    guest.join(&invitation).await?;
+    guest.join_ticket(&invitation.to_string()).await?;
     assert_eq!(guest.peers().len(), 1);
     let sent = guest.message_to("hub", "hello").await?;
     let hub = open_hub().await?;
     timeout(PATIENCE, sent.delivered()).await??;
 
-    hub.remove_member(guest.did()).await?;
+    hub.members().remove(guest.did()).await?;
     while !guest.links().is_empty() {
         sleep(Duration::from_millis(10)).await;
     }
     assert!(
-        guest.join(&invitation).await.is_err(),
+        guest.join_ticket(&invitation.to_string()).await.is_err(),
         "a refusal is no outage"
     );
     Ok(())

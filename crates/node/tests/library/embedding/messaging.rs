@@ -10,6 +10,7 @@ use overlane_node::delivery::{
 };
 use overlane_node::groups::{EnvelopeId, GroupId, PostOptions, Start};
 use overlane_node::prelude::*;
+use overlane_node::testing;
 use overlane_node::testing::{linked, linked_with};
 use serde_json::{from_value, json, to_value};
 
@@ -52,7 +53,7 @@ async fn linked_nodes_reach_each_other_by_name() -> Result<()> {
 
 #[tokio::test]
 async fn ids_and_statuses_serialise() -> Result<()> {
-    let node = Node::in_memory().await?;
+    let node = testing::node().await?;
     let status = node.message_to("self", "hello").await?.finished().await?;
     let value = to_value(&status)?;
     assert_eq!(value["state"], "delivered");
@@ -112,16 +113,16 @@ async fn the_statuses_of_a_linked_node_serialise() -> Result<()> {
     assert_eq!(status["store"], "durable");
     assert_eq!(status["links"][0][1], json!(ben.did()));
     assert_eq!(to_value(ann.links())?[0]["peer"], json!(ben.did()));
-    assert_eq!(to_value(ann.role().await?)?["leaves"], json!([]));
-    assert_eq!(to_value(ann.mail().await?)?["custody"], 0);
-    assert_eq!(to_value(ann.references().await?)?["exports"], 0);
+    assert_eq!(to_value(ann.inspect().role().await?)?["leaves"], json!([]));
+    assert_eq!(to_value(ann.mailbox().status().await?)?["custody"], 0);
+    assert_eq!(to_value(ann.refs().status().await?)?["exports"], 0);
     assert_eq!(to_value(&*ann.watch_health().borrow())?["store"], "durable");
     Ok(())
 }
 
 #[tokio::test]
 async fn posts_are_a_stream_of_text_or_json() -> Result<()> {
-    let node = Node::in_memory().await?;
+    let node = testing::node().await?;
     let group = node.create_group("team", &[]).await?;
     let options = PostOptions::default().key("lines").first(0).wait(PATIENCE);
     let bodies = [b"7".to_vec(), b"seven".to_vec(), vec![0xff]];
@@ -142,7 +143,7 @@ async fn posts_are_a_stream_of_text_or_json() -> Result<()> {
 /// Released programs rely on this, so `message` cannot be generic over its destination.
 #[tokio::test]
 async fn the_destination_of_a_message_is_inferred() -> Result<()> {
-    let node = Node::in_memory().await?;
+    let node = testing::node().await?;
     let sent = node.message(NOBODY.to_string().parse()?, "hello").await?;
     assert_eq!(sent.status().await?.to, NOBODY);
     Ok(())
@@ -293,7 +294,7 @@ async fn a_flush_delivers_everything_or_names_who_is_missing() -> Result<()> {
 
 #[tokio::test]
 async fn a_node_in_memory_has_groups() -> Result<()> {
-    let node = Node::in_memory().await?;
+    let node = testing::node().await?;
     let group = node.create_group("team", &[]).await?;
     assert_eq!(group.post(vec![b"hello".to_vec()]).await?.len(), 1);
     Ok(())

@@ -8,7 +8,6 @@ mod life_cycle;
 mod messaging;
 mod rules;
 mod short_runs;
-mod superseded;
 mod teams;
 
 use std::time::Duration;

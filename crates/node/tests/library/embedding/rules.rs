@@ -8,6 +8,7 @@ use overlane_node::delivery::{DeliveryError, Filter, RequestError, SendHandle, S
 use overlane_node::groups::{GroupsError, JoinOptions};
 use overlane_node::home::{Home, Sources};
 use overlane_node::prelude::*;
+use overlane_node::testing;
 use overlane_node::testing::linked;
 use tokio::time::{sleep, timeout};
 
@@ -20,7 +21,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// The owner of a team, and a member that has joined with these terms.
 async fn team(terms: InviteOptions) -> Result<(Node, Node)> {
     let hub = NodeBuilder::in_memory()?.team().spawn().await?;
-    let ben = Node::in_memory().await?;
+    let ben = testing::node().await?;
     ben.join_ticket(&hub.invite(terms).await?.to_string())
         .await?;
     Ok((hub, ben))
@@ -125,7 +126,10 @@ async fn a_team_and_its_invitations_url_are_saved() -> Result<()> {
     );
     let hub = Node::open(dir.path()).await?;
     assert!(hub.members().publishes_names());
-    assert_eq!(hub.servers().advertised()[0].to_string(), "192.0.2.7");
+    assert_eq!(
+        hub.inspect().servers().advertised()[0].to_string(),
+        "192.0.2.7"
+    );
     Ok(())
 }
 
@@ -161,7 +165,7 @@ async fn a_groups_invitation_and_join_can_be_repeated() -> Result<()> {
 #[ignore = "slow"]
 async fn mail_by_did_is_sealed_to_the_key_of_a_contact() -> Result<()> {
     let [ann, _holder] = linked(["ann", "holder"]).await?;
-    let stranger = Node::in_memory().await?;
+    let stranger = testing::node().await?;
     let key = ann.resolve(&stranger.account().to_string())?;
     ann.contacts().add("stranger", key).await?;
     let sent = ann.message(stranger.did(), "x").await?;
@@ -179,7 +183,7 @@ async fn the_causes_of_a_failure_are_recorded_and_not_sent() -> Result<()> {
         HandlerError::from(error()),
         HandlerError::retry("no prices: disk unplugged")
     );
-    let node = Node::in_memory().await?;
+    let node = testing::node().await?;
     tokio::spawn(Worker::new(node.receiver()).run(move |message| async move {
         assert!(message.text() != Some("panic"), "on purpose");
         Err::<(), _>(HandlerError::park(error()))

@@ -6,6 +6,7 @@ use futures_util::FutureExt;
 use overlane_node::membership::InviteOptions;
 use overlane_node::objects::{CallContext, Object, Remote};
 use overlane_node::refs::RefState;
+use overlane_node::testing;
 use overlane_node::{Coded, Node, NodeBuilder};
 use overlane_relay::refs::store::Store;
 use overlane_relay::refs::table::Change;
@@ -92,9 +93,15 @@ async fn a_removed_member_is_released() {
         .spawn()
         .await
         .unwrap();
-    let client = Node::in_memory().await.unwrap();
+    let client = testing::node().await.unwrap();
     client
-        .join(&server.invite(InviteOptions::default()).await.unwrap())
+        .join_ticket(
+            &server
+                .invite(InviteOptions::default())
+                .await
+                .unwrap()
+                .to_string(),
+        )
         .await
         .unwrap();
     let seat = server.objects().export(adder()).await.unwrap();
@@ -103,7 +110,7 @@ async fn a_removed_member_is_released() {
         .call("login", ())
         .await
         .unwrap();
-    server.remove_member(client.did()).await.unwrap();
+    server.members().remove(client.did()).await.unwrap();
     seat.released().await;
     assert_eq!(server.objects().peers().await.unwrap(), []);
 }
@@ -127,7 +134,7 @@ async fn a_pipelined_object_equals_the_original() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_call_outlasts_its_service_until_it_has_crashed_four_times() {
-    let objects = Node::in_memory().await.unwrap().objects();
+    let objects = testing::node().await.unwrap().objects();
     let (started, mut starts) = mpsc::unbounded_channel();
     let publish = async || {
         let reports = Object::new(started.clone()).method("build", async |started, ()| {
@@ -168,7 +175,7 @@ async fn a_restarted_leaf_finds_the_owner_of_its_stored_call() {
             .unwrap()
     };
     let (other, server) = (
-        Node::in_memory().await.unwrap(),
+        testing::node().await.unwrap(),
         Node::open(folder.path().join("server")).await.unwrap(),
     );
     let leaf = start_leaf().await;

@@ -1,15 +1,15 @@
 //! Bursts beyond Tokio's cooperative budget, which is 128 operations.
 
 use futures_util::future::try_join_all;
-use overlane_node::Node;
 use overlane_node::objects::Object;
+use overlane_node::testing;
 use tokio::sync::mpsc;
 
 const BURST: u32 = 300;
 
 #[tokio::test]
 async fn law_a_burst_of_calls_keeps_its_order_when_it_is_passed_on() {
-    let objects = Node::in_memory().await.unwrap().objects();
+    let objects = testing::node().await.unwrap().objects();
     let (log, mut logged) = mpsc::channel(BURST as usize);
     let log = Object::new(log).method("append", async |log, number: u32| {
         Ok(log.send(number).await?)
@@ -29,7 +29,7 @@ async fn law_a_burst_of_calls_keeps_its_order_when_it_is_passed_on() {
 
 #[tokio::test]
 async fn law_a_burst_of_posts_keeps_its_order() {
-    let group = Node::in_memory()
+    let group = testing::node()
         .await
         .unwrap()
         .create_group("log", &[])
