@@ -178,11 +178,6 @@ pub const ENTRIES: &[Entry] = &[
         THEIRS,
     ),
     entry(
-        "e2e/ended",
-        "The encrypted session ended before the message was sent.",
-        "send it again, which opens a new session",
-    ),
-    entry(
         "e2e/handshake",
         "A session handshake does not match the identity of its signer.",
         THEIRS,
@@ -193,40 +188,15 @@ pub const ENTRIES: &[Entry] = &[
         THEIRS,
     ),
     entry(
-        "e2e/no_answer",
-        "The other node did not answer the session handshake.",
-        "check that it is online with `{overlane} peer ping DID`",
-    ),
-    entry(
         "e2e/paced",
         "A peer exceeded the per-minute rate limit for session handshakes.",
         NOTHING,
     ),
     entry(
-        "e2e/too_large",
-        "The body exceeds the size limit of a session message.",
-        "split it, or send it as an ordinary sealed message",
-    ),
-    entry(
-        "e2e/unasked",
-        "A handshake response matches no pending handshake.",
-        THEIRS,
-    ),
-    entry(
         "e2e/unknown_session",
-        "A message belongs to a session that was evicted or lost in a restart. The sender is \
-         notified and opens a new session.",
+        "A message belongs to a session that was evicted or lost in a restart. The sender \
+         notices the silence and opens a new session.",
         NOTHING,
-    ),
-    entry(
-        "e2e/waiting_full",
-        "Too many messages are waiting for a session with this peer.",
-        "retry later, and check that the peer is online with `{overlane} peer ping DID`",
-    ),
-    entry(
-        "e2e/weak_key",
-        "The peer's public key is a low-order point and cannot secure a session.",
-        THEIRS,
     ),
     entry(
         "fork/apart_streams",

@@ -127,7 +127,7 @@ pub enum Class {
     Control = 0,
     /// Storage.
     Storage = 1,
-    /// End-to-end sessions.
+    /// The end-to-end sessions of live messages.
     E2e = 2,
     /// Application.
     Application = 3,

@@ -64,8 +64,6 @@ pub enum LinkCommand {
 pub enum Notice {
     /// A message that bypasses the receive queue. Free its slot with `handle_dispatch_taken`.
     Message(PlaceId, Class, Box<Delivery>),
-    /// The same for the sender and body of a message in an encrypted session.
-    SessionMessage(PlaceId, Did, Zeroizing<Vec<u8>>),
     /// The result of a request through the ring.
     Answer(AskId, Result<RingAnswer, RingError>),
     /// The result of a send.
@@ -145,9 +143,6 @@ fn route(effect: Effect) -> Output {
             class,
             delivery,
         } => to_app(Notice::Message(place, class, delivery)),
-        Effect::InSession { place, from, body } => {
-            to_app(Notice::SessionMessage(place, from, body))
-        }
         Effect::Asked { id, result } => to_app(Notice::Answer(id, result)),
         Effect::Sent { id, result } => to_app(Notice::Sent(id, result)),
         Effect::Receipt { of, receipt } => to_app(Notice::Receipt(of, receipt)),

@@ -5,7 +5,6 @@
 
 use std::sync::Arc;
 
-use overlane_core::e2e::Sessions;
 use overlane_core::identity::{AccountKey, Signer};
 use overlane_core::replay::DELEGATING_NAMESPACES;
 use overlane_core::seal::SealingSecret;
@@ -95,8 +94,6 @@ pub struct Policy {
     pub relaying: Relaying,
     /// Whether it refuses unsealed application messages.
     pub require_sealed: bool,
-    /// Whether it accepts encrypted sessions.
-    pub sessions: bool,
     /// The namespaces whose applications do their own replay protection.
     pub delegating: Delegating,
 }
@@ -149,7 +146,6 @@ impl Host {
         } = parts;
         let seed =
             |service: &str| *blake3::keyed_hash(&entropy.seed, service.as_bytes()).as_bytes();
-        let (network, did) = (keys.signer.network(), keys.signer.did());
         let mut peer = Peer::new(keys.signer, stores.replay, now);
         peer.name_own_messages(seed("own messages"));
 
@@ -183,18 +179,13 @@ impl Host {
             peer.attach_queues(queues.receiptable, seed("queues"), now);
         }
 
-        peer.open_with(Arc::clone(&keys.sealing));
+        peer.open_with(keys.sealing);
         peer.open_live(Zeroizing::new(seed("live")));
         if let Some(generator) = entropy.generator {
             peer.use_entropy(generator);
         }
         if let DailyKeyStore::Present(saved) = keys.daily {
             peer.rotate_daily_keys(saved.as_deref().map(Vec::as_slice), now);
-        }
-        if policy.sessions {
-            let secret = Zeroizing::new(seed("session keys"));
-            let sessions = Sessions::new(network, did, keys.sealing, secret);
-            peer.hold_sessions(sessions, seed("sessions"));
         }
 
         match policy.role {

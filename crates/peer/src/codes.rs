@@ -19,9 +19,9 @@ pub const ENTRIES: &[Entry] = &[
     ),
     entry(
         "e2e/unread",
-        "The program has left its session messages unread. A further one was dropped, because \
+        "The program has left its single transactions of the E2E class unread. A further one was dropped, because \
          it would have stopped the live messages behind it.",
-        "read them with `Session::recv`, or send live or ordinary messages instead",
+        "read them with `Node::messages`, or send live or ordinary messages instead",
     ),
     entry(
         "inbox/busy",

@@ -6,7 +6,6 @@ use overlane_core::ring::{RingAnswer, RingError, WhyUnreachable};
 use overlane_core::store::StoreError;
 use overlane_core::transaction::Payload;
 use overlane_core::{Class, Did, StreamKey, TransactionDigest};
-use zeroize::Zeroizing;
 
 use crate::{
     Admission, AskId, Heard, Keeper, LinkId, OfferId, PlaceId, Receipt, ReceivedReceipt, Refusal,
@@ -58,16 +57,6 @@ pub enum Effect {
         class: Class,
         /// The message.
         delivery: Box<Delivery>,
-    },
-    /// Deliver a session message to the application. It holds a dispatch slot until
-    /// `handle_dispatch_taken`.
-    InSession {
-        /// Its dispatch slot.
-        place: PlaceId,
-        /// The sender.
-        from: Did,
-        /// The decrypted body.
-        body: Zeroizing<Vec<u8>>,
     },
     /// A frame of this lane was consumed: return its flow control credit.
     Taken {
@@ -194,14 +183,6 @@ pub enum Event {
         reporter: Did,
         /// The reason.
         why: WhyUnreachable,
-    },
-    /// The peer has lost an encrypted session. Its latest messages may be lost, and the next send
-    /// opens a new session.
-    SessionLost {
-        /// The peer.
-        with: Did,
-        /// The number of messages sent in the session.
-        sent: u64,
     },
     /// Part of a large message has been queued on a link.
     SendProgress {

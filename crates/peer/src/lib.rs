@@ -315,7 +315,7 @@ impl Peer {
         if is_reserved(&message) || LiveFrame::is_claimed_by(&message) {
             return Ok(());
         }
-        self.check_queue(payload)?;
+        self.check_queue()?;
         let is_sealed = payload.is_sealed();
         let arriving = Arriving {
             origin: stream.origin,
@@ -411,7 +411,6 @@ impl Peer {
         for stream in self.outbound.due(now.steady_ms) {
             self.reserve(stream, now);
         }
-        self.sessions_timeout(now);
         self.live_timeout(now);
         self.checks_timeout(now);
         self.router().timeout(now);
@@ -457,7 +456,6 @@ impl Peer {
         let due = [
             self.outbound.due_ms(),
             self.ring.due_ms(),
-            self.sessions_due_ms(),
             self.live.due_ms(),
             self.checks_due_ms(),
             self.inbound.chunks.due_ms(),
@@ -500,7 +498,6 @@ impl Peer {
             match self.outbound.next_freed() {
                 Some(stream) => self.reserve(stream, now),
                 None if self.router().pump(now) => {}
-                None if self.serve_sessions(now) => {}
                 None => return,
             }
         }

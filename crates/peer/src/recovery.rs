@@ -1,10 +1,8 @@
 //! Suspends and resumes the parts of a peer whose stores are closed and reopened while it runs.
 
-use overlane_core::identity::Verified;
+use overlane_core::Did;
 use overlane_core::ordered::OrderedSet;
 use overlane_core::store::{Scan, StoreError};
-use overlane_core::transaction::Payload;
-use overlane_core::{Class, Did};
 
 use crate::{Event, Now, Peer, Refusal};
 
@@ -27,13 +25,12 @@ impl Peer {
     }
 
     /// Refuses an application's message that the receive queue could not store.
-    pub(crate) fn check_queue(&self, payload: &Verified<Payload>) -> Result<(), Refusal> {
+    pub(crate) fn check_queue(&self) -> Result<(), Refusal> {
         match &self.services.delivery.failure {
-            // Sessions bypass the queue.
-            Some(cause) if payload.class() != Class::E2e => Err(Refusal::QueueFailed {
+            Some(cause) => Err(Refusal::QueueFailed {
                 cause: cause.clone(),
             }),
-            _ => Ok(()),
+            None => Ok(()),
         }
     }
 

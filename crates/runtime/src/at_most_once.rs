@@ -14,7 +14,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::error::NodeError;
 use crate::node::Node;
 use crate::runtime::Command;
-use crate::{Messages, Presigned, SendBuilder, Session, Single};
+use crate::{Messages, Presigned, SendBuilder, Single};
 
 /// How long to wait for a receipt before requesting it again.
 const ASK_AGAIN: Duration = Duration::from_secs(2);
@@ -85,13 +85,5 @@ impl Node {
     /// Returns an at-most-once reader of admitted messages. All readers share one queue.
     pub fn messages(&self) -> Messages {
         self.parts().messages.clone()
-    }
-
-    /// Can lose messages when either node restarts.
-    ///
-    /// Returns a handle for Noise sessions with the node `with`. Nothing is sent until it is used.
-    pub fn session(&self, with: Did) -> Session {
-        let node = self.clone();
-        Session { node, with }
     }
 }

@@ -1,13 +1,12 @@
 //! Delivers admitted messages to the application, each at most once.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use overlane_core::{Class, Did};
+use overlane_core::Class;
 use overlane_peer::{Delivery, PlaceId};
 use tokio::sync::Notify;
 use tokio::sync::mpsc::UnboundedSender;
-use zeroize::Zeroizing;
 
 use crate::delivery::{AckGuard, HandOver};
 
@@ -31,13 +30,8 @@ pub struct Messages {
 struct Queues {
     state: Mutex<State>,
     changed: Notify,
-    /// Signalled when a session message arrives or the queues close.
-    in_session: Notify,
     taken: UnboundedSender<SlotRelease>,
 }
-
-/// A session message's slot and body.
-type Body = (PlaceId, Zeroizing<Vec<u8>>);
 
 /// Holds a delivered message's slot in the peer. Dropping it releases the slot.
 #[derive(Debug)]
@@ -103,7 +97,6 @@ impl Drop for SlotGuard {
 #[derive(Debug, Default)]
 struct State {
     classes: [VecDeque<(PlaceId, Delivery)>; Class::ALL.len()],
-    sessions: BTreeMap<Did, VecDeque<Body>>,
     turn: usize,
     closed: bool,
 }
@@ -116,7 +109,6 @@ impl Messages {
             queues: Arc::new(Queues {
                 state: Mutex::default(),
                 changed: Notify::new(),
-                in_session: Notify::new(),
                 taken,
             }),
         }
@@ -179,45 +171,10 @@ impl Messages {
         self.queues.changed.notify_one();
     }
 
-    /// Queues a session message for the application. It also occupies a slot in the peer.
-    pub(crate) fn push_in_session(&self, place: PlaceId, from: Did, body: Zeroizing<Vec<u8>>) {
-        let mut state = self.lock();
-        let queue = state.sessions.entry(from).or_default();
-        queue.push_back((place, body));
-        drop(state);
-        self.queues.in_session.notify_waiters();
-    }
-
-    /// Waits for the next session message from `with`. Returns `None` once the node has shut down
-    /// and none is left. This method is cancel safe.
-    pub(crate) async fn next_in_session(&self, with: Did) -> Option<Zeroizing<Vec<u8>>> {
-        loop {
-            let changed = self.queues.in_session.notified();
-            tokio::pin!(changed);
-            // Register before checking, so that an arrival in between is not missed.
-            changed.as_mut().enable();
-            {
-                let mut state = self.lock();
-                let queue = state.sessions.get_mut(&with);
-                if let Some((place, body)) = queue.and_then(VecDeque::pop_front) {
-                    state.sessions.retain(|_, queue| !queue.is_empty());
-                    drop(state);
-                    drop(self.place(place));
-                    return Some(body);
-                }
-                if state.closed {
-                    return None;
-                }
-            }
-            changed.await;
-        }
-    }
-
     /// Closes the queues, and wakes all readers.
     pub(crate) fn close(&self) {
         self.lock().closed = true;
         self.queues.changed.notify_waiters();
-        self.queues.in_session.notify_waiters();
     }
 
     /// Takes the next message, round-robin across classes. If there is none, the error is whether

@@ -160,7 +160,7 @@ impl World<'_> {
             Notice::Roster(_, roster) => _ = self.receive_roster(node, *roster),
             Notice::Event(event) => self.handle_peer_event(node, event),
             Notice::Block(_) => {}
-            Notice::SessionMessage(..) | Notice::Receipt(..) => self.unexpected(node),
+            Notice::Receipt(..) => self.unexpected(node),
         }
     }
 
@@ -431,7 +431,6 @@ impl World<'_> {
                 }
                 self.maybe_open_window(node, &refusal);
             }
-            PeerEvent::SessionLost { .. } => {}
             PeerEvent::StoreFailed { error } => {
                 self.counts.stores_failed += 1;
                 let number = node.to_be_bytes();

@@ -173,8 +173,6 @@ impl World<'_> {
                 quotas: self.quotas_of(number),
                 relaying: Relaying::default(),
                 require_sealed: false,
-                // The workload uses the class of sessions for opaque messages.
-                sessions: false,
                 delegating: Delegating::default(),
             },
         };

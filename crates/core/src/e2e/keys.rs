@@ -1,18 +1,14 @@
-//! One Noise handshake and the keys that it yields, for ordinary sessions and for those of live messages.
+//! One Noise handshake and the keys that it yields.
 
 use snow::{HandshakeState, StatelessTransportState};
 use zeroize::Zeroizing;
 
-use super::error::{SessionError, SessionRefusal};
-use super::frame::SessionId;
+use super::SessionRefusal;
 use super::noise::{self, FIRST_BYTES, SECOND_BYTES, TAG_BYTES};
 use crate::identity::transcript;
 use crate::ids::{Did, NetworkId};
 use crate::seal::{SealingKey, SealingSecret};
 use crate::wire::cbor::{Encode, Writer};
-
-/// The hash context for a session's ID.
-const NAME_CONTEXT: &str = "overlane session name";
 
 /// The initiator's handshake message.
 pub type First = [u8; FIRST_BYTES];
@@ -49,16 +45,6 @@ impl Encode for Prologue {
     }
 }
 
-impl SessionId {
-    /// The ID that is derived from a handshake message.
-    #[doc(hidden)]
-    pub fn of(handshake_message: &[u8]) -> Self {
-        let [id @ .., _, _, _, _, _, _, _, _, _, _, _, _, _, _, _, _] =
-            blake3::derive_key(NAME_CONTEXT, handshake_message);
-        Self(id)
-    }
-}
-
 /// A handshake that this node has begun.
 #[derive(Debug)]
 pub struct Handshake {
@@ -69,20 +55,18 @@ pub struct Handshake {
 impl Handshake {
     /// Begins a handshake with the owner of `key`. `ephemeral` must be fresh random bytes.
     ///
-    /// # Errors
-    /// [`SessionError::WeakKey`]
+    /// Returns `None` if `key` is a low-order point, which gives the same shared secret for every private key.
     pub fn start(
         secret: &SealingSecret,
         key: &SealingKey,
         prologue: &Prologue,
         ephemeral: Zeroizing<[u8; 32]>,
-    ) -> Result<Self, SessionError> {
-        let weak = |_| SessionError::WeakKey;
+    ) -> Option<Self> {
         let state = noise::initiator(secret, key.as_bytes(), &prologue.hash(), ephemeral);
-        let mut state = Box::new(state.map_err(weak)?);
+        let mut state = Box::new(state.ok()?);
         let mut first = [0; FIRST_BYTES];
-        state.write_message(&[], &mut first).map_err(weak)?;
-        Ok(Self { state, first })
+        state.write_message(&[], &mut first).ok()?;
+        Some(Self { state, first })
     }
 
     /// The message for the responder.
@@ -125,7 +109,7 @@ impl SessionKeys {
         state.read_message(first, &mut []).map_err(wrong)?;
         // The static key must belong to the account that signed the enclosing message.
         let proved = state.get_remote_static();
-        if proved != Some(key.as_bytes().as_slice()) && !mutant!(TakesAnyKey) {
+        if proved != Some(key.as_bytes().as_slice()) {
             return Err(SessionRefusal::Handshake);
         }
         let mut second = [0; SECOND_BYTES];
@@ -164,5 +148,77 @@ impl SessionKeys {
         let read = self.keys.read_message(number, sealed, &mut body);
         read.map_err(|_| SessionRefusal::DoesNotOpen)?;
         Ok(body)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::identity::Account;
+
+    fn account(number: u8) -> Account {
+        Account::ed25519(Zeroizing::new([number; 32])).unwrap()
+    }
+
+    fn secret(number: u8) -> SealingSecret {
+        SealingSecret::for_account(&account(number)).unwrap()
+    }
+
+    fn key(number: u8) -> SealingKey {
+        SealingKey::of_account(account(number).key()).unwrap()
+    }
+
+    fn prologue(initiator: u8) -> Prologue {
+        Prologue {
+            context: "test",
+            network: NetworkId(7),
+            initiator: account(initiator).did(),
+            responder: account(2).did(),
+        }
+    }
+
+    /// Begins a handshake with account 2, using the secret of `sender` in the name of `claimed`.
+    fn start(sender: u8, claimed: u8) -> Handshake {
+        let ephemeral = Zeroizing::new([11; 32]);
+        Handshake::start(&secret(sender), &key(2), &prologue(claimed), ephemeral).unwrap()
+    }
+
+    /// Answers it as account 2.
+    fn accept(
+        signer: u8,
+        ephemeral: u8,
+        first: &First,
+    ) -> Result<(SessionKeys, Second), SessionRefusal> {
+        let ephemeral = Zeroizing::new([ephemeral; 32]);
+        SessionKeys::accept(
+            &secret(2),
+            &key(signer),
+            &prologue(signer),
+            ephemeral,
+            first,
+        )
+    }
+
+    #[test]
+    fn law_a_session_is_bound_to_its_account_and_key() {
+        for (sender, claimed) in [(3, 1), (1, 3), (3, 3)] {
+            let refused = accept(1, 12, start(sender, claimed).first()).err();
+            assert_eq!(refused, Some(SessionRefusal::Handshake));
+        }
+        assert!(accept(1, 12, start(1, 1).first()).is_ok());
+    }
+
+    #[test]
+    fn law_forward_secrecy_survives_an_account_key_leak() {
+        let handshake = start(1, 1);
+        let first = *handshake.first();
+        let (responder, second) = accept(1, 12, &first).unwrap();
+        let (number, sealed) = handshake.finish(&second).unwrap().seal(b"canary");
+        assert_eq!(**responder.open(number, &sealed).unwrap(), *b"canary");
+
+        // The account's secret and the recorded handshake give other keys without the ephemeral secret.
+        let (later, _) = accept(1, 99, &first).unwrap();
+        let refused = later.open(number, &sealed).err();
+        assert_eq!(refused, Some(SessionRefusal::DoesNotOpen));
     }
 }

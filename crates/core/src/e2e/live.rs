@@ -1,10 +1,9 @@
 //! The wire formats of live messages.
 //!
-//! The handshake travels in a ring request, which a node without live messages declines. Frames are the bodies of E2E
-//! transactions, so every release forwards them.
+//! The handshake travels in a ring request. Frames are the bodies of E2E transactions.
 
-use super::frame::{E2E_MARKER, SessionId};
 use super::keys::{First, Second};
+use super::{E2E_MARKER, SessionId};
 use crate::ring::RingMessage;
 use crate::ring::leaf_message::{VERSION, decode_marked, encode_marked};
 use crate::transaction::Message;

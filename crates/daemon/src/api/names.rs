@@ -55,7 +55,7 @@ pub enum ClassName {
     Control,
     /// Replication of stored data.
     Storage,
-    /// End-to-end encrypted sessions.
+    /// The lane of live messages.
     E2e,
     /// Application messages.
     #[default]

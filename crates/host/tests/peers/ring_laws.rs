@@ -11,7 +11,6 @@ mod ring_live_fleet;
 mod ring_routing;
 mod ring_seal;
 mod ring_servers;
-mod ring_session;
 
 use std::collections::BTreeSet;
 

@@ -117,9 +117,6 @@ fn event_in_words(event: &EventLine) -> Option<String> {
             error,
             ..
         } => format!("-- message {sequence} of stream {stream} was not delivered: {error}"),
-        EventLine::SessionLost { with, .. } => {
-            format!("-- {with} has lost its session with this node")
-        }
         EventLine::StoreFailed { error, message } => {
             format!("-- store failed: {message} ({error})")
         }

@@ -104,7 +104,7 @@ impl Peer {
     /// Whether it would enter the receive queue without an outbox behind it.
     fn is_single(&self, payload: &Verified<Payload>) -> bool {
         let (transaction, class) = (payload.transaction(), payload.class());
-        // Sessions bypass the queue.
+        // The E2E lane must not wait for room, because live frames share it.
         if matches!(class, Class::Control | Class::E2e) || is_reserved(&payload.message()) {
             return false;
         }

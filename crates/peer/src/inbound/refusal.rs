@@ -88,7 +88,7 @@ pub enum Refusal {
     /// discarded.
     #[error("the message is unencrypted, and this node accepts only sealed messages")]
     NotSealed,
-    /// A session message is invalid. It was admitted and discarded.
+    /// A live frame is invalid, and was discarded.
     #[error(transparent)]
     Session(SessionRefusal),
     /// A session message came from an account whose encryption key is unknown.
@@ -112,8 +112,8 @@ pub enum Refusal {
     /// The receive queue has no room for this sender's single transaction, so it was not admitted.
     #[error("the receive queue or its disk is full for this sender")]
     QueueFull,
-    /// The program has left too many session messages unread, and this one would have stopped live messages.
-    #[error("too many session messages are unread")]
+    /// The program has left too many E2E transactions unread, and this one would have stopped live messages.
+    #[error("too many E2E transactions are unread")]
     Unread,
 }
 

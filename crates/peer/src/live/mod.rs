@@ -36,7 +36,6 @@ use overlane_core::{Class, Did};
 use overlane_delivery::AppRules;
 use zeroize::Zeroizing;
 
-use crate::seal::session::SESSION_SENDS;
 use crate::{Event, Now, Outgoing, Peer, SendId};
 pub use counts::LiveCounts;
 pub use error::LiveError;
@@ -55,8 +54,8 @@ const ACK_DELAY_MS: u64 = 500;
 /// If the two clocks of a node drift this far apart during a session, the node was suspended or its clock was set.
 const CLOCK_JUMP_MS: u64 = 1_000;
 
-/// Marks the send ids of frames. They lie among those of sessions, whose results nobody awaits.
-const LIVE_SENDS: u64 = SESSION_SENDS | 1 << 60;
+/// Marks the send ids of frames, whose results nobody awaits.
+pub(crate) const LIVE_SENDS: u64 = 3 << 60;
 
 pub(crate) fn is_live_send(id: SendId) -> bool {
     id.0 >> 60 == LIVE_SENDS >> 60

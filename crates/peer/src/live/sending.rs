@@ -155,7 +155,7 @@ impl Peer {
         let start = || {
             let ephemeral = self.draw_live_ephemeral()?;
             let prologue = self.live_prologue(self.did, to);
-            Handshake::start(&*self.account_secret()?, &key, &prologue, ephemeral).ok()
+            Handshake::start(&*self.account_secret()?, &key, &prologue, ephemeral)
         };
         let Some(open) = flow.open(start, now) else {
             let error = offline(to, &"no session can be opened with its key");

@@ -1,4 +1,4 @@
-//! Keeps unread session messages from stopping live ones.
+//! Keeps unread single transactions of the E2E class from stopping live ones.
 //!
 //! Both take the E2E lane, whose head waits while the application's queue is full. That slows a sender without loss, and
 //! it stays so on a lane that carries no live messages. On one that may, a message that finds the queue full of messages

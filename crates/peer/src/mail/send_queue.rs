@@ -11,7 +11,7 @@ use overlane_core::transaction::Data;
 use overlane_core::{Did, TransactionDigest, TxId};
 
 use super::{MailContext, SMALL_MAIL_BYTES, Said};
-use crate::seal::session::SESSION_SENDS;
+use crate::live::LIVE_SENDS;
 use crate::{Outgoing, Receipt, SendError, SendId};
 
 /// The maximum number of mail protocol messages in flight to one node.
@@ -26,11 +26,11 @@ pub const SAYING_ALL_MAX_BYTES: usize = 64 * 1024 * 1024;
 /// The number of recent digests kept, so that reports about them do not reach the application.
 const OWN_RECENT_MAX: usize = 1_024;
 
-/// Marks the range of send ids that no driver, ring, service or session uses.
+/// Marks the range of send ids that no driver, ring, service or live frame uses.
 const OWN_SENDS: u64 = 1 << 60;
 
 // Results are routed by send id, so the ranges must not overlap.
-const _: () = assert!(OWN_SENDS + (OWN_SENDS - 1) < SESSION_SENDS);
+const _: () = assert!(OWN_SENDS + (OWN_SENDS - 1) < LIVE_SENDS);
 
 /// The queues of all destinations.
 #[derive(Debug, Default)]

@@ -18,7 +18,7 @@ impl Peer {
         if is_own(id) {
             return;
         }
-        if self.withdraw_unsealed(id, now) || self.withdraw_from_session(id) {
+        if self.withdraw_unsealed(id, now) {
             return self.settle(now);
         }
         match self.outbound.withdraw(id) {

@@ -635,7 +635,7 @@ impl Peer {
 
     pub(crate) fn sent(&mut self, id: SendId, result: Result<Receipt, SendError>) {
         self.outbound.sign_only.remove(&id);
-        if Self::is_session_send(id) || self.ring.send_done(id, &result) {
+        if is_live_send(id) || self.ring.send_done(id, &result) {
             return;
         }
         if let Err(error) = &result {

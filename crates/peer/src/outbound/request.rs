@@ -1,7 +1,6 @@
 //! The input, result and errors of a send.
 
 use bytes::Bytes;
-use overlane_core::e2e::SessionError;
 use overlane_core::identity::DelegationError;
 use overlane_core::replay;
 use overlane_core::seal::{SEALED_NAMESPACE, SealError, sealed_bytes};
@@ -9,7 +8,6 @@ use overlane_core::transaction::{Data, PROOF_TTL_DEFAULT_MS, SignError, VerifyEr
 use overlane_core::{Class, Coded, Did, Fault, StreamKey, TransactionDigest, TxId};
 
 use crate::refs::RESERVED_NAMESPACES;
-use crate::seal::session::SESSION_OVERHEAD_BYTES;
 use crate::{ASKED_KEYS_MAX, PENDING_SENDS_MAX, SealSeed};
 
 /// A message to sign and send.
@@ -25,8 +23,6 @@ pub struct Outgoing {
     pub ttl_ms: u64,
     /// The seed for sealing it to its destination before signing; `None` sends it unsealed.
     pub seal: Option<SealSeed>,
-    /// Whether it is an E2E body to be sent in a session.
-    pub in_session: bool,
     /// The size that limits charge it, if that differs from its data's size.
     pub(crate) counted_bytes: Option<u64>,
     /// Whether its sender does without the signed bytes.
@@ -47,7 +43,6 @@ impl Outgoing {
             tx_id,
             ttl_ms,
             seal: None,
-            in_session: false,
             counted_bytes: None,
             in_run: false,
             via: None,
@@ -59,13 +54,6 @@ impl Outgoing {
     #[must_use]
     pub fn sealed(mut self, seed: SealSeed) -> Self {
         self.seal = Some(seed);
-        self
-    }
-
-    /// Sends the message in a session with its destination.
-    #[must_use]
-    pub fn in_session(mut self) -> Self {
-        self.in_session = true;
         self
     }
 
@@ -87,7 +75,6 @@ impl Outgoing {
         let bytes = self.data.as_bytes().len();
         let bytes = match self.seal {
             Some(_) => sealed_bytes(bytes),
-            None if self.in_session => bytes.saturating_add(SESSION_OVERHEAD_BYTES),
             None => bytes,
         };
         let bytes = u64::try_from(bytes).unwrap_or(u64::MAX);
@@ -164,9 +151,6 @@ pub enum SendError {
     /// The message cannot be sealed.
     #[error(transparent)]
     Seal(SealError),
-    /// The message could not be sent in a session.
-    #[error(transparent)]
-    Session(SessionError),
     /// Encryption stopped unexpectedly. Nothing was signed.
     #[error("encryption stopped unexpectedly and nothing was sent: retry")]
     SealerStopped,
@@ -198,7 +182,6 @@ impl Coded for SendError {
             Self::KeysAsked => "seal/keys_asked",
             Self::Seal(error) => error.code(),
             Self::SealerStopped => "seal/stopped",
-            Self::Session(error) => error.code(),
             Self::TooManyPending => "send/too_many_pending",
             Self::Cancelled => "send/cancelled",
             Self::Closed => "node/closed",
@@ -209,7 +192,6 @@ impl Coded for SendError {
         match self {
             Self::Unreachable { .. } | Self::NoKey { .. } => Fault::Unreachable,
             Self::Seal(error) => error.fault(),
-            Self::Session(error) => error.fault(),
             Self::ToItself { .. }
             | Self::NotSigned(_)
             | Self::ReservedNamespace

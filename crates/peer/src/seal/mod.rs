@@ -15,7 +15,6 @@ mod key_lookup;
 mod outgoing;
 mod reserved;
 mod rotation;
-pub(crate) mod session;
 
 use std::sync::Arc;
 
@@ -48,7 +47,6 @@ use key_cache::Keys;
 use key_lookup::KeyLookups;
 use outgoing::{SealQueues, Withdrawn};
 use rotation::Rotation;
-use session::SessionState;
 
 /// The peer's state for sealing.
 #[derive(Debug, Default)]
@@ -68,7 +66,6 @@ pub(crate) struct Sealing {
     queues: SealQueues,
     opening: OpenQueues,
     lookups: KeyLookups,
-    sessions: SessionState,
     tickets: u64,
 }
 
@@ -170,8 +167,7 @@ impl Peer {
     /// Appends a message to its stream, sealing it first if requested.
     pub(crate) fn begin_send(&mut self, id: SendId, outgoing: Outgoing, now: Now) {
         let stream = (outgoing.destination, outgoing.class());
-        let needs_key = outgoing.seal.is_some() || outgoing.in_session;
-        if !needs_key && !self.sealing.queues.holds(stream) {
+        if outgoing.seal.is_none() && !self.sealing.queues.holds(stream) {
             self.outbound.wait(stream, id, outgoing, now.steady_ms);
             return self.reserve(stream, now);
         }
@@ -188,12 +184,7 @@ impl Peer {
             let awaits_card = is_sealed && self.awaits_card(destination, now);
             match self.sealing.keys.sealing_key(destination, now.wall_ms) {
                 Some(_) if awaits_card => {}
-                Some(key) => {
-                    for (id, outgoing) in self.sealing.queues.take_for_session(stream) {
-                        self.send_in_session(id, outgoing, &key, now);
-                    }
-                    self.start_seal_jobs(stream, key, now);
-                }
+                Some(key) => self.start_seal_jobs(stream, key, now),
                 None => {
                     if let Err(error) = self.ask_key(destination, now) {
                         self.give_up_keys(stream, &error);
@@ -411,11 +402,7 @@ impl Peer {
             }
         });
         match message {
-            Ok(message) => {
-                if let Some(message) = self.take_for_session(link, lane, charge, message, now) {
-                    self.hand_over(link, lane, charge, *message, now);
-                }
-            }
+            Ok(message) => self.hand_over(link, lane, charge, *message, now),
             // It was admitted, so it is consumed, and its slot is freed.
             Err(refusal) => {
                 self.refuse(link, lane, refusal);

@@ -72,9 +72,9 @@ impl SealQueues {
     /// Appends a message to its stream's queue.
     pub(super) fn push(&mut self, stream: OutKey, id: SendId, outgoing: Outgoing) {
         let bytes = outgoing.data_bytes();
-        let state = match outgoing.seal.is_some() || outgoing.in_session {
-            true => State::NoKey(Box::new(outgoing)),
-            false => State::Ready(Box::new(outgoing)),
+        let state = match outgoing.seal {
+            Some(_) => State::NoKey(Box::new(outgoing)),
+            None => State::Ready(Box::new(outgoing)),
         };
         let waiting = Waiting { id, bytes, state };
         self.queues.entry(stream).or_default().push_back(waiting);
@@ -101,26 +101,6 @@ impl SealQueues {
                 state => state,
             };
         }
-    }
-
-    /// Removes the messages that waited for this key in order to be sent in a session.
-    pub(super) fn take_for_session(&mut self, stream: OutKey) -> Vec<(SendId, Outgoing)> {
-        let is_for_session = |waiting: &Waiting| matches!(&waiting.state, State::NoKey(outgoing) if outgoing.in_session);
-        let queue = self.queues.get_mut(&stream);
-        let Some(queue) = queue.filter(|queue| queue.range(unstarted(queue)).any(is_for_session))
-        else {
-            return Vec::new();
-        };
-        let mut taken = Vec::new();
-        for waiting in queue.split_off(unstarted(queue).start) {
-            match waiting.state {
-                State::NoKey(outgoing) if outgoing.in_session => {
-                    taken.push((waiting.id, *outgoing))
-                }
-                state => queue.push_back(Waiting { state, ..waiting }),
-            }
-        }
-        taken
     }
 
     /// Whether a message of this stream waits for its destination's key.

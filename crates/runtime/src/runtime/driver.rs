@@ -738,9 +738,6 @@ impl Driver {
     fn notify(&mut self, notice: Notice) {
         match notice {
             Notice::Message(place, class, delivery) => self.messages.push(place, class, *delivery),
-            Notice::SessionMessage(place, from, body) => {
-                self.messages.push_in_session(place, from, body);
-            }
             Notice::Answer(id, result) => {
                 let _ = self.questions.remove(&id).map(|reply| reply.send(result));
             }

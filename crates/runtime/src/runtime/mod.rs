@@ -213,7 +213,6 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
             quotas: Some(builder.quotas.clone()),
             relaying: builder.relaying,
             require_sealed: builder.require_sealed,
-            sessions: true,
             delegating,
         },
     };

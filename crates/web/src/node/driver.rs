@@ -318,10 +318,8 @@ impl Driver {
 
     fn notify(&mut self, node: &Node, notice: Notice, now: Now) {
         match notice {
-            // Messages go to the receive queue, and a tab accepts no Noise sessions.
-            Notice::Message(place, ..) | Notice::SessionMessage(place, ..) => {
-                self.host.handle_dispatch_taken(place, now);
-            }
+            // Messages go to the receive queue.
+            Notice::Message(place, ..) => self.host.handle_dispatch_taken(place, now),
             Notice::Answer(id, result) => match self.pings.remove(&id) {
                 Some(reply) => _ = reply.send(result.is_ok()),
                 None => node.links.handle_answer(id, result),

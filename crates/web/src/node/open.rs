@@ -258,7 +258,6 @@ fn restore(
             quotas: None,
             relaying: Relaying::default(),
             require_sealed: false,
-            sessions: false,
             delegating: Delegating::default(),
         },
     };

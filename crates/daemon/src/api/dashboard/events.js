@@ -18,7 +18,6 @@ const WORDS = {
   admitted: (it, times) => [`Admitted ${times > 1 ? `${number(times)} transactions` : "a transaction"} (${it.verdict}) `, stream(it.stream)],
   refused: (it, times) => [`Refused ${count(times, "frame", "frames")} on the link to `, did(it.peer), ` (${it.class}): `, code(it.error)],
   unreachable: (it, times) => [did(it.reporter), ` found no way for ${count(times, "message", "messages")}, as when a destination is offline: `, code(it.error)],
-  session_lost: (it) => [did(it.with), " lost its encrypted session with this node"],
   send_progress: (it) => [`Send ${it.send}: ${bytes(it.placed_bytes)} of ${bytes(it.total_bytes)} sent`],
   mail_waits: (it) => ["Mail from ", did(it.origin), " arrived"],
   mail_lost: (it) => ["Mail from ", did(it.origin), " can no longer be admitted: ", code(it.error)],

@@ -102,13 +102,6 @@ pub enum EventLine {
         /// The error code.
         error: String,
     },
-    /// The peer has lost an encrypted session.
-    SessionLost {
-        /// The peer's DID.
-        with: String,
-        /// The number of messages sent in the session.
-        sent: u64,
-    },
     /// Part of a large message has been queued on a link.
     SendProgress {
         /// The send's id.
@@ -183,7 +176,6 @@ impl EventLine {
             Self::Unreachable { .. } => "unreachable",
             Self::SendProgress { .. } => "send_progress",
             Self::StoreFailed { .. } => "store_failed",
-            Self::SessionLost { .. } => "session_lost",
             Self::MailWaits { .. } => "mail_waits",
             Self::MailLost { .. } => "mail_lost",
             Self::MailEnded { .. } => "mail_ended",

@@ -81,10 +81,6 @@ pub(crate) struct SimNode {
     /// The secret of a delegated node, in place of its account's.
     pub(crate) sealing: Option<SealingSecret>,
     pub(crate) daily_keys: Option<daily_keys::KeyFile>,
-    /// The sender and body of each message received in a session.
-    pub(crate) in_sessions: Vec<(Did, Vec<u8>)>,
-    /// Whether those free their dispatch slots.
-    pub(crate) reads_sessions: bool,
     starts: u8,
     writing: Option<Batch>,
     waiting: VecDeque<(PlaceId, Taken)>,
@@ -206,8 +202,6 @@ impl Mesh {
                 requires_sealed: false,
                 sealing: None,
                 daily_keys: None,
-                in_sessions: Vec::new(),
-                reads_sessions: true,
                 starts: 0,
                 writing: None,
                 waiting: VecDeque::new(),
@@ -305,7 +299,6 @@ impl Mesh {
                 quotas: None,
                 relaying: Relaying::default(),
                 require_sealed: node.requires_sealed,
-                sessions: true,
                 delegating: Delegating::new(delegating).unwrap(),
             },
         };
@@ -434,18 +427,6 @@ impl Mesh {
         seed[..8].copy_from_slice(&self.nodes[from].next_send.to_be_bytes());
         seed[8..16].copy_from_slice(&self.now_ms.to_be_bytes());
         self.send_outgoing(from, to, data, Some(SealSeed::new(Zeroizing::new(seed))))
-    }
-
-    /// Sends a body in a session.
-    pub(crate) fn say(&mut self, from: usize, to: Did, body: &[u8]) -> SendId {
-        let id = self.next_send(from);
-        let mut name = [1; 16];
-        name[..8].copy_from_slice(&id.0.to_be_bytes());
-        let outgoing = Outgoing::new(to, data(Class::E2e, body), TxId(name)).in_session();
-        let now = self.now(from);
-        self.peer(from).send(id, outgoing, now);
-        self.drain(from);
-        id
     }
 
     /// Like [`send`](Self::send), for arbitrary data.

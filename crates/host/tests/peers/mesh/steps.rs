@@ -335,12 +335,6 @@ impl Mesh {
                 };
                 node.waiting.push_back((place, taken));
             }
-            Notice::SessionMessage(place, from, body) => {
-                node.in_sessions.push((from, body.to_vec()));
-                if node.reads_sessions {
-                    self.peer(index).handle_dispatch_taken(place, now);
-                }
-            }
             Notice::Answer(id, result) => self.asked(index, id, result),
             Notice::Sent(id, result) => {
                 assert_eq!(node.sent.insert(id, result), None, "a send has one result");

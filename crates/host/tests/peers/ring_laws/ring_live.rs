@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use overlane_core::e2e::bounds::{REKEY_MS, SESSION_LIFE_MS};
 use overlane_core::identity::Account;
-use overlane_core::{Coded, Did};
+use overlane_core::{Class, Coded, Did};
 use overlane_host::lifecycle::LiveWait;
 use overlane_peer::live::{
     BODY_MAX_BYTES, LISTENER_MESSAGES_MAX, LISTENERS_MAX, LiveCounts, LiveError, LiveListener,
@@ -16,7 +16,7 @@ use overlane_peer::{DISPATCH_QUEUE_MAX, Quota, Quotas};
 use zeroize::Zeroizing;
 
 use super::ring_seal::through_a_middle;
-use crate::mesh::Mesh;
+use crate::mesh::{Mesh, without_queues};
 
 const CANARY: &[u8] = b"a canary that is never stored";
 const MIDDLE: usize = 0;
@@ -352,14 +352,14 @@ fn law_live_messages_keep_to_their_origins_relayed_quota() {
 }
 
 #[test]
-fn law_unread_session_messages_stop_no_live_ones() {
+fn law_unread_transactions_stop_no_live_ones() {
     // The first floods the destination, and the second the relay.
     for flooded in [RECEIVER, MIDDLE] {
-        let mut stream = Stream::relayed(11);
-        stream.mesh.nodes[flooded].reads_sessions = false;
+        let mut stream = without_queues(|| Stream::relayed(11));
+        stream.mesh.nodes[flooded].takes = false;
         let to = stream.mesh.nodes[flooded].did;
         for _ in 0..DISPATCH_QUEUE_MAX / 2 + 40 {
-            stream.mesh.say(SENDER, to, b"unread");
+            stream.mesh.send(SENDER, to, Class::E2e, b"unread");
             stream.mesh.run_steps();
         }
         stream.mesh.run_for(1_000);
@@ -371,12 +371,12 @@ fn law_unread_session_messages_stop_no_live_ones() {
 }
 
 #[test]
-fn law_without_live_messages_an_unread_session_loses_nothing() {
-    let mut mesh = through_a_middle(12);
-    mesh.nodes[MIDDLE].reads_sessions = false;
+fn law_without_live_messages_no_unread_transaction_is_lost() {
+    let mut mesh = without_queues(|| through_a_middle(12));
+    mesh.nodes[MIDDLE].takes = false;
     let to = mesh.nodes[MIDDLE].did;
     for _ in 0..DISPATCH_QUEUE_MAX / 2 + 10 {
-        mesh.say(SENDER, to, b"unread");
+        mesh.send(SENDER, to, Class::E2e, b"unread");
         mesh.run_for(10);
     }
     assert_eq!(mesh.refusals(MIDDLE).get("e2e/unread"), None);

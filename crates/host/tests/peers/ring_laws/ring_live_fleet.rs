@@ -134,7 +134,6 @@ fn parts(index: usize) -> Parts {
             quotas: None,
             relaying: Relaying::default(),
             require_sealed: false,
-            sessions: false,
             delegating: Delegating::default(),
         },
     }

@@ -2,10 +2,10 @@
 
 use overlane_node::contacts::Accept;
 use overlane_node::refs::{Answer, Call, CallError};
-use overlane_node::{Coded, Event, Node, NodeBuilder};
+use overlane_node::{Node, NodeBuilder};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn removing_a_contact_ends_its_session_messages_and_its_calls() {
+async fn removing_a_contact_ends_its_calls() {
     let dir = tempfile::tempdir().expect("a folder");
     let ann = Node::open(dir.path().join("ann")).await.expect("ann");
     let bob = NodeBuilder::open(dir.path().join("bob"))
@@ -36,21 +36,9 @@ async fn removing_a_contact_ends_its_session_messages_and_its_calls() {
     let service = ann.refs().redeem(&ticket).await.expect("a reference");
     let call = async || service.send("ping", &[]).await.expect("sent").await;
     call().await.expect("an answer");
-    let (at_ann, at_bob) = (ann.session(bob.did()), bob.session(ann.did()));
-    at_ann.send(b"one").await.expect("sent");
-    assert_eq!(**at_bob.recv().await.expect("a body"), *b"one");
 
     assert!(bob.contacts().remove(ann.did()).await.expect("saved"));
     assert!(matches!(call().await, Err(CallError::Refused(_))));
-    let mut events = bob.events();
-    at_ann.send(b"two").await.expect("sent");
-    while !matches!(events.recv().await.expect("an event"),
-        Event::Refused { refusal, .. } if refusal.code() == "policy/refused_sender")
-    {}
-
-    bob.contacts().add("ann", ann.did()).await.expect("saved");
-    at_ann.send(b"three").await.expect("sent");
-    assert_eq!(**at_bob.recv().await.expect("a body"), *b"three");
     ann.shutdown().await;
     bob.shutdown().await;
 }

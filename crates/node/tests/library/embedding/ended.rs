@@ -72,7 +72,6 @@ async fn every_public_wait_ends_with_its_node() -> Result<()> {
             node.connect(&silent_url),
             node.receiver().recv(),
             node.messages().next(),
-            node.session(NOBODY).recv(),
             node.request(owner.did(), "hang").timeout(HOUR),
             Worker::new(node.receiver()).run(async |_| Ok(())),
             sent.delivered(),
