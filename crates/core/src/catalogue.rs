@@ -35,7 +35,7 @@ pub const LOGS_CORRUPT: &str = "stop the node and run `{overlane} store repair`;
 
 /// The transaction may have left before its holders refused it.
 pub const MAY_ARRIVE: &str = "do not resend, because the message may still arrive: the outbox retries automatically, and a \
-     message that bypassed it can be repeated safely only with `{overlane} send --signed FILE`";
+     message that bypassed it can be repeated safely only with `{overlane} transaction --signed FILE`";
 
 pub const NOTHING: &str = "";
 
@@ -49,7 +49,7 @@ pub const REFETCH: &str = "get the reference again with `{overlane} fetch TICKET
 
 /// Sending a new copy of a transaction that may have arrived would duplicate it.
 pub const RESEND: &str = "the outbox retries automatically; a message that bypassed it can be repeated safely only \
-     with `{overlane} send --signed FILE`, using the file from --keep";
+     with `{overlane} transaction --signed FILE`, using the file from --keep";
 
 pub const RETRIED: &str = "no action needed; the node retries automatically";
 

@@ -563,7 +563,7 @@ pub const ENTRIES: &[Entry] = &[
     entry(
         "replay/relay_custody_full",
         "This node has reached its limit of unread mail. Further mail stays with its holders.",
-        "read the waiting mail with `{overlane} recv` or `{overlane} inbox take --all`",
+        "read the waiting mail with `{overlane} recv`",
     ),
     entry(
         "replay/replay",

@@ -110,11 +110,6 @@ pub const ENTRIES: &[Entry] = &[
         "start it with `{overlane} start`, or in the foreground with `{overlane} run`",
     ),
     entry(
-        "api/not_watching",
-        "Only the current watcher can take messages.",
-        "open `GET /v1/watch` first and keep it open, or use `{overlane} recv`",
-    ),
-    entry(
         "api/options_too_long",
         "A name, namespace, header or id is too long for a request. Nothing was sent.",
         "shorten it, and put large values in the body",
@@ -173,12 +168,6 @@ pub const ENTRIES: &[Entry] = &[
         "api/unsupported_body",
         "The request's body has a type or an encoding that the route would misread. None of it took effect.",
         "send the body uncompressed, with the Content-Type that the error names",
-    ),
-    entry(
-        "api/watched",
-        "Another watcher is already connected. Only one can run at a time.",
-        "stop the other `{overlane} watch`, or use `{overlane} recv`, which allows several \
-         consumers",
     ),
     entry(
         "cli/no_dashboard",

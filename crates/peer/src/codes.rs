@@ -32,7 +32,7 @@ pub const ENTRIES: &[Entry] = &[
         "inbox/custody_full",
         "This node has reached its limit of unread mail. Further mail stays with its holders, and \
          probes cannot run.",
-        "read the waiting mail with `{overlane} recv` or `{overlane} inbox take --all`",
+        "read the waiting mail with `{overlane} recv`",
     ),
     entry(
         "inbox/empty",
@@ -208,7 +208,7 @@ pub const ENTRIES: &[Entry] = &[
         "seal/required",
         "An unencrypted message was admitted and discarded, because this node accepts only sealed \
          messages.",
-        "ask the sender to send it without --plain",
+        "ask the sender to use `overlane send`, which always encrypts",
     ),
     entry(
         "seal/stopped",
@@ -223,7 +223,7 @@ pub const ENTRIES: &[Entry] = &[
     entry(
         "send/not_signed",
         "The data is not a signed message.",
-        "use a file written by `{overlane} send DID TEXT --keep FILE`",
+        "use a file written by `{overlane} transaction DID TEXT --keep FILE`",
     ),
     entry(
         "send/too_many_pending",

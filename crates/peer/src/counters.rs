@@ -21,10 +21,6 @@ pub struct Counters {
     pub own_received: u64,
     /// Receipt requests that were evicted because too many were waiting.
     pub receipts_forgotten: u64,
-    /// Handlers that were stopped at their deadline.
-    pub handlers_late: u64,
-    /// Handlers that panicked.
-    pub handlers_broken: u64,
     /// Messages signed and put in a lane.
     pub sent: u64,
     /// Outgoing messages that were sealed.

@@ -19,7 +19,6 @@ mod delegatees;
 mod diagnosis;
 mod error;
 pub mod groups;
-mod handlers;
 pub mod home;
 mod inspect;
 #[doc(hidden)]
@@ -55,7 +54,6 @@ pub use builder::NodeBuilder;
 pub use delegatees::Delegatees;
 pub use diagnosis::{ClockOffset, Diagnosis, DuplicateIdentity};
 pub use error::NodeError;
-pub use handlers::HANDLER_DEADLINE_MS;
 pub use inspect::Inspect;
 pub use leaf::RoleStatus;
 pub use lifecycle::SHUTDOWN_GRACE_DEFAULT;

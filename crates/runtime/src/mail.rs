@@ -1,4 +1,4 @@
-//! Inspects and reads the mail that arrived while this node was offline.
+//! Inspects the mail that arrived while this node was offline.
 
 use overlane_core::replay::CUSTODY_CAPACITY;
 use overlane_core::seal::{SealContext, SealError};
@@ -35,17 +35,8 @@ pub struct SentMail {
 pub struct Mailbox(pub(crate) Node);
 
 impl Mailbox {
-    /// Loses the mail if the program then fails; use [`Node::receiver`] instead.
-    ///
-    /// Takes the oldest unread mail, or the one with this digest. Each mail is returned at most
-    /// once, even across a crash, and its holders are asked to delete it.
-    ///
-    /// # Cancel safety
-    /// The mail of a cancelled call stays in the receive queue. A node without a queue store may lose it.
-    ///
-    /// # Errors
-    /// [`InboxError`] if there is no such mail.
-    pub async fn take(&self, digest: Option<TransactionDigest>) -> Result<Delivery, InboxError> {
+    /// Takes a probe's test mail, and asks its holders to delete it.
+    async fn take(&self, digest: TransactionDigest) -> Result<Delivery, InboxError> {
         if let Some(durable) = &self.0.parts().messages.durable {
             match durable.take_mail(digest).await {
                 Ok(Some(delivery)) => return Ok(delivery),
@@ -58,7 +49,7 @@ impl Mailbox {
             }
         }
         let (reply, answer) = oneshot::channel();
-        let request = Command::TakeMail(digest, reply);
+        let request = Command::TakeMail(Some(digest), reply);
         let sent = self.0.command(request).await;
         sent.map_err(|_| InboxError::Closed)?;
         answer.await.unwrap_or(Err(InboxError::Closed))
@@ -73,10 +64,7 @@ impl Mailbox {
     }
 
     /// Decrypts a mail with this node's key.
-    ///
-    /// # Errors
-    /// [`SealError`] if it was encrypted for another account or sender.
-    pub fn open(&self, delivery: &Delivery) -> Result<Data, SealError> {
+    fn open(&self, delivery: &Delivery) -> Result<Data, SealError> {
         if delivery.item().is_open() {
             return Data::parse_large(to_vec(&delivery.item().message()))
                 .map_err(SealError::NotAMessage);
@@ -129,7 +117,7 @@ impl Mailbox {
         while begun.elapsed() < within && left.iter().any(|it| it.2.is_none()) {
             every.tick().await;
             for (_, digest, taken) in left.iter_mut().filter(|it| it.2.is_none()) {
-                match self.take(Some(*digest)).await {
+                match self.take(*digest).await {
                     Ok(delivery) if self.open(&delivery).is_ok() => {
                         *taken = Some(begun.elapsed());
                     }

@@ -8,7 +8,7 @@ use overlane_peer::{Delivery, PlaceId};
 use tokio::sync::Notify;
 use tokio::sync::mpsc::UnboundedSender;
 
-use crate::delivery::{AckGuard, HandOver};
+use crate::delivery::HandOver;
 
 /// Reads admitted messages, each at most once. Several handles share the messages.
 ///
@@ -30,68 +30,7 @@ pub struct Messages {
 struct Queues {
     state: Mutex<State>,
     changed: Notify,
-    taken: UnboundedSender<SlotRelease>,
-}
-
-/// Holds a delivered message's slot in the peer. Dropping it releases the slot.
-#[derive(Debug)]
-pub(crate) struct SlotGuard {
-    place: PlaceId,
-    /// Set instead of `place` for a message of the receive queue.
-    ack: Option<AckGuard>,
-    ended: SlotOutcome,
-    taken: UnboundedSender<SlotRelease>,
-}
-
-/// The outcome of delivering a message to the application.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum SlotOutcome {
-    /// The application took it.
-    Taken,
-    /// Its handler exceeded the deadline.
-    Late,
-    /// Its handler panicked.
-    Panicked,
-}
-
-/// Notifies the driver that a slot was released.
-#[derive(Debug)]
-pub(crate) struct SlotRelease {
-    pub(crate) place: PlaceId,
-    pub(crate) ended: SlotOutcome,
-}
-
-impl SlotGuard {
-    #[cfg(test)]
-    pub(crate) fn of_test(place: PlaceId, taken: UnboundedSender<SlotRelease>) -> Self {
-        Self {
-            place,
-            ack: None,
-            ended: SlotOutcome::Taken,
-            taken,
-        }
-    }
-
-    /// Releases the slot with this outcome.
-    pub(crate) fn ended(mut self, ended: SlotOutcome) {
-        self.ended = ended;
-    }
-}
-
-impl Drop for SlotGuard {
-    fn drop(&mut self) {
-        if let Some(ack) = &mut self.ack {
-            ack.failed = self.ended != SlotOutcome::Taken;
-            if !ack.failed {
-                return;
-            }
-        }
-        // If the node has stopped, there is no slot to release.
-        let _ = self.taken.send(SlotRelease {
-            place: self.place,
-            ended: self.ended,
-        });
-    }
+    taken: UnboundedSender<PlaceId>,
 }
 
 #[derive(Debug, Default)]
@@ -103,7 +42,7 @@ struct State {
 
 impl Messages {
     /// Creates empty queues that report released slots to `taken`.
-    pub(crate) fn new(taken: UnboundedSender<SlotRelease>) -> Self {
+    pub(crate) fn new(taken: UnboundedSender<PlaceId>) -> Self {
         Self {
             durable: None,
             queues: Arc::new(Queues {
@@ -124,18 +63,10 @@ impl Messages {
     /// Waits for the next message. Returns `None` once the node has shut down and no message is
     /// left. This method is cancel safe.
     pub async fn next(&self) -> Option<Delivery> {
-        let (delivery, _) = self.next_with_slot().await?;
-        Some(delivery)
-    }
-
-    /// Like [`next`](Self::next), but also returns the guard of the message's slot.
-    pub(crate) async fn next_with_slot(&self) -> Option<(Delivery, SlotGuard)> {
         if let Some(durable) = &self.durable
-            && let Some((delivery, ack)) = durable.next().await
+            && let Some(delivery) = durable.next().await
         {
-            let mut place = self.place(PlaceId::QUEUED);
-            place.ack = Some(ack);
-            return Some((delivery, place));
+            return Some(delivery);
         }
         loop {
             let changed = self.queues.changed.notified();
@@ -157,8 +88,7 @@ impl Messages {
         if let Some(durable) = &self.durable {
             return durable.try_next();
         }
-        let (delivery, _) = self.take().ok()?;
-        Some(delivery)
+        self.take().ok()
     }
 
     /// Queues an admitted message for the application. The peer's slots bound the queue.
@@ -179,7 +109,7 @@ impl Messages {
 
     /// Takes the next message, round-robin across classes. If there is none, the error is whether
     /// the queues are closed.
-    fn take(&self) -> Result<(Delivery, SlotGuard), bool> {
+    fn take(&self) -> Result<Delivery, bool> {
         let mut state = self.lock();
         for step in 0..Class::ALL.len() {
             let index = (state.turn + step) % Class::ALL.len();
@@ -192,19 +122,17 @@ impl Messages {
                     // Two arrivals may have shared one wake-up, so wake the next reader.
                     self.queues.changed.notify_one();
                 }
-                return Ok((delivery, self.place(place)));
+                self.release(place);
+                return Ok(delivery);
             }
         }
         Err(state.closed)
     }
 
-    fn place(&self, place: PlaceId) -> SlotGuard {
-        SlotGuard {
-            place,
-            ack: None,
-            ended: SlotOutcome::Taken,
-            taken: self.queues.taken.clone(),
-        }
+    /// Frees a delivered message's slot in the peer.
+    fn release(&self, place: PlaceId) {
+        // If the node has stopped, there is no slot to release.
+        let _ = self.queues.taken.send(place);
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, State> {

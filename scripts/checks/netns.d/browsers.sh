@@ -14,7 +14,7 @@ for stack in aiortc chromium firefox; do
   HOME=$W/$stack TMPDIR=$W/$stack ip netns exec b unshare --pid --mount-proc --kill-child \
     "$CACHE/client/bin/python" "$TOOLS/client.py" "$stack" http://10.0.1.2:7420 "$(did a)" >"$W/$stack.log" 2>&1 &
   client=$!
-  text=$(LIMIT=150 ask a watch --count 1 --json | jq -r .text) || fail "no message from $stack"
+  text=$(LIMIT=150 ask a recv --count 1 --json | jq -r .text) || fail "no message from $stack"
   [ "$text" = "hello from $stack" ] || fail "received \"$text\" from $stack"
   { kill -KILL "$client" && wait "$client"; } 2>/dev/null || true
   echo "$stack: admitted; its offer had $(grep -c ^a=candidate "$W/$stack.log") candidates" \

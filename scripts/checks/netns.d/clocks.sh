@@ -6,7 +6,7 @@ space l
 preload=$(faketime -m -f +0 printenv LD_PRELOAD)
 skewed() { WRAP="env LD_PRELOAD=$preload FAKETIME=$2 FAKETIME_DONT_FAKE_MONOTONIC=1" start "$1" l; } # node, seconds
 has_post() { ask "$1" group log "$2" | grep -F "$3"; }
-takes_mail() { ask "$1" inbox list --fetch && ask "$1" inbox take | grep -F "$2"; }
+takes_mail() { ask "$1" inbox list --fetch && ask "$1" recv --count 1 --timeout 0 | grep -F "$2"; }
 # reports NODE DIRECTION: doctor fails with an offset of about 400 s.
 reports() {
   ! ask "$1" doctor >"$W/$1.doctor" && grep -E "^bad +clocks.* is (39|40)[0-9] s $2 this clock" "$W/$1.doctor"

@@ -8,7 +8,7 @@ await node.POST("/v1/messages/batch", {
   params: { query: { to: "ben", wait: "5s" }, header: { "Idempotency-Key": "one" } },
   body: { messages: [{ text: "hello" }] },
 });
-await node.POST("/v1/send", { body: { destination: "ben", namespace: "text", body: "68", wait_ms: "5s" } });
+await node.POST("/v1/transactions", { body: { destination: "ben", namespace: "text", body: "68", wait_ms: "5s" } });
 
 const { data, error } = await node.POST("/v1/receive", { params: { query: { max: 10 } } });
 if (error) throw new Error(error.message);

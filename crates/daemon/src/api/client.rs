@@ -126,7 +126,9 @@ impl Client {
         let mut request = serde_json::to_vec(asked).map_err(|cause| self.broken(&cause))?;
         request.push(b'\n');
         request.extend_from_slice(body);
-        let body = self.ask(Method::POST, "/v1/upload", request.into()).await?;
+        let body = self
+            .ask(Method::POST, "/v1/transactions/upload", request.into())
+            .await?;
         Ok(Lines {
             client: self.clone(),
             body,

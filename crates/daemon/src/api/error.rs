@@ -83,12 +83,6 @@ pub enum ApiError {
     /// The store that has the applications' tokens is unavailable. It has the code of that failure.
     #[error("the token cannot be checked, because the node's queue store has failed")]
     TokenUnchecked,
-    /// Another watcher is connected.
-    #[error("another watcher is already connected")]
-    Watched,
-    /// The caller is not the current watcher.
-    #[error("only the current watcher can take messages")]
-    NotWatching,
     /// The node is shutting down.
     #[error("the node is shutting down")]
     Stopping,
@@ -241,8 +235,6 @@ impl Coded for ApiError {
             Self::OriginNotAllowed => "api/origin_not_allowed",
             Self::NoToken => "api/no_token",
             Self::TokenUnchecked => "delivery/store_failed",
-            Self::Watched => "api/watched",
-            Self::NotWatching => "api/not_watching",
             Self::Stopping => "api/stopping",
             Self::Standby { .. } => "api/standby",
             Self::NoLog => "api/no_log",
@@ -298,7 +290,7 @@ impl Coded for ApiError {
             | Self::OriginNotAllowed
             | Self::NoToken
             | Self::Ticket(_) => Fault::Usage,
-            Self::Namespace(_) | Self::Watched | Self::NotWatching => Fault::RefusedByBound,
+            Self::Namespace(_) => Fault::RefusedByBound,
             Self::Stopping | Self::Standby { .. } => Fault::Unreachable,
             Self::Backup(error) => error.fault(),
             Self::Home(error) => error.fault(),

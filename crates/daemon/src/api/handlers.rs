@@ -13,9 +13,8 @@ use utoipa::IntoParams;
 
 use super::bounds::FullBoundsReport;
 use super::checks::{self, Purpose};
-use super::delivery::keyed;
 use super::error::{ApiError, Refused};
-use super::extract::{Answer, JsonRequest, Params, bytes, idempotency_key};
+use super::extract::{Answer, JsonRequest, Params, bad_request, bytes};
 use super::json::Json;
 use super::metrics::{METRICS_CONTENT_TYPE, Sample};
 use super::mode::{FullHealthReport, HealthParams, ModeName};
@@ -27,7 +26,7 @@ use super::state::{Daemon, Edit, Shared, sealing};
 use super::types::{
     DelegateeReport, DestinationRequest, LinksReport, LogReport, LogRequest, Nothing,
     OfferAgainRequest, PeerChanged, PeerRequest, PeersReport, PingReport, RouteReport, SendReceipt,
-    SendRequest, StreamsReport, UploadRequest,
+    SendRequest, StreamsReport,
 };
 use super::{inbox, report};
 use crate::home::peer_url;
@@ -154,29 +153,27 @@ pub(super) async fn bounds(State(daemon): Shared) -> Answer<FullBoundsReport> {
 
 /// Signs a message and sends it once, without retransmission.
 ///
-/// For reliable delivery, use `/v1/messages` or set the `Idempotency-Key` header.
-#[utoipa::path(post, path = "/v1/send", request_body = SendRequest,
-    params(("Idempotency-Key" = Option<String>, Header, nullable = false, description = "Sends through the outbox. The result then also has `id`, `state` and `duplicate`, and no signed bytes.")),
+/// The message can be lost. For durable delivery, use `/v1/messages`.
+#[utoipa::path(post, path = "/v1/transactions", request_body = SendRequest,
     responses((status = 200, description = "success", body = SendReceipt), Refused))]
-pub(super) async fn send(
+pub(super) async fn send_transaction(
     State(daemon): Shared,
     headers: HeaderMap,
     asked: JsonRequest<SendRequest>,
-) -> Result<Response, ApiError> {
+) -> Answer<SendReceipt> {
     let Json(Object(asked)) = asked?;
-    let Some(key) = idempotency_key(&headers)? else {
-        return Ok(send_single(&daemon, &asked).await?.into_response());
-    };
-    let body = bytes("body", &asked.body)?;
-    let request = UploadRequest {
-        destination: asked.destination,
-        namespace: asked.namespace,
-        class: asked.class,
-        plain: asked.plain,
-        wait_ms: asked.wait_ms,
-        receipt_ms: asked.receipt_ms,
-    };
-    Ok(Json(keyed::send(&daemon, request, key, body.into()).await?).into_response())
+    refuse_idempotency_key(&headers)?;
+    send_single(&daemon, &asked).await
+}
+
+/// Only the outbox remembers keys. If the header were ignored, a repeat would arrive twice.
+pub(super) fn refuse_idempotency_key(headers: &HeaderMap) -> Result<(), ApiError> {
+    if headers.contains_key("idempotency-key") {
+        return Err(bad_request(
+            "a single transaction has no Idempotency-Key: send the message to /v1/messages",
+        ));
+    }
+    Ok(())
 }
 
 /// Signs a message without sending it, so that its bytes can be saved first. Send them soon with

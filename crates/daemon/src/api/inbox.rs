@@ -1,30 +1,22 @@
 //! Mail on the local API.
 
 use std::collections::BTreeMap;
-use std::pin::pin;
 use std::time::Duration;
 
 use axum::extract::State;
+use overlane_core::Did;
 use overlane_core::replay::CUSTODY_CAPACITY;
-use overlane_core::transaction::{Data, Message};
-use overlane_core::{Did, TransactionDigest};
-use overlane_runtime::deadline::Deadline;
-use overlane_runtime::delivery::Filter;
 use overlane_runtime::inbox::{
-    Arrived, HeldElsewhere, Holdings, InboxError, MailCounters, MailEvent, MailStatus, WaitingMail,
+    Arrived, HeldElsewhere, Holdings, InboxError, MailCounters, MailStatus, WaitingMail,
 };
-use overlane_runtime::{Delivery, Event};
 use serde::{Deserialize, Serialize};
-use tokio::time::sleep;
 use utoipa::ToSchema;
 
-use super::error::{ApiError, Refused};
-use super::extract::{Answer, JsonRequest};
+use super::error::Refused;
+use super::extract::Answer;
 use super::json::Json;
-use super::object::Object;
-use super::report;
-use super::state::{Daemon, Shared};
-use super::types::{ArrivedReport, HoldReport, Refusal, TakenMessage};
+use super::state::Shared;
+use super::types::{ArrivedReport, HoldReport, Refusal};
 
 /// How long a probe waits for its test mail.
 const PROBE_WITHIN: Duration = Duration::from_secs(20);
@@ -66,7 +58,7 @@ pub struct InboxReport {
 /// An unread mail.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct WaitingReport {
-    /// Its digest, which `/v1/inbox/take` accepts.
+    /// Its digest.
     pub digest: String,
     /// The sender's DID.
     pub origin: String,
@@ -124,22 +116,6 @@ pub struct HeldInboxReport {
     pub mails: u64,
 }
 
-/// A request to read and acknowledge one mail.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub struct TakeMailRequest {
-    /// The mail's digest. The default is the oldest unread mail.
-    #[serde(default)]
-    pub digest: Option<String>,
-    /// How long to wait if it is not here yet, at most 10 seconds. Repeat the request to wait
-    /// longer.
-    #[serde(default, deserialize_with = "super::duration::millis")]
-    pub wait_ms: u64,
-}
-
-/// The longest wait for mail in one request, so that abandoned connections close.
-const TAKE_WAIT_MAX_MS: u64 = 10_000;
-
 /// The result of probing the mail holders.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ProbeReport {
@@ -191,75 +167,6 @@ pub(super) async fn fetch(State(daemon): Shared) -> Answer<InboxReport> {
         return Err(InboxError::StoreFailed { cause }.into());
     }
     Ok(Json(InboxReport::of(&status, daemon.node.did())))
-}
-
-/// Reads and acknowledges one mail.
-#[utoipa::path(post, path = "/v1/inbox/take", operation_id = "take_mail", request_body = TakeMailRequest,
-    responses((status = 200, description = "success", body = TakenMessage), Refused))]
-pub(super) async fn take(
-    State(daemon): Shared,
-    asked: JsonRequest<TakeMailRequest>,
-) -> Answer<TakenMessage> {
-    let Json(Object(TakeMailRequest { digest, wait_ms })) = asked?;
-    let digest = digest.map(|text| parse_digest(&text)).transpose()?;
-    let delivery = take_within(
-        &daemon,
-        digest,
-        Duration::from_millis(wait_ms.min(TAKE_WAIT_MAX_MS)),
-    )
-    .await?;
-    // The mail is already taken, so return it encrypted if decryption fails.
-    let opened = daemon.node.mailbox().open(&delivery).ok();
-    let mut taken = report::message(&delivery);
-    if let Some(Message::Application { namespace, body }) = opened.as_ref().map(Data::message) {
-        taken.namespace = Some(namespace.as_str().to_owned());
-        taken.text = std::str::from_utf8(body).ok().map(str::to_owned);
-        taken.body = hex::encode(body);
-        taken.sealed = true;
-    }
-    Ok(Json(taken))
-}
-
-/// Takes a mail. On request, waits for one until the timeout or shutdown.
-async fn take_within(
-    daemon: &Daemon,
-    digest: Option<TransactionDigest>,
-    within: Duration,
-) -> Result<Delivery, InboxError> {
-    // Subscribe before checking, so that an arrival in between is not missed.
-    let mut events = daemon.node.events();
-    let mut stopping = daemon.stopping.clone();
-    let mut idle = pin!(async {
-        if !within.is_zero() {
-            super::ready::hold(within);
-            daemon.node.queue().caught_up(&Filter::default()).await;
-        }
-        sleep(Deadline::cap(within)).await;
-    });
-    loop {
-        let taken = daemon.node.mailbox().take(digest).await;
-        let nothing = matches!(
-            taken,
-            Err(InboxError::Empty | InboxError::NotWaiting { .. })
-        );
-        if !nothing {
-            return taken;
-        }
-        let came = async {
-            // A missed event may have announced a mail.
-            while matches!(events.recv().await, Ok(ref event) if !is_come(event)) {}
-        };
-        tokio::select! {
-            () = came => {}
-            () = &mut idle => return taken,
-            _ = stopping.wait_for(|stopping| *stopping) => return taken,
-        }
-    }
-}
-
-/// Whether the event announces a waiting mail.
-fn is_come(event: &Event) -> bool {
-    matches!(event, Event::Mail(MailEvent::Waits { .. }))
 }
 
 /// Tests each holder by depositing a mail and fetching it back.
@@ -331,16 +238,6 @@ pub(super) fn numbers(status: &MailStatus) -> (Option<String>, BTreeMap<String, 
     ];
     let numbers = numbers.map(|(name, number)| (name.to_owned(), number));
     (status.failure.clone(), numbers.into())
-}
-
-pub(super) fn parse_digest(text: &str) -> Result<TransactionDigest, ApiError> {
-    let bytes = hex::decode(text).ok();
-    let digest = bytes.and_then(|bytes| <[u8; 32]>::try_from(bytes).ok());
-    digest
-        .map(TransactionDigest)
-        .ok_or_else(|| ApiError::BadDigest {
-            text: text.chars().take(100).collect(),
-        })
 }
 
 impl InboxReport {

@@ -4,7 +4,7 @@
 //! | request | answer |
 //! |---|---|
 //! | `GET /v1/status` | [`FullStatusReport`], which extends [`StatusReport`] |
-//! | `POST /v1/send` with [`SendRequest`] | [`SendReceipt`], once the lease is durable, the frame is in its lane and, if it is forwarded, a failure report or the destination's reply has arrived |
+//! | `POST /v1/transactions` with [`SendRequest`] | [`SendReceipt`], once the lease is durable, the frame is in its lane and, if it is forwarded, a failure report or the destination's reply has arrived |
 //! | `/v1/messages`, `/v1/request`, `/v1/reply`, `/v1/outbox`, `/v1/receive`, `/v1/consumer`, `/v1/consumers`, `/v1/ack`, `/v1/nack`, `/v1/queue` | see [`delivery`] |
 //! | `POST /v1/live` with the body | [`LiveAccepted`], at once |
 //! | `GET /v1/live` | with a namespace, a [`LiveLine`] per line; otherwise [`LiveReport`] |
@@ -40,7 +40,6 @@
 //! | `GET /v1/openapi.json` | all of this, as OpenAPI |
 //! | `GET /metrics` | the node's metrics as OpenMetrics text; also on TCP, if enabled |
 //! | `GET /v1/events` | an [`EventLine`] per line, or as server-sent events where those are accepted |
-//! | `GET /v1/watch` | the same, and with it the right to take messages while it is read |
 //! | `GET /v1/objects` | an upgrade to the session of a program with remote objects |
 //! | `GET /v1/refs` | [`ReferencesReport`] |
 //! | `GET /v1/refs/fatal-calls` | [`FatalCallsReport`] |
@@ -70,10 +69,8 @@
 //! | `POST /v1/groups/refused` with [`GroupRequest`] | [`RefusedPostsReport`] |
 //! | `POST /v1/groups/leave` with [`GroupRequest`] | [`LeftReport`] |
 //! | `GET /v1/inbox`, `POST /v1/inbox/fetch` | [`InboxReport`] |
-//! | `POST /v1/inbox/take` with [`TakeMailRequest`] | [`TakenMessage`], decrypted |
 //! | `POST /v1/inbox/probe` | [`ProbeReport`] |
 //! | `GET /dashboard` | the dashboard page, only on TCP; its assets are below this path |
-//! | `POST /v1/take` with [`TakeRequest`] | [`TakenMessage`], once there is one |
 //!
 //! Any other request gets a [`Refusal`]. The socket has mode 0600, and peer credentials exclude
 //! other users' processes, unless [a group is admitted](LocalListener::admit_group).
@@ -188,7 +185,7 @@ pub use groups::{
 };
 pub use inbox::{
     EndedReport, HeldInboxReport, HeldReport, HolderReport, InboxReport, ProbeReport, ProbedReport,
-    TakeMailRequest, WaitingReport,
+    WaitingReport,
 };
 pub use join_status::JoinStatusReport;
 pub use json::to_json;
@@ -225,12 +222,12 @@ pub use state::dashboard::{Problem, ProblemCheck};
 pub use state::{OpenedStore, Renewal};
 pub use story::{ExplainRequest, FactReport, StepReport, StoryReport, TransactionReport};
 pub use types::{
-    ArrivedReport, AttemptReport, BackupReport, BackupRequest, BoundReport, BoundsReport,
-    BucketReport, Cause, DelegateeReport, DestinationRequest, DistributionReport, EventLine,
-    HealthReport, HoldReport, IceServerReport, Identity, LaneReport, LinkReport, LinksReport,
-    LogReport, LogRequest, NeighbourReport, Nothing, OfferAgainRequest, PeerChanged, PeerReport,
-    PeerRequest, PeersReport, PingReport, QueueReport, ReceivingReport, Refusal, RouteReport,
-    SendOutcome, SendReceipt, SendRequest, SendingReport, SlotReport, StatusReport, StoreReport,
-    StreamsReport, TakeRequest, TakenMessage, UploadLine, UploadRequest, WayReport,
+    AdmittedMessage, ArrivedReport, AttemptReport, BackupReport, BackupRequest, BoundReport,
+    BoundsReport, BucketReport, Cause, DelegateeReport, DestinationRequest, DistributionReport,
+    EventLine, HealthReport, HoldReport, IceServerReport, Identity, LaneReport, LinkReport,
+    LinksReport, LogReport, LogRequest, NeighbourReport, Nothing, OfferAgainRequest, PeerChanged,
+    PeerReport, PeerRequest, PeersReport, PingReport, QueueReport, ReceivingReport, Refusal,
+    RouteReport, SendOutcome, SendReceipt, SendRequest, SendingReport, SlotReport, StatusReport,
+    StoreReport, StreamsReport, UploadLine, UploadRequest, WayReport,
 };
 pub use urls::{ListenAddressReport, UrlsReport};

@@ -19,10 +19,10 @@ use overlane_runtime::{
 
 use super::names::ClassName;
 use super::types::{
-    AttemptReport, BucketReport, Cause, DistributionReport, EventLine, IceServerReport, Identity,
-    LaneReport, LinkReport, NeighbourReport, PeerReport, QueueReport, ReceivingReport, RouteReport,
-    SendOutcome, SendingReport, SlotReport, StatusReport, StoreReport, StreamsReport, TakenMessage,
-    WayReport,
+    AdmittedMessage, AttemptReport, BucketReport, Cause, DistributionReport, EventLine,
+    IceServerReport, Identity, LaneReport, LinkReport, NeighbourReport, PeerReport, QueueReport,
+    ReceivingReport, RouteReport, SendOutcome, SendingReport, SlotReport, StatusReport,
+    StoreReport, StreamsReport, WayReport,
 };
 use overlane_core::transaction::Message;
 
@@ -248,14 +248,14 @@ pub(super) fn route(destination: Did, path: &Path) -> RouteReport {
     }
 }
 
-pub(super) fn message(delivery: &Delivery) -> TakenMessage {
+pub(super) fn message(delivery: &Delivery) -> AdmittedMessage {
     let payload = delivery.item();
     let message = payload.message();
     let namespace = match message {
         Message::Application { namespace, .. } => Some(namespace.as_str().to_owned()),
         _ => None,
     };
-    TakenMessage {
+    AdmittedMessage {
         stream: payload.stream().to_string(),
         origin: payload.origin().to_string(),
         class: payload.class().into(),
@@ -461,8 +461,6 @@ fn counters(counters: &Counters) -> BTreeMap<String, u64> {
         frames_received,
         chunks_received,
         dispatched,
-        handlers_late,
-        handlers_broken,
         unclaimed,
         ring_received,
         own_received,
@@ -492,8 +490,6 @@ fn counters(counters: &Counters) -> BTreeMap<String, u64> {
         ("chunks_received", chunks_received),
         ("links_cut", &links_cut),
         ("dispatched", dispatched),
-        ("handlers_late", handlers_late),
-        ("handlers_broken", handlers_broken),
         ("unclaimed", unclaimed),
         ("ring_received", ring_received),
         ("own_received", own_received),

@@ -40,7 +40,6 @@ use super::socket::{LocalListener, client_process_id};
 use super::state::admissions::Admissions;
 use super::state::capacity::Capacity;
 use super::state::dashboard::ProblemCheck;
-use super::state::watching::Watching;
 use super::state::{Daemon, OpenedStore, Renewal, Shared, stopped};
 use super::{
     apps, backup, body, contact_names, contacts, dashboard, delivery, groups, handlers, inbox,
@@ -99,7 +98,6 @@ impl LocalApi {
             store,
             logs,
             stopping: stopping.clone(),
-            watching: Watching::new(),
             consumers: Default::default(),
             attachments: Default::default(),
             capacity: Capacity::new(),
@@ -250,7 +248,7 @@ fn routes() -> OpenApiRouter<Arc<Daemon>> {
         .routes(routes!(handlers::streams))
         .routes(routes!(handlers::bounds))
         .routes(routes!(handlers::admissions))
-        .routes(routes!(handlers::send))
+        .routes(routes!(handlers::send_transaction))
         .routes(routes!(handlers::sign))
         .routes(routes!(handlers::offer_again))
         .routes(routes!(handlers::log, handlers::set_log))
@@ -326,11 +324,8 @@ fn routes() -> OpenApiRouter<Arc<Daemon>> {
         .routes(routes!(groups::leave))
         .routes(routes!(inbox::show))
         .routes(routes!(inbox::fetch))
-        .routes(routes!(inbox::take))
         .routes(routes!(inbox::probe))
         .routes(routes!(live::send_live, live::listen_live))
-        .routes(routes!(streams::watch))
-        .routes(routes!(streams::take))
         .routes(routes!(streams::events))
         .layer(DefaultBodyLimit::max(REQUEST_MAX_BYTES))
         .merge(delivery::routes())

@@ -349,7 +349,7 @@ fn mail(peer: &Peer, of: StoryOf, stories: &[&Story], facts: &mut Vec<FactReport
         facts.push(fact(("mail", "ended"), says, None, Some(ended.digest)));
     }
     for waits in mail.waiting.iter().filter(|it| asked(it.digest)) {
-        let says = "unread mail: read it with `overlane inbox take`".to_owned();
+        let says = "unread mail: read it with `overlane recv`".to_owned();
         facts.push(fact(("mail", "waits"), says, None, Some(waits.digest)));
     }
 }

@@ -1,4 +1,4 @@
-//! Streams events, and grants the right to take messages while the client stays connected.
+//! Streams events and other lines while the client stays connected.
 
 use std::future::ready;
 use std::ops::RangeInclusive;
@@ -18,30 +18,16 @@ use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{broadcast, watch};
 
 use super::error::{ApiError, Refused};
-use super::extract::{JsonRequest, Period, bad_request};
-use super::json::{Json, to_json};
-use super::object::Object;
+use super::extract::{Period, bad_request};
+use super::json::to_json;
 use super::report;
-use super::state::watching::Right;
 use super::state::{Daemon, stopped};
-use super::types::{EventLine, TakeRequest, TakenMessage};
+use super::types::EventLine;
 
 /// Tells nginx to pass each line on at once. It would otherwise wait for a full buffer.
 const UNBUFFERED: (&str, &str) = ("x-accel-buffering", "no");
 
 const HEARTBEAT: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(3_600);
-
-/// Streams node events and makes the client the watcher.
-///
-/// Only the watcher can use `/v1/take`, and there is one at a time. The role ends when this
-/// connection closes.
-#[utoipa::path(get, path = "/v1/watch",
-    responses((status = 200, description = "success", body = EventLine, content_type = "application/x-ndjson"), Refused))]
-pub(super) async fn watch(State(daemon): State<Arc<Daemon>>) -> Result<Response, ApiError> {
-    let right = daemon.watching.begin().await?;
-    let watch = Some(right.watch);
-    Ok(events_of(&daemon, watch, Some(right)))
-}
 
 /// Streams node events as JSON lines, or as server-sent events if the client accepts them.
 #[utoipa::path(get, path = "/v1/events",
@@ -49,14 +35,14 @@ pub(super) async fn watch(State(daemon): State<Arc<Daemon>>) -> Result<Response,
         (EventLine = "application/x-ndjson"), (EventLine = "text/event-stream"))), Refused))]
 pub(super) async fn events(State(daemon): State<Arc<Daemon>>, headers: HeaderMap) -> Response {
     if !accepts_events(&headers) {
-        return events_of(&daemon, None, None);
+        return events_of(&daemon);
     }
     let next = |mut watcher: Watcher| async move {
         let event = watcher.next().await?;
         let name = event.name();
         Some((SseEvent::default().event(name).json_data(&event), watcher))
     };
-    let stream = unfold(Watcher::of(&daemon, None, None), next);
+    let stream = unfold(Watcher::of(&daemon), next);
     (
         [UNBUFFERED],
         Sse::new(stream).keep_alive(KeepAlive::default()),
@@ -90,8 +76,8 @@ pub(super) fn heartbeat_interval(period: Option<Period>) -> Result<Option<Durati
     Ok(interval)
 }
 
-fn events_of(daemon: &Daemon, watch: Option<u64>, right: Option<Right>) -> Response {
-    let watcher = Watcher::of(daemon, watch, right);
+fn events_of(daemon: &Daemon) -> Response {
+    let watcher = Watcher::of(daemon);
     let next = |mut watcher: Watcher| async move {
         let event = watcher.next().await?;
         Some((line(&event), watcher))
@@ -103,16 +89,14 @@ struct Watcher {
     begin: Option<EventLine>,
     events: broadcast::Receiver<Event>,
     stopping: watch::Receiver<bool>,
-    _right: Option<Right>,
 }
 
 impl Watcher {
-    fn of(daemon: &Daemon, watch: Option<u64>, right: Option<Right>) -> Self {
+    fn of(daemon: &Daemon) -> Self {
         Self {
-            begin: Some(EventLine::Watching { watch }),
+            begin: Some(EventLine::Watching),
             events: daemon.node.events(),
             stopping: daemon.stopping.clone(),
-            _right: right,
         }
     }
 
@@ -132,28 +116,6 @@ impl Watcher {
             Err(RecvError::Closed) => None,
         }
     }
-}
-
-/// Waits for the next admitted message and takes it; returns null if the node is stopping.
-///
-/// If the watcher disconnects while waiting, the message stays in the queue. A full queue pauses
-/// its senders.
-#[utoipa::path(post, path = "/v1/take", request_body = TakeRequest,
-    responses((status = 200, description = "success", body = Option<TakenMessage>), Refused))]
-pub(super) async fn take(
-    State(daemon): State<Arc<Daemon>>,
-    asked: JsonRequest<TakeRequest>,
-) -> Result<Json<Option<TakenMessage>>, ApiError> {
-    let Json(Object(TakeRequest { watch })) = asked?;
-    daemon.watching.check(watch)?;
-    let messages = daemon.node.messages();
-    let mut stopping = daemon.stopping.clone();
-    let delivery = tokio::select! {
-        biased;
-        delivery = messages.next() => delivery,
-        _ = stopping.wait_for(|stopping| *stopping) => None,
-    };
-    Ok(Json(delivery.as_ref().map(report::message)))
 }
 
 pub(super) type Line = Result<Bytes, serde_json::Error>;

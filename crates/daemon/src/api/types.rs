@@ -15,7 +15,7 @@ use crate::home::Backup;
 
 use super::names::FaultName;
 
-pub use events::{EventLine, TakeRequest, TakenMessage};
+pub use events::{AdmittedMessage, EventLine};
 pub use sends::{
     ArrivedReport, HoldReport, OfferAgainRequest, SendOutcome, SendReceipt, SendRequest,
     UploadLine, UploadRequest,

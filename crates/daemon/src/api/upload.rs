@@ -7,7 +7,7 @@ use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::HeaderMap;
 use axum::response::Response;
-use futures_util::stream::{iter, unfold};
+use futures_util::stream::unfold;
 use overlane_core::Class;
 use overlane_core::transaction::{Message, Namespace};
 use overlane_core::wire::bounds::FRAME_MAX_BYTES;
@@ -17,9 +17,9 @@ use overlane_runtime::internal::Internals;
 use tokio::sync::{mpsc, watch};
 
 use super::body::unsupported;
-use super::delivery::keyed;
 use super::error::{ApiError, Refused};
-use super::extract::{REQUEST_MAX_BYTES, RawBody, idempotency_key};
+use super::extract::{REQUEST_MAX_BYTES, RawBody};
+use super::handlers::refuse_idempotency_key;
 use super::object::Object;
 use super::state::{Daemon, sealing};
 use super::streams::{line, lines};
@@ -28,10 +28,9 @@ use super::types::{Refusal, UploadLine, UploadRequest};
 /// The number of buffered progress lines. A slow client delays only itself.
 const LINES_MAX: usize = 16;
 
-/// Sends a large message. The request is an [`UploadRequest`] as one line of JSON, followed by the
+/// Sends a large single transaction. The request is an [`UploadRequest`] as one line of JSON, followed by the
 /// raw body.
-#[utoipa::path(post, path = "/v1/upload", request_body(content = String, content_type = "application/octet-stream"),
-    params(("Idempotency-Key" = Option<String>, Header, nullable = false, description = "Sends through the outbox. The result then also has `id`, `state` and `duplicate`, and no signed bytes.")),
+#[utoipa::path(post, path = "/v1/transactions/upload", request_body(content = String, content_type = "application/octet-stream"),
     responses((status = 200, description = "success", body = UploadLine, content_type = "application/x-ndjson"), Refused))]
 pub(super) async fn upload(
     State(daemon): State<Arc<Daemon>>,
@@ -58,10 +57,7 @@ pub(super) async fn upload(
     let asked: Object<UploadRequest> =
         serde_json::from_slice(&asked).map_err(|cause| bad(cause.to_string()))?;
     let Object(asked) = asked;
-    if let Some(key) = idempotency_key(&headers)? {
-        let sent = keyed::send(&daemon, asked, key, request.slice(end + 1..)).await?;
-        return Ok(lines(iter([line(&serde_json::json!({ "sent": sent }))])));
-    }
+    refuse_idempotency_key(&headers)?;
     super::ready::hold_ms(asked.wait_ms, asked.receipt_ms);
     let to = daemon.destination(&asked.destination).await?;
     if Class::from(asked.class) == Class::Application {

@@ -37,8 +37,8 @@ pub(super) use replay::{CheckForks, Forks, Replay};
 use request::REQUEST_HELP;
 pub(super) use request::Request;
 pub(super) use run::{Config, Run, Set};
-pub(super) use send::{Receipt, Send};
-use send::{SEND_HELP, class_name};
+pub(super) use send::{Receipt, ReceiptOptions, Send, Transaction};
+use send::{SEND_HELP, TRANSACTION_HELP, class_name};
 use start::START_HELP;
 pub(super) use start::Start;
 pub(super) use store::Store;
@@ -228,19 +228,21 @@ pub(super) enum Command {
         after_help = "Example: overlane receipt verify hello.receipt"
     )]
     Receipt(Receipt),
-    /// Print incoming messages with their senders, and optionally node events
+    /// Sign one transaction and send it once; it can be lost
     ///
-    /// To process messages, use `overlane recv`, which acknowledges each only once it is handled.
+    /// It bypasses the outbox, so it is not retransmitted, and arrives at most once. For durable
+    /// delivery, use `overlane send`.
+    #[command(after_help = TRANSACTION_HELP)]
+    Transaction(Transaction),
+    /// Print the node's events as they happen, such as link changes and refused messages
     ///
-    /// Reads and acknowledges messages from the same queue as `overlane recv`. Only one watcher runs at
-    /// a time, and it never prints a message twice. If it is killed, the message in flight stays queued
-    /// for `overlane recv`. Exit code 5 if the node stops, or 1 if it shuts down before --count is reached.
-    #[command(after_help = "Example: overlane watch --count 1 --json")]
-    Watch(Watch),
+    /// It reads no message. Exit code 5 when the node stops.
+    #[command(after_help = "Example: overlane events --json")]
+    Events(Events),
     /// Inspect mail that other nodes stored while this node was offline
     ///
-    /// To process messages, use `overlane recv`, which receives mail too.
-    #[command(subcommand, after_help = "Example: overlane inbox take --all")]
+    /// To read it, use `overlane recv`.
+    #[command(subcommand, after_help = "Example: overlane inbox list --fetch")]
     Inbox(Inbox),
     /// List and revoke shared files and other references
     #[command(
@@ -583,28 +585,6 @@ pub(super) enum Inbox {
         #[arg(long, value_name = "DURATION", default_value = "20s", requires = "fetch", value_parser = overlane_node::api::delivery::parse_duration)]
         wait: std::time::Duration,
     },
-    /// Print a message that arrived as mail, and acknowledge it
-    ///
-    /// Takes the oldest unless a digest is given. Exit code 1 if there is none, or fewer than --count.
-    /// With --json, prints {} if there is none. Prefer `overlane recv`, which receives these messages too.
-    #[command(after_help = "Example: overlane inbox take --count 10 --wait 60 --json")]
-    Take {
-        /// The digest of the message to take
-        #[arg(conflicts_with = "all")]
-        digest: Option<String>,
-        /// Take all mail, including any that arrives meanwhile
-        #[arg(long)]
-        all: bool,
-        /// Take this many messages
-        #[arg(long, value_name = "N", conflicts_with_all = ["digest", "all"], value_parser = clap::value_parser!(u64).range(1..))]
-        count: Option<u64>,
-        /// Wait this long for each message
-        #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = seconds::<u32, 86_400>)]
-        wait: u32,
-        /// Save each body in DIR, under its file name or as DIGEST.body, and print the path
-        #[arg(long, value_name = "DIR")]
-        save: Option<PathBuf>,
-    },
     /// Test each mail holder by storing and retrieving an encrypted item
     ///
     /// Exit code 1 if a holder does not return it.
@@ -709,16 +689,7 @@ pub(super) struct Explain {
 }
 
 #[derive(Debug, Args)]
-pub(super) struct Watch {
-    /// Stop after this many messages
-    #[arg(long, value_name = "NUMBER")]
-    pub(super) count: Option<u64>,
-    /// Also print events, such as link changes and refused messages
-    #[arg(long)]
-    pub(super) events: bool,
-    /// Save files under their names in DIR, and binary bodies or those over 4 KiB as DIGEST.body
-    #[arg(long, value_name = "DIR")]
-    pub(super) save: Option<PathBuf>,
+pub(super) struct Events {
     /// Give up on a node that is silent for this long, or `never` [default: 30s]
     #[arg(long, value_name = "DURATION", value_parser = values::response_timeout)]
     pub(super) response_timeout: Option<Duration>,

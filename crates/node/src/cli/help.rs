@@ -30,7 +30,16 @@ const ALL: &[Group] = &[
     (
         "Messages",
         &[
-            "send", "recv", "request", "outbox", "queue", "ack", "nack", "app", "receipt",
+            "send",
+            "recv",
+            "request",
+            "outbox",
+            "queue",
+            "ack",
+            "nack",
+            "app",
+            "receipt",
+            "transaction",
         ],
     ),
     ("Groups and files", &["group", "share", "fetch", "ref"]),
@@ -41,6 +50,8 @@ const ALL: &[Group] = &[
             "doctor",
             "health",
             "dashboard",
+            "events",
+            "inbox",
             "explain",
             "route",
             "log",
@@ -54,7 +65,6 @@ const ALL: &[Group] = &[
         &["backup", "restore", "key", "store", "replay"],
     ),
     (TOOLS, &[]),
-    ("Older ways to read; prefer recv", &["watch", "inbox"]),
 ];
 
 const SHORT_END: &str = "
@@ -97,13 +107,33 @@ pub(super) fn suggest(mut error: clap::Error, typed: &[OsString]) -> clap::Error
             ContextValue::StyledStrs(vec![tip.into()]),
         );
     }
-    if let Some(tip) = tip_for_live(&error) {
+    if let Some(tip) = tip_for_live(&error).or_else(|| tip_for_other_command(&error, typed)) {
+        error.remove(ContextKind::SuggestedArg);
+        error.remove(ContextKind::SuggestedSubcommand);
         error.insert(
             ContextKind::Suggested,
             ContextValue::StyledStrs(vec![tip.into()]),
         );
     }
     error
+}
+
+/// The remedy for a word whose task belongs to another command.
+fn tip_for_other_command(error: &clap::Error, typed: &[OsString]) -> Option<&'static str> {
+    let unknown = match error.kind() {
+        ErrorKind::InvalidSubcommand => error.get(ContextKind::InvalidSubcommand),
+        ErrorKind::UnknownArgument => error.get(ContextKind::InvalidArg),
+        _ => None,
+    };
+    let has = |word: &str| typed.iter().any(|typed| typed == word);
+    match unknown?.to_string().as_str() {
+        "watch" => Some("`overlane recv` reads messages, and `overlane events` prints events"),
+        "take" if has("inbox") => Some("`overlane recv` reads mail like any other message"),
+        "--plain" | "--class" | "--no-hold" | "--keep" | "--signed" if has("send") => Some(
+            "`send` is always encrypted and durable; this option belongs to `overlane transaction`, which can lose the message",
+        ),
+        _ => None,
+    }
 }
 
 /// The remedy for an option that conflicts with `--live`.

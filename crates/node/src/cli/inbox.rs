@@ -1,22 +1,18 @@
-//! `inbox list | take | probe`: mail that was held while this node was offline, and its holders.
+//! `inbox list | probe`: mail that was held while this node was offline, and its holders.
 
 use std::time::{Duration, Instant};
 
 use axum::http::Method;
-use overlane_core::Fault;
 use overlane_node::api::checks::words::{is_full, mailbox_full};
 use overlane_node::api::{
-    Call, Client, ClientError, EndedReport, InboxReport, ProbeReport, ProbedReport, StatusReport,
+    Client, ClientError, EndedReport, InboxReport, ProbeReport, ProbedReport, StatusReport,
     counted, instant,
 };
 use overlane_node::home::Home;
 
 use super::args::Inbox;
-use super::delivery::{Consumer, SaveDir};
 use super::output::{Done, Failure, Output, Text, notice, size};
-use super::{ask, request, taken};
-
-const NO_MAIL: &str = "no unread mail";
+use super::{ask, request};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -30,25 +26,6 @@ const RELINK_MS: u64 = 5_000;
 pub(super) fn inbox(home: &Home, asked: &Inbox, output: &Output) -> Result<Done, Failure> {
     match asked {
         Inbox::List { fetch, wait } => list(home, fetch.then_some(*wait), output),
-        Inbox::Take {
-            digest,
-            all,
-            count,
-            wait,
-            save,
-        } => {
-            let wait = Duration::from_secs(u64::from(*wait));
-            let most = if *all { None } else { Some(count.unwrap_or(1)) };
-            let save = save.as_deref().map(SaveDir::open).transpose()?;
-            ask(take(
-                home,
-                digest.as_deref(),
-                wait,
-                most,
-                save.as_ref(),
-                output,
-            ))
-        }
         Inbox::Probe => probe(home, output),
     }
 }
@@ -107,7 +84,7 @@ fn in_words(report: &InboxReport, output: &Output) -> Text {
         text.line(format_args!("the mail store failed: {cause}"));
     }
     match report.waiting.len() {
-        0 => text.line(NO_MAIL),
+        0 => text.line("no unread mail"),
         count => text.line(format_args!(
             "{}; to read: {overlane} recv",
             counted(count, "unread message")
@@ -176,35 +153,6 @@ fn ended(mail: &EndedReport) -> String {
             "evicted: {digest} for {destination} was dropped from a full mailbox (reported by {by}, {at}), unless this node retracted it or its destination rejected it; the outbox retransmits its own messages"
         ),
         outcome => format!("{outcome} by {destination}: {digest} (reported by {by}, {at})"),
-    }
-}
-
-/// Takes up to `most` mails, or all that are waiting.
-async fn take(
-    home: &Home,
-    digest: Option<&str>,
-    wait: Duration,
-    most: Option<u64>,
-    save: Option<&SaveDir>,
-    output: &Output,
-) -> Result<Done, Failure> {
-    let filter = |call: Call| call.param("mail", true).optional("digest", digest);
-    let mut consumer = Consumer::at_most_once(&Client::of(home), filter).await?;
-    let show = |queued: &_, message| taken::show(queued, message, save, output);
-    let mut taken = 0_u64;
-    while most != Some(taken) && consumer.show_next(Some(wait), show).await? {
-        taken += 1;
-    }
-    match (taken, digest) {
-        (0, Some(digest)) => {
-            let message = format!("no unread mail has the digest {digest}");
-            Err(Failure::new("inbox/not_waiting", Fault::Usage, message))
-        }
-        (0, None) => output
-            .line(if output.json { "{}" } else { NO_MAIL })
-            .map(|()| Done::No),
-        _ if most.is_some_and(|most| taken < most) => Ok(Done::No),
-        _ => Ok(Done::Yes),
     }
 }
 

@@ -1,4 +1,4 @@
-//! The files that `send` writes: the signed message of `--keep`, and the receipt.
+//! The files that `send` and `transaction` write: the signed message of `--keep`, and the receipt.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -11,21 +11,23 @@ use overlane_core::wire::bounds::FRAME_MAX_BYTES;
 use overlane_core::wire::cbor::from_slice;
 use overlane_node::api::SendReceipt;
 
-use super::args::Send;
+use super::args::ReceiptOptions;
 use super::delivery::sync_parent;
 use super::output::{Failure, notice};
 
-/// Refuses, before anything is sent, to overwrite a file that an earlier `send` did not write.
-pub(super) fn check_output_files(send: &Send) -> Result<(), Failure> {
-    if let Some(path) = &send.keep {
-        let is_signed = |bytes: &[u8]| Payload::from_frame(bytes).is_ok();
-        check_replaceable(path, "signed message", FRAME_MAX_BYTES, is_signed)?;
-    }
-    if let Some(path) = send.receipt_path() {
-        let is_receipt = |bytes: &[u8]| from_slice::<AdmissionReceipt>(bytes).is_ok();
-        check_replaceable(path, "receipt", RECEIPT_MAX_BYTES, is_receipt)?;
-    }
-    Ok(())
+/// Refuses, before anything is sent, to overwrite a file that is not a signed message.
+pub(super) fn check_kept_file(path: &Path) -> Result<(), Failure> {
+    let is_signed = |bytes: &[u8]| Payload::from_frame(bytes).is_ok();
+    check_replaceable(path, "signed message", FRAME_MAX_BYTES, is_signed)
+}
+
+/// Refuses, before anything is sent, to overwrite a file that is not a receipt.
+pub(super) fn check_receipt_file(receipt: &ReceiptOptions) -> Result<(), Failure> {
+    let Some(path) = receipt.path() else {
+        return Ok(());
+    };
+    let is_receipt = |bytes: &[u8]| from_slice::<AdmissionReceipt>(bytes).is_ok();
+    check_replaceable(path, "receipt", RECEIPT_MAX_BYTES, is_receipt)
 }
 
 /// Scripts reuse one file name, so a file of the same kind is replaced, with a note.

@@ -17,6 +17,7 @@ mod depths;
 mod dials;
 mod doctor;
 mod embedded;
+mod events;
 mod explain;
 mod files;
 mod git;
@@ -62,11 +63,10 @@ mod status;
 mod stop;
 mod store;
 mod support;
-mod taken;
 mod team;
 mod tickets;
+mod transaction;
 mod waits;
-mod watch;
 mod watchdog;
 
 use std::ffi::OsString;
@@ -130,7 +130,7 @@ fn run(
         to_stderr: writes_data_to_stdout(&command),
         is_prose: matches!(
             command,
-            Command::Doctor(_) | Command::Send(_) | Command::Status
+            Command::Doctor(_) | Command::Send(_) | Command::Transaction(_) | Command::Status
         ),
         overlane: "overlane".to_owned(),
     };
@@ -226,7 +226,8 @@ fn run(
         Command::Ack { ids } => delivery::ack(&home, &ids, &output),
         Command::Outbox(args) => delivery::outbox(&home, &args, &output),
         Command::Queue(args) => delivery::queue(&home, &args, &output),
-        Command::Watch(watch) => watch::watch(&home, &watch, &output),
+        Command::Transaction(args) => transaction::transaction(&home, &args, &output),
+        Command::Events(_) => events::events(&home, &output),
         Command::Share(asked) => share::share(&home, &asked, &output),
         Command::Fetch(asked) => share::fetch(&home, &asked, &output),
         Command::Inbox(asked) => inbox::inbox(&home, &asked, &output),
@@ -260,7 +261,8 @@ fn run(
 
 fn writes_data_to_stdout(command: &Command) -> bool {
     match command {
-        Command::Send(send) => send.receipt_path().is_some_and(files::is_standard),
+        Command::Send(args) => args.receipt.path().is_some_and(files::is_standard),
+        Command::Transaction(args) => args.receipt.path().is_some_and(files::is_standard),
         Command::SupportBundle { file } => files::is_standard(file),
         _ => false,
     }

@@ -203,7 +203,7 @@ impl Output {
     }
 }
 
-/// Standard output was closed by its reader, as in `overlane watch | head -1`.
+/// Standard output was closed by its reader, as in `overlane events | head -1`.
 pub(super) const READER_GONE: &str = "cli/reader_gone";
 
 /// The error of a command that failed.

@@ -7,7 +7,7 @@ use overlane_node::home::{Home, Leftovers};
 use serde::Deserialize;
 use tokio::time::timeout;
 
-use super::args::{Command, Groups, Inbox, Member, Outbox};
+use super::args::{Command, Groups, Member, Outbox};
 use super::ask_unwatched;
 use super::output::{Done, Failure, Output, notice};
 
@@ -122,7 +122,6 @@ fn shortfalls(command: &Command) -> &'static [(Number, &'static str)] {
             ),
         ],
         Command::Recv(args) if args.timeout.is_some_and(|limit| !limit.is_zero()) => UNREAD_MAIL,
-        Command::Inbox(Inbox::Take { wait: 1.., .. }) => UNREAD_MAIL,
         Command::Outbox(Outbox::Cancel { .. }) => &[(
             [0, 11, 0],
             "so servers keep their copies of a cancelled message",

@@ -7,7 +7,6 @@ use std::time::Duration;
 use overlane_node::api::{Client, LinksReport};
 use tokio::time::sleep;
 
-use super::args::Send;
 use super::output::notice;
 
 /// The delay before the first report, and the polling interval.
@@ -22,9 +21,9 @@ pub(super) struct Waits {
 }
 
 impl Waits {
-    /// The waits of this send: first for a link, and afterwards for `then`.
-    pub(super) fn of(send: &Send, then: Option<String>) -> Self {
-        let link_s = send.wait.as_secs();
+    /// First for a link, at most `wait`, and afterwards for `then`.
+    pub(super) fn of(wait: Duration, then: Option<String>) -> Self {
+        let link_s = wait.as_secs();
         Self { link_s, then }
     }
 

@@ -57,13 +57,13 @@ pub(super) fn arm(home: &Home, command: &Command) {
         Command::Group(Groups::Post(args)) if args.lines => args.reconnect.max(SILENCE_MAX),
         Command::Recv(args) if args.timeout.is_none() => LONG_SILENCE_MAX,
         Command::Group(Groups::Log(args)) if args.follow => LONG_SILENCE_MAX,
-        Command::Watch(_) => LONG_SILENCE_MAX,
+        Command::Events(_) => LONG_SILENCE_MAX,
         _ => SILENCE_MAX,
     };
     let chosen = match command {
         Command::Recv(args) => args.response_timeout,
         Command::Group(Groups::Log(args)) => args.response_timeout,
-        Command::Watch(args) => args.response_timeout,
+        Command::Events(args) => args.response_timeout,
         _ => None,
     };
     WATCHDOG.get_or_init(|| Watchdog {

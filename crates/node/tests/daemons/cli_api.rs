@@ -87,13 +87,13 @@ fn cli_api_refuses_foreign_origins() {
     );
     let asks = ("Access-Control-Request-Method", "POST");
     refused(
-        "OPTIONS /v1/send",
+        "OPTIONS /v1/transactions",
         &[host, page, asks],
         "",
         "api/origin_not_allowed",
     );
     refused(
-        "OPTIONS /v1/send",
+        "OPTIONS /v1/transactions",
         &[host, asks, right],
         "",
         "api/no_such_request",
@@ -385,11 +385,11 @@ fn cli_api_matches_its_openapi_document() {
         "/v1/links",
         "/v1/peers",
         "/v1/refs",
-        "/v1/send",
+        "/v1/transactions",
         "/v1/status",
         "/v1/streams",
         "/v1/urls",
-        "/v1/upload",
+        "/v1/transactions/upload",
     ] {
         assert!(paths.contains_key(path), "{path}");
     }
@@ -438,7 +438,7 @@ fn cli_api_matches_its_openapi_document() {
     let id = sent["id"].as_str().expect("a message id");
     // Operations without a body respond as the document says.
     for (path, operations) in paths {
-        let streams = ["/v1/consumer", "/v1/events", "/v1/watch"].contains(&path.as_str());
+        let streams = ["/v1/consumer", "/v1/events"].contains(&path.as_str());
         let path = path.replace("{file}", "style.css").replace("{id}", id);
         if operations.get("get").is_some() && !streams {
             let answer = ask(&address, &format!("GET {path}"), &headers, "");
@@ -457,7 +457,7 @@ fn cli_api_matches_its_openapi_document() {
 #[ignore = "slow"]
 fn cli_api_shows_streams_and_health() {
     let pair = crate::support::Pair::linked();
-    pair.send(&["hello", crate::support::SINGLE]);
+    pair.transact(&["hello"]);
     pair.take();
     let ask = |place: &Place, path: &str| -> Value {
         let home = overlane_node::home::Home::at(place.home());

@@ -33,7 +33,7 @@ fn sends(pair: &Pair, count: u64) -> u64 {
     };
     let mut last = 0;
     for _ in 0..count {
-        let sent = runtime.block_on(client.call(Method::POST, "/v1/send", &asked));
+        let sent = runtime.block_on(client.call(Method::POST, "/v1/transactions", &asked));
         let sent: SendReceipt = sent.expect("sent");
         last = sent.sequence;
     }
@@ -74,7 +74,7 @@ fn cli_a_live_backup_restores_without_replays() {
         // After the backup, the node signs more messages than one lease covers.
         let after = sends(&pair, LEASE_SEQUENCES + 6);
         let count = (LEASE_SEQUENCES + 6).to_string();
-        let taken = pair.there.overlane(["watch", "--count", &count, "--json"]);
+        let taken = pair.there.overlane(["recv", "--count", &count, "--json"]);
         assert_eq!(taken.code, 0, "{taken:?}");
         assert_eq!(pair.sender.running.terminate(), Some(0));
 

@@ -343,7 +343,7 @@ fn no_reader_discards_what_it_could_not_write() {
     pair.start_receiver();
     pair.await_delivery(&held["id"]);
 
-    for reader in ["recv", "recv --no-ack", "watch", "inbox take --all"] {
+    for reader in ["recv", "recv --no-ack"] {
         let closed = std::io::pipe().expect("a pipe").1;
         let full = File::options()
             .write(true)
@@ -358,19 +358,13 @@ fn no_reader_discards_what_it_could_not_write() {
             assert_eq!(status.expect("a process").code(), Some(code), "{reader}");
         }
     }
-    for reader in ["recv", "watch"] {
-        run(
-            &pair.there,
-            &format!("{reader} --save home/config.toml --json"),
-        )
-        .is_refused(2, "cli/write");
-    }
+    run(&pair.there, "recv --save home/config.toml --json").is_refused(2, "cli/write");
     run(&pair.there, "recv --exec ./missing --json").is_refused(2, "cli/exec");
     assert_eq!(
         object(&pair.there, "queue list")["messages"][0]["attempt"],
         0
     );
-    assert!(out(&pair.there, "watch --count 1").contains(&long));
+    assert!(out(&pair.there, "recv --count 1").contains(&long));
     assert_eq!(pair.drain(), "");
 }
 
@@ -402,7 +396,7 @@ fn bodies_are_filtered_and_saved_whole() {
         pair.sender.did()
     );
     assert!(saved(&object(&pair.there, &command)) == binary);
-    let watched = objects(&pair.there, "watch --count 3 --save watched");
+    let watched = objects(&pair.there, "recv --count 3 --save watched");
     assert!(
         watched
             .iter()
@@ -497,15 +491,17 @@ fn keep_is_written_before_the_message_leaves() {
     pair.deliver("first");
     run(
         &pair.here,
-        &format!("send {to} never --keep /dev/full --json"),
+        &format!("transaction {to} never --keep /dev/full --json"),
     )
     .is_refused(2, "cli/write");
     pair.receiver.running.signal("-STOP");
-    let mut interrupted = pair.here.start(["send", to, "once", "--keep", "kept"]);
+    let mut interrupted = pair
+        .here
+        .start(["transaction", to, "once", "--keep", "kept"]);
     eventually(|| fs::metadata(pair.here.dir.path().join("kept")).is_ok_and(|it| it.len() > 0));
     interrupted.kill();
     pair.receiver.running.signal("-CONT");
-    out(&pair.here, "send --signed kept");
+    out(&pair.here, "transaction --signed kept");
     pair.deliver("last");
     assert_eq!(pair.drain(), "first\nonce\nlast\n");
 }
@@ -525,7 +521,7 @@ fn bad_arguments_are_refused_and_nothing_is_queued() {
             format!("{send} --id {}", "k".repeat(257)),
             "delivery/bad_key",
         ),
-        (format!("{send} --id k --plain"), "cli/usage"),
+        (format!("{send} --id k --live"), "cli/usage"),
         (format!("{send} --lines"), "cli/usage"),
         (
             format!("{send} --namespace overlane/x"),

@@ -235,7 +235,7 @@ fn steps(told: &Value) -> Vec<&str> {
 #[ignore = "slow"]
 fn cli_explain_traces_a_transaction_at_both_ends() {
     let mut pair = Pair::linked();
-    let sent = pair.send(&["hello", "--receipt", "--wait", "60", "--keep", "signed"]);
+    let sent = pair.transact(&["hello", "--receipt", "--wait", "60", "--keep", "signed"]);
     let digest = sent["digest"].as_str().expect("a digest").to_owned();
     let sequence = sent["sequence"].to_string();
 
@@ -283,7 +283,9 @@ fn cli_explain_traces_a_transaction_at_both_ends() {
 
     // A replay of the same bytes shows the refusal and its remedy.
     let mut watch = pair.watch();
-    let again = pair.here.overlane(["send", "--signed", "signed", "--json"]);
+    let again = pair
+        .here
+        .overlane(["transaction", "--signed", "signed", "--json"]);
     assert_eq!(again.code, 0, "{again:?}");
     event(&mut watch, "refused");
     drop(watch);

@@ -176,7 +176,7 @@ fn cli_every_command_has_help_with_an_example() {
         &["peer", "list"],
         &["peer", "drop"],
         &["send"],
-        &["watch"],
+        &["events"],
         &["demo"],
         &["bounds"],
         &["explain"],
@@ -202,7 +202,7 @@ fn cli_every_command_has_help_with_an_example() {
 fn cli_questions_without_a_daemon_say_how_to_start_one() {
     let place = Place::with_node();
     let did = "00".repeat(20);
-    for question in [&["status"][..], &["watch"], &["send", &did, "hello"]] {
+    for question in [&["status"][..], &["events"], &["send", &did, "hello"]] {
         let json: Vec<&str> = question.iter().copied().chain(["--json"]).collect();
         let refusal = place.overlane(json).is_refused(5, "api/not_running");
         assert!(

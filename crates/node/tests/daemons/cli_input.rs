@@ -75,7 +75,7 @@ fn cli_text_after_receipt_leaves_stdin_unread() {
     let mut list = fs::File::open(path).expect("opened");
     for (args, warns) in [
         (&[to, "--receipt", "one"][..], true),
-        (&[to, "--plain", "--receipt", "two"], true),
+        (&[to, "--namespace=n", "--receipt", "two"], true),
         (&[to, "three", "--receipt"], false),
         (&["--receipt", to, "four"], false),
     ] {

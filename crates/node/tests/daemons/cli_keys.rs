@@ -146,7 +146,7 @@ fn cli_key_rotation_needs_no_restart_and_breaks_no_stream() {
     let mut sequences = Vec::new();
     let mut send = |text: &str| {
         sequences.push(
-            pair.send(&[text, crate::support::SINGLE])["sequence"]
+            pair.transact(&[text])["sequence"]
                 .as_u64()
                 .expect("a number"),
         );
@@ -254,16 +254,16 @@ fn cli_key_delegate_works_with_a_remote_account() {
     let exchange = |from: &Place, to: &Place, did: &str| {
         let sent = (0..500).find_map(|_| {
             // Retry until both are in the ring, through which the sealing key is requested.
-            let sent = from.overlane(["send", did, "hello", "--no-hold", "--json"]);
+            let sent = from.overlane(["transaction", did, "hello", "--no-hold", "--json"]);
             (sent.code == 0).then_some(())
         });
         assert!(sent.is_some(), "a message is sent");
-        let taken = to.overlane(["watch", "--count", "1", "--json"]).json();
+        let taken = to.overlane(["recv", "--count", "1", "--json"]).json();
         assert_eq!(
             (&taken["text"], &taken["sealed"]),
             (&"hello".into(), &true.into())
         );
-        taken["origin"].clone()
+        taken["from"].clone()
     };
     exchange(&peer, &node, did);
     assert_eq!(exchange(&node, &peer, daemon.did()), did);

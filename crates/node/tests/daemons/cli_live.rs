@@ -200,7 +200,6 @@ fn cli_bad_live_input_is_refused_with_its_remedy() {
     let _daemon = place.daemon();
     for command in [
         "send self --live x --id 7",
-        "send self --live x --plain",
         "send self --wait 5 --live x",
         "send --all --live x",
         "recv --live --no-ack",

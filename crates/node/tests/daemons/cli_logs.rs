@@ -129,7 +129,7 @@ fn cli_support_bundle_holds_no_secret_and_names_nobody() {
 fn cli_a_stop_keeps_unread_messages_without_warning() {
     let mut pair = Pair::linked();
     for text in ["taken", "left"] {
-        pair.send(&[text, "--plain", "--receipt"]);
+        pair.transact(&[text, "--plain", "--receipt"]);
     }
     pair.take();
     assert_eq!(pair.receiver.running.terminate(), Some(0));

@@ -2,7 +2,7 @@
 //! loopback.
 
 use crate::mail_node::{Node, ring_of};
-use crate::support::{Answer, Place, SINGLE, eventually};
+use crate::support::{Answer, Place, eventually};
 use serde_json::{Value, json};
 use tokio::task::block_in_place;
 
@@ -50,14 +50,17 @@ async fn cli_mail_is_held_taken_and_reported() {
     assert!(sent.starts_with("delivered "), "{sent}");
     let sent = says(&sender, &["send", to, "to you too"]);
     assert_eq!(sent["arrived"], json!({"state": "delivered"}));
-    let sent = says(&sender, &["send", to, "its link is enough", "--no-hold"]);
+    let sent = says(
+        &sender,
+        &["transaction", to, "its link is enough", "--no-hold"],
+    );
     assert_eq!(
         (&sent["arrived"], &sent["outcome"]["kind"]),
         (&Value::Null, &json!("placed"))
     );
 
     // To a node whose key nobody knows.
-    let sent = run(&sender, &["send", NOBODY, "hello", SINGLE, "--json"]);
+    let sent = run(&sender, &["transaction", NOBODY, "hello", "--json"]);
     let refusal = sent.is_refused(5, "seal/no_key");
     let why = refusal["message"].as_str().expect("words");
     assert!(why.contains("did:key"), "{why}");
@@ -71,13 +74,13 @@ async fn cli_mail_is_held_taken_and_reported() {
     third.until(|seen| seen.holders == [from.clone()]).await;
     let large = "x".repeat(40_000);
     for args in [
-        &["send", to, "now or never", "--no-hold", "--json"][..],
-        &["send", to, "in the open", "--plain", "--json"],
-        &["send", to, &large, SINGLE, "--json"],
+        &["transaction", to, "now or never", "--no-hold", "--json"][..],
+        &["transaction", to, "in the open", "--plain", "--json"],
+        &["transaction", to, &large, "--json"],
     ] {
         run(&sender, args).is_refused(5, "route/destination_unreachable");
     }
-    let sent = words(&sender, &["send", to, "letter one", SINGLE]);
+    let sent = words(&sender, &["transaction", to, "letter one"]);
     let (_, held) = sent
         .split_once("held: the recipient is offline\n")
         .expect("held");
@@ -87,7 +90,7 @@ async fn cli_mail_is_held_taken_and_reported() {
         let line = lines.find(|line| line.starts_with(&format!("  by {by} until ")));
         assert!(line.is_some_and(|line| line.ends_with(" GMT")), "{held}");
     }
-    let sent = says(&sender, &["send", to, "letter two", SINGLE]);
+    let sent = says(&sender, &["transaction", to, "letter two"]);
     assert_eq!(sent["arrived"]["state"], "held");
     let by = sent["arrived"]["by"].as_array().expect("holders");
     assert!(
@@ -95,14 +98,14 @@ async fn cli_mail_is_held_taken_and_reported() {
             .all(|it| it["until_ms"].is_u64() && it["did"].is_string())
     );
     // One more than the inbox holds.
-    let refused = run(&sender, &["send", to, "letter three", SINGLE, "--json"]);
+    let refused = run(&sender, &["transaction", to, "letter three", "--json"]);
     let refusal = refused.is_refused(5, "inbox/not_held");
     let why = refusal["message"].as_str().expect("words");
     assert!(
         why.contains(&format!("{} refused with log/share_full", third.did)),
         "{why}"
     );
-    let refused = run(&sender, &["send", to, "letter three", SINGLE]);
+    let refused = run(&sender, &["transaction", to, "letter three"]);
     assert_eq!((refused.code, refused.out.as_str()), (5, ""));
     assert!(
         refused.err.contains("\ncode:  inbox/not_held\n")
@@ -138,17 +141,15 @@ async fn cli_mail_is_held_taken_and_reported() {
 
     // The receiver returns and takes its waiting mail.
     receiver.start().await;
-    let first = words(&receiver, &["inbox", "take", "--wait", "120"]);
-    assert!(
-        first.starts_with(&format!("{from}: ")) && first.contains("letter "),
-        "{first}"
-    );
-    let second = says(
-        &receiver,
-        &["inbox", "take", "--count", "1", "--wait", "120"],
-    );
+    let recv = ["recv", "--count", "1", "--timeout", "120"];
+    // The messages that arrived before it stopped come first.
+    let mut queued = std::iter::repeat_with(|| words(&receiver, &recv));
+    let first = queued
+        .find(|body| body.starts_with("letter "))
+        .expect("a letter");
+    let second = says(&receiver, &recv);
     assert_eq!(
-        (&second["origin"], &second["sealed"]),
+        (&second["from"], &second["sealed"]),
         (&json!(from), &json!(true))
     );
     let text = second["text"].as_str().expect("text");
@@ -156,18 +157,7 @@ async fn cli_mail_is_held_taken_and_reported() {
         text.starts_with("letter ") && !first.contains(text),
         "{text}"
     );
-    for (args, out) in [
-        (&["inbox", "take"][..], "no unread mail\n"),
-        (&["inbox", "take", "--all"], "no unread mail\n"),
-        (&["inbox", "take", "--json"], "{}\n"),
-    ] {
-        let none = run(&receiver, args);
-        assert_eq!((none.code, none.out.as_str()), (1, out));
-    }
-    let taken = run(&receiver, &["inbox", "take", digest, "--json"]);
-    taken.is_refused(2, "inbox/not_waiting");
-    let odd = run(&receiver, &["inbox", "take", "odd", "--json"]);
-    odd.is_refused(2, "api/bad_digest");
+    assert_eq!(words(&receiver, &["recv", "--timeout", "0"]), "");
 
     // The sender is notified, and the holders delete the mail.
     sender.until(|seen| seen.ended.len() == 2).await;
@@ -201,11 +191,7 @@ async fn cli_mail_is_held_taken_and_reported() {
         assert!(taken, "{line}");
     }
     receiver.stop();
-    for args in [
-        ["inbox", "list", "--json"],
-        ["inbox", "take", "--json"],
-        ["inbox", "probe", "--json"],
-    ] {
+    for args in [["inbox", "list", "--json"], ["inbox", "probe", "--json"]] {
         run(&receiver, &args).is_refused(5, "api/not_running");
     }
     let doctor = run(&receiver, &["doctor", "mail", "--json"]);
@@ -224,13 +210,6 @@ fn cli_inbox_of_a_lone_node_reports_unknown_holders() {
     );
     let probe = place.overlane(["inbox", "probe", "--json"]);
     assert_eq!((probe.code, probe.json()), (1, json!({"holders": []})));
-    for args in [
-        &["inbox", "take", "--count", "0"][..],
-        &["inbox", "take", "--all", "--count", "2"],
-        &["inbox", "take", "--wait", "86401"],
-    ] {
-        assert_eq!(place.overlane(args).code, 2, "{args:?}");
-    }
 }
 
 /// The first thing that a new user with two computers encounters.
@@ -258,7 +237,7 @@ async fn cli_mail_between_two_nodes_is_held_by_its_sender() {
     assert!(list.contains(" by this node only until "), "{list}");
     for args in [
         &[
-            "send",
+            "transaction",
             &did,
             "now or never",
             "--no-hold",
@@ -267,7 +246,7 @@ async fn cli_mail_between_two_nodes_is_held_by_its_sender() {
             "--json",
         ][..],
         &[
-            "send",
+            "transaction",
             &did,
             "in the open",
             "--plain",
@@ -287,8 +266,8 @@ async fn cli_mail_between_two_nodes_is_held_by_its_sender() {
         .overlane(["peer", "add", &sender.url(), "--json"]);
     assert_eq!(added.code, 0, "{added:?}");
     for _ in 0..2 {
-        let letter = words(&receiver, &["inbox", "take", "--wait", "120"]);
-        assert!(letter.starts_with(&format!("{}: ", sender.did)), "{letter}");
+        let letter = says(&receiver, &["recv", "--count", "1", "--timeout", "120"]);
+        assert_eq!(letter["from"], json!(sender.did), "{letter}");
     }
     sender.until(|seen| seen.ended.len() == 2).await;
     sender.holds(&did, 0).await;
@@ -320,10 +299,10 @@ async fn cli_evicted_mail_is_reported_to_its_sender() {
         |seen: &crate::mail_node::Seen| seen.holders.len() == 2 && !seen.holders.contains(&to);
     sender.until(is_gone).await;
     for text in ["letter one", "letter two"] {
-        let sent = says(&sender, &["send", &to, text, SINGLE]);
+        let sent = says(&sender, &["transaction", &to, text]);
         assert_eq!(sent["arrived"]["state"], "held", "{sent}");
     }
-    says(other, &["send", &to, "of another", SINGLE]);
+    says(other, &["transaction", &to, "of another"]);
     sender.until(|seen| seen.ended.len() == 1).await;
     let list = words(&sender, &["inbox", "list"]);
     let end = list.lines().find(|line| line.starts_with("evicted: "));
@@ -412,13 +391,13 @@ async fn cli_taken_mail_does_not_return_after_a_restore() {
     sender.until(|seen| seen.holders.is_empty()).await;
     says(
         &sender,
-        &["send", &receiver.did_key, "once", SINGLE, "--wait", "0"],
+        &["transaction", &receiver.did_key, "once", "--wait", "0"],
     );
     receiver.start().await;
     receiver.until(|seen| seen.came > 0).await;
     sender.stop();
     says(&receiver, &["backup", "copy"]);
-    assert!(words(&receiver, &["inbox", "take"]).contains("once"));
+    assert!(words(&receiver, &["recv", "--count", "1"]).contains("once"));
     receiver.stop();
     let home = receiver.place.home();
     std::fs::remove_dir_all(&home).expect("removed");
@@ -446,7 +425,7 @@ async fn cli_mail_below_the_window_is_explained() {
     sender.until(|seen| seen.holders.is_empty()).await;
     let sent = says(
         &sender,
-        &["send", &receiver.did_key, "mail", SINGLE, "--wait", "0"],
+        &["transaction", &receiver.did_key, "mail", "--wait", "0"],
     );
     let mail = sent["sequence"].as_u64().expect("a number");
     // After a restart, its next sequence number skips a whole lease.
@@ -471,7 +450,7 @@ async fn cli_mail_below_the_window_is_explained() {
         waits.contains("was admitted") && waits.contains("added to the receive queue"),
         "{waits}"
     );
-    words(&receiver, &["inbox", "take"]);
+    words(&receiver, &["recv", "--count", "1"]);
     assert!(explained(mail).contains("was admitted with this sequence number"));
     assert!(explained(mail + 1).contains("in a gap"));
 }
@@ -502,7 +481,7 @@ async fn holders_keep_mail_for_the_configured_lifetime() {
             + WEEK_MS
     };
     let earliest = in_a_week();
-    let sent = says(&nodes[0], &["send", &offline.did_key, "hello", SINGLE]);
+    let sent = says(&nodes[0], &["transaction", &offline.did_key, "hello"]);
     let until_ms = sent["arrived"]["by"][0]["until_ms"]
         .as_u64()
         .expect("a holder");

@@ -45,10 +45,10 @@ fn cli_metrics_match_status() {
     let keep = pair.here.dir.path().join("kept");
     let keep = keep.to_str().expect("a path");
     // A delivery check would be a transaction of its own.
-    pair.send(&["hello", "--keep", keep, "--no-hold"]);
+    pair.transact(&["hello", "--keep", keep, "--no-hold"]);
     pair.take();
     pair.here
-        .overlane(["send", "--signed", keep, "--json"])
+        .overlane(["transaction", "--signed", keep, "--json"])
         .json();
     // Wait until the replay has been counted.
     let metrics = (0..500).find_map(|_| {

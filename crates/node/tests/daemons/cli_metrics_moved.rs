@@ -109,7 +109,7 @@ fn flood(place: &Place, to: &str, count: usize, hold: bool) -> UnixStream {
     let body =
         json!({"destination": to, "namespace": "text", "body": "00", "hold": hold}).to_string();
     let request = format!(
-        "POST /v1/send HTTP/1.1\r\nHost: overlane\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
+        "POST /v1/transactions HTTP/1.1\r\nHost: overlane\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
         body.len()
     );
     // Use one write, which the socket buffers whole even if the daemon does not read.
@@ -168,11 +168,12 @@ fn cli_each_metric_moves_with_its_event() {
     run(&here, &["peer", "add", &url]);
     run(
         &here,
-        &["send", &to, "hello", "--keep", "kept", "--no-hold"],
+        &["transaction", &to, "hello", "--keep", "kept", "--no-hold"],
     );
-    run(&here, &["send", "--signed", "kept"]);
+    run(&here, &["transaction", "--signed", "kept"]);
     assert_ne!(
-        here.overlane(["send", &own, "to itself", "--no-hold"]).code,
+        here.overlane(["transaction", &own, "to itself", "--no-hold"])
+            .code,
         0
     );
     let mut stranger = TcpStream::connect(host(&url)).expect("it listens");
@@ -298,7 +299,7 @@ fn cli_each_metric_moves_with_its_event() {
     }
     receiver.signal("-STOP");
     fs::write(here.dir.path().join("large"), vec![7; 40_000_000]).expect("written");
-    let mut upload = here.command(["send", &to, "--file", "large", "--no-hold"]);
+    let mut upload = here.command(["transaction", &to, "--file", "large", "--no-hold"]);
     let upload = upload.stdout(Stdio::null()).stderr(Stdio::null());
     let mut upload = upload.spawn().expect("started");
     a.until(
@@ -320,7 +321,14 @@ fn cli_each_metric_moves_with_its_event() {
     fill_the_disk(&sender);
     let _ = here.overlane(["group", "create", "other"]);
     let _ = here.overlane(["share", "kept"]);
-    let _ = here.overlane(["send", &to, "--no-hold", "--class", "storage", "new stream"]);
+    let _ = here.overlane([
+        "transaction",
+        &to,
+        "--no-hold",
+        "--class",
+        "storage",
+        "new stream",
+    ]);
     a.until(
         &families,
         &["store_durable", "references_durable", "groups_durable"],

@@ -133,7 +133,7 @@ fn cli_a_message_is_taken_once_and_its_bytes_again_are_a_replay() {
     let pair = Pair::linked();
     let kept = pair.here.dir.path().join("signed.bin");
     let kept = kept.to_str().expect("text");
-    let sent = pair.send(&["hello", "--keep", kept]);
+    let sent = pair.transact(&["hello", "--keep", kept]);
     let taken = pair.take();
     assert_eq!(
         (&taken["verdict"], &taken["text"]),
@@ -145,21 +145,18 @@ fn cli_a_message_is_taken_once_and_its_bytes_again_are_a_replay() {
     assert_eq!(taken["origin"], pair.sender.up["did"]);
 
     let mut watch = pair.watch();
-    let again = pair.here.overlane(["send", "--signed", kept, "--json"]);
+    let again = pair
+        .here
+        .overlane(["transaction", "--signed", kept, "--json"]);
     assert_eq!(again.json()["digest"], sent["digest"], "{again:?}");
     assert_eq!(event(&mut watch, "refused")["error"], "replay/replay");
     pair.send(&["and more"]);
-    let more = loop {
-        let line = watch.line();
-        if line["event"].is_null() {
-            break line;
-        }
-    };
+    let more = pair.take();
     assert_eq!(
         (&more["verdict"], &more["text"]),
         (&"Advance".into(), &"and more".into())
     );
-    // The watcher acknowledges after it has printed.
+    // The counter follows the acknowledgement.
     let mut statuses = (0..500).map(|_| pair.there.overlane(["status", "--json"]).json());
     let status = statuses
         .find(|it| it["counters"]["dispatched"] != 1)
@@ -182,9 +179,10 @@ fn cli_unwatched_messages_wait_and_any_body_source_works() {
         "bytes",
     ]);
     let to = pair.receiver.did();
-    let sent = pair
-        .here
-        .overlane_reading(["send", to, "--class", "storage", "--json"], b"piped");
+    let sent = pair.here.overlane_reading(
+        ["transaction", to, "--class", "storage", "--json"],
+        b"piped",
+    );
     assert_eq!(sent.code, 0, "{sent:?}");
     let mut taken = [pair.take(), pair.take()];
     taken.sort_by_key(|message| message["class"].to_string());
@@ -202,28 +200,46 @@ fn cli_unwatched_messages_wait_and_any_body_source_works() {
 
 #[test]
 #[ignore = "slow"]
-fn cli_one_watcher_at_a_time_takes_messages() {
+fn cli_events_consume_no_message() {
     let pair = Pair::linked();
-    let mut first = pair.watch();
-    pair.there
-        .overlane(["watch", "--json"])
-        .is_refused(3, "api/watched");
-    first.kill();
-    pair.send(&["hello"]);
-    assert_eq!(pair.take()["text"], "hello");
+    let mut watchers = [pair.watch(), pair.watch()];
+    let sent = pair.transact(&["hello"]);
+    for watcher in &mut watchers {
+        while event(watcher, "admitted")["digest"] != sent["digest"] {}
+    }
+    let received = pair.there.overlane(["recv", "--count", "1", "--json"]);
+    assert_eq!(received.json()["text"], "hello");
+    assert_eq!(received.json()["attempt"], 1);
 }
 
 #[test]
-fn cli_watch_ends_gracefully_with_the_node() {
+fn cli_events_end_with_the_node() {
     let place = Place::with_node();
-    for (more, code) in [(&[][..], 5), (&["--count", "1"], 1)] {
-        let mut daemon = place.daemon();
-        let typed = ["watch", "--events", "--json"].iter().chain(more);
-        let mut watch = place.start(typed);
-        assert_eq!(watch.line()["event"], "watching");
-        assert_eq!(daemon.running.terminate(), Some(0));
-        let ended = watch.child.wait().expect("its end");
-        assert_eq!(ended.code(), Some(code), "{more:?}");
+    let mut daemon = place.daemon();
+    let mut events = place.start(["events", "--json"]);
+    assert_eq!(events.line()["event"], "watching");
+    assert_eq!(daemon.running.terminate(), Some(0));
+    assert_eq!(events.child.wait().expect("its end").code(), Some(5));
+}
+
+#[test]
+fn cli_a_word_of_another_command_names_that_command() {
+    let place = Place::new();
+    for (typed, command) in [
+        ("watch --count 1", "events"),
+        ("inbox take --all", "recv"),
+        ("send ben x --plain", "transaction"),
+        ("send ben x --class=e2e", "transaction"),
+        ("send ben x --no-hold", "transaction"),
+        ("send ben x --keep file", "transaction"),
+        ("send --signed file", "transaction"),
+    ] {
+        let refused = place.overlane(typed.split(' '));
+        let tip = format!("`overlane {command}`");
+        assert!(
+            refused.code == 2 && refused.err.contains(&tip),
+            "{refused:?}"
+        );
     }
 }
 
@@ -237,10 +253,10 @@ fn cli_a_large_file_travels_in_chunks_and_is_saved() {
     let sent = pair.send(&["--file", file.to_str().expect("a path")]);
     let folder = pair.there.dir.path().join("saved");
     let save = ["--save", folder.to_str().expect("a path")];
-    let watch = ["watch", "--count", "1", "--json"];
-    let taken = pair.there.overlane(watch.iter().chain(&save)).json();
-    assert_eq!(taken["digest"], sent["digest"]);
-    assert_eq!(taken["body_bytes"], body.len());
+    let recv = ["recv", "--count", "1", "--json"];
+    let taken = pair.there.overlane(recv.iter().chain(&save)).json();
+    assert_eq!(taken["id"], sent["id"]);
+    assert_eq!(taken["bytes"], body.len());
     let saved = fs::read(taken["saved"].as_str().expect("a path")).expect("a body");
     assert!(saved == body);
     let too_large = pair.here.dir.path().join("too_large");
@@ -254,7 +270,7 @@ fn cli_a_large_file_travels_in_chunks_and_is_saved() {
     let keep = keep.to_str().expect("a path");
     let path = file.to_str().expect("a path");
     pair.here
-        .overlane(["send", to, "--file", path, "--keep", keep, "--json"])
+        .overlane(["transaction", to, "--file", path, "--keep", keep, "--json"])
         .is_refused(2, "cli/keep_too_large");
 }
 
@@ -299,7 +315,7 @@ fn cli_an_abandoned_upload_is_cancelled() {
 #[ignore = "slow"]
 fn cli_a_killed_peer_is_known_by_its_closed_socket() {
     let mut pair = Pair::linked();
-    let mut watch = pair.here.start(["watch", "--events", "--json"]);
+    let mut watch = pair.here.start(["events", "--json"]);
     event(&mut watch, "watching");
     // Waits until they are linked.
     pair.send(&["before"]);
@@ -343,18 +359,20 @@ fn cli_send_says_why_it_cannot() {
     let daemon = place.daemon();
     let nobody = "0f".repeat(20);
     let send = |args: &[&str]| place.overlane(["send"].iter().chain(args).chain(&["--json"]));
-    send(&[&nobody, "hello", "--wait", "0", "--no-hold"]).is_refused(5, "send/unreachable");
-    send(&[daemon.did(), "hello", "--no-hold"]).is_refused(2, "send/to_itself");
+    let transact =
+        |args: &[&str]| place.overlane(["transaction"].iter().chain(args).chain(&["--json"]));
+    transact(&[&nobody, "hello", "--wait", "0", "--no-hold"]).is_refused(5, "send/unreachable");
+    transact(&[daemon.did(), "hello", "--no-hold"]).is_refused(2, "send/to_itself");
     send(&["somebody", "hello"]).is_refused(2, "api/bad_destination");
     send(&[&nobody, "hello", "--namespace", &"n".repeat(65)])
         .is_refused(3, "api/namespace_too_long");
     send(&[&nobody, "--file", "nowhere"]).is_refused(2, "cli/read");
     let kept = place.dir.path().join("kept");
     let keep = kept.to_str().expect("text");
-    send(&[&nobody, "hello", "--wait", "0", "--keep", keep]).is_refused(5, "send/unreachable");
+    transact(&[&nobody, "hello", "--wait", "0", "--keep", keep]).is_refused(5, "send/unreachable");
     assert!(!kept.exists(), "nothing was signed, nothing is kept");
     fs::write(&kept, "not a signed message").expect("written");
-    send(&["--signed", keep]).is_refused(2, "send/not_signed");
+    transact(&["--signed", keep]).is_refused(2, "send/not_signed");
     let large = place.dir.path().join("large");
     // A sparse file whose length alone exceeds the message limit.
     let file = fs::File::create(&large).expect("written");
@@ -443,11 +461,14 @@ async fn cli_api_refuses_what_it_does_not_understand() {
     };
     let hex = json!({"destination": "0f".repeat(20), "namespace": "", "body": "no"});
     for (path, body, code) in [
-        ("/v1/send", json!({"to": "nobody"}), "api/bad_request"),
-        ("/v1/send", hex, "api/not_hex"),
+        (
+            "/v1/transactions",
+            json!({"to": "nobody"}),
+            "api/bad_request",
+        ),
+        ("/v1/transactions", hex, "api/not_hex"),
         ("/v1/offer_again", json!({"signed": ""}), "send/not_signed"),
         ("/v1/peers", json!({"url": "nowhere"}), "api/bad_peer_url"),
-        ("/v1/take", json!({"watch": 1}), "api/not_watching"),
         ("/v1/status", json!({}), "api/no_such_request"),
         ("/elsewhere", json!({}), "api/no_such_request"),
     ] {
@@ -460,7 +481,7 @@ async fn cli_api_refuses_what_it_does_not_understand() {
 #[ignore = "slow"]
 fn cli_a_torn_record_refuses_its_own_stream_and_is_kept() {
     let mut pair = Pair::of(Place::with_node(), Place::with_store("files"));
-    pair.send(&["hello", "--no-hold"]);
+    pair.transact(&["hello", "--no-hold"]);
     pair.take();
     assert_eq!(pair.receiver.running.terminate(), Some(0));
     let record = the_record_in(&pair.there);
@@ -472,7 +493,7 @@ fn cli_a_torn_record_refuses_its_own_stream_and_is_kept() {
     assert_eq!(pair.receiver.up["store"]["unrestorable"], 1);
     pair.link();
     let mut watch = pair.watch();
-    pair.send(&["hello again", "--no-hold"]);
+    pair.transact(&["hello again", "--no-hold"]);
     let refused = event(&mut watch, "refused");
     assert_eq!(refused["error"], "replay/stream_unavailable");
     let name = record
@@ -483,7 +504,7 @@ fn cli_a_torn_record_refuses_its_own_stream_and_is_kept() {
         refused["message"].as_str().expect("words").contains(name),
         "{refused}"
     );
-    pair.send(&["another class, another stream", "--class", "e2e"]);
+    pair.transact(&["another class, another stream", "--class", "e2e"]);
     assert_eq!(event(&mut watch, "admitted")["verdict"], "First");
     assert_eq!(fs::read(&record).expect("still there"), torn);
 }

@@ -51,15 +51,8 @@ fn a_revocation_reason_is_escaped_in_errors_and_lists() {
 #[ignore = "slow"]
 fn messages_are_escaped_for_people_and_exact_in_a_pipe() {
     let pair = Pair::linked();
-    for _ in 0..3 {
-        pair.send(&[HOSTILE, "--namespace", HOSTILE, "--wait", "60"]);
-    }
+    pair.send(&[HOSTILE, "--namespace", HOSTILE, "--wait", "60"]);
     assert_escaped(&ok(&pair.there, &["queue", "list"]).out);
-    let watched = ok(&pair.there, &["watch", "--count", "1"]).out;
-    let from = pair.sender.did();
-    assert_eq!(watched, format!("{from} [{ESCAPED}]: {ESCAPED}\n"));
-    let verbose = ok(&pair.there, &["watch", "--count", "1", "-v"]).out;
-    assert!(verbose.starts_with(&watched) && verbose.contains("\n  sequence "));
     let piped = ok(&pair.there, &["recv", "--count", "1"]).out;
     assert_eq!(piped, format!("{HOSTILE}\n"));
 }
@@ -87,15 +80,30 @@ fn every_class_that_sends_plaintext_warns() {
     let to = pair.receiver.did();
     pair.send(&["linked", "--wait", "60"]);
     for class in ["application", "e2e", "control", "storage"] {
-        let args = ["send", to, "TOPSECRET", "--class", class, "--keep", class];
+        let args = [
+            "transaction",
+            to,
+            "TOPSECRET",
+            "--class",
+            class,
+            "--keep",
+            class,
+        ];
         let warned = ok(&pair.here, &args).err.contains("sends plaintext");
         let signed = fs::read(pair.here.dir.path().join(class)).expect("a file");
         let plaintext = signed.windows(9).any(|it| it == b"TOPSECRET");
         assert_eq!((warned, plaintext), (class != "application", warned));
     }
-    let asked = ok(&pair.here, &["send", to, "x", "--class", "e2e", "--plain"]);
+    let asked = ok(
+        &pair.here,
+        &["transaction", to, "x", "--class", "e2e", "--plain"],
+    );
     assert!(!asked.err.contains("plaintext"), "{asked:?}");
-    assert!(ok(&pair.here, &["send", "-h"]).out.contains("plaintext"));
+    assert!(
+        ok(&pair.here, &["transaction", "-h"])
+            .out
+            .contains("plaintext")
+    );
 }
 
 #[test]
@@ -104,13 +112,16 @@ fn send_overwrites_only_files_of_its_own_kind() {
     let pair = Pair::linked();
     let (to, notes) = (pair.receiver.did(), pair.here.dir.path().join("notes"));
     fs::write(&notes, "my notes").expect("written");
-    for (flag, own) in [("--keep", "signed"), ("--receipt-file", "proof")] {
+    for (command, flag, own) in [
+        ("transaction", "--keep", "signed"),
+        ("send", "--receipt-file", "proof"),
+    ] {
         let refused = pair
             .here
-            .overlane(["send", to, "never", flag, "notes", "--json"]);
+            .overlane([command, to, "never", flag, "notes", "--json"]);
         refused.is_refused(2, "cli/write");
         assert_eq!(fs::read_to_string(&notes).expect("a file"), "my notes");
-        let args = ["send", to, "sent", flag, own, "--wait", "60"];
+        let args = [command, to, "sent", flag, own, "--wait", "60"];
         assert!(!ok(&pair.here, &args).err.contains("replacing"));
         assert!(ok(&pair.here, &args).err.contains("replacing the earlier"));
     }
@@ -127,7 +138,7 @@ fn readers_fail_when_the_node_stops() {
         ok(&pair.there, &["group", "post", "team", "hello"]);
         pair.send(&["hello"]);
         // Each reader has connected once it has printed a line.
-        let readers = ["group log team --follow", "watch"].map(|args| {
+        let readers = ["group log team --follow", "recv"].map(|args| {
             let mut command = pair.there.command(args.split(' '));
             let command = command.stdout(Stdio::piped()).stderr(Stdio::piped());
             let mut child = command.spawn().expect("a process");
@@ -188,29 +199,25 @@ fn a_group_ticket_can_be_printed_again() {
 
 #[test]
 #[ignore = "slow"]
-fn fetch_waits_for_holders_and_take_saves_the_body() {
+fn fetch_waits_for_holders_and_recv_saves_the_body() {
     let (here, there) = (Place::with_node(), Place::with_node());
     let holder = here.daemon();
     let key = ok(&there, &["id", "--json"]).json()["did_key"].take();
     let body = [0xff, 0x00, 0xfe];
     fs::write(here.dir.path().join("body"), body).expect("written");
     let key = key.as_str().expect("a key");
-    let args = [
-        "send",
-        key,
-        "--file",
-        "body",
-        crate::support::SINGLE,
-        "--wait",
-        "0",
-    ];
+    let args = ["transaction", key, "--file", "body", "--wait", "0"];
     assert!(ok(&here, &args).out.starts_with("held: "));
 
     ok(&there, &["peer", "add", holder.url()]);
     let _daemon = there.daemon();
     let listed = ok(&there, &["inbox", "list", "--fetch", "--wait", "120"]).out;
     assert!(listed.starts_with("1 unread message; "), "{listed}");
-    let taken = ok(&there, &["inbox", "take", "--save", "mail", "--json"]).json();
+    let taken = ok(
+        &there,
+        &["recv", "--count", "1", "--save", "mail", "--json"],
+    )
+    .json();
     let saved = there
         .dir
         .path()
@@ -220,7 +227,7 @@ fn fetch_waits_for_holders_and_take_saves_the_body() {
 
 #[test]
 #[ignore = "slow"]
-fn watch_saves_a_short_binary_body() {
+fn recv_saves_a_short_binary_body() {
     let pair = Pair::linked();
     let to = pair.receiver.did();
     assert_eq!(
@@ -229,8 +236,8 @@ fn watch_saves_a_short_binary_body() {
             .code,
         0
     );
-    let line = ok(&pair.there, &["watch", "--count", "1", "--save", "in"]).out;
-    let (_, path) = line.trim_end().split_once(" as ").expect("a path");
+    let line = ok(&pair.there, &["recv", "--count", "1", "--save", "in"]).out;
+    let path = line.trim_end();
     let saved = fs::read(pair.there.dir.path().join(path)).expect("a file");
     assert_eq!(saved, [0xff; 2_000]);
 }

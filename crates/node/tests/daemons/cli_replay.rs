@@ -25,7 +25,7 @@ const CLASSES: [&str; 4] = ["application", "storage", "e2e", "control"];
 fn stopped_receiver(kind: &str, classes: &[&str]) -> Pair {
     let mut pair = Pair::of(Place::with_node(), Place::with_store(kind));
     for class in classes {
-        pair.send(&["hello", "--class", class, "--no-hold"]);
+        pair.transact(&["hello", "--class", class, "--no-hold"]);
         pair.take();
     }
     assert_eq!(pair.receiver.running.terminate(), Some(0));
@@ -186,14 +186,14 @@ fn cli_replay_names_what_is_wrong_and_harms_nothing_else() {
         pair.receiver = pair.there.daemon();
         pair.link();
         let mut watch = pair.watch();
-        pair.send(&["again", "--class", "application", "--no-hold"]);
+        pair.transact(&["again", "--class", "application", "--no-hold"]);
         let refused = event(&mut watch, "refused");
         assert_eq!(refused["error"], "replay/stream_unavailable", "{kind}");
         let health = pair.there.overlane(["health"]);
         assert_eq!(health.code, 1, "{kind}: {health:?}");
         assert!(health.out.contains("damaged replay records"), "{health:?}");
         watch.kill();
-        pair.send(&["again", "--class", "control"]);
+        pair.transact(&["again", "--class", "control"]);
         assert_eq!(pair.take()["verdict"], "Advance", "{kind}");
         assert_eq!(pair.receiver.running.terminate(), Some(0));
 
@@ -265,13 +265,13 @@ fn cli_replay_clear_says_what_it_costs_and_keeps_what_it_moves() {
 
         pair.receiver = pair.there.daemon();
         pair.link();
-        pair.send(&["hello again", "--no-hold"]);
+        pair.transact(&["hello again", "--no-hold"]);
         assert_eq!(
             pair.take()["verdict"],
             "First",
             "the cleared stream starts again"
         );
-        pair.send(&["and here", "--class", "storage"]);
+        pair.transact(&["and here", "--class", "storage"]);
         assert_eq!(pair.take()["verdict"], "Advance", "the other goes on");
     }
 }
@@ -280,14 +280,17 @@ fn cli_replay_clear_says_what_it_costs_and_keeps_what_it_moves() {
 #[ignore = "slow"]
 fn cli_replay_forks_are_listed_exported_and_checked_by_anyone() {
     let mut pair = Pair::linked();
-    let sent = pair.send(&["hello", "--no-hold"]);
+    let sent = pair.transact(&["hello", "--no-hold"]);
     pair.take();
     let forged = pair.here.dir.path().join("forged");
     let sequence = sent["sequence"].as_u64().expect("a number");
     fs::write(&forged, forge(&pair, sequence)).expect("written");
     let mut watch = pair.watch();
     let forged = forged.to_str().expect("text");
-    assert_eq!(pair.here.overlane(["send", "--signed", forged]).code, 0);
+    assert_eq!(
+        pair.here.overlane(["transaction", "--signed", forged]).code,
+        0
+    );
     assert_eq!(event(&mut watch, "refused")["error"], "replay/fork");
     watch.kill();
     assert_eq!(pair.receiver.running.terminate(), Some(0));
@@ -377,7 +380,7 @@ fn forge(pair: &Pair, sequence: u64) -> Vec<u8> {
 fn cli_bounds_are_those_of_the_daemon_or_of_its_store() {
     let mut pair = Pair::linked();
     for class in CLASSES {
-        pair.send(&["hello", "--class", class, "--no-hold"]);
+        pair.transact(&["hello", "--class", class, "--no-hold"]);
         pair.take();
     }
     let bound = |name: &str| -> Value {
@@ -463,7 +466,7 @@ fn cli_replay_floor_lowers_a_future_floor() {
         pair.link();
         let mut watch = pair.watch();
         eventually(|| {
-            pair.send(&["early", "--class", "application", "--no-hold"]);
+            pair.transact(&["early", "--class", "application", "--no-hold"]);
             let mut lines = std::iter::repeat_with(|| watch.line());
             let outcome = lines.find(|it| it["event"].is_null() || it["event"] == "refused");
             let outcome = outcome.expect("a line");
@@ -489,7 +492,7 @@ fn cli_replay_floor_lowers_a_future_floor() {
         );
         pair.receiver = pair.there.daemon();
         pair.link();
-        pair.send(&["and now", "--class", "e2e"]);
+        pair.transact(&["and now", "--class", "e2e"]);
         assert_eq!(pair.take()["verdict"], "First");
     }
 }

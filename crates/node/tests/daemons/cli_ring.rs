@@ -25,7 +25,7 @@ fn is_refused_in_words(answer: &Answer, exit: i32, code: &str) {
 fn linked(place: &Place, (there, at): (&Place, &Daemon)) {
     let sent = place.overlane(["send", at.did(), "here", "--wait", "60", "--json"]);
     assert_eq!(sent.code, 0, "{sent:?}");
-    let taken = there.overlane(["watch", "--count", "1", "--json"]);
+    let taken = there.overlane(["recv", "--count", "1", "--json"]);
     assert_eq!(taken.code, 0, "{taken:?}");
 }
 
@@ -204,7 +204,13 @@ fn cli_an_unreachable_node_is_reported_with_its_last_hop() {
     let kept = pair.here.dir.path().join("kept");
     let keep = kept.to_str().expect("a path");
     let sent = pair.here.overlane([
-        "send", NOBODY, "anybody?", "--plain", "--keep", keep, "--json",
+        "transaction",
+        NOBODY,
+        "anybody?",
+        "--plain",
+        "--keep",
+        keep,
+        "--json",
     ]);
     let refusal = sent.is_refused(5, "route/destination_unreachable");
     let words = refusal["message"].as_str().expect("words");
@@ -215,12 +221,16 @@ fn cli_an_unreachable_node_is_reported_with_its_last_hop() {
         "{words}"
     );
     assert!(fs::metadata(&kept).expect("a file").len() > 0);
-    let sent = pair.here.overlane(["send", NOBODY, "anybody?", "--plain"]);
+    let sent = pair
+        .here
+        .overlane(["transaction", NOBODY, "anybody?", "--plain"]);
     is_refused_in_words(&sent, 5, "route/destination_unreachable");
-    let again = pair.here.overlane(["send", "--signed", keep, "--json"]);
+    let again = pair
+        .here
+        .overlane(["transaction", "--signed", keep, "--json"]);
     again.is_refused(5, "route/destination_unreachable");
     // A direct link delivers every message that it has queued.
-    let sent = pair.send(&["somebody", "--no-hold"]);
+    let sent = pair.transact(&["somebody", "--no-hold"]);
     assert_eq!(sent["outcome"]["kind"], "placed");
 
     let status = pair.here.overlane(["status", "--json"]).json();
@@ -272,16 +282,16 @@ fn cli_five_daemons_communicate_through_a_hub() {
             assert_eq!(pong.json()["hops"], 2);
         }
         let (next, to) = &daemons[(index + 1) % daemons.len()];
-        let sent = place.overlane(["send", to.did(), "through it", "--no-hold", "--json"]);
+        let sent = place.overlane(["transaction", to.did(), "through it", "--no-hold", "--json"]);
         assert_eq!(sent.code, 0, "{sent:?}");
         let outcome = &sent.json()["outcome"];
         assert_eq!(
             (&outcome["kind"], &outcome["hops"]),
             (&"passed_on".into(), &2.into())
         );
-        let taken = next.overlane(["watch", "--count", "1", "--json"]).json();
+        let taken = next.overlane(["recv", "--count", "1", "--json"]).json();
         assert_eq!(
-            (&taken["origin"], &taken["text"]),
+            (&taken["from"], &taken["text"]),
             (&from.did().into(), &"through it".into())
         );
         let status = place.overlane(["status", "--json"]).json();
@@ -295,7 +305,7 @@ fn cli_five_daemons_communicate_through_a_hub() {
     let (first, second) = (&daemons[0].0, daemons[1].1.did());
     let route = first.overlane(["route", second, "--json"]).json();
     assert_eq!(route["hops"], serde_json::json!([at.did(), second]));
-    let words = first.overlane(["send", second, "again", "--no-hold"]);
+    let words = first.overlane(["transaction", second, "again", "--no-hold"]);
     assert_eq!(words.code, 0, "{words:?}");
     assert!(
         words.out.contains("the recipient is online, 2 hops away"),
@@ -313,7 +323,7 @@ struct Links {
 impl Links {
     /// Starts watching a node that has no link yet.
     fn of(place: &Place) -> Self {
-        let mut watch = place.start(["watch", "--events", "--json"]);
+        let mut watch = place.start(["events", "--json"]);
         assert_eq!(watch.line()["event"], "watching");
         let up = BTreeMap::new();
         Self { watch, up }
@@ -391,7 +401,9 @@ fn cli_a_ring_survives_and_rejoins_its_bootstrap() {
     for from in 0..three.len() {
         let (to, text) = ((from + 1) % three.len(), format!("without it, from {from}"));
         let did = three[to].1.did().to_owned();
-        let sent = three[from].0.overlane(["send", &did, &text, "--no-hold"]);
+        let sent = three[from]
+            .0
+            .overlane(["transaction", &did, &text, "--no-hold"]);
         assert_eq!(sent.code, 0, "{sent:?}");
         three[to].2.takes(&text);
     }

@@ -89,7 +89,7 @@ fn cli_completions_name_the_commands() {
     for shell in ["bash", "zsh", "fish"] {
         let script = place.overlane(["completions", shell]);
         assert_eq!(script.code, 0, "{script:?}");
-        for word in ["doctor", "explain", "watch"] {
+        for word in ["doctor", "explain", "events"] {
             assert!(script.out.contains(word), "{shell} without {word}");
         }
     }

@@ -175,7 +175,7 @@ async fn every_reader_gets_every_kind_of_message() {
     let (alice, bob) = linked(&places).await;
     let large: Vec<u8> = (0..75_000_u32).flat_map(u32::to_be_bytes).collect();
     let mut expected = Vec::new();
-    for _reader in 0..4 {
+    for _reader in 0..3 {
         expected.clear();
         for body in [&b"small"[..], &large] {
             let sent = alice
@@ -193,7 +193,7 @@ async fn every_reader_gets_every_kind_of_message() {
             expected.extend([(body, true), (body, true), (body, false)]);
         }
     }
-    wait_for_depth(&bob, 4 * expected.len() as u64).await;
+    wait_for_depth(&bob, 3 * expected.len() as u64).await;
     alice.shutdown().await;
     bob.shutdown().await;
 
@@ -212,18 +212,6 @@ async fn every_reader_gets_every_kind_of_message() {
             .iter()
             .map(|_| bob.messages().try_next().expect("a message")),
     );
-    let (handled, mut served) = mpsc::unbounded_channel();
-    let server = bob.clone();
-    tokio::spawn(async move {
-        let handler = move |delivery| {
-            let handled = handled.clone();
-            async move { handled.send(delivery).expect("the test waits") }
-        };
-        server.messages().serve(handler).await;
-    });
-    for _ in &expected {
-        deliveries.push(served.recv().await.expect("a message"));
-    }
     for (delivery, &(body, sealed)) in deliveries.iter().zip(expected.iter().cycle()) {
         let payload = delivery.item();
         assert_eq!((payload.origin(), payload.is_open()), (alice.did(), sealed));
@@ -251,25 +239,15 @@ async fn mail_and_live_messages_share_the_queue() {
     }
     link(&alice, &bob).await;
     wait_for_depth(&bob, 2).await;
-    let mail = bob.mailbox().take(None).await.expect("a mail");
-    assert_eq!(
-        bob.mailbox().open(&mail).expect("it opens").message(),
-        text(b"one")
-    );
-    let message = bob.receiver().recv().await.expect("a message");
-    assert_eq!(
-        (message.text(), message.source.mail.is_some()),
-        (Some("two"), true)
-    );
-    message.ack().await.expect("acknowledged");
-    assert_eq!(
-        bob.mailbox()
-            .take(None)
-            .await
-            .expect_err("none is left")
-            .code(),
-        "inbox/empty"
-    );
+    for body in ["one", "two"] {
+        let message = bob.receiver().recv().await.expect("a message");
+        assert_eq!(
+            (message.text(), message.source.mail.is_some()),
+            (Some(body), true)
+        );
+        message.ack().await.expect("acknowledged");
+    }
+    assert_eq!(depth(&bob).await, 0);
 }
 
 /// Decides the result of a commit that waits.

@@ -60,7 +60,7 @@ impl Sends {
                 receipt_ms: 0,
             };
             sends.spawn(async move {
-                let sent = client.call(Method::POST, "/v1/send", &asked).await;
+                let sent = client.call(Method::POST, "/v1/transactions", &asked).await;
                 sent.expect("it is signed")
             });
         }
@@ -109,7 +109,7 @@ async fn says_until_when_mail_waits(node: &Node) {
     }
     let doctor = run(&["doctor", "mail"]);
     assert!(says(&doctor.out), "{doctor:?}");
-    assert!(doctor.out.contains("inbox take --all"), "{doctor:?}");
+    assert!(doctor.out.contains("recv --timeout 5s"), "{doctor:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -150,14 +150,12 @@ async fn mail_arrives_once_despite_holder_churn() {
     says_until_when_mail_waits(&cast.receiver).await;
     // Its application takes what comes.
     let count = ALL.to_string();
-    let take = [
-        "inbox", "take", "--count", &count, "--wait", "120", "--json",
-    ];
+    let take = ["recv", "--count", &count, "--timeout", "120", "--json"];
     let taken = block_in_place(|| cast.receiver.place.overlane(take));
     assert_eq!(taken.code, 0, "{taken:?}");
     let lines = taken.out.lines().map(|line| {
         let line: serde_json::Value = serde_json::from_str(line).expect("a message");
-        assert_eq!(line["origin"], cast.sender.did.as_str());
+        assert_eq!(line["from"], cast.sender.did.as_str());
         line["text"].as_str().expect("text").to_owned()
     });
     let mut taken: Vec<String> = lines.collect();
@@ -187,8 +185,8 @@ async fn mail_arrives_once_despite_holder_churn() {
         holder.holds(&to, 0).await;
         assert_eq!(holder.inbox().await.inboxes, Vec::new());
     }
-    let more = cast.receiver.place.overlane(["inbox", "take", "--json"]);
-    assert_eq!((more.code, more.out.as_str()), (1, "{}\n"));
+    let more = cast.receiver.place.overlane(["recv", "--timeout", "0"]);
+    assert_eq!((more.code, more.out.as_str()), (0, ""));
     let status: StatusReport = cast.receiver.client().get("/v1/status").await.expect("one");
     let number = |name: &str| status.mail.get(name).copied();
     assert_eq!(number("taken"), Some(200));

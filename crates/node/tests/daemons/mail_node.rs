@@ -130,7 +130,7 @@ impl Node {
 async fn watch_mail(client: &Client) -> watch::Receiver<Seen> {
     let mut lines = client.lines("/v1/events").await.expect("events");
     let begin = lines.next().await.expect("a line");
-    assert!(matches!(begin, Some(EventLine::Watching { .. })));
+    assert!(matches!(begin, Some(EventLine::Watching)));
     let report: InboxReport = client.get("/v1/inbox").await.expect("a report");
     let holds = report.inboxes.into_iter().map(|it| (it.owner, it.mails));
     let ended = report.ended.into_iter().map(|it| (it.digest, it.outcome));

@@ -307,7 +307,7 @@ fn cli_private_a_removed_member_learns_why_its_messages_wait() {
     );
     let single = cy
         .place
-        .overlane(["send", &owner.did, "x", "--plain", "--wait", "0"]);
+        .overlane(["transaction", &owner.did, "x", "--plain", "--wait", "0"]);
     assert!(single.err.contains("overlay/removed"), "{single:?}");
     let refused = owner.place.overlane(["send", "cy", "hi"]);
     assert!(

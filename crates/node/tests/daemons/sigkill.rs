@@ -8,9 +8,9 @@ use std::sync::{Arc, Mutex};
 
 use crate::support::{Daemon, Place};
 use axum::http::Method;
+use overlane_node::api::delivery::{MessageList, ReceivedMessage, Settled};
 use overlane_node::api::{
-    Client, ClientError, EventLine, OfferAgainRequest, SendReceipt, SendRequest, StatusReport,
-    TakeRequest, TakenMessage,
+    Call, Client, ClientError, EventLine, OfferAgainRequest, SendReceipt, SendRequest, StatusReport,
 };
 use overlane_node::home::Home;
 use overlane_storage_native::testkit::Seeded;
@@ -51,11 +51,9 @@ impl Life {
     async fn begin(place: &Place, seen: &Arc<Mutex<Seen>>) -> Self {
         let daemon = place.daemon();
         let client = client(place);
-        let mut lines = client.lines("/v1/watch").await.expect("a watch");
+        let mut lines = client.lines("/v1/events").await.expect("a watch");
         let begin = lines.next().await.expect("a line");
-        let Some(EventLine::Watching { watch: Some(right) }) = begin else {
-            panic!("the watch begins with {begin:?}");
-        };
+        assert!(matches!(begin, Some(EventLine::Watching)), "{begin:?}");
         let (judged_out, judged) = watch::channel(0);
         let events = tokio::spawn(async move {
             // Ends when the daemon is killed.
@@ -71,8 +69,12 @@ impl Life {
         let (taken_out, taken) = watch::channel(0);
         let seen = Arc::clone(seen);
         let takes = tokio::spawn(async move {
-            let take = TakeRequest { watch: right };
-            while let Ok(Some(message)) = take_one(&client, &take).await {
+            while let Ok(leased) = take_one(&client).await {
+                // A kill before the acknowledgement repeats a message without a second admission.
+                let first = leased.filter(|message| message.attempt == 1);
+                let Some(message) = first.and_then(|message| message.transaction) else {
+                    continue;
+                };
                 let mut seen = seen.lock().expect("seen");
                 if !seen.digests.insert(message.digest.clone()) {
                     seen.twice.push(message.digest);
@@ -97,11 +99,17 @@ impl Life {
     }
 }
 
-async fn take_one(
-    client: &Client,
-    take: &TakeRequest,
-) -> Result<Option<TakenMessage>, ClientError> {
-    client.call(Method::POST, "/v1/take", take).await
+async fn take_one(client: &Client) -> Result<Option<ReceivedMessage>, ClientError> {
+    let mut connection = client.connection();
+    let receive = Call::post("/v1/receive?transaction=true&wait=60s");
+    let mut leased: MessageList = connection.send(receive).await?;
+    let message = leased.messages.pop();
+    if let Some(message) = &message {
+        // If a kill comes first, the next run leases it again.
+        let ack = Call::post("/v1/ack").body(message.id.clone());
+        drop(connection.send::<Settled>(ack).await);
+    }
+    Ok(message)
 }
 
 fn client(place: &Place) -> Client {
@@ -112,7 +120,7 @@ fn client(place: &Place) -> Client {
 async fn links_up(place: &Place) -> watch::Receiver<u64> {
     let mut lines = client(place).lines("/v1/events").await.expect("events");
     let begin = lines.next().await.expect("a line");
-    assert!(matches!(begin, Some(EventLine::Watching { .. })));
+    assert!(matches!(begin, Some(EventLine::Watching)));
     let (up_out, up) = watch::channel(0);
     tokio::spawn(async move {
         while let Ok(Some(line)) = lines.next::<EventLine>().await {
@@ -145,7 +153,11 @@ impl Sender {
             wait_ms: LINK_WAIT_MS,
         };
         let receipt = loop {
-            match self.client.call(Method::POST, "/v1/send", &request).await {
+            match self
+                .client
+                .call(Method::POST, "/v1/transactions", &request)
+                .await
+            {
                 Ok(receipt) => break receipt,
                 Err(error) => assert_eq!(error.code(), "send/unreachable", "{error}"),
             }

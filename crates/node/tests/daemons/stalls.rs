@@ -79,7 +79,7 @@ fn cli_every_command_gives_up_on_a_suspended_node() {
             ("group list", 5),
             ("backup copy", 5),
             ("recv", 5),
-            ("watch", 5),
+            ("events", 5),
         ] {
             scope.spawn(move || {
                 let answer = place.overlane(line.split(' ').chain(["--json"]));
@@ -131,7 +131,8 @@ fn cli_consumers_can_outwait_a_suspended_node() {
         start(place, "group log notes --follow"),
     ];
     let mut worker = start(place, "recv --namespace jobs --count 1 --exec true");
-    let mut watch = start(watched, "watch");
+    let mut watch = start(watched, "events");
+    assert_eq!(watch.line()["event"], "watching");
     for daemon in &daemons {
         daemon.running.signal("-STOP");
     }
@@ -145,13 +146,11 @@ fn cli_consumers_can_outwait_a_suspended_node() {
     run_text(place, &["send", "self", "late"]);
     run_text(place, &["group", "post", "notes", "late"]);
     run_text(place, &["send", "self", "job", "--namespace", "jobs"]);
-    // `watch` shows only the messages of other nodes.
     run_text(place, &["peer", "add", daemons[1].url()]);
-    run_text(place, &["send", daemons[1].did(), "late"]);
     for reader in &mut readers {
         assert_eq!(reader.line()["text"], "late");
     }
-    assert_eq!(watch.line()["text"], "late");
+    crate::support::event(&mut watch, "link_up");
     assert_eq!(worker.child.wait().unwrap().code(), Some(0));
     let zero = place.overlane("recv --response-timeout 0".split(' '));
     assert!(zero.code == 2 && zero.err.contains("never"), "{zero:?}");

@@ -4,6 +4,7 @@
 use std::ffi::OsStr;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
+use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -12,9 +13,6 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::ports::reserved_address;
-
-/// Makes `send` bypass the outbox: one transaction, which is held as mail if need be.
-pub(crate) const SINGLE: &str = "--class=application";
 
 /// Under `cargo test` all tests share one process, which macOS gives 256 descriptors.
 const OPEN_FILES: u64 = 8_192;
@@ -272,24 +270,43 @@ impl Pair {
     }
 
     pub(crate) fn send(&self, args: &[&str]) -> Value {
+        self.run_with_recipient("send", args)
+    }
+
+    /// Sends a single transaction, which is held as mail if need be.
+    pub(crate) fn transact(&self, args: &[&str]) -> Value {
+        self.run_with_recipient("transaction", args)
+    }
+
+    fn run_with_recipient(&self, command: &str, args: &[&str]) -> Value {
         let to = self.receiver.did();
         let sent = self
             .here
-            .overlane(["send", to].iter().chain(args).chain(&["--json"]));
+            .overlane([command, to].iter().chain(args).chain(&["--json"]));
         assert_eq!(sent.code, 0, "{sent:?}");
         sent.json()
     }
 
-    /// The next message that the receiver admits.
+    /// Acknowledges the receiver's next message, and returns the transaction that carried it.
     pub(crate) fn take(&self) -> Value {
-        let taken = self.there.overlane(["watch", "--count", "1", "--json"]);
-        assert_eq!(taken.code, 0, "{taken:?}");
-        taken.json()
+        let socket = UnixStream::connect(self.there.home().join("overlane.sock"));
+        let mut socket = socket.expect("a daemon");
+        let request = "POST /v1/receive?transaction=true&wait=90s HTTP/1.1\r\nHost: overlane\r\n\
+                       Connection: close\r\nContent-Length: 0\r\n\r\n";
+        socket.write_all(request.as_bytes()).expect("written");
+        let mut response = String::new();
+        socket.read_to_string(&mut response).expect("a response");
+        let (_, body) = response.split_once("\r\n\r\n").expect("a body");
+        let leased: Value = serde_json::from_str(body).expect("JSON");
+        let message = &leased["messages"][0];
+        assert!(message["transaction"].is_object(), "{leased}");
+        run_text(&self.there, &["ack", text(&message["id"])]);
+        message["transaction"].clone()
     }
 
     /// Watches the receiver's events. Returns once the subscription is active.
     pub(crate) fn watch(&self) -> Running {
-        let mut watch = self.there.start(["watch", "--events", "--json"]);
+        let mut watch = self.there.start(["events", "--json"]);
         assert_eq!(watch.line()["event"], "watching");
         watch
     }

@@ -98,14 +98,14 @@ await test("what it shows moves with what happens", async () => {
   await state(page, "live");
   // Whatever the ring itself sends is among them: only more can come.
   const advanced = await sinceStart(page, "Advance");
-  for (let sent = 1; sent <= 8; sent++) await other.send(here, `message ${sent}`, "--no-hold");
+  for (let sent = 1; sent <= 8; sent++) await other.overlane("transaction", here.did, `message ${sent}`, "--no-hold");
   await grows(page, "Advance", advanced);
   await page.waitForFunction(() => document.querySelectorAll("#admissions rect").length > 0);
   await says(page, "events", "Admitted");
   const replays = await sinceStart(page, "Replay");
   const kept = join(other.home, "kept");
-  await other.send(here, "twice", "--no-hold", "--keep", kept);
-  await other.overlane("send", "--signed", kept);
+  await other.overlane("transaction", here.did, "twice", "--no-hold", "--keep", kept);
+  await other.overlane("transaction", "--signed", kept);
   await grows(page, "Replay", replays);
   await says(page, "refused", "replay/replay");
   await shot(page, "messages");

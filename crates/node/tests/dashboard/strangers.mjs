@@ -121,7 +121,7 @@ await test("what a page loads without asking is refused: pictures, scripts, styl
     stream.onerror = () => { stream.close(); done("error"); };
     stream.onmessage = () => done("message");
   }), `${API}/v1/events`)), "error");
-  for (const path of ["/v1/events", "/v1/watch"]) {
+  for (const path of ["/v1/events", "/v1/objects"]) {
     assert.equal(await isRefused(ORIGIN, 1, () => stranger.evaluate((url) => new Promise((done) => {
       const socket = new WebSocket(url);
       socket.onerror = () => done("error");

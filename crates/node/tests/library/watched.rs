@@ -4,8 +4,8 @@ use overlane_core::transaction::{Message, Namespace};
 use overlane_node::inbox::Arrived;
 use overlane_node::{NodeBuilder, StoreStatus};
 use overlane_runtime::internal::Internals;
-use overlane_storage_native::LogsStore;
 use overlane_storage_native::testkit::MemoryStore;
+use overlane_storage_native::{LogsStore, QueuesStore};
 
 use crate::support::builder;
 
@@ -97,6 +97,7 @@ async fn a_watcher_sees_mail_that_waits_until_it_is_taken() {
 
     ben_store.reopen();
     let ben = mail(builder(2, &ben_store), "ben again")
+        .queue_store(QueuesStore::open(&folder.path().join("queues")).expect("a store"))
         .spawn()
         .await
         .expect("ben");
@@ -106,7 +107,8 @@ async fn a_watcher_sees_mail_that_waits_until_it_is_taken() {
         .await
         .expect("a link");
     waiting.wait_for(|it| it.mails == 1).await.expect("it runs");
-    ben.mailbox().take(None).await.expect("it waits");
+    let mail = ben.receiver().recv().await.expect("it waits");
+    mail.ack().await.expect("acknowledged");
     waiting.wait_for(|it| it.mails == 0).await.expect("it runs");
     ann.shutdown().await;
     ben.shutdown().await;

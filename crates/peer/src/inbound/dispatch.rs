@@ -28,11 +28,6 @@ pub const DISPATCH_QUEUE_MAX_BYTES: u64 = 64 * 1024 * 1024;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PlaceId(pub u64);
 
-impl PlaceId {
-    /// Stands for a message of the receive queue, which holds no dispatch slot.
-    pub const QUEUED: Self = Self(u64::MAX);
-}
-
 /// What a message holds, or asks for, from staging until it is consumed or stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Charge {

@@ -1,16 +1,15 @@
-//! Serves [`Messages`](crate::Messages) and `take_mail` from the receive queue. They acknowledge on
+//! Serves [`Messages`](crate::Messages) and the probe of mail holders from the receive queue. They acknowledge on
 //! hand-over, and never get a message twice.
 
-use std::sync::{Arc, mpsc};
+use std::sync::mpsc;
 use std::time::Duration;
 
 use overlane_core::TransactionDigest;
 use overlane_delivery::{
-    ConsumerId, DeliveryError, Disposition, Filter, MessageId, QueuedMessage, Request, Response,
+    ConsumerId, DeliveryError, Disposition, Filter, QueuedMessage, Request, Response,
 };
+use overlane_peer::Delivery;
 use overlane_peer::inbox::WaitingMail;
-use overlane_peer::{DISPATCH_QUEUE_MAX, Delivery};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::QueueClient;
 
@@ -24,30 +23,6 @@ const FAILED_RETRY: Duration = Duration::from_millis(250);
 pub(crate) struct HandOver {
     client: QueueClient,
     consumer: ConsumerId,
-    /// Bounds the messages that handlers hold.
-    slots: Arc<Semaphore>,
-}
-
-/// A message that was given to the application. Dropping this acknowledges it.
-#[derive(Debug)]
-pub(crate) struct AckGuard {
-    client: QueueClient,
-    id: MessageId,
-    /// Its handler did not finish, so it stays in the queue for a consumer that acknowledges.
-    pub(crate) failed: bool,
-    _slot: Option<OwnedSemaphorePermit>,
-}
-
-impl Drop for AckGuard {
-    fn drop(&mut self) {
-        let how = if self.failed {
-            Disposition::Fail
-        } else {
-            Disposition::Ack
-        };
-        self.client
-            .post(Request::Settle(vec![self.id], how, None), None);
-    }
 }
 
 fn filter(mail: bool, digest: Option<TransactionDigest>) -> Filter {
@@ -62,7 +37,6 @@ impl HandOver {
         client.has_store().then(|| Self {
             client: client.clone(),
             consumer: client.new_consumer(),
-            slots: Arc::new(Semaphore::new(DISPATCH_QUEUE_MAX)),
         })
     }
 
@@ -76,28 +50,24 @@ impl HandOver {
         }
     }
 
-    fn hand(
-        &self,
-        message: &QueuedMessage,
-        slot: Option<OwnedSemaphorePermit>,
-    ) -> Option<(Delivery, AckGuard)> {
-        let (id, delivery) = (message.id, message.to_delivery());
-        let handed = AckGuard {
-            client: self.client.clone(),
-            id,
-            failed: delivery.is_err(),
-            _slot: slot,
-        };
-        let delivery = delivery.inspect_err(
+    /// Acknowledges a message. One with corrupt proofs stays in the queue for other consumers.
+    fn hand(&self, message: &QueuedMessage) -> Option<Delivery> {
+        let id = message.id;
+        let delivery = message.to_delivery().inspect_err(
             |error| tracing::error!(%id, %error, "a queued message's proofs are corrupt"),
         );
-        Some((delivery.ok()?, handed))
+        let how = if delivery.is_ok() {
+            Disposition::Ack
+        } else {
+            Disposition::Fail
+        };
+        self.client.post(Request::Settle(vec![id], how, None), None);
+        delivery.ok()
     }
 
     /// `None` once the node has stopped. It waits while the queue store has failed.
-    pub(crate) async fn next(&self) -> Option<(Delivery, AckGuard)> {
+    pub(crate) async fn next(&self) -> Option<Delivery> {
         loop {
-            let slot = Arc::clone(&self.slots).acquire_owned().await.ok();
             let request = self.request(filter(false, None), true);
             let message = match self.client.receive(self.consumer, request).await {
                 Err(DeliveryError::StoreFailed(_) | DeliveryError::Uncertain { .. }) => {
@@ -106,7 +76,7 @@ impl HandOver {
                 }
                 received => received.ok()?.messages.next()?,
             };
-            if let Some(handed) = self.hand(&message, slot) {
+            if let Some(handed) = self.hand(&message) {
                 return Some(handed);
             }
         }
@@ -119,23 +89,23 @@ impl HandOver {
         self.client
             .post(self.request(filter(false, None), false), Some(reply));
         match answer.recv() {
-            Ok(Ok(Response::Messages(messages))) => Some(self.hand(messages.first()?, None)?.0),
+            Ok(Ok(Response::Messages(messages))) => self.hand(messages.first()?),
             _ => None,
         }
     }
 
     pub(crate) async fn take_mail(
         &self,
-        digest: Option<TransactionDigest>,
+        digest: TransactionDigest,
     ) -> Result<Option<Delivery>, DeliveryError> {
-        let request = self.request(filter(true, digest), false);
+        let request = self.request(filter(true, Some(digest)), false);
         let message = self
             .client
             .receive(self.consumer, request)
             .await?
             .messages
             .next();
-        Ok(message.and_then(|message| Some(self.hand(&message, None)?.0)))
+        Ok(message.and_then(|message| self.hand(&message)))
     }
 
     pub(crate) async fn waiting_mail(&self) -> Result<Vec<WaitingMail>, DeliveryError> {

@@ -32,7 +32,7 @@ pub(crate) use client::QueueClient;
 pub use destination::Destination;
 pub(crate) use destination::Recipient;
 pub use fanout::Fanout;
-pub(crate) use handover::{AckGuard, HandOver};
+pub(crate) use handover::HandOver;
 pub use outbox::{Outbox, SendHandle};
 pub use overlane_delivery::{
     APP_SENDERS_MAX, APPS_MAX, App, AppCounters, AppDepth, AppStats, BACKLOG_FULL, BATCH_MAX,

@@ -45,7 +45,7 @@ use super::worker::Output;
 use crate::diagnosis::Observer;
 use crate::error::NodeError;
 use crate::membership::Registrar;
-use crate::messages::{Messages, SlotOutcome, SlotRelease};
+use crate::messages::Messages;
 use crate::permits::SendPermit;
 use crate::refs::{HandleInput, SendBlocks};
 use crate::store_times::StoreWatch;
@@ -149,7 +149,7 @@ pub(crate) struct Inbox {
     pub(crate) links: mpsc::Receiver<LinkEvent>,
     pub(crate) worked: mpsc::UnboundedReceiver<JobResult>,
     pub(crate) stored: mpsc::UnboundedReceiver<Output>,
-    pub(crate) taken: mpsc::UnboundedReceiver<SlotRelease>,
+    pub(crate) taken: mpsc::UnboundedReceiver<overlane_peer::PlaceId>,
     pub(crate) handles: mpsc::UnboundedReceiver<HandleInput>,
 }
 
@@ -235,7 +235,7 @@ impl Driver {
                 }
                 Some(worked) = inbox.worked.recv() => self.handle_worked(worked, self.clock.now()),
                 Some(input) = inbox.handles.recv() => self.handle_reference(input, closing.is_none()),
-                Some(taken) = inbox.taken.recv() => self.handle_taken(&taken),
+                Some(taken) = inbox.taken.recv() => self.handle_taken(taken),
                 Some(posted) = inbox.posted.recv(), if closing.is_none() => {
                     self.handle_posted(posted);
                 }
@@ -308,7 +308,7 @@ impl Driver {
     ) -> Option<Closing> {
         // The answer must reflect earlier acknowledgements, sends and store reports.
         while let Ok(taken) = inbox.taken.try_recv() {
-            self.handle_taken(&taken);
+            self.handle_taken(taken);
         }
         while let Ok(posted) = inbox.posted.try_recv() {
             self.handle_posted(posted);
@@ -581,13 +581,8 @@ impl Driver {
         }
     }
 
-    fn handle_taken(&mut self, taken: &SlotRelease) {
-        let (place, now) = (taken.place, self.clock.now());
-        match taken.ended {
-            SlotOutcome::Taken => self.host.handle_dispatch_taken(place, now),
-            SlotOutcome::Late => self.host.handle_handler_late(place, now),
-            SlotOutcome::Panicked => self.host.handle_handler_broke(place, now),
-        }
+    fn handle_taken(&mut self, place: overlane_peer::PlaceId) {
+        self.host.handle_dispatch_taken(place, self.clock.now());
     }
 
     fn sign_with(&mut self, signer: Arc<Signer>) -> Result<(), NodeError> {

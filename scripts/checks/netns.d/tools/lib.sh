@@ -153,6 +153,6 @@ linked() { status_has "$1" "any(.links[]; .up and .peer == \"$(did "$2")\" and (
 delivers() {
   head -c "$3" /dev/urandom >"$W/sent"
   ask "$1" send "$(did "$2")" --file "$W/sent" --json >/dev/null || fail "$1 cannot send to $2"
-  ask "$2" watch --count 1 --json | jq -j .body >"$W/received" || fail "$2 received nothing from $1"
-  od -An -v -tx1 "$W/sent" | tr -d ' \n' | cmp - "$W/received" || fail "$2 received other bytes than $1 sent"
+  ask "$2" recv --count 1 >"$W/received" || fail "$2 received nothing from $1"
+  cmp "$W/sent" "$W/received" || fail "$2 received other bytes than $1 sent"
 }

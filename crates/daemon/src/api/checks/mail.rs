@@ -64,7 +64,7 @@ fn custody(report: &InboxReport, overlane: &str) -> Step {
         "count collected mail that is still unread",
         found,
     );
-    let take = format!("{} inbox take --all", overlane);
+    let take = format!("{overlane} recv --timeout 5s");
     match is_full(report) {
         true => {
             let meaning = mailbox_full(report);

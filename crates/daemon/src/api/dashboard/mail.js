@@ -17,7 +17,7 @@ function waiting({ waiting, custody, custody_max, fetched, full_until_ms, holder
   }
   const open = holders.filter((it) => !it.drained).length;
   if (open > 0) why.push(`${count(open, "holder", "holders")} may have more mail. `);
-  if (waiting.length > 0) why.push("Read it with ", code("overlane inbox take"), ".");
+  if (waiting.length > 0) why.push("Read it with ", code("overlane recv"), ".");
   return [
     el("h3", {}, "For this node"),
     el("p", {}, `${number(custody)} of ${number(custody_max)} slots are in use for fetched mail. `, why),

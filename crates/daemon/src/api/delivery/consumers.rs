@@ -12,7 +12,6 @@ use super::types::ConsumerOpened;
 use crate::api::caller::Caller;
 use crate::api::error::{ApiError, Refused};
 use crate::api::extract::{Answer, Params, Period, bad_request};
-use crate::api::inbox::parse_digest;
 use crate::api::json::Json;
 use crate::api::state::Shared;
 use crate::api::state::consumers::Consumer;
@@ -28,12 +27,6 @@ pub(super) struct ConsumerParams {
     from: Option<String>,
     /// Only messages in this namespace. `tele.*` selects `tele` and those below it.
     namespace: Option<String>,
-    /// Only messages that waited while this node was offline.
-    mail: Option<bool>,
-    /// Only messages that the transaction with this digest carried.
-    digest: Option<String>,
-    /// Skip messages that such a consumer may have seen before. They stay queued for others.
-    at_most_once: Option<bool>,
     /// Go on with a sender's later messages while one waits for a retry.
     unordered: Option<bool>,
     /// Let each lease last this long instead, also after this connection closes.
@@ -66,9 +59,6 @@ pub(super) async fn open_consumer(
     }
     let heartbeat = heartbeat_interval(params.heartbeat)?;
     let mut filter = filter(&daemon, params.from.as_deref(), params.namespace).await?;
-    filter.mail = params.mail == Some(true);
-    filter.digest = params.digest.as_deref().map(parse_digest).transpose()?;
-    filter.at_most_once = params.at_most_once == Some(true);
     filter.unordered = params.unordered == Some(true);
     let mut receiver = daemon.node.receiver().filter(filter);
     if let Some(lease) = params.lease {
@@ -83,7 +73,6 @@ pub(super) async fn open_consumer(
     let opened = ConsumerOpened { consumer };
     Ok(match heartbeat {
         Some(interval) => repeated(&daemon, opened, interval, receiver),
-        // Released clients expect a single line.
         None => held_open(&daemon, line(&opened), receiver),
     })
 }

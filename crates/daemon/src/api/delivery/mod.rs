@@ -9,7 +9,6 @@ mod consumers;
 mod fanout;
 mod headers;
 mod input;
-pub(super) mod keyed;
 mod lines;
 mod outbox;
 mod queue;

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::api::body::ByteString;
-use crate::api::types::{ArrivedReport, HoldReport, TakenMessage};
+use crate::api::types::{AdmittedMessage, ArrivedReport, HoldReport};
 
 /// The state of a message that the outbox accepted.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -112,7 +112,7 @@ pub struct RecipientStatus {
 }
 
 impl MessageStatus {
-    /// The state as `/v1/send` reports it, if the message is delivered or held.
+    /// The state as `/v1/transactions` reports it, if the message is delivered or held.
     pub fn arrived(&self) -> Option<ArrivedReport> {
         match self.state.as_str() {
             "delivered" => Some(ArrivedReport::Delivered),
@@ -253,7 +253,7 @@ pub struct ReceivedMessage {
     pub(super) body: Option<ByteString>,
     /// On request, the transaction that carried it. The body is then only there.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub transaction: Option<Box<TakenMessage>>,
+    pub transaction: Option<Box<AdmittedMessage>>,
 }
 
 impl ReceivedMessage {

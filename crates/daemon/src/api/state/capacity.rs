@@ -116,7 +116,7 @@ impl Capacity {
             }
             ("/v1/live", _) if method == Method::GET => &self.streams,
             ("/v1/live", _) if reaches() => &self.polls,
-            ("/v1/receive" | "/v1/request" | "/v1/take", None) | (_, Some(true)) => &self.polls,
+            ("/v1/receive" | "/v1/request", None) | (_, Some(true)) => &self.polls,
             _ => return Ok(None),
         };
         pool.acquire().map(Some)

@@ -8,7 +8,6 @@ pub(super) mod dashboard;
 pub(super) mod history;
 mod keys;
 pub(super) mod uploads;
-pub(super) mod watching;
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -33,7 +32,6 @@ use self::consumers::Consumers;
 use self::dashboard::Dashboard;
 use self::keys::RecentKeys;
 use self::uploads::Uploads;
-use self::watching::Watching;
 use super::bridge::Sessions;
 use super::error::ApiError;
 use super::gate::{Gate, RefusalCounts};
@@ -75,7 +73,6 @@ pub(super) struct Daemon {
     /// `None` in a program, which may set up its log at any time or never.
     pub(super) logs: Option<Logs>,
     pub(super) stopping: watch::Receiver<bool>,
-    pub(super) watching: Watching,
     pub(super) consumers: Consumers,
     pub(super) attachments: Attachments,
     pub(super) capacity: Capacity,
@@ -113,7 +110,6 @@ impl Daemon {
             store: self.store.clone(),
             logs: self.logs.clone(),
             stopping: self.stopping.clone(),
-            watching: Watching::new(),
             consumers: self.consumers.for_another_caller(),
             attachments: Attachments::default(),
             capacity: self.capacity.for_app(),

@@ -1,21 +1,13 @@
-//! API types for events and taken messages.
+//! API types for events and admitted transactions.
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::super::names::ClassName;
 
-/// A request to take the next message.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub struct TakeRequest {
-    /// The watcher number from the first line of `GET /v1/watch`.
-    pub watch: u64,
-}
-
 /// An admitted message and its transaction.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct TakenMessage {
+pub struct AdmittedMessage {
     /// Its stream.
     pub stream: String,
     /// The sender's DID.
@@ -44,11 +36,7 @@ pub struct TakenMessage {
 #[serde(tag = "event", rename_all = "snake_case")]
 pub enum EventLine {
     /// The first line. The stream contains the events from this point on.
-    Watching {
-        /// The watcher number for `/v1/take`. Only `/v1/watch` sets it.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        watch: Option<u64>,
-    },
+    Watching,
     /// A link opened.
     LinkUp {
         /// The link.
@@ -168,7 +156,7 @@ impl EventLine {
     /// The event's name, as in its JSON line.
     pub(in crate::api) const fn name(&self) -> &'static str {
         match self {
-            Self::Watching { .. } => "watching",
+            Self::Watching => "watching",
             Self::LinkUp { .. } => "link_up",
             Self::LinkDown { .. } => "link_down",
             Self::Admitted { .. } => "admitted",

@@ -56,7 +56,7 @@ pub struct UploadRequest {
     pub receipt_ms: u64,
 }
 
-/// One line of the response from `/v1/upload`. The last line is the result.
+/// One line of the response from `/v1/transactions/upload`. The last line is the result.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum UploadLine {

@@ -1,4 +1,4 @@
-//! Arguments of `send` and `receipt`.
+//! Arguments of `send`, `transaction` and `receipt`.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -11,9 +11,7 @@ use overlane_node::input::parse_duration;
 
 pub(super) const SEND_HELP: &str = "\
 Without TEXT or --file, the body is read from standard input.
-Messages are end-to-end encrypted, except with --plain or --class e2e, control or storage.
---plain, --class, --no-hold, --keep and --signed bypass the outbox: the message is sent once and
-not retransmitted. Omit them for durable delivery.
+Messages are always end-to-end encrypted, and durable unless they are --live.
 
 Example: overlane send ben \"hello\"
          overlane send ben \"pay 100\" --id order-7       safe to repeat: it arrives once
@@ -25,15 +23,17 @@ Example: overlane send ben \"hello\"
          overlane send ben --live \"21.5 C\"              never stored; for `recv --live`
          ./sensor | overlane send ben --live --lines    a stream in which only the newest counts";
 
-const SINGLE_HEADING: &str = "Sent once; can be lost";
+pub(super) const TRANSACTION_HELP: &str = "\
+Without TEXT or --file, the body is read from standard input.
+It is end-to-end encrypted, except with --plain or --class e2e, control or storage.
 
-/// The options that bypass the outbox.
-const SINGLE: [&str; 5] = ["plain", "class", "no_hold", "keep", "signed"];
+Example: overlane transaction ben \"hello\" --keep hello.signed
+         overlane transaction --signed hello.signed     the recipient accepts it at most once";
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Send {
     /// The recipient: a contact name, a DID or a unique prefix of one, a did:key, a peer ID, or self
-    #[arg(required_unless_present_any = ["signed", "all", "tag"])]
+    #[arg(required_unless_present_any = ["all", "tag"])]
     pub(in crate::cli) did: Option<String>,
     /// The message body, or - for standard input
     #[arg(conflicts_with = "file")]
@@ -42,24 +42,23 @@ pub(in crate::cli) struct Send {
     ///
     /// Each gets its own message, and `overlane outbox show` lists their states under one id. Exit
     /// code 1 if any has failed.
-    #[arg(long, conflicts_with_all = SINGLE, conflicts_with_all = ["tag", "lines", "receipt", "receipt_file"])]
+    #[arg(long, conflicts_with_all = ["tag", "lines", "receipt", "receipt_file"])]
     pub(in crate::cli) all: bool,
     /// Like --all, for every contact with this tag
-    #[arg(long, value_name = "TAG", conflicts_with_all = SINGLE, conflicts_with_all = ["lines", "receipt", "receipt_file"])]
+    #[arg(long, value_name = "TAG", conflicts_with_all = ["lines", "receipt", "receipt_file"])]
     pub(in crate::cli) tag: Option<String>,
     /// Send this file with its name, or - for standard input
     #[arg(long, value_name = "FILE")]
     pub(in crate::cli) file: Option<PathBuf>,
     /// Send each line of standard input as a message; exit code 0 once all are accepted
-    #[arg(long, conflicts_with_all = SINGLE, conflicts_with_all = ["text", "file", "receipt", "receipt_file"])]
+    #[arg(long, conflicts_with_all = ["text", "file", "receipt", "receipt_file"])]
     pub(in crate::cli) lines: bool,
     /// Send a live message of up to 16 KiB: never stored or retransmitted, and only for `recv --live`
     ///
     /// The command first waits until the recipient has answered, and exits with 5 if it is offline.
     /// With --lines it goes on instead. Lines are dropped while the recipient is offline or the
     /// network is too slow, and the recipient learns how many it has missed.
-    #[arg(long, conflicts_with_all = SINGLE)]
-    #[arg(conflicts_with_all = ["all", "tag", "id", "ttl", "header", "wait", "receipt", "receipt_file"])]
+    #[arg(long, conflicts_with_all = ["all", "tag", "id", "ttl", "header", "wait", "receipt", "receipt_file"])]
     pub(in crate::cli) live: bool,
     /// With --lines: how long to wait for a node that stops or restarts meanwhile; 0 does not wait
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "60s", requires = "lines")]
@@ -67,10 +66,10 @@ pub(in crate::cli) struct Send {
     /// Idempotency key: for 7 days, repeating this send creates no second message
     ///
     /// With --lines, line N gets the key KEY:N, so the same input can be sent again after a failure.
-    #[arg(long, value_name = "KEY", conflicts_with_all = SINGLE)]
+    #[arg(long, value_name = "KEY")]
     pub(in crate::cli) id: Option<String>,
     /// Give up after this long, such as 90s or 12h; at most 30d [default: outbox.ttl_ms, usually 7d]
-    #[arg(long, value_name = "DURATION", value_parser = parse_duration, conflicts_with_all = SINGLE)]
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     pub(in crate::cli) ttl: Option<Duration>,
     /// A label that the recipient can filter by (at most 64 bytes)
     #[arg(long, value_name = "NAME", default_value = "text")]
@@ -78,29 +77,67 @@ pub(in crate::cli) struct Send {
     /// A header such as content-type or traceparent, sealed with the body; can be repeated
     ///
     /// All headers together may have 1 KiB. A recipient older than 0.3.0 gets only the body.
-    #[arg(long, value_name = "NAME=VALUE", conflicts_with_all = SINGLE)]
+    #[arg(long, value_name = "NAME=VALUE")]
     pub(in crate::cli) header: Vec<String>,
-    /// The traffic class. WARNING: e2e, control and storage are sent as plaintext
-    ///
-    /// Only application, the default, is end-to-end encrypted. The other classes carry the node's own
-    /// protocols; despite its name, e2e does not encrypt a body given here.
-    #[arg(long, value_name = "CLASS", value_parser = class_name(), ignore_case = true, help_heading = SINGLE_HEADING)]
-    pub(in crate::cli) class: Option<ClassName>,
-    /// Ask for no confirmation and leave no mail; to send safely without waiting, use --wait 0
-    #[arg(long, help_heading = SINGLE_HEADING)]
-    pub(in crate::cli) no_hold: bool,
-    /// Send as plaintext: every node that forwards the message can read it
-    #[arg(long, help_heading = SINGLE_HEADING)]
-    pub(in crate::cli) plain: bool,
     /// Wait this long for the first delivery attempt; a bare number is seconds
     ///
     /// The wait restarts whenever the recipient confirms part of a large message. Storing one for an
     /// offline recipient can take longer than the wait, and continues in the background.
     ///
-    /// With --lines: how long a full outbox may make no progress. Without the outbox: how long to
-    /// wait for a link.
+    /// With --lines: how long a full outbox may make no progress.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "10s")]
     pub(in crate::cli) wait: Duration,
+    #[command(flatten)]
+    pub(in crate::cli) receipt: ReceiptOptions,
+}
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct Transaction {
+    /// The recipient: a contact name, a DID or a unique prefix of one, a did:key or a peer ID
+    #[arg(required_unless_present = "signed")]
+    pub(in crate::cli) did: Option<String>,
+    /// The body, or - for standard input
+    #[arg(conflicts_with = "file")]
+    pub(in crate::cli) text: Option<String>,
+    /// Read the body from this file, or - for standard input
+    #[arg(long, value_name = "FILE")]
+    pub(in crate::cli) file: Option<PathBuf>,
+    /// A label that the recipient can filter by (at most 64 bytes)
+    #[arg(long, value_name = "NAME", default_value = "text")]
+    pub(in crate::cli) namespace: String,
+    /// The traffic class. WARNING: e2e, control and storage are sent as plaintext
+    ///
+    /// Only application, the default, is end-to-end encrypted. The other classes carry the node's own
+    /// protocols; despite its name, e2e does not encrypt a body given here.
+    #[arg(long, value_name = "CLASS", value_parser = class_name(), ignore_case = true)]
+    pub(in crate::cli) class: Option<ClassName>,
+    /// Ask for no confirmation and leave no mail
+    #[arg(long)]
+    pub(in crate::cli) no_hold: bool,
+    /// Send as plaintext: every node that forwards the message can read it
+    #[arg(long)]
+    pub(in crate::cli) plain: bool,
+    /// Wait this long for a link; a bare number is seconds
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "10s")]
+    pub(in crate::cli) wait: Duration,
+    #[command(flatten)]
+    pub(in crate::cli) receipt: ReceiptOptions,
+    /// Save the signed message in this file before sending it
+    ///
+    /// Replaces an earlier signed message, but refuses to overwrite any other file.
+    #[arg(long, value_name = "FILE", conflicts_with = "signed", value_parser = PathBufValueParser::new().try_map(super::values::real_path))]
+    pub(in crate::cli) keep: Option<PathBuf>,
+    /// Resend a message saved with --keep; the recipient accepts it at most once
+    #[arg(
+        long,
+        value_name = "FILE",
+        conflicts_with_all = ["did", "text", "file", "namespace", "class", "plain"]
+    )]
+    pub(in crate::cli) signed: Option<PathBuf>,
+}
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct ReceiptOptions {
     /// Wait for a signed receipt that proves delivery; --receipt=FILE also saves it
     ///
     /// Waits up to --wait; exit code 1 if none arrives. Anyone can check a saved receipt with
@@ -112,40 +149,18 @@ pub(in crate::cli) struct Send {
         require_equals = true,
         default_missing_value = "-"
     )]
-    pub(in crate::cli) receipt: Option<PathBuf>,
+    receipt: Option<PathBuf>,
     /// Wait for a signed receipt and save it in this file, or - for standard output
     #[arg(long, value_name = "FILE")]
-    pub(in crate::cli) receipt_file: Option<PathBuf>,
-    /// Save the signed message in this file before sending it
-    ///
-    /// Replaces an earlier signed message, but refuses to overwrite any other file.
-    #[arg(long, value_name = "FILE", conflicts_with = "signed", value_parser = PathBufValueParser::new().try_map(super::values::real_path))]
-    #[arg(help_heading = SINGLE_HEADING)]
-    pub(in crate::cli) keep: Option<PathBuf>,
-    /// Resend a message saved with --keep; the recipient accepts it at most once
-    #[arg(
-        long,
-        value_name = "FILE",
-        conflicts_with_all = ["did", "text", "file", "namespace", "class", "plain"],
-        help_heading = SINGLE_HEADING
-    )]
-    pub(in crate::cli) signed: Option<PathBuf>,
+    receipt_file: Option<PathBuf>,
 }
 
-impl Send {
-    pub(in crate::cli) fn uses_outbox(&self) -> bool {
-        !self.plain
-            && !self.no_hold
-            && self.class.is_none()
-            && self.keep.is_none()
-            && self.signed.is_none()
-    }
-
-    pub(in crate::cli) fn wants_receipt(&self) -> bool {
+impl ReceiptOptions {
+    pub(in crate::cli) fn is_wanted(&self) -> bool {
         self.receipt.is_some() || self.receipt_file.is_some()
     }
 
-    pub(in crate::cli) fn receipt_path(&self) -> Option<&Path> {
+    pub(in crate::cli) fn path(&self) -> Option<&Path> {
         // A bare `--receipt` has the value `-`.
         let named = self
             .receipt

@@ -1,4 +1,4 @@
-//! Leases and settles messages for `recv`, `watch` and `inbox take`.
+//! Leases and settles messages for `recv`.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use overlane_core::Fault;
 use overlane_node::api::delivery::{ConsumerOpened, MessageList, ReceivedMessage, Settled};
-use overlane_node::api::{Call, Client, ClientError, Connection, Lines, TakenMessage};
+use overlane_node::api::{Call, Client, ClientError, Connection, Lines};
 use overlane_node::delivery::BATCH_MAX;
 use tokio::sync::Mutex;
 
@@ -24,7 +24,7 @@ const RETRY_WAIT_MAX: Duration = Duration::from_secs(300);
 /// A retry that is due within this time counts as queued.
 const RETRY_LAG: Duration = Duration::from_millis(100);
 
-pub(in crate::cli) struct Consumer {
+pub(super) struct Consumer {
     /// Whether `--exec` provides the backoff, because the node has none.
     pub(super) pauses_after_failure: bool,
     pub(super) polls: Polls,
@@ -43,7 +43,6 @@ pub(super) struct Polls {
     pub(super) waits_for_retries: bool,
     /// When the last of the messages that failed in this process is due again.
     own_retry: Option<Instant>,
-    at_most_once: bool,
     pub(super) stop: Stop,
     pub(super) window: Option<Window>,
 }
@@ -129,7 +128,7 @@ impl Polls {
                 return Ok(leased.messages);
             }
             if patience.is_some() && wait >= left {
-                let retry = leased.retry_in_ms.filter(|_| !self.at_most_once);
+                let retry = leased.retry_in_ms;
                 match retry.map(Duration::from_millis) {
                     Some(retry) if retry <= self.retry_wait_max(since) => {
                         (since, patience) = (Instant::now(), Some(retry));
@@ -171,25 +170,12 @@ impl Consumer {
                 connection: client.connection(),
                 waits_for_retries: true,
                 own_retry: None,
-                at_most_once: false,
                 stop: Stop::default(),
                 window: None,
             },
             settlements: client.connection(),
             stream: Arc::new(Mutex::new(stream)),
         })
-    }
-
-    /// A consumer for [`show_next`](Self::show_next), which never gets a message twice.
-    pub(in crate::cli) async fn at_most_once(
-        client: &Client,
-        filter: impl FnOnce(Call) -> Call,
-    ) -> Result<Self, Failure> {
-        let mut consumer =
-            Self::open(client, |call| filter(call).param("at_most_once", true)).await?;
-        consumer.polls.receive = consumer.polls.receive.param("transaction", true);
-        consumer.polls.at_most_once = true;
-        Ok(consumer)
     }
 
     /// Leases up to `max` messages; none after the timeout or a stop. Acknowledges `done` meanwhile,
@@ -215,40 +201,10 @@ impl Consumer {
         settle(&mut self.settlements, Call::post("/v1/ack"), messages).await
     }
 
-    async fn fail(&mut self, messages: &[ReceivedMessage], reason: &str) -> Result<(), Failure> {
-        let call = Call::post("/v1/nack").param("reason", reason);
-        settle(&mut self.settlements, call, messages).await
-    }
-
     /// Returns unprocessed messages to the queue.
     pub(super) async fn unread(&mut self, messages: &[ReceivedMessage]) -> Result<(), Failure> {
         let call = Call::post("/v1/nack?unread=true");
         settle(&mut self.settlements, call, messages).await
-    }
-
-    /// Passes the next message and its transaction to `show`, and acknowledges it if that succeeds. Returns
-    /// `false` after the timeout.
-    pub(in crate::cli) async fn show_next(
-        &mut self,
-        timeout: Option<Duration>,
-        show: impl FnOnce(&ReceivedMessage, TakenMessage) -> Result<(), Failure>,
-    ) -> Result<bool, Failure> {
-        while let Some(mut message) = self.next(&[], 1, timeout).await?.pop() {
-            let Some(transaction) = message.transaction.take() else {
-                notice(format_args!(
-                    "the stored signatures of {} are corrupt; `overlane recv` still reads it",
-                    message.id
-                ));
-                self.fail(&[message], "its stored signatures are corrupt")
-                    .await?;
-                continue;
-            };
-            return match show(&message, *transaction) {
-                Ok(()) => self.ack(&[message]).await.map(|()| true),
-                Err(failure) => self.unread(&[message]).await.and(Err(failure)),
-            };
-        }
-        Ok(false)
     }
 }
 

@@ -12,7 +12,7 @@ use super::recv::{SHORT_BODY_BYTES, save};
 use super::{Consumer, SaveDir, notice};
 use crate::cli::args::Recv;
 use crate::cli::output::{Done, Failure, Output, Text, names, size};
-use crate::cli::{shell_word, taken};
+use crate::cli::shell_word;
 
 /// A terminal may stall, so it leases few messages at a time.
 const BATCH: u64 = 64;
@@ -128,15 +128,25 @@ fn describe(
         (None, Some(text)) => text.replace('\t', "    "),
         (None, None) => format!("0x{}", message.hex.as_deref().unwrap_or_default()),
     };
-    let mut sender = taken::heading(
+    let mut sender = heading(
         &names::label(&message.from),
         message.sealed,
-        Some(&message.namespace),
+        &message.namespace,
     );
     if with_id {
         sender = format!("{} {sender}", message.id);
     }
     Ok(attributed(&sender, &body))
+}
+
+/// The text before a message's body.
+pub(super) fn heading(sender: &str, is_sealed: bool, namespace: &str) -> String {
+    // Before the namespace, so that a sender cannot hide it.
+    let plaintext = if is_sealed { "" } else { " (plaintext)" };
+    match namespace {
+        "" | "text" => format!("{sender}{plaintext}"),
+        namespace => format!("{sender}{plaintext} [{namespace}]"),
+    }
 }
 
 /// A body after its sender.

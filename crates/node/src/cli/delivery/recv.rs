@@ -246,7 +246,7 @@ pub(super) fn body(message: &ReceivedMessage) -> Result<Cow<'_, [u8]>, Failure> 
 }
 
 /// Refuses to fill a terminal with a large binary body, which would then be lost.
-pub(in crate::cli) fn require_printable(id: &str, bytes: u64) -> Result<(), Failure> {
+fn require_printable(id: &str, bytes: u64) -> Result<(), Failure> {
     if bytes <= SHORT_BODY_BYTES || !io::stdout().is_terminal() {
         return Ok(());
     }

@@ -24,42 +24,25 @@ const SHORT_STEM_CHARS: usize = 64;
 const NUMBERED_MAX: u32 = 99;
 
 /// The directory of `--save`.
-pub(in crate::cli) struct SaveDir(PathBuf);
+pub(super) struct SaveDir(PathBuf);
 
 impl SaveDir {
     /// Creates the directory and checks that it is writable.
-    pub(in crate::cli) fn open(path: &Path) -> Result<Self, Failure> {
+    pub(super) fn open(path: &Path) -> Result<Self, Failure> {
         let dir = Self(path.to_owned());
         let checked = create_durably(path).and_then(|()| dir.temporary());
         checked.map_err(|cause| dir.unwritable(&cause))?;
         Ok(dir)
     }
 
-    pub(in crate::cli) fn contains(&self, name: &str) -> bool {
-        self.path(name).exists()
-    }
-
-    /// Writes `NAME.body` atomically, and returns its path once it is on disk.
-    pub(in crate::cli) fn write(&self, name: &str, body: &[u8]) -> Result<String, Failure> {
-        let path = self.path(name);
-        let written = self.temporary().and_then(|mut file| {
-            file.write_all(body)?;
-            overlane_os::flush_file(file.as_file())?;
-            file.persist(&path)?;
-            sync_parent(&path)
-        });
-        written.map_err(|cause| self.unwritable(&cause))?;
-        Ok(path.display().to_string())
+    /// Writes `ID.body` like any named file.
+    pub(super) fn write(&self, id: &str, body: &[u8]) -> Result<String, Failure> {
+        self.write_named(&format!("{id}.body"), id, body)
     }
 
     /// Writes a file atomically under the name that its sender chose, made safe, and returns its path
     /// once it is on disk. Another file of that name is kept, and this one gets a suffix.
-    pub(in crate::cli) fn write_named(
-        &self,
-        name: &str,
-        id: &str,
-        body: &[u8],
-    ) -> Result<String, Failure> {
+    pub(super) fn write_named(&self, name: &str, id: &str, body: &[u8]) -> Result<String, Failure> {
         let write = || {
             let mut file = self.temporary()?;
             file.write_all(body)?;
@@ -89,10 +72,6 @@ impl SaveDir {
             self.unwritable(&cause)
                 .and(format_args!("message {id} is {name:?}"))
         })
-    }
-
-    fn path(&self, name: &str) -> PathBuf {
-        self.0.join(format!("{name}.body"))
     }
 
     fn temporary(&self) -> io::Result<NamedTempFile> {
@@ -233,6 +212,18 @@ mod tests {
             assert_eq!(fs::read(path).unwrap(), b"body");
         }
         assert_eq!(fs::read_dir(root.path()).unwrap().count(), 1);
+    }
+
+    #[test]
+    fn a_body_never_replaces_another_with_the_same_id() {
+        let root = tempfile::tempdir().unwrap();
+        let dir = SaveDir::open(root.path()).ok().unwrap();
+        let [first, second, repeat] =
+            [b"one", b"two", b"one"].map(|body| dir.write("ID", body).ok().unwrap());
+        assert!(first.ends_with("ID.body") && second.ends_with("ID-1.body"));
+        assert_eq!(repeat, first);
+        assert_eq!(fs::read(first).unwrap(), b"one");
+        assert_eq!(fs::read(second).unwrap(), b"two");
     }
 
     #[test]

@@ -31,14 +31,11 @@ const LARGE_BYTES: u64 = 256 << 10;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Has every field of a single transaction's result too; `kept` and `outcome` are null.
 #[derive(Serialize)]
 struct Sent {
     #[serde(flatten)]
     status: MessageStatus,
     arrived: Option<ArrivedReport>,
-    kept: (),
-    outcome: (),
     #[serde(skip_serializing_if = "Option::is_none")]
     receipt: Option<Value>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -127,11 +124,11 @@ pub(in crate::cli) fn send_durably(
         .map(receipts::read_hex)
         .transpose()
         .map_err(already)?;
-    let file = args.receipt_path().filter(|_| receipt.is_some());
+    let file = args.receipt.path().filter(|_| receipt.is_some());
     if let Some((file, receipt)) = file.zip(receipt.as_ref()) {
         receipts::write(file, receipt).map_err(already)?;
     }
-    let missing = args.wants_receipt() && receipt.is_none();
+    let missing = args.receipt.is_wanted() && receipt.is_none();
     match (file, &receipt) {
         (Some(file), _) => text += &format!("; receipt saved as {}", file.display()),
         (None, Some(receipt)) => text += &format!("; receipt: {}", receipts::in_words(receipt)),
@@ -142,8 +139,6 @@ pub(in crate::cli) fn send_durably(
     let sent = Sent {
         arrived: status.arrived(),
         status,
-        kept: (),
-        outcome: (),
         receipt: receipt.as_ref().map(receipts::as_json),
         receipt_file: file.map(|file| file.display().to_string()),
     };
@@ -195,7 +190,7 @@ async fn follow(
             advanced = Instant::now();
         }
     }
-    let until = if args.wants_receipt() {
+    let until = if args.receipt.is_wanted() {
         "receipt"
     } else {
         "settled"

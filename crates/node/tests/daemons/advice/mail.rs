@@ -11,16 +11,16 @@ fn cli_mail_that_waits_for_a_full_queue_is_taken_once() {
     ann.ok("config set queue.max_bytes 30000");
     ann.ok("stop");
     let bodies = ["a", "b", "c"].map(|letter| letter.repeat(11_000));
-    for (number, body) in bodies.iter().enumerate() {
-        // With --keep, no outbox could make up for a lost mail.
-        ben.ok(&format!("send ann {body} --keep signed-{number}"));
+    for body in &bodies {
+        // Without `send`, no outbox could make up for a lost mail.
+        ben.ok(&format!("transaction ann {body}"));
     }
     ann.ok("start");
-    let taken = ann.paste(&(ann.prescribed("inbox take") + " --wait 5"));
+    let taken = ann.paste(&ann.prescribed("recv --timeout 5s"));
     for body in &bodies {
         assert_eq!(taken.matches(body).count(), 1);
     }
-    ann.is_rid_of("inbox take");
+    ann.is_rid_of("recv --timeout 5s");
     ann.restart();
     ann.gets(&ben, &[]);
 }

@@ -63,7 +63,13 @@ fn cli_refused_request_takes_no_more_memory_than_a_legal_one() {
         ("/v1/nack", r#"{"ids":["#, r#""","#, r#""a"]}"#, many),
         ("/v1/queue/retry", r#"{"ids":""#, "\x7f", "\"}", bad),
         ("/v1/ack", "{\"", "a", "\":1}", bad),
-        ("/v1/upload", r#"{"plain":""#, "\x7f", "\"}\nbody", bad),
+        (
+            "/v1/transactions/upload",
+            r#"{"plain":""#,
+            "\x7f",
+            "\"}\nbody",
+            bad,
+        ),
     ] {
         let body = [head, &unit.repeat(BODY_BYTES / unit.len()), tail].concat();
         let grown = growth(&daemon, || {

@@ -7,7 +7,7 @@ use overlane_core::Coded;
 use overlane_node::Node;
 
 use crate::interrupted::copy;
-use crate::support::{Pair, Place, SINGLE, event, run_text};
+use crate::support::{Pair, Place, event, run_text};
 
 fn store(place: &Place) -> PathBuf {
     place.home().join("replay")
@@ -17,10 +17,10 @@ fn store(place: &Place) -> PathBuf {
 /// killed.
 fn admitted_after_a_backup(kind: &str) -> Pair {
     let mut pair = Pair::of(Place::with_node(), Place::with_store(kind));
-    pair.send(&["before the backup", SINGLE]);
+    pair.transact(&["before the backup"]);
     pair.take();
     run_text(&pair.there, &["backup", "copy"]);
-    pair.send(&["once", "--keep", "kept"]);
+    pair.transact(&["once", "--keep", "kept"]);
     assert_eq!(pair.take()["text"], "once");
     pair.receiver.running.kill();
     pair
@@ -34,10 +34,10 @@ fn assert_safe(pair: &mut Pair) {
     pair.send(&["from the outbox", "--wait", "0"]);
     assert_eq!(pair.take()["text"], "from the outbox");
     let mut watch = pair.watch();
-    run_text(&pair.here, &["send", "--signed", "kept"]);
+    run_text(&pair.here, &["transaction", "--signed", "kept"]);
     assert_eq!(event(&mut watch, "refused")["error"], "replay/fenced");
     watch.kill();
-    pair.send(&["single", SINGLE]);
+    pair.transact(&["single"]);
     assert_eq!(pair.take()["text"], "single");
     assert_eq!(pair.receiver.running.terminate(), Some(0));
     run_text(&pair.there, &["replay", "verify"]);

@@ -184,7 +184,7 @@ fn a_restore_keeps_an_application_and_its_allowed_senders() {
     run(&pair.here, &format!("send {to} no --namespace billing"));
     let single = run(
         &pair.here,
-        &format!("send {to} no --namespace billing --class application --json"),
+        &format!("transaction {to} no --namespace billing --class application --json"),
     );
     single.is_refused(3, "delivery/refused");
     let durable = format!("send {to} no --namespace billing --wait 90");

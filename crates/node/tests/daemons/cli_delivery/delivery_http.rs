@@ -5,7 +5,6 @@ mod bodies;
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 
-use overlane_node::api::{SendReceipt, UploadLine};
 use serde_json::{Value, json};
 
 use crate::cli_delivery::{FORGED, text};
@@ -162,29 +161,21 @@ fn a_batch_is_accepted_whole_or_not_at_all() {
 
 #[test]
 #[ignore = "slow"]
-fn send_and_upload_honour_an_idempotency_key() {
+fn a_single_transaction_refuses_an_idempotency_key() {
     let pair = Pair::linked();
     let headers = [JSON, "Idempotency-Key: k"];
-    let mut request = json!({"destination": pair.receiver.did(), "namespace": "text", "wait_ms": 90_000, "receipt_ms": 90_000});
-    let uploaded = post(&pair.here, "/v1/upload", &headers, format!("{request}\nhi")).json();
-    let Ok(UploadLine::Sent(first)) = serde_json::from_value(uploaded.clone()) else {
-        panic!("{uploaded}");
-    };
-    assert!(first.receipt.is_some());
+    let mut request = json!({"destination": pair.receiver.did(), "namespace": "text"});
+    let upload = format!("{request}\nhi");
     request["body"] = json!("6869");
-    let sent = post(&pair.here, "/v1/send", &headers, request.to_string()).json();
-    assert_eq!(
-        (&sent["id"], &sent["duplicate"]),
-        (&uploaded["sent"]["id"], &json!(true))
-    );
-    let second: SendReceipt = serde_json::from_value(sent).expect("the released form");
-    assert_eq!(second.digest, first.digest);
-    request["plain"] = json!(true);
-    assert_eq!(
-        post(&pair.here, "/v1/send", &headers, request.to_string()).status(),
-        "400"
-    );
-    assert_eq!(pair.drain(), "hi\n");
+    for (route, body) in [
+        ("/v1/transactions", request.to_string()),
+        ("/v1/transactions/upload", upload),
+    ] {
+        let refusal = post(&pair.here, route, &headers, body).json();
+        assert_eq!(refusal["error"], "api/bad_request");
+        assert!(text(&refusal["message"]).contains("/v1/messages"));
+    }
+    assert_eq!(pair.drain(), "");
 }
 
 #[test]

@@ -48,7 +48,7 @@ fn mail_that_an_application_refuses_is_never_called_taken() {
     );
     let mut pair = Pair::of(Place::with_node(), there);
     let id = object(&pair.there, "id");
-    let send = format!("send {} --class application", text(&id["did_key"]));
+    let send = format!("transaction {}", text(&id["did_key"]));
     assert_eq!(pair.receiver.running.terminate(), Some(0));
     await_output(&pair.here, "health", "0 links");
     let refused = object(&pair.here, &format!("{send} no --namespace billing"));

@@ -188,15 +188,12 @@ fn cli_a_sent_file_is_saved_under_its_name() {
         pair.here.dir.path().join("my & é.txt"),
         pair.there.dir.path().join("in"),
     );
-    for (text, reader, name) in [
-        ("one", "recv", "my & é.txt"),
-        ("two", "watch", "my & é-1.txt"),
-    ] {
+    for (text, name) in [("one", "my & é.txt"), ("two", "my & é-1.txt")] {
         fs::write(&file, text).unwrap();
         pair.send(&["--file", file.to_str().unwrap()]);
         let message = pair
             .there
-            .overlane([reader, "--count", "1", "--save", "in", "--json"])
+            .overlane(["recv", "--count", "1", "--save", "in", "--json"])
             .json();
         assert_eq!(
             (&message["file_name"], &message["namespace"]),

@@ -210,10 +210,7 @@ fn cli_refused_on_a_link_that_stays_up() {
                 .contains("does not accept")
         );
         assert_rejected(&object(here, "outbox list --failed")["messages"][0]);
-        let single = run(
-            here,
-            &format!("send {to} single --class=application --json"),
-        );
+        let single = run(here, &format!("transaction {to} single --json"));
         single.is_refused(3, "delivery/refused");
         for options in [
             "--plain",
@@ -222,7 +219,7 @@ fn cli_refused_on_a_link_that_stays_up() {
             "--class=e2e",
         ] {
             let before = refusals(there);
-            out(here, &format!("send {to} x {options}"));
+            out(here, &format!("transaction {to} x {options}"));
             eventually(|| refusals(there) > before);
         }
         assert_eq!(pair.drain(), "");
@@ -282,7 +279,7 @@ fn cli_refused_as_mail_and_notified_by_mail() {
         let to = id(&receiver, "did_key");
         let sent = object(&sender, &format!("send {to} hello --wait 60"));
         assert_eq!(sent["state"], "held", "{sent}");
-        out(&sender, &format!("send {to} single --class=application"));
+        out(&sender, &format!("transaction {to} single"));
         at_sender.running.terminate();
 
         let _receiver = receiver.daemon();

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::mail_node::ring_of;
 use crate::ports::reserved_address;
-use crate::support::{Daemon, Place, SINGLE};
+use crate::support::{Daemon, Place};
 
 /// A home whose node keeps its address across restarts.
 pub(crate) fn init(place: Place) -> Place {
@@ -345,7 +345,7 @@ async fn mail_repaired_holder_refills_without_redelivery() {
     sender
         .until(|seen| seen.holders == [holder.did.clone()])
         .await;
-    run(&sender.place, &["send", &to, "a letter", SINGLE]);
+    run(&sender.place, &["transaction", &to, "a letter"]);
     holder.holds(&to, 1).await;
     holder.stop();
     // The entry of a mail names its author.

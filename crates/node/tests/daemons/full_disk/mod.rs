@@ -19,7 +19,7 @@ use tempfile::TempDir;
 use tokio::task::block_in_place;
 
 use crate::mail_node::{Node, ring_with};
-use crate::support::{Answer, Place, SINGLE};
+use crate::support::{Answer, Place};
 
 /// Just enough for the records, the databases and some mail.
 const DISK: &str = "40m";
@@ -115,7 +115,7 @@ fn run(node: &Node, args: &[&str]) -> Answer {
 
 /// Sends mail to an offline node. Returns whether `holder` signed a receipt for it.
 fn letter(from: &Node, to: &str, text: &str, holder: &Node) -> bool {
-    let sent = run(from, &["send", to, text, SINGLE, "--json"]);
+    let sent = run(from, &["transaction", to, text, "--json"]);
     assert_eq!(sent.code, 0, "{sent:?}");
     let arrived = &sent.json()["arrived"];
     assert_eq!(arrived["state"], "held", "{arrived}");
@@ -218,9 +218,7 @@ async fn mail_holder_with_a_full_disk_loses_nothing() {
     run(&receiver, &["peer", "add", &holder.url()]);
     receiver.start().await;
     let count = holds.to_string();
-    let take = [
-        "inbox", "take", "--count", &count, "--wait", "120", "--json",
-    ];
+    let take = ["recv", "--count", &count, "--timeout", "120", "--json"];
     let taken = run(&receiver, &take);
     assert_eq!(taken.code, 0, "{taken:?}");
     let mut taken = texts(&taken);
@@ -230,7 +228,7 @@ async fn mail_holder_with_a_full_disk_loses_nothing() {
     holder.until(|seen| seen.holders.is_empty()).await;
     let own = run(
         &holder,
-        &["send", &to, "its own", SINGLE, "--wait", "0", "--json"],
+        &["transaction", &to, "its own", "--wait", "0", "--json"],
     );
     assert_eq!(
         own.json()["arrived"]["by"][0]["here"],
@@ -244,7 +242,7 @@ async fn mail_holder_with_a_full_disk_loses_nothing() {
     run(&receiver, &["peer", "add", &holder.url()]);
     receiver.start().await;
     while !taken.contains("and again") || !taken.contains("its own") {
-        let take = ["inbox", "take", "--wait", "120", "--json"];
+        let take = ["recv", "--count", "1", "--timeout", "120", "--json"];
         let next = run(&receiver, &take);
         assert_eq!(next.code, 0, "{next:?}");
         for text in texts(&next) {

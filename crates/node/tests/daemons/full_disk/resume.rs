@@ -11,7 +11,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::Disk;
 use crate::damaged_stores::{fetches, init, run, share_from, until};
-use crate::support::{Place, SINGLE};
+use crate::support::Place;
 
 fn place_on(disk: &Disk) -> Place {
     let dir = TempDir::new_in(&disk.root).expect("a folder on it");
@@ -52,10 +52,10 @@ fn cli_all_stores_resume_without_a_restart() {
     let mut sends = Vec::new();
     until(|| {
         disk.fill();
-        sends.push(here.start(["send", &away, &post, SINGLE, "--wait", "0"]));
+        sends.push(here.start(["transaction", &away, &post, "--wait", "0"]));
         run(&here, &["status"])["mail_failed"].is_string()
     });
-    assert!(refused(&["send", &away, &post, SINGLE, "--wait", "0"]));
+    assert!(refused(&["transaction", &away, &post, "--wait", "0"]));
     there.overlane_reading(["send", daemon.did()], large.as_bytes());
     until(|| run(&here, &["status"])["delivery"]["disk_full"] == true);
     there.overlane(["send", daemon.did(), "meanwhile"]);
@@ -72,7 +72,7 @@ fn cli_all_stores_resume_without_a_restart() {
     run(&here, &["group", "post", "team", "after"]);
     assert!(fetches(&there, &shared, "copy"));
     assert_eq!(
-        run(&here, &["send", &away, "after", SINGLE])["arrived"]["state"],
+        run(&here, &["transaction", &away, "after"])["arrived"]["state"],
         "held"
     );
     assert_eq!(
@@ -95,7 +95,7 @@ fn cli_the_replay_store_resumes_and_still_refuses_replays() {
     run(&there, &["peer", "add", daemon.url()]);
     run(
         &there,
-        &["send", daemon.did(), "once", SINGLE, "--keep", "signed"],
+        &["transaction", daemon.did(), "once", "--keep", "signed"],
     );
 
     let ballast = disk.fill();
@@ -104,12 +104,11 @@ fn cli_the_replay_store_resumes_and_still_refuses_replays() {
         let _ = fs::remove_file(here.home().join("queues/reserve"));
         disk.fill();
         there.overlane(["peer", "ping", daemon.did()]);
-        there.overlane(["send", daemon.did(), "--signed", "signed", "--wait", "0"]);
+        there.overlane(["transaction", "--signed", "signed", "--wait", "0"]);
         here.overlane([
-            "send",
+            "transaction",
             other.did(),
             "x",
-            SINGLE,
             "--class",
             "storage",
             "--wait",
@@ -119,8 +118,8 @@ fn cli_the_replay_store_resumes_and_still_refuses_replays() {
     });
     fs::remove_file(ballast).expect("removed");
     run(&here, &["health", "--wait", "90"]);
-    there.overlane(["send", daemon.did(), "--signed", "signed", "--wait", "0"]);
-    run(&there, &["send", daemon.did(), "after", SINGLE]);
+    there.overlane(["transaction", "--signed", "signed", "--wait", "0"]);
+    run(&there, &["transaction", daemon.did(), "after"]);
     assert_eq!(here.overlane(["recv", "--count", "2"]).out, "once\nafter\n");
 }
 

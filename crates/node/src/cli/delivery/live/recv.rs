@@ -19,10 +19,11 @@ use tokio::time::sleep;
 use super::{PATH, failed};
 use crate::cli::args::Recv;
 use crate::cli::delivery::notice;
+use crate::cli::delivery::reading::heading;
 use crate::cli::delivery::stop::Stop;
+use crate::cli::no_runtime;
 use crate::cli::output::{Done, Failure, Output, Text, names};
 use crate::cli::watchdog::ask_within;
-use crate::cli::{no_runtime, taken};
 
 /// With so many messages waiting, the command stops reading, and the node drops the oldest instead.
 const WAITING_MAX: usize = 4_096;
@@ -276,7 +277,7 @@ impl Printer<'_> {
 
 /// A message for a terminal.
 fn describe(message: &LiveLine, namespace: &str) -> Text {
-    let mut sender = taken::heading(&names::label(&message.from), true, Some(namespace));
+    let mut sender = heading(&names::label(&message.from), true, namespace);
     if message.missed > 0 {
         sender += &format!(" ({} missed)", message.missed);
     }

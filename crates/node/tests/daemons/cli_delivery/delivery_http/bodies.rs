@@ -296,7 +296,7 @@ fn json_fields_take_durations() {
     let request = json!({"destination": pair.receiver.did(), "namespace": "text", "body": "68", "wait_ms": "1m 30s", "receipt_ms": "90000"});
     let sent = post(
         &pair.here,
-        "/v1/send",
+        "/v1/transactions",
         &[JSON],
         format!("\u{feff}{request}"),
     )
@@ -304,7 +304,7 @@ fn json_fields_take_durations() {
     assert!(sent["receipt"].is_string(), "{sent}");
     let taken = post(
         &pair.here,
-        "/v1/inbox/take",
+        "/v1/offer_again",
         &[JSON],
         r#"{"wait_ms": "soon"}"#,
     )
