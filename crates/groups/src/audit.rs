@@ -5,7 +5,7 @@
 //! can tell whether they ever had a post. They are trusted to say so.
 //!
 //! Invariant: a post is reported only if every host on the roster has denied it, one of them was a host at its date,
-//! and none was removed since. A silent host, such as one of a release before 0.7.0, denies nothing. A report is
+//! and none was removed since. A silent host denies nothing. A report is
 //! withdrawn when a sync finds the post at a host, as after another member has returned it.
 
 use overlane_core::Did;

@@ -25,7 +25,7 @@ pub const ENTRIES: &[Entry] = &[
         "group/audit_unanswered",
         "A host does not say whether it has had the posts that this node wrote and evicted, so their loss cannot be \
          reported. New posts are not affected.",
-        "bring that host online, upgrade it if it is older than 0.7.0, or have the owner remove it",
+        "bring that host online, or have the owner remove it",
     ),
     entry(
         "group/bad_name",
@@ -41,7 +41,7 @@ pub const ENTRIES: &[Entry] = &[
         "group/diverged",
         "This node has seen two branches of the group's roster, as after a restore of its owner. It refuses to post \
          while a removed account has its current key.",
-        "bring the owner's node online to merge them; upgrade it first if it runs release 0.2.0 or older",
+        "bring the owner's node online to merge them",
     ),
     entry(
         "group/evicted_unconfirmed",

@@ -4,8 +4,8 @@
 //!
 //! - **No way back.** A node adopts no roster with an earlier epoch, another key for its epoch, or an
 //!   account that it knows to be removed. It reports such a roster to the owner, who merges it.
-//! - **Ask first.** After a start, a host sees a node's roster before it offers its own. A node of
-//!   release 0.2.0 adopts any higher revision, and would forget a removal that only it has seen.
+//! - **Ask first.** After a start, a host sees a node's roster before it offers its own. The host
+//!   may have been restored, and that node may be the only one to have seen a removal.
 
 use overlane_core::Did;
 use overlane_core::group::{GroupError, GroupId, Roster, SignedHistory};

@@ -253,7 +253,7 @@ impl History {
         self.prune();
     }
 
-    /// Adds the changes of a roster that came without its history, as from release 0.2.0. An account
+    /// Adds the changes of a roster that came without its history, which was lost or never stored. An account
     /// that was admitted before the roster's date and is missing there counts as removed. A roster
     /// alone does not show that an account was invited again, so it undoes no removal.
     pub(super) fn infer(&mut self, roster: &Roster) {

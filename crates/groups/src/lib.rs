@@ -85,6 +85,9 @@
 //!
 //! # State
 //!
+//! Rows, rosters, posts, tickets and cursors that any release stored or signed are still read. That is why `partial`,
+//! `order`, `restored`, `idempotency`, `history` and `open` know earlier forms. The messages have one form only.
+//!
 //! The fields are those of [`Groups`], and `group` is an entry of its `groups`. The module `rows` has the stored forms,
 //! and `docs/internals/protocol-groups.md` describes the messages.
 //!

@@ -4,7 +4,9 @@
 //! range says nothing about either side, so no host takes it for lost posts. Hosts number independently, so the member
 //! also keeps the time of the start. Another host finds it by that, and by each author's last post before it.
 //!
-//! Invariant: the member gets every post of its part. In doubt, as with an older host, it fetches more.
+//! Invariant: the member gets every post of its part. In doubt, it fetches more.
+//!
+//! Stored rows of version 1 are still read.
 
 use overlane_core::Did;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, to_vec};
@@ -14,12 +16,9 @@ use overlane_relay::log::{Bookmark, Located, LogId, LogStore, Numbering, Rules, 
 
 use super::returns::Returns;
 use super::rows::{PART_ROWS, key};
-use super::{AskId, EVERY_MS, Effect, GroupTicket, Groups, GroupsError, Now};
+use super::{AskId, Effect, GroupTicket, Groups, GroupsError, Now};
 
 const ROW_VERSION: u8 = 2;
-
-/// Marks a start that was estimated from the size of the log, because the host is of release 0.5.0 or older.
-const ESTIMATED_MS: u64 = u64::MAX;
 
 /// Which of a group's posts a member fetches. A host always fetches all.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Serialize)]
@@ -49,7 +48,7 @@ pub(super) struct Part {
     since_ms: Option<u64>,
     /// Where it starts in a host's numbers. For a log with its own numbers, where the last settled sync ended.
     start: Option<Start>,
-    /// Whether the present host has no posts before it, or cannot skip any.
+    /// Whether the present host has no posts before it.
     is_whole: bool,
     /// For a log with its own numbers: the host had this log's posts below this place before `start`. It is zero until
     /// the host has listed the whole part.
@@ -76,41 +75,6 @@ impl Part {
         self.start
             .filter(|start| start.host == *host)
             .map(|start| start.bookmark)
-    }
-
-    /// The start at a host that only reports how many posts it has. Its numbers begin at 1, so the estimate is never
-    /// too high.
-    fn estimate(
-        &self,
-        host: &Did,
-        (entries, bytes): (u64, u64),
-        wanted: Wanted,
-    ) -> Option<Bookmark> {
-        let last = match (self.start_at(host), wanted) {
-            (Some(start), _) if start.stored_ms != ESTIMATED_MS || start.seq <= entries => {
-                return Some(start);
-            }
-            (Some(_), _) => 0,
-            (
-                None,
-                Wanted::Last {
-                    entries: most,
-                    bytes: most_bytes,
-                },
-            ) => most.min(most_bytes / (bytes / entries.max(1)).max(1)),
-            (None, Wanted::Recent { age_ms, .. })
-                if self.from == FetchFrom::Now && self.start.is_none() && age_ms < EVERY_MS =>
-            {
-                0
-            }
-            (None, _) => return None,
-        };
-        (entries > last).then(|| Bookmark {
-            seq: (entries - last)
-                .saturating_add(1)
-                .min(overlane_relay::log::bounds::NUMBER_MAX),
-            stored_ms: ESTIMATED_MS,
-        })
     }
 }
 
@@ -223,30 +187,22 @@ impl<S: LogStore> Groups<S> {
         })
     }
 
-    /// Takes a host's answer to `wanted`, or its silence. Returns the number from which a log with its own numbers
+    /// Takes a host's answer to `wanted`. Returns the number from which a log with its own numbers
     /// fetches, unless it skips none or must ask again.
     pub(super) fn take_start(
         &mut self,
         log: LogId,
         host: Did,
         wanted: Wanted,
-        located: Option<Located>,
+        located: Located,
         now: Now,
     ) -> Option<u64> {
         let (mut part, follows) = (self.part(&log), self.follows(&log, &host));
-        let there = self.sync(&log, &host)?.there;
-        let bookmark = match located {
-            Some(located) => Some(located.start),
-            None if follows => part.estimate(&host, there, wanted),
-            None => None,
-        };
+        let bookmark = located.start;
         let known = part.start_at(&host);
-        let age_ms = located.map_or(0, |located| located.age_ms);
-        if bookmark.is_some() {
-            part.since_ms
-                .get_or_insert(now.wall_ms.saturating_sub(age_ms));
-        }
-        if let Some(bookmark) = bookmark.filter(|_| !follows) {
+        part.since_ms
+            .get_or_insert(now.wall_ms.saturating_sub(located.age_ms));
+        if !follows {
             match wanted {
                 Wanted::After(asked) if bookmark.seq < asked.seq || part.listed_below == 0 => {
                     self.search_part_again(log);
@@ -266,17 +222,14 @@ impl<S: LogStore> Groups<S> {
             }
             return Some(bookmark.seq);
         }
-        if located
-            .zip(known)
-            .is_some_and(|(located, known)| located.start.seq < known.seq)
-        {
+        if known.is_some_and(|known| bookmark.seq < known.seq) {
             // The host has lost posts, and gives their numbers again.
             self.fail_over(log, host, now);
             return None;
         }
-        let Some(bookmark) = bookmark.filter(|bookmark| bookmark.stored_ms > 0) else {
+        if bookmark.stored_ms == 0 {
             // The numbers before the host's first post are not missed.
-            if let Some(bookmark) = bookmark.filter(|_| follows && known.is_none()) {
+            if known.is_none() {
                 let skipped = self.logs.skip_to(log, bookmark.seq);
                 self.check(skipped).ok()?;
             }
@@ -288,7 +241,7 @@ impl<S: LogStore> Groups<S> {
                 },
             );
             return None;
-        };
+        }
         if known.is_none_or(|known| known.seq != bookmark.seq) {
             part.start = Some(Start { host, bookmark });
             self.store_part(log, part);

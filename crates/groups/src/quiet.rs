@@ -1,9 +1,9 @@
 //! Lets a leaf stop polling a quiet group.
 //!
 //! A host repeats its notification of a change until the follower greets it. It stores nothing for
-//! this: after a start, it assumes that every account has missed a change. A leaf whose host has
-//! confirmed this behaviour syncs only when it is notified or gets a new link, and once in
-//! [`QUIET_SYNC_MS`]. It keeps polling a host of an older release, which confirms nothing.
+//! this: after a start, it assumes that every account has missed a change. A leaf therefore syncs
+//! only when it is notified or gets a new link, and once in [`QUIET_SYNC_MS`]. A leaf that is a host
+//! itself also asks the other hosts not to poll it, and polls them until they have agreed.
 //!
 //! A host that has new posts while another is offline also notifies the members that do not follow
 //! it. They then check their own host, and fail over if that is the offline one.
@@ -44,8 +44,8 @@ pub(super) struct Quiet {
     reported_offline: OrderedSet<Did>,
     /// At a host: whether the group has changed since they were told.
     has_changed: bool,
-    /// The hosts that this node syncs with.
-    hosts: OrderedMap<Did, Watch>,
+    /// The hosts that this node does not poll, because it relies on their notifications.
+    hosts: OrderedSet<Did>,
 }
 
 /// What a host knows about an account.
@@ -66,14 +66,6 @@ struct Reminder {
     due_ms: u64,
 }
 
-/// Whether a host repeats its notifications.
-#[derive(Debug, Default)]
-struct Watch {
-    is_confirmed: bool,
-    /// The syncs with it while that was unknown.
-    polls: u32,
-}
-
 impl Quiet {
     /// At a host: the accounts that may rely on its notifications.
     pub(super) fn followers(&self) -> impl Iterator<Item = Did> {
@@ -83,9 +75,9 @@ impl Quiet {
             .map(|(did, _)| *did)
     }
 
-    /// Whether the host has confirmed that it repeats its notifications.
+    /// Whether this node relies on the host's notifications.
     pub(super) fn is_notified_by(&self, host: &Did) -> bool {
-        self.hosts.get(host).is_some_and(|watch| watch.is_confirmed)
+        self.hosts.contains(host)
     }
 }
 
@@ -131,7 +123,7 @@ impl<S: LogStore> Groups<S> {
             return;
         };
         let hosts = group.hosts().to_vec();
-        group.quiet.hosts.retain(|host, _| hosts.contains(host));
+        group.quiet.hosts.retain(|host| hosts.contains(host));
         let roster = group.roster.iter().filter(|_| hosts.contains(&own));
         let listed = roster.flat_map(|roster| roles(roster.subject()));
         let listed: OrderedSet<_> = listed.map(|(account, _)| account).collect();
@@ -228,14 +220,11 @@ impl<S: LogStore> Groups<S> {
         }
     }
 
-    /// Confirms that this host repeats its notifications.
+    /// A leaf that owns the group is a host too, and asks not to be polled.
     pub(super) fn handle_watch(&mut self, from: Did, log: LogId) {
         let group = self.groups.get(&log);
-        if let Some(group) = group.filter(|group| group.quiet.accounts.contains_key(&from)) {
-            // A leaf that owns the group is a host too, and is not polled either.
-            if group.is_host(&from) {
-                self.handle_watching(from, log);
-            }
+        if group.is_some_and(|group| group.is_host(&from) && group.is_host(&self.did)) {
+            self.handle_watching(from, log);
             self.send(from, &WireMessage::Watching(log));
         }
     }
@@ -243,16 +232,16 @@ impl<S: LogStore> Groups<S> {
 
 /// The follower's side.
 impl<S: LogStore> Groups<S> {
-    /// A sync has ended. Postpones the next poll, or asks the host whether that is safe.
+    /// A sync has ended. A leaf postpones the next poll.
     pub(super) fn rest(&mut self, log: LogId, host: Did) {
         let Some(group) = self.groups.get_mut(&log) else {
             return;
         };
-        if self.leaf && group.is_host(&host) {
-            let watch = group.quiet.hosts.entry(host).or_default();
-            watch.polls = watch.polls.saturating_add(1);
-            if !watch.is_confirmed && watch.polls.is_power_of_two() {
+        if self.leaf && group.is_host(&host) && !group.quiet.is_notified_by(&host) {
+            if group.is_host(&self.did) {
                 self.send(host, &WireMessage::Watch(log));
+            } else {
+                group.quiet.hosts.insert(host);
             }
         }
         self.postpone_poll(log, host);
@@ -261,7 +250,7 @@ impl<S: LogStore> Groups<S> {
     pub(super) fn handle_watching(&mut self, from: Did, log: LogId) {
         let group = self.groups.get_mut(&log);
         if let Some(group) = group.filter(|group| group.is_host(&from)) {
-            group.quiet.hosts.entry(from).or_default().is_confirmed = true;
+            group.quiet.hosts.insert(from);
             self.postpone_poll(log, from);
         }
     }

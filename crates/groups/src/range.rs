@@ -3,7 +3,8 @@
 //! A [partial](super::partial) log starts at its part. A log that numbers for itself and is far behind first fetches
 //! the host's newer posts oldest first, so that it evicts them in that order too.
 //!
-//! The question precedes a greeting. If the greeting is answered and the question is not, the host is too old for it.
+//! The question precedes a greeting. If only the greeting is answered, a partial log repeats both. Any other log goes
+//! on without the answer, which costs it only the order of arrival.
 
 use overlane_core::Did;
 use overlane_core::ordered::OrderedMap;
@@ -68,15 +69,16 @@ impl<S: LogStore> Groups<S> {
             let search = &mut sync.search;
             (search.wanted, search.located, search.first) = (wanted, None, First::Nothing);
         }
-        if let Some(wanted) = wanted {
-            self.send(host, &WireMessage::Locate(log, wanted));
-        }
-        // An older host answers only the first question. A newer one's second answer replaces its first.
-        if let Some(wanted @ Wanted::Recent { age_ms, .. }) = wanted
+        let Some(wanted) = wanted else {
+            return;
+        };
+        if let Wanted::Recent { age_ms, .. } = wanted
             && let Some(group) = self.groups.get(&log).filter(|group| group.part.skips())
             && let Some(starts) = group.order.starts(now.wall_ms.saturating_sub(age_ms))
         {
             self.send(host, &WireMessage::LocateAfter(log, wanted, starts));
+        } else {
+            self.send(host, &WireMessage::Locate(log, wanted));
         }
     }
 
@@ -151,7 +153,8 @@ impl<S: LogStore> Groups<S> {
         search.answered_ms = wanted.map(|_| now.steady_ms).or(search.answered_ms);
         let first = match (self.part(&log).skips(), self.follows(&log, &host), wanted) {
             (true, _, Some(wanted)) => {
-                let from = self.take_start(log, host, wanted, located, now);
+                let from =
+                    located.and_then(|located| self.take_start(log, host, wanted, located, now));
                 if from.is_none() && self.part(&log).skips() && !self.follows(&log, &host) {
                     return Some(0);
                 }

@@ -229,6 +229,7 @@ impl<S: LogStore> Groups<S> {
             self.inherit_latest_kept(log, from);
         }
         let pause_ms = EVERY_MS.saturating_add(self.jitter_ms());
+        let is_partial = self.part(&log).skips();
         let Some(sync) = self.sync(&log, &from) else {
             return;
         };
@@ -244,6 +245,11 @@ impl<S: LogStore> Groups<S> {
             );
             sync.failures = 0;
             sync.error = None;
+            return;
+        }
+        // Without its start, a partial member would fetch the whole log.
+        if reconciles && is_partial && sync.search.is_unanswered() {
+            sync.regreetings.is_wanted = true;
             return;
         }
         let asks_again = reconciles

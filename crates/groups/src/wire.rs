@@ -91,9 +91,9 @@ pub enum WireMessage<'a> {
     },
     /// `[50, bundle]`: the owner's signed bundle of past keys.
     Keys(&'a [u8]),
-    /// `[51, log]`: I stop polling if you repeat your notifications until I greet you.
+    /// `[51, log]`: I am a leaf and a host, so rely on my notifications instead of polling me.
     Watch(LogId),
-    /// `[52, log]`: I do repeat them.
+    /// `[52, log]`: I do.
     Watching(LogId),
     /// `[53, log]`: I follow another host, and need no notifications from you.
     Unwatch(LogId),

@@ -9,7 +9,7 @@ const MIB: usize = 1024 * 1024;
 /// The bytes that each call counts for besides its body. It bounds the number of small calls.
 pub const CALL_OVERHEAD_BYTES: usize = 1_024;
 
-/// The most promises that each end of an epoch may have introduced. Releases before 0.7.0 announce 1,024.
+/// The most promises that each end of an epoch may have introduced. A stored epoch may have a lower limit.
 pub const PROMISES_MAX: u32 = 16_384;
 
 /// The most unanswered calls that a program makes to one object. Calls from handlers may exceed it.

@@ -60,7 +60,7 @@ fn words(cause: &TakenBack) -> &'static str {
         Reason::CANNOT_SEND_TO_DATA | Reason::RESOLVED_TO_PROMISE => {
             "the reference cannot be called"
         }
-        // Releases before 0.7.0 explain neither case.
+        // The tables of a forwarding node give no explanation.
         Reason::UNDELIVERABLE if cause.text.is_empty() => {
             "the call or its answer could not be delivered"
         }

@@ -55,8 +55,7 @@ pub const ENTRIES: &[Entry] = &[
     entry(
         "refs/no_answer",
         "The peer does not reply to reference requests.",
-        "check that it has a reference store, free disk space and room for new senders; release 0.1.0 also needs a \
-         direct link",
+        "check that it has a reference store, free disk space and room for new senders",
     ),
     entry(
         "refs/no_store",

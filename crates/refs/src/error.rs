@@ -64,8 +64,8 @@ pub enum ReferenceError {
     },
     /// The node does not reply to reference requests.
     #[error(
-        "{peer} does not reply to reference requests: it may have no reference store, or run an \
-         older release that needs a direct link, or be at its limit of new senders; run `overlane doctor` there"
+        "{peer} does not reply to reference requests: it may have no reference store, or be at its \
+         limit of new senders; run `overlane doctor` there"
     )]
     NoAnswer {
         /// The node.

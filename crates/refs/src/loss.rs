@@ -3,7 +3,7 @@
 //! The tables answer each Resume with all frames that it reports as missing. But a peer also sends Resume as a probe
 //! and when a route reopens, and on a slow path those frames are then still in flight. So this node first sends
 //! acknowledgements behind them, as **checks**. A peer that meets one after a gap repeats its Resume at once, which is
-//! sooner than it would probe again. Every release does that.
+//! sooner than it would probe again.
 //!
 //! Invariant: on a lossless path that makes progress within [`STALLED_MS`], a Resume repeats at most
 //! [`UNCHECKED_MAX_BYTES`], unless the reverse path delays one probe by a second more than the next.
@@ -126,7 +126,7 @@ impl Flight {
 }
 
 impl References {
-    /// Takes every queue for a loss, as releases before 0.8.0 do. For the simulator.
+    /// Takes every queue for a loss. For the simulator's broken variant.
     #[doc(hidden)]
     pub fn retransmit_eagerly(&mut self) {
         self.remotes.retransmits_eagerly = true;

@@ -19,7 +19,7 @@ use super::notice::{Notice, REVOCATIONS_MAX, Tag, Tags};
 use super::rows::{KeptRow, Key};
 use super::{Effect, IN_HAND_MAX, Now, References, Token};
 
-/// The namespace of the notices. Releases before 0.5.0 drop them.
+/// The namespace of the notices.
 pub const REVOCATIONS_NAMESPACE: &str = "overlane/refs/revoked/1";
 
 /// The most linked peers that an owner reports its revocations to.

@@ -3,7 +3,7 @@
 //! The host's [past rosters](super::past_rosters) supply most keys. For a post that is still locked, the node asks the
 //! owner, the author and its hosts, and then the other accounts in turn. It asks both for the roster of the post's epoch
 //! and for [the post's own key](super::post_keys). Each request ends with one for the roster of epoch 0. No such roster
-//! exists, so every release replies that it has none, which shows that it has answered the rest. A member that has
+//! exists, so every node replies that it has none, which shows that it has answered the rest. A member that has
 //! no key for a post's id may have evicted the post, and is then shown it.
 //!
 //! Invariants:
@@ -430,7 +430,7 @@ impl<S: LogStore> Groups<S> {
         may_come && self.awaits_keys
     }
 
-    /// Lets readers pass a post while its key is searched for, as release 0.5.0 does. For the simulator's broken variants.
+    /// Lets readers pass a post while its key is searched for. For the simulator's broken variants.
     #[doc(hidden)]
     pub fn forget_key_waits(&mut self) {
         self.awaits_keys = false;

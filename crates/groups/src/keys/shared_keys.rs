@@ -52,8 +52,7 @@ pub struct KeyBundle {
     readers: Vec<Membership>,
 }
 
-/// `[epoch, key]`, encrypted under the bundle's secret. An epoch's second key directly follows its first, where
-/// releases before 0.7.0 ignore it.
+/// `[epoch, key]`, encrypted under the bundle's secret. An epoch's second key directly follows its first.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct MaskedKey {
     epoch: u64,

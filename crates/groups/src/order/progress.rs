@@ -67,7 +67,7 @@ pub(crate) struct ProgressSync {
 
 #[derive(Debug)]
 struct Comparison {
-    /// `None` until the host answers, which a release before 0.7.0 never does.
+    /// `None` until the host answers.
     authors: Option<Vec<AuthorProgress>>,
     /// The end of the host's log, in its numbers.
     end: u64,
@@ -180,7 +180,7 @@ impl Order {
 }
 
 impl<S: LogStore> Groups<S> {
-    /// Makes readers, partial members and invitations follow the rules of release 0.6.0. For the simulator's broken
+    /// Makes readers and partial members ignore their starts, and invitations keep the key. For the simulator's broken
     /// variants, and without effect in a build that has none.
     #[doc(hidden)]
     pub fn forget_starts(&mut self) {

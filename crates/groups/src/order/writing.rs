@@ -13,7 +13,7 @@ const SEARCH_PAGE: u64 = 1_024;
 const SEARCH_PAGES_MAX: u64 = 64;
 
 impl<S: LogStore> Groups<S> {
-    /// Writes wholly random nonces, as release 0.4.0 does, so that readers get this node's posts in
+    /// Writes wholly random nonces, so that readers get this node's posts in
     /// the order of arrival. For tests and the simulator's broken variants.
     #[doc(hidden)]
     pub fn forget_order(&mut self) {

@@ -1,15 +1,16 @@
 //! The invariants of a node's references, on virtual time.
 
+mod bare_tables;
 mod departures;
 mod fatal_calls;
 mod fixture;
 mod flow;
-mod older_peers;
 mod one_time_clients;
 mod promises;
 mod refs_bounds;
 mod refs_epochs;
 mod rollbacks;
+mod slow_paths;
 
 use overlane_core::Did;
 use overlane_host::Report;

@@ -16,7 +16,7 @@ use crate::log::Transmit;
 const KIND: u64 = 6;
 const VERSION: u64 = 1;
 
-/// The backoff for a holder that does not acknowledge, as an older release never does.
+/// The backoff for a holder that does not acknowledge.
 const RETRY_MIN_MS: u64 = 30_000;
 const RETRY_MAX_MS: u64 = 6 * 3_600_000;
 

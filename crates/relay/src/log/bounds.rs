@@ -43,7 +43,7 @@ pub const PEER_IDLE_MS: u64 = 60_000;
 /// The most frames queued for one peer, including acknowledgements and refusals.
 pub const OWED_MAX: usize = 2 * PUSH_IDS;
 
-/// The most envelopes of one outbox that are sent and not yet answered. Hosts before 0.6.0 queue only 2,048 answers.
+/// The most envelopes of one outbox that are sent and not yet answered.
 pub const IN_FLIGHT_MAX: usize = 2_048 - 2 * IN_FLIGHT_FEW;
 
 /// The same while the log is being compared, when the host may push back each envelope that it has just numbered.

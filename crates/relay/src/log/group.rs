@@ -163,7 +163,7 @@ impl GroupRules {
         removed_ms.is_some_and(|removed_ms| written_ms <= removed_ms.saturating_add(CLOCK_SKEW_MS))
     }
 
-    /// Accepts evicted posts again, as release 0.1.0 does. For tests and the simulator's broken variants.
+    /// Accepts evicted posts again. For tests and the simulator's broken variants.
     #[doc(hidden)]
     pub fn forget_evictions(&mut self) {
         self.remembers_evictions = false;

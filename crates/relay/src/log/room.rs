@@ -39,7 +39,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         left.is_some()
     }
 
-    /// Refuses a peer's new envelope for now, with a code that every release retries. Mail has quotas of its own.
+    /// Refuses a peer's new envelope for now, with a code that its author retries. Mail has quotas of its own.
     pub(super) fn check_room(&mut self, log: &LogId, bytes: usize) -> Result<(), Refusal> {
         if is_few(&self.rules.retention(log)) || self.take_room([bytes]) {
             return Ok(());

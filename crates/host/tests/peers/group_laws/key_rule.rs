@@ -303,9 +303,9 @@ fn law_group_no_reader_waits_for_a_key_for_ever() {
     assert_eq!(texts(&mut net, 2, group), [LOCKED, LOCKED, "online"]);
 }
 
-/// The other nodes ignore requests for a post's key, as release 0.5.0 does.
+/// The other nodes ignore requests for a post's key.
 #[test]
-fn law_group_a_reader_goes_on_once_older_nodes_have_answered() {
+fn law_group_a_reader_goes_on_once_all_have_answered_without_the_key() {
     let (mut net, group) = posts_across_a_removal(7);
     for node in [0, 4] {
         net.nodes[node].groups.drops_post_keys = true;

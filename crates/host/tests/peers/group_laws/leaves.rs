@@ -48,15 +48,6 @@ fn law_a_quiet_group_costs_a_leaf_no_message() {
 }
 
 #[test]
-fn law_a_leaf_polls_a_host_that_confirms_nothing() {
-    let mut net = Net::linked(2, 11);
-    net.team();
-    net.nodes[0].groups.drops_watches = true;
-    rest(&mut net, 1);
-    assert!(traffic(&mut net, 1, 2 * EVERY_MS) > 0);
-}
-
-#[test]
 fn law_a_lost_notification_is_repeated_a_bounded_number_of_times() {
     let (mut net, group) = resting_member();
     net.group_loss_permille = 1_000;

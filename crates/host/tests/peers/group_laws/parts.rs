@@ -118,10 +118,10 @@ fn pushed(net: &mut Net, node: usize) -> u64 {
 
 #[test]
 fn law_a_partial_member_is_sent_only_its_part() {
-    for is_host_old in [false, true] {
+    for loses_question in [false, true] {
         for kind in 0..4 {
             let mut net = Net::linked(2, 69 + kind);
-            net.nodes[ANN].groups.drops_locates = is_host_old;
+            net.nodes[ANN].groups.drops_locates = loses_question;
             let group = net.create(ANN, &[]);
             post(&mut net, ANN, group, 0..30);
             let since_ms = net.now().wall_ms;
@@ -129,7 +129,7 @@ fn law_a_partial_member_is_sent_only_its_part() {
             let (from, first) = match kind {
                 0 => (FetchFrom::Now, 40),
                 1 => (FetchFrom::Last(5), 35),
-                2 => (FetchFrom::Since(since_ms), if is_host_old { 0 } else { 30 }),
+                2 => (FetchFrom::Since(since_ms), 30),
                 _ => (FetchFrom::Retained, 20),
             };
             net.groups(BEN).set_retention(Retention {
@@ -137,6 +137,11 @@ fn law_a_partial_member_is_sent_only_its_part() {
                 ..Retention::GROUP
             });
             join_from(&mut net, group, from);
+            if loses_question {
+                assert_eq!(pushed(&mut net, ANN), 0, "{from:?}");
+                net.nodes[ANN].groups.drops_locates = false;
+                net.run_for(1_000);
+            }
             let mut cursor = GroupCursor::default();
             assert_eq!(
                 drain(&mut net, BEN, group, &mut cursor),
@@ -298,10 +303,10 @@ fn law_a_post_that_comes_late_does_not_outlast_later_ones() {
 #[test]
 #[ignore = "slow"]
 fn law_a_host_that_is_far_behind_catches_up_oldest_first() {
-    for (seed, kept, is_other_old) in [(7, 5_000, false), (8, 700, false), (9, 5_000, true)] {
+    for (seed, kept, is_unlocated) in [(7, 5_000, false), (8, 700, false), (9, 5_000, true)] {
         let mut net = Net::linked(3, seed);
         let group = net.create(ANN, &[]);
-        net.nodes[ANN].groups.drops_locates = is_other_old;
+        net.nodes[ANN].groups.drops_locates = is_unlocated;
         net.groups(CEM).set_retention(Retention {
             entries: kept,
             ..Retention::GROUP
@@ -314,7 +319,7 @@ fn law_a_host_that_is_far_behind_catches_up_oldest_first() {
             list(2_200_u64.saturating_sub(kept)..2_200)
         );
         assert_eq!(pushed(&mut net, ANN), 2_200);
-        if is_other_old {
+        if is_unlocated {
             continue;
         }
         net.unlink(ANN, CEM);

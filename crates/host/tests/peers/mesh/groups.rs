@@ -30,13 +30,11 @@ pub(crate) struct GroupWorker {
     pub(crate) is_deaf: bool,
     /// It drops the messages that carry the roster of a past epoch, or the keys of single posts.
     pub(crate) drops_earlier: bool,
-    /// It drops the requests for the keys of single posts, as release 0.5.0 does.
+    /// It drops the requests for the keys of single posts.
     pub(crate) drops_post_keys: bool,
-    /// It drops the messages that carry a history, as release 0.2.0 does.
+    /// It drops the messages that carry a history.
     pub(crate) drops_histories: bool,
-    /// It drops the requests to repeat notifications, as release 0.4.0 does.
-    pub(crate) drops_watches: bool,
-    /// It drops the questions where a range starts, as release 0.5.0 does.
+    /// It drops the questions where a range starts.
     pub(crate) drops_locates: bool,
     /// How far its wall clock is ahead of the peer's, which therefore keeps carrying its messages.
     pub(crate) ahead_ms: i64,
@@ -156,8 +154,8 @@ impl Mesh {
         let is_dropped = worker.drops_earlier && is_earlier
             || worker.drops_post_keys && is_post_key
             || worker.drops_histories && body.starts_with(&[0x83, 0x18, 45])
-            || worker.drops_locates && body.starts_with(&[0x83, 0x18, 60])
-            || worker.drops_watches && body.starts_with(&[0x82, 0x18, 51]);
+            || worker.drops_locates
+                && matches!(body[..], [0x83, 0x18, 60, ..] | [0x84, 0x18, 64, ..]);
         if is_dropped || self.random.below(1_000) < self.group_loss_permille {
             return self.report(to, Report::Groups(Effect::Taken));
         }

@@ -124,7 +124,7 @@ impl Tables {
         }
     }
 
-    /// Probes at a fixed interval even during progress, as releases before 0.8.0 do. For the simulator.
+    /// Probes at a fixed interval even during progress. For the simulator's broken variant.
     #[doc(hidden)]
     pub fn fix_probe_interval(&mut self) {
         self.has_fixed_probes = true;

@@ -26,8 +26,8 @@ struct Path {
     uploads: bool,
     /// The transmissions of parts that are lost, counted from 1.
     lost: &'static [usize],
-    /// The nodes that follow the rules of 0.7.0.
-    older: &'static [u8],
+    /// Whether both nodes take every queue for a loss.
+    is_broken: bool,
 }
 
 struct InFlight {
@@ -47,7 +47,7 @@ fn nodes(path: Path) -> [References; 2] {
         let mut refs = alone(number);
         refs.handle_linked(did(RELAY), NOW);
         refs.enable_relaying(NOW);
-        if path.older.contains(&number) {
+        if path.is_broken {
             refs.retransmit_eagerly();
         }
         if number == READER {
@@ -169,45 +169,35 @@ fn law_a_queue_is_not_a_loss() {
 }
 
 #[test]
-fn law_one_upgraded_end_stops_the_repeats_of_a_fetch() {
-    let transmissions = |older| {
-        transfer(Path {
-            part_ms: 1_000,
-            older,
-            ..Path::default()
-        })
-        .transmissions
+fn nodes_that_take_a_queue_for_a_loss_repeat_their_parts() {
+    let path = Path {
+        part_ms: 1_000,
+        is_broken: true,
+        ..Path::default()
     };
-    assert_eq!(
-        [transmissions(&[OWNER]), transmissions(&[READER])],
-        [PARTS; 2]
-    );
-    assert!(transmissions(&[OWNER, READER]) > 2 * PARTS);
+    assert!(transfer(path).transmissions > 2 * PARTS);
 }
 
 #[test]
 fn law_a_loss_costs_one_window_and_a_few_round_trips() {
     for lost in [&[3][..], &[PARTS], &[1, PARTS_AHEAD + 1]] {
         for (part_ms, latency_ms) in [(0, 0), (0, 3_000), (2_000, 0)] {
-            for older in [&[][..], &[READER]] {
-                let path = Path {
-                    part_ms,
-                    latency_ms,
-                    lost,
-                    older,
-                    uploads: false,
-                };
-                let cost = transfer(path);
-                let needed_ms = cost.transmissions as u64 * part_ms + 10 * latency_ms;
-                assert!(
-                    cost.transmissions <= PARTS + lost.len() * PARTS_AHEAD,
-                    "{path:?} {cost:?}"
-                );
-                assert!(
-                    cost.took_ms <= needed_ms + lost.len() as u64 * (12_000 + 4 * latency_ms),
-                    "{path:?} {cost:?}"
-                );
-            }
+            let path = Path {
+                part_ms,
+                latency_ms,
+                lost,
+                ..Path::default()
+            };
+            let cost = transfer(path);
+            let needed_ms = cost.transmissions as u64 * part_ms + 10 * latency_ms;
+            assert!(
+                cost.transmissions <= PARTS + lost.len() * PARTS_AHEAD,
+                "{path:?} {cost:?}"
+            );
+            assert!(
+                cost.took_ms <= needed_ms + lost.len() as u64 * (12_000 + 4 * latency_ms),
+                "{path:?} {cost:?}"
+            );
         }
     }
 }

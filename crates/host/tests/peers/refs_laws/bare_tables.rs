@@ -1,6 +1,4 @@
-//! A node beside bare tables, which enforce the rate limits and keep no budget, as releases before 0.7.0 do.
-
-mod slow_paths;
+//! A node beside bare tables, which keep no budget.
 
 use overlane_core::replay::Now;
 use overlane_core::wire::cbor::{Reader, Writer};
@@ -166,22 +164,6 @@ impl Pair {
                 Err(_) => self.exchange(),
             }
         }
-    }
-}
-
-#[test]
-#[ignore = "slow"]
-fn law_a_burst_keeps_to_the_limits_of_an_older_peer() {
-    let mut pair = Pair::new(Limits::default());
-    let mut left = limits().introductions_per_s as usize + 100;
-    (0..left).for_each(|_| pair.ask(send(pair.at_node, b"", &[])));
-    while left > 0 {
-        let open = pair.answer_all(&Outcome::Data(Body::data(b"")));
-        assert!(
-            open <= CALLS_MAX && pair.now.steady_ms < 5_000,
-            "{open} are open, and {left} left"
-        );
-        left -= open;
     }
 }
 
