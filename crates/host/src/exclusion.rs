@@ -2,7 +2,7 @@
 
 use overlane_core::Did;
 use overlane_delivery::Exclusion;
-use overlane_peer::membership::Gate;
+use overlane_peer::membership::{Gate, UPGRADE_REQUIRED};
 
 const LEAF_FULL: &str = "leaf/full";
 
@@ -12,6 +12,10 @@ pub fn of(gate: &Gate, to: Did, has_links: bool) -> Option<Exclusion> {
         Some(Exclusion::Removed)
     } else if let Some(code) = gate.own_refusal(has_links) {
         Some(Exclusion::Isolated(code))
+    } else if !has_links && gate.has_dialled_other_protocol() {
+        Some(Exclusion::Isolated(UPGRADE_REQUIRED))
+    } else if gate.has_other_protocol(to) {
+        Some(Exclusion::Refused(UPGRADE_REQUIRED))
     } else if gate.is_gateway_full() {
         Some(Exclusion::Isolated(LEAF_FULL))
     } else {

@@ -7,8 +7,9 @@ use async_trait::async_trait;
 use overlane_core::overlay::Credential;
 use overlane_core::{Coded, Did};
 use overlane_policy::PolicyRefusal;
-use overlane_policy::membership::Denied;
-use overlane_signal::credential::{extract, version};
+use overlane_policy::membership::{Denied, OtherProtocol};
+use overlane_signal::credential::extract;
+use overlane_signal::protocol::release;
 use tokio::time::Instant;
 
 use super::driver::lock;
@@ -37,6 +38,9 @@ pub trait Admission: fmt::Debug + Send + Sync + 'static {
 
     /// The accepted offer of `peer` then found no free link.
     fn had_no_room(&self, _peer: Did, _code: &'static str) {}
+
+    /// A verified offer or answer stated another protocol.
+    fn met_other_protocol(&self, other: OtherProtocol);
 
     /// A node refused this one's offer, with an unauthenticated code and message.
     fn refused(&self, code: &str, message: &str);
@@ -78,6 +82,15 @@ impl Links {
         }
     }
 
+    /// Passes on that a description was refused for its protocol.
+    pub(super) fn note_protocol(&self, error: &LinkError, was_dialled: bool) {
+        if let Some(other) = error.other_protocol(was_dialled, self.shared.identity.now_ms())
+            && let Some(admission) = self.shared.admission.get()
+        {
+            admission.met_other_protocol(other);
+        }
+    }
+
     /// Judges the verified offer `sdp`, and returns the credential for the answer.
     pub(super) async fn admit_offer(
         &self,
@@ -89,7 +102,7 @@ impl Links {
         };
         let judged = admission.offer(peer, extract(sdp)).await;
         let answer = judged.map_err(PolicyRefusal::from)?;
-        admission.accepted(peer, version(sdp));
+        admission.accepted(peer, release(sdp));
         Ok(answer)
     }
 
@@ -100,7 +113,7 @@ impl Links {
         };
         let judged = admission.answer(peer, extract(sdp)).await;
         judged.map_err(PolicyRefusal::from)?;
-        admission.accepted(peer, version(sdp));
+        admission.accepted(peer, release(sdp));
         Ok(())
     }
 }

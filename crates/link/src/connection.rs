@@ -193,7 +193,6 @@ impl WebRtc {
             send_turn: tokio::sync::Mutex::default(),
             allowances: Mutex::default(),
             peer_listens_on_loopback: AtomicBool::new(false),
-            peer_accepts_runs: AtomicBool::new(false),
             peer_has_fast_path: AtomicBool::new(false),
             config: self.config.clone(),
             runtime,
@@ -573,7 +572,6 @@ pub(crate) struct Connection {
     allowances: Mutex<allowance::Allowances>,
     peer_listens_on_loopback: AtomicBool,
     peer_has_fast_path: AtomicBool,
-    peer_accepts_runs: AtomicBool,
     config: ConnectionConfig,
     runtime: Arc<LinkRuntime>,
     far_host: Arc<OnceLock<IpAddr>>,
@@ -684,10 +682,6 @@ impl Transport for Connection {
 
     fn progress_at(&self) -> Option<Instant> {
         *lock(&self.progress_at)
-    }
-
-    fn accepts_runs(&self) -> bool {
-        self.peer_accepts_runs.load(Ordering::Acquire)
     }
 
     fn has_fast_path(&self) -> bool {

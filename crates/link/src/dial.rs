@@ -69,6 +69,7 @@ impl Links {
                 | LinkError::Signal(_)
                 | LinkError::RefusedByPeer { .. }
                 | LinkError::OtherSigner { .. }
+                | LinkError::OtherProtocol { .. }
                 | LinkError::Itself),
             ) => error,
             result => return result,
@@ -79,7 +80,10 @@ impl Links {
         match Box::pin(self.dial_any(source, urls)).await {
             // The resolver is down, and the refusal may be that of the right node.
             Err(LinkError::Http(HttpError::Unreachable { .. }))
-                if matches!(error, LinkError::RefusedByPeer { .. }) =>
+                if matches!(
+                    error,
+                    LinkError::RefusedByPeer { .. } | LinkError::OtherProtocol { .. }
+                ) =>
             {
                 Err(error)
             }

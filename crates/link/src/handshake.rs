@@ -133,7 +133,9 @@ impl Links {
     ) -> Result<Vec<u8>, LinkError> {
         let place = HandshakeSlot::begin(&self.shared, Direction::Inbound(source))?;
         let signing = self.signing();
-        let offer = signing.verify_offer(offer, from)?;
+        let offer = signing
+            .verify_offer(offer, from)
+            .inspect_err(|error| self.note_protocol(error, false))?;
         let peer = offer.signer();
         self.may_connect(peer, false)?;
         let credential = self.admit_offer(peer, offer.sdp()).await?;
@@ -281,7 +283,8 @@ impl Links {
         let answer = answer.inspect_err(|it| self.note_refusal(it))?;
         let answer = self
             .signing()
-            .verify_answer(&answer, &offer, target.peer())?;
+            .verify_answer(&answer, &offer, target.peer())
+            .inspect_err(|error| self.note_protocol(error, true))?;
         let peer = answer.signer();
         if let Target::Url(_, dial) = target {
             self.memory().check_signer(&dial.url, peer)?;

@@ -14,12 +14,12 @@ use std::sync::{Arc, Mutex, PoisonError};
 use super::network::Network;
 use super::network::resolver::RESOLVE_DEADLINE_MS;
 pub use super::path::LinkPath;
-use super::sdp::SDP_MAX_CANDIDATES;
+use super::sdp::CANDIDATES_MAX;
 use super::tried::{Attempts, Nat, Way};
 
 /// The maximum number of STUN and TURN servers. Each may add one candidate to a description, next
 /// to the socket's own address.
-pub const ICE_SERVERS_MAX: usize = SDP_MAX_CANDIDATES - 1;
+pub const ICE_SERVERS_MAX: usize = 3;
 
 /// How long candidate gathering waits for the servers.
 pub const GATHER_DEADLINE_MS: u64 = 1_000;
@@ -31,7 +31,7 @@ pub const GATHER_EXTENSION_MS: u64 = 1_400;
 /// The default server port (RFC 7064, RFC 7065).
 const DEFAULT_PORT: u16 = 3478;
 
-const _: () = assert!(ICE_SERVERS_MAX >= 1 && ICE_SERVERS_MAX < SDP_MAX_CANDIDATES);
+const _: () = assert!(ICE_SERVERS_MAX >= 1 && ICE_SERVERS_MAX < CANDIDATES_MAX);
 const _: () = assert!(
     RESOLVE_DEADLINE_MS + GATHER_DEADLINE_MS + GATHER_EXTENSION_MS
         < super::config::SIGNAL_DEADLINE_MS / 2

@@ -245,14 +245,9 @@ impl LinkHandle {
         self.0.taken(class, frames);
     }
 
-    /// Whether the peer announced that it takes link frames and reused sealing contexts.
+    /// Whether the peer announced that it takes link frames, reused sealing contexts and signed runs.
     pub fn has_fast_path(&self) -> bool {
         self.0.has_feature(|transport| transport.has_fast_path())
-    }
-
-    /// Whether the peer announced that it verifies signed runs.
-    pub fn accepts_runs(&self) -> bool {
-        self.0.has_feature(|transport| transport.accepts_runs())
     }
 
     /// Whether both ends agreed to save traffic.

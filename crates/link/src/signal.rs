@@ -24,7 +24,7 @@ use tokio::net::TcpListener;
 
 use super::error::LinkError;
 use super::forwarded::Requests;
-use super::http::{CONTENT_TYPE, LINK_PATH, NAME_PATH, OFFER_PATH, Refusal};
+use super::http::{CONTENT_TYPE, LINK_PATH, OFFER_PATH, Refusal};
 use super::identify::PROBE_HEADER;
 use super::links::Links;
 use super::origin::Connection;
@@ -42,10 +42,8 @@ const ALLOW_PRIVATE_NETWORK: HeaderName =
 /// The routes that other nodes call.
 pub fn router(links: Links) -> Router {
     let deadline = links.config().signal_deadline();
-    let named = |route: &str| format!("{NAME_PATH}{{name}}{route}");
     Router::new()
         .route(OFFER_PATH, post(offer).options(preflight))
-        .route(&named(OFFER_PATH), post(offer).options(preflight))
         .layer(DefaultBodyLimit::max(SIGNAL_MAX_BYTES))
         .layer(middleware::from_fn_with_state(
             (links.clone(), deadline),
@@ -54,7 +52,6 @@ pub fn router(links: Links) -> Router {
         .route_layer(middleware::map_response(allow_any_origin))
         .route(LINK_PATH, get(link))
         .route_layer(middleware::from_fn_with_state(links.clone(), check_origin))
-        .route(&named(LINK_PATH), get(link))
         .with_state((links, Requests::default()))
 }
 
@@ -189,7 +186,12 @@ impl Status for LinkError {
         match (self, self.fault()) {
             (Self::Crossed { .. }, _) => StatusCode::CONFLICT,
             (_, Fault::PeerMisbehaved | Fault::Usage) => StatusCode::BAD_REQUEST,
-            (Self::Signal(_) | Self::Policy(PolicyRefusal::Overlay(_)), _) => StatusCode::FORBIDDEN,
+            (
+                Self::Signal(_)
+                | Self::OtherProtocol { .. }
+                | Self::Policy(PolicyRefusal::Overlay(_)),
+                _,
+            ) => StatusCode::FORBIDDEN,
             _ => StatusCode::SERVICE_UNAVAILABLE,
         }
     }

@@ -20,8 +20,8 @@ use super::socket::SharedPort;
 
 pub use overlane_signal::transport::{Ended, TransportError};
 
-/// The line of a description by which an end announces version 1 of signed runs.
-pub(crate) const RUNS: &str = "a=x-overlane-runs:1";
+/// Says that this end takes link frames, reused sealing contexts and signed runs, which a tab does not.
+pub(crate) const FAST_PATH: &str = "a=x-overlane-fast:1";
 
 /// The unacknowledged bytes that a channel may hold before a send waits.
 pub const SEND_BUFFER_MAX_BYTES: usize = 256 * 1024;
@@ -133,13 +133,8 @@ pub trait Transport: fmt::Debug + Send + Sync + 'static {
         false
     }
 
-    /// Whether the peer's description announced that it takes link frames and reused sealing contexts.
+    /// Whether the peer's description announced that it takes link frames, reused sealing contexts and signed runs.
     fn has_fast_path(&self) -> bool {
-        false
-    }
-
-    /// Whether the peer's description announced that it verifies signed runs.
-    fn accepts_runs(&self) -> bool {
         false
     }
 

@@ -57,6 +57,7 @@ impl Peer {
         self.clock.last = now;
         self.advance_keys(now);
         self.share_leaf_refusals(now);
+        self.policies.gate().expire_other_protocols(now.wall_ms);
         if !has_stepped {
             return false;
         }

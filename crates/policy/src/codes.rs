@@ -68,7 +68,7 @@ pub const ENTRIES: &[Entry] = &[
     entry(
         "overlay/not_member",
         "One node is in a private overlay and the named account is not a member of it. Its links, messages and mail are refused.",
-        "the overlay's owner runs `overlane invite`, and the named account runs `overlane join TICKET`; if an administrator has admitted it, upgrade the refusing node to 0.3.0 or later",
+        "the overlay's owner runs `overlane invite`, and the named account runs `overlane join TICKET`",
     ),
     entry(
         "overlay/not_owner",
@@ -142,8 +142,8 @@ pub const ENTRIES: &[Entry] = &[
     ),
     entry(
         "overlay/upgrade_required",
-        "The named account runs a release that obeys only the overlay's founder. It cannot use an administrator's ticket, learns of an administrator's changes only through the founder, and is refused after a recovery.",
-        "upgrade that node to Overlane 0.3.0 or later; it keeps its membership",
+        "Two nodes run releases with different protocols, so they cannot link. Their messages wait in the outbox.",
+        "upgrade the node with the older release, which `{overlane} doctor` names; it keeps its membership and its messages",
     ),
     entry(
         "overlay/wrong_recovery_key",

@@ -65,6 +65,7 @@ pub use outcome::{Outcome, Outcomes};
 pub use overlane_home::words;
 pub use overlane_home::{Profile, input};
 pub use overlane_peer::inbox;
+pub use overlane_peer::membership::OtherProtocol;
 pub use overlane_peer::{
     Delivery, Event, LeafStatus, Limits, NeighbourStatus, Quota, Quotas, Receipt, Refusal,
     Relaying, Role, SendError,

@@ -4,8 +4,6 @@ use overlane_core::catalogue::{
     Entry, FIREWALL, NOTHING, PEER_CODE, RESEND, RETRIED, START, THEIRS, entry,
 };
 
-const UPGRADE: &str = "upgrade the node that refused the link; only release 0.1.0 rejects this";
-
 pub const ENTRIES: &[Entry] = &[
     entry(
         "link/crossed",
@@ -86,25 +84,10 @@ pub const ENTRIES: &[Entry] = &[
         "use http://HOST:PORT or https://HOST/PATH",
     ),
     entry(
-        "sdp/candidate",
-        "The session description has a malformed ICE candidate.",
-        UPGRADE,
-    ),
-    entry(
-        "sdp/candidate_name",
-        "An ICE candidate has a host name instead of an IP address.",
-        UPGRADE,
-    ),
-    entry(
         "sdp/candidate_reach",
         "An ICE candidate's address is not reachable from this node.",
         "check that both machines have a network address, and that `links.bind` is not a loopback \
          address",
-    ),
-    entry(
-        "sdp/candidate_transport",
-        "An ICE candidate uses a transport other than UDP.",
-        UPGRADE,
     ),
     entry(
         "sdp/fingerprint_kind",
@@ -127,11 +110,6 @@ pub const ENTRIES: &[Entry] = &[
         THEIRS,
     ),
     entry(
-        "sdp/no_candidate",
-        "The session description has no ICE candidates.",
-        UPGRADE,
-    ),
-    entry(
         "sdp/not_a_line",
         "A line of the session description is not in the form type=value.",
         THEIRS,
@@ -145,11 +123,6 @@ pub const ENTRIES: &[Entry] = &[
         "sdp/too_long",
         "The session description exceeds 16 KiB.",
         THEIRS,
-    ),
-    entry(
-        "sdp/too_many_candidates",
-        "The session description has too many ICE candidates.",
-        UPGRADE,
     ),
     entry(
         "sdp/too_many_lines",

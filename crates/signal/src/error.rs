@@ -5,10 +5,12 @@ use overlane_core::ring::RingError;
 use overlane_core::signal::SignalError;
 use overlane_core::{Coded, Did, Fault};
 use overlane_policy::PolicyRefusal;
+use overlane_policy::membership::{OtherProtocol, UPGRADE_REQUIRED};
 
 use super::http::HttpError;
 use super::transport::{Ended, TransportError};
 use crate::LinkId;
+use crate::protocol::difference;
 use crate::registry::{EndReason, HandshakeError};
 
 /// An error of a link operation.
@@ -63,6 +65,18 @@ pub enum LinkError {
         /// The actual signer.
         found: Did,
     },
+    /// The peer's signed offer or answer states another protocol than this node's.
+    #[error("{}", difference(&own.to_string(), &peer.to_string(), *protocol, release.as_deref()))]
+    OtherProtocol {
+        /// This node.
+        own: Did,
+        /// The peer.
+        peer: Did,
+        /// The peer's protocol.
+        protocol: u32,
+        /// The release that the peer claims.
+        release: Option<String>,
+    },
     /// The node could not be reached via the ring, or declined.
     #[error(transparent)]
     Ring(#[from] RingError),
@@ -100,6 +114,27 @@ pub enum LinkError {
     ShuttingDown,
 }
 
+impl LinkError {
+    /// The record of a handshake that failed because the peer has another protocol.
+    pub fn other_protocol(&self, was_dialled: bool, now_ms: u64) -> Option<OtherProtocol> {
+        match self {
+            Self::OtherProtocol {
+                peer,
+                protocol,
+                release,
+                ..
+            } => Some(OtherProtocol {
+                peer: *peer,
+                protocol: *protocol,
+                release: release.clone(),
+                was_dialled,
+                at_ms: now_ms,
+            }),
+            _ => None,
+        }
+    }
+}
+
 impl Coded for LinkError {
     fn code(&self) -> &'static str {
         match self {
@@ -112,6 +147,7 @@ impl Coded for LinkError {
             Self::NotOpened { .. } => "link/not_opened",
             Self::Itself => "link/itself",
             Self::OtherSigner { .. } => "link/other_signer",
+            Self::OtherProtocol { .. } => UPGRADE_REQUIRED,
             Self::Ring(error) => error.code(),
             Self::Crossed { .. } => "link/crossed",
             Self::Policy(refusal) => refusal.code(),
@@ -137,6 +173,7 @@ impl Coded for LinkError {
             Self::Policy(refusal) => refusal.fault(),
             Self::Itself => Fault::Usage,
             Self::Crossed { .. }
+            | Self::OtherProtocol { .. }
             | Self::LinksFull { .. }
             | Self::HandshakesFull { .. }
             | Self::ShareFull { .. } => Fault::RefusedByBound,

@@ -1,4 +1,6 @@
 //! Signing and verifying the offer and the answer of a link.
+//!
+//! Invariant: every description that is signed here states this node's protocol, and none of another protocol is verified.
 
 use overlane_core::Did;
 use overlane_core::identity::{Life, Signer, Verified, VerifyContext};
@@ -8,6 +10,7 @@ use overlane_core::signal::{Answer, Offer, SIGNAL_TTL_DEFAULT_MS};
 
 use super::credential::attach;
 use super::error::LinkError;
+use crate::protocol;
 use crate::registry::HandshakeError;
 use crate::rule::Mark;
 
@@ -28,7 +31,8 @@ impl Signing {
         credential: Option<Credential>,
         nonce: [u8; 32],
     ) -> Result<(Offer, Mark), LinkError> {
-        let offer = Offer::sign(attach(sdp, credential), nonce, self.life(), &self.signer)?;
+        let sdp = attach(protocol::announce(&sdp), credential);
+        let offer = Offer::sign(sdp, nonce, self.life(), &self.signer)?;
         let mark = Mark {
             offerer: self.signer.did(),
             issued_ms: self.now_ms,
@@ -45,12 +49,12 @@ impl Signing {
         credential: Option<Credential>,
         nonce: [u8; 32],
     ) -> Result<Answer, LinkError> {
-        let (sdp, life) = (attach(sdp, credential), self.life());
+        let sdp = attach(protocol::announce(&sdp), credential);
         Ok(Answer::sign(
             offer.digest(),
             sdp,
             nonce,
-            life,
+            self.life(),
             &self.signer,
         )?)
     }
@@ -63,6 +67,7 @@ impl Signing {
     ) -> Result<Verified<Offer>, LinkError> {
         let offer = Offer::from_bytes(bytes)?.verify(&self.context())?;
         self.check_signer(from, offer.signer())?;
+        self.check_protocol(offer.signer(), offer.sdp())?;
         Ok(offer)
     }
 
@@ -75,6 +80,7 @@ impl Signing {
     ) -> Result<Verified<Answer>, LinkError> {
         let answer = Answer::from_bytes(bytes)?.verify(offer.digest(), &self.context())?;
         self.check_signer(from, answer.signer())?;
+        self.check_protocol(answer.signer(), answer.sdp())?;
         Ok(answer)
     }
 
@@ -83,6 +89,18 @@ impl Signing {
             _ if found == self.signer.did() => Err(LinkError::Itself),
             Some(wanted) if wanted != found => Err(LinkError::OtherSigner { wanted, found }),
             _ => Ok(()),
+        }
+    }
+
+    fn check_protocol(&self, peer: Did, sdp: &str) -> Result<(), LinkError> {
+        match protocol::number(sdp) {
+            protocol::NUMBER => Ok(()),
+            number => Err(LinkError::OtherProtocol {
+                own: self.signer.did(),
+                peer,
+                protocol: number,
+                release: protocol::release(sdp),
+            }),
         }
     }
 

@@ -12,8 +12,7 @@ pub const OFFER_PATH: &str = "/v1/offer";
 /// The path of WebSocket links.
 pub const LINK_PATH: &str = "/v1/link";
 
-/// Precedes a node's name, in hexadecimal, at the end of a ticket's URL. A node also serves its
-/// routes below that path, for releases that keep it in the URL.
+/// Precedes a node's name, in hexadecimal, at the end of a ticket's URL. A dial leaves both out.
 pub const NAME_PATH: &str = "/v1/name/";
 
 /// The content type of every body.

@@ -15,6 +15,7 @@ pub mod http;
 mod link_id;
 pub mod listening;
 pub mod path;
+pub mod protocol;
 mod reason;
 mod redial;
 pub mod registry;

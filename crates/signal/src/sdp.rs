@@ -28,16 +28,11 @@ pub use description::{Candidate, write_local};
 /// The maximum number of lines in a session description.
 pub const SDP_MAX_LINES: usize = 96;
 
-/// The most `a=candidate` lines that this node writes, and that [`check`] accepts.
-pub const SDP_MAX_CANDIDATES: usize = 4;
-
 /// The shortest and the longest ICE user name fragment. Source: RFC 8839, section 5.4.
 const ICE_UFRAG_CHARS: std::ops::RangeInclusive<usize> = 4..=256;
 
 /// The shortest and the longest ICE password. Source: RFC 8839, section 5.4.
 const ICE_PWD_CHARS: std::ops::RangeInclusive<usize> = 22..=256;
-
-const _: () = assert!(SDP_MAX_CANDIDATES < SDP_MAX_LINES);
 
 /// A SHA-256 certificate fingerprint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -81,30 +76,10 @@ impl Reach {
     }
 }
 
-/// Checks a session description strictly and returns its fingerprint. This node's own descriptions
-/// pass, as the first release requires; those of peers are read with [`Description::parse`].
-///
-/// # Errors
-/// [`SdpError`], the first thing found wrong.
-pub fn check(sdp: &str, reach: Reach) -> Result<Fingerprint, SdpError> {
-    if sdp.len() > SDP_MAX_BYTES {
-        return Err(SdpError::TooLong { bytes: sdp.len() });
-    }
-    let mut found = Found::default();
-    for (at, line) in sdp.lines().enumerate() {
-        if at >= SDP_MAX_LINES {
-            return Err(SdpError::TooManyLines);
-        }
-        found.line(line, reach)?;
-    }
-    found.whole()
-}
-
 /// The fields seen in the lines so far.
 #[derive(Debug, Default)]
 struct Found {
     sections: usize,
-    candidates: usize,
     fingerprint: Option<Fingerprint>,
     ufrag: bool,
     pwd: bool,
@@ -112,7 +87,7 @@ struct Found {
 }
 
 impl Found {
-    fn line(&mut self, line: &str, reach: Reach) -> Result<(), SdpError> {
+    fn line(&mut self, line: &str) -> Result<(), SdpError> {
         let (kind, value) = line.split_once('=').ok_or(SdpError::NotALine)?;
         let printable = line.bytes().all(|byte| matches!(byte, b' '..=b'~'));
         if !printable || kind.len() != 1 || value.trim() != value {
@@ -122,7 +97,7 @@ impl Found {
             "m" => self.section(value),
             "a" => {
                 let (name, value) = value.split_once(':').unwrap_or((value, ""));
-                self.attribute(name, value, reach)
+                self.attribute(name, value)
             }
             _ => Ok(()),
         }
@@ -143,20 +118,13 @@ impl Found {
         }
     }
 
-    fn attribute(&mut self, name: &str, value: &str, reach: Reach) -> Result<(), SdpError> {
+    fn attribute(&mut self, name: &str, value: &str) -> Result<(), SdpError> {
         match name {
             "fingerprint" => {
                 let fingerprint = parse_fingerprint(value)?;
                 if self.fingerprint.replace(fingerprint).is_some() {
                     return Err(SdpError::Fingerprints);
                 }
-            }
-            "candidate" => {
-                self.candidates += 1;
-                if self.candidates > SDP_MAX_CANDIDATES {
-                    return Err(SdpError::TooManyCandidates);
-                }
-                check_candidate(value, reach)?;
             }
             "ice-ufrag" => once(&mut self.ufrag, value, &ICE_UFRAG_CHARS)?,
             "ice-pwd" => once(&mut self.pwd, value, &ICE_PWD_CHARS)?,
@@ -178,14 +146,6 @@ impl Found {
             return Err(SdpError::IceCredentials);
         }
         Ok(())
-    }
-
-    fn whole(self) -> Result<Fingerprint, SdpError> {
-        self.require_session()?;
-        if self.candidates == 0 {
-            return Err(SdpError::NoCandidate);
-        }
-        self.fingerprint.ok_or(SdpError::Fingerprints)
     }
 }
 
@@ -223,26 +183,6 @@ fn parse_fingerprint(value: &str) -> Result<Fingerprint, SdpError> {
     }
 }
 
-/// `foundation component transport priority address port typ …` (RFC 8839, section 5.1).
-fn check_candidate(value: &str, reach: Reach) -> Result<(), SdpError> {
-    let mut words = value.split_ascii_whitespace().skip(2);
-    let transport = words.next().ok_or(SdpError::Candidate)?;
-    if !transport.eq_ignore_ascii_case("udp") {
-        return Err(SdpError::CandidateTransport);
-    }
-    let address = words.nth(1).ok_or(SdpError::Candidate)?;
-    let address: IpAddr = address.parse().map_err(|_| SdpError::CandidateName)?;
-    let port = words.next().and_then(|port| port.parse::<u16>().ok());
-    if port.is_none_or(|port| port == 0) || words.next() != Some("typ") {
-        return Err(SdpError::Candidate);
-    }
-    if reach.allows(address) {
-        Ok(())
-    } else {
-        Err(SdpError::CandidateReach { address, reach })
-    }
-}
-
 /// Why a session description was refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SdpError {
@@ -270,21 +210,6 @@ pub enum SdpError {
     /// ICE credentials missing, repeated, or of a length that RFC 8839 does not allow.
     #[error("a session description must have exactly one ICE username fragment and password")]
     IceCredentials,
-    /// No candidate.
-    #[error("session description has no ICE candidates")]
-    NoCandidate,
-    /// More than [`SDP_MAX_CANDIDATES`] candidates.
-    #[error("session description has too many ICE candidates (limit {SDP_MAX_CANDIDATES})")]
-    TooManyCandidates,
-    /// A candidate that is not in the form of RFC 8839.
-    #[error("malformed ICE candidate")]
-    Candidate,
-    /// A candidate with a transport other than UDP.
-    #[error("ICE candidate uses a transport other than UDP")]
-    CandidateTransport,
-    /// A candidate with a host name instead of an address.
-    #[error("ICE candidate has a host name instead of an IP address")]
-    CandidateName,
     /// The signalling port is repeated, or is not a number from 1 to 65535.
     #[error("session description has a duplicate or invalid signalling port")]
     Listens,
@@ -308,11 +233,6 @@ impl Coded for SdpError {
             Self::Fingerprints => "sdp/fingerprints",
             Self::FingerprintKind => "sdp/fingerprint_kind",
             Self::IceCredentials => "sdp/ice_credentials",
-            Self::NoCandidate => "sdp/no_candidate",
-            Self::TooManyCandidates => "sdp/too_many_candidates",
-            Self::Candidate => "sdp/candidate",
-            Self::CandidateTransport => "sdp/candidate_transport",
-            Self::CandidateName => "sdp/candidate_name",
             Self::Listens => "sdp/listens",
             Self::CandidateReach { .. } => "sdp/candidate_reach",
         }
@@ -354,13 +274,18 @@ mod tests {
         sdp
     }
 
+    fn check(sdp: &str) -> Result<Fingerprint, SdpError> {
+        Description::parse(sdp).map(|description| description.fingerprint())
+    }
+
     #[test]
     fn law_one_section_and_one_fingerprint_pass() {
         for lines in [
-            &[FINGERPRINT, CANDIDATE][..],
+            &[FINGERPRINT][..],
+            &[FINGERPRINT, CANDIDATE],
             &[FINGERPRINT, CANDIDATE, PORT],
         ] {
-            let fingerprint = check(&sdp(lines), Reach::Loopback).unwrap();
+            let fingerprint = check(&sdp(lines)).unwrap();
             assert_eq!(fingerprint.0, std::array::from_fn(|at| at as u8));
         }
     }
@@ -371,16 +296,10 @@ mod tests {
         let data = "m=application 9 UDP/DTLS/SCTP webrtc-datachannel";
         let sha1 =
             "a=fingerprint:sha-1 00:01:02:03:04:05:06:07:08:09:0A:0B:0C:0D:0E:0F:10:11:12:13";
-        let tcp = "a=candidate:1 1 tcp 2130706431 127.0.0.1 9 typ host tcptype active";
-        let name = "a=candidate:1 1 udp 2130706431 d3adb33f.local 40000 typ host";
-        let lan = "a=candidate:1 1 udp 2130706431 192.168.1.7 40000 typ host";
-        let port_zero = "a=candidate:1 1 udp 2130706431 127.0.0.1 0 typ host";
+        let other = FINGERPRINT.replace("00:", "ff:");
         let cases: &[(&[&str], SdpError)] = &[
             (&[CANDIDATE], SdpError::Fingerprints),
-            (
-                &[FINGERPRINT, FINGERPRINT, CANDIDATE],
-                SdpError::Fingerprints,
-            ),
+            (&[FINGERPRINT, &other, CANDIDATE], SdpError::Fingerprints),
             (&[sha1, CANDIDATE], SdpError::FingerprintKind),
             (
                 &["a=fingerprint:sha-256 00:01", CANDIDATE],
@@ -392,11 +311,6 @@ mod tests {
             ),
             (&[FINGERPRINT, CANDIDATE, video], SdpError::Sections),
             (&[FINGERPRINT, CANDIDATE, data], SdpError::Sections),
-            (&[FINGERPRINT], SdpError::NoCandidate),
-            (&[FINGERPRINT, tcp], SdpError::CandidateTransport),
-            (&[FINGERPRINT, name], SdpError::CandidateName),
-            (&[FINGERPRINT, port_zero], SdpError::Candidate),
-            (&[FINGERPRINT, "a=candidate:1 1"], SdpError::Candidate),
             (
                 &[FINGERPRINT, CANDIDATE, "a=ice-ufrag:efgh"],
                 SdpError::IceCredentials,
@@ -405,34 +319,23 @@ mod tests {
                 &[FINGERPRINT, CANDIDATE, "a=x-overlane-listens:0"],
                 SdpError::Listens,
             ),
-            (&[FINGERPRINT, CANDIDATE, PORT, PORT], SdpError::Listens),
-            (&[FINGERPRINT, CANDIDATE, "nonsense"], SdpError::NotALine),
-            (&[FINGERPRINT, CANDIDATE, "ab=c"], SdpError::NotALine),
             (
-                &[FINGERPRINT, lan],
-                SdpError::CandidateReach {
-                    address: "192.168.1.7".parse().unwrap(),
-                    reach: Reach::Loopback,
-                },
+                &[FINGERPRINT, PORT, "a=x-overlane-listens:1"],
+                SdpError::Listens,
             ),
+            (&[FINGERPRINT, "a=mid:0\ra=candidate:1"], SdpError::NotALine),
         ];
         for (lines, error) in cases {
-            assert_eq!(
-                check(&sdp(lines), Reach::Loopback),
-                Err(error.clone()),
-                "{lines:?}"
-            );
+            assert_eq!(check(&sdp(lines)), Err(error.clone()), "{lines:?}");
         }
-        assert_eq!(check("v=0\r\n", Reach::Loopback), Err(SdpError::Sections));
+        assert_eq!(check("v=0\r\n"), Err(SdpError::Sections));
     }
 
     #[test]
     fn a_node_on_a_network_is_not_made_to_probe_itself() {
-        let loopback = check(&sdp(&[FINGERPRINT, CANDIDATE]), Reach::Network);
-        assert!(matches!(loopback, Err(SdpError::CandidateReach { .. })));
-        let lan = "a=candidate:1 1 udp 2130706431 192.168.1.7 40000 typ host";
-        assert!(check(&sdp(&[FINGERPRINT, lan]), Reach::Network).is_ok());
+        assert!(Reach::Network.allows("192.168.1.7".parse().unwrap()));
         for address in [
+            "127.0.0.1",
             "0.0.0.0",
             "255.255.255.255",
             "224.0.0.1",
@@ -442,10 +345,8 @@ mod tests {
             "::ffff:0.0.0.0",
             "::ffff:224.0.0.1",
         ] {
-            let line = format!("a=candidate:1 1 udp 2130706431 {address} 40000 typ host");
-            let refused = check(&sdp(&[FINGERPRINT, &line]), Reach::Network);
             assert!(
-                matches!(refused, Err(SdpError::CandidateReach { .. })),
+                !Reach::Network.allows(address.parse().unwrap()),
                 "{address}"
             );
         }
@@ -457,6 +358,7 @@ mod tests {
     fn law_nothing_is_hidden_from_the_check_that_the_parser_sees() {
         const AWAY: &str = "candidate:1 1 udp 2130706431 10.0.0.1 40000 typ host";
         let spaced = AWAY.replace(' ', "\u{a0}");
+        let clean = Description::parse(&sdp(&[FINGERPRINT, CANDIDATE])).unwrap();
         for hidden in [
             format!("\ra={AWAY}"),
             format!("a= {AWAY}"),
@@ -466,38 +368,29 @@ mod tests {
             "\rm=video 9 UDP/TLS/RTP/SAVPF 96".to_owned(),
             format!("a=x:\u{2028}{AWAY}"),
         ] {
-            let sdp = sdp(&[FINGERPRINT, CANDIDATE, &hidden]);
-            assert_eq!(
-                check(&sdp, Reach::Loopback),
-                Err(SdpError::NotALine),
-                "{hidden:?}"
-            );
+            let read = Description::parse(&sdp(&[FINGERPRINT, CANDIDATE, &hidden])).unwrap();
+            assert_eq!(read.to_sdp(), clean.to_sdp(), "{hidden:?}");
         }
     }
 
     #[test]
     fn description_limits_are_exact() {
-        let mut lines = vec![FINGERPRINT];
-        lines.extend([CANDIDATE; SDP_MAX_CANDIDATES]);
-        assert!(check(&sdp(&lines), Reach::Loopback).is_ok());
-        lines.push(CANDIDATE);
-        let refused = check(&sdp(&lines), Reach::Loopback);
-        assert_eq!(refused, Err(SdpError::TooManyCandidates));
-
-        let mut lines = vec![FINGERPRINT, CANDIDATE];
-        lines.resize(SDP_MAX_LINES - 7, "a=sendrecv");
-        assert!(check(&sdp(&lines), Reach::Loopback).is_ok());
-        lines.push("a=sendrecv");
+        // The section, the two ICE credentials and the fingerprint count too.
+        let with_lines = |count: usize| {
+            let mids = String::from_iter((4..count).map(|mid| format!("a=mid:{mid}\r\n")));
+            sdp(&[FINGERPRINT]) + &mids
+        };
+        assert!(check(&with_lines(SDP_MAX_LINES)).is_ok());
         assert_eq!(
-            check(&sdp(&lines), Reach::Loopback),
+            check(&with_lines(SDP_MAX_LINES + 1)),
             Err(SdpError::TooManyLines)
         );
 
         let base = sdp(&[FINGERPRINT, CANDIDATE]);
         let pad = |bytes: usize| format!("{base}a=x:{}\r\n", "y".repeat(bytes - base.len() - 6));
-        assert!(check(&pad(SDP_MAX_BYTES), Reach::Loopback).is_ok());
+        assert!(check(&pad(SDP_MAX_BYTES)).is_ok());
         assert_eq!(
-            check(&pad(SDP_MAX_BYTES + 1), Reach::Loopback),
+            check(&pad(SDP_MAX_BYTES + 1)),
             Err(SdpError::TooLong {
                 bytes: SDP_MAX_BYTES + 1
             })

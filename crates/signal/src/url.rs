@@ -220,7 +220,7 @@ impl fmt::Display for NodeUrl {
         if self.tls {
             write!(f, "https://{}{}", self.authority(), self.prefix)
         } else {
-            // Older nodes reject a ticket whose URL has no port.
+            // Saved peers are compared in this form, so the default port stays in it.
             write!(f, "http://{}{}", self.host_and_port(), self.prefix)
         }
     }

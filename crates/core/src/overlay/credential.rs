@@ -71,16 +71,13 @@ pub struct Credential {
     pub claim: Option<Claim>,
     /// In an answer of the owner: the pass of the node that dialled.
     pub grant: Option<Pass>,
-    /// The sender's charter; `None` from a release that has none. It is encoded separately, so that
-    /// such a release can read the other fields.
-    pub charter: Option<Charter>,
+    /// The sender's charter. It is encoded separately.
+    pub charter: Charter,
     /// The name that the sender gives itself, as unchecked text. It is encoded separately too.
     pub name: Option<String>,
     /// The certificate of the node that dials: its present one in an offer, and a new one in an answer. An answer to
     /// the owner or an administrator has the sender's own instead. It is encoded separately too.
     pub certificate: Option<Box<Certificate>>,
-    /// Whether the sender reads certificates with changes, also on an open link. It is encoded separately too.
-    pub takes_renewals: bool,
 }
 
 impl Credential {
@@ -92,9 +89,8 @@ impl Credential {
             claim: None,
             grant: None,
             name: None,
-            charter: None,
+            charter: Charter::default(),
             certificate: None,
-            takes_renewals: false,
         }
     }
 
@@ -143,9 +139,8 @@ impl<'a> Decode<'a> for Credential {
             claim: reader.value()?,
             grant: reader.value()?,
             name: None,
-            charter: None,
+            charter: Charter::default(),
             certificate: None,
-            takes_renewals: false,
         })
     }
 }

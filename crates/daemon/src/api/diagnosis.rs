@@ -1,6 +1,7 @@
-//! `GET /v1/diagnosis`: clock offsets, duplicate identities and a full replay table.
+//! `GET /v1/diagnosis`: clock offsets, duplicate identities, nodes with another protocol and a full replay table.
 
 use axum::extract::State;
+use overlane_peer::driver::link::protocol::difference;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -9,7 +10,7 @@ use super::extract::Answer;
 use super::json::Json;
 use super::state::{Daemon, Shared};
 
-/// The faults that the node observed in the last three minutes and cannot repair.
+/// The faults that the node has observed in the last minutes and cannot repair.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct DiagnosisReport {
@@ -17,6 +18,8 @@ pub struct DiagnosisReport {
     pub clock_offsets: Vec<ClockOffsetReport>,
     /// Identities that appear to run twice.
     pub duplicates: Vec<DuplicateReport>,
+    /// Nodes that cannot link to this one until one of the two is upgraded.
+    pub other_protocols: Vec<OtherProtocolReport>,
     /// Whether new senders were refused, and the replay table still has no room for them.
     #[serde(default)]
     pub replay_table_full: bool,
@@ -47,7 +50,28 @@ pub struct DuplicateReport {
     pub takeovers: u32,
 }
 
-/// Lists the clock offsets and duplicate identities that the node currently observes.
+/// A node whose latest offer or answer, in the last ten minutes, stated another protocol.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct OtherProtocolReport {
+    /// Its DID.
+    pub peer: String,
+    /// Its protocol. The node with the lower number needs the upgrade.
+    pub protocol: u32,
+    /// The release that it claims.
+    pub release: Option<String>,
+    /// Whether this node has dialled it.
+    pub dialled: bool,
+}
+
+impl OtherProtocolReport {
+    /// Says what the node runs and which one to upgrade, with `name` for the node.
+    pub fn describe(&self, name: &str) -> String {
+        difference("this node", name, self.protocol, self.release.as_deref())
+    }
+}
+
+/// Lists the clock offsets, duplicate identities and nodes with another protocol that the node currently observes.
 #[utoipa::path(get, path = "/v1/diagnosis",
     responses((status = 200, description = "the observed faults", body = DiagnosisReport), Refused))]
 pub(super) async fn diagnosis(State(daemon): Shared) -> Answer<DiagnosisReport> {
@@ -70,7 +94,15 @@ impl Daemon {
             own: it.own,
             takeovers: it.takeovers,
         });
+        let others = diagnosis.other_protocols.into_iter();
+        let others = others.map(|other| OtherProtocolReport {
+            peer: other.peer.to_string(),
+            protocol: other.protocol,
+            release: other.release,
+            dialled: other.was_dialled,
+        });
         DiagnosisReport {
+            other_protocols: others.collect(),
             clock_offsets: offsets.collect(),
             duplicates: duplicates.collect(),
             log_problem: crate::logs::log_problem(),

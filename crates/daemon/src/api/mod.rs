@@ -159,7 +159,7 @@ pub use contact_names::{annotate, annotates};
 pub use contacts::{ContactChanged, ContactEdit, ContactReport, ContactsReport};
 pub use dashboard::DASHBOARD_PATH;
 pub use dashboard::routes::DashboardReport;
-pub use diagnosis::{ClockOffsetReport, DiagnosisReport, DuplicateReport};
+pub use diagnosis::{ClockOffsetReport, DiagnosisReport, DuplicateReport, OtherProtocolReport};
 pub use embedded::ServeApi;
 pub use error::ApiError;
 pub use fatal_calls::{FatalCallReport, FatalCallsReport};

@@ -45,7 +45,7 @@ pub struct OverlayReport {
     /// The public half of the recovery key, in hexadecimal; absent if there is none.
     #[serde(default)]
     pub recovery_key: Option<String>,
-    /// The members that cannot follow an administrator or a recovery, among those that linked since
+    /// The members that cannot follow a recovery, among those that linked since
     /// this node started.
     #[serde(default)]
     pub mismatches: Vec<MismatchReport>,
@@ -112,13 +112,13 @@ impl From<RefusedNode> for RefusedNodeReport {
     }
 }
 
-/// A member that cannot follow an administrator or a recovery.
+/// A member that cannot follow a recovery.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct MismatchReport {
     /// Its DID.
     pub did: String,
-    /// `overlay/upgrade_required` or `overlay/other_recovery_key`.
+    /// `overlay/other_recovery_key`.
     pub error: String,
 }
 
@@ -169,7 +169,7 @@ pub struct MemberReport {
     /// When this node last had a link to it or a message from it, in milliseconds of Unix time.
     #[serde(default)]
     pub last_seen_ms: Option<u64>,
-    /// The version that it claimed in its last handshake; `<0.3.0` for releases that claim none.
+    /// The version that it claimed in its last handshake.
     #[serde(default)]
     pub version: Option<String>,
     /// The pending messages to it in this node's outbox. Only `GET /v1/overlay` reads the outbox.

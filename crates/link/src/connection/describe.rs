@@ -19,17 +19,11 @@ use crate::sdp::{self, Candidate, Description, Reach};
 use crate::settings;
 use crate::socket::{CheckPacer, Flow, Keepalives, PeerPath};
 use crate::stun::{self, StunMode};
-use crate::transport::{RUNS, Recovery, Transport, TransportError};
+use crate::transport::{FAST_PATH, Recovery, Transport, TransportError};
 use crate::tried::Way;
 
 /// Offers version 1 of loss recovery. An answer with this line accepts it.
 const FLOW: &str = "a=x-overlane-flow:1";
-
-/// Says that this end accepts reordered records.
-const REORDER: &str = "a=x-overlane-reorder:1";
-
-/// Says that this end takes version 1 of link frames and of reused sealing contexts.
-const FAST_PATH: &str = "a=x-overlane-fast:1";
 
 /// The recovery of a link to the author of this description.
 pub(super) fn recovery(sdp: &str, remote: &Description, wants_flow: bool) -> Recovery {
@@ -49,9 +43,7 @@ impl Connection {
         let offer = self.peer_connection.create_offer(None).await;
         let offer = offer.map_err(negotiation("create an offer"))?;
         let offer = self.gather(offer, &advertised, &mapped, reach).await?;
-        Ok(format!(
-            "{offer}{RUNS}\r\n{FAST_PATH}\r\n{FLOW}\r\n{REORDER}\r\n"
-        ))
+        Ok(format!("{offer}{FAST_PATH}\r\n{FLOW}\r\n"))
     }
 
     pub(super) async fn make_answer(&self, offer: &str) -> Result<String, TransportError> {
@@ -65,8 +57,8 @@ impl Connection {
         let answer = answer.map_err(negotiation("create an answer"))?;
         let answer = self.gather(answer, &advertised, &mapped, reach).await?;
         Ok(match self.runtime.has_flow() {
-            true => format!("{answer}{RUNS}\r\n{FAST_PATH}\r\n{FLOW}\r\n{REORDER}\r\n"),
-            false => format!("{answer}{RUNS}\r\n{FAST_PATH}\r\n"),
+            true => format!("{answer}{FAST_PATH}\r\n{FLOW}\r\n"),
+            false => format!("{answer}{FAST_PATH}\r\n"),
         })
     }
 
@@ -89,8 +81,6 @@ impl Connection {
         let has_fast_path = sdp.lines().any(|line| line == FAST_PATH);
         self.peer_has_fast_path
             .store(has_fast_path, Ordering::Release);
-        self.peer_accepts_runs
-            .store(sdp.lines().any(|line| line == RUNS), Ordering::Release);
         let reach = self.scope.select(&mut remote.candidates, answering)?;
         let addresses: Vec<_> = remote.candidates.iter().map(|it| it.address).collect();
         let is_remote = addresses
@@ -112,13 +102,7 @@ impl Connection {
         if recovery != self.recovery && (is_remote || !agreed) {
             let _ = self.reopen_with.set(Some(recovery));
         }
-        let flow = |tag| {
-            let mut flow = Box::new(Flow::new(self.mtu_tag, tag, Instant::now()));
-            if sdp.lines().any(|line| line == REORDER) {
-                flow.allow_reordering();
-            }
-            flow
-        };
+        let flow = |tag| Box::new(Flow::new(self.mtu_tag, tag, Instant::now()));
         self.runtime.set_peer(PeerPath {
             flow: remote.mtu_tag.filter(|_| agreed).map(flow),
             flow_via: None,
@@ -292,10 +276,10 @@ impl Connection {
                 .iter()
                 .map(|address| Candidate::new(LinkPath::Reflexive, *address, 0)),
         );
-        let (candidates, standard) =
-            self.scope
-                .candidates(&self.sockets(), advertised, &gathered, reach);
-        let mut text = sdp::write_local(&local, &candidates, standard, self.mtu_tag);
+        let candidates = self
+            .scope
+            .candidates(&self.sockets(), advertised, &gathered, reach);
+        let mut text = sdp::write_local(&local, &candidates, self.mtu_tag);
         text.extend(self.stun_announcement(&candidates, advertised));
         Ok(text)
     }

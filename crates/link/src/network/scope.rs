@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 
 use super::{is_assigned, is_routable};
 use crate::ice::LinkPath;
-use crate::sdp::{CANDIDATES_MAX, Candidate, Reach, SDP_MAX_CANDIDATES, SdpError};
+use crate::sdp::{CANDIDATES_MAX, Candidate, Reach, SdpError};
 use crate::settings::ConnectionConfig;
 
 /// This machine's addresses when the connection was opened.
@@ -111,15 +111,14 @@ impl Scope {
         }
     }
 
-    /// The candidates of this side's description, and how many of them, from the first, every
-    /// version of Overlane accepts: at most four, all within `reach`.
+    /// The candidates of this side's description. Those within `reach` come first.
     pub(crate) fn candidates(
         &self,
         sockets: &[SocketAddr],
         advertised: &[IpAddr],
         gathered: &[Candidate],
         reach: Reach,
-    ) -> (Vec<Candidate>, usize) {
+    ) -> Vec<Candidate> {
         let on_socket = |kind, ips: &[IpAddr]| -> Vec<Candidate> {
             let candidate = |(rank, ip): (u8, &IpAddr)| {
                 let socket = sockets.iter().find(|it| it.is_ipv4() == ip.is_ipv4())?;
@@ -146,8 +145,7 @@ impl Scope {
         }
         all.truncate(CANDIDATES_MAX);
         all.sort_by_key(|it| !reach.allows(it.ip()));
-        let within_reach = all.iter().filter(|it| reach.allows(it.ip())).count();
-        (all, within_reach.min(SDP_MAX_CANDIDATES))
+        all
     }
 
     fn may_offer(&self, ip: IpAddr) -> bool {
@@ -213,10 +211,10 @@ mod tests {
         let scope = scope("10.0.30.1", &many, Network);
         let relay = candidates(LinkPath::Relayed, "192.0.2.9");
         let sockets = [([0; 4], 9).into()];
-        let (own, standard) = scope.candidates(&sockets, &ips("192.0.2.1"), &relay, Network);
+        let own = scope.candidates(&sockets, &ips("192.0.2.1"), &relay, Network);
         assert_eq!(own.len(), CANDIDATES_MAX);
         assert_eq!(
-            addresses(&own[..standard]),
+            addresses(&own[..4]),
             ips("10.0.30.1 192.0.2.9 192.0.2.1 10.0.1.1")
         );
 
@@ -231,6 +229,6 @@ mod tests {
         let reported = candidates(LinkPath::Reflexive, reported);
         let scope = scope("0.0.0.0", "10.0.0.1", Network);
         let own = scope.candidates(&[([0; 4], 9).into()], &[], &reported, Network);
-        assert_eq!(own, (candidates(LinkPath::Host, "10.0.0.1"), 1));
+        assert_eq!(own, candidates(LinkPath::Host, "10.0.0.1"));
     }
 }

@@ -159,6 +159,7 @@ async fn stalled_handshakes_are_bounded_and_expire() {
             issued_ms: identity.now_ms(),
             ttl_ms: SIGNAL_TTL_DEFAULT_MS,
         };
+        let sdp = overlane_signal::protocol::announce(&sdp);
         let offer = Offer::sign(sdp, identity.nonce(), life, &identity.signer()).unwrap();
         let answer = b.links.answer(&offer.to_bytes(), Source::Local).await;
         let answer = Answer::from_bytes(&answer.unwrap()).unwrap();

@@ -6,8 +6,9 @@ use axum::Router;
 use axum::body::Bytes;
 use axum::routing::post;
 use overlane_core::identity::{CLOCK_SKEW_MS, Life};
-use overlane_core::signal::{Offer, SIGNAL_TTL_DEFAULT_MS, Source};
+use overlane_core::signal::{Answer, Offer, SIGNAL_TTL_DEFAULT_MS, Source};
 use overlane_core::{Coded, NetworkId};
+use overlane_signal::protocol::{RELEASE, announce};
 use tokio::net::TcpListener;
 
 use super::must;
@@ -23,7 +24,7 @@ async fn description() -> String {
     let (connection, _events) = webrtc.connect().await.unwrap();
     let sdp = connection.offer().await.unwrap();
     connection.close().await;
-    sdp
+    announce(&sdp)
 }
 
 fn sign(identity: &Identity, sdp: String) -> Offer {
@@ -100,6 +101,54 @@ async fn a_signed_description_that_breaks_the_rules_opens_nothing() {
         }
     }
     must("the release", b.links.held().all_released()).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn law_an_offer_of_another_protocol_opens_nothing() {
+    let b = Node::new(2).await;
+    let alice = Identity::new(1);
+    let sdp = description().await;
+    for (line, outdated) in [
+        ("", alice.signer().did()),
+        ("a=x-overlane-protocol:3\r\n", b.did()),
+    ] {
+        let offer = sign(&alice, sdp.replace("a=x-overlane-protocol:2\r\n", line));
+        let refused = b.links.answer(&offer.to_bytes(), Source::Local).await;
+        let refused = refused.unwrap_err();
+        assert_eq!(refused.code(), "overlay/upgrade_required");
+        let remedy = format!("upgrade {outdated} to Overlane {RELEASE}");
+        assert!(refused.to_string().ends_with(&remedy), "{refused}");
+    }
+    must("the release", b.links.held().all_released()).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn law_an_answer_of_another_protocol_opens_nothing() {
+    let a = Node::new(1).await;
+    let old = Identity::new(2);
+    let did = old.signer().did();
+    let url = server(move |offer| {
+        let offer = Offer::from_bytes(&offer).unwrap();
+        let sdp = "v=0\r\na=x-overlane-version:0.11.0\r\n".to_owned();
+        let answer = Answer::sign(
+            offer.digest(),
+            sdp,
+            old.nonce(),
+            offer.life(),
+            &old.signer(),
+        );
+        answer.unwrap().to_bytes()
+    })
+    .await;
+    let refused = must("a refusal", a.links.dial(&url)).await.unwrap_err();
+    let expected = LinkError::OtherProtocol {
+        own: a.did(),
+        peer: did,
+        protocol: 1,
+        release: Some("0.11.0".to_owned()),
+    };
+    assert_eq!(refused, expected);
+    must("the release", a.links.held().all_released()).await;
 }
 
 /// A server that answers every offer with what `answer` says.

@@ -17,7 +17,7 @@ use super::turn::{Quirks, Server};
 use crate::connection::{CHECKS_PER_OFFER_MAX, Connection, ConnectionConfig, WebRtc};
 use crate::count::Held;
 use crate::ice::{ICE_SERVERS_MAX, IceServer, IceServers, LinkPath};
-use crate::sdp::{self, Fingerprint, Reach, SDP_MAX_CANDIDATES, SdpError};
+use crate::sdp::{Description, Fingerprint, Reach, SdpError};
 use crate::socket::RECEIVE_BUFFER_UNTUNED_BYTES;
 use crate::transport::{
     Ended, Recovery, SEND_BUFFER_MAX_BYTES, Transport, TransportError, TransportEvent,
@@ -230,8 +230,8 @@ async fn windows_are_wide_only_where_both_ends_recover_losses() {
     };
     let wide = (LINK_WINDOW_WIDE_BYTES, WINDOW_SCALE_MAX);
     assert_eq!(windows(connected_remotely(|it| it).await), [wide; 2]);
-    let older = connected_remotely(|offer| offer.replace("a=x-overlane-flow:1\r\n", ""));
-    assert_eq!(windows(older.await), [(LINK_WINDOW_MIN_BYTES, 1); 2]);
+    let tab = connected_remotely(|offer| offer.replace("a=x-overlane-flow:1\r\n", ""));
+    assert_eq!(windows(tab.await), [(LINK_WINDOW_MIN_BYTES, 1); 2]);
     let on_loopback = windows(connected(&ConnectionConfig::default()).await);
     assert!(!on_loopback.contains(&wide));
 }
@@ -240,16 +240,8 @@ async fn windows_are_wide_only_where_both_ends_recover_losses() {
 async fn the_fast_path_leads_only_to_a_peer_that_announces_it() {
     let offered = |(a, b): (End, End)| [a, b].map(|end| end.connection.has_fast_path());
     assert_eq!(offered(connected_remotely(|it| it).await), [true; 2]);
-    let older = connected_remotely(|offer| offer.replace("a=x-overlane-fast:1\r\n", ""));
-    assert_eq!(offered(older.await), [true, false]);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn signed_runs_go_only_to_a_peer_that_announces_them() {
-    let accepted = |(a, b): (End, End)| [a, b].map(|end| end.connection.accepts_runs());
-    assert_eq!(accepted(connected_remotely(|offer| offer).await), [true; 2]);
-    let older = connected_remotely(|offer| offer.replace("a=x-overlane-runs:1\r\n", ""));
-    assert_eq!(accepted(older.await), [true, false]);
+    let tab = connected_remotely(|offer| offer.replace("a=x-overlane-fast:1\r\n", ""));
+    assert_eq!(offered(tab.await), [true, false]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -382,6 +374,8 @@ async fn law_a_sleeping_connection_retransmits_and_notices_a_lost_peer() {
     assert_eq!(a.ended().await, Ended::Lost);
 }
 
+const AIMED_ADDRESSES: usize = 4;
+
 /// An offer chooses the addresses that checks go to, so their number is bounded. ICE servers add
 /// source addresses but no more checks.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -404,7 +398,7 @@ async fn law_one_offer_makes_few_checks_go_to_addresses_of_its_choice() {
         };
         let checks = checks_that_one_offer_makes(&config).await;
         assert!(
-            checks >= SDP_MAX_CANDIDATES * own,
+            checks >= AIMED_ADDRESSES * own,
             "from {own} addresses {checks} checks: some went elsewhere"
         );
         assert!(checks <= CHECKS_PER_OFFER_MAX, "{checks} checks");
@@ -414,7 +408,7 @@ async fn law_one_offer_makes_few_checks_go_to_addresses_of_its_choice() {
 async fn checks_that_one_offer_makes(config: &ConnectionConfig) -> usize {
     let (a, mut b) = (End::new(config).await, End::new(config).await);
     let offer = must("an offer", a.connection.offer()).await.unwrap();
-    let victims: Vec<_> = (0..SDP_MAX_CANDIDATES)
+    let victims: Vec<_> = (0..AIMED_ADDRESSES)
         .map(|_| UdpSocket::bind("127.0.0.1:0").unwrap())
         .collect();
     let mut aimed = String::new();
@@ -524,8 +518,8 @@ async fn law_every_connection_has_a_fingerprint_of_its_own() {
     let (a, b) = (a.unwrap(), b.unwrap());
     assert!(a.contains("127.0.0.1"), "loopback by default: {a}");
     assert!(!a.contains(".local"), "no mDNS names: {a}");
-    let a = sdp::check(&a, Reach::Loopback).unwrap();
-    let b = sdp::check(&b, Reach::Loopback).unwrap();
+    let a = Description::parse(&a).unwrap().fingerprint();
+    let b = Description::parse(&b).unwrap().fingerprint();
     assert_ne!(a, b);
 }
 

@@ -49,7 +49,6 @@ pub(super) enum State {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Features {
     pub(super) has_fast_path: bool,
-    pub(super) accepts_runs: bool,
     pub(super) is_metered: bool,
 }
 

@@ -19,10 +19,7 @@ use super::outgoing::Outgoing;
 use super::pump::{Features, Liveness, Pump, State};
 use crate::driver::lock;
 use crate::links::Shared;
-use crate::transport::{EVENTS_MAX, Opened, RUNS, Transport, TransportError, unless_stalled};
-
-/// Announces the fast path.
-const FAST_PATH: &str = "a=x-overlane-fast:1";
+use crate::transport::{EVENTS_MAX, FAST_PATH, Opened, Transport, TransportError, unless_stalled};
 
 /// In an offer it asks for a metered link, and in the answer it agrees.
 const METERED: &str = "a=x-overlane-metered:1";
@@ -37,7 +34,7 @@ pub(crate) fn open(shared: &Shared) -> Result<(Opened, Pump), TransportError> {
     let (events_tx, events) = mpsc::channel(EVENTS_MAX);
     let (state, state_rx) = watch::channel(State::Signalling);
     let transport = Arc::new(WebSocketTransport {
-        description: format!("{}{RUNS}\r\n{FAST_PATH}\r\n", keys.description()),
+        description: format!("{}{FAST_PATH}\r\n", keys.description()),
         asks_metered: shared.web.metered,
         queues,
         activity: Arc::clone(&activity),
@@ -86,7 +83,6 @@ impl WebSocketTransport {
         let has = |attribute| description.lines().any(|line| line == attribute);
         let features = Features {
             has_fast_path: has(FAST_PATH),
-            accepts_runs: has(RUNS),
             is_metered: may_meter && has(METERED),
         };
         self.state
@@ -114,17 +110,7 @@ impl Transport for WebSocketTransport {
     }
 
     async fn conclude(&self, answer: &str) -> Result<(), TransportError> {
-        self.accept(answer, self.asks_metered)?;
-        if self.asks_metered && !self.is_metered() {
-            tracing::warn!(
-                "the peer is too old for links.metered, so this link saves no traffic; upgrade the peer"
-            );
-        }
-        Ok(())
-    }
-
-    fn accepts_runs(&self) -> bool {
-        self.features().accepts_runs
+        self.accept(answer, self.asks_metered)
     }
 
     fn has_fast_path(&self) -> bool {

@@ -4,17 +4,34 @@ use std::time::{Duration, Instant};
 
 pub(super) use overlane_node::api::checks::words::code_in;
 use overlane_node::api::checks::words::dial_remedy;
-use overlane_node::api::{Cause, Client, PeerReport, PeersReport};
+use overlane_node::api::{Cause, Client, DiagnosisReport, PeerReport, PeersReport};
 use overlane_node::home::Home;
 
 use super::ask;
-use super::output::{Failure, Output, notice};
+use super::output::{Failure, Output, names, notice};
 
 /// How often the daemon is asked.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A wait that lasts this long is announced on standard error.
 const ANNOUNCE_AFTER: Duration = Duration::from_secs(2);
+
+/// The most nodes with another protocol that a send names. `doctor` lists more.
+const OTHER_PROTOCOLS_SHOWN_MAX: usize = 3;
+
+/// Names the nodes whose protocol may hold up a message: its recipients, and those that this node dials.
+pub(super) fn warn_of_other_protocols(home: &Home, is_recipient: impl Fn(&str) -> bool) {
+    // An error is left to the command's own request.
+    let Ok(diagnosis) = super::request::get::<DiagnosisReport>(home, "/v1/diagnosis") else {
+        return;
+    };
+    let others = diagnosis.other_protocols.iter();
+    let relevant = others.filter(|other| other.dialled || is_recipient(&other.peer));
+    for other in relevant.take(OTHER_PROTOCOLS_SHOWN_MAX) {
+        let difference = other.describe(&names::label(&other.peer));
+        notice(format_args!("warning: {difference}"));
+    }
+}
 
 /// Polls the configured peers until `done` accepts them or `wait` has passed.
 pub(super) fn await_peers(

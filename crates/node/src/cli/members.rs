@@ -17,9 +17,6 @@ use super::contacts::tags_column;
 use super::output::{Done, Failure, Output, Text, names, notice};
 use super::{ask, depths, only_if_running, recovery, request};
 
-/// The code for a member whose release obeys only the founder.
-pub(super) const UPGRADE: &str = "overlay/upgrade_required";
-
 pub(super) const REMOVED: &str = "overlay/removed";
 
 /// Runs a `member` command.
@@ -71,7 +68,6 @@ pub(super) fn member(home: &Home, command: &Member, output: &Output) -> Result<D
             warn_of_deleted_mail(&report, did.trim());
             stranded_notes(home, output).into_iter().for_each(notice);
             explain_replacement(home, did.trim(), output);
-            warn_of_older_members(&report);
         }
         Member::Readmit { did } => {
             let report: OverlayReport =
@@ -82,7 +78,6 @@ pub(super) fn member(home: &Home, command: &Member, output: &Output) -> Result<D
             let report: OverlayReport =
                 request::post(home, "/v1/overlay/appoint", &json!({"member": did}))?;
             output.answer(&report, |_| format!("{} is an administrator", did.trim()))?;
-            warn_of_older_members(&report);
         }
         Member::Dismiss { did } => {
             let report: OverlayReport =
@@ -368,17 +363,6 @@ fn stranded_notes(home: &Home, output: &Output) -> Vec<String> {
         )
     });
     notes.collect()
-}
-
-/// An older release learns of an administrator's changes only through the owner.
-fn warn_of_older_members(report: &OverlayReport) {
-    let mismatches = report.mismatches.iter();
-    for it in mismatches.filter(|it| it.error == UPGRADE && !report.admins.is_empty()) {
-        notice(format_args!(
-            "warning: {} learns of an administrator's changes only while the owner is online; upgrade it to Overlane 0.3.0 or later ({UPGRADE})",
-            it.did
-        ));
-    }
 }
 
 /// Whether the daemon is of a release without private overlays.

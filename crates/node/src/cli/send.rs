@@ -47,8 +47,9 @@ pub(super) fn send(home: &Home, send: Send, output: &Output) -> Result<Done, Fai
     })
 }
 
-/// Warns if nothing leaves this node, because its private overlay refuses it.
+/// Warns if nothing leaves this node, because its private overlay refuses it or its server has another protocol.
 pub(super) fn warn_of_exclusion(home: &Home) {
+    super::dials::warn_of_other_protocols(home, |_| false);
     // An error is left to the command's own request.
     if let Ok(overlay) = super::request::get::<OverlayReport>(home, "/v1/overlay?brief=true")
         && overlay.excluded

@@ -83,7 +83,7 @@ impl Peer {
         };
         let mut linked = Vec::new();
         for (link, remote) in Vec::from_iter(self.links.iter()) {
-            if let Err(denied) = self.policies.gate().check_link(remote) {
+            if let Err(denied) = self.policies.gate().check(remote) {
                 tracing::info!(%denied, "closing a link");
                 self.effects.push_back(Effect::Close { link });
                 self.links.gone(link);

@@ -56,11 +56,8 @@ impl Membership {
             ticket,
             ticket.and(name),
         );
-        if shown.takes_renewals && ticket.is_some() {
+        if ticket.is_some() {
             subject.changes = changes;
-        } else if !changes.withdrawn.is_empty() {
-            // An older release cannot show the withdrawal, and would regain all of the ticket's tags.
-            subject.ticket = None;
         }
         if shown
             .certificate

@@ -35,11 +35,6 @@ pub enum Denied {
     /// The inviting node cannot sign or save the admission.
     #[error("the inviting node cannot record the admission now")]
     Unavailable,
-    /// The account's release obeys only the overlay's founder.
-    #[error(
-        "{0} runs a release that cannot follow an administrator or a new owner: upgrade it to Overlane 0.3.0 or later"
-    )]
-    Outdated(Did),
 }
 
 impl Coded for Denied {
@@ -53,7 +48,6 @@ impl Coded for Denied {
             Self::InvitationRevoked => "overlay/invitation_revoked",
             Self::Full => "overlay/full",
             Self::Unavailable => "overlay/unavailable",
-            Self::Outdated(_) => "overlay/upgrade_required",
         }
     }
 

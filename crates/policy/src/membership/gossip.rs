@@ -105,9 +105,7 @@ impl Gossip {
         let Some(view) = self.read(gate, now_ms) else {
             return;
         };
-        // An older release sends no digest until its first period ends.
-        let is_unasked = gate.is_outdated(remote)
-            || view.membership.roster().entries().count() <= UNASKED_ENTRIES_MAX;
+        let is_unasked = view.membership.roster().entries().count() <= UNASKED_ENTRIES_MAX;
         self.announced.get_or_insert(view);
         let neighbour = self.neighbours.entry(remote).or_default();
         *neighbour = Neighbour {

@@ -14,7 +14,7 @@ pub const INVITATIONS_MAX: usize = 1_024;
 /// The longest lifetime of an invitation: 365 days.
 pub const INVITATION_LIFETIME_MAX_MS: u64 = 365 * 86_400_000;
 
-/// The expiry of a closed invitation. Earlier releases take it for an expired one.
+/// The expiry of a closed invitation.
 pub(super) const CLOSED_MS: u64 = 0;
 
 /// One invitation, without its secret.

@@ -21,6 +21,7 @@ mod gossip;
 mod governance;
 mod invitations;
 mod names;
+mod protocols;
 mod refusals;
 mod removals;
 mod rosters;
@@ -51,6 +52,7 @@ pub use invitations::{INVITATION_LIFETIME_MAX_MS, INVITATIONS_MAX, IssuedInvitat
 #[doc(hidden)]
 pub use names::{NAME_MAX_CHARS, NameGossip, folded_name, is_name, is_publishable};
 pub use names::{NAME_PINS_MAX, PublishedName, PublishedNames};
+pub use protocols::{OtherProtocol, UPGRADE_REQUIRED};
 pub use removals::Removals;
 use rosters::Rosters;
 pub use rosters::SIGNERS_MAX;
@@ -245,7 +247,6 @@ impl Membership {
         let mut credential = Credential::new(self.overlay().owner);
         credential.pass = self.pass.as_deref().cloned();
         credential.claim = self.claim;
-        credential.takes_renewals = true;
         // One without a ticket only refutes a claim.
         let is_relevant =
             |held: &&Certificate| self.claim.is_some() || held.subject().ticket.is_some();
@@ -255,7 +256,7 @@ impl Membership {
             .filter(is_relevant)
             .cloned()
             .map(Box::new);
-        credential.charter = Some(self.charter().clone());
+        credential.charter = self.charter().clone();
         credential
     }
 
@@ -295,14 +296,8 @@ impl Membership {
         if is_newcomer && (credential.owner != self.account || key.is_none()) {
             return Err(Denied::OtherOverlay(peer));
         }
-        match &credential.charter {
-            Some(charter) => {
-                let handled = self.handle_charter(charter, signer);
-                handled.map_err(|_| Denied::Unavailable)?;
-            }
-            None if is_newcomer => return Err(Denied::Outdated(peer)),
-            None => self.check_outdated(peer)?,
-        }
+        self.handle_charter(&credential.charter, signer)
+            .map_err(|_| Denied::Unavailable)?;
         self.take_pass(peer, credential);
         let evidence = self.evidence(peer, credential, key);
         let entitlement = match &evidence {
@@ -369,10 +364,7 @@ impl Membership {
         if credential.owner != self.overlay().owner {
             return Err(Denied::OtherOverlay(peer));
         }
-        match &credential.charter {
-            Some(charter) => self.absorb_charter(charter),
-            None => self.check_outdated(peer)?,
-        }
+        self.absorb_charter(&credential.charter);
         self.take_pass(peer, credential);
         self.check(peer)?;
         let grant = credential.grant.as_ref();
@@ -521,15 +513,6 @@ impl Membership {
         issuer == self.overlay().owner
             || self.authority.has_governed(issuer)
             || self.check(issuer).is_ok()
-    }
-
-    /// Checks a peer whose release has no charter. After a recovery, it would still obey the
-    /// previous owner.
-    fn check_outdated(&self, peer: Did) -> Result<(), Denied> {
-        match self.authority.recovered_ms() {
-            Some(_) => Err(Denied::Outdated(peer)),
-            None => Ok(()),
-        }
     }
 
     fn check_room(&self) -> Result<(), Denied> {

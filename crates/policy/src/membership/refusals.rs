@@ -4,7 +4,7 @@ use std::sync::{MutexGuard, PoisonError};
 
 use overlane_core::{Coded, Did};
 
-use super::{Denied, Gate};
+use super::{Denied, Gate, OtherProtocol, UPGRADE_REQUIRED};
 
 #[derive(Debug, Default)]
 pub(super) struct Refusals {
@@ -12,6 +12,8 @@ pub(super) struct Refusals {
     is_gateway_full: bool,
     /// Sorted.
     leaves: Vec<Did>,
+    /// Oldest first.
+    pub(super) other_protocols: Vec<OtherProtocol>,
 }
 
 impl Gate {
@@ -20,7 +22,7 @@ impl Gate {
         matches!(self.check(account), Err(Denied::Removed(_)))
     }
 
-    /// Notes that a dial was refused with `code`. Only a verdict on this node's membership counts.
+    /// Notes that a dial was refused with `code`. Only a verdict on this node's membership or protocol counts.
     pub fn note_own_refusal(&self, code: &str) {
         let anyone = Did([0; 20]);
         let verdicts = [
@@ -31,12 +33,12 @@ impl Gate {
             Denied::InvitationRevoked,
             Denied::Full,
             Denied::Unavailable,
-            Denied::Outdated(anyone),
         ];
         if code.starts_with("overlay/") {
             self.refusals().own = verdicts
                 .iter()
                 .map(Denied::code)
+                .chain([UPGRADE_REQUIRED])
                 .find(|known| *known == code);
         }
     }
@@ -72,7 +74,7 @@ impl Gate {
         self.refusals().leaves.binary_search(&leaf).is_ok()
     }
 
-    fn refusals(&self) -> MutexGuard<'_, Refusals> {
+    pub(super) fn refusals(&self) -> MutexGuard<'_, Refusals> {
         self.refusals.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -24,7 +24,7 @@ pub(super) struct Clocks {
 #[derive(Debug)]
 struct Reading {
     clock: ClockWitness,
-    /// Whether one side refused the other's date. Older releases allow less than σ.
+    /// Whether one side refused the other's date. The transit time may have taken it past σ.
     refused: bool,
 }
 
@@ -111,13 +111,10 @@ pub(super) fn shown_by_failed_dial(error: &LinkError) -> Option<u64> {
             refusal: SignalRefusal::Life(error),
             ..
         }) => issued_ms(*error, SIGNAL_TTL_DEFAULT_MS),
-        // A refusal has no field for the time, but every release states it in the message.
+        // A refusal has no field for the time, but its message states it.
         LinkError::RefusedByPeer { code, message, .. } => {
             let (_, rest) = match code.as_str() {
-                "signal/from_the_future" => message
-                    .split_once("local time ")
-                    // The wording of release 0.1.0.
-                    .or_else(|| message.split_once("in the future of "))?,
+                "signal/from_the_future" => message.split_once("local time ")?,
                 "signal/expired" => message.split_once("before ")?,
                 _ => return None,
             };
@@ -185,8 +182,6 @@ mod tests {
             let error = SignalError::Refused { signer, refusal };
             assert_eq!(shown(error.code(), &error.to_string()), Some(77));
         }
-        let released = "issued at 9000, in the future of 77; compare the two clocks";
-        assert_eq!(shown("signal/from_the_future", released), Some(77));
         for message in ["", "before ", "before é", "before 99999999999999999999999"] {
             assert_eq!(shown("signal/expired", message), None);
         }

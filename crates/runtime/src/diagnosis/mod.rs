@@ -1,5 +1,5 @@
-//! Faults that a node can observe but not repair: clocks that are too far apart, and one identity
-//! that runs twice.
+//! Faults that a node can observe but not repair: clocks that are too far apart, one identity
+//! that runs twice, and nodes with another protocol.
 //!
 //! Observations never affect verification or admission. They are reported to the operator, and
 //! repeated takeovers delay redialling.
@@ -18,6 +18,7 @@ use crate::node::Node;
 use crate::runtime::Clock;
 use clocks::Clocks;
 use overlane_link::{LinkError, LinkEvent, LinkId, LinkUp};
+use overlane_peer::membership::OtherProtocol;
 use overlane_peer::{Event, Refusal};
 use takeovers::Takeovers;
 
@@ -39,6 +40,8 @@ pub struct Diagnosis {
     pub clock_offsets: Vec<ClockOffset>,
     /// Identities that appear to run twice.
     pub duplicates: Vec<DuplicateIdentity>,
+    /// Nodes that cannot link to this one until one of the two is upgraded.
+    pub other_protocols: Vec<OtherProtocol>,
 }
 
 /// A peer whose clock is too far from this node's.
@@ -70,6 +73,7 @@ impl Diagnosis {
         Self {
             clock_offsets: tables.clocks.offsets(&linked, Clock::wall_ms(), now),
             duplicates: tables.takeovers.duplicates(now),
+            other_protocols: node.parts().registrar.gate().other_protocols(),
         }
     }
 }

@@ -63,7 +63,7 @@ pub struct MemberStatus {
     pub is_online: bool,
     /// When this node last had a link to it or a message from it, in milliseconds of Unix time.
     pub last_seen_ms: Option<u64>,
-    /// The version that it claimed in its last handshake; `<0.3.0` for releases that claim none.
+    /// The version that it claimed in its last handshake.
     pub version: Option<String>,
     /// The pending messages to it in this node's outbox; `None` if the outbox was not read.
     pub backlog: Option<u64>,

@@ -104,7 +104,7 @@ pub struct InviteOptions {
     /// [`Contacts::tag`](crate::contacts::Contacts::tag). They are not part of the ticket.
     pub tags: Vec<String>,
     /// Whether the nodes that join with it accept messages only from the owner and the
-    /// administrators. Releases before 0.4.0 cannot read such a ticket.
+    /// administrators.
     pub confined: bool,
 }
 

@@ -19,7 +19,7 @@ use overlane_core::overlay::{
 use overlane_core::{Coded, Did};
 use overlane_link::Admission;
 use overlane_peer::Event;
-use overlane_peer::membership::{AcceptedOffer, Gate};
+use overlane_peer::membership::{AcceptedOffer, Gate, OtherProtocol};
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
@@ -265,10 +265,9 @@ impl Registrar {
     fn take_charter(&self, peer: Did, credential: Option<&Credential>) {
         if let Some((current, credential)) = self.gate().current().zip(credential)
             && credential.owner == current.overlay().owner
-            && let Some(charter) = &credential.charter
-            && charter != current.charter()
+            && credential.charter != *current.charter()
         {
-            self.receive_charter(peer, charter);
+            self.receive_charter(peer, &credential.charter);
         }
     }
 
@@ -641,6 +640,14 @@ impl Admission for Registrar {
         if self.gate().current().is_some() {
             self.sightings().handshake(peer, version);
             lock(&self.0.refused_nodes).forget(peer);
+        }
+        self.gate().note_same_protocol(peer);
+    }
+
+    fn met_other_protocol(&self, other: OtherProtocol) {
+        let (peer, protocol) = (other.peer, other.protocol);
+        if self.gate().note_other_protocol(other) {
+            tracing::warn!(%peer, protocol, "a node has another protocol; `overlane doctor` names the one to upgrade");
         }
     }
 

@@ -6,8 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
 use overlane_core::Did;
-use overlane_core::overlay::{Certificate, Credential, InvitationId};
-use overlane_peer::membership::Records as _;
+use overlane_core::overlay::{Certificate, Charter, Credential, InvitationId};
 use tokio::sync::{Notify, mpsc};
 
 use super::registrar::lock;
@@ -43,7 +42,7 @@ impl Renewals {
     ) {
         let certificate = membership.certificate_in(did, shown).cloned().map(Box::new);
         let mut shown = shown.clone();
-        (shown.certificate, shown.charter) = (certificate, None);
+        (shown.certificate, shown.charter) = (certificate, Charter::default());
         let mut holders = lock(&self.holders);
         holders.retain(|did, _| membership.check(*did).is_ok());
         holders.insert(did, Holder { shown, ticket });
@@ -88,13 +87,7 @@ impl Registrar {
             }
             before = contacts;
             for did in due {
-                let takes_renewals = lock(&renewals.holders)
-                    .get(&did)
-                    .is_some_and(|holder| holder.shown.takes_renewals);
-                match self
-                    .renew(did, takes_renewals && self.sightings().is_linked(did))
-                    .await
-                {
+                match self.renew(did, self.sightings().is_linked(did)).await {
                     Ok(None) => {}
                     Ok(Some(certificate)) => {
                         let Some(driver) = driver.upgrade() else {
@@ -144,20 +137,7 @@ impl Registrar {
         let tags = ticket
             .map(|ticket| contacts.ticket_tags(ticket, did, &membership))
             .unwrap_or_default();
-        let mut changes = contacts.changes_to_certify(did, tags.clone(), &membership);
-        let knows_tags = ticket.is_some_and(|ticket| {
-            contacts.has_adopted(ticket)
-                || membership
-                    .invitations()
-                    .iter()
-                    .any(|issued| issued.id() == ticket)
-        });
-        if knows_tags && !shown.takes_renewals {
-            // A withdrawal costs an older release its ticket, which can bring back only its own tags.
-            changes
-                .withdrawn
-                .retain(|withdrawn| tags.contains(&withdrawn.tag));
-        }
+        let changes = contacts.changes_to_certify(did, tags, &membership);
         let is_disputed = contacts.is_disputed(did);
         // The member keeps the evidence until the operator decides, unless it must carry a withdrawal.
         if is_disputed
@@ -189,7 +169,7 @@ impl Registrar {
     }
 }
 
-/// The ticket behind a certificate. One with only a name was issued to an older release after a withdrawal.
+/// The ticket behind a certificate. Members have stored ones with only a name, which releases up to 0.11.0 issued after a withdrawal.
 fn ticket_of(held: &Certificate, member: Did, membership: &Membership) -> Option<InvitationId> {
     held.subject().ticket.or_else(|| {
         held.subject().name.as_ref()?;

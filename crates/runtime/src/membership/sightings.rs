@@ -12,7 +12,7 @@ use std::time::Duration;
 use overlane_core::Did;
 use overlane_home::{HomeDir, HomeError};
 use overlane_link::LinkId;
-use overlane_peer::driver::link::credential::is_version;
+use overlane_peer::driver::link::protocol::is_release;
 use overlane_peer::membership::Evidence;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
@@ -119,7 +119,10 @@ impl Sightings {
             BTreeMap::new()
         });
         let members = stored.into_iter().filter_map(|(did, mut it)| {
-            it.version = it.version.filter(|it| is_version(it));
+            // Releases up to 0.11.0 saved `<0.3.0` for a member that claimed none.
+            it.version = it
+                .version
+                .filter(|saved| is_release(saved.trim_start_matches('<')));
             it.claimed_name = it.claimed_name.and_then(|name| valid_name(&name).ok());
             Some((did.parse::<Did>().ok()?, it))
         });

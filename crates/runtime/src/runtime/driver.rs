@@ -464,8 +464,6 @@ impl Driver {
                 };
                 if handle.has_fast_path() {
                     self.host.handle_fast_path(link);
-                }
-                if handle.accepts_runs() {
                     self.host.handle_signed_runs(link, handle.is_metered());
                 }
                 if handle.is_listening() {

@@ -7,14 +7,17 @@ mod link {
     pub mod credential;
     pub mod listening;
     pub mod path;
+    pub mod protocol;
     pub mod sdp;
 }
 
 use link::sdp::{Description, SdpError};
 
 libfuzzer_sys::fuzz_target!(|input: &[u8]| {
-    let version = link::credential::version(&String::from_utf8_lossy(input));
+    let version = link::protocol::release(&String::from_utf8_lossy(input));
     assert!(version.is_none_or(|it| it.bytes().all(|byte| byte.is_ascii_graphic())));
+    let number = link::protocol::number(&String::from_utf8_lossy(input));
+    assert!(link::protocol::difference("a", "b", number, None).is_ascii());
     let credential = link::credential::extract(&String::from_utf8_lossy(input));
     let again = link::credential::attach(String::new(), credential.clone());
     assert_eq!(link::credential::extract(&again), credential);

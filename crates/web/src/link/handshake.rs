@@ -115,7 +115,9 @@ impl Links {
         let source = Source::Carrier(by);
         let slot = self.begin(Direction::Inbound(source))?;
         let signing = self.signing();
-        let offer = signing.verify_offer(offer, Some(from))?;
+        let offer = signing
+            .verify_offer(offer, Some(from))
+            .inspect_err(|error| self.note_protocol(error, false))?;
         let credential = self.admit_offer(from, offer.sdp())?;
         let remote_sdp = self.read(offer.sdp())?;
         {
@@ -167,7 +169,10 @@ impl Links {
     ) -> Result<(Remote, Vec<u8>, Verified<Answer>), LinkError> {
         let (offer, mark) = self.signing().offer(sdp, self.credential(), random()?)?;
         let answer = carry(offer.to_bytes()).await?;
-        let answer = self.signing().verify_answer(&answer, &offer, target.did)?;
+        let answer = self
+            .signing()
+            .verify_answer(&answer, &offer, target.did)
+            .inspect_err(|error| self.note_protocol(error, true))?;
         let remote = Remote {
             did: answer.signer(),
             account: answer.account().clone(),

@@ -5,7 +5,7 @@ use overlane_core::ring::{NotATicket, Ticket};
 use overlane_core::{Coded, Did, Fault, NetworkId};
 use overlane_peer::driver::link::error::LinkError;
 use overlane_peer::driver::link::url::{MixedContent, NodeUrl, URL_SEPARATOR};
-use overlane_peer::membership::{Denied, MembershipError};
+use overlane_peer::membership::{Denied, MembershipError, UPGRADE_REQUIRED};
 
 use super::Links;
 
@@ -93,9 +93,8 @@ impl Coded for JoinError {
                     Denied::InvitationRevoked,
                     Denied::Full,
                     Denied::Unavailable,
-                    Denied::Outdated(Did([0; 20])),
                 ];
-                let mut codes = denials.iter().map(Denied::code);
+                let mut codes = denials.iter().map(Denied::code).chain([UPGRADE_REQUIRED]);
                 codes.find(|it| it == code).unwrap_or(error.code())
             }
             Self::Link(error) | Self::Clock { cause: error, .. } => error.code(),

@@ -12,7 +12,9 @@ use overlane_core::Did;
 use overlane_core::overlay::{
     Certificate, Charter, Credential, Invitation, SignedNames, SignedRoster,
 };
-use overlane_peer::driver::link::credential::{extract, version};
+use overlane_peer::driver::link::credential::extract;
+use overlane_peer::driver::link::error::LinkError;
+use overlane_peer::driver::link::protocol::release;
 use overlane_peer::membership::{Denied, Gate, Membership, MembershipError};
 use overlane_peer::policy::PolicyRefusal;
 
@@ -82,12 +84,14 @@ impl Links {
             Ok::<_, Denied>(answer)
         })?;
         self.note_version(peer, sdp);
+        self.0.registrar.gate.note_same_protocol(peer);
         Ok(answer)
     }
 
     /// Checks the membership in the verified answer `sdp`.
     pub(super) fn admit_answer(&self, peer: Did, sdp: &str) -> Result<(), PolicyRefusal> {
         self.update(|it| it.handle_answer(peer, extract(sdp).as_ref()))?;
+        self.0.registrar.gate.note_same_protocol(peer);
         self.0.registrar.gate.clear_own_refusal();
         self.note_version(peer, sdp);
         Ok(())
@@ -95,12 +99,19 @@ impl Links {
 
     fn note_version(&self, peer: Did, sdp: &str) {
         let gate = &self.0.registrar.gate;
-        gate.note_version(peer, version(sdp).is_some());
+        gate.note_version(peer, release(sdp).is_some());
     }
 
     /// A dialled node has refused this one, so pending messages can name that cause.
     pub(super) fn note_refusal(&self, code: &str) {
         self.0.registrar.gate.note_own_refusal(code);
+    }
+
+    /// Records a description that was refused for its protocol, so pending messages can name that cause.
+    pub(super) fn note_protocol(&self, error: &LinkError, was_dialled: bool) {
+        if let Some(other) = error.other_protocol(was_dialled, wall_ms()) {
+            self.0.registrar.gate.note_other_protocol(other);
+        }
     }
 
     pub(crate) fn adopt_charter(&self, from: Did, charter: &Charter) {

@@ -2,7 +2,7 @@
 
     client.py aiortc|chromium|firefox URL DID
 
-Links to the node with that WebRTC stack's unmodified offer, sends one message,
+Links to the node with that WebRTC stack's offer and the protocol number, sends one message,
 and runs until it is killed.
 """
 
@@ -60,6 +60,7 @@ class Client:
 
     def exchange(self, sdp: str) -> str:
         """Posts an offer and returns the answer's description, unverified."""
+        sdp += "a=x-overlane-protocol:2\r\n"
         print(sdp, flush=True)
         fields = [sdp, os.urandom(32), *life(30_000), self.delegation]
         signature = self.key.sign(digest("offer", [None, NETWORK, *fields]))

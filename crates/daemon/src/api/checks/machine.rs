@@ -178,8 +178,7 @@ fn limited(granted_bytes: usize) -> Option<Step> {
         "{SETTING} limits UDP receive buffers to {}",
         size(granted_bytes as u64)
     );
-    let meaning =
-        "fast transfers can lose packets here, and browsers and older nodes send more slowly";
+    let meaning = "fast transfers can lose packets here, and browsers send more slowly";
     // The BSDs count their own overhead against the limit.
     let value = if cfg!(target_os = "linux") {
         wanted

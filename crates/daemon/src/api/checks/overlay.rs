@@ -35,20 +35,12 @@ pub(super) fn own(facts: &Facts) -> Option<Step> {
     }
     let members = report.members.iter().filter(|it| it.state == "member");
     let members = counted(1 + members.count(), "member");
-    // An older release matters only once there is something that it cannot follow.
-    let has_charter = !report.admins.is_empty() || report.recovery_key.is_some();
-    if let Some(it) = report.mismatches.first().filter(|_| has_charter) {
-        let (cause, meaning) = match it.error.as_str() {
-            "overlay/upgrade_required" => (
-                "runs an older release",
-                "it follows administrators only through the owner, and a recovery would cut it off",
-            ),
-            _ => (
-                "trusts another recovery key",
-                "a recovery would split the overlay",
-            ),
-        };
-        let found = format!("member {} {cause} ({})", it.did, it.error);
+    if let Some(it) = report.mismatches.first() {
+        let found = format!(
+            "member {} trusts another recovery key ({})",
+            it.did, it.error
+        );
+        let meaning = "a recovery would split the overlay";
         let next = to_do(&it.error, overlane);
         return Some(
             Step::good(STEP, tried, found)

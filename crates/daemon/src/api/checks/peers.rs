@@ -3,20 +3,25 @@
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
-use overlane_core::identity::{CLOCK_SKEW_MS, CLOCK_SLACK_MS};
+use overlane_core::identity::CLOCK_SKEW_MS;
+use overlane_peer::membership::UPGRADE_REQUIRED;
 
-use super::words::dial_remedy;
-use super::{Finding, Step};
+use super::words::{dial_remedy, list};
+use super::{Facts, Finding, Nature, Running, Step};
 use crate::api::{
-    Cause, ClockOffsetReport, DiagnosisReport, DuplicateReport, FullStatusReport, PeerReport,
-    StatusReport,
+    Cause, ClockOffsetReport, DiagnosisReport, DuplicateReport, FullStatusReport,
+    OtherProtocolReport, PeerReport, StatusReport,
 };
 
 /// Clock offsets that are listed; further ones are counted.
 const OFFSETS_SHOWN_MAX: usize = 4;
 
 /// One step for each configured peer without a link. They fail if the node has no link at all.
-pub(super) fn unlinked(full: &FullStatusReport, overlane: &str) -> Vec<Step> {
+pub(super) fn unlinked(
+    full: &FullStatusReport,
+    diagnosis: &DiagnosisReport,
+    overlane: &str,
+) -> Vec<Step> {
     let (status, refusal) = (&full.node, refusal(full));
     let (finding, meaning) = match status.links.iter().any(|link| link.up) {
         true => (
@@ -65,8 +70,54 @@ pub(super) fn unlinked(full: &FullStatusReport, overlane: &str) -> Vec<Step> {
         .peers
         .iter()
         .filter(|peer| peer.state != "linked")
+        // The check of protocols names those.
+        .filter(|peer| !has_other_protocol(peer) || diagnosis.other_protocols.is_empty())
         .map(step)
         .collect()
+}
+
+fn has_other_protocol(peer: &PeerReport) -> bool {
+    let cause = peer.error.as_ref();
+    cause.is_some_and(|cause| cause.error == UPGRADE_REQUIRED)
+}
+
+/// The nodes that cannot link to this one because they have another protocol, and which to upgrade.
+pub(super) fn other_protocols(facts: &Facts, running: &Running) -> Option<Step> {
+    let others = &running.diagnosis.other_protocols;
+    if others.is_empty() {
+        return None;
+    }
+    let described = others.iter().rev();
+    let found = list(
+        described.map(|other| other.describe(&facts.argument(&other.peer))),
+        "; ",
+    );
+    let found = format!("{found} ({UPGRADE_REQUIRED})");
+    let step = Step::good("protocol", "compare with the peers' protocols", &found);
+    let meaning = "nodes with different protocols cannot link, so their messages wait";
+    let next = "upgrade the named node and restart it; it keeps its membership and its messages"
+        .to_owned();
+    if running.links_up() == 0 && running.status.node.peers.iter().any(has_other_protocol) {
+        let why = format!("this node has no link: {found}");
+        return Some(step.but(Finding::Bad, meaning, next).fails_health(why));
+    }
+    // Anyone can sign an offer, so that of a stranger raises no alert.
+    let is_known = |other: &OtherProtocolReport| {
+        let is_member = |did| {
+            facts
+                .membership
+                .as_ref()
+                .is_some_and(|overlay| overlay.check(did).is_ok())
+        };
+        other.dialled || other.peer.parse().is_ok_and(is_member)
+    };
+    let nature = if others.iter().any(is_known) {
+        Nature::Fault
+    } else {
+        Nature::Routine
+    };
+    let step = step.but(Finding::Warning, meaning, next).of_nature(nature);
+    Some(step.in_brief(found))
 }
 
 /// Whether a URL begins with a private IPv4 address, which DHCP may change.
@@ -88,7 +139,9 @@ pub(super) fn refusal(status: &FullStatusReport) -> Option<String> {
 /// The clocks that are too far off. The step fails unless a linked peer agrees with this clock.
 pub(super) fn clock_offsets(status: &StatusReport, diagnosis: &DiagnosisReport) -> Option<Step> {
     let offsets = &diagnosis.clock_offsets;
-    let largest_ms = offsets.iter().map(|it| it.ahead_ms.unsigned_abs()).max()?;
+    if offsets.is_empty() {
+        return None;
+    }
     let mut found: Vec<_> = offsets
         .iter()
         .take(OFFSETS_SHOWN_MAX)
@@ -98,16 +151,10 @@ pub(super) fn clock_offsets(status: &StatusReport, diagnosis: &DiagnosisReport) 
         found.push(format!("and {} more", offsets.len() - OFFSETS_SHOWN_MAX));
     }
     let step = Step::good("clocks", "compare with the peers' clocks", found.join("; "));
-    let limit = match largest_ms > CLOCK_SKEW_MS {
-        true => format!(
-            "nodes refuse clocks more than {} s apart",
-            CLOCK_SKEW_MS / 1_000
-        ),
-        false => format!(
-            "older releases refuse clocks more than {} s apart",
-            CLOCK_SLACK_MS / 1_000
-        ),
-    };
+    let limit = format!(
+        "nodes refuse clocks more than {} s apart",
+        CLOCK_SKEW_MS / 1_000
+    );
     let mut links = status.links.iter().filter(|link| link.up);
     let differing = BTreeSet::from_iter(offsets.iter().map(|offset| &offset.peer));
     let agreed = links.any(|link| !differing.contains(&link.peer));

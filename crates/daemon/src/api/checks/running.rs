@@ -31,7 +31,8 @@ pub(super) fn steps(facts: &Facts, running: &Running) -> Vec<Step> {
     steps.extend(ice_servers(status, overlane));
     steps.extend(nat(status, overlane));
     steps.extend(peers::duplicates(status, diagnosis, overlane));
-    steps.extend(peers::unlinked(full, overlane));
+    steps.extend(peers::other_protocols(facts, running));
+    steps.extend(peers::unlinked(full, diagnosis, overlane));
     steps.push(queues(status, overlane));
     steps.push(refusals(status, diagnosis, overlane));
     steps.extend(log(diagnosis, overlane));

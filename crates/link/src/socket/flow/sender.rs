@@ -47,8 +47,6 @@ pub(super) struct Sender {
     unsent: VecDeque<Vec<u8>>,
     /// The first so many of them have overtaken the others.
     overtakers: usize,
-    /// The peer accepts records that [`REPLAY_WINDOW_RECORDS`] newer ones have not yet overtaken.
-    pub(super) may_reorder: bool,
     unsent_bytes: usize,
     /// The number and serial of each transmission, oldest first. The first is still in flight.
     flight: VecDeque<(u64, u64)>,
@@ -106,7 +104,6 @@ impl Sender {
             sent: VecDeque::new(),
             unsent: VecDeque::new(),
             overtakers: 0,
-            may_reorder: false,
             unsent_bytes: 0,
             flight: VecDeque::new(),
             flight_bytes: 0,
@@ -163,8 +160,7 @@ impl Sender {
         let sequences = oldest
             .and_then(|it| packet::record_sequence(it))
             .zip(packet::record_sequence(packet));
-        self.may_reorder
-            && self.model.is_slow()
+        self.model.is_slow()
             && sequences.is_some_and(|(oldest, own)| own < oldest + REPLAY_WINDOW_RECORDS as u64)
     }
 

@@ -436,37 +436,29 @@ fn sim_one_lost_packet_is_no_stall_on_a_path_that_has_become_slow() {
 fn law_acks_overtake_data_within_the_replay_window() {
     let numbered = |sequence: u64, bytes| record(sequence << 16)[..bytes].to_vec();
     let window = REPLAY_WINDOW_RECORDS as u64;
-    for (allowed, expected) in [
-        (true, [2, window, 1, 3, window + 1]),
-        (false, [1, 2, 3, window, window + 1]),
+    let mut simulation = Simulation::new(slow_paths().next().unwrap(), 1);
+    simulation.records = 8;
+    simulation.run(30_000);
+    let ([a, b], mut now) = (&mut simulation.ends, simulation.now);
+    for (sequence, bytes) in [
+        (1, RECORD_BYTES),
+        (2, 65),
+        (3, 73),
+        (window, 69),
+        (window + 1, 65),
     ] {
-        let mut simulation = Simulation::new(slow_paths().next().unwrap(), 1);
-        simulation.records = 8;
-        simulation.run(30_000);
-        let ([a, b], mut now) = (&mut simulation.ends, simulation.now);
-        if allowed {
-            a.allow_reordering();
-        }
-        for (sequence, bytes) in [
-            (1, RECORD_BYTES),
-            (2, 65),
-            (3, 73),
-            (window, 69),
-            (window + 1, 65),
-        ] {
-            a.send(&numbered(sequence, bytes));
-        }
-        let mut arrived = Vec::new();
-        for _ in 0..10 {
-            now += Duration::from_millis(100);
-            while let Some(packet) = a.poll_transmit(now) {
-                b.receive(&packet, now, |it| {
-                    arrived.push(u64::from(it[9]) << 8 | u64::from(it[10]))
-                });
-            }
-        }
-        assert_eq!(arrived, expected);
+        a.send(&numbered(sequence, bytes));
     }
+    let mut arrived = Vec::new();
+    for _ in 0..10 {
+        now += Duration::from_millis(100);
+        while let Some(packet) = a.poll_transmit(now) {
+            b.receive(&packet, now, |it| {
+                arrived.push(u64::from(it[9]) << 8 | u64::from(it[10]))
+            });
+        }
+    }
+    assert_eq!(arrived, [2, window, 1, 3, window + 1]);
 }
 
 #[test]

@@ -344,6 +344,9 @@ pub(super) fn problem(code: &str) -> &str {
         "overlay/removed" => {
             "the owner removed this node or the destination from the private overlay"
         }
+        "overlay/upgrade_required" => {
+            "the destination or this node's server runs a release with another protocol"
+        }
         code if code.starts_with("overlay/") => {
             "the private overlay refuses this node or the destination"
         }

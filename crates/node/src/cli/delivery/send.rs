@@ -114,6 +114,15 @@ pub(in crate::cli) fn send_durably(
             "note: the recipient is blocked or not a contact, or this node is confined, so this node refuses its messages",
         );
     }
+    if matches!(status.state.as_str(), "held" | "queued") {
+        crate::cli::dials::warn_of_other_protocols(home, |did| {
+            status.to == did
+                || status
+                    .recipients
+                    .iter()
+                    .any(|recipient| recipient.to == did)
+        });
+    }
     let mut text = summary(&status);
     let already =
         |failure: Failure| failure.and(format_args!("do not send the message again: {text}"));

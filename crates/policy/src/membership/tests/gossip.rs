@@ -172,22 +172,16 @@ fn admissions_are_coalesced_and_reach_every_leaf() {
 fn law_only_admissions_wait_in_a_slow_queue() {
     let leaves = 1_000;
     let mut collector = Station::collector(leaves);
-    collector.link_current(leaves - 3);
-    let [returning, older, ring] = [1, 2, 3].map(|it| device(leaves - it));
+    collector.link_current(leaves - 2);
+    let [returning, ring] = [1, 2].map(|it| device(leaves - it));
     collector.link(returning, 0);
     collector.linked.push((ring, false));
     collector.record(device(leaves), admitted(2), 0);
     let gate = collector.gate.clone();
     collector.gossip.handle_digest(&gate, returning, [0; 32], 0);
-    gate.note(older, Some(&Credential::new(collector.party.did())));
-    collector.link(older, 0);
     let prompt: OrderedMap<_, _> = collector.rosters(0..1).into_iter().collect();
     assert!(prompt.len() < 20);
-    assert!(
-        [returning, older, ring]
-            .iter()
-            .all(|it| prompt.contains_key(it))
-    );
+    assert!([returning, ring].iter().all(|it| prompt.contains_key(it)));
 
     collector.record(device(leaves), removed(3), 100);
     assert_eq!(collector.rosters(100..5_000).len(), leaves);

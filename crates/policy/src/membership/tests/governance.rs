@@ -318,33 +318,6 @@ fn a_removal_revokes_a_ticket_unless_it_is_kept_or_shared() {
 }
 
 #[test]
-fn an_older_release_is_refused_only_where_it_cannot_follow() {
-    let older = |it: &Party| Credential::from_text(&it.state.credential().to_text()).unwrap();
-    let (mut owner, [mut admin, old]) = overlay();
-    owner.appoint(&mut admin);
-    assert!(admin.offered(old.did(), &older(&old), NOW_MS).is_ok());
-    let guest = Party::invited(9, &admin.invite(0, 1));
-    let refused = admin.offered(guest.did(), &older(&guest), NOW_MS);
-    assert_eq!(refused, Err(Denied::Outdated(guest.did())));
-
-    let gate = Gate::default();
-    gate.publish(admin.state.clone());
-    gate.note(old.did(), Some(&older(&old)));
-    assert_eq!(gate.mismatches(), [(old.did(), Mismatch::Outdated)]);
-    assert_eq!(gate.check_link(old.did()), Ok(()));
-    admin.recover_at(later_ms(1));
-    gate.publish(admin.state.clone());
-    let outdated = Err(Denied::Outdated(old.did()));
-    assert_eq!(gate.check_link(old.did()), outdated);
-    let offered = admin.offered(old.did(), &older(&old), NOW_MS);
-    assert_eq!(offered.map(drop), outdated);
-    let answered = admin.state.handle_answer(old.did(), Some(&older(&old)));
-    assert_eq!(answered, outdated);
-    gate.note(old.did(), Some(&old.state.credential()));
-    assert!(gate.mismatches().is_empty());
-}
-
-#[test]
 fn administrators_and_their_changes_are_bounded() {
     let (mut owner, [mut admin]) = overlay();
     owner.appoint(&mut admin);

@@ -185,7 +185,7 @@ fn law_name_gossip_repairs_losses_and_then_falls_silent() {
     assert_eq!(
         ann.clone().gossip_from(&owner, |_| true),
         9,
-        "an older release never answers"
+        "a neighbour may never answer"
     );
     let mut device = ann.clone();
     device.state.confine();
