@@ -99,27 +99,6 @@ const _: () = assert!(
         <= MAIL_BUNDLE_BYTES - crate::lineage::PREREQUISITES_BYTES
 );
 
-/// The release whose behaviour applies where releases conflict.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Compatibility {
-    /// Release 0.3.0 and later ones.
-    #[default]
-    Current,
-    /// Release 0.2.0.
-    V0_2,
-}
-
-impl Compatibility {
-    /// Its name in the configuration.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Current => "current",
-            Self::V0_2 => "0.2.0",
-        }
-    }
-}
-
 /// The limits that an operator sets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
@@ -132,8 +111,6 @@ pub struct QueueLimits {
     pub failures_max: u32,
     /// The delay of a message's first retry. Later ones wait 4, 16 and then 60 times as long.
     pub retry_ms: u64,
-    /// With [`Compatibility::V0_2`], filters have no wildcard while no application is declared.
-    pub compatibility: Compatibility,
     /// The time to live of a message that does not set one.
     pub ttl_ms: u64,
     /// Whether expired messages that never left this node are sent again when their destination returns.
@@ -155,7 +132,6 @@ impl Default for QueueLimits {
             queue_bytes: 1 << 30,
             failures_max: 5,
             retry_ms: 1_000,
-            compatibility: Compatibility::Current,
             ttl_ms: TTL_DEFAULT_MS,
             resends_expired: false,
         }

@@ -46,7 +46,8 @@ const COPIED: &[&str] = &[
     "delegated.key",
     "account.key",
     CONFIG,
-    crate::compatibility::MARKER,
+    // Nothing reads this file, but the list of a stored backup may name it.
+    "from-0.2.0.marker",
     // Before the contacts, which have an invitation's guests once the membership drops it.
     "membership",
     "membership.founded",
@@ -550,7 +551,6 @@ pub fn restore(
         })?;
         tree::flush(&path)?;
     }
-    home.mark_upgrade()?;
     recover_locked(
         home,
         Loss::WholeHome,

@@ -401,7 +401,7 @@ impl HomeDir {
     /// # Errors
     /// One or more of [`HomeError::Config`] and [`HomeError::Setting`].
     pub fn check(&self, sources: &Sources) -> Result<Settings, Vec<HomeError>> {
-        Config::resolve(&self.config_path(), sources).map(|settings| settings.inheriting(self))
+        Config::resolve(&self.config_path(), sources)
     }
 
     /// Adds `url` to `peers`, keeping the rest of the file. Returns whether it was new.
@@ -489,8 +489,7 @@ impl HomeDir {
             return Err(self.not_initialised());
         }
         self.check_folder()?;
-        let lock = HomeLock::take(&self.lock_path(), &self.dir)?;
-        self.mark_upgrade().map(|()| lock)
+        HomeLock::take(&self.lock_path(), &self.dir)
     }
 
     /// Checks that other users cannot replace files in the home.

@@ -5,7 +5,6 @@
 
 mod backup;
 mod clock;
-mod compatibility;
 mod config;
 pub mod contacts;
 mod daily_keys;

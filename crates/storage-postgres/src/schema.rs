@@ -29,12 +29,6 @@ const CREATION_LOCK: i64 = 0x6f76_6572_6c61_6e65;
 /// The version that creates the schema `overlane`.
 pub(crate) const FUNCTIONS_VERSION: u32 = 2;
 
-/// The version that release 0.2.0 writes.
-const VERSION_OF_0_2: u32 = 3;
-
-/// The document which tells each home that the database comes straight from release 0.2.0.
-const UPGRADE_MARKER: &str = "from-0.2.0.marker";
-
 /// Refuses a database in which someone else has created the schema of the SQL functions.
 pub(crate) fn require_free_name(
     session: &mut Session,
@@ -70,13 +64,6 @@ pub(crate) fn create(session: &mut Session, owner: Owner, id: i64) -> Result<(),
 
 /// Applies the migrations after `version`, each in one transaction.
 pub(crate) fn upgrade(lease: &Lease, version: u32) -> Result<(), StoreError> {
-    if version == VERSION_OF_0_2 {
-        // A new database whose creation was interrupted has this version too, but no node has served it.
-        let served = "SELECT FROM overlane_node.writers WHERE name = 'sql-route'";
-        if !lease.own_writer("schema")?.read(served, &[])?.is_empty() {
-            lease.documents().put(UPGRADE_MARKER, Some(&[]))?;
-        }
-    }
     for (next, migration) in (1_i32..).zip(MIGRATIONS).skip(version as usize) {
         lease.own_writer("schema")?.transaction(|session| {
             session.batch(migration)?;

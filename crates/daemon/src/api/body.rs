@@ -64,7 +64,7 @@ fn charset(headers: &HeaderMap) -> Option<String> {
 }
 
 /// Whether the request's body is a message, which the node passes on without reading it.
-pub(super) fn carries_one_message(request: &Request) -> bool {
+fn carries_one_message(request: &Request) -> bool {
     matches!(
         request.uri().path(),
         "/v1/messages" | "/v1/messages/many" | "/v1/request" | "/v1/reply" | "/v1/live"

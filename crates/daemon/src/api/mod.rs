@@ -88,7 +88,6 @@ mod caller;
 #[doc(hidden)]
 pub mod checks;
 mod client;
-mod compatibility;
 mod confine;
 mod contact_names;
 mod contacts;

@@ -16,7 +16,7 @@ use overlane_core::wire::bounds::MESSAGE_MAX_BYTES;
 use overlane_link::keep_alive;
 use overlane_link::server::{ServerLimits, serve};
 use overlane_runtime::Node;
-use overlane_runtime::delivery::{BODY_MAX_BYTES, Compatibility};
+use overlane_runtime::delivery::BODY_MAX_BYTES;
 use overlane_runtime::internal::Internals;
 use tokio::net::TcpListener;
 use tokio::sync::{Mutex, watch};
@@ -425,9 +425,6 @@ async fn checked<F: Future<Output = Response>>(
     mut request: Request,
     handler: impl FnOnce(Request) -> F,
 ) -> Response {
-    if daemon.node.queue().compatibility() == Compatibility::V0_2 {
-        super::compatibility::translate_from_0_2(&mut request);
-    }
     let streamed = request.uri().path() == "/v1/share/copy";
     let is_oversized = request.body().size_hint().lower() > UPLOAD_MAX_BYTES as u64;
     let refused = match is_oversized {

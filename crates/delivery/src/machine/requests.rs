@@ -15,16 +15,6 @@ impl Queues {
     /// Takes a request. `id` must differ from those of all unanswered requests.
     pub fn request(&mut self, id: RequestId, mut request: Request, now: Now) {
         self.set_time(now);
-        if let Request::Receive { filter, .. }
-        | Request::Outlook(_, filter)
-        | Request::ListQueue { filter, .. }
-        | Request::Peek(filter, _)
-        | Request::Activity(filter, _)
-        | Request::PeekParked(filter, _) = &mut request
-        {
-            filter.literal = self.cx.limits.compatibility == crate::Compatibility::V0_2
-                && self.cx.apps.declared.is_empty();
-        }
         if let Request::ListQueue { filter, .. }
         | Request::Peek(filter, _)
         | Request::Activity(filter, _)

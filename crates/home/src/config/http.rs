@@ -22,7 +22,6 @@ pub struct HttpConfig {
     pub(super) allowed_origins: AllowedOrigins,
     pub(super) websocket: WebSocketMode,
     pub(super) metered: bool,
-    pub(super) proxies_of_0_2: bool,
     roots: Roots,
 }
 
@@ -30,10 +29,7 @@ impl HttpConfig {
     /// These settings and the proxy variables of this process, as a node takes them.
     pub fn web(&self) -> WebConfig {
         let mut web = WebConfig::default();
-        web.client = match self.proxies_of_0_2 {
-            true => Client::with_proxies_of_0_2(self.roots.clone()),
-            false => Client::new(self.roots.clone()),
-        };
+        web.client = Client::new(self.roots.clone());
         web.trusted_proxies = self.trusted_proxies.clone();
         web.allowed_origins = self.allowed_origins.clone();
         web.websocket = self.websocket;

@@ -55,7 +55,6 @@ pub(super) enum Key {
     Peers,
     Role,
     Routing,
-    Compatibility,
     Accept,
     Log,
     LogsFormat,
@@ -272,16 +271,6 @@ pub const KEYS: &[KeySpec] = &[
         unit: "",
         what: "What a ring node does while it cannot link to its neighbours. With \"auto\", it routes through a \
                gateway until it can. With \"ring\", it keeps its position, where other nodes' routes may end.",
-    },
-    KeySpec {
-        key: Key::Compatibility,
-        name: "compatibility",
-        kind: Kind::Word(&["current", "0.2.0"]),
-        unit: "",
-        what: "The release whose behaviour applies where releases conflict. With \"0.2.0\", a nack has \
-               no backoff, `recv --no-ack` has no prefetch limit, SIGTERM ends `recv` at once, and \
-               input is read as that release read it. A home that was upgraded straight from 0.2.0 \
-               has that value unless this key is set.",
     },
     KeySpec {
         key: Key::Accept,

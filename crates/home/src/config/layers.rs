@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use overlane_delivery::Compatibility;
 use toml_edit::{Document, Item, TableLike, TomlError, Value};
 
 use super::keys::{ENVIRONMENT_PREFIX, KEYS, Key, KeySpec, named, nearest, nearest_of};
@@ -30,6 +29,9 @@ const NON_KEY_VARIABLES: &[&str] = &[
     "OVERLANE_TICKET",
     "OVERLANE_TICKET_FILE",
 ];
+
+/// A key that stored files may still set, and that has no effect.
+const RETIRED_KEY: &str = "compatibility";
 
 /// The variables that decide whether an enrolling node is private.
 const ENROLMENT_VARIABLES: [&str; 3] = [
@@ -210,34 +212,6 @@ impl Settings {
             || (is_in_file(Key::PostgresUrl) && url.is_some_and(|url| url.has_password))
     }
 
-    /// Applies the defaults of 0.2.0, if they are selected or `home` comes from that release.
-    #[doc(hidden)]
-    pub fn inheriting(mut self, home: &HomeDir) -> Self {
-        if let Some(path) = home.evidence_of_0_2()
-            && self.claim_unset(Key::Compatibility, Origin::File { path, line: 1 })
-        {
-            self.extended.queues.compatibility = Compatibility::V0_2;
-        }
-        if self.extended.queues.compatibility == Compatibility::V0_2 {
-            let origin = self.origin(Key::Compatibility);
-            if self.claim_unset(Key::QueueRetry, origin.clone()) {
-                self.extended.queues.retry_ms = 0;
-            }
-            if self.config.profile == Profile::Server && self.claim_unset(Key::LinksPorts, origin) {
-                self.config.links.ports = Default::default();
-            }
-            self.extended.http.proxies_of_0_2 = true;
-        }
-        self
-    }
-
-    /// Gives `key` this origin unless a source has set it, and says whether it did.
-    fn claim_unset(&mut self, key: Key, origin: Origin) -> bool {
-        let is_unset = !self.origins.contains_key(&key);
-        self.origins.entry(key).or_insert(origin);
-        is_unset
-    }
-
     pub(super) fn origin(&self, key: Key) -> Origin {
         let fallback = || match KEYS.iter().find(|spec| spec.key == key) {
             Some(spec) if spec.is_of_profile() => Origin::Profile(self.config.profile),
@@ -369,6 +343,9 @@ impl Reader<'_> {
     fn table(&mut self, table: &dyn TableLike, prefix: &str) {
         for (name, item) in table.iter() {
             let dotted = format!("{prefix}{name}");
+            if dotted == RETIRED_KEY {
+                continue;
+            }
             let at = table.key(name).and_then(toml_edit::Key::span);
             let at = at.map(|span| span.start);
             if let Some(spec) = named(&dotted) {

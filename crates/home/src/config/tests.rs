@@ -42,6 +42,14 @@ fn every_enumerated_key_takes_any_letter_case() {
 }
 
 #[test]
+fn a_stored_file_with_the_retired_key_reads_as_one_without_it() {
+    for value in ["current", "0.2.0"] {
+        let text = format!("compatibility = \"{value}\"\nprofile = \"server\"\n");
+        assert_eq!(parse(&text), Ok(Config::of(Profile::Server)));
+    }
+}
+
+#[test]
 fn the_written_file_reads_back() {
     let config = Config {
         profile: Profile::Server,

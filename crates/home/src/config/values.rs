@@ -13,7 +13,7 @@ use overlane_core::NetworkId;
 use overlane_core::identity::KEY_TABLES_DEFAULT_BYTES;
 use overlane_core::seal::SEALED_NAMESPACE;
 use overlane_core::wire::bounds::NAMESPACE_MAX_BYTES;
-use overlane_delivery::{Compatibility, DeliveryError};
+use overlane_delivery::DeliveryError;
 use overlane_link::ice::{ICE_SERVERS_MAX, IceServer, IceServerError};
 use overlane_peer::driver::LinkBudget;
 use overlane_storage_native::StoreKind;
@@ -82,11 +82,6 @@ pub(super) fn set(
             extended.name = name
                 .transpose()
                 .map_err(|it| wrong(value, it.to_string()))?;
-        }
-        Key::Compatibility => {
-            let (current, old) = (Compatibility::Current, Compatibility::V0_2);
-            let is_old = word(value, current.name(), old.name())?;
-            extended.queues.compatibility = if is_old { old } else { current };
         }
         Key::Profile => drop(parsed::<super::Profile>(value)?),
         Key::Network => {
@@ -214,7 +209,6 @@ pub(super) fn written(config: &Config, extended: &ExtendedConfig, key: Key) -> O
     let number = |number: u64| Value::from(i64::try_from(number).unwrap_or(i64::MAX));
     Some(match key {
         Key::Name => extended.name.as_deref()?.into(),
-        Key::Compatibility => extended.queues.compatibility.name().into(),
         Key::Profile => profile.name().into(),
         Key::Network => number(network.0.into()),
         Key::Listen => listen.to_string().into(),

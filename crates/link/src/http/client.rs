@@ -87,12 +87,6 @@ impl Client {
         Self::with_proxies(roots, Proxies::from_env())
     }
 
-    /// Like [`new`](Self::new), but reads the variables as release 0.2.0 did: upper case wins, even
-    /// if it is empty, and the default port is 80.
-    pub fn with_proxies_of_0_2(roots: Roots) -> Self {
-        Self::with_proxies(roots, Proxies::from_env_of_0_2())
-    }
-
     pub(crate) fn with_proxies(roots: Roots, proxies: impl Into<Proxies>) -> Self {
         Self {
             roots,

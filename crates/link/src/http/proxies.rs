@@ -10,7 +10,6 @@ use hyper_util::client::proxy::matcher::{Intercept, Matcher};
 use url::Url;
 
 const DEFAULT_PORT: u16 = 1080;
-const DEFAULT_PORT_OF_0_2: u16 = 80;
 
 /// Stands in for a malformed value, so that the matcher still applies `NO_PROXY`. Never dialled.
 const PLACEHOLDER: &str = "http://proxy.invalid";
@@ -32,19 +31,10 @@ impl From<Matcher> for Proxies {
 
 impl Proxies {
     pub(super) fn from_env() -> Self {
-        Self::read(DEFAULT_PORT, environment)
+        Self::read(environment)
     }
 
-    pub(super) fn from_env_of_0_2() -> Self {
-        // Under CGI, a client can set the upper-case variable.
-        let is_cgi = environment("REQUEST_METHOD").is_some();
-        Self::read(DEFAULT_PORT_OF_0_2, |name| {
-            let value = environment(&name.to_ascii_uppercase()).or_else(|| environment(name));
-            value.filter(|_| !is_cgi)
-        })
-    }
-
-    fn read(default_port: u16, variable: impl Fn(&str) -> Option<String>) -> Self {
+    fn read(variable: impl Fn(&str) -> Option<String>) -> Self {
         let is_cgi = variable("REQUEST_METHOD").is_some();
         let first = |names: &[&'static str]| {
             let names = names.iter().filter(|it| !is_cgi || **it != "HTTP_PROXY");
@@ -64,7 +54,7 @@ impl Proxies {
         }
         let proxy = |lower, upper| match first(&[lower, upper, "all_proxy", "ALL_PROXY"]) {
             None => (String::new(), None),
-            Some((name, value)) => match canonical(&value, default_port) {
+            Some((name, value)) => match canonical(&value) {
                 Some(url) => (url, None),
                 None => (PLACEHOLDER.to_owned(), Some(name)),
             },
@@ -96,7 +86,7 @@ fn environment(name: &str) -> Option<String> {
 }
 
 /// `value` in a form that the matcher accepts. It would silently ignore any other.
-fn canonical(value: &str, default_port: u16) -> Option<String> {
+fn canonical(value: &str) -> Option<String> {
     let value = value.trim();
     let (scheme, rest) = value.split_once("://").unwrap_or(("http", value));
     let scheme = scheme.to_ascii_lowercase();
@@ -105,7 +95,7 @@ fn canonical(value: &str, default_port: u16) -> Option<String> {
     let address = Url::parse(&format!("proxy://{address}")).ok()?;
     let port = match scheme.as_str() {
         "https" => address.port().unwrap_or(443),
-        _ => address.port().unwrap_or(default_port),
+        _ => address.port().unwrap_or(DEFAULT_PORT),
     };
     let encode = |byte: u8| match byte.is_ascii_alphanumeric() || b":%".contains(&byte) {
         true => char::from(byte).to_string(),
@@ -128,7 +118,7 @@ mod tests {
 
     /// The proxy for `url` and its credentials, given `NAME=VALUE` pairs separated by `|`.
     fn route(variables: &str, url: &'static str) -> String {
-        let proxies = Proxies::read(DEFAULT_PORT, |name| {
+        let proxies = Proxies::read(|name| {
             let mut pairs = variables.split('|').filter_map(|it| it.split_once('='));
             Some(pairs.find(|it| it.0 == name)?.1.to_owned())
         });

@@ -1,7 +1,7 @@
 //! The outbox and the receive queue through the command line and HTTP, with real daemons.
 
 mod apps;
-mod compatibility;
+mod polls;
 pub(crate) mod delivery_http;
 mod fanout;
 mod outbox_retry;

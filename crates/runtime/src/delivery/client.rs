@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::BoxFuture;
 use overlane_core::{Coded, Did};
 use overlane_delivery::{
-    App, Compatibility, ConsumerId, DeliveryError, Disposition, Filter, Grant, MessageId,
+    App, ConsumerId, DeliveryError, Disposition, Filter, Grant, MessageId,
     NewMessage, QueueStats, QueuedMessage, Request, RequestId, Response, SendStatus, Tally,
     matches,
 };
@@ -81,7 +81,6 @@ pub(crate) struct QueueClient(Arc<Shared>, Option<Arc<Grant>>);
 
 struct Shared {
     worker: Option<Worker<QueueInput>>,
-    compatibility: Compatibility,
     /// The node's runtime. Callers may be on another, or on none.
     runtime: Handle,
     jobs: Jobs,
@@ -109,13 +108,11 @@ impl fmt::Debug for QueueClient {
 impl QueueClient {
     pub(crate) fn new(
         worker: Option<Worker<QueueInput>>,
-        compatibility: Compatibility,
         turns: Turns,
     ) -> Self {
         let submitted = OrderedPermits::new(SUBMITTED_MAX_BYTES as usize);
         let shared = Shared {
             worker,
-            compatibility,
             runtime: Handle::current(),
             jobs: Jobs::default(),
             turns,
@@ -135,10 +132,6 @@ impl QueueClient {
 
     pub(crate) fn with_grant(&self, grant: Option<Arc<Grant>>) -> Self {
         Self(Arc::clone(&self.0), grant)
-    }
-
-    pub(super) fn compatibility(&self) -> Compatibility {
-        self.0.compatibility
     }
 
     pub(crate) fn has_store(&self) -> bool {

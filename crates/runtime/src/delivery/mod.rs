@@ -49,7 +49,7 @@ pub use overlane_delivery::{
     REQUEST_TIMEOUT_MAX_MS, REQUESTS_MAX, Reply, RequestError, check_headers,
 };
 pub use overlane_delivery::{BacklogMessage, PipePosition, SkipStats};
-pub use overlane_delivery::{Compatibility, to_json};
+pub use overlane_delivery::to_json;
 pub use queue::ReceiveQueue;
 pub use receiver::{Received, Receiver};
 pub use request::{REQUEST_TIMEOUT_DEFAULT, RequestBuilder};
@@ -68,15 +68,7 @@ impl crate::NodeBuilder {
     }
 
     /// Sets the budgets of both queues, and when a failing message is retried or parked.
-    ///
-    /// A home with [`Compatibility::V0_2`] keeps it, and keeps its retry delay in place of the default.
-    pub fn queue_limits(mut self, mut limits: QueueLimits) -> Self {
-        if self.queue_limits.compatibility == Compatibility::V0_2 {
-            limits.compatibility = Compatibility::V0_2;
-            if limits.retry_ms == QueueLimits::default().retry_ms {
-                limits.retry_ms = self.queue_limits.retry_ms;
-            }
-        }
+    pub fn queue_limits(mut self, limits: QueueLimits) -> Self {
         self.queue_limits = limits;
         self
     }

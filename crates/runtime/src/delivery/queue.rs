@@ -8,7 +8,7 @@ use overlane_delivery::{
 };
 use overlane_host::lifecycle::Freshness;
 
-use super::{Compatibility, QueueClient};
+use super::QueueClient;
 
 /// A node's receive queue. Every method fails with a [`DeliveryError`] if the queue store is missing
 /// or has failed, or the node has shut down.
@@ -20,11 +20,6 @@ use super::{Compatibility, QueueClient};
 pub struct ReceiveQueue(pub(super) QueueClient);
 
 impl ReceiveQueue {
-    /// The release whose behaviour applies where releases conflict.
-    pub fn compatibility(&self) -> Compatibility {
-        self.0.compatibility()
-    }
-
     /// Like [`Receiver::caught_up`](super::Receiver::caught_up), for the consumers of this filter.
     pub fn caught_up(&self, filter: &Filter) -> impl Future<Output = bool> + Send + use<> {
         self.0.caught_up(filter)

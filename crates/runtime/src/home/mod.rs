@@ -29,7 +29,6 @@
 //!   references/              stored references, in an embedded database
 //!   replay/                  the authoritative replay store; never deleted by the node
 //!   replay.marker            detects a replay store that was lost or rolled back
-//!   from-0.2.0.marker        selects the behaviour of that release by default
 //!   *.marker                 the others are empty, and detect a deleted database
 //!   shares/                  copies of shared files that the node cannot read in place
 //! ```

@@ -297,7 +297,6 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     let turns = Turns::new(waits.clone(), contacts.clone());
     let queues = QueueClient::new(
         stores.queues.clone(),
-        builder.queue_limits.compatibility,
         turns,
     );
     let mark_saver = shared_mark::MarkSaver::open(contacts.home().cloned(), &mut host);

@@ -38,7 +38,6 @@ pub use types::{
 
 pub(super) fn routes() -> OpenApiRouter<Arc<Daemon>> {
     OpenApiRouter::new()
-        .routes(routes!(super::compatibility::show_compatibility))
         .routes(routes!(outbox::send_message))
         .routes(routes!(batch::send_batch))
         .routes(routes!(fanout::send_many))

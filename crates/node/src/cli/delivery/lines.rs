@@ -93,9 +93,8 @@ impl Sender<'_> {
             checked = self.submit(Bytes::new(), 1).await;
         }
         checked.map_err(failed)?;
-        let verbatim = super::behaves_as_0_2(&mut self.connection).await;
         import
-            .run(self, InputLines::of(std::io::stdin(), verbatim))
+            .run(self, InputLines::of(std::io::stdin()))
             .await?;
         self.report_headers().await;
         Ok(())

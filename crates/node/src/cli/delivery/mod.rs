@@ -19,8 +19,7 @@ mod send;
 mod stdin;
 mod stop;
 
-use overlane_node::api::{Call, ClientError, Connection};
-use overlane_node::delivery::Compatibility;
+use overlane_node::api::{Call, ClientError, };
 
 use super::args::Selection;
 pub(super) use super::output::notice;
@@ -42,19 +41,6 @@ pub(super) use stdin::InputLines;
 
 fn failed(error: ClientError) -> Failure {
     Failure::of_daemon(&error)
-}
-
-/// Whether the node's `compatibility` is 0.2.0. An older node lacks the route, and the command's next
-/// request reports any other error.
-async fn behaves_as_0_2(connection: &mut Connection) -> bool {
-    let report = connection
-        .send::<serde_json::Value>(Call::get("/v1/compatibility"))
-        .await;
-    report.is_ok_and(|report| {
-        report
-            .get("compatibility")
-            .is_some_and(|name| name == Compatibility::V0_2.name())
-    })
 }
 
 /// The node stopped before `--count` was reached, which is a negative answer.

@@ -105,7 +105,7 @@ fn settle(home: &Home, call: Call, ids: &[String]) -> Result<Settlement, Failure
         if !ids.is_empty() && ids != ["-"] {
             return acks.add(&ids.join(" ")).await;
         }
-        let mut stdin = InputLines::of(std::io::stdin(), false);
+        let mut stdin = InputLines::of(std::io::stdin());
         while let Some(lines) = stdin.next().await? {
             // Input that is not UTF-8 is no id. Converting only its start is enough to report that.
             let valid = str::from_utf8(&lines).map_or_else(|it| it.valid_up_to(), str::len);

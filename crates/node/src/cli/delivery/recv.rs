@@ -43,12 +43,8 @@ pub(in crate::cli) fn recv(home: &Home, args: &Recv, output: &Output) -> Result<
         terminal: io::stdout().is_terminal(),
     };
     let client = Client::of(home);
-    let as_0_2 = ask_within(args.timeout, async {
-        Ok(super::behaves_as_0_2(&mut client.connection()).await)
-    })?;
     let stop = match args.exec {
         None if output.is_terminal() => Stop::catch_at_terminal(),
-        _ if as_0_2 => Ok(Stop::default()),
         _ => Stop::catch(args.exec.is_some()),
     };
     let stop = stop.map_err(no_runtime)?;
@@ -61,9 +57,8 @@ pub(in crate::cli) fn recv(home: &Home, args: &Recv, output: &Output) -> Result<
         };
         let mut consumer = Consumer::open(&client, params).await?;
         consumer.polls.stop = stop.clone();
-        consumer.polls.waits_for_retries = !as_0_2 && args.timeout != Some(Duration::ZERO);
-        consumer.pauses_after_failure = as_0_2;
-        if args.prefetch.is_some() || (!as_0_2 && args.count.is_none() && has_reader()) {
+        consumer.polls.waits_for_retries = args.timeout != Some(Duration::ZERO);
+        if args.prefetch.is_some() || (args.count.is_none() && has_reader()) {
             consumer.polls.window = lease.map(|it| Window::new(args.prefetch, it, args.timeout));
         }
         match &args.exec {

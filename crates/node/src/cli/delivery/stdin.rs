@@ -30,7 +30,7 @@ pub(in crate::cli) struct InputLines {
 }
 
 impl InputLines {
-    pub(in crate::cli) fn of(input: impl Read + Send + 'static, verbatim: bool) -> Self {
+    pub(in crate::cli) fn of(input: impl Read + Send + 'static) -> Self {
         let (sender, reads) = mpsc::channel(READS_MAX);
         std::thread::spawn(move || {
             let mut input = BufReader::with_capacity(READ_BYTES, input);
@@ -51,7 +51,7 @@ impl InputLines {
             reads,
             partial: Vec::new(),
             error: None,
-            verbatim,
+            verbatim: false,
             cut_bytes: usize::MAX,
         }
     }

@@ -123,7 +123,7 @@ impl Poster<'_> {
         import
             .run(
                 self,
-                InputLines::of(input, false).cutting_at(POST_BODY_MAX_BYTES),
+                InputLines::of(input).cutting_at(POST_BODY_MAX_BYTES),
             )
             .await
     }

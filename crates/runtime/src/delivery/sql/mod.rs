@@ -27,9 +27,6 @@ use health::Task;
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_secs(2);
 
-/// The first delay after `overlane.fail` in release 0.2.0, whose other nacks had none.
-const RETRY_0_2_MS: u64 = 200;
-
 /// A bridge that has not started yet.
 #[derive(Clone)]
 pub(crate) struct SqlBridge {
@@ -48,11 +45,7 @@ impl SqlBridge {
         doubt: Option<&'static str>,
     ) -> Result<Self, StoreError> {
         let routes = route(lease, namespaces, limits.failures_max)?;
-        let retry_ms = match (limits.compatibility, limits.retry_ms) {
-            (super::Compatibility::V0_2, 0) => RETRY_0_2_MS,
-            (_, retry_ms) => retry_ms,
-        };
-        set_retry_delay(lease, retry_ms)?;
+        set_retry_delay(lease, limits.retry_ms)?;
         Ok(Self {
             routes,
             lease: lease.clone(),

@@ -185,7 +185,7 @@ impl PostgresHome {
         let tenure = Tenure::begin(self, lease)?;
         let doubt = self.vouch(&tenure)?;
         let home = &tenure.home;
-        let settings = &self.0.settings.clone().inheriting(home);
+        let settings = &self.0.settings;
         home.sync_delegation(key_lock)?;
         let (mut builder, _) = home.builder(settings, key_lock)?;
         let replay = ReplayStore::open(&tenure)?;

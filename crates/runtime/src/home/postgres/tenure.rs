@@ -41,7 +41,6 @@ impl Tenure {
             home.membership_path(),
             home.last_seen_path(),
             home.neighbours_path(),
-            home.upgrade_marker_path(),
         ] {
             refresh(documents.as_ref(), &path, are_copies)?;
         }

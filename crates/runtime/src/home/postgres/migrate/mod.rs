@@ -222,7 +222,6 @@ impl<'a> Migration<'a> {
             home.membership_path(),
             home.last_seen_path(),
             home.neighbours_path(),
-            home.upgrade_marker_path(),
             home.daily_keys_path(),
         ] {
             let read = || fs::read(&path).map_err(HomeError::io("read", &path));
