@@ -15,7 +15,7 @@ use super::error::ApiError;
 
 pub(super) const CBOR: &str = "application/cbor";
 
-pub(super) const MULTIPART: &str = "multipart/form-data";
+const MULTIPART: &str = "multipart/form-data";
 
 /// The content type of lines that are sent as they are: without a byte-order mark, and in any encoding.
 pub(super) const VERBATIM_LINES: &str = "application/x-lines";

@@ -61,7 +61,7 @@ fn start(node: Node, hosted: Hosted) -> Result<BoxFuture<'static, ()>, NodeError
     };
     let tcp = config.api.listen.map(gated).transpose()?;
     let (mut listener, socket) = (bind(&home, &lock)?, home.socket_path());
-    if let Some(group) = &settings.extended.api_group {
+    if let Some(group) = &settings.config.api_group {
         let admitted = listener.admit_group(&home, group);
         admitted.map_err(HomeError::io("give api.group access to", &socket))?;
     }

@@ -13,7 +13,7 @@ impl HomeDir {
     /// As [`HomeDir::config`], or if the file cannot be written.
     pub fn advertise(&self, host: Host) -> Result<bool, HomeError> {
         self.check_held()?;
-        let mut hosts = self.settings(&Sources::default())?.extended.advertised;
+        let mut hosts = self.settings(&Sources::default())?.config.advertised;
         if !hosts.contains(&host) {
             hosts.push(host);
         }
@@ -31,6 +31,7 @@ mod tests {
     use std::fs;
 
     use super::*;
+    use crate::Config;
 
     #[test]
     fn hosts_are_saved_however_the_table_is_written() {
@@ -50,10 +51,11 @@ mod tests {
             }
             let after = home.settings(&Sources::default()).unwrap();
             assert_eq!(
-                after.extended.advertised,
+                after.config.advertised,
                 Vec::from_iter((0..ADVERTISED_MAX).map(host))
             );
-            assert_eq!(after.config, before);
+            let advertised = before.advertised.clone();
+ assert_eq!(Config { advertised, ..after.config }, before);
             assert!(
                 fs::read_to_string(home.config_path())
                     .unwrap()

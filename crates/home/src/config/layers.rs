@@ -10,7 +10,7 @@ use toml_edit::{Document, Item, TableLike, TomlError, Value};
 use super::keys::{ENVIRONMENT_PREFIX, KEYS, Key, KeySpec, named, nearest, nearest_of};
 use super::sections::{in_place, sections};
 use super::values::{self, InvalidValue, start};
-use super::{Config, ExtendedConfig, Profile};
+use super::{Config, Profile};
 use crate::{HomeDir, HomeError};
 
 /// Environment variables that have the prefix but are not configuration keys.
@@ -151,8 +151,6 @@ impl fmt::Display for Origin {
 pub struct Settings {
     /// The effective configuration.
     pub config: Config,
-    /// The settings that `config` has no fields for.
-    pub extended: ExtendedConfig,
     /// `OVERLANE_*` variables that match no key, each with a suggested correction.
     pub strays: Vec<(String, Option<String>)>,
     origins: BTreeMap<Key, Origin>,
@@ -174,7 +172,7 @@ impl Settings {
     pub fn all(&self) -> impl Iterator<Item = Setting> {
         KEYS.iter().map(|spec| Setting {
             name: spec.name,
-            value: values::shown(&self.config, &self.extended, spec.key)
+            value: values::shown(&self.config, spec.key)
                 .map(|it| it.to_string().trim().to_owned()),
             origin: self.origin(spec.key),
         })
@@ -207,7 +205,7 @@ impl Settings {
         let mut servers = self.config.ice_servers.iter();
         let is_in_file =
             |key| matches!(self.origin(key), Origin::File { path, .. } if path == file);
-        let url = self.extended.postgres_url.as_ref();
+        let url = self.config.postgres_url.as_ref();
         (is_in_file(Key::IceServers) && servers.any(|server| server.credentials().is_some()))
             || (is_in_file(Key::PostgresUrl) && url.is_some_and(|url| url.has_password))
     }
@@ -267,7 +265,6 @@ pub(super) fn resolve(
                 .ok()
         });
     let mut config = Config::of(profile.unwrap_or_default());
-    let mut extended = ExtendedConfig::default();
     let mut origins = BTreeMap::new();
     for Assignment {
         spec,
@@ -275,25 +272,24 @@ pub(super) fn resolve(
         origin,
     } in std::mem::take(&mut reader.assignments)
     {
-        match values::set(&mut config, &mut extended, spec, &value) {
+        match values::set(&mut config, spec, &value) {
             Ok(()) => drop(origins.insert(spec.key, origin)),
             Err(wrong) => reader.record_invalid(spec.name, &origin, wrong),
         }
     }
     let mut settings = Settings {
         config,
-        extended,
         strays,
         origins,
     };
-    if settings.extended.leaf && settings.extended.http.is_contradictory() {
+    if settings.config.leaf && settings.config.http.is_contradictory() {
         let origin = settings.origin(Key::LinksMetered);
         let cause = "a metered link is a WebSocket; remove links.websocket = \"off\"".to_owned();
         reader.record_invalid("links.metered", &origin, InvalidValue { at: None, cause });
     }
     if let Some(address) = settings.config.metrics
         && !address.ip().is_loopback()
-        && !settings.extended.metrics_public
+        && !settings.config.metrics_public
     {
         let cause = format!(
             "{address} is not a loopback address; use localhost:{}, or first set metrics_public to true",
@@ -305,7 +301,7 @@ pub(super) fn resolve(
             InvalidValue { at: None, cause },
         );
     }
-    if let Err(cause) = settings.extended.http.load_ca_file() {
+    if let Err(cause) = settings.config.http.load_ca_file() {
         let origin = settings.origin(Key::HttpCaFile);
         reader.record_invalid("http.ca_file", &origin, InvalidValue { at: None, cause });
     }
@@ -380,7 +376,7 @@ impl Reader<'_> {
             return self.in_file(at, format!("\"{}\" has no value", spec.name));
         };
         // A new file states some defaults, which yield to a line that is added at either end.
-        let usual = values::written(&Config::default(), &ExtendedConfig::default(), spec.key);
+        let usual = values::written(&Config::default(), spec.key);
         let usual = usual.as_ref().and_then(Value::as_str);
         let is_usual = |value: &Value| usual.is_some() && value.as_str() == usual;
         self.assignments

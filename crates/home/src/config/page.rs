@@ -2,13 +2,13 @@
 
 use super::keys::{KEYS, Key, KeySpec, Kind, named};
 use super::layers::unknown;
-use super::{Config, ExtendedConfig, Profile, values};
+use super::{Config, Profile, values};
 
 impl KeySpec {
     /// Whether the key's default depends on the profile.
     pub fn is_of_profile(&self) -> bool {
         let of = |profile| {
-            values::written(&Config::of(profile), &ExtendedConfig::default(), self.key)
+            values::written(&Config::of(profile), self.key)
                 .map(|it| it.to_string())
         };
         self.key != Key::Profile && of(Profile::Home) != of(Profile::Server)
@@ -21,7 +21,7 @@ impl KeySpec {
         } else {
             profile
         };
-        let value = values::written(&Config::of(profile), &ExtendedConfig::default(), self.key)?;
+        let value = values::written(&Config::of(profile), self.key)?;
         Some(value.to_string().trim().to_owned())
     }
 

@@ -91,13 +91,13 @@ pub(super) fn write_peers(peers: &BTreeMap<Did, Quota>) -> Value {
 mod tests {
     use std::path::Path;
 
-    use super::super::{ExtendedConfig, Sources, layers};
+    use super::super::{Config, Sources, layers};
     use super::*;
 
-    fn parse(text: &str) -> Result<ExtendedConfig, String> {
+    fn parse(text: &str) -> Result<Config, String> {
         let settings = layers::resolve(text, Path::new("config.toml"), &Sources::default());
         settings
-            .map(|it| it.extended)
+            .map(|it| it.config)
             .map_err(|errors| errors[0].to_string())
     }
 

@@ -134,13 +134,13 @@ impl HomeDir {
 }
 
 fn is_recorded(given: &Settings, key: Key) -> bool {
-    let value = values::written(&given.config, &given.extended, key);
+    let value = values::written(&given.config, key);
     let text = value.as_ref().and_then(Value::as_str).unwrap_or_default();
     !UNRECORDED.contains(&key) && !Path::new(text).starts_with(CREDENTIALS)
 }
 
 fn value_of(given: &Settings, key: Key) -> Option<String> {
-    let mut value = values::written(&given.config, &given.extended, key)?;
+    let mut value = values::written(&given.config, key)?;
     if PATHS.contains(&key) {
         value = std::path::absolute(value.as_str()?)
             .ok()?

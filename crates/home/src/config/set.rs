@@ -4,7 +4,7 @@ use toml_edit::Value;
 
 use super::keys::{Key, KeySpec, Kind};
 use super::write::edited;
-use super::{Config, ExtendedConfig, RawFile, Sources, key, layers, managed, values, written};
+use super::{Config, RawFile, Sources, key, layers, managed, values, written};
 use crate::files::PRIVATE;
 use crate::{HomeDir, HomeError};
 
@@ -69,8 +69,7 @@ fn value_of(spec: &KeySpec, text: &str) -> Result<Value, String> {
         }
         _ => values::from_text(spec, text).map_err(|it| it.cause)?,
     };
-    let (mut config, mut extended) = (Config::default(), ExtendedConfig::default());
-    values::set(&mut config, &mut extended, spec, &value).map_err(|it| it.cause)?;
+    values::set(&mut Config::default(), spec, &value).map_err(|it| it.cause)?;
     Ok(value)
 }
 
@@ -147,6 +146,6 @@ mod tests {
         home.set_config("queue.max_bytes", "\"64MiB\"").unwrap();
         let settings = home.settings(&Sources::default()).unwrap();
         assert_eq!(settings.config.limits.links_max, 9);
-        assert_eq!(settings.extended.queues.queue_bytes, 64 << 20);
+        assert_eq!(settings.config.queues.queue_bytes, 64 << 20);
     }
 }

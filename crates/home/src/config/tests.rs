@@ -29,7 +29,7 @@ fn every_enumerated_key_takes_any_letter_case() {
             let read = |typed: &str| {
                 let text = format!("{} = \"{typed}\"", spec.name);
                 let found = settings(&text, &Sources::default()).ok()?;
-                let value = values::written(&found.config, &found.extended, spec.key)?;
+                let value = values::written(&found.config, spec.key)?;
                 Some((found.config, value.to_string()))
             };
             assert_eq!(read(&word.to_uppercase()), read(word), "{}", spec.name);
@@ -93,6 +93,9 @@ fn the_written_file_reads_back() {
             IceServer::new("stun:a", None, None).expect("a server"),
             IceServer::new("turn:b:1", Some("me"), Some("\"q\"")).expect("a server"),
         ],
+        name: Some("ann".to_owned()),
+        leaves_max: Some(3),
+        ..Config::default()
     };
     assert_eq!(parse(&config.to_toml()), Ok(config));
     assert_eq!(parse(&Config::default().to_toml()), Ok(Config::default()));
@@ -241,7 +244,7 @@ fn values_are_read_as_people_write_them() {
     sources.flag("--set", "groups.host_gone_ms", "45000");
     let read = |text| layers::resolve(text, Path::new("config.toml"), &sources);
     let Settings {
-        config, extended, ..
+        config, ..
     } = read(text).unwrap();
     assert_eq!(config.listen.to_string(), "127.0.0.1:7000");
     assert_eq!(config.metrics.unwrap().to_string(), "127.0.0.1:9464");
@@ -250,9 +253,9 @@ fn values_are_read_as_people_write_them() {
     assert_eq!(config.groups.keep_ms, 30 * 86_400_000);
     assert_eq!(config.groups.host_gone_ms, 45_000);
     assert_eq!((config.limits.links_max, config.inbox_mails), (12, 20));
-    assert_eq!(extended.inbox_lifetime_ms, 7_200_000);
-    assert_eq!(extended.queues.queue_bytes, 64 << 20);
-    assert_eq!(extended.quotas.direct.bytes_per_s.unwrap().get(), 1 << 20);
+    assert_eq!(config.inbox_lifetime_ms, 7_200_000);
+    assert_eq!(config.queues.queue_bytes, 64 << 20);
+    assert_eq!(config.quotas.direct.bytes_per_s.unwrap().get(), 1 << 20);
 
     for (text, cause) in [
         ("groups.keep_ms = '64MiB'", "not a duration"),
@@ -372,17 +375,19 @@ fn every_key_is_in_the_table_once_and_is_read_as_it_is_written() {
         assert!(spec.what.ends_with('.'), "{}", spec.name);
         for profile in [Profile::Home, Profile::Server] {
             let mut config = Config::of(profile);
-            let Some(value) = values::written(&config, &ExtendedConfig::default(), spec.key) else {
+            let Some(value) = values::written(&config, spec.key) else {
                 continue;
             };
-            values::set(&mut config, &mut ExtendedConfig::default(), spec, &value)
+            values::set(&mut config, spec, &value)
                 .expect(spec.name);
+            // These are unset by default, and are written as the values that they then have.
+            config.leaves_max = None;
+            config.key_tables_max_bytes = None;
             assert_eq!(config, Config::of(profile), "{}", spec.name);
         }
         if let Kind::Text(_, example) = spec.kind {
             values::set(
                 &mut Config::default(),
-                &mut ExtendedConfig::default(),
                 spec,
                 &example.into(),
             )
@@ -393,7 +398,6 @@ fn every_key_is_in_the_table_once_and_is_read_as_it_is_written() {
                 let value = i64::try_from(number).expect("small").into();
                 let set = values::set(
                     &mut Config::default(),
-                    &mut ExtendedConfig::default(),
                     spec,
                     &value,
                 );
@@ -403,7 +407,6 @@ fn every_key_is_in_the_table_once_and_is_read_as_it_is_written() {
             assert!(
                 values::set(
                     &mut Config::default(),
-                    &mut ExtendedConfig::default(),
                     spec,
                     &below.into()
                 )

@@ -22,7 +22,7 @@ use toml_edit::{Array, InlineTable, Value};
 use super::http::{read_origins, read_proxies};
 use super::keys::{BOOLEAN, Key, KeySpec, Kind, nearest_of};
 use super::url::peer_url;
-use super::{Config, ExtendedConfig, quota};
+use super::{Config, quota};
 
 /// The placeholder for a credential.
 pub(super) const HIDDEN: &str = "(hidden)";
@@ -59,7 +59,6 @@ pub(super) fn listed_word(spec: &KeySpec, value: &Value) -> Option<&'static str>
 /// Validates `value` and assigns it to the key's setting.
 pub(super) fn set(
     config: &mut Config,
-    extended: &mut ExtendedConfig,
     spec: &KeySpec,
     value: &Value,
 ) -> Result<(), InvalidValue> {
@@ -75,11 +74,11 @@ pub(super) fn set(
     let listed = listed_word(spec, value).map(Value::from);
     let value = listed.as_ref().unwrap_or(value);
     match spec.key {
-        Key::PostgresUrl => extended.postgres_url = optional(value)?,
-        Key::PostgresNamespaces => extended.postgres_namespaces = Some(namespaces(spec, value)?),
+        Key::PostgresUrl => config.postgres_url = optional(value)?,
+        Key::PostgresNamespaces => config.postgres_namespaces = Some(namespaces(spec, value)?),
         Key::Name => {
             let name = optional::<String>(value)?.map(|it| valid_name(&it));
-            extended.name = name
+            config.name = name
                 .transpose()
                 .map_err(|it| wrong(value, it.to_string()))?;
         }
@@ -92,11 +91,11 @@ pub(super) fn set(
             config.listen = parse_listen_address(text(value)?).map_err(|it| wrong(value, it))?
         }
         Key::PublicUrl => {
-            extended.public_urls =
+            config.public_urls =
                 super::url::public_urls(text(value)?).map_err(|cause| wrong(value, cause))?
         }
         Key::Metrics => config.metrics = local_address(value)?,
-        Key::MetricsPublic => extended.metrics_public = boolean(value)?,
+        Key::MetricsPublic => config.metrics_public = boolean(value)?,
         Key::LogsFormat => config.logs.json = word(value, "text", "json")?,
         Key::LogsIdentities => config.logs.shows_all = word(value, "hidden", "shown")?,
         Key::PassphraseFile => config.key.passphrase_file = optional(value)?,
@@ -105,25 +104,25 @@ pub(super) fn set(
         Key::ApiHosts => config.api.hosts = texts(spec, value)?,
         Key::ApiOrigins => config.api.origins = texts(spec, value)?,
         Key::ApiGroup => {
-            extended.api_group = match value.as_integer() {
+            config.api_group = match value.as_integer() {
                 Some(id) => Some(id.to_string()),
                 None => optional(value)?,
             };
         }
         Key::Store => config.store = store(value)?,
         Key::Peers => config.peers = peers(value)?,
-        Key::Role => extended.leaf = word(value, "ring", "leaf")?,
-        Key::Routing => extended.stays_in_ring = word(value, "auto", "ring")?,
-        Key::Accept => extended.accept = parsed(value)?,
+        Key::Role => config.leaf = word(value, "ring", "leaf")?,
+        Key::Routing => config.stays_in_ring = word(value, "auto", "ring")?,
+        Key::Accept => config.accept = parsed(value)?,
         Key::Log => config.log = parsed(value)?,
         Key::LinksAdvertise => {
             texts(spec, value)?;
-            extended.advertised = items(value)?.iter().map(parsed).collect::<Result<_, _>>()?;
+            config.advertised = items(value)?.iter().map(parsed).collect::<Result<_, _>>()?;
         }
         Key::LinksBind => config.links.bind = optional::<IpAddr>(value)?,
         Key::LinksRequire => config.links.require_direct = direct(value)?,
         Key::LinksMax => config.limits.links_max = size(number(spec, value)?),
-        Key::LeavesMax => extended.leaves_max = Some(size(number(spec, value)?)),
+        Key::LeavesMax => config.leaves_max = Some(size(number(spec, value)?)),
         Key::LinksPorts => {
             config.links.ports = match value.as_integer() {
                 Some(port) => (port.to_string().parse::<overlane_link::ports::Ports>())
@@ -131,54 +130,54 @@ pub(super) fn set(
                 None => parsed(value)?,
             };
         }
-        Key::LinksDiscover => extended.links_discover = boolean(value)?,
-        Key::LinksMetered => extended.http.metered = boolean(value)?,
-        Key::LinksWebSocket => extended.http.websocket = parsed(value)?,
-        Key::HttpCaFile => extended.http.ca_file = optional(value)?,
-        Key::HttpTrustedProxies => extended.http.trusted_proxies = read_proxies(value)?,
-        Key::HttpAllowedOrigins => extended.http.allowed_origins = read_origins(value)?,
+        Key::LinksDiscover => config.links_discover = boolean(value)?,
+        Key::LinksMetered => config.http.metered = boolean(value)?,
+        Key::LinksWebSocket => config.http.websocket = parsed(value)?,
+        Key::HttpCaFile => config.http.ca_file = optional(value)?,
+        Key::HttpTrustedProxies => config.http.trusted_proxies = read_proxies(value)?,
+        Key::HttpAllowedOrigins => config.http.allowed_origins = read_origins(value)?,
         Key::LimitsSends => config.limits.sends_max_bytes = number(spec, value)?,
         Key::LimitsDispatch => config.limits.dispatch_max_bytes = number(spec, value)?,
         Key::LimitsChunks => config.limits.chunks_max_bytes = number(spec, value)?,
         Key::LimitsQueued => config.limits.queued_max_bytes = size(number(spec, value)?),
-        Key::LimitsKeyTables => extended.key_tables_max_bytes = Some(number(spec, value)?),
-        Key::OutboxMaxBytes => extended.queues.outbox_bytes = number(spec, value)?,
-        Key::OutboxTtl => extended.queues.ttl_ms = number(spec, value)?,
-        Key::OutboxResend => extended.queues.resends_expired = boolean(value)?,
-        Key::QueueMaxBytes => extended.queues.queue_bytes = number(spec, value)?,
+        Key::LimitsKeyTables => config.key_tables_max_bytes = Some(number(spec, value)?),
+        Key::OutboxMaxBytes => config.queues.outbox_bytes = number(spec, value)?,
+        Key::OutboxTtl => config.queues.ttl_ms = number(spec, value)?,
+        Key::OutboxResend => config.queues.resends_expired = boolean(value)?,
+        Key::QueueMaxBytes => config.queues.queue_bytes = number(spec, value)?,
         Key::QueueMaxFailures => {
-            extended.queues.failures_max = u32::try_from(number(spec, value)?).unwrap_or(u32::MAX)
+            config.queues.failures_max = u32::try_from(number(spec, value)?).unwrap_or(u32::MAX)
         }
-        Key::QueueRetry => extended.queues.retry_ms = number(spec, value)?,
+        Key::QueueRetry => config.queues.retry_ms = number(spec, value)?,
         Key::InboxMails => config.inbox_mails = number(spec, value)?,
-        Key::InboxCopies => extended.inbox_copies = number(spec, value)?,
-        Key::InboxLifetime => extended.inbox_lifetime_ms = number(spec, value)?,
+        Key::InboxCopies => config.inbox_copies = number(spec, value)?,
+        Key::InboxLifetime => config.inbox_lifetime_ms = number(spec, value)?,
         Key::QuotaDirectMessages => {
-            extended.quotas.direct.messages_per_s = quota::read_rate(value, spec.unit)?
+            config.quotas.direct.messages_per_s = quota::read_rate(value, spec.unit)?
         }
         Key::QuotaDirectBytes => {
-            extended.quotas.direct.bytes_per_s = quota::read_rate(value, spec.unit)?
+            config.quotas.direct.bytes_per_s = quota::read_rate(value, spec.unit)?
         }
         Key::QuotaRelayedMessages => {
-            extended.quotas.relayed.messages_per_s = quota::read_rate(value, spec.unit)?
+            config.quotas.relayed.messages_per_s = quota::read_rate(value, spec.unit)?
         }
         Key::QuotaRelayedBytes => {
-            extended.quotas.relayed.bytes_per_s = quota::read_rate(value, spec.unit)?
+            config.quotas.relayed.bytes_per_s = quota::read_rate(value, spec.unit)?
         }
-        Key::InboxHold => extended.holds_mail = switch(value)?,
-        Key::RelayForward => extended.relaying.enabled = switch(value)?,
+        Key::InboxHold => config.holds_mail = switch(value)?,
+        Key::RelayForward => config.relaying.enabled = switch(value)?,
         Key::RelayMessages => {
-            extended.relaying.quota.messages_per_s = quota::read_rate(value, spec.unit)?
+            config.relaying.quota.messages_per_s = quota::read_rate(value, spec.unit)?
         }
         Key::RelayBytes => {
-            extended.relaying.quota.bytes_per_s = quota::read_rate(value, spec.unit)?
+            config.relaying.quota.bytes_per_s = quota::read_rate(value, spec.unit)?
         }
-        Key::OverlayOwner => extended.overlay_owner = optional(value)?,
-        Key::OverlayNames => extended.publishes_names = boolean(value)?,
-        Key::QuotaPeers => extended.quotas.peers = quota::read_peers(value)?,
+        Key::OverlayOwner => config.overlay_owner = optional(value)?,
+        Key::OverlayNames => config.publishes_names = boolean(value)?,
+        Key::QuotaPeers => config.quotas.peers = quota::read_peers(value)?,
         Key::GroupsHostGone => config.groups.host_gone_ms = number(spec, value)?,
-        Key::GroupsConfined => extended.confines_posts = switch(value)?,
-        Key::ObjectsAbsenceLimit => extended.absence_limit_ms = number(spec, value)?,
+        Key::GroupsConfined => config.confines_posts = switch(value)?,
+        Key::ObjectsAbsenceLimit => config.absence_limit_ms = number(spec, value)?,
         Key::GroupsKeep => config.groups.keep_ms = number(spec, value)?,
         Key::GroupsKeepPosts => config.groups.keep_posts = number(spec, value)?,
         Key::GroupsKeepBytes => config.groups.keep_max_bytes = number(spec, value)?,
@@ -188,7 +187,7 @@ pub(super) fn set(
 }
 
 /// The key's setting as a TOML value; `None` if it is unset.
-pub(super) fn written(config: &Config, extended: &ExtendedConfig, key: Key) -> Option<Value> {
+pub(super) fn written(config: &Config, key: Key) -> Option<Value> {
     let Config {
         profile,
         network,
@@ -205,18 +204,19 @@ pub(super) fn written(config: &Config, extended: &ExtendedConfig, key: Key) -> O
         inbox_mails,
         groups,
         ice_servers,
+        ..
     } = config;
     let number = |number: u64| Value::from(i64::try_from(number).unwrap_or(i64::MAX));
     Some(match key {
-        Key::Name => extended.name.as_deref()?.into(),
+        Key::Name => config.name.as_deref()?.into(),
         Key::Profile => profile.name().into(),
         Key::Network => number(network.0.into()),
         Key::Listen => listen.to_string().into(),
-        Key::PublicUrl if extended.public_urls.is_empty() => return None,
-        Key::PublicUrl => Vec::from_iter(extended.public_urls.iter().map(ToString::to_string))
+        Key::PublicUrl if config.public_urls.is_empty() => return None,
+        Key::PublicUrl => Vec::from_iter(config.public_urls.iter().map(ToString::to_string))
             .join(",")
             .into(),
-        Key::MetricsPublic => extended.metrics_public.into(),
+        Key::MetricsPublic => config.metrics_public.into(),
         Key::Metrics => (*metrics)?.to_string().into(),
         Key::LogsFormat => if logs.json { "json" } else { "text" }.into(),
         Key::LogsIdentities => if logs.shows_all { "shown" } else { "hidden" }.into(),
@@ -230,12 +230,12 @@ pub(super) fn written(config: &Config, extended: &ExtendedConfig, key: Key) -> O
         Key::ApiListen => api.listen?.to_string().into(),
         Key::ApiHosts => api.hosts.iter().collect::<Array>().into(),
         Key::ApiOrigins => api.origins.iter().collect::<Array>().into(),
-        Key::ApiGroup => extended.api_group.as_deref()?.into(),
+        Key::ApiGroup => config.api_group.as_deref()?.into(),
         Key::Store => store.name().into(),
         Key::Peers => peers.iter().collect::<Array>().into(),
         Key::Log => log.text().into(),
         Key::LinksAdvertise => {
-            Array::from_iter(extended.advertised.iter().map(ToString::to_string)).into()
+            Array::from_iter(config.advertised.iter().map(ToString::to_string)).into()
         }
         Key::LinksBind => links.bind?.to_string().into(),
         Key::LinksRequire => if links.require_direct {
@@ -246,72 +246,72 @@ pub(super) fn written(config: &Config, extended: &ExtendedConfig, key: Key) -> O
         .into(),
         Key::LinksMax => number(limits.links_max as u64),
         Key::LeavesMax => {
-            number(LinkBudget::new(limits.links_max, extended.leaves_max).leaves_max() as u64)
+            number(LinkBudget::new(limits.links_max, config.leaves_max).leaves_max() as u64)
         }
         Key::LinksPorts => links.ports.to_string().into(),
-        Key::Role => if extended.leaf { "leaf" } else { "ring" }.into(),
-        Key::Routing => if extended.stays_in_ring {
+        Key::Role => if config.leaf { "leaf" } else { "ring" }.into(),
+        Key::Routing => if config.stays_in_ring {
             "ring"
         } else {
             "auto"
         }
         .into(),
-        Key::Accept => extended.accept.name().into(),
-        Key::LinksDiscover => extended.links_discover.into(),
-        Key::LinksMetered => extended.http.metered.into(),
-        Key::LinksWebSocket => extended.http.websocket.name().into(),
-        Key::HttpCaFile => extended.http.ca_file.as_ref()?.display().to_string().into(),
-        Key::HttpTrustedProxies => Array::from_iter(extended.http.trusted_proxies.ranges()).into(),
-        Key::HttpAllowedOrigins => Array::from_iter(extended.http.allowed_origins.iter()).into(),
+        Key::Accept => config.accept.name().into(),
+        Key::LinksDiscover => config.links_discover.into(),
+        Key::LinksMetered => config.http.metered.into(),
+        Key::LinksWebSocket => config.http.websocket.name().into(),
+        Key::HttpCaFile => config.http.ca_file.as_ref()?.display().to_string().into(),
+        Key::HttpTrustedProxies => Array::from_iter(config.http.trusted_proxies.ranges()).into(),
+        Key::HttpAllowedOrigins => Array::from_iter(config.http.allowed_origins.iter()).into(),
         Key::LimitsSends => number(limits.sends_max_bytes),
         Key::LimitsDispatch => number(limits.dispatch_max_bytes),
         Key::LimitsChunks => number(limits.chunks_max_bytes),
         Key::LimitsQueued => number(limits.queued_max_bytes as u64),
         Key::LimitsKeyTables => number(
-            extended
+            config
                 .key_tables_max_bytes
                 .unwrap_or(KEY_TABLES_DEFAULT_BYTES),
         ),
-        Key::OutboxMaxBytes => number(extended.queues.outbox_bytes),
-        Key::OutboxTtl => number(extended.queues.ttl_ms),
-        Key::OutboxResend => extended.queues.resends_expired.into(),
-        Key::QueueMaxBytes => number(extended.queues.queue_bytes),
-        Key::QueueMaxFailures => number(extended.queues.failures_max.into()),
-        Key::QueueRetry => number(extended.queues.retry_ms),
+        Key::OutboxMaxBytes => number(config.queues.outbox_bytes),
+        Key::OutboxTtl => number(config.queues.ttl_ms),
+        Key::OutboxResend => config.queues.resends_expired.into(),
+        Key::QueueMaxBytes => number(config.queues.queue_bytes),
+        Key::QueueMaxFailures => number(config.queues.failures_max.into()),
+        Key::QueueRetry => number(config.queues.retry_ms),
         Key::InboxMails => number(*inbox_mails),
-        Key::InboxCopies => number(extended.inbox_copies),
-        Key::InboxLifetime => number(extended.inbox_lifetime_ms),
-        Key::QuotaDirectMessages => quota::write_rate(extended.quotas.direct.messages_per_s),
-        Key::QuotaDirectBytes => quota::write_rate(extended.quotas.direct.bytes_per_s),
-        Key::QuotaRelayedMessages => quota::write_rate(extended.quotas.relayed.messages_per_s),
-        Key::QuotaRelayedBytes => quota::write_rate(extended.quotas.relayed.bytes_per_s),
-        Key::InboxHold => if extended.holds_mail { "on" } else { "off" }.into(),
-        Key::RelayForward => if extended.relaying.enabled {
+        Key::InboxCopies => number(config.inbox_copies),
+        Key::InboxLifetime => number(config.inbox_lifetime_ms),
+        Key::QuotaDirectMessages => quota::write_rate(config.quotas.direct.messages_per_s),
+        Key::QuotaDirectBytes => quota::write_rate(config.quotas.direct.bytes_per_s),
+        Key::QuotaRelayedMessages => quota::write_rate(config.quotas.relayed.messages_per_s),
+        Key::QuotaRelayedBytes => quota::write_rate(config.quotas.relayed.bytes_per_s),
+        Key::InboxHold => if config.holds_mail { "on" } else { "off" }.into(),
+        Key::RelayForward => if config.relaying.enabled {
             "on"
         } else {
             "off"
         }
         .into(),
-        Key::RelayMessages => quota::write_rate(extended.relaying.quota.messages_per_s),
-        Key::RelayBytes => quota::write_rate(extended.relaying.quota.bytes_per_s),
-        Key::OverlayOwner => extended.overlay_owner?.to_string().into(),
-        Key::OverlayNames => extended.publishes_names.into(),
-        Key::QuotaPeers => quota::write_peers(&extended.quotas.peers),
+        Key::RelayMessages => quota::write_rate(config.relaying.quota.messages_per_s),
+        Key::RelayBytes => quota::write_rate(config.relaying.quota.bytes_per_s),
+        Key::OverlayOwner => config.overlay_owner?.to_string().into(),
+        Key::OverlayNames => config.publishes_names.into(),
+        Key::QuotaPeers => quota::write_peers(&config.quotas.peers),
         Key::GroupsHostGone => number(groups.host_gone_ms),
-        Key::GroupsConfined => if extended.confines_posts { "on" } else { "off" }.into(),
-        Key::ObjectsAbsenceLimit => number(extended.absence_limit_ms),
+        Key::GroupsConfined => if config.confines_posts { "on" } else { "off" }.into(),
+        Key::ObjectsAbsenceLimit => number(config.absence_limit_ms),
         Key::GroupsKeep => number(groups.keep_ms),
         Key::GroupsKeepPosts => number(groups.keep_posts),
         Key::GroupsKeepBytes => number(groups.keep_max_bytes),
-        Key::PostgresUrl => extended.postgres_url.as_ref()?.to_string().into(),
-        Key::PostgresNamespaces => Array::from_iter(extended.postgres_namespaces.as_ref()?).into(),
+        Key::PostgresUrl => config.postgres_url.as_ref()?.to_string().into(),
+        Key::PostgresNamespaces => Array::from_iter(config.postgres_namespaces.as_ref()?).into(),
         Key::IceServers => ice_servers.iter().map(server).collect::<Array>().into(),
     })
 }
 
 /// The key's setting for display, with credentials redacted.
-pub(super) fn shown(config: &Config, extended: &ExtendedConfig, key: Key) -> Option<Value> {
-    let mut value = written(config, extended, key)?;
+pub(super) fn shown(config: &Config, key: Key) -> Option<Value> {
+    let mut value = written(config, key)?;
     for table in value.as_array_mut().into_iter().flat_map(Array::iter_mut) {
         let credential = table
             .as_inline_table_mut()

@@ -7,7 +7,7 @@ use toml_edit::{Array, DocumentMut, Item, Table, Value};
 
 use super::keys::{KEYS, Key, KeySpec, Kind};
 use super::sections::sections;
-use super::{Config, ExtendedConfig, RawFile, managed, values, written};
+use super::{Config, RawFile, managed, values, written};
 use crate::HomeError;
 
 /// The line width of generated comments.
@@ -51,12 +51,12 @@ impl Config {
                 file += &self.servers(spec);
                 continue;
             }
-            let value = values::written(self, &ExtendedConfig::default(), spec.key);
-            let usual = values::written(&default, &ExtendedConfig::default(), spec.key);
+            let value = values::written(self, spec.key);
+            let usual = values::written(&default, spec.key);
             let same = value.as_ref().map(Value::to_string) == usual.map(|it| it.to_string());
             let is_written = WRITTEN.contains(&spec.key) || !same || spec.is_chosen(self);
             // Its default follows `links.max`, and must keep doing so.
-            let is_written = is_written && spec.key != Key::LeavesMax;
+            let is_written = is_written && (spec.key != Key::LeavesMax || self.leaves_max.is_some());
             let text = match (value, spec.kind) {
                 (Some(value), _) => value.to_string(),
                 (None, Kind::Text(_, example)) => Value::from(example).to_string(),
@@ -77,7 +77,7 @@ impl Config {
              # [[{name}]]\n# url = \"turn:turn.example:3478\"\n\
              # username = \"NAME\"\n# credential = \"WORD\"\n"
         );
-        let written = values::written(self, &ExtendedConfig::default(), spec.key);
+        let written = values::written(self, spec.key);
         let servers = written.as_ref().and_then(Value::as_array);
         for server in servers.into_iter().flatten() {
             text += &format!("\n[[{name}]]\n");

@@ -77,7 +77,7 @@ fn change(
     home.require_account()?;
     super::standby::refresh_files(home)?;
     let settings = home.settings(&Sources::of_process())?;
-    let apps = super::keys::unlocked(home)?.apps(settings.extended.queues)?;
+    let apps = super::keys::unlocked(home)?.apps(settings.config.queues)?;
     // The store blocks, which PostgreSQL's client cannot do inside a runtime. Nothing else waits.
     let done = futures_util::FutureExt::now_or_never(without_daemon(&apps));
     done.unwrap_or_else(|| Err(ApiError::Stopping.into()))

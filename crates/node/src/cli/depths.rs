@@ -19,7 +19,7 @@ pub(super) fn of_running(home: &Home) -> Result<Option<DeliveryReport>, Failure>
 
 pub(super) fn of_stopped(home: &Home) -> Result<Option<QueueStats>, Failure> {
     let settings = home.settings(&Sources::of_process())?;
-    Ok(home.queue_stats(settings.extended.queues)?)
+    Ok(home.queue_stats(settings.config.queues)?)
 }
 
 /// What to do with the pending messages to a removed member.

@@ -152,7 +152,7 @@ fn list(home: &Home, output: &Output) -> Result<Done, Failure> {
                 peers: configured(home)?,
                 neighbours: Vec::new(),
             };
-            let leaf = home.settings(&Sources::of_process())?.extended.leaf;
+            let leaf = home.settings(&Sources::of_process())?.config.leaf;
             FullPeersReport::stopped(peers, if leaf { RoleName::Leaf } else { RoleName::Ring })
         }
     };

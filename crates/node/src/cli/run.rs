@@ -152,7 +152,7 @@ pub(super) fn run(home: &Home, run: Run, output: &Output) -> Result<Done, Failur
             on_demand: run.stop_when_unused,
             is_service,
             inherited_output,
-            api_group: settings.extended.api_group.clone(),
+            api_group: settings.config.api_group.clone(),
             home,
             output,
             config,
@@ -374,7 +374,7 @@ impl Daemon<'_> {
 /// Without `--metrics`, which may be what makes the settings invalid. Their other errors are reported later.
 fn has_public_metrics(home: &Home, run: &Run) -> bool {
     home.settings(&sources_with(&run.set))
-        .map_or(true, |settings| settings.extended.metrics_public)
+        .map_or(true, |settings| settings.config.metrics_public)
 }
 
 fn require_loopback(address: SocketAddr) -> Result<(), Failure> {

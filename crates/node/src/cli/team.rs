@@ -36,7 +36,7 @@ pub(super) fn own_name(team: &Membership) -> Option<&str> {
 }
 
 fn configured_name(home: &Home) -> Option<String> {
-    home.settings(&Sources::of_process()).ok()?.extended.name
+    home.settings(&Sources::of_process()).ok()?.config.name
 }
 
 /// The published name as a field, for a terminal.

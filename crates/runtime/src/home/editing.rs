@@ -55,7 +55,7 @@ impl Home {
     #[cfg(not(feature = "postgres"))]
     pub(super) fn refuse_postgres(&self, settings: &super::Settings) -> Result<(), NodeError> {
         let message = "postgres.url is set, but this program was built without PostgreSQL support";
-        match settings.extended.postgres_url {
+        match settings.config.postgres_url {
             Some(_) => Err(Mismatch::Unsupported.error(message).into()),
             None if self.is_in_postgres()? => Err(self.url_missing().into()),
             None => Ok(()),

@@ -28,7 +28,7 @@ impl Home {
     /// The home has no account, or the file is damaged or contradicts `settings`.
     pub fn membership(&self, settings: &Settings) -> Result<Option<Membership>, NodeError> {
         let node = (settings.config.network, self.account_key()?.0.did());
-        let owner = settings.extended.overlay_owner;
+        let owner = settings.config.overlay_owner;
         Ok(at_start(self.read_membership()?, owner, node)?)
     }
 
@@ -176,7 +176,7 @@ impl Home {
     }
 
     fn configured_owner(&self) -> Result<Option<Did>, HomeError> {
-        Ok(self.settings(&Sources::default())?.extended.overlay_owner)
+        Ok(self.settings(&Sources::default())?.config.overlay_owner)
     }
 
     fn configure_owner(&self, owner: Did) -> Result<(), HomeError> {

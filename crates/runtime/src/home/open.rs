@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use overlane_core::identity::Account;
 use overlane_home::internal::{DailyKeyFile, QueueKeys};
-use overlane_home::{Configurable, files};
+use overlane_home::files;
 use overlane_storage_native::StoreSummary;
 use zeroize::Zeroizing;
 
 use super::membership::MembershipFile;
 use super::tenancy::{Claim, Turn};
 use super::{
-    Config, ExtendedConfig, Home, HomeError, HomeLock, Hosted, KeyLock, Settings, Sources,
+    Config, Home, HomeError, HomeLock, Hosted, KeyLock, Settings, Sources,
     Stillness, check_ripe,
 };
 use crate::runtime::Clock;
@@ -72,7 +72,7 @@ impl Home {
         // Reports show the path as the caller wrote it.
         replay.folder = self.store_path();
         let unlocked = Self(home.with_queue_keys(queue_keys));
-        builder.home_stores = unlocked.stores(store, kind, settings.extended.leaf, &stillness);
+        builder.home_stores = unlocked.stores(store, kind, settings.config.leaf, &stillness);
         Ok(OpenHome {
             builder: home.with_files(builder, settings, ())?,
             lock,
@@ -90,7 +90,7 @@ impl Home {
         key_lock: &KeyLock,
     ) -> Result<(NodeBuilder, QueueKeys), NodeError> {
         let config = &settings.config;
-        let mut builder = settings.extended.apply(configured(config)?);
+        let mut builder = configured(config)?;
         Ok(if self.is_delegated()? {
             let key = self.delegated(key_lock)?;
             // A clock that is behind may be corrected while the node runs.
@@ -129,10 +129,10 @@ impl Home {
         builder.group_settings.restored_ms = self.unmarked_restore_ms();
         builder.share_indexes = Some(self.dir().join("share-indexes"));
         builder.last_port = Some(self.dir().join("last-port"));
-        builder.contacts = self.contacts(settings.extended.accept)?;
+        builder.contacts = self.contacts(settings.config.accept)?;
         builder
             .contacts
-            .confine_posts(settings.extended.confines_posts);
+            .confine_posts(settings.config.confines_posts);
         Ok(builder)
     }
 
@@ -198,12 +198,8 @@ fn configured(config: &Config) -> Result<NodeBuilder, NodeError> {
         .inbox_mails(config.inbox_mails)
         .group_host_gone(Duration::from_millis(config.groups.host_gone_ms))
         .group_retention(config.groups.retention());
-    Ok(config.peers.iter().fold(builder, NodeBuilder::peer))
-}
-
-impl Configurable for NodeBuilder {
-    fn configure(mut self, config: &ExtendedConfig) -> Self {
-        self.absence_limit = Some(std::time::Duration::from_millis(config.absence_limit_ms))
+    let mut builder = config.peers.iter().fold(builder, NodeBuilder::peer);
+ builder.absence_limit = Some(Duration::from_millis(config.absence_limit_ms))
             .filter(|limit| !limit.is_zero());
         if config.postgres_url.is_none()
             && config
@@ -216,7 +212,7 @@ impl Configurable for NodeBuilder {
             );
         }
         let advertised = config.advertised.iter().cloned();
-        let builder = advertised.fold(self, NodeBuilder::advertise);
+        let builder = advertised.fold(builder, NodeBuilder::advertise);
         let builder = config
             .public_urls
             .iter()
@@ -235,7 +231,7 @@ impl Configurable for NodeBuilder {
             .overlay_owner
             .into_iter()
             .fold(builder, NodeBuilder::overlay_owner);
-        builder
+        Ok(builder
             .web(config.http.web())
             .links_discover(config.links_discover)
             .accept(config.accept)
@@ -248,8 +244,7 @@ impl Configurable for NodeBuilder {
             .quotas(config.quotas.clone())
             .queue_limits(config.queues)
             .inbox_copies(config.inbox_copies)
-            .inbox_lifetime(Duration::from_millis(config.inbox_lifetime_ms))
-    }
+            .inbox_lifetime(Duration::from_millis(config.inbox_lifetime_ms)))
 }
 
 pub(crate) fn random_account() -> Result<Account, HomeError> {
@@ -301,13 +296,12 @@ mod tests {
 
     #[test]
     fn quota_keys_reach_the_builder() {
-        let mut config = ExtendedConfig::default();
-        config.inbox_lifetime_ms = 604_800_000;
+        let mut config = Config { inbox_lifetime_ms: 604_800_000, ..Config::default() };
         config.quotas.direct = Quota::per_second(1, 2);
         config.quotas.relayed = Quota::per_second(3, 0);
         let peer = overlane_core::Did([1; 20]);
         config.quotas.peers.insert(peer, Quota::per_second(4, 0));
-        let builder = config.apply(Node::builder());
+        let builder = configured(&config).unwrap();
         assert_eq!(builder.inbox_lifetime_ms, 604_800_000);
         assert_eq!(builder.quotas, config.quotas);
     }

@@ -36,7 +36,7 @@ pub(super) fn of_files(home: &Home, output: &Output) -> Vec<Step> {
 /// itself.
 pub(super) fn of_start(home: &Home, opens_store: bool, output: &Output) -> Vec<Step> {
     let Ok(Settings {
-        config, extended, ..
+        config, ..
     }) = home.settings(&Sources::of_process())
     else {
         return Vec::new();
@@ -50,7 +50,7 @@ pub(super) fn of_start(home: &Home, opens_store: bool, output: &Output) -> Vec<S
     }
     steps.extend(opens_store.then(|| store(home, output)));
     steps.extend([listen(&config, output), ports(&config, output)]);
-    steps.extend(peers(&config, &extended.http.web().client, output));
+    steps.extend(peers(&config, &config.http.web().client, output));
     steps
 }
 

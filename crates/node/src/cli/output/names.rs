@@ -33,7 +33,7 @@ pub(in crate::cli) fn use_home(home: &Home) {
 /// The contacts as the home has them.
 pub(in crate::cli) fn load(home: &Home) -> Result<Contacts, Failure> {
     let settings = home.settings(&Sources::of_process())?;
-    Ok(home.contacts(settings.extended.accept)?)
+    Ok(home.contacts(settings.config.accept)?)
 }
 
 /// Output has no names if the contacts cannot be loaded; `contact list` reports why.

@@ -98,7 +98,7 @@ fn prepare(home: &Home, args: &Run, output: &Output) -> Result<(), Failure> {
     refuse_open(home, args)?;
     // The account may have run on a volume that is gone, and its old messages must not be admitted again.
     let has_stores = home.store_path().exists()
-        || settings.extended.postgres_url.is_some()
+        || settings.config.postgres_url.is_some()
         || home.is_in_postgres()?;
     if identity_file().is_some() && !has_stores {
         recover(home, Loss::ReplayStore)?;

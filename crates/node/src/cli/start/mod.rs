@@ -205,7 +205,7 @@ impl Steps<'_> {
             was_running,
             pid,
             did: home.account_key()?.0.did().to_string(),
-            name: home.settings(&Sources::of_process())?.extended.name,
+            name: home.settings(&Sources::of_process())?.config.name,
             url,
             home: home.dir().display().to_string(),
             log: (!was_running).then_some(log),

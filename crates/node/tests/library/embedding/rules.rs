@@ -119,7 +119,7 @@ async fn a_team_and_its_invitations_url_are_saved() -> Result<()> {
         .await?;
     hub.shutdown().await;
 
-    let saved = home.settings(&Sources::default())?.extended;
+    let saved = home.settings(&Sources::default())?.config;
     assert_eq!(
         (saved.inbox_copies, saved.inbox_lifetime_ms),
         (100, 604_800_000)

@@ -117,7 +117,7 @@ impl Home {
         settings: &Settings,
         read_marker: impl FnOnce(&Self) -> Result<Option<Marker>, NodeError>,
     ) -> Result<Option<PostgresHome>, NodeError> {
-        let Some(url) = &settings.extended.postgres_url else {
+        let Some(url) = &settings.config.postgres_url else {
             return match self.is_in_postgres()? {
                 true => Err(self.url_missing().into()),
                 false => Ok(None),
@@ -194,8 +194,8 @@ impl PostgresHome {
         builder.lease = Some(tenure.lease.clone());
         builder.sql = Some(SqlBridge::prepare(
             &tenure.lease,
-            settings.extended.postgres_namespaces.as_deref(),
-            settings.extended.queues,
+            settings.config.postgres_namespaces.as_deref(),
+            settings.config.queues,
             doubt,
         )?);
         let lock = Arc::clone(&self.0.lock);

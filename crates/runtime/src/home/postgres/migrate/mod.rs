@@ -89,7 +89,7 @@ impl Home {
         let lock = Arc::new(self.lock()?);
         check_ripe(self)?;
         let marker = Marker::read(self)?;
-        let url = settings.extended.postgres_url.as_ref();
+        let url = settings.config.postgres_url.as_ref();
         // A standby that has never started has no marker, and must not import its empty stores.
         let is_in_postgres = marker.is_some() || (url.is_some() && !self.has_embedded_data()?);
         if to == Destination::Embedded && !is_in_postgres {
@@ -121,7 +121,7 @@ impl Home {
     fn leave_database(&self) -> Result<(), NodeError> {
         if self
             .settings(&Default::default())?
-            .extended
+            .config
             .postgres_url
             .is_some()
         {
@@ -291,7 +291,7 @@ impl<'a> Migration<'a> {
             return Ok(());
         }
         let (own, now) = (self.home.account_key()?.0.did(), Clock::start().now());
-        let limits = self.postgres.0.settings.extended.queues;
+        let limits = self.postgres.0.settings.config.queues;
         let mut seed = [0; 32];
         getrandom::fill(&mut seed).map_err(|it| HomeError::Random {
             cause: it.to_string(),
