@@ -40,9 +40,9 @@ pub use backup::{
     snapshot,
 };
 pub use config::{
-    ALLOWED_MAX, ApiConfig, Config, GroupsConfig, HttpConfig, KEYS,
-    KeyConfig, KeySpec, Kind, LinksConfig, LogFilter, LogsConfig, MAIL_LIFE_MIN_MS, Origin,
-    PEERS_MAX, Setting, Settings, Sources, config_page, key, peer_url,
+    ALLOWED_MAX, ApiConfig, Config, GroupsConfig, HttpConfig, KEYS, KeyConfig, KeySpec, Kind,
+    LinksConfig, LogFilter, LogsConfig, MAIL_LIFE_MIN_MS, Origin, PEERS_MAX, Setting, Settings,
+    Sources, config_page, key, peer_url,
 };
 pub use database::PostgresUrl;
 pub use delegated::DelegatedKey;

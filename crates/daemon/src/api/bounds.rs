@@ -1,11 +1,8 @@
 //! Tells the bounds that refuse something from those that a healthy node fills.
 
-use serde::Serialize;
-use utoipa::ToSchema;
-
 use super::types::{BoundReport, BoundsReport};
 
-/// The rule `OverlaneBoundNearlyFull` repeats these names, for nodes of older releases.
+/// The rule `OverlaneBoundNearlyFull` repeats these names.
 const HARMLESS: [&str; 3] = [
     // A link that the ring does not need makes way. A refused link has a check of its own.
     "links.max",
@@ -22,22 +19,12 @@ impl BoundReport {
     }
 }
 
-/// The whole answer of `GET /v1/bounds`.
-#[derive(Serialize, ToSchema)]
-pub(super) struct FullBoundsReport {
-    #[serde(flatten)]
-    report: BoundsReport,
-    /// The names of the bounds that refuse nothing. A healthy node fills them.
-    #[schema(required = false)]
-    harmless: Vec<String>,
-}
-
-impl FullBoundsReport {
+impl BoundsReport {
     pub(super) fn new(bounds: Vec<BoundReport>) -> Self {
         let harmless = bounds.iter().filter(|bound| !bound.refuses());
         Self {
             harmless: harmless.map(|bound| bound.name.clone()).collect(),
-            report: BoundsReport { bounds },
+            bounds,
         }
     }
 }

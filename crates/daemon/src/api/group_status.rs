@@ -9,18 +9,18 @@ use utoipa::ToSchema;
 use super::counted;
 use super::groups::GroupReport;
 
-/// The whole answer of `GET /v1/groups`.
+/// All groups of this node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
-pub struct FullGroupsReport {
+pub struct GroupsReport {
     /// The groups.
-    pub groups: Vec<FullGroupReport>,
+    pub groups: Vec<ListedGroupReport>,
 }
 
 /// A group and its problems.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
-pub struct FullGroupReport {
+pub struct ListedGroupReport {
     /// The group.
     #[serde(flatten)]
     pub group: GroupReport,
@@ -144,13 +144,13 @@ pub struct PostGapReport {
     pub late: u64,
 }
 
-impl FullGroupsReport {
+impl GroupsReport {
     pub(super) fn new(groups: Vec<GroupReport>, statuses: &[GroupStatus]) -> Self {
         let by_name = statuses.iter().map(|status| (&status.name, status));
         let by_name: BTreeMap<_, _> = by_name.collect();
         let with_status = |group: GroupReport| {
             let status = by_name.get(&group.name)?;
-            Some(FullGroupReport {
+            Some(ListedGroupReport {
                 no_room: status.no_room,
                 hosts_removed: status.hosts_removed,
                 fetch: GroupFetchReport::of(status.fetch).filter(|_| !group.host),

@@ -23,7 +23,7 @@ use utoipa::ToSchema;
 
 use super::error::{ApiError, Refused};
 use super::extract::{Answer, JsonRequest};
-use super::group_status::{FullGroupsReport, GroupRemovalReport};
+use super::group_status::{GroupRemovalReport, GroupsReport};
 use super::json::Json;
 use super::object::Object;
 use super::state::Shared;
@@ -48,13 +48,6 @@ pub struct RefusedPostReport {
     pub refused_ms: u64,
     /// The error code.
     pub code: String,
-}
-
-/// All groups of this node.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct GroupsReport {
-    /// The groups.
-    pub groups: Vec<GroupReport>,
 }
 
 /// This node's view of one group.
@@ -125,32 +118,6 @@ pub struct CreateGroupRequest {
     pub hosts: Vec<String>,
 }
 
-/// A request to add an account to a group.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub struct InviteGroupRequest {
-    /// The group's local name or network-wide id.
-    pub group: String,
-    /// The account, as `did:key:z…`. A host that is not a member may also be given as 40
-    /// hexadecimal digits.
-    pub account: String,
-    /// Whether the account becomes a member, who can read and post.
-    pub member: bool,
-    /// Whether the account becomes a host.
-    pub host: bool,
-}
-
-/// The result of an invitation.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct InvitedReport {
-    /// The group.
-    pub group: String,
-    /// The invited account.
-    pub account: String,
-    /// The ticket with which the account joins.
-    pub ticket: String,
-}
-
 /// A request to remove an account from a group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -213,16 +180,25 @@ pub struct ReadGroupRequest {
 
 /// A page of posts.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct PageReport {
+pub struct PageReport<B = String> {
     /// In ascending order of post number.
-    pub posts: Vec<PostReport>,
+    #[schema(value_type = Vec<PostReport>)]
+    pub posts: Vec<PostReport<B>>,
     /// The `from` value for the next page, if there is one.
     pub next: Option<u64>,
+    /// After a read with `cursor`: the position after this page.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub cursor: Option<String>,
+    /// After a read with `cursor`: how many posts were evicted before the reader reached them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub missed: Option<u64>,
 }
 
 /// One post.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct PostReport {
+pub struct PostReport<B = String> {
     /// The post number.
     pub seq: u64,
     /// The post id.
@@ -235,8 +211,20 @@ pub struct PostReport {
     pub epoch: u64,
     /// The body, if it is UTF-8.
     pub text: Option<String>,
-    /// The body in hexadecimal; null if this node lacks the key.
-    pub body: Option<String>,
+    /// The body, in hexadecimal in JSON and as bytes in CBOR; null if this node lacks the key.
+    #[schema(value_type = Option<String>)]
+    pub body: Option<B>,
+    /// The contact name for `author`, if that is a contact's DID.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub author_name: Option<String>,
+    /// The name that the overlay's owner has published for `author`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub author_published_name: Option<String>,
+    /// In a page: whether the body is left out because this node refuses its author.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub hidden: bool,
 }
 
 /// One line of the stream from `/v1/groups/follow`.
@@ -323,12 +311,12 @@ pub struct LeftReport {
 
 /// Lists the node's groups.
 #[utoipa::path(get, path = "/v1/groups",
-    responses((status = 200, description = "success", body = FullGroupsReport), Refused))]
-pub(super) async fn list(State(daemon): Shared) -> Answer<FullGroupsReport> {
+    responses((status = 200, description = "success", body = GroupsReport), Refused))]
+pub(super) async fn list(State(daemon): Shared) -> Answer<GroupsReport> {
     let groups = daemon.node.groups().await?;
     let groups = groups.iter().map(report).collect();
     let statuses = daemon.node.inspect().group_statuses().await?;
-    Ok(Json(FullGroupsReport::new(groups, &statuses)))
+    Ok(Json(GroupsReport::new(groups, &statuses)))
 }
 
 /// Creates a group that this node owns and hosts.
@@ -618,5 +606,9 @@ fn shown(post: &PostView) -> PostReport {
         epoch: post.epoch,
         text: text.map(str::to_owned),
         body: post.body.as_ref().map(hex::encode),
+        // The stream adds the names to each of its lines.
+        author_name: None,
+        author_published_name: None,
+        hidden: false,
     }
 }

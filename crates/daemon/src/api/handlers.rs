@@ -11,22 +11,19 @@ use overlane_runtime::internal::Internals;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use super::bounds::FullBoundsReport;
 use super::checks::{self, Purpose};
 use super::error::{ApiError, Refused};
 use super::extract::{Answer, JsonRequest, Params, bad_request, bytes};
 use super::json::Json;
 use super::metrics::{METRICS_CONTENT_TYPE, Sample};
-use super::mode::{FullHealthReport, HealthParams, ModeName};
+use super::mode::{HealthParams, ModeName};
 use super::object::Object;
-use super::queue_status::FullStatusReport;
-use super::role::FullPeersReport;
 use super::state::admissions::AdmissionsReport;
 use super::state::{Daemon, Edit, Shared, sealing};
 use super::types::{
-    DelegateeReport, DestinationRequest, LinksReport, LogReport, LogRequest, Nothing,
-    OfferAgainRequest, PeerChanged, PeerRequest, PeersReport, PingReport, RouteReport, SendReceipt,
-    SendRequest, StreamsReport,
+    BoundsReport, DelegateeReport, DestinationRequest, HealthReport, LinksReport, LogReport,
+    LogRequest, Nothing, OfferAgainRequest, PeerChanged, PeerRequest, PeersReport, PingReport,
+    RouteReport, SendReceipt, SendRequest, StatusReport, StreamsReport,
 };
 use super::{inbox, report};
 use crate::home::peer_url;
@@ -35,19 +32,20 @@ use crate::home::peer_url;
 ///
 /// The status is 200 for an unhealthy node too, unless `strict` is set.
 #[utoipa::path(get, path = "/v1/health", params(HealthParams),
-    responses((status = 200, description = "success", body = FullHealthReport), Refused))]
+    responses((status = 200, description = "success", body = HealthReport), Refused))]
 pub(super) async fn health(
     State(daemon): Shared,
     params: Params<HealthParams>,
 ) -> Result<Response, ApiError> {
     let Query(params) = params?;
     let (_, running, steps) = daemon.check(Purpose::Probe, None).await?;
-    Ok(params.respond(FullHealthReport {
-        health: checks::verdict(&running, &steps),
+    let verdict = checks::verdict(&running, &steps);
+    Ok(params.respond(HealthReport {
         mode: daemon.database().map(|_| ModeName::Active),
         group_problems: running.group_problems,
         group_warnings: running.group_warnings,
         problems: checks::problems(steps),
+        ..verdict
     }))
 }
 
@@ -126,8 +124,8 @@ pub(super) async fn streams(State(daemon): Shared) -> Answer<StreamsReport> {
 
 /// Returns the node's links, peers, stores and counters.
 #[utoipa::path(get, path = "/v1/status",
-    responses((status = 200, description = "success", body = FullStatusReport), Refused))]
-pub(super) async fn status(State(daemon): Shared) -> Answer<FullStatusReport> {
+    responses((status = 200, description = "success", body = StatusReport), Refused))]
+pub(super) async fn status(State(daemon): Shared) -> Answer<StatusReport> {
     daemon.status_with_groups().await.map(Json)
 }
 
@@ -145,10 +143,10 @@ pub(super) async fn metrics(State(daemon): Shared) -> Result<Response, ApiError>
 
 /// Lists the resource limits with their current and peak usage.
 #[utoipa::path(get, path = "/v1/bounds",
-    responses((status = 200, description = "success", body = FullBoundsReport), Refused))]
-pub(super) async fn bounds(State(daemon): Shared) -> Answer<FullBoundsReport> {
+    responses((status = 200, description = "success", body = BoundsReport), Refused))]
+pub(super) async fn bounds(State(daemon): Shared) -> Answer<BoundsReport> {
     let bounds = daemon.bounds().await?;
-    Ok(Json(FullBoundsReport::new(bounds)))
+    Ok(Json(BoundsReport::new(bounds)))
 }
 
 /// Signs a message and sends it once, without retransmission.
@@ -284,16 +282,15 @@ pub(super) async fn offer_again(
 
 /// Lists the configured peers and the ring neighbours.
 #[utoipa::path(get, path = "/v1/peers",
-    responses((status = 200, description = "success", body = FullPeersReport), Refused))]
-pub(super) async fn peers(State(daemon): Shared) -> Answer<FullPeersReport> {
+    responses((status = 200, description = "success", body = PeersReport), Refused))]
+pub(super) async fn peers(State(daemon): Shared) -> Answer<PeersReport> {
     let status = daemon.node.status().await?;
     let links = report::links(&daemon.node);
-    let peers = PeersReport {
+    Ok(Json(PeersReport {
         peers: report::peers(&status, &links),
         neighbours: report::neighbours(&status, &links),
-    };
-    let role = daemon.node.inspect().role().await?.into();
-    Ok(Json(FullPeersReport { peers, role }))
+        role: daemon.node.inspect().role().await?.into(),
+    }))
 }
 
 /// Pings a node through the ring.

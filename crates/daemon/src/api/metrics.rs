@@ -22,8 +22,6 @@ use prometheus_client::registry::Registry;
 
 use super::checks::{self, Purpose, Step};
 use super::error::ApiError;
-use super::queue_status::{DeliveryReport, FullStatusReport};
-use super::sql_status::SqlReport;
 use super::state::Daemon;
 use super::types::{BoundReport, StatusReport};
 use families::FAMILIES;
@@ -38,13 +36,6 @@ pub const METRICS_CONTENT_TYPE: &str = "application/openmetrics-text; version=1.
 #[derive(Debug)]
 pub(super) struct Sample {
     status: StatusReport,
-    version: Option<String>,
-    leaves_refused: u64,
-    ticket_warnings: BTreeMap<String, u64>,
-    subscriptions: Vec<super::SubscriptionReport>,
-    group_problems: BTreeMap<String, u64>,
-    delivery: Option<DeliveryReport>,
-    sql: Option<SqlReport>,
     live: super::LiveReport,
     bounds: Vec<BoundReport>,
     /// `None` if the sample was made from reports, outside the node.
@@ -67,17 +58,10 @@ struct Checked {
 const REFUSAL_COUNTED_MS: u64 = 2 * 3_600_000;
 
 impl Sample {
-    fn new(status: FullStatusReport, bounds: Vec<BoundReport>, checked: Option<Checked>) -> Self {
+    fn new(mut status: StatusReport, bounds: Vec<BoundReport>, checked: Option<Checked>) -> Self {
         Self {
-            status: status.node,
-            version: status.version,
-            leaves_refused: status.role.leaves_refused,
-            ticket_warnings: status.ticket_warnings,
-            subscriptions: status.subscriptions,
-            group_problems: status.group_problem_counts,
-            delivery: status.delivery,
-            sql: status.sql,
-            live: status.live.unwrap_or_default(),
+            live: status.live.take().unwrap_or_default(),
+            status,
             bounds,
             checked,
         }
@@ -151,34 +135,11 @@ struct Family {
 /// The metrics of a standby, apart from its health.
 pub const STANDBY_METRICS: &str = "# TYPE overlane_active gauge\noverlane_active 0.0\n# EOF\n";
 
-/// Encodes a node's metrics as OpenMetrics text.
-///
-/// # Errors
-/// None in practice, because the text is written to memory.
-pub fn metrics_text(status: StatusReport, bounds: Vec<BoundReport>) -> Result<String, fmt::Error> {
-    FullStatusReport {
-        node: status,
-        role: Default::default(),
-        version: None,
-        delivery: None,
-        mode: Default::default(),
-        sql: None,
-        replay_table_full: false,
-        udp_port: None,
-        udp_port_failed: None,
-        ticket_warnings: Default::default(),
-        subscriptions: Vec::new(),
-        group_problem_counts: Default::default(),
-        live: None,
-    }
-    .metrics_text(bounds)
-}
-
-impl FullStatusReport {
-    /// Like [`metrics_text`], with the metrics of the outbox and the receive queue.
+impl StatusReport {
+    /// Encodes a node's metrics as OpenMetrics text.
     ///
     /// # Errors
-    /// As [`metrics_text`].
+    /// None in practice, because the text is written to memory.
     pub fn metrics_text(self, bounds: Vec<BoundReport>) -> Result<String, fmt::Error> {
         Sample::new(self, bounds, None).text()
     }

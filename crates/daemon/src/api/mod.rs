@@ -3,7 +3,7 @@
 //!
 //! | request | answer |
 //! |---|---|
-//! | `GET /v1/status` | [`FullStatusReport`], which extends [`StatusReport`] |
+//! | `GET /v1/status` | [`StatusReport`] |
 //! | `POST /v1/transactions` with [`SendRequest`] | [`SendReceipt`], once the lease is durable, the frame is in its lane and, if it is forwarded, a failure report or the destination's reply has arrived |
 //! | `/v1/messages`, `/v1/request`, `/v1/reply`, `/v1/outbox`, `/v1/receive`, `/v1/consumer`, `/v1/consumers`, `/v1/ack`, `/v1/nack`, `/v1/queue` | see [`delivery`] |
 //! | `POST /v1/live` with the body | [`LiveAccepted`], at once |
@@ -18,7 +18,7 @@
 //! | `POST /v1/apps` with [`AddAppRequest`], `DELETE /v1/apps`, `POST /v1/apps/token` | [`AppChanged`] |
 //! | `GET /v1/contacts` | [`ContactsReport`] |
 //! | `POST /v1/contacts`, `DELETE /v1/contacts`, `POST /v1/contacts/block`, `POST /v1/contacts/unblock`, `POST /v1/contacts/tag`, `POST /v1/contacts/untag`, `POST /v1/contacts/ticket` | [`ContactChanged`] |
-//! | `GET /v1/peers` | [`FullPeersReport`], which extends [`PeersReport`] |
+//! | `GET /v1/peers` | [`PeersReport`] |
 //! | `POST /v1/peers`, `DELETE /v1/peers` with [`PeerRequest`] | [`PeerChanged`] |
 //! | `POST /v1/ping` with [`DestinationRequest`] | [`PingReport`] |
 //! | `POST /v1/advertised` with [`PeerRequest`] | [`AdvertisedReport`] |
@@ -26,7 +26,7 @@
 //! | `GET /v1/diagnosis` | [`DiagnosisReport`] |
 //! | `GET /v1/bounds` | [`BoundsReport`] |
 //! | `GET /v1/admissions` | [`AdmissionsReport`] |
-//! | `GET /v1/health` | [`FullHealthReport`], which extends [`HealthReport`] |
+//! | `GET /v1/health` | [`HealthReport`] |
 //! | `GET /v1/checks` | the results of the checks behind `health`, `doctor`, the dashboard and the metrics |
 //! | `GET /v1/mode` | [`ModeReport`] |
 //! | `GET /v1/queue/ready`, `GET /v1/queue/ready/delay` | whether the node has caught up; whether calls are waiting for that |
@@ -51,7 +51,7 @@
 //! | `POST /v1/share` with [`ShareRequest`] | [`SharedReport`] |
 //! | `POST /v1/share/copy` with the content | [`SharedContent`] |
 //! | `POST /v1/fetch` with [`FetchRequest`] | a [`FetchLine`] per line, the file's parts in order among them |
-//! | `GET /v1/groups` | [`FullGroupsReport`], which extends [`GroupsReport`] |
+//! | `GET /v1/groups` | [`GroupsReport`] |
 //! | `POST /v1/groups` with [`CreateGroupRequest`] | [`GroupReport`] |
 //! | `POST /v1/groups/invite` with [`GroupInvitationRequest`] | [`GroupInvitationReport`] |
 //! | `POST /v1/groups/remove` with [`RemoveGroupRequest`] | [`GroupRemovalReport`] |
@@ -164,23 +164,20 @@ pub use error::ApiError;
 pub use fatal_calls::{FatalCallReport, FatalCallsReport};
 pub use gate::{Gate, GateError, token_of};
 pub use group_status::{
-    FullGroupReport, FullGroupsReport, GroupFetchReport, GroupRemovalReport, GroupUnsharedReport,
+    GroupFetchReport, GroupRemovalReport, GroupUnsharedReport, GroupsReport, ListedGroupReport,
     PostGapReport,
 };
 pub use groups::invite::{GroupInvitationReport, GroupInvitationRequest, LeftOutReport};
 pub use groups::join::{InvitedGroupReport, InvitedGroupsReport};
 pub use groups::posts::PostsAccepted;
-#[doc(hidden)]
-pub use groups::posts::{NamedPage, NamedPost};
 pub use groups::problems::{GroupProblem, GroupProblemKind, GroupWarning};
 pub use groups::retention::{RetentionReport, RetentionRequest};
 pub use groups::subscriptions::{SubscriptionReport, SubscriptionsReport};
 pub use groups::unsent::{UnsentPostReport, UnsentPostsReport, UnsentPostsRequest};
 pub use groups::{
-    CourseReport, CreateGroupRequest, FollowLine, GroupReport, GroupRequest, GroupsReport,
-    InviteGroupRequest, InvitedReport, JoinGroupRequest, LeftReport, PageReport, PlanReport,
-    PostReport, PostRequest, PostedPost, PostedReport, ReadGroupRequest, RefusedPostReport,
-    RefusedPostsReport, RemoveGroupRequest, SyncedReport,
+    CourseReport, CreateGroupRequest, FollowLine, GroupReport, GroupRequest, JoinGroupRequest,
+    LeftReport, PageReport, PlanReport, PostReport, PostRequest, PostedPost, PostedReport,
+    ReadGroupRequest, RefusedPostReport, RefusedPostsReport, RemoveGroupRequest, SyncedReport,
 };
 pub use inbox::{
     EndedReport, HeldInboxReport, HeldReport, HolderReport, InboxReport, ProbeReport, ProbedReport,
@@ -190,8 +187,8 @@ pub use join_status::JoinStatusReport;
 pub use json::to_json;
 pub use live::{LiveAccepted, LiveLine, LiveObstacleReport, LiveReport};
 pub use metrics::STANDBY_METRICS;
-pub use metrics::{METRICS_CONTENT_TYPE, metrics_page, metrics_text};
-pub use mode::{FullHealthReport, ModeName, ModeReport};
+pub use metrics::{METRICS_CONTENT_TYPE, metrics_page};
+pub use mode::{ModeName, ModeReport};
 pub use names::{ClassName, FaultName};
 #[doc(hidden)]
 pub use openapi::PublishedOpenApi;
@@ -200,8 +197,7 @@ pub use overlay::{
     OverlayReport, RefusedNodeReport,
 };
 pub use queue_status::{
-    AppDepthReport, AppReport, BacklogReport, DeliveryReport, DepthReport, FullStatusReport,
-    SkipReport,
+    AppDepthReport, AppReport, BacklogReport, DeliveryReport, DepthReport, SkipReport,
 };
 pub use reference_peers::{ReferencePeerReport, ReferencePeersReport, ReleasePeerRequest};
 pub use references::{
@@ -210,14 +206,13 @@ pub use references::{
     TicketRequest,
 };
 pub use report::verdict_word;
-pub use role::{FullPeersReport, LeafReport, RoleName, RoleReport};
+pub use role::{LeafReport, RoleName, RoleReport};
 pub use server::{LocalApi, openapi};
 pub use socket::{LocalListener, bind};
 pub use spares::{ServersReport, SpareReport};
 pub use sql_status::SqlReport;
 pub use standby::StandbyApi;
 pub use state::admissions::{ADMISSION_SPAN, ADMISSION_SPANS_MAX, AdmissionSpan, AdmissionsReport};
-pub use state::dashboard::{Problem, ProblemCheck};
 pub use state::{OpenedStore, Renewal};
 pub use story::{ExplainRequest, FactReport, StepReport, StoryReport, TransactionReport};
 pub use types::{

@@ -6,8 +6,6 @@ use overlane_core::Fault;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::checks::Step;
-use super::groups::problems::{GroupProblem, GroupWarning};
 use super::json::Json;
 use super::types::{Cause, HealthReport, Refusal};
 
@@ -59,28 +57,6 @@ impl ModeReport {
     }
 }
 
-/// The whole answer of `GET /v1/health`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
-pub struct FullHealthReport {
-    /// Whether it works. A standby works if it could take over.
-    #[serde(flatten)]
-    pub health: HealthReport,
-    /// The mode of a daemon whose stores are in PostgreSQL.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub mode: Option<ModeName>,
-    /// What is stuck or lost in groups and subscriptions, failures first.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub group_problems: Vec<GroupProblem>,
-    /// What else needs attention in groups.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub group_warnings: Vec<GroupWarning>,
-    /// Every warning and failure of `GET /v1/checks`, most severe first. Most leave the node healthy.
-    #[doc(hidden)]
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub problems: Vec<Step>,
-}
-
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(super) struct HealthParams {
@@ -95,17 +71,17 @@ struct Unhealthy {
     #[serde(flatten)]
     refusal: Refusal,
     #[serde(flatten)]
-    report: FullHealthReport,
+    report: HealthReport,
 }
 
 impl HealthParams {
-    pub(super) fn respond(&self, report: FullHealthReport) -> Response {
-        if report.health.healthy || self.strict != Some(true) {
+    pub(super) fn respond(&self, report: HealthReport) -> Response {
+        if report.healthy || self.strict != Some(true) {
             return Json(report).into_response();
         }
         let refusal = Refusal {
             error: "api/unhealthy".to_owned(),
-            message: report.health.why.clone(),
+            message: report.why.clone(),
             fault: Fault::Unreachable.into(),
         };
         (
@@ -113,17 +89,5 @@ impl HealthParams {
             Json(Unhealthy { refusal, report }),
         )
             .into_response()
-    }
-}
-
-impl From<HealthReport> for FullHealthReport {
-    fn from(health: HealthReport) -> Self {
-        Self {
-            health,
-            mode: None,
-            group_problems: Vec::new(),
-            group_warnings: Vec::new(),
-            problems: Vec::new(),
-        }
     }
 }

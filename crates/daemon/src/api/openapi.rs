@@ -12,7 +12,6 @@ use utoipa::openapi::schema::{
 use utoipa::openapi::{OpenApi as Document, Ref, RefOr};
 
 use super::contact_names::FIELDS as DID_FIELDS;
-use super::groups::{GroupsReport, InviteGroupRequest};
 use super::json::{SUFFIX, WIDE_FIELDS};
 use super::types::{EventLine, Refusal, UploadLine, UploadRequest};
 
@@ -28,8 +27,7 @@ use super::types::{EventLine, Refusal, UploadLine, UploadRequest};
         // The identifier is optional, but openapi-generator refuses a document without it.
         license(name = "MIT OR Apache-2.0", identifier = "MIT OR Apache-2.0")
     ),
-    // No route names the last two, but programs with a client generated from release 0.4.0 do.
-    components(schemas(Refusal, EventLine, UploadRequest, UploadLine, GroupsReport, InviteGroupRequest)),
+    components(schemas(Refusal, EventLine, UploadRequest, UploadLine)),
     modifiers(&Bearer),
     security(("token" = []))
 )]

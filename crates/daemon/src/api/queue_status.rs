@@ -7,54 +7,7 @@ use overlane_runtime::delivery::{AppDepth, AppStats, DeliveryError, Depth, Queue
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::mode::ModeName;
-use super::role::RoleReport;
-use super::sql_status::SqlReport;
-use super::types::{BoundReport, Cause, StatusReport};
-
-/// The whole answer of `GET /v1/status`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
-pub struct FullStatusReport {
-    /// Identity, links, stores and counters.
-    #[serde(flatten)]
-    pub node: StatusReport,
-    /// The role and the linked leaves.
-    #[serde(flatten)]
-    pub role: RoleReport,
-    /// The release that the node runs, which after an upgrade may be older than the installed program.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub version: Option<String>,
-    /// The outbox and the receive queue, if the node has a queue store.
-    pub delivery: Option<DeliveryReport>,
-    /// Always `active`. A standby answers only `GET /v1/mode` and `GET /v1/health`.
-    #[serde(default)]
-    pub mode: ModeName,
-    /// The SQL functions, if the stores are in PostgreSQL.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub sql: Option<SqlReport>,
-    /// Whether new senders were refused, and the replay table still has no room for them.
-    #[serde(default)]
-    pub replay_table_full: bool,
-    /// The UDP port on which the node accepts links, and which a firewall must let in.
-    #[serde(default)]
-    pub udp_port: Option<u16>,
-    /// Why that port cannot be bound.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub udp_port_failed: Option<String>,
-    /// How many of this node's shared tickets with uses left are `expiring`, `expired` or `closed`.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub ticket_warnings: BTreeMap<String, u64>,
-    /// The subscriptions to groups.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub subscriptions: Vec<super::SubscriptionReport>,
-    /// How many groups or subscriptions have each kind of problem that `GET /v1/health` describes.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub group_problem_counts: BTreeMap<String, u64>,
-    /// The live messages, if there have been any.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub live: Option<super::LiveReport>,
-}
+use super::types::{BoundReport, Cause};
 
 /// The state of the outbox and the receive queue.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

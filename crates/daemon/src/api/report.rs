@@ -101,6 +101,18 @@ pub(super) fn status(
         mail: BTreeMap::new(),
         api: None,
         api_refused: BTreeMap::new(),
+        role: Default::default(),
+        version: None,
+        delivery: None,
+        mode: Default::default(),
+        sql: None,
+        replay_table_full: false,
+        udp_port: None,
+        udp_port_failed: None,
+        ticket_warnings: BTreeMap::new(),
+        subscriptions: Vec::new(),
+        group_problem_counts: BTreeMap::new(),
+        live: None,
     }
 }
 

@@ -5,7 +5,7 @@ use overlane_runtime::{LeafStatus, NodeError, RoleStatus};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::types::{Cause, PeersReport, StatusReport};
+use super::types::{Cause, PeerReport, PeersReport, StatusReport};
 
 /// The node's role, and the leaves that it is linked to.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -71,26 +71,18 @@ pub struct LeafReport {
     pub refusals: Vec<Cause>,
 }
 
-/// The whole answer of `GET /v1/peers`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
-pub struct FullPeersReport {
-    /// Configured peers and ring neighbours.
-    #[serde(flatten)]
-    pub peers: PeersReport,
-    /// The role and the linked leaves.
-    #[serde(flatten)]
-    pub role: RoleReport,
-}
-
-impl FullPeersReport {
+impl PeersReport {
     /// The report of a node that is not running.
-    pub fn stopped(peers: PeersReport, role: RoleName) -> Self {
+    pub fn stopped(peers: Vec<PeerReport>, role: RoleName) -> Self {
         let role = RoleReport {
             role,
             ..RoleReport::default()
         };
-        Self { peers, role }
+        Self {
+            peers,
+            neighbours: Vec::new(),
+            role,
+        }
     }
 }
 

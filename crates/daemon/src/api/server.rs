@@ -39,7 +39,6 @@ use super::send_buffer::{Connection, Shrink, Shrinkable, limit_unsent};
 use super::socket::{LocalListener, client_process_id};
 use super::state::admissions::Admissions;
 use super::state::capacity::Capacity;
-use super::state::dashboard::ProblemCheck;
 use super::state::{Daemon, OpenedStore, Renewal, Shared, stopped};
 use super::{
     apps, backup, body, contact_names, contacts, dashboard, delivery, groups, handlers, inbox,
@@ -182,11 +181,6 @@ impl LocalApi {
         serve_tcp(&self.daemon, listener, gate);
     }
 
-    /// Uses `check` for `GET /v1/problems`, instead of the node's own checks.
-    pub fn check_problems_by(&self, check: ProblemCheck) {
-        let _ = self.daemon.dashboard.check.set(check);
-    }
-
     /// Sets how remedies invoke the command line. By default they name the home.
     #[doc(hidden)]
     pub fn name_command(&self, overlane: &str) {
@@ -292,7 +286,6 @@ fn routes() -> OpenApiRouter<Arc<Daemon>> {
         .routes(routes!(super::administration::set_recovery_key))
         .routes(routes!(super::administration::recover_overlay))
         .routes(routes!(dashboard::routes::open))
-        .routes(routes!(dashboard::routes::problems))
         .routes(routes!(dashboard::routes::history))
         .routes(routes!(dashboard::routes::invite))
         .routes(routes!(references::list, references::drop))

@@ -17,7 +17,7 @@ use super::extract::{Answer, Params};
 use super::gate::{self, Gate, Guard, by_address};
 use super::json::Json;
 use super::metrics::{METRICS_CONTENT_TYPE, STANDBY_METRICS};
-use super::mode::{FullHealthReport, HealthParams, ModeName, ModeReport, VERSION};
+use super::mode::{HealthParams, ModeName, ModeReport, VERSION};
 use super::socket::LocalListener;
 use super::state::{Shared, stopped};
 use super::types::HealthReport;
@@ -107,12 +107,12 @@ impl StandbyApi {
 async fn health(State(latest): Latest, params: Params<HealthParams>) -> Result<Response, ApiError> {
     let Query(params) = params?;
     let latest = latest.borrow();
-    let mut report = FullHealthReport::from(HealthReport {
+    let report = HealthReport {
         healthy: latest.is_ready(),
         why: latest.waiting_for(),
-        links: 0,
-    });
-    report.mode = Some(ModeName::Standby);
+        mode: Some(ModeName::Standby),
+        ..HealthReport::default()
+    };
     Ok(params.respond(report))
 }
 

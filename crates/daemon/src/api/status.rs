@@ -5,7 +5,7 @@ use overlane_runtime::internal::Internals;
 
 use super::error::ApiError;
 use super::mode::{ModeName, VERSION};
-use super::queue_status::{DeliveryReport, FullStatusReport};
+use super::queue_status::DeliveryReport;
 use super::sql_status::SqlReport;
 use super::state::Daemon;
 use super::types::{BoundReport, StatusReport, StoreReport};
@@ -57,7 +57,7 @@ impl Daemon {
             .collect())
     }
 
-    pub(super) async fn full_status(&self) -> Result<FullStatusReport, ApiError> {
+    pub(super) async fn full_status(&self) -> Result<StatusReport, ApiError> {
         let node = self.status().await?;
         let mut delivery = self.queue_stats().await?.map(DeliveryReport::from);
         if let Some(delivery) = &mut delivery {
@@ -67,9 +67,8 @@ impl Daemon {
         let has_parked = delivery.as_ref().is_some_and(|it| it.parked > 0);
         let sql = self.node.queue().sql_status();
         let port = self.node.inspect().shared_port();
-        Ok(FullStatusReport {
+        Ok(StatusReport {
             replay_table_full: self.is_replay_table_full(node.uptime_ms).await?,
-            node,
             role: self.node.inspect().role().await?.into(),
             version: Some(VERSION.to_owned()),
             delivery,
@@ -78,14 +77,13 @@ impl Daemon {
             sql: sql.map(|it| SqlReport::new(it, has_parked)),
             udp_port: port.and_then(|it| it.number()),
             udp_port_failed: port.and_then(|it| it.failure()).map(|it| it.to_string()),
-            subscriptions: Vec::new(),
-            group_problem_counts: Default::default(),
             live: super::LiveReport::of(&self.node),
+            ..node
         })
     }
 
     /// Like [`full_status`](Self::full_status), with the fields that examine every group.
-    pub(super) async fn status_with_groups(&self) -> Result<FullStatusReport, ApiError> {
+    pub(super) async fn status_with_groups(&self) -> Result<StatusReport, ApiError> {
         let mut status = self.full_status().await?;
         let survey = groups::problems::survey(&self.node, None).await;
         status.group_problem_counts = survey.counts();

@@ -13,7 +13,9 @@ use utoipa::ToSchema;
 
 use crate::home::Backup;
 
+use super::checks::Step;
 use super::names::FaultName;
+use super::{GroupProblem, GroupWarning, ModeName, RoleReport};
 
 pub use events::{AdmittedMessage, EventLine};
 pub use sends::{
@@ -67,6 +69,9 @@ pub struct PeersReport {
     /// The ring neighbours, most important first.
     #[serde(default)]
     pub neighbours: Vec<NeighbourReport>,
+    /// The role and the linked leaves.
+    #[serde(flatten)]
+    pub role: RoleReport,
 }
 
 /// An empty JSON object. Requiring it prevents requests from HTML forms.
@@ -182,8 +187,8 @@ pub struct DelegateeReport {
     pub ends_ms: u64,
 }
 
-/// The result of a health check.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+/// The result of a health check. A standby is healthy if it could take over.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct HealthReport {
     /// Whether the node is healthy.
     pub healthy: bool,
@@ -191,6 +196,18 @@ pub struct HealthReport {
     pub why: String,
     /// The number of open links.
     pub links: usize,
+    /// The mode of a daemon whose stores are in PostgreSQL.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mode: Option<ModeName>,
+    /// What is stuck or lost in groups and subscriptions, failures first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub group_problems: Vec<GroupProblem>,
+    /// What else needs attention in groups.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub group_warnings: Vec<GroupWarning>,
+    /// Every warning and failure of `GET /v1/checks`, most severe first. Most leave the node healthy.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub problems: Vec<Step>,
 }
 
 /// The streams that replay protection tracks.
@@ -235,6 +252,9 @@ pub struct SendingReport {
 pub struct BoundsReport {
     /// One entry per limit, in a fixed order.
     pub bounds: Vec<BoundReport>,
+    /// The names of the bounds that refuse nothing. A healthy node fills them.
+    #[serde(default)]
+    pub harmless: Vec<String>,
 }
 
 /// One resource limit.

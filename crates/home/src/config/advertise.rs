@@ -55,7 +55,13 @@ mod tests {
                 Vec::from_iter((0..ADVERTISED_MAX).map(host))
             );
             let advertised = before.advertised.clone();
- assert_eq!(Config { advertised, ..after.config }, before);
+            assert_eq!(
+                Config {
+                    advertised,
+                    ..after.config
+                },
+                before
+            );
             assert!(
                 fs::read_to_string(home.config_path())
                     .unwrap()

@@ -11,7 +11,7 @@ use super::keys::{ENVIRONMENT_PREFIX, KEYS, Key, KeySpec, named, nearest, neares
 use super::sections::{in_place, sections};
 use super::values::{self, InvalidValue, start};
 use super::{Config, Profile};
-use crate::{HomeDir, HomeError};
+use crate::HomeError;
 
 /// Environment variables that have the prefix but are not configuration keys.
 const NON_KEY_VARIABLES: &[&str] = &[
@@ -172,8 +172,7 @@ impl Settings {
     pub fn all(&self) -> impl Iterator<Item = Setting> {
         KEYS.iter().map(|spec| Setting {
             name: spec.name,
-            value: values::shown(&self.config, spec.key)
-                .map(|it| it.to_string().trim().to_owned()),
+            value: values::shown(&self.config, spec.key).map(|it| it.to_string().trim().to_owned()),
             origin: self.origin(spec.key),
         })
     }

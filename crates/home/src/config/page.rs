@@ -7,10 +7,7 @@ use super::{Config, Profile, values};
 impl KeySpec {
     /// Whether the key's default depends on the profile.
     pub fn is_of_profile(&self) -> bool {
-        let of = |profile| {
-            values::written(&Config::of(profile), self.key)
-                .map(|it| it.to_string())
-        };
+        let of = |profile| values::written(&Config::of(profile), self.key).map(|it| it.to_string());
         self.key != Key::Profile && of(Profile::Home) != of(Profile::Server)
     }
 

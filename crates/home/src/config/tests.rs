@@ -243,9 +243,7 @@ fn values_are_read_as_people_write_them() {
     sources.flag("--set", "inbox.lifetime_ms", "2h");
     sources.flag("--set", "groups.host_gone_ms", "45000");
     let read = |text| layers::resolve(text, Path::new("config.toml"), &sources);
-    let Settings {
-        config, ..
-    } = read(text).unwrap();
+    let Settings { config, .. } = read(text).unwrap();
     assert_eq!(config.listen.to_string(), "127.0.0.1:7000");
     assert_eq!(config.metrics.unwrap().to_string(), "127.0.0.1:9464");
     assert_eq!(config.peers, ["http://a:1"]);
@@ -378,40 +376,23 @@ fn every_key_is_in_the_table_once_and_is_read_as_it_is_written() {
             let Some(value) = values::written(&config, spec.key) else {
                 continue;
             };
-            values::set(&mut config, spec, &value)
-                .expect(spec.name);
+            values::set(&mut config, spec, &value).expect(spec.name);
             // These are unset by default, and are written as the values that they then have.
             config.leaves_max = None;
             config.key_tables_max_bytes = None;
             assert_eq!(config, Config::of(profile), "{}", spec.name);
         }
         if let Kind::Text(_, example) = spec.kind {
-            values::set(
-                &mut Config::default(),
-                spec,
-                &example.into(),
-            )
-            .expect(spec.name);
+            values::set(&mut Config::default(), spec, &example.into()).expect(spec.name);
         }
         if let Kind::Number(least, most) = spec.kind {
             for (number, fits) in [(least, true), (most, true), (most + 1, false)] {
                 let value = i64::try_from(number).expect("small").into();
-                let set = values::set(
-                    &mut Config::default(),
-                    spec,
-                    &value,
-                );
+                let set = values::set(&mut Config::default(), spec, &value);
                 assert_eq!(set.is_ok(), fits, "{} = {number}", spec.name);
             }
             let below = i64::try_from(least).expect("small") - 1;
-            assert!(
-                values::set(
-                    &mut Config::default(),
-                    spec,
-                    &below.into()
-                )
-                .is_err()
-            );
+            assert!(values::set(&mut Config::default(), spec, &below.into()).is_err());
         }
     }
 }

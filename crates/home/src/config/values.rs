@@ -57,11 +57,7 @@ pub(super) fn listed_word(spec: &KeySpec, value: &Value) -> Option<&'static str>
 }
 
 /// Validates `value` and assigns it to the key's setting.
-pub(super) fn set(
-    config: &mut Config,
-    spec: &KeySpec,
-    value: &Value,
-) -> Result<(), InvalidValue> {
+pub(super) fn set(config: &mut Config, spec: &KeySpec, value: &Value) -> Result<(), InvalidValue> {
     // The error of another key would repeat the password.
     let is_url = |text: &str| {
         ["postgres://", "postgresql://"]
@@ -169,9 +165,7 @@ pub(super) fn set(
         Key::RelayMessages => {
             config.relaying.quota.messages_per_s = quota::read_rate(value, spec.unit)?
         }
-        Key::RelayBytes => {
-            config.relaying.quota.bytes_per_s = quota::read_rate(value, spec.unit)?
-        }
+        Key::RelayBytes => config.relaying.quota.bytes_per_s = quota::read_rate(value, spec.unit)?,
         Key::OverlayOwner => config.overlay_owner = optional(value)?,
         Key::OverlayNames => config.publishes_names = boolean(value)?,
         Key::QuotaPeers => config.quotas.peers = quota::read_peers(value)?,
@@ -250,12 +244,7 @@ pub(super) fn written(config: &Config, key: Key) -> Option<Value> {
         }
         Key::LinksPorts => links.ports.to_string().into(),
         Key::Role => if config.leaf { "leaf" } else { "ring" }.into(),
-        Key::Routing => if config.stays_in_ring {
-            "ring"
-        } else {
-            "auto"
-        }
-        .into(),
+        Key::Routing => if config.stays_in_ring { "ring" } else { "auto" }.into(),
         Key::Accept => config.accept.name().into(),
         Key::LinksDiscover => config.links_discover.into(),
         Key::LinksMetered => config.http.metered.into(),
@@ -286,12 +275,7 @@ pub(super) fn written(config: &Config, key: Key) -> Option<Value> {
         Key::QuotaRelayedMessages => quota::write_rate(config.quotas.relayed.messages_per_s),
         Key::QuotaRelayedBytes => quota::write_rate(config.quotas.relayed.bytes_per_s),
         Key::InboxHold => if config.holds_mail { "on" } else { "off" }.into(),
-        Key::RelayForward => if config.relaying.enabled {
-            "on"
-        } else {
-            "off"
-        }
-        .into(),
+        Key::RelayForward => if config.relaying.enabled { "on" } else { "off" }.into(),
         Key::RelayMessages => quota::write_rate(config.relaying.quota.messages_per_s),
         Key::RelayBytes => quota::write_rate(config.relaying.quota.bytes_per_s),
         Key::OverlayOwner => config.overlay_owner?.to_string().into(),

@@ -56,7 +56,8 @@ impl Config {
             let same = value.as_ref().map(Value::to_string) == usual.map(|it| it.to_string());
             let is_written = WRITTEN.contains(&spec.key) || !same || spec.is_chosen(self);
             // Its default follows `links.max`, and must keep doing so.
-            let is_written = is_written && (spec.key != Key::LeavesMax || self.leaves_max.is_some());
+            let is_written =
+                is_written && (spec.key != Key::LeavesMax || self.leaves_max.is_some());
             let text = match (value, spec.kind) {
                 (Some(value), _) => value.to_string(),
                 (None, Kind::Text(_, example)) => Value::from(example).to_string(),

@@ -2,7 +2,7 @@
 
 use overlane_node::api::checks::words::{self, depth, first_few, undeclared_senders};
 pub(super) use overlane_node::api::checks::words::{backlog, in_sql, list, of_app};
-use overlane_node::api::{Client, DeliveryReport, FullStatusReport};
+use overlane_node::api::{Client, DeliveryReport, StatusReport};
 use overlane_node::delivery::QueueStats;
 use overlane_node::home::{Home, Sources};
 
@@ -12,8 +12,7 @@ use super::{ask, only_if_running};
 /// `None` if no daemon runs, or if it has no queue store.
 pub(super) fn of_running(home: &Home) -> Result<Option<DeliveryReport>, Failure> {
     let client = Client::of(home);
-    let status =
-        ask(async { only_if_running(client.get::<FullStatusReport>("/v1/status").await) })?;
+    let status = ask(async { only_if_running(client.get::<StatusReport>("/v1/status").await) })?;
     Ok(status.and_then(|it| it.delivery))
 }
 

@@ -52,7 +52,7 @@ fn run(home: &Home, asked: Groups, output: &Output) -> Result<Done, Failure> {
             hosts::advise_second_host(home, &made, output);
         }
         Groups::List => {
-            let report: overlane_node::api::FullGroupsReport = request::get(home, "/v1/groups")?;
+            let report: GroupsReport = request::get(home, "/v1/groups")?;
             output.answer(&report, |report| {
                 let mut text = Text::default();
                 if report.groups.is_empty() && output.is_terminal() {
@@ -363,6 +363,7 @@ fn find(report: GroupsReport, name: &str) -> Option<GroupReport> {
     report
         .groups
         .into_iter()
+        .map(|listed| listed.group)
         .find(|group| group.name == name || group.group == name)
 }
 

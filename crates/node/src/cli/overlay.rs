@@ -7,8 +7,8 @@ use overlane_core::Fault;
 use overlane_core::ring::Ticket;
 use overlane_link::http::{NodeUrl, URL_SEPARATOR};
 use overlane_node::api::{
-    Client, DestinationRequest, FullStatusReport, InviteReport, InviteRequest, ListenAddressReport,
-    PeerReport, PingReport, RouteReport, UrlsReport, counted, instant,
+    Client, DestinationRequest, InviteReport, InviteRequest, ListenAddressReport, PeerReport,
+    PingReport, RouteReport, StatusReport, UrlsReport, counted, instant,
 };
 use overlane_node::contacts::{named_ticket, valid_name};
 use overlane_node::home::Home;
@@ -41,13 +41,12 @@ struct Terms {
 /// Prints a ticket to this node.
 pub(super) fn invite(home: &Home, asked: &Invite, output: &Output) -> Result<Done, Failure> {
     let (client, given) = (Client::of(home), &asked.url);
-    let report = request::wait_for(client.get::<FullStatusReport>("/v1/status"))?;
+    let report = request::wait_for(client.get::<StatusReport>("/v1/status"))?;
     if report.role.leaf.is_some() {
         notice(format_args!(
             "warning: this node is a leaf, so its ticket links only to it and not to the ring"
         ));
     }
-    let report = report.node;
     let is_private = members::report(home)?.owner.is_some();
     if !is_private && (asked.expires.is_some() || asked.uses.is_some()) {
         let failure = Failure::from(MembershipError::NotPrivate);

@@ -9,8 +9,8 @@ use axum::http::Method;
 use overlane_core::Fault;
 use overlane_link::http::URL_SEPARATOR;
 use overlane_node::api::{
-    Cause, Client, FullPeersReport, NeighbourReport, PeerChanged, PeerReport, PeerRequest,
-    PeersReport, RoleName, counted,
+    Cause, Client, NeighbourReport, PeerChanged, PeerReport, PeerRequest, PeersReport, RoleName,
+    counted,
 };
 use overlane_node::home::{Home, HomeDir, Sources, peer_url};
 use serde::Serialize;
@@ -144,20 +144,16 @@ fn drop_peer(home: &Home, url: String, output: &Output) -> Result<Done, Failure>
 
 fn list(home: &Home, output: &Output) -> Result<Done, Failure> {
     let client = Client::of(home);
-    let answer = ask(async { only_if_running(client.get::<FullPeersReport>("/v1/peers").await) })?;
+    let answer = ask(async { only_if_running(client.get::<PeersReport>("/v1/peers").await) })?;
     let report = match answer {
         Some(report) => report,
         None => {
-            let peers = PeersReport {
-                peers: configured(home)?,
-                neighbours: Vec::new(),
-            };
+            let peers = configured(home)?;
             let leaf = home.settings(&Sources::of_process())?.config.leaf;
-            FullPeersReport::stopped(peers, if leaf { RoleName::Leaf } else { RoleName::Ring })
+            PeersReport::stopped(peers, if leaf { RoleName::Leaf } else { RoleName::Ring })
         }
     };
-    output.answer(&report, |full| {
-        let report = &full.peers;
+    output.answer(&report, |report| {
         let mut text = Text::default();
         if !report.peers.is_empty() {
             text.line("configured peers:");
@@ -169,8 +165,9 @@ fn list(home: &Home, output: &Output) -> Result<Done, Failure> {
             text.line("neighbours in the ring:");
         }
         text.append(report.neighbours.iter().map(neighbour_in_words).collect());
-        text.append(role::details(&full.role));
-        if report.peers.is_empty() && report.neighbours.is_empty() && full.role.leaves.is_empty() {
+        text.append(role::details(&report.role));
+        if report.peers.is_empty() && report.neighbours.is_empty() && report.role.leaves.is_empty()
+        {
             text.line(format_args!(
                 "no peers; to add one: {0} join TICKET, or {0} peer add URL",
                 output.overlane

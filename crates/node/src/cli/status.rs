@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use overlane_node::api::{FullStatusReport, LinkReport, LiveReport, OpenedStore, StatusReport};
+use overlane_node::api::{LinkReport, LiveReport, OpenedStore, StatusReport};
 use overlane_node::home::Home;
 
 use super::dials::is_linked;
@@ -12,7 +12,7 @@ use super::{depths, identity, peers, request, role, standby, team};
 
 /// Prints the status.
 pub(super) fn status(home: &Home, output: &Output) -> Result<Done, Failure> {
-    let report = request::get::<FullStatusReport>(home, "/v1/status");
+    let report = request::get::<StatusReport>(home, "/v1/status");
     if report
         .as_ref()
         .is_err_and(|it| it.code() == standby::REFUSAL)
@@ -34,27 +34,26 @@ pub(super) fn status(home: &Home, output: &Output) -> Result<Done, Failure> {
 
 fn in_words(
     home: &Home,
-    report: &FullStatusReport,
+    report: &StatusReport,
     release: Option<&Release>,
     output: &Output,
 ) -> Text {
-    let node = &report.node;
-    let mut text = Text::new(format_args!("running for {}", span(node.uptime_ms)));
+    let mut text = Text::new(format_args!("running for {}", span(report.uptime_ms)));
     text.append(team::name_field(home, output))
-        .append(identity::fields(&node.identity));
+        .append(identity::fields(&report.identity));
     if let Some(version) = &report.version {
         text.field("release", version);
     }
-    text.field("url", node.url.as_deref().unwrap_or("not listening"));
+    text.field("url", report.url.as_deref().unwrap_or("not listening"));
     if let Some(port) = report.udp_port {
         text.field("udp port", port);
     }
     text.field("role", role::summary(&report.role))
-        .field("home", &node.home);
-    if let Some(api) = &node.api {
+        .field("home", &report.home);
+    if let Some(api) = &report.api {
         text.field("api", api);
     }
-    let store = &node.store;
+    let store = &report.store;
     if store.kind == OpenedStore::POSTGRES {
         text.field("mode", "active").field("database", &store.path);
     }
@@ -62,7 +61,7 @@ fn in_words(
         "store",
         format_args!("{} in {}: {}", store.kind, store.path, store.state),
     );
-    let mut problems = problems(node);
+    let mut problems = problems(report);
     problems.extend(report.udp_port_failed.clone());
     problems.extend(release.and_then(Release::difference));
     if let Some(sql) = &report.sql {
@@ -82,9 +81,9 @@ fn in_words(
     if let Some(live) = &report.live {
         text.line("").append(live_summary(live));
     }
-    let up = node.links.iter().filter(|link| link.up).count();
+    let up = report.links.iter().filter(|link| link.up).count();
     text.line("").line(format_args!("links: {up}"));
-    for link in node.links.iter().filter(|link| link.up || output.verbose) {
+    for link in report.links.iter().filter(|link| link.up || output.verbose) {
         let leaf = report.role.leaves.contains(&link.peer).then_some(", leaf");
         let leaf = leaf.unwrap_or_default();
         text.line(format_args!("  {}{leaf}", link_summary(link)));
@@ -92,7 +91,7 @@ fn in_words(
             text.append(link_details(link));
         }
     }
-    let peers = node
+    let peers = report
         .peers
         .iter()
         .filter(|peer| output.verbose || !is_linked(peer));
@@ -212,14 +211,13 @@ fn link_details(link: &LinkReport) -> Text {
 }
 
 /// The ring, memory buffers and counters.
-fn details(report: &FullStatusReport) -> Text {
-    let node = &report.node;
+fn details(report: &StatusReport) -> Text {
     let mut text = Text::default();
-    for server in &node.ice_servers {
+    for server in &report.ice_servers {
         text.line("")
             .line(format_args!("ICE server {}: {}", server.url, server.state));
     }
-    let confirmed = match node.place_confirmed_ago_ms {
+    let confirmed = match report.place_confirmed_ago_ms {
         Some(ms) => format!("position confirmed {} ago", span(ms)),
         None if report.role.leaf.is_some() => "a leaf has no position".to_owned(),
         None if report.role.detached.is_some() => "detached from the ring".to_owned(),
@@ -227,32 +225,32 @@ fn details(report: &FullStatusReport) -> Text {
     };
     text.line("").line(format_args!(
         "ring neighbours: {} ({confirmed})",
-        node.neighbours.len()
+        report.neighbours.len()
     ));
-    for neighbour in &node.neighbours {
+    for neighbour in &report.neighbours {
         text.line(peers::neighbour_in_words(neighbour));
     }
     text.line("").line("received messages buffered in memory:");
-    for queue in &node.queues {
+    for queue in &report.queues {
         let (class, held, peak) = (queue.class, queue.held, queue.high_water);
         text.line(format_args!("  {class:<28} {held:>10}  (peak {peak})"));
     }
     text.line("")
-        .line(format_args!("sends in progress: {}", node.pending_sends));
+        .line(format_args!("sends in progress: {}", report.pending_sends));
     if let Some(delivery) = &report.delivery {
         text.append(counts("delivery", &delivery.counters));
     }
     for (title, table) in [
-        ("counters", &node.counters),
-        ("replay protection", &node.replay),
-        ("refused frames", &node.refused),
-        ("refused sends", &node.sends_refused),
-        ("refused link offers", &node.offers_refused),
-        ("failed link attempts", &node.links_not_opened),
-        ("references", &node.references),
-        ("groups", &node.groups),
-        ("mail", &node.mail),
-        ("refused API requests over TCP", &node.api_refused),
+        ("counters", &report.counters),
+        ("replay protection", &report.replay),
+        ("refused frames", &report.refused),
+        ("refused sends", &report.sends_refused),
+        ("refused link offers", &report.offers_refused),
+        ("failed link attempts", &report.links_not_opened),
+        ("references", &report.references),
+        ("groups", &report.groups),
+        ("mail", &report.mail),
+        ("refused API requests over TCP", &report.api_refused),
     ] {
         text.append(counts(title, table));
     }

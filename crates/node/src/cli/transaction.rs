@@ -10,9 +10,9 @@ use overlane_core::mail::MAIL_DATA_MAX_BYTES;
 use overlane_core::seal::SEALED_OVERHEAD_BYTES;
 use overlane_core::wire::bounds::{DATA_MAX_BYTES, FRAME_MAX_BYTES, NAMESPACE_MAX_BYTES};
 use overlane_node::api::{
-    ArrivedReport, ClassName, Client, ClientError, DestinationRequest, FullPeersReport,
-    OfferAgainRequest, PingReport, SendOutcome, SendReceipt, SendRequest, UploadLine,
-    UploadRequest, counted, instant,
+    ArrivedReport, ClassName, Client, ClientError, DestinationRequest, OfferAgainRequest,
+    PeersReport, PingReport, SendOutcome, SendReceipt, SendRequest, UploadLine, UploadRequest,
+    counted, instant,
 };
 use overlane_node::home::Home;
 use serde::Serialize;
@@ -177,7 +177,7 @@ fn why_held(home: &Home, send: &Transaction) -> &'static str {
     if answers_ping(home, send) {
         return "is online but has not taken it";
     }
-    let has_routes = |report: FullPeersReport| match report.role.leaf.or(report.role.detached) {
+    let has_routes = |report: PeersReport| match report.role.leaf.or(report.role.detached) {
         Some(leaf) => leaf.gateway.is_some(),
         None => report.role.unlinkable.is_empty(),
     };

@@ -1,10 +1,10 @@
 //! The outbox and the receive queue through the command line and HTTP, with real daemons.
 
 mod apps;
-mod polls;
 pub(crate) mod delivery_http;
 mod fanout;
 mod outbox_retry;
+mod polls;
 mod requests;
 mod rollbacks;
 mod shared_api;

@@ -251,18 +251,15 @@ async fn the_dashboard_lists_the_problems_of_an_embedded_node() {
     let (node, other) = (serve(&place).await, testing::node().await.expect("a node"));
     let client = Client::of(&Home::at(place.home()));
     let problems = async || {
-        let report: Value = client.get("/v1/problems").await.expect("a report");
-        let label = |problem: &Value| {
-            let (label, _) = text(&problem["summary"]).split_once(':').expect("a label");
-            format!("{} {label}", text(&problem["severity"]))
+        let report: Value = client.get("/v1/health").await.expect("a report");
+        let label =
+            |problem: &Value| format!("{} {}", text(&problem["finding"]), text(&problem["step"]));
+        let needs_action = |problem: &&Value| {
+            problem["nature"] != "advice"
+                && (problem["nature"] != "routine" || problem["next"].is_string())
         };
-        Vec::from_iter(
-            report["problems"]
-                .as_array()
-                .expect("a list")
-                .iter()
-                .map(label),
-        )
+        let listed = report["problems"].as_array().into_iter().flatten();
+        Vec::from_iter(listed.filter(needs_action).map(label))
     };
     node.join_ticket(&other.own_ticket().expect("a ticket"))
         .await

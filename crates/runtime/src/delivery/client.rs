@@ -11,9 +11,8 @@ use std::time::{Duration, Instant};
 use futures_util::future::BoxFuture;
 use overlane_core::{Coded, Did};
 use overlane_delivery::{
-    App, ConsumerId, DeliveryError, Disposition, Filter, Grant, MessageId,
-    NewMessage, QueueStats, QueuedMessage, Request, RequestId, Response, SendStatus, Tally,
-    matches,
+    App, ConsumerId, DeliveryError, Disposition, Filter, Grant, MessageId, NewMessage, QueueStats,
+    QueuedMessage, Request, RequestId, Response, SendStatus, Tally, matches,
 };
 use overlane_home::HomeDir;
 use tokio::runtime::Handle;
@@ -106,10 +105,7 @@ impl fmt::Debug for QueueClient {
 }
 
 impl QueueClient {
-    pub(crate) fn new(
-        worker: Option<Worker<QueueInput>>,
-        turns: Turns,
-    ) -> Self {
+    pub(crate) fn new(worker: Option<Worker<QueueInput>>, turns: Turns) -> Self {
         let submitted = OrderedPermits::new(SUBMITTED_MAX_BYTES as usize);
         let shared = Shared {
             worker,

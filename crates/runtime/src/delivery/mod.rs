@@ -34,6 +34,7 @@ pub(crate) use destination::Recipient;
 pub use fanout::Fanout;
 pub(crate) use handover::HandOver;
 pub use outbox::{Outbox, SendHandle};
+pub use overlane_delivery::to_json;
 pub use overlane_delivery::{
     APP_SENDERS_MAX, APPS_MAX, App, AppCounters, AppDepth, AppStats, BACKLOG_FULL, BATCH_MAX,
     BATCH_MAX_BYTES, BEHIND_SHARED, BODY_MAX_BYTES, CONVERSATIONS_MAX, Carrier, Changes,
@@ -49,7 +50,6 @@ pub use overlane_delivery::{
     REQUEST_TIMEOUT_MAX_MS, REQUESTS_MAX, Reply, RequestError, check_headers,
 };
 pub use overlane_delivery::{BacklogMessage, PipePosition, SkipStats};
-pub use overlane_delivery::to_json;
 pub use queue::ReceiveQueue;
 pub use receiver::{Received, Receiver};
 pub use request::{REQUEST_TIMEOUT_DEFAULT, RequestBuilder};

@@ -64,11 +64,12 @@ pub use leftovers::{GroupLeftovers, Leftovers};
 pub use open::OpenHome;
 pub(crate) use open::random_account;
 pub use overlane_home::{
-    ALLOWED_MAX, ApiConfig, Backup, BackupError, Config, DelegatedKey, GroupsConfig, HomeDir, HomeError, HomeLock, HttpConfig, KEY_FILE_MAX_BYTES, KEY_FILE_MIN_BYTES,
-    KEYS, Kept, KeyConfig, KeyLock, KeySpec, Kind, LinksConfig, LockError, LogFilter, LogsConfig,
-    Loss, Origin, PASSPHRASE_MAX_BYTES, PASSPHRASE_MIN_BYTES, PostgresUrl, Profile, Recovered,
-    RestoreReview, Setting, Settings, Sources, Stillness, StoreName, backup, check_ripe,
-    check_start, clear_record, config_page, key, peer_url, read_fence,
+    ALLOWED_MAX, ApiConfig, Backup, BackupError, Config, DelegatedKey, GroupsConfig, HomeDir,
+    HomeError, HomeLock, HttpConfig, KEY_FILE_MAX_BYTES, KEY_FILE_MIN_BYTES, KEYS, Kept, KeyConfig,
+    KeyLock, KeySpec, Kind, LinksConfig, LockError, LogFilter, LogsConfig, Loss, Origin,
+    PASSPHRASE_MAX_BYTES, PASSPHRASE_MIN_BYTES, PostgresUrl, Profile, Recovered, RestoreReview,
+    Setting, Settings, Sources, Stillness, StoreName, backup, check_ripe, check_start,
+    clear_record, config_page, key, peer_url, read_fence,
 };
 #[doc(hidden)]
 pub use overlane_home::{

@@ -6,16 +6,15 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use overlane_core::identity::Account;
-use overlane_home::internal::{DailyKeyFile, QueueKeys};
 use overlane_home::files;
+use overlane_home::internal::{DailyKeyFile, QueueKeys};
 use overlane_storage_native::StoreSummary;
 use zeroize::Zeroizing;
 
 use super::membership::MembershipFile;
 use super::tenancy::{Claim, Turn};
 use super::{
-    Config, Home, HomeError, HomeLock, Hosted, KeyLock, Settings, Sources,
-    Stillness, check_ripe,
+    Config, Home, HomeError, HomeLock, Hosted, KeyLock, Settings, Sources, Stillness, check_ripe,
 };
 use crate::runtime::Clock;
 use crate::{Node, NodeBuilder, NodeError};
@@ -199,52 +198,52 @@ fn configured(config: &Config) -> Result<NodeBuilder, NodeError> {
         .group_host_gone(Duration::from_millis(config.groups.host_gone_ms))
         .group_retention(config.groups.retention());
     let mut builder = config.peers.iter().fold(builder, NodeBuilder::peer);
- builder.absence_limit = Some(Duration::from_millis(config.absence_limit_ms))
-            .filter(|limit| !limit.is_zero());
-        if config.postgres_url.is_none()
-            && config
-                .postgres_namespaces
-                .as_ref()
-                .is_some_and(|namespaces| !namespaces.is_empty())
-        {
-            tracing::warn!(
-                "postgres.namespaces has no effect without postgres.url: no message goes to SQL"
-            );
-        }
-        let advertised = config.advertised.iter().cloned();
-        let builder = advertised.fold(builder, NodeBuilder::advertise);
-        let builder = config
-            .public_urls
-            .iter()
-            .cloned()
-            .fold(builder, NodeBuilder::public_url);
-        let builder = config
-            .leaves_max
-            .into_iter()
-            .fold(builder, NodeBuilder::leaves_max);
-        let builder = config
-            .key_tables_max_bytes
-            .into_iter()
-            .fold(builder, NodeBuilder::key_tables_max_bytes);
-        let builder = config.name.iter().fold(builder, NodeBuilder::name);
-        let builder = config
-            .overlay_owner
-            .into_iter()
-            .fold(builder, NodeBuilder::overlay_owner);
-        Ok(builder
-            .web(config.http.web())
-            .links_discover(config.links_discover)
-            .accept(config.accept)
-            .publish_names(config.publishes_names)
-            .relay(config.relaying.enabled)
-            .relay_limit(config.relaying.quota)
-            .hold_mail(config.holds_mail)
-            .leaf(config.leaf)
-            .stay_in_ring(config.stays_in_ring)
-            .quotas(config.quotas.clone())
-            .queue_limits(config.queues)
-            .inbox_copies(config.inbox_copies)
-            .inbox_lifetime(Duration::from_millis(config.inbox_lifetime_ms)))
+    builder.absence_limit =
+        Some(Duration::from_millis(config.absence_limit_ms)).filter(|limit| !limit.is_zero());
+    if config.postgres_url.is_none()
+        && config
+            .postgres_namespaces
+            .as_ref()
+            .is_some_and(|namespaces| !namespaces.is_empty())
+    {
+        tracing::warn!(
+            "postgres.namespaces has no effect without postgres.url: no message goes to SQL"
+        );
+    }
+    let advertised = config.advertised.iter().cloned();
+    let builder = advertised.fold(builder, NodeBuilder::advertise);
+    let builder = config
+        .public_urls
+        .iter()
+        .cloned()
+        .fold(builder, NodeBuilder::public_url);
+    let builder = config
+        .leaves_max
+        .into_iter()
+        .fold(builder, NodeBuilder::leaves_max);
+    let builder = config
+        .key_tables_max_bytes
+        .into_iter()
+        .fold(builder, NodeBuilder::key_tables_max_bytes);
+    let builder = config.name.iter().fold(builder, NodeBuilder::name);
+    let builder = config
+        .overlay_owner
+        .into_iter()
+        .fold(builder, NodeBuilder::overlay_owner);
+    Ok(builder
+        .web(config.http.web())
+        .links_discover(config.links_discover)
+        .accept(config.accept)
+        .publish_names(config.publishes_names)
+        .relay(config.relaying.enabled)
+        .relay_limit(config.relaying.quota)
+        .hold_mail(config.holds_mail)
+        .leaf(config.leaf)
+        .stay_in_ring(config.stays_in_ring)
+        .quotas(config.quotas.clone())
+        .queue_limits(config.queues)
+        .inbox_copies(config.inbox_copies)
+        .inbox_lifetime(Duration::from_millis(config.inbox_lifetime_ms)))
 }
 
 pub(crate) fn random_account() -> Result<Account, HomeError> {
@@ -296,7 +295,10 @@ mod tests {
 
     #[test]
     fn quota_keys_reach_the_builder() {
-        let mut config = Config { inbox_lifetime_ms: 604_800_000, ..Config::default() };
+        let mut config = Config {
+            inbox_lifetime_ms: 604_800_000,
+            ..Config::default()
+        };
         config.quotas.direct = Quota::per_second(1, 2);
         config.quotas.relayed = Quota::per_second(3, 0);
         let peer = overlane_core::Did([1; 20]);

@@ -295,10 +295,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     let waiters = waits::Waiters::default();
     let waits = waiters.client(commands.downgrade());
     let turns = Turns::new(waits.clone(), contacts.clone());
-    let queues = QueueClient::new(
-        stores.queues.clone(),
-        turns,
-    );
+    let queues = QueueClient::new(stores.queues.clone(), turns);
     let mark_saver = shared_mark::MarkSaver::open(contacts.home().cloned(), &mut host);
     if let Some(home) = contacts.home() {
         if Leftovers::read(home) != Leftovers::default() {

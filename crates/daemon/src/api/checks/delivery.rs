@@ -432,7 +432,7 @@ fn skipped(report: &DeliveryReport, facts: &Facts) -> Option<Step> {
 
 /// How other members name this node.
 fn own_name(facts: &Facts) -> Option<String> {
-    let did = &facts.running.as_ref()?.status.node.identity.did;
+    let did = &facts.running.as_ref()?.status.identity.did;
     let published = facts.contacts.published_name(did.parse().ok()?);
     Some(published.unwrap_or_else(|| did.clone()))
 }

@@ -65,7 +65,7 @@ fn absence_ms(
     report: &OverlayReport,
     member: &MemberReport,
 ) -> Option<u64> {
-    let meets_all = report.role == "owner" || running.status.node.peers.is_empty();
+    let meets_all = report.role == "owner" || running.status.peers.is_empty();
     // A founder has no date of admission.
     let seen_ms = member.last_seen_ms.unwrap_or_default().max(member.since_ms);
     let unseen_ms = facts.now_ms.saturating_sub(seen_ms);

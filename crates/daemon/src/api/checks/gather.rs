@@ -82,7 +82,7 @@ impl Daemon {
             let listed = references::list(State(Arc::clone(self))).await;
             facts.references = listed.ok().map(|report| report.0.references);
         }
-        if status.node.references.get("fatal_calls") > Some(&0) {
+        if status.references.get("fatal_calls") > Some(&0) {
             let calls = node.objects().load().await.unwrap_or_default().fatal_calls;
             facts.fatal_calls = calls.into_iter().map(FatalCallReport::from).collect();
         }

@@ -2,25 +2,21 @@
 
 use super::words::{role_summary, to_do};
 use super::{Facts, Finding, Nature, Running, Step, peers};
-use crate::api::{
-    FullStatusReport, LeafReport, NeighbourReport, RoleReport, StatusReport, counted,
-};
+use crate::api::{LeafReport, NeighbourReport, RoleReport, StatusReport, counted};
 
 /// The node's position in the ring or its registration as a leaf, and its limit on leaves.
 pub(super) fn steps(facts: &Facts, running: &Running) -> Vec<Step> {
     let (status, overlane) = (&running.status, facts.overlane.as_str());
     let position = match &status.role.leaf {
         Some(leaf) => registration(status, leaf, overlane),
-        None => {
-            unlinkable(&status.role, overlane).unwrap_or_else(|| neighbours(&status.node, overlane))
-        }
+        None => unlinkable(&status.role, overlane).unwrap_or_else(|| neighbours(status, overlane)),
     };
     std::iter::once(position)
         .chain(limit(&status.role, overlane))
         .collect()
 }
 
-fn registration(status: &FullStatusReport, leaf: &LeafReport, overlane: &str) -> Step {
+fn registration(status: &StatusReport, leaf: &LeafReport, overlane: &str) -> Step {
     let tried = "check the leaf's gateway and registration";
     let step = Step::good("leaf", tried, role_summary(&status.role));
     let next = leaf

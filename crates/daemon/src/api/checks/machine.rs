@@ -122,7 +122,7 @@ pub fn clock(home: &Home) -> Step {
 /// Like [`clock`], for a running node, whose linked peers are better evidence than its files.
 pub(super) fn running_clock(facts: &Facts, running: &Running) -> Step {
     let step = clock(&facts.home);
-    let peers = super::running::clocks(&running.status.node);
+    let peers = super::running::clocks(&running.status);
     // A clock that was ahead and has been corrected leaves files in the future, and needs no remedy.
     if step.finding != Finding::Good && peers.is_some_and(|peers| peers.finding == Finding::Good) {
         let found = format!("{}, but agrees with the linked peers", step.found);

@@ -2,7 +2,7 @@
 
 use super::words::{is_full, mailbox_full, to_do};
 use super::{Facts, Finding, Nature, Running, Step};
-use crate::api::{FullStatusReport, InboxReport, StatusReport, counted};
+use crate::api::{InboxReport, StatusReport, counted};
 
 /// A failed mail store has its step among the stores.
 pub(super) fn steps(facts: &Facts, running: &Running) -> Vec<Step> {
@@ -12,18 +12,17 @@ pub(super) fn steps(facts: &Facts, running: &Running) -> Vec<Step> {
     };
     let (status, overlane) = (&running.status, &facts.overlane);
     let mut steps = vec![holders(inbox, status), custody(inbox, overlane)];
-    steps.extend(lost(&status.node, overlane));
-    steps.extend(declined(&status.node, overlane));
+    steps.extend(lost(status, overlane));
+    steps.extend(declined(status, overlane));
     steps
 }
 
-fn holders(report: &InboxReport, status: &FullStatusReport) -> Step {
+fn holders(report: &InboxReport, status: &StatusReport) -> Step {
     let all = report.holders.len();
     let drained = report.holders.iter().filter(|it| it.drained).count();
     let holders = counted(all, "mail holder");
     // Leaves hold no mail, and need no holder to reach their gateway.
-    let is_collector =
-        all == 0 && !status.role.leaves.is_empty() && status.node.neighbours.is_empty();
+    let is_collector = all == 0 && !status.role.leaves.is_empty() && status.neighbours.is_empty();
     let found = match (all, all.saturating_sub(drained)) {
         (0, _) if is_collector => {
             "none needed: its leaves keep their messages while it is offline".to_owned()

@@ -33,8 +33,8 @@ use overlane_runtime::membership::Membership;
 
 use super::delivery::{ConsumersReport, MessageStatus};
 use super::{
-    AppReport, DeliveryReport, DiagnosisReport, FatalCallReport, FullStatusReport, GroupProblem,
-    GroupReport, GroupWarning, InboxReport, OverlayReport, ReferenceReport,
+    AppReport, DeliveryReport, DiagnosisReport, FatalCallReport, GroupProblem, GroupReport,
+    GroupWarning, InboxReport, OverlayReport, ReferenceReport, StatusReport,
 };
 use crate::home::Home;
 pub use delivery::of_peer;
@@ -43,7 +43,7 @@ pub(super) use gather::Purpose;
 pub use machine::{clock, disk, of_machine};
 pub use running::ending;
 pub use step::{Finding, Nature, Step};
-pub(super) use views::{__path_list_checks, for_dashboard, list_checks, problems, verdict};
+pub(super) use views::{__path_list_checks, list_checks, problems, verdict};
 pub use views::{ChecksReport, checks_path};
 
 const DAY_MS: u64 = 86_400_000;
@@ -84,7 +84,7 @@ pub struct Facts {
 #[derive(Debug)]
 pub struct Running {
     /// Its status.
-    pub status: FullStatusReport,
+    pub status: StatusReport,
     /// Its observations of other nodes.
     pub diagnosis: DiagnosisReport,
     /// Its mail.
@@ -118,8 +118,8 @@ impl Facts {
     }
 
     /// Whether a check would name references. Listing them takes time, and is rarely needed.
-    pub fn needs_references(home: &Home, status: &FullStatusReport) -> bool {
-        status.node.references.get("unattached") > Some(&0) || home.restore_review().is_some()
+    pub fn needs_references(home: &Home, status: &StatusReport) -> bool {
+        status.references.get("unattached") > Some(&0) || home.restore_review().is_some()
     }
 
     pub(super) fn queues(&self) -> Option<&DeliveryReport> {
@@ -143,12 +143,12 @@ impl Facts {
 
 impl Running {
     fn links_up(&self) -> usize {
-        self.status.node.links.iter().filter(|link| link.up).count()
+        self.status.links.iter().filter(|link| link.up).count()
     }
 
     /// Whether other nodes depend on this one: it dials no configured peer, or has a public address or a database.
     pub(super) fn is_server(&self, has_public_url: bool) -> bool {
-        let is_dialled = self.status.node.peers.is_empty() || has_public_url;
+        let is_dialled = self.status.peers.is_empty() || has_public_url;
         self.status.sql.is_some() || is_dialled && self.status.role.leaf.is_none()
     }
 }

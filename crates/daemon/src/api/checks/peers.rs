@@ -9,8 +9,8 @@ use overlane_peer::membership::UPGRADE_REQUIRED;
 use super::words::{dial_remedy, list};
 use super::{Facts, Finding, Nature, Running, Step};
 use crate::api::{
-    Cause, ClockOffsetReport, DiagnosisReport, DuplicateReport, FullStatusReport,
-    OtherProtocolReport, PeerReport, StatusReport,
+    Cause, ClockOffsetReport, DiagnosisReport, DuplicateReport, OtherProtocolReport, PeerReport,
+    StatusReport,
 };
 
 /// Clock offsets that are listed; further ones are counted.
@@ -18,11 +18,11 @@ const OFFSETS_SHOWN_MAX: usize = 4;
 
 /// One step for each configured peer without a link. They fail if the node has no link at all.
 pub(super) fn unlinked(
-    full: &FullStatusReport,
+    status: &StatusReport,
     diagnosis: &DiagnosisReport,
     overlane: &str,
 ) -> Vec<Step> {
-    let (status, refusal) = (&full.node, refusal(full));
+    let refusal = refusal(status);
     let (finding, meaning) = match status.links.iter().any(|link| link.up) {
         true => (
             Finding::Warning,
@@ -97,7 +97,7 @@ pub(super) fn other_protocols(facts: &Facts, running: &Running) -> Option<Step> 
     let meaning = "nodes with different protocols cannot link, so their messages wait";
     let next = "upgrade the named node and restart it; it keeps its membership and its messages"
         .to_owned();
-    if running.links_up() == 0 && running.status.node.peers.iter().any(has_other_protocol) {
+    if running.links_up() == 0 && running.status.peers.iter().any(has_other_protocol) {
         let why = format!("this node has no link: {found}");
         return Some(step.but(Finding::Bad, meaning, next).fails_health(why));
     }
@@ -131,8 +131,8 @@ fn is_lan_address(url: &str) -> bool {
 }
 
 /// Why the node is unhealthy, if the limits of other nodes keep it out of the overlay.
-pub(super) fn refusal(status: &FullStatusReport) -> Option<String> {
-    let cause = status.role.refused_by(&status.node)?;
+pub(super) fn refusal(status: &StatusReport) -> Option<String> {
+    let cause = status.role.refused_by(status)?;
     Some(format!("this node is refused, and keeps retrying: {cause}"))
 }
 

@@ -11,7 +11,7 @@ const STUCK: &str = "calls to references are stuck";
 
 /// Empty if there is nothing to report.
 pub(super) fn steps(facts: &Facts, running: &Running) -> Vec<Step> {
-    let status = &running.status.node;
+    let status = &running.status;
     let number = |name: &str| status.references.get(name).copied().unwrap_or_default();
     let (overlane, mut steps) = (&facts.overlane, Vec::new());
     if number("unattached") > 0

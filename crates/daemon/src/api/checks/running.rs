@@ -5,9 +5,7 @@ use overlane_link::tried::Nat;
 
 use super::words::{renew_delegation, span, to_do, udp_port_to_open};
 use super::{DAY_MS, Facts, Finding, Nature, Running, Step, peers};
-use crate::api::{
-    DiagnosisReport, FullStatusReport, IceServerReport, StatusReport, counted, instant,
-};
+use crate::api::{DiagnosisReport, IceServerReport, StatusReport, counted, instant};
 
 /// The refusal code for a slot that has its maximum number of streams.
 const SHARE_FULL: &str = "replay/stream_share_full";
@@ -20,19 +18,19 @@ const HELD_MANY: usize = 200;
 
 /// Stores, links, peers, queues and what was refused.
 pub(super) fn steps(facts: &Facts, running: &Running) -> Vec<Step> {
-    let (full, diagnosis) = (&running.status, &running.diagnosis);
-    let (status, overlane) = (&full.node, facts.overlane.as_str());
+    let (status, diagnosis) = (&running.status, &running.diagnosis);
+    let overlane = facts.overlane.as_str();
     let mut steps = vec![delegation(status, facts.now_ms, overlane)];
     steps.extend(stores(status, overlane));
-    steps.extend(port(full, overlane));
+    steps.extend(port(status, overlane));
     steps.push(links(status, overlane));
     steps.extend(peers::clock_offsets(status, diagnosis).or_else(|| clocks(status)));
-    steps.extend(ways(full, overlane));
+    steps.extend(ways(status, overlane));
     steps.extend(ice_servers(status, overlane));
     steps.extend(nat(status, overlane));
     steps.extend(peers::duplicates(status, diagnosis, overlane));
     steps.extend(peers::other_protocols(facts, running));
-    steps.extend(peers::unlinked(full, diagnosis, overlane));
+    steps.extend(peers::unlinked(status, diagnosis, overlane));
     steps.push(queues(status, overlane));
     steps.push(refusals(status, diagnosis, overlane));
     steps.extend(log(diagnosis, overlane));
@@ -40,7 +38,7 @@ pub(super) fn steps(facts: &Facts, running: &Running) -> Vec<Step> {
 }
 
 /// The port on which the node accepts links. Without it the node stays healthy: it dials, and accepts WebSockets.
-fn port(status: &FullStatusReport, overlane: &str) -> Option<Step> {
+fn port(status: &StatusReport, overlane: &str) -> Option<Step> {
     let tried = "find the UDP port for incoming links";
     let Some(cause) = &status.udp_port_failed else {
         return Some(Step::good(
@@ -253,8 +251,8 @@ fn links(status: &StatusReport, overlane: &str) -> Step {
 }
 
 /// The addresses that were tried for the latest connection.
-fn ways(status: &FullStatusReport, overlane: &str) -> Option<Step> {
-    let last = status.node.attempts.last()?;
+fn ways(status: &StatusReport, overlane: &str) -> Option<Step> {
+    let last = status.attempts.last()?;
     let tried = "list the addresses tried for the latest link";
     let ways = last.ways.iter().map(|way| {
         let answered = if way.answered { "answered" } else { "silent" };

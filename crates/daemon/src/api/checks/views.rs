@@ -10,7 +10,7 @@ use crate::api::error::Refused;
 use crate::api::extract::{Answer, Params};
 use crate::api::json::Json;
 use crate::api::state::Shared;
-use crate::api::{HealthReport, Problem, counted};
+use crate::api::{HealthReport, counted};
 
 /// The most problems that the one line of `health` names.
 const NAMED_MAX: usize = 6;
@@ -79,30 +79,10 @@ pub(in crate::api) fn verdict(running: &Running, steps: &[Step]) -> HealthReport
         healthy,
         why: parts.join("; "),
         links,
+        ..HealthReport::default()
     }
 }
 
 fn summary(step: &Step) -> String {
     format!("{}: {}", step.label(), step.found)
-}
-
-/// The problems, and separately the notes: advice, and routine states that have no remedy.
-pub(in crate::api) fn for_dashboard(running: &Running, steps: Vec<Step>) -> [Vec<Problem>; 2] {
-    let has_links = running.links_up() > 0;
-    let (mut listed, mut notes) = (Vec::new(), Vec::new());
-    for step in problems(steps) {
-        let list = match (step.nature, &step.next) {
-            // They only repeat that the node has no link.
-            (Some(Nature::Routine), None) if !has_links => continue,
-            (Some(Nature::Routine), None) | (Some(Nature::Advice), _) => &mut notes,
-            _ => &mut listed,
-        };
-        list.push(Problem {
-            severity: step.finding.word().to_owned(),
-            summary: summary(&step),
-            explanation: step.meaning,
-            remedy: step.next,
-        });
-    }
-    [listed, notes]
 }

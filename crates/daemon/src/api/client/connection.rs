@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 use super::{Client, ClientError, Sender};
 use crate::api::body::VERBATIM_LINES;
 use crate::api::ready::CURRENT_HEADER;
-use crate::api::{NamedPage, PostRequest, ReadGroupRequest};
+use crate::api::{PageReport, PostRequest, ReadGroupRequest};
 
 /// The characters that are percent-encoded in queries and headers.
 pub(in crate::api) const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
@@ -145,7 +145,7 @@ impl Connection {
     pub fn read_posts(
         &mut self,
         asked: &ReadGroupRequest,
-    ) -> BoxFuture<'_, Result<NamedPage, ClientError>> {
+    ) -> BoxFuture<'_, Result<PageReport, ClientError>> {
         Box::pin(self.send(Call::post("/v1/groups/read").json(asked)))
     }
 
@@ -156,7 +156,7 @@ impl Connection {
         asked: &ReadGroupRequest,
         cursor: &str,
         wait: Option<Duration>,
-    ) -> BoxFuture<'_, Result<NamedPage, ClientError>> {
+    ) -> BoxFuture<'_, Result<PageReport, ClientError>> {
         let call = Call::post("/v1/groups/read").param("cursor", cursor);
         Box::pin(self.send(call.duration("wait", wait).json(asked)))
     }

@@ -62,7 +62,7 @@ function state(name, words, problem) {
 function live() {
   const { store, references_failed, groups_failed, mail_failed, links, delivery } = latest;
   const failed = store.state !== "durable" || references_failed || groups_failed || mail_failed || delivery?.failed;
-  const errors = problems.filter((it) => it.severity === "bad").length;
+  const errors = problems.filter((it) => it.finding === "bad").length;
   const full = delivery?.blocked_senders.length > 0;
   const problem = failed ? "A store failed" : full ? "Receive queue full" : errors > 0 && count(errors, "error", "errors");
   const words = paused ? "Paused" : count(links.length, "link", "links");
@@ -109,9 +109,8 @@ async function check(token, signal) {
   for (;;) {
     while (paused || document.hidden) await resumed.rung;
     const began = performance.now();
-    const report = await ask("/v1/problems", token, signal);
-    ({ problems } = report);
-    showProblems(problems, report.notes);
+    const { checks } = await ask("/v1/checks", token, signal);
+    problems = showProblems(checks);
     happened.ring();
     await rest(began, CHECK_EVERY_MS);
   }

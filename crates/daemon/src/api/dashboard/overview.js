@@ -9,7 +9,7 @@ import { allNames, bytes, clock, count, did, isContact, isOwn, label, nameOf, nu
  * @typedef {{ did: string, name: string | null, tags: string[], blocked: boolean }} Contact
  * @typedef {{ accept: string, contacts: Contact[] }} Contacts
  * @typedef {{ did: string, links: { peer: string, up: boolean }[], delivery: import("./queues.js").Delivery | null, subscriptions?: Subscription[] }} Status
- * @typedef {{ severity: string, summary: string, explanation: string | null, remedy: string | null }} Problem
+ * @typedef {{ step: string, finding: string, found: string, meaning?: string, next?: string, nature?: string }} Check
  * @typedef {{ id: string, from: string, namespace: string, bytes: number, received_ms: number, sealed: boolean, text: string | null, file_name?: string }} Received
  * @typedef {{ id: string, to: string, state: string, problem: string | null, held_by?: { here: boolean }[], pending: { bytes: number, accepted_ms: number } | null }} Sent
  * @typedef {{ group: string, name: string, owned: boolean, member: boolean, members: string[], posts: number, waiting: number, no_room: boolean, courses: { error: string | null }[] }} Group
@@ -58,21 +58,38 @@ const prose = (text) => text.replace(/\b[0-9a-f]{40}\b/g, (it) => nameOf(it) ?? 
 /** @param {string} text */
 const sentence = (text) => `${text.charAt(0).toUpperCase()}${text.slice(1).replace(/\.$/, "")}.`;
 
-/** @type {(problem: Problem, heading: HTMLElement | false) => HTMLElement} */
-const finding = ({ summary, explanation, remedy }, heading) => item([
-  el("p", {}, heading, prose(summary)),
-  explanation && detail(prose(sentence(explanation))),
-  remedy && el("p", {}, el("strong", {}, "What to do: "), prose(remedy)),
+/**
+ * The checks that `doctor` shows under another name.
+ * @type {Record<string, string>}
+ */
+const LABELS = { application: "buffers", custody: "inbox", slot: "replay", ways: "addresses" };
+
+/** @type {(check: Check, heading: HTMLElement | false) => HTMLElement} */
+const finding = ({ step, found, meaning, next }, heading) => item([
+  el("p", {}, heading, prose(`${LABELS[step] ?? step}: ${found}`)),
+  meaning && detail(prose(sentence(meaning))),
+  next && el("p", {}, el("strong", {}, "What to do: "), prose(next)),
 ]);
 
-/** @type {(problems: Problem[], notes: Problem[]) => void} */
-export function showProblems(problems, notes) {
-  /** @param {Problem} problem */
-  const heading = ({ severity }) => el("strong", { class: severity }, severity === "bad" ? "Error: " : "Warning: ");
+/**
+ * Shows the problems, most severe first, and returns them. Advice, and routine states without a remedy, are notes.
+ * @param {Check[]} checks
+ */
+export function showProblems(checks) {
+  const found = ["bad", "warning"].flatMap((severity) => checks.filter((check) => check.finding === severity));
+  /** @param {Check} check */
+  const isRoutine = ({ nature, next }) => nature === "routine" && !next;
+  const problems = found.filter((check) => check.nature !== "advice" && !isRoutine(check));
+  // Without a link, which is when that check has a remedy, the routine states only repeat it.
+  const hasLinks = !found.some((check) => check.step === "links" && check.next);
+  const notes = found.filter((check) => check.nature === "advice" || (hasLinks && isRoutine(check)));
+  /** @param {Check} check */
+  const heading = ({ finding: severity }) => el("strong", { class: severity }, severity === "bad" ? "Error: " : "Warning: ");
   show("problems", list(problems.map((problem) => finding(problem, heading(problem))), "No problems found."));
   byId("notes").hidden = notes.length === 0;
   show("notes-title", count(notes.length, "note", "notes"));
   show("note-list", list(notes.map((note) => finding(note, false)), ""));
+  return problems;
 }
 
 /** @param {Received} message */

@@ -1,4 +1,4 @@
-//! Routes for the dashboard: its listener on demand, the problem list, queue history and invitations.
+//! Routes for the dashboard: its listener on demand, queue history and invitations.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -10,19 +10,16 @@ use overlane_runtime::delivery::DeliveryError;
 use overlane_runtime::membership::InviteOptions;
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpListener;
-use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 use utoipa::ToSchema;
 use zeroize::Zeroizing;
 
 use super::DASHBOARD_PATH;
-use crate::api::checks::{self, Purpose};
 use crate::api::error::{ApiError, Refused};
 use crate::api::extract::{Answer, JsonRequest};
 use crate::api::gate::Gate;
 use crate::api::json::Json;
 use crate::api::object::Object;
-use crate::api::state::dashboard::Problem;
 use crate::api::state::history::{HistoryReport, SPAN};
 use crate::api::state::{Daemon, Shared, stopped};
 use crate::api::types::Nothing;
@@ -33,16 +30,6 @@ use crate::api::types::Nothing;
 pub struct DashboardReport {
     /// The page's address. The token after `#` gives full control of the node.
     pub url: String,
-}
-
-/// The node's current problems.
-#[derive(Serialize, ToSchema)]
-pub(in crate::api) struct ProblemsReport {
-    /// The most severe first.
-    problems: Vec<Problem>,
-    /// Warnings that need no action: advice on the set-up, and routine states without a remedy.
-    #[schema(required = false)]
-    notes: Vec<Problem>,
 }
 
 /// An invitation to this node's network.
@@ -90,21 +77,6 @@ async fn listen(daemon: &Arc<Daemon>) -> Result<Zeroizing<String>, ApiError> {
     let url = page_url(&format!("http://{address}"), &gate);
     (daemon.serve_tcp)(daemon, listener, gate);
     Ok(url)
-}
-
-/// Lists the problems that `overlane doctor` finds in the running node, with their remedies.
-#[utoipa::path(get, path = "/v1/problems",
-    responses((status = 200, description = "the problems; none if all is well", body = ProblemsReport), Refused))]
-pub(in crate::api) async fn problems(State(daemon): Shared) -> Answer<ProblemsReport> {
-    if let Some(check) = daemon.dashboard.check.get().cloned()
-        && let Ok(Some(problems)) = spawn_blocking(move || check()).await
-    {
-        let notes = Vec::new();
-        return Ok(Json(ProblemsReport { problems, notes }));
-    }
-    let (_, running, steps) = daemon.check(Purpose::Reading, None).await?;
-    let [problems, notes] = checks::for_dashboard(&running, steps);
-    Ok(Json(ProblemsReport { problems, notes }))
 }
 
 /// Returns each application's queue depths and message counts over the last hour.

@@ -7,7 +7,7 @@ use overlane_runtime::groups::{GroupInvitation, GroupsError};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::{InvitedReport, named};
+use super::named;
 use crate::api::error::{ApiError, Refused};
 use crate::api::extract::{Answer, JsonRequest, bad_request};
 use crate::api::json::Json;
@@ -51,9 +51,12 @@ pub struct GroupInvitationRequest {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct GroupInvitationReport {
-    /// The ticket, which serves all the accounts. With a tag, `account` is `tag:TAG`; with `all` or `accounts`, it is that word.
-    #[serde(flatten)]
-    pub invitation: InvitedReport,
+    /// The group.
+    pub group: String,
+    /// The invited account. With a tag, it is `tag:TAG`; with `all` or `accounts`, it is that word.
+    pub account: String,
+    /// The ticket, which serves all the accounts.
+    pub ticket: String,
     /// The accounts that got a new role.
     #[serde(default)]
     pub invited: Vec<String>,
@@ -147,11 +150,9 @@ pub(in crate::api) async fn invite(
         message: error.to_string(),
     });
     Ok(Json(GroupInvitationReport {
-        invitation: InvitedReport {
-            group: group.id().to_string(),
-            account: audience,
-            ticket: ticket.to_string(),
-        },
+        group: group.id().to_string(),
+        account: audience,
+        ticket: ticket.to_string(),
         invited: invited.iter().map(Did::to_string).collect(),
         readmitted: readmitted.iter().map(Did::to_string).collect(),
         already: already.iter().map(Did::to_string).collect(),

@@ -17,7 +17,7 @@ use serde::de::{Error, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::{PostReport, PostedPost, ReadGroupRequest, named};
+use super::{PageReport, PostReport, PostedPost, ReadGroupRequest, named};
 use crate::api::body::{ByteString, Content};
 use crate::api::error::{ApiError, Refused};
 use crate::api::extract::{
@@ -189,58 +189,7 @@ pub(in crate::api) async fn post(
     }))
 }
 
-/// A [`PageReport`](super::PageReport) with the contact names that the API adds to it. A body is hexadecimal in JSON, and bytes in CBOR.
-#[doc(hidden)]
-#[derive(Debug, Serialize, Deserialize)]
-pub struct NamedPage<B = String> {
-    pub posts: Vec<NamedPost<B>>,
-    pub next: Option<u64>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub cursor: Option<String>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub missed: Option<u64>,
-}
-
-/// A page of posts.
-#[derive(ToSchema)]
-#[schema(as = PageReport)]
-#[expect(
-    dead_code,
-    reason = "it describes a `NamedPage` in the OpenAPI document"
-)]
-struct PageSchema {
-    /// In ascending order of post number.
-    posts: Vec<PostReport>,
-    /// The `from` value for the next page, if there is one.
-    next: Option<u64>,
-    /// After a read with `cursor`: the position after this page.
-    #[schema(nullable = false)]
-    cursor: Option<String>,
-    /// After a read with `cursor`: how many posts were evicted before the reader reached them.
-    #[schema(nullable = false)]
-    missed: Option<u64>,
-}
-
-/// A post of a [`NamedPage`].
-#[doc(hidden)]
-#[derive(Debug, Serialize, Deserialize)]
-pub struct NamedPost<B = String> {
-    pub seq: u64,
-    pub id: String,
-    pub author: String,
-    pub written_ms: u64,
-    pub epoch: u64,
-    pub text: Option<String>,
-    pub body: Option<B>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub author_name: Option<String>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub author_published_name: Option<String>,
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub hidden: bool,
-}
-
-impl NamedPost {
+impl PostReport {
     /// Not generic, so that it is compiled with this crate's optimisation.
     pub fn to_json(&self) -> serde_json::Result<Vec<u8>> {
         crate::api::to_json(self)
@@ -252,10 +201,10 @@ fn named_posts<B>(
     posts: Vec<PostView>,
     contacts: &ContactList,
     encode: impl Fn(Vec<u8>) -> (Option<String>, B),
-) -> Vec<NamedPost<B>> {
+) -> Vec<PostReport<B>> {
     let name = |post: PostView| {
         let (text, body) = post.body.map(&encode).unzip();
-        NamedPost {
+        PostReport {
             seq: post.seq,
             id: HEXLOWER.encode(&post.id.0),
             author: HEXLOWER.encode(&post.author.0),
@@ -311,7 +260,7 @@ async fn read_after(
 ///
 /// With `Accept: application/cbor`, each `body` is a byte string and `text` is null.
 #[utoipa::path(post, path = "/v1/groups/read", request_body = ReadGroupRequest, params(ReadParams),
-    responses((status = 200, description = "success", body = PageSchema), Refused))]
+    responses((status = 200, description = "success", body = PageReport), Refused))]
 pub(in crate::api) async fn read(
     State(daemon): Shared,
     format: Format,
@@ -344,7 +293,7 @@ pub(in crate::api) async fn read(
         Format::Cbor => {
             let posts = named_posts(posts, &contacts, |body| (None, ByteString(body.into())));
             format.respond(
-                &NamedPage {
+                &PageReport {
                     posts,
                     next,
                     cursor,
@@ -359,7 +308,7 @@ pub(in crate::api) async fn read(
                 (String::from_utf8(body).ok(), hex)
             });
             format.respond(
-                &NamedPage {
+                &PageReport {
                     posts,
                     next,
                     cursor,

@@ -28,7 +28,15 @@ pub(super) const FAMILIES: &[Family] = &[
         "build_info",
         &["version"],
         "Always 1; the label is the release that the node runs",
-        |sample| Vec::from_iter(sample.version.clone().map(|version| (vec![version], 1.0))),
+        |sample| {
+            Vec::from_iter(
+                sample
+                    .status
+                    .version
+                    .clone()
+                    .map(|version| (vec![version], 1.0)),
+            )
+        },
     ),
     gauge(
         "healthy",
@@ -203,13 +211,18 @@ pub(super) const FAMILIES: &[Family] = &[
         "leaves_refused",
         &["code"],
         "Leaves refused at the limit `leaves.max`, by error code",
-        |sample| vec![(vec!["leaf/full".to_owned()], sample.leaves_refused as f64)],
+        |sample| {
+            vec![(
+                vec!["leaf/full".to_owned()],
+                sample.status.role.leaves_refused as f64,
+            )]
+        },
     ),
     gauge(
         "ticket_warnings",
         &["state"],
         "Shared tickets with uses left that are expiring, expired, or closed by a restore",
-        |sample| table(&sample.ticket_warnings),
+        |sample| table(&sample.status.ticket_warnings),
     ),
     counter(
         "links_not_opened",
@@ -349,14 +362,14 @@ pub(super) const FAMILIES: &[Family] = &[
         "group_problems",
         &["kind"],
         "Groups and subscriptions with each kind of problem that the health check reports, such as no_room or gap",
-        |sample| table(&sample.group_problems),
+        |sample| table(&sample.status.group_problem_counts),
     ),
     gauge(
         "subscription_lag_posts",
         &["subscription"],
         "Posts on this node that a subscription's consumers have not acknowledged",
         |sample| {
-            let all = sample.subscriptions.iter();
+            let all = sample.status.subscriptions.iter();
             all.map(|report| (vec![report.name.clone()], report.lag as f64))
                 .collect()
         },
@@ -366,7 +379,7 @@ pub(super) const FAMILIES: &[Family] = &[
         &["subscription", "reason"],
         "Posts that a subscription has missed since its creation, because they were evicted or unreadable",
         |sample| {
-            let all = sample.subscriptions.iter().flat_map(|report| {
+            let all = sample.status.subscriptions.iter().flat_map(|report| {
                 [("evicted", report.missed), ("unreadable", report.skipped)].map(
                     |(reason, posts)| (vec![report.name.clone(), reason.to_owned()], posts as f64),
                 )
@@ -743,14 +756,18 @@ fn oldest_by_reason(queues: &DeliveryReport) -> Vec<Value> {
 }
 
 fn of_delivery(sample: &Sample, values: fn(&DeliveryReport) -> Vec<Value>) -> Vec<Value> {
-    sample.delivery.as_ref().map_or_else(Vec::new, values)
+    sample
+        .status
+        .delivery
+        .as_ref()
+        .map_or_else(Vec::new, values)
 }
 
 fn of_apps(sample: &Sample, value: fn(&AppReport) -> f64) -> Vec<Value> {
-    let apps = sample.delivery.iter().flat_map(|it| &it.apps);
+    let apps = sample.status.delivery.iter().flat_map(|it| &it.apps);
     apps.map(|it| (vec![it.name.clone()], value(it))).collect()
 }
 
 fn of_sql(sample: &Sample, values: fn(&SqlReport) -> Vec<Value>) -> Vec<Value> {
-    sample.sql.as_ref().map_or_else(Vec::new, values)
+    sample.status.sql.as_ref().map_or_else(Vec::new, values)
 }

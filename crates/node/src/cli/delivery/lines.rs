@@ -93,9 +93,7 @@ impl Sender<'_> {
             checked = self.submit(Bytes::new(), 1).await;
         }
         checked.map_err(failed)?;
-        import
-            .run(self, InputLines::of(std::io::stdin()))
-            .await?;
+        import.run(self, InputLines::of(std::io::stdin())).await?;
         self.report_headers().await;
         Ok(())
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use overlane_node::api::checks::{self, ChecksReport, FAILED_SENDS_MAX, Facts, Running, Step};
 use overlane_node::api::delivery::OutboxList;
 use overlane_node::api::{
-    FatalCallsReport, FullHealthReport, FullStatusReport, GroupsReport, ReferencesReport,
+    FatalCallsReport, GroupsReport, HealthReport, ReferencesReport, StatusReport,
 };
 use overlane_node::home::Home;
 
@@ -23,7 +23,7 @@ pub(super) fn of_running(home: &Home, output: &Output) -> Result<Vec<Step>, Fail
 
 /// The older the daemon, the more of these routes it lacks. Their checks are then skipped.
 fn of_older_daemon(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> {
-    let status: FullStatusReport = get(home, "/v1/status")?;
+    let status: StatusReport = get(home, "/v1/status")?;
     let (mut facts, mut steps) = of_home(home, output);
     if status
         .delivery
@@ -42,11 +42,15 @@ fn of_older_daemon(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> {
     if let Ok(FatalCallsReport { calls, .. }) = get(home, "/v1/refs/fatal-calls") {
         facts.fatal_calls = calls;
     }
-    facts.groups = get(home, "/v1/groups")
-        .ok()
-        .map(|report: GroupsReport| report.groups);
+    facts.groups = get(home, "/v1/groups").ok().map(|report: GroupsReport| {
+        report
+            .groups
+            .into_iter()
+            .map(|listed| listed.group)
+            .collect()
+    });
     let (group_problems, group_warnings) = get(home, "/v1/health")
-        .map(|health: FullHealthReport| (health.group_problems, health.group_warnings))
+        .map(|health: HealthReport| (health.group_problems, health.group_warnings))
         .unwrap_or_default();
     facts.running = Some(Running {
         status,

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use axum::http::Method;
 use overlane_node::api::checks::words::is_full;
-use overlane_node::api::{Client, FullPeersReport, InboxReport, ProbeReport, counted};
+use overlane_node::api::{Client, InboxReport, PeersReport, ProbeReport, counted};
 use overlane_node::home::Home;
 
 use super::super::output::{Failure, Output};
@@ -91,8 +91,8 @@ fn store(report: &InboxReport, output: &Output) -> Step {
 /// Whether the node has leaves and no ring neighbour. Leaves hold no mail, and need no holder to
 /// reach their gateway.
 fn serves_only_leaves(client: &Client) -> bool {
-    let report = ask(async { only_if_running(client.get::<FullPeersReport>("/v1/peers").await) });
-    matches!(report, Ok(Some(it)) if !it.role.leaves.is_empty() && it.peers.neighbours.is_empty())
+    let report = ask(async { only_if_running(client.get::<PeersReport>("/v1/peers").await) });
+    matches!(report, Ok(Some(it)) if !it.role.leaves.is_empty() && it.neighbours.is_empty())
 }
 
 fn probe(client: &Client, output: &Output) -> Step {

@@ -19,7 +19,7 @@ mod way;
 use std::time::{Duration, Instant};
 
 use overlane_node::api::checks::{self, Finding, Step};
-use overlane_node::api::{Client, FullHealthReport, HealthReport, ModeName, StatusReport, counted};
+use overlane_node::api::{Client, HealthReport, ModeName, StatusReport, counted};
 use overlane_node::home::Home;
 use serde_json::json;
 
@@ -208,18 +208,18 @@ pub(super) fn health(home: &Home, asked: &Health, output: &Output) -> Result<Don
     let until = Instant::now() + Duration::from_secs(asked.wait);
     let health = loop {
         let answer = is_healthy(home, asked, until.saturating_duration_since(Instant::now()))?;
-        if answer.health.healthy || Instant::now() >= until {
+        if answer.healthy || Instant::now() >= until {
             break answer;
         }
         std::thread::sleep(HEALTH_EVERY);
     };
-    output.answer(&health, |FullHealthReport { health, mode, .. }| {
+    output.answer(&health, |health| {
         let word = if health.healthy {
             "healthy"
         } else {
             "not healthy"
         };
-        let mode = match mode {
+        let mode = match health.mode {
             Some(ModeName::Standby) => " (standby)",
             Some(_) => " (active)",
             None => "",
@@ -234,28 +234,21 @@ pub(super) fn health(home: &Home, asked: &Health, output: &Output) -> Result<Don
             output.text(Text::new(format_args!("{finding:<8} {label:<11} {found}")))?;
         }
     }
-    Ok(if health.health.healthy {
-        Done::Yes
-    } else {
-        Done::No
-    })
+    Ok(if health.healthy { Done::Yes } else { Done::No })
 }
 
 /// The polling interval while the node is not up yet.
 const HEALTH_EVERY: Duration = Duration::from_millis(50);
 
-fn is_healthy(home: &Home, asked: &Health, left: Duration) -> Result<FullHealthReport, Failure> {
+fn is_healthy(home: &Home, asked: &Health, left: Duration) -> Result<HealthReport, Failure> {
     let client = Client::of(home);
-    let unhealthy = |why| {
-        FullHealthReport::from(HealthReport {
-            healthy: false,
-            why,
-            links: 0,
-        })
+    let unhealthy = |why| HealthReport {
+        why,
+        ..HealthReport::default()
     };
     let request = async { only_if_running(client.get("/v1/health").await) };
     // A node that is still opening its stores does not answer either, and gets the whole wait.
-    let mut answer = match watchdog::ask_within(Some(left), request) {
+    let mut answer: HealthReport = match watchdog::ask_within(Some(left), request) {
         Ok(Some(answer)) => answer,
         Ok(None) => unhealthy(
             super::embedded::description(home)
@@ -267,15 +260,15 @@ fn is_healthy(home: &Home, asked: &Health, left: Duration) -> Result<FullHealthR
         }
         Err(failure) => return Err(failure),
     };
-    let (health, links) = (&mut answer.health, asked.links);
+    let links = asked.links;
     if asked.active && answer.mode == Some(ModeName::Standby) {
-        health.healthy = false;
+        answer.healthy = false;
     }
-    if health.healthy && health.links < links {
-        health.healthy = false;
-        health.why = format!(
+    if answer.healthy && answer.links < links {
+        answer.healthy = false;
+        answer.why = format!(
             "{}; --links requires {links}",
-            counted(health.links, "link")
+            counted(answer.links, "link")
         );
     }
     Ok(answer)

@@ -35,10 +35,7 @@ pub(super) fn of_files(home: &Home, output: &Output) -> Vec<Step> {
 /// Checks the store, port and peers that a start needs. A running daemon holds or checks these
 /// itself.
 pub(super) fn of_start(home: &Home, opens_store: bool, output: &Output) -> Vec<Step> {
-    let Ok(Settings {
-        config, ..
-    }) = home.settings(&Sources::of_process())
-    else {
+    let Ok(Settings { config, .. }) = home.settings(&Sources::of_process()) else {
         return Vec::new();
     };
     let mut steps = Vec::new();

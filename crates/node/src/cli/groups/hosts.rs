@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use overlane_node::api::checks::words::HOSTS_REMOVED;
 pub(in crate::cli) use overlane_node::api::checks::words::how_to_leave;
-use overlane_node::api::{FullGroupsReport, GroupReport, ServersReport, StatusReport, counted};
+use overlane_node::api::{GroupReport, GroupsReport, ServersReport, StatusReport, counted};
 use overlane_node::home::{GroupLeftovers, Home};
 
 use crate::cli::depths::list;
@@ -93,7 +93,7 @@ pub(super) fn awaited(home: &Home, group: &str) -> Option<String> {
 pub(super) fn await_roster(home: &Home, group: &str) -> bool {
     let began = Instant::now();
     while began.elapsed() < CONFIRMED_WITHIN {
-        let Ok(report) = request::get::<FullGroupsReport>(home, "/v1/groups") else {
+        let Ok(report) = request::get::<GroupsReport>(home, "/v1/groups") else {
             break;
         };
         let known = report.groups.iter().find(|full| full.group.group == group);

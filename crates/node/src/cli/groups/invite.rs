@@ -41,7 +41,7 @@ pub(super) fn invite(home: &Home, args: GroupInvite, output: &Output) -> Result<
     let name = shell_word(group.as_ref().map_or(&asked.group, |group| &group.name));
     // Members join by name, so a person has no use for the ticket.
     if !(asked.all && output.is_terminal()) {
-        output.answer(&report, |report| report.invitation.ticket.clone())?;
+        output.answer(&report, |report| report.ticket.clone())?;
     }
     if is_by_name && output.is_terminal() && team::saved(home).is_some() {
         notice(format_args!(

@@ -94,7 +94,7 @@ pub(in crate::cli) fn list_invitations(home: &Home, output: &Output) {
     let joined = super::listed(home)
         .map(|report| report.groups)
         .unwrap_or_default();
-    let mut taken = BTreeSet::from_iter(joined.into_iter().map(|group| group.name));
+    let mut taken = BTreeSet::from_iter(joined.into_iter().map(|listed| listed.group.name));
     for group in &groups {
         let owner = names::argument(&group.owner);
         let mut command = format!("{} group join", output.overlane);

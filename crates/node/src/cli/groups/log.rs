@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use overlane_core::Fault;
 use overlane_node::api::{
-    Client, FollowLine, FullGroupReport, FullGroupsReport, NamedPage, NamedPost, PostReport,
-    ReadGroupRequest, UnsentPostsReport, UnsentPostsRequest, counted, instant,
+    Client, FollowLine, GroupsReport, ListedGroupReport, PageReport, PostReport, ReadGroupRequest,
+    UnsentPostsReport, UnsentPostsRequest, counted, instant,
 };
 use overlane_node::groups::GroupCursor;
 use overlane_node::home::Home;
@@ -53,15 +53,15 @@ fn print_log(home: &Home, args: &GroupLog, output: &Output) -> Result<Done, Fail
 }
 
 /// The read reports any failure.
-fn look_up(home: &Home, group: &str) -> Option<FullGroupReport> {
-    let report: FullGroupsReport = request::get(home, "/v1/groups").ok()?;
+fn look_up(home: &Home, group: &str) -> Option<ListedGroupReport> {
+    let report: GroupsReport = request::get(home, "/v1/groups").ok()?;
     let mut groups = report.groups.into_iter();
     groups.find(|full| full.group.name == group || full.group.group == group)
 }
 
 /// Says on standard error that the log lacks this node's unsent posts. A node that numbers posts itself shows them.
-fn note_unsent(known: Option<FullGroupReport>, output: &Output) {
-    let Some(FullGroupReport { group, .. }) = known else {
+fn note_unsent(known: Option<ListedGroupReport>, output: &Output) {
+    let Some(ListedGroupReport { group, .. }) = known else {
         return;
     };
     if group.waiting > 0 && group.follows.is_some() {
@@ -99,7 +99,7 @@ fn print_unsent(home: &Home, args: &GroupLog, output: &Output) -> Result<Done, F
 }
 
 /// Says on standard error why no post will be printed, if that is known beforehand.
-fn explain_empty_log(args: &GroupLog, known: Option<&FullGroupReport>) {
+fn explain_empty_log(args: &GroupLog, known: Option<&ListedGroupReport>) {
     match args.from {
         LogStart::Since(since_ms) => super::warn_of_future(since_ms),
         LogStart::Now if !args.follow && args.cursor_file.is_none() => notice(
@@ -164,7 +164,7 @@ fn print_after_cursor(
                     shell_word(&asked.group)
                 ));
             }
-            output.named_answers(&page.posts, NamedPost::to_json, line_format(output))?;
+            output.named_answers(&page.posts, PostReport::to_json, line_format(output))?;
             if after != cursor {
                 save(&after)?;
             }
@@ -212,7 +212,7 @@ fn print_pages(
     count: Option<u64>,
     output: &Output,
 ) -> Result<Done, Failure> {
-    let (sender, pages) = std::sync::mpsc::sync_channel::<Vec<NamedPost>>(1);
+    let (sender, pages) = std::sync::mpsc::sync_channel::<Vec<PostReport>>(1);
     let overlane = output.overlane.clone();
     let fetch = async move {
         let (mut connection, mut asked, mut left) =
@@ -220,7 +220,7 @@ fn print_pages(
         loop {
             asked.most = usize::try_from(left).ok();
             let page = connection.read_posts(&asked).await;
-            let NamedPage {
+            let PageReport {
                 mut posts, next, ..
             } = page.map_err(|error| Failure::of_daemon(&error))?;
             posts.truncate(asked.most.unwrap_or(usize::MAX));
@@ -237,14 +237,14 @@ fn print_pages(
     };
     let fetcher = std::thread::spawn(move || ask(fetch));
     pages.iter().try_for_each(|posts| {
-        output.named_answers(&posts, NamedPost::to_json, line_format(output))
+        output.named_answers(&posts, PostReport::to_json, line_format(output))
     })?;
     fetcher
         .join()
         .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
-fn line_format(output: &Output) -> fn(&NamedPost) -> String {
+fn line_format(output: &Output) -> fn(&PostReport) -> String {
     if !output.is_terminal() {
         return stored_line;
     }
@@ -285,7 +285,7 @@ fn followed_line(post: &PostReport, output: &Output) -> String {
     format!("{:>6}  {}  {body}", post.seq, post.author)
 }
 
-fn stored_line(post: &NamedPost) -> String {
+fn stored_line(post: &PostReport) -> String {
     let body = body_text(
         post.text.as_deref(),
         post.body.as_deref(),

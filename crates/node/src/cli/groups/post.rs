@@ -121,10 +121,7 @@ impl Poster<'_> {
             return Err(Failure::new("api/bad_request", Fault::Usage, message));
         }
         import
-            .run(
-                self,
-                InputLines::of(input).cutting_at(POST_BODY_MAX_BYTES),
-            )
+            .run(self, InputLines::of(input).cutting_at(POST_BODY_MAX_BYTES))
             .await
     }
 

@@ -3,8 +3,8 @@
 use serde_json::Value;
 
 use super::delivery_http::post;
-use super::{daemon_with,   out,  text};
-use crate::support::{Daemon, Place, };
+use super::{daemon_with, out, text};
+use crate::support::{Daemon, Place};
 
 fn node(setting: &str) -> (Place, Daemon) {
     let place = Place::with_node();

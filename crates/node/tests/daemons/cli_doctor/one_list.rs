@@ -76,14 +76,11 @@ fn every_interface_lists_a_problem_and_only_a_strict_probe_gets_503() {
         let series = format!("overlane_problems{{check=\"{check}\",severity=\"{severity}\"");
         assert!(metrics.contains(&series), "{series}: {metrics}");
     }
-    let (_, dashboard) = get(&place, "/v1/problems");
-    let first = dashboard["problems"][0]["summary"]
-        .as_str()
-        .expect("a text");
-    assert!(
-        first.starts_with("groups: subscription feed is stuck"),
-        "{first}"
-    );
+    let (_, report) = get(&place, "/v1/checks");
+    let checks = report["checks"].as_array().expect("a list");
+    assert!(names(checks).is_superset(&listed), "{checks:?}");
+    let first = health["problems"][0]["found"].as_str().expect("a text");
+    assert!(first.starts_with("subscription feed is stuck"), "{first}");
 }
 
 #[test]

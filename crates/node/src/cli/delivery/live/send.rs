@@ -127,8 +127,7 @@ impl Sender<'_> {
         }
         // The first lines may have waited in the pipe meanwhile.
         let mut waited = started.elapsed();
-        let mut input =
-            InputLines::of(std::io::stdin()).cutting_at(BODY_MAX_BYTES + "\r".len());
+        let mut input = InputLines::of(std::io::stdin()).cutting_at(BODY_MAX_BYTES + "\r".len());
         while let Some(chunk) = input.next().await? {
             let patience = LINE_AGE_MAX.saturating_sub(std::mem::take(&mut waited));
             let sent = self.send_chunk(&chunk, Instant::now() + patience).await;
