@@ -6,6 +6,7 @@ import subprocess
 import sys
 from collections.abc import Callable
 from concurrent.futures import ProcessPoolExecutor
+from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
@@ -15,10 +16,12 @@ import fleet
 import handovers
 import homes
 import members
+import midwork
 import origins
 import postgres
 import queues
 import restores
+import settings
 import teams
 from harness import Mismatch, Program, sandbox, site, version_of, written_at
 
@@ -43,9 +46,11 @@ class Part(NamedTuple):
 
 PARTS = {
     module.__name__: Part(module.WORK_DIR, module.PORTS, module.create, (module.verify,))
-    for module in (homes, fleet, devices, feeds, members, restores, teams, origins, handovers, postgres)
+    for module in (homes, fleet, devices, feeds, members, restores, teams, origins, handovers, settings, postgres)
 } | {
     "queues": Part(queues.WORK_DIR, queues.PORTS, queues.create, (queues.verify_backup, queues.verify)),
+    "midwork-team": Part(midwork.TEAM_DIR, midwork.TEAM_PORTS, partial(midwork.create, is_team=True), midwork.CHECKS),
+    "midwork-ring": Part(midwork.RING_DIR, midwork.RING_PORTS, partial(midwork.create, is_team=False), midwork.CHECKS),
 }
 
 

@@ -80,10 +80,13 @@ class Session:
         expect(found[0][0], kind, f"the frame {found[0]}")
         return found[0]
 
+    def write(self, frame: list[Any]) -> None:
+        encoded = encode(frame)
+        self.socket.sendall(len(encoded).to_bytes(4) + encoded)
+
     def request(self, kind: str, target: int, body: bytes) -> list[Any]:
         """Returns the result's body and slots."""
-        frame = encode([kind, 1, target, body, [], False])
-        self.socket.sendall(len(frame).to_bytes(4) + frame)
+        self.write([kind, 1, target, body, [], False])
         return self.receive("result")[2:]
 
     def publish(self, name: str) -> bytes:
@@ -98,3 +101,9 @@ class Session:
 
     def next_method(self) -> str:
         return str(decode(io.BytesIO(self.receive("call")[3]))[1])
+
+    def answer_next(self) -> str:
+        """Answers the next call without a value, and returns its method."""
+        _, call_id, _, body, *_ = self.receive("call")
+        self.write(["answer", call_id, 0, encode([1, None]), [], False])
+        return str(decode(io.BytesIO(body))[1])
