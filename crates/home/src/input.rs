@@ -2,14 +2,10 @@
 //!
 //! Each ignores surrounding whitespace, and returns a message for the user as its error.
 
-mod text;
-
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytesize::ByteSize;
-#[doc(hidden)]
-pub use text::TextEncoding;
 
 /// Keeps deadlines from overflowing.
 const WAIT_MAX: Duration = Duration::from_secs(365 * 86_400);

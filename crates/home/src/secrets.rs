@@ -30,14 +30,9 @@ impl KeyLock {
     /// # Errors
     /// [`HomeError::SecretUnreadable`], [`HomeError::SecretMode`] or [`HomeError::KeyWeakLock`].
     pub fn read_passphrase(path: &Path) -> Result<Self, HomeError> {
-        let mut bytes = read(path, PASSPHRASE_MAX_BYTES + 2)?;
-        if let Some(end) = bytes.iter().position(|&byte| byte == b'\n') {
-            bytes.truncate(end);
-        }
-        if bytes.last() == Some(&b'\r') {
-            bytes.pop();
-        }
-        Self::passphrase(bytes).map_err(HomeError::key(path))
+        // Room for a line in UTF-16, with a byte-order mark and a line ending.
+        let bytes = read(path, 2 * PASSPHRASE_MAX_BYTES + 6)?;
+        Self::from_passphrase_file(bytes).map_err(HomeError::key(path))
     }
 
     /// Reads a key file.

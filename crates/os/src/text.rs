@@ -1,10 +1,11 @@
 //! Decodes the text that users save: UTF-8, or UTF-8 or UTF-16 with a byte-order mark.
 
 use std::borrow::Cow;
+use std::mem::take;
 use std::path::Path;
 use std::{fmt, io};
 
-use encoding_rs::{Encoding, UTF_8};
+use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8, UTF_16BE, UTF_16LE};
 
 /// The bytes are not text in a supported encoding. The message continues a sentence about them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,6 +38,44 @@ pub fn read(path: impl AsRef<Path>) -> io::Result<String> {
     Ok(decode(&std::fs::read(path)?)?.into_owned())
 }
 
+/// Decodes lines that become the bodies of messages. They may be binary, so they stay as they are unless a byte-order
+/// mark or a declared character set says that they are UTF-16.
+pub struct LineDecoder {
+    utf16: Option<Decoder>,
+    /// The length of the byte-order mark, until the first part has been decoded.
+    mark_bytes: usize,
+}
+
+impl LineDecoder {
+    /// The longest byte-order mark.
+    pub const START_BYTES: u64 = 3;
+
+    /// A decoder for the input that begins with `start`.
+    pub fn new(start: &[u8], charset: Option<&str>) -> Self {
+        let declared = || Some((Encoding::for_label(charset?.as_bytes())?, 0));
+        let (encoding, mark_bytes) = Encoding::for_bom(start).or_else(declared).unwrap_or((UTF_8, 0));
+        let is_utf16 = encoding == UTF_16LE || encoding == UTF_16BE;
+        Self {
+            utf16: is_utf16.then(|| encoding.new_decoder_without_bom_handling()),
+            mark_bytes,
+        }
+    }
+
+    /// Decodes the next part of the input. The first part must include `start`.
+    pub fn decode<'a>(&mut self, part: &'a [u8], is_last: bool) -> Result<Cow<'a, [u8]>, NotText> {
+        let part = part.get(take(&mut self.mark_bytes)..).ok_or(NotText)?;
+        let Some(decoder) = &mut self.utf16 else {
+            return Ok(part.into());
+        };
+        let max_bytes = decoder.max_utf8_buffer_length_without_replacement(part.len());
+        let mut text = String::with_capacity(max_bytes.ok_or(NotText)?);
+        match decoder.decode_to_string_without_replacement(part, &mut text, is_last) {
+            (DecoderResult::InputEmpty, _) if !text.contains('\0') => Ok(text.into_bytes().into()),
+            _ => Err(NotText),
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -50,7 +89,20 @@ mod tests {
             b"\xfe\xff\0\xe9\0\n",
         ] {
             assert_eq!(decode(bytes).unwrap(), "é\n", "{bytes:?}");
+            let (start, rest) = bytes.split_at(3);
+            let mut decoder = LineDecoder::new(start, None);
+            let lines = [decoder.decode(start, false), decoder.decode(rest, true)];
+            assert_eq!(lines.map(Result::unwrap).concat(), "é\n".as_bytes());
         }
+    }
+
+    #[test]
+    fn lines_stay_bytes_unless_they_are_declared_as_utf16() {
+        let read = |bytes: &'static [u8], charset| LineDecoder::new(bytes, charset).decode(bytes, true);
+        assert_eq!(read(b"\xe9\0\n\0", None).unwrap(), &b"\xe9\0\n\0"[..]);
+        assert_eq!(read(b"\xe9\n", Some("latin1")).unwrap(), &b"\xe9\n"[..]);
+        assert_eq!(read(b"\xe9\0\n\0", Some("UTF-16LE")).unwrap(), "é\n".as_bytes());
+        assert_eq!(read(b"\xff\xfea", None), Err(NotText));
     }
 
     #[test]

@@ -136,7 +136,8 @@ fn client_identity(
     key_file: &Path,
     provider: &CryptoProvider,
 ) -> Result<SingleCertAndKey, String> {
-    let key = PrivateKeyDer::from_pem_file(key_file)
+    let key = overlane_os::text::read(key_file).map_err(unreadable(key_file))?;
+    let key = PrivateKeyDer::from_pem_slice(key.as_bytes())
         .map_err(|cause| format!("{cause}; it must be an unencrypted PEM key"))
         .map_err(unreadable(key_file))?;
     let key = (provider.key_provider.load_private_key(key))
@@ -159,7 +160,8 @@ fn client_identity(
 }
 
 fn pem_file<T: PemObject>(path: &Path) -> Result<Vec<T>, String> {
-    let all = T::pem_file_iter(path).and_then(Iterator::collect::<Result<Vec<_>, _>>);
+    let text = overlane_os::text::read(path).map_err(unreadable(path))?;
+    let all: Result<Vec<_>, _> = T::pem_slice_iter(text.as_bytes()).collect();
     let all = all.map_err(unreadable(path))?;
     match all.is_empty() {
         true => Err(unreadable(path)("it has no PEM section of the right kind")),

@@ -1,5 +1,6 @@
 //! Decodes request bodies by their content type. A body that might be misread is refused by name.
 
+use std::borrow::Cow;
 use std::time::Duration;
 
 use axum::body::{Body, Bytes, HttpBody};
@@ -8,7 +9,7 @@ use axum::http::header::{CONTENT_ENCODING, CONTENT_TYPE, EXPECT, TRANSFER_ENCODI
 use axum::http::{HeaderMap, HeaderName};
 use futures_util::{StreamExt, stream};
 pub(super) use overlane_batch::cbor::ByteString;
-use overlane_runtime::input::TextEncoding;
+use overlane_os::text::LineDecoder;
 use tokio::time::timeout;
 
 use super::error::ApiError;
@@ -166,9 +167,11 @@ impl Content {
                 "the body is compressed with {format}: decompress it first"
             )));
         }
-        let body = TextEncoding::detect(&body, charset(headers).as_deref())
-            .and_then(|encoding| encoding.to_utf8(body))
-            .map_err(|cause| unsupported(format!("the body {cause}")))?;
+        let decoded = LineDecoder::new(&body, charset(headers).as_deref()).decode(&body, true);
+        let body = match decoded.map_err(|cause| unsupported(format!("the body {cause}")))? {
+            Cow::Borrowed(part) => body.slice_ref(part),
+            Cow::Owned(converted) => converted.into(),
+        };
         if matches!(&*kind, "application/json" | "text/json") || kind.ends_with("+json") {
             return match str::from_utf8(&body) {
                 Ok(_) => Ok(Self::Json(body)),

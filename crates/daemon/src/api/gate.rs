@@ -362,10 +362,12 @@ fn read(path: &Path) -> Result<Option<Zeroizing<String>>, GateError> {
     if !about.is_private() {
         return Err(GateError::TokenOpen { path: name() });
     }
-    let mut text = Zeroizing::new(String::new());
-    let most = 2 * TOKEN_BYTES as u64 + 2;
-    let taken = file.take(most).read_to_string(&mut text);
+    let mut bytes = Zeroizing::new(Vec::new());
+    // Room for the hexadecimal token in UTF-16, with a byte-order mark and a line ending.
+    let max_bytes = 4 * TOKEN_BYTES as u64 + 6;
+    let taken = file.take(max_bytes).read_to_end(&mut bytes);
     taken.map_err(HomeError::io("read", path))?;
+    let text = overlane_os::text::decode(&bytes).map_err(|_| GateError::TokenForm { path: name() })?;
     let token = Zeroizing::new(text.trim().to_owned());
     let form = token.len() == 2 * TOKEN_BYTES && token.bytes().all(|it| it.is_ascii_hexdigit());
     if !form {

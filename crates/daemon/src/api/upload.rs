@@ -12,7 +12,6 @@ use overlane_core::Class;
 use overlane_core::transaction::{Message, Namespace};
 use overlane_core::wire::bounds::FRAME_MAX_BYTES;
 use overlane_runtime::Progress;
-use overlane_runtime::input::TextEncoding;
 use overlane_runtime::internal::Internals;
 use tokio::sync::{mpsc, watch};
 
@@ -46,16 +45,10 @@ pub(super) async fn upload(
         ))
     })?;
     let asked = request.slice(..end);
-    let asked = match TextEncoding::detect(&asked, None) {
-        Ok(encoding @ TextEncoding::Utf8) => encoding.to_utf8(asked).map_err(unsupported)?,
-        _ => {
-            return Err(unsupported(
-                "the line of JSON is UTF-16 or UTF-32: send it as UTF-8",
-            ));
-        }
-    };
+    // The raw body follows at once, so the line cannot end with the two bytes of a line break in UTF-16.
+    let asked = overlane_os::text::decode(&asked).map_err(|_| unsupported("the line of JSON must be UTF-8"))?;
     let asked: Object<UploadRequest> =
-        serde_json::from_slice(&asked).map_err(|cause| bad(cause.to_string()))?;
+        serde_json::from_str(&asked).map_err(|cause| bad(cause.to_string()))?;
     let Object(asked) = asked;
     refuse_idempotency_key(&headers)?;
     super::ready::hold_ms(asked.wait_ms, asked.receipt_ms);

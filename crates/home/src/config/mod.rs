@@ -345,40 +345,26 @@ fn written(path: &Path) -> Result<RawFile, HomeError> {
 
 /// Reads the file. A missing one counts as empty and private.
 fn read_file(path: &Path) -> Result<RawFile, HomeError> {
-    let read = || -> io::Result<RawFile> {
+    let read = || -> io::Result<(Vec<u8>, u32)> {
         let mut file = File::open(path)?;
-        let mode = overlane_os::access(&file)?.mode;
         let mut bytes = Vec::new();
         file.read_to_end(&mut bytes)?;
-        let text = String::from_utf8(bytes).map_err(|error| {
-            let before = error.utf8_error().valid_up_to();
-            let before = error.as_bytes().get(..before).unwrap_or_default();
-            let line = 1 + before.iter().filter(|byte| **byte == b'\n').count();
-            io::Error::new(ErrorKind::InvalidData, NotText { line })
-        })?;
-        Ok(RawFile { text, mode })
+        Ok((bytes, overlane_os::access(&file)?.mode))
     };
-    let not_text = |error: &io::Error| {
-        let cause = error.get_ref()?.downcast_ref::<NotText>()?;
-        Some(HomeError::Config {
+    let (bytes, mode) = match read() {
+        Err(error) if error.kind() == ErrorKind::NotFound => (Vec::new(), PRIVATE),
+        other => other.map_err(HomeError::io("read", path))?,
+    };
+    let text = overlane_os::text::decode(&bytes).map_err(|cause| {
+        let valid = bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid());
+        HomeError::Config {
             path: path.to_owned(),
-            line: cause.line,
-            cause: cause.to_string(),
-        })
-    };
-    match read() {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(RawFile {
-            text: String::new(),
-            mode: PRIVATE,
-        }),
-        Err(error) => Err(not_text(&error).unwrap_or_else(|| HomeError::io("read", path)(error))),
-        Ok(written) => Ok(written),
-    }
-}
-
-/// The error for a file that cannot be decoded as text.
-#[derive(Debug, thiserror::Error)]
-#[error("the file is not valid UTF-8")]
-struct NotText {
-    line: usize,
+            line: 1 + valid.matches('\n').count(),
+            cause: format!("the file {cause}"),
+        }
+    })?;
+    Ok(RawFile {
+        text: text.into_owned(),
+        mode,
+    })
 }

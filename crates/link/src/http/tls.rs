@@ -36,7 +36,8 @@ impl Roots {
             return Err(io::Error::other("not a regular file"));
         }
         let mut extra = RootCertStore::empty();
-        for certificate in CertificateDer::pem_file_iter(path).map_err(io::Error::other)? {
+        let text = overlane_os::text::read(path)?;
+        for certificate in CertificateDer::pem_slice_iter(text.as_bytes()) {
             extra
                 .add(certificate.map_err(io::Error::other)?)
                 .map_err(io::Error::other)?;

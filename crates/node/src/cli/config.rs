@@ -41,12 +41,10 @@ pub(super) fn config_of(home: &Home, asked: &Asked, output: &Output) -> Result<D
 }
 
 fn save(home: &Home, name: &str, value: &str, output: &Output) -> Result<Done, Failure> {
-    let bytes = match value {
-        files::STANDARD => files::read_limited(value.as_ref(), VALUE_MAX_BYTES)?,
-        _ => value.as_bytes().to_vec(),
+    let changed = match value {
+        files::STANDARD => home.set_config(name, &files::read_text(value.as_ref(), VALUE_MAX_BYTES)?)?,
+        _ => home.set_config(name, value)?,
     };
-    let text = String::from_utf8_lossy(&bytes);
-    let changed = home.set_config(name, text.trim_start_matches('\u{feff}'))?;
     let variable = key(name).map(KeySpec::environment).unwrap_or_default();
     if std::env::var_os(&variable).is_some() {
         notice(format_args!(

@@ -5,6 +5,7 @@ use std::io::{self, BufRead, BufReader, IsTerminal, Read, Write};
 use std::path::Path;
 
 use overlane_core::Fault;
+use zeroize::Zeroizing;
 
 use super::output::{Failure, notice};
 
@@ -35,6 +36,14 @@ pub(super) fn read_limited(path: &Path, max_bytes: usize) -> Result<Vec<u8>, Fai
     let read = reader.read_to_end(&mut bytes);
     read.map_err(|cause| unreadable(path, &cause))?;
     Ok(bytes)
+}
+
+/// Like [`read_limited`], for text in any supported encoding.
+pub(super) fn read_text(path: &Path, max_bytes: usize) -> Result<Zeroizing<String>, Failure> {
+    // UTF-16 takes twice the bytes. An even length does not cut a longer input inside a code unit.
+    let bytes = Zeroizing::new(read_limited(path, 2 * max_bytes + 3)?);
+    let text = overlane_os::text::decode(&bytes).map_err(|cause| unreadable(path, &cause.into()))?;
+    Ok(Zeroizing::new(text.into_owned()))
 }
 
 /// Writes `bytes` to standard output, or to the file that `create` opens.

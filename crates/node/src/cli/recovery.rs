@@ -8,7 +8,6 @@ use overlane_node::api::{OverlayReport, counted};
 use overlane_node::home::Home;
 use overlane_node::membership::{MembershipError, RecoveryKey};
 use serde_json::{Value, json};
-use zeroize::Zeroizing;
 
 use super::members::{report, warn_of_deleted_mail};
 use super::output::{Done, Failure, Output, Text, notice};
@@ -74,9 +73,7 @@ pub(super) fn recover(home: &Home, file: &Path, output: &Output) -> Result<Done,
 }
 
 fn read(file: &Path) -> Result<RecoveryKey, Failure> {
-    let bytes = Zeroizing::new(files::read_limited(file, KEY_MAX_BYTES)?);
-    let text = str::from_utf8(&bytes).unwrap_or_default();
-    let key = text.trim_start_matches('\u{feff}').parse::<RecoveryKey>();
+    let key = files::read_text(file, KEY_MAX_BYTES)?.parse::<RecoveryKey>();
     Ok(key.map_err(MembershipError::from)?)
 }
 

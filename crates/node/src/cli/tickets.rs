@@ -71,8 +71,7 @@ const KINDS: [Kind; 7] = [NETWORK, PRIVATE, GROUP, SHARE, BENCH, REQUEST, DELEGA
 
 fn read(text: &mut String) -> Result<(), Failure> {
     if text == files::STANDARD {
-        let bytes = files::read_limited(files::STANDARD.as_ref(), TICKET_MAX_BYTES)?;
-        *text = String::from_utf8_lossy(&bytes).into_owned();
+        text.clone_from(&*files::read_text(files::STANDARD.as_ref(), TICKET_MAX_BYTES)?);
     }
     *text = unwrapped(text);
     Ok(())

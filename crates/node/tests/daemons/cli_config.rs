@@ -122,7 +122,7 @@ fn cli_config_check_names_every_mistake() {
     let refusal = bytes.is_refused(2, "home/config");
     let message = refusal["message"].as_str().expect("words");
     assert!(
-        message.contains("config.toml:2: the file is not valid UTF-8"),
+        message.contains("config.toml:2: the file is neither UTF-8 nor UTF-16"),
         "{message}"
     );
 

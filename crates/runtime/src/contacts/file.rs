@@ -66,8 +66,7 @@ pub(super) fn read(path: &Path) -> Result<ContactList, ContactError> {
 }
 
 fn decode(bytes: &[u8]) -> Result<ContactList, Box<dyn std::error::Error>> {
-    let text = crate::input::TextEncoding::detect(bytes, None)
-        .and_then(|encoding| encoding.to_utf8(bytes.to_vec().into()))
+    let text = overlane_os::text::decode(bytes)
         .map_err(|cause| format!("it {cause}"))?;
     let Stored {
         version,
@@ -78,7 +77,7 @@ fn decode(bytes: &[u8]) -> Result<ContactList, Box<dyn std::error::Error>> {
         claims,
         changes,
         origins,
-    } = serde_json::from_slice(&text)?;
+    } = serde_json::from_str(&text)?;
     if ![VERSION_WITHOUT_TAGS, VERSION].contains(&version) {
         return Err(
             format!("it has format version {version}; use the release that wrote it").into(),

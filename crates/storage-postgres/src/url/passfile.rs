@@ -14,7 +14,7 @@ pub(super) fn read(path: &Path, parts: &Parts, host: &Host) -> Result<Option<Str
             return Err(unusable(std::io::Error::other("its mode must be 0600")));
         }
     }
-    let text = std::fs::read_to_string(path).map_err(unusable)?;
+    let text = overlane_os::text::read(path).map_err(unusable)?;
     let user = parts.user.as_deref().unwrap_or_default();
     let (port, database) = (host.port.to_string(), parts.database.as_deref());
     let find = |name: &str| find(&text, [name, &port, database.unwrap_or(user), user]);

@@ -6,7 +6,7 @@ use std::mem::take;
 use axum::body::Bytes;
 use overlane_core::Fault;
 use overlane_node::delivery::BODY_MAX_BYTES;
-use overlane_node::input::TextEncoding;
+use overlane_os::text::LineDecoder;
 use tokio::sync::mpsc;
 
 use crate::cli::output::Failure;
@@ -23,8 +23,6 @@ pub(in crate::cli) struct InputLines {
     reads: mpsc::Receiver<io::Result<Vec<u8>>>,
     partial: Vec<u8>,
     error: Option<io::Error>,
-    /// Whether the next lines pass without a check of their encoding.
-    verbatim: bool,
     /// A line is returned unfinished once it exceeds this size.
     cut_bytes: usize,
 }
@@ -33,25 +31,14 @@ impl InputLines {
     pub(in crate::cli) fn of(input: impl Read + Send + 'static) -> Self {
         let (sender, reads) = mpsc::channel(READS_MAX);
         std::thread::spawn(move || {
-            let mut input = BufReader::with_capacity(READ_BYTES, input);
-            loop {
-                let read = match input.fill_buf() {
-                    Ok([]) => return,
-                    Ok(bytes) => bytes.to_vec(),
-                    Err(cause) if cause.kind() == io::ErrorKind::Interrupted => continue,
-                    Err(cause) => return drop(sender.blocking_send(Err(cause))),
-                };
-                input.consume(read.len());
-                if sender.blocking_send(Ok(read)).is_err() {
-                    return;
-                }
+            if let Err(cause) = forward(input, &sender) {
+                let _ = sender.blocking_send(Err(cause));
             }
         });
         Self {
             reads,
             partial: Vec::new(),
             error: None,
-            verbatim: false,
             cut_bytes: usize::MAX,
         }
     }
@@ -64,14 +51,6 @@ impl InputLines {
 
     /// The lines that are available now, waiting only for the first. `None` at the end of the input.
     pub(super) async fn next(&mut self) -> Result<Option<Bytes>, Failure> {
-        let chunk = self.next_chunk().await?;
-        if std::mem::replace(&mut self.verbatim, true) {
-            return Ok(chunk);
-        }
-        chunk.map(|it| first_text(it, &self.partial)).transpose()
-    }
-
-    async fn next_chunk(&mut self) -> Result<Option<Bytes>, Failure> {
         let (mut chunk, mut end) = (take(&mut self.partial), 0);
         while end == 0 || (chunk.len() < CHUNK_BYTES && !self.reads.is_empty()) {
             if let Some(cause) = self.error.take() {
@@ -107,15 +86,25 @@ impl InputLines {
     }
 }
 
-/// The first lines of an input without their byte-order mark. Refuses UTF-16, in which half of the last
-/// line ending is in `rest`.
-fn first_text(lines: Bytes, rest: &[u8]) -> Result<Bytes, Failure> {
-    let text =
-        TextEncoding::detect(&[&lines[..], rest].concat(), None).and_then(
-            |encoding| match encoding {
-                TextEncoding::Utf8 => encoding.to_utf8(lines),
-                _ => Err("is UTF-16: convert it with `iconv -f UTF-16 -t UTF-8`"),
-            },
-        );
-    text.map_err(|cause| Failure::new("cli/read", Fault::Usage, format!("the input {cause}")))
+/// Decodes `input` into `sender`, until either of them ends.
+fn forward(input: impl Read, sender: &mpsc::Sender<io::Result<Vec<u8>>>) -> io::Result<()> {
+    let mut input = BufReader::with_capacity(READ_BYTES, input);
+    let mut part = Vec::new();
+    // A first line that is shorter than a byte-order mark must not wait for the second.
+    input.by_ref().take(LineDecoder::START_BYTES).read_until(b'\n', &mut part)?;
+    let mut decoder = LineDecoder::new(&part, None);
+    loop {
+        let is_last = part.is_empty();
+        let lines = decoder.decode(&part, is_last)?.into_owned();
+        if is_last || sender.blocking_send(Ok(lines)).is_err() {
+            return Ok(());
+        }
+        part = loop {
+            match input.fill_buf() {
+                Err(cause) if cause.kind() == io::ErrorKind::Interrupted => {}
+                other => break other?.to_vec(),
+            }
+        };
+        input.consume(part.len());
+    }
 }

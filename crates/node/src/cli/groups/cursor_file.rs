@@ -26,8 +26,8 @@ pub(super) fn load(path: &Path) -> Result<Option<String>, Failure> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Ok(metadata) if !metadata.is_file() => Err(invalid()),
         _ => {
-            let bytes = files::read_limited(path, FILE_MAX_BYTES)?;
-            match String::from_utf8_lossy(&bytes).trim() {
+            let bytes = files::read_limited(path, 2 * FILE_MAX_BYTES + 1)?;
+            match overlane_os::text::decode(&bytes).map_err(|_| invalid())?.trim() {
                 "" => Ok(None),
                 // Every version is a short CBOR array in hexadecimal.
                 text if text.starts_with(['8', '9'])

@@ -8,7 +8,7 @@ use std::{env, fs};
 
 use overlane_core::Fault;
 use overlane_node::home::{Config, Home, KeyLock, Loss, Sources, recover};
-use overlane_node::input::{TextEncoding, parse_boolean, shortened_name};
+use overlane_node::input::{parse_boolean, shortened_name};
 
 use crate::cli::args::Run;
 use crate::cli::join::{self, NodeTicket};
@@ -269,20 +269,11 @@ impl TicketSource {
     }
 }
 
-/// A file on a boot partition may come from any system's editor.
 fn read_file(path: &Path) -> Result<String, Failure> {
-    let unreadable = |cause: String| {
-        Failure::new(
-            "cli/read",
-            Fault::Usage,
-            format!("the ticket file {} {cause}", path.display()),
-        )
-    };
-    let bytes = files::read_limited(path, TICKET_MAX_BYTES)?;
-    let text = TextEncoding::detect(&bytes, None)
-        .and_then(|encoding| encoding.to_utf8(bytes.clone().into()))
-        .map_err(|cause| unreadable(cause.to_string()))?;
-    let text = Some(unwrapped(&String::from_utf8_lossy(&text)));
-    text.filter(|text| !text.is_empty())
-        .ok_or_else(|| unreadable("is empty".to_owned()))
+    let ticket = unwrapped(&files::read_text(path, TICKET_MAX_BYTES)?);
+    if ticket.is_empty() {
+        let message = format!("the ticket file {} is empty", path.display());
+        return Err(Failure::new("cli/read", Fault::Usage, message));
+    }
+    Ok(ticket)
 }

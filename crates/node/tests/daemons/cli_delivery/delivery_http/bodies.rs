@@ -166,7 +166,7 @@ fn a_batch_is_understood_or_refused_by_name() {
             "application/json",
         ),
         (&[], b"[\n 1,\n 2\n]".into(), "application/json"),
-        (&[], utf16("one\ntwo\n"), "UTF-16"),
+        (&[], b"\xff\xfe\0\0a\0\0\0".into(), "UTF-16"),
         (&[], b"\x1f\x8b\x08\0\n\0".into(), "gzip"),
         (&["Content-Encoding: br"], b"a\n".into(), "\"br\""),
         (
@@ -227,7 +227,7 @@ fn a_batch_is_understood_or_refused_by_name() {
 
 #[test]
 #[ignore = "slow"]
-fn send_lines_drops_a_byte_order_mark_and_refuses_utf16() {
+fn send_lines_drops_a_byte_order_mark_and_converts_utf16() {
     let pair = Pair::linked();
     let input = pair.here.dir.path().join("lines");
     let send = |bytes: Vec<u8>| {
@@ -235,14 +235,15 @@ fn send_lines_drops_a_byte_order_mark_and_refuses_utf16() {
         let mut command = pair.here.command(["send", pair.receiver.did(), "--lines"]);
         command.stdin(File::open(&input).unwrap()).output().unwrap()
     };
-    let refused = send(utf16("\u{feff}one\r\ntwo\r\n"));
+    assert!(send(utf16("\u{feff}é\r\ntwo\r\n")).status.success());
+    let refused = send(b"\xff\xfe\0\0a\0\0\0".into());
     assert_eq!(refused.status.code(), Some(2));
     assert!(String::from_utf8_lossy(&refused.stderr).contains("UTF-16"));
     assert!(send("\u{feff}[\n1\n]\n".into()).status.success());
     let received = pair
         .there
-        .overlane(["recv", "--count", "3", "--timeout", "90"]);
-    assert_eq!(received.out, "[\n1\n]\n");
+        .overlane(["recv", "--count", "5", "--timeout", "90"]);
+    assert_eq!(received.out, "é\ntwo\n[\n1\n]\n");
 }
 
 #[test]
