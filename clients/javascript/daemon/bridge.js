@@ -96,7 +96,7 @@ export class Bridge {
    */
   constructor(session, makeProxy) {
     this.#session = session;
-    this.#exports = new Exports(session.exactCalls);
+    this.#exports = new Exports();
     this.#makeProxy = makeProxy;
   }
 
@@ -277,9 +277,9 @@ export class Bridge {
   }
 
   /** @param {any[]} values */
-  #number(values, isResult = false) {
+  #number(values) {
     for (const value of values) this.#check(value);
-    return values.map((value) => handles.get(value)?.number ?? this.#exports.mention(value, { isResult }));
+    return values.map((value) => handles.get(value)?.number ?? this.#exports.mention(value));
   }
 
   /**
@@ -358,7 +358,7 @@ export class Bridge {
     /** @type {(kind: string, payload: Payload) => void} */
     const respond = (kind, { body, slots }) => {
       if (!isConnected()) return this.#releaseUnsent(slots);
-      channel.send(kind, { id, body, slots: this.#number(slots, true) });
+      channel.send(kind, { id, body, slots: this.#number(slots) });
       this.#incoming.delete(id);
     };
     this.#exports.serve(target, {

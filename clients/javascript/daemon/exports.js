@@ -21,8 +21,6 @@ import { VERSION, argumentsStart, decode, toCbor } from "./values.js";
 
 const FAILED = 0, UNKNOWN_METHOD = 1, BAD_ARGUMENTS = 2;
 const MESSAGE_MAX_CHARS = 4096;
-/** From this number on, an object becomes a handle when this program passes or returns it to itself. */
-const SELF_HELD_MIN = 2 ** 52;
 
 /** @param {RemoteObject} target */
 const hasHook = (target) => target[released] !== RemoteObject.prototype[released];
@@ -43,15 +41,7 @@ export class Exports {
   #running = new Map();
   /** @type {Map<RemoteObject, { calls: number, isHookDue: boolean }>} The objects with running calls. */
   #busy = new Map();
-  /** @type {WeakSet<RemoteObject>} */
-  #returned = new WeakSet();
   #isDraining = false;
-  #isExact;
-
-  /** @param {boolean} isExact The client's option `exactCalls`. */
-  constructor(isExact) {
-    this.#isExact = isExact;
-  }
 
   get size() {
     return this.#table.size;
@@ -68,17 +58,15 @@ export class Exports {
   }
 
   /** @param {RemoteObject} target */
-  mention(target, { isPublished = false, isResult = false } = {}) {
+  mention(target, { isPublished = false } = {}) {
     const busy = this.#busy.get(target);
     if (busy) busy.isHookDue = false;
-    if (isResult) this.#returned.add(target);
     const numbers = this.numbersOf(target), known = isPublished ? undefined : this.#table.get(numbers[0]);
     if (known) {
       known.mentions += 1;
       return numbers[0];
     }
-    const isSelfHeld = this.#isExact || (!isPublished && (hasHook(target) || !this.#returned.has(target)));
-    const number = (this.#lastNumber += 2) + (isSelfHeld ? SELF_HELD_MIN : 0);
+    const number = (this.#lastNumber += 2);
     this.#table.set(number, { target, mentions: 1, isPublished });
     this.#numbers.set(target, [...numbers, number]);
     return number;
@@ -146,7 +134,7 @@ export class Exports {
     try {
       const [called, value] = decode(body, slots, 2);
       name = typeof called === "string" ? called : "";
-      const method = bind(target, name, value, body[argumentsStart(body)], this.#isExact);
+      const method = bind(target, name, value, body[argumentsStart(body)]);
       if (!method) return refuse(rejection(UNKNOWN_METHOD, name, "no such method"));
       kind = FAILED;
       const result = /** @type {any} */ (runAs(call, method));

@@ -1,7 +1,5 @@
 // The owner's side of remote objects: which methods can be called, and how they get their arguments.
 import { AsyncLocalStorage } from "node:async_hooks";
-import { warnOnce } from "../options.js";
-import { signatureOf } from "./signatures.js";
 import { KEYWORDS, SPREAD, SPREAD_WITH_GAPS } from "./values.js";
 
 /** @import { RemoteCall } from "./records.js" */
@@ -56,17 +54,17 @@ function findMethod(target, name) {
   return undefined;
 }
 
+/** @param {Function} method */
+const sourceOf = (method) => Function.prototype.toString.call(method);
+
 /**
  * Keywords arrive as one object, so this refuses those that are evidently meant for the parameters themselves.
  * @param {Function} method
  * @param {object} keywords
- * @param {boolean} isExact
  */
-function checkKeywords(method, keywords, isExact) {
-  const { first, hasSecond } = signatureOf(method);
-  if (Object.hasOwn(keywords, first) && (isExact || hasSecond || Object.keys(keywords).length === 1)) {
-    throw new TypeError(`it takes no keywords; pass ${first} by position`);
-  }
+function checkKeywords(method, keywords) {
+  const [, first] = /^[^(=]*\(\s*([\w$]+)/.exec(sourceOf(method).replace(/\/\*[^]*?\*\/|\/\/.*/g, " ")) ?? [];
+  if (first && Object.hasOwn(keywords, first)) throw new TypeError(`it takes no keywords; pass ${first} by position`);
 }
 
 /**
@@ -76,33 +74,11 @@ function checkKeywords(method, keywords, isExact) {
  * @param {number} form The first byte of the value.
  * @returns {unknown[]}
  */
-function exactArguments(method, value, form) {
+function argumentsOf(method, value, form) {
   if (form === SPREAD) return value;
   if (form === SPREAD_WITH_GAPS) return value.map((/** @type {unknown} */ item) => item ?? undefined);
   // A call without arguments also carries null.
   return method.length === 0 && value === null ? [] : [value];
-}
-
-/**
- * Like `exactArguments`, but converts between one list and several arguments to fit the method.
- * @param {Function} method
- * @param {any} value
- * @param {number} form
- * @returns {unknown[]}
- */
-function fittedArguments(method, value, form) {
-  if (method.length === 0 && value === null) return [];
-  // A sole parameter collects several values, as a tuple does in Rust.
-  const isSpread = form === SPREAD || form === SPREAD_WITH_GAPS;
-  if (method.length <= 1 && (!isSpread || signatureOf(method).isSole)) return [value];
-  if (!Array.isArray(value) || value.length < method.length) {
-    throw new TypeError(`it takes ${method.length} positional arguments`);
-  }
-  if (!isSpread) {
-    const remedy = "open its node with { exactCalls: true } to keep a list whole";
-    warnOnce("OVERLANE_SPREAD_LIST", `one list was spread over the parameters of ${method.name}(); ${remedy}`);
-  }
-  return form === SPREAD_WITH_GAPS ? value.map((item, index) => (index < method.length ? item : item ?? undefined)) : value;
 }
 
 /**
@@ -111,19 +87,18 @@ function fittedArguments(method, value, form) {
  * @param {string} name
  * @param {unknown} value
  * @param {number} form The first byte of the value.
- * @param {boolean} isExact
  * @returns {(() => any) | undefined}
  */
-export function bind(target, name, value, form, isExact) {
+export function bind(target, name, value, form) {
   const declared = findMethod(target, name);
   if (!declared) return undefined;
   // A function on the instance overrides a method, but data of the same name does not.
   const own = Reflect.get(target, name);
   const method = typeof own === "function" ? own : declared;
   // A wrapper does not show the parameters that it forwards.
-  const isWrapper = method !== declared && (signatureOf(method).isBound || (method.length === 0 && declared.length > 1));
+  const isWrapper = method !== declared && (sourceOf(method).endsWith("{ [native code] }") || (method.length === 0 && declared.length > 1));
   const described = isWrapper ? declared : method;
-  if (form === KEYWORDS) checkKeywords(described, /** @type {object} */ (value), isExact);
-  const values = (isExact ? exactArguments : fittedArguments)(described, value, form);
+  if (form === KEYWORDS) checkKeywords(described, /** @type {object} */ (value));
+  const values = argumentsOf(described, value, form);
   return () => method.apply(target, values);
 }

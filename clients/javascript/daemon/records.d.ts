@@ -22,8 +22,6 @@ export interface OpenOptions {
   token?: string | undefined;
   /** How long the daemon may take beyond a call's own wait: by default 5 s, or 30 s for a call that has none. */
   responseTimeoutMs?: number | undefined;
-  /** This client's objects get arguments exactly as they were passed, and its own calls to them return handles. */
-  exactCalls?: boolean | undefined;
 }
 
 export interface SendOptions extends Tab.SendOptions {

@@ -41,7 +41,6 @@ export class Session {
     /** @type {Home | undefined} */
     this.home = home;
     /** @type {boolean} */
-    this.exactCalls = options.exactCalls ?? false;
     /** @type {Api} */
     this.api = new Api(name, address, { token, responseTimeoutMs, restarts: () => this.#onDemand && !this.#startFailed });
     // The daemon's lifetime is the business of the home's user, whichever application's token the calls have.

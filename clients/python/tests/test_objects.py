@@ -191,8 +191,7 @@ def test_an_object_keeps_its_identity_until_its_last_release(site: Site, is_loca
 
 def test_a_method_gets_its_caller_s_arguments_and_an_override_runs(site: Site) -> None:
     service, remote = site.serve()
-    assert (remote.echo(value=1), remote.echo({"value": 1}), remote.echo(other=1)) == (1, {"value": 1}, {"other": 1})
-    assert (remote.echo(*range(300)), remote.add([1, 2])) == (list(range(300)), 3)
+    assert (remote.echo(value=1), remote.echo({"value": 1})) == (1, {"value": 1})
     for call in partial(remote.make, count=1, other=2), partial(remote.make, size=1), partial(remote.make, 1, 2):
         with fails("refs/bad_arguments"):
             call()
@@ -200,50 +199,25 @@ def test_a_method_gets_its_caller_s_arguments_and_an_override_runs(site: Site) -
     assert (remote.echo(1), remote.add(1, 2)) == ("override", 3)
 
 
-def test_a_sole_parameter_collects_keywords_that_include_its_name(site: Site) -> None:
-    class Shop(Service):
-        def search(self, query: dict[str, object]) -> object:
-            return query
-
-        def quoted(self, query: "dict[str, object]") -> object:
-            return query
-
-    shop = site.guest.objects.redeem(site.owner.objects.publish("keywords", Shop()))
-    assert shop.echo(value=1, other=2) == {"value": 1, "other": 2}
-    for method in shop.search, shop.quoted:
-        assert method(query="tea", limit=3) == {"query": "tea", "limit": 3}
-        assert method(query="tea") == method(query={"query": "tea"}) == {"query": "tea"}
-
-
-def test_spreading_a_list_warns_once(site: Site, caplog: pytest.LogCaptureFixture) -> None:
-    class Adder(Service):
-        pass
-
-    adder = site.guest.objects.redeem(site.owner.objects.publish("adder", Adder()))
-    assert adder.add(1, 2) == 3 and "exact_calls" not in caplog.text
-    assert adder.add([1, 2]) == adder.add([2, 1]) == 3 and caplog.text.count("exact_calls") == 1
+def test_calls_bind_as_local_calls_do(site: Site) -> None:
+    _, remote = site.serve()
+    for value in None, 1, [1, 2], {"value": 1}:
+        assert remote.echo(value) == remote.echo(value=value) == value
+    assert remote.add([1], [2]) == remote.add(right=[2], left=[1]) == [1, 2]
+    assert remote.repeat(text="a") == remote.repeat({"text": "a"}) == "aa"
+    for call in (
+        partial(remote.add, [1, 2]),
+        partial(remote.add, {"left": 1, "right": 2}),
+        partial(remote.echo, 1, 2),
+        partial(remote.echo, value=1, other=2),
+        partial(remote.lend, 1),
+        remote.repeat,
+    ):
+        with fails("refs/bad_arguments"):
+            call()
 
 
-def test_exact_calls_bind_as_local_calls_do(site: Site) -> None:
-    with Node(site.home, exact_calls=True) as owner:
-        _, remote = Site(site.home, owner, site.guest).serve()
-        for value in None, 1, [1, 2], {"value": 1}:
-            assert remote.echo(value) == remote.echo(value=value) == value
-        assert remote.add([1], [2]) == remote.add(right=[2], left=[1]) == [1, 2]
-        assert remote.repeat(text="a") == remote.repeat({"text": "a"}) == "aa"
-        for call in (
-            partial(remote.add, [1, 2]),
-            partial(remote.add, {"left": 1, "right": 2}),
-            partial(remote.echo, 1, 2),
-            partial(remote.echo, value=1, other=2),
-            partial(remote.lend, 1),
-            remote.repeat,
-        ):
-            with fails("refs/bad_arguments"):
-                call()
-
-
-def test_exact_calls_give_a_publisher_handles_at_any_depth(site: Site) -> None:
+def test_a_publisher_gets_handles_at_any_depth(site: Site) -> None:
     class Lobby(Object):
         def itself(self) -> Object:
             return self
@@ -252,14 +226,13 @@ def test_exact_calls_give_a_publisher_handles_at_any_depth(site: Site) -> None:
             return [room]
 
     room = Service()
-    with Node(site.home, exact_calls=True) as owner:
-        lobby = owner.objects.redeem(owner.objects.publish("lobby", Lobby()))
-        assert lobby.itself() == lobby
-        [handle] = lobby.rooms()
-        handle.note(Service())
-        handle.note(handle)
-        assert isinstance(room.seen[0], Remote) and room.seen[1] is room
-        assert isinstance(handle.make(1)[0], Remote)
+    lobby = site.owner.objects.redeem(site.owner.objects.publish("lobby", Lobby()))
+    assert lobby.itself() == lobby
+    [handle] = lobby.rooms()
+    handle.note(Service())
+    handle.note(handle)
+    assert isinstance(room.seen[0], Remote) and room.seen[1] is room
+    assert isinstance(handle.make(1)[0], Remote)
 
 
 @pytest.mark.skipif(sys.version_info < (3, 14), reason="earlier versions evaluate annotations at once")
@@ -273,11 +246,13 @@ def test_a_publisher_holds_what_it_gets_through_its_own_ticket(site: Site) -> No
     service, remote = Site(site.home, site.owner, site.owner).serve()
     [plain] = remote.make(1)
     callback = Service()
-    assert type(plain) is Object and remote.echo(callback) is callback
+    assert isinstance(plain, Remote) and remote.echo(callback) is callback
     with remote.lend() as token:
         remote.note([plain, token])
         remote.note(callback)
-        assert service.seen[0] == [plain, service.token] and isinstance(service.seen[1], Remote)
+        returned = service.seen[0]
+        assert isinstance(returned, list) and type(returned[0]) is Object and returned[1] is service.token
+        assert isinstance(service.seen[1], Remote)
         assert service.events.empty()
     assert service.events.get() == "released"
 

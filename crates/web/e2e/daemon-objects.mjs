@@ -56,7 +56,7 @@ export async function testObjects(context, root, run, daemon) {
     assert.deepEqual(await remote.echo(value), value);
     assert.deepEqual(Object.keys(await remote.echo({ second: 1, a: 2, absent: undefined })), ["second", "a"]);
     // @ts-expect-error The types know the method's parameters.
-    await assert.rejects(remote.add(1), { code: "refs/bad_arguments" });
+    assert.ok(Number.isNaN(await remote.add(1)));
     await assert.rejects(remote.refuse(), { code: "refs/refused", message: /not today/ });
     await assert.rejects(remote.echo(new Uint8Array(70_000)), { code: "refs/too_large" });
     value.push(value);
@@ -100,34 +100,19 @@ export async function testObjects(context, root, run, daemon) {
       assert.deepEqual(await flexible.rest(...values), values.map((value) => value ?? null));
     }
     assert.equal(await flexible.aNameOfMoreThanTwentyThreeBytes(1, 2), 3);
-    assert.deepEqual([await flexible.pair(1, 2), await untyped.add([1, 2]), await untyped.echo(1, 2)], [3, 3, [1, 2]]);
+    assert.deepEqual([await flexible.pair([1, 2]), await untyped.echo(1, 2)], [3, 1]);
     assert.equal(await flexible.put(), "override");
   });
 
-  await context.test("only code counts as a use of `arguments`", async () => {
-    class Texts extends RemoteObject {
-      string(/** @type {any} */ item) { return item ?? "bad \" arguments." + 'arguments[0]'; }
-      template(/** @type {any} */ item) { return item ?? `bad ${{ item }.item + `arguments.`} arguments.`; }
-      pattern(/** @type {any} */ item) { return item ?? /["/]arguments./.test("arguments."); }
-      property(/** @type {any} */ item) { return item ?? item.arguments[0]; }
-      afterUrl(/** @type {any} */ item) { return "http://" + item / 1 + arguments[1] / 1; }
-      substituted(/** @type {any} */ item) { return `it's ${item}${Math.max(...arguments)}'`; }
-    }
-    const texts = await objects.redeem(await owner.objects.publish("texts", new Texts()));
-    for (const name of ["string", "template", "pattern", "property"]) assert.deepEqual(await texts[name](1, 2), [1, 2], name);
-    assert.deepEqual([await texts.afterUrl(1, 2), await texts.substituted(1, 2)], ["http://12", "it's 12'"]);
-  });
-
-  await context.test("a sole parameter collects Python's keywords, unless the only one names it", () => {
+  await context.test("Python's keywords arrive as one object, unless one of them names the first parameter", () => {
     class Shop extends RemoteObject {
       search(/** @type {unknown} */ query) { return query; }
       browse(query = {}) { return query; }
       page(query = "", limit = 10) { return [query, limit]; }
     }
-    const keywords = { query: "tea", limit: 3 };
-    for (const name of ["search", "browse"]) assert.equal(bind(new Shop(), name, keywords, KEYWORDS, false)?.(), keywords);
-    assert.throws(() => bind(new Shop(), "search", { query: "tea" }, KEYWORDS, false), /no keywords/);
-    assert.throws(() => bind(new Shop(), "page", keywords, KEYWORDS, false), /no keywords/);
+    const keywords = { text: "tea", limit: 3 };
+    for (const name of ["search", "browse"]) assert.equal(bind(new Shop(), name, keywords, KEYWORDS)?.(), keywords);
+    for (const name of ["search", "page"]) assert.throws(() => bind(new Shop(), name, { query: "tea" }, KEYWORDS), /no keywords/);
   });
 
   class Orders extends RemoteObject {
@@ -135,20 +120,8 @@ export async function testObjects(context, root, run, daemon) {
     remove(ids, force) { return [ids, String(force)]; }
   }
 
-  await context.test("spreading a list warns once", async (test) => {
-    const { mock } = test.mock.method(process, "emitWarning", () => {});
+  await context.test("calls bind as local calls do, and give a publisher handles", async () => {
     const orders = await objects.redeem(await owner.objects.publish("orders", new Orders()));
-    await orders.remove(1, 2);
-    assert.equal(mock.callCount(), 0);
-    for (const id of [1, 2]) assert.deepEqual(await orders.remove([id, true]), [id, "true"]);
-    assert.equal(mock.callCount(), 1);
-    assert.match(String(mock.calls[0].arguments[0]), /remove\(\).*exactCalls/);
-  });
-
-  await context.test("exact calls bind as local calls do, and give a publisher handles", async (test) => {
-    const exact = await open(home, { start: false, exactCalls: true });
-    test.after(() => exact.close());
-    const orders = await objects.redeem(await exact.objects.publish("exact", new Orders()));
     for (const values of [[["12", "34"]], [["12"]], [[]], [1], [null], [[1], true], [1, undefined], [1, null], [1, 2, 3]]) {
       assert.deepEqual(await orders.remove(...values), new Orders().remove(...values));
     }
@@ -157,8 +130,8 @@ export async function testObjects(context, root, run, daemon) {
       room() { return new Lobby(); }
       greet(/** @type {Remote} */ listener) { return listener.echo.withOptions({})("hello", "ignored"); }
     }
-    const lobby = await exact.objects.redeem(await exact.objects.publish("lobby", new Lobby()));
-    assert.ok(exact.objects.same(await lobby.itself(), lobby));
+    const lobby = await owner.objects.redeem(await owner.objects.publish("lobby", new Lobby()));
+    assert.ok(owner.objects.same(await lobby.itself(), lobby));
     assert.equal(await (await lobby.room()).greet(new Service()), "hello");
   });
 

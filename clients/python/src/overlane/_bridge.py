@@ -95,7 +95,7 @@ class Bridge:
         self._loop, self.depth = asyncio.get_running_loop(), _fork.depth
         self.channel: Channel | None = None
         self.published: dict[str, Object] = {}
-        self.exports = Exports(runner, self.published, session.exact_calls)
+        self.exports = Exports(runner, self.published)
         # By ticket, and by the identity that the daemon has given it.
         self._redeemed: WeakValueDictionary[str | int, _Redeemed] = WeakValueDictionary()
         self._detached: set[str] = set()
@@ -250,13 +250,10 @@ class Bridge:
                 raise OverlaneError("refs/reference_not_held", "usage", "this program has released the object")
             raise _disconnected("the object is lost; get it from its owner again")
 
-    def _number(self, values: Sequence[Any], is_result: bool = False) -> list[int]:
+    def _number(self, values: Sequence[Any]) -> list[int]:
         for value in values:
             self._check(value)
-        return [
-            value._handle.number if isinstance(value, Proxy) else self.exports.mention(value, is_result=is_result)
-            for value in values
-        ]
+        return [value._handle.number if isinstance(value, Proxy) else self.exports.mention(value) for value in values]
 
     async def _request(self, kind: str, target: int, body: bytes, slots: list[int]) -> Result:
         if not (channel := self.channel):
@@ -309,7 +306,7 @@ class Bridge:
     def _respond(self, channel: Channel | None, id: int, kind: str, body: bytes, slots: Sequence[ByReference]) -> None:
         if not channel or channel is not self.channel:
             raise _disconnected("the answer is lost")
-        channel.send(kind, id, 0, body, self._number(slots, is_result=True), False)
+        channel.send(kind, id, 0, body, self._number(slots), False)
         del self._incoming[id]
 
     def release_soon(self, channel: Channel, number: int) -> None:

@@ -27,8 +27,6 @@ from ._values import ByReference
 
 FAILED, UNKNOWN_METHOD, BAD_ARGUMENTS = range(3)
 MESSAGE_MAX_CHARS = 4096
-# From this number on, an object becomes a handle when this program passes or returns it to itself.
-SELF_HELD_MIN = 1 << 52
 
 Respond = Callable[[str, bytes, Sequence[ByReference]], None]
 """Sends an `answer` or `refuse` frame, or raises `OverlaneError`."""
@@ -47,17 +45,15 @@ def _rejection(kind: int, method: str, cause: object) -> bytes:
 
 
 class Exports:
-    def __init__(self, runner: LoopRunner | ThreadRunner, published: Mapping[str, Object], is_exact: bool) -> None:
-        self._is_exact = is_exact
+    def __init__(self, runner: LoopRunner | ThreadRunner, published: Mapping[str, Object]) -> None:
         self._runner = runner
         self._published = published
         self._odd_numbers = itertools.count(1, 2)
         self._table: dict[int, _Export] = {}
-        # These five have an object's `id` as their key, because its class may redefine equality.
+        # These four have an object's `id` as their key, because its class may redefine equality.
         self._numbers: dict[int, list[int]] = {}
         self._call_counts: dict[int, int] = {}
         self._due_hooks: dict[int, Job] = {}
-        self._returned: WeakValueDictionary[int, Object] = WeakValueDictionary()
         self._released: WeakValueDictionary[int, Object] = WeakValueDictionary()
         self.running: dict[str, Call] = {}
         # A repeat waits here while its first run, from before the daemon's restart, goes on.
@@ -72,15 +68,11 @@ class Exports:
     def numbers_of(self, target: ByReference) -> list[int]:
         return self._numbers.get(id(target), [])
 
-    def mention(self, target: Object, to_publish: bool = False, is_result: bool = False) -> int:
+    def mention(self, target: Object, to_publish: bool = False) -> int:
         self._due_hooks.pop(id(target), None)
-        if is_result:
-            self._returned[id(target)] = target
         numbers = self._numbers.setdefault(id(target), [])
         if to_publish or not numbers:
-            needs_handle = hasattr(target, "__released__") or id(target) not in self._returned
-            is_self_held = self._is_exact or (needs_handle and not to_publish)
-            numbers.append(next(self._odd_numbers) + (SELF_HELD_MIN if is_self_held else 0))
+            numbers.append(next(self._odd_numbers))
             self._table[numbers[-1]] = _Export(target, 0, to_publish)
         number = numbers[-1 if to_publish else 0]
         self._table[number].mentions += 1
@@ -145,8 +137,7 @@ class Exports:
             name = method if isinstance(method, str) else ""
             if not (parameters := target._overlane_methods.get(name)):
                 return respond("refuse", _rejection(UNKNOWN_METHOD, name, "no such method"), ())
-            bind = parameters.bind_exactly if self._is_exact else parameters.bind
-            values, keywords = bind(value, body)
+            values, keywords = parameters.bind(value, body)
         except (TypeError, ValueError) as error:
             return respond("refuse", _rejection(BAD_ARGUMENTS, name, error), ())
         self.running[call.key] = call

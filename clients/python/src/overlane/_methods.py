@@ -1,15 +1,13 @@
 """The owner's side of remote objects: which methods can be called, and how they get their arguments."""
 
 import inspect
-import re
 import sys
 from collections.abc import Callable, Mapping
 from contextvars import ContextVar
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, ClassVar, get_origin
+from typing import Any, ClassVar
 
-from ._api import log
 from ._values import ByReference, is_spread
 
 if sys.version_info >= (3, 14):
@@ -20,16 +18,6 @@ if sys.version_info >= (3, 14):
 else:
     _signature = inspect.signature
 
-_SCALAR_ANNOTATIONS = (str, int, float, bool, bytes, "str", "int", "float", "bool", "bytes")
-_MAPPING_ANNOTATION = re.compile(r"(\w+\.)*([dD]ict|(Mutable)?Mapping)(\[.*\])?")
-
-
-def _is_mapping(annotation: object) -> bool:
-    if isinstance(annotation, str):
-        return bool(_MAPPING_ANNOTATION.fullmatch(annotation))
-    origin = get_origin(annotation) or annotation
-    return isinstance(origin, type) and issubclass(origin, Mapping)
-
 
 class Parameters:
     """Turns the one value of a call into a method's arguments."""
@@ -38,9 +26,6 @@ class Parameters:
         parameters = list(_signature(function).parameters.values())[1:]
         positional = [parameter for parameter in parameters if parameter.kind < parameter.KEYWORD_ONLY]
         self._signature, self._count = inspect.Signature(parameters), len(positional)
-        self._only = positional[0] if len(positional) == 1 else None
-        self._name = function.__qualname__
-        self._has_warned = False
         if 0 < len(positional) < len(parameters) or any(
             parameter.kind is parameter.VAR_POSITIONAL or parameter.default is not parameter.empty
             for parameter in positional
@@ -50,7 +35,7 @@ class Parameters:
                 "positional, or all keyword-only as in (self, *, name, limit=10); or start its name with an underscore"
             )
 
-    def bind_exactly(self, value: Any, body: bytes) -> tuple[list[Any], dict[str, Any]]:
+    def bind(self, value: Any, body: bytes) -> tuple[list[Any], dict[str, Any]]:
         """Binds as a local call does."""
         # Rust and JavaScript have no keywords, so their map fills keyword-only parameters.
         if isinstance(value, dict) and (is_spread(body) or not self._count):
@@ -64,31 +49,6 @@ class Parameters:
         if not values or len(values) != self._count:
             self._signature.bind(*values)
         return values, {}
-
-    def bind(self, value: Any, body: bytes) -> tuple[list[Any], dict[str, Any]]:
-        """Also converts between one collection and several arguments."""
-        if only := self._only:
-            if not isinstance(value, (list, dict)) or not is_spread(body):
-                return [value], {}
-            if isinstance(value, dict) and value.keys() == {only.name}:
-                named = value[only.name]
-                # In `search(query="tea")` for `query: dict`, the keyword can only be an entry of that dict.
-                is_entry = _is_mapping(only.annotation) and not isinstance(named, dict | None)
-                return [value if is_entry else named], {}
-            if only.annotation in _SCALAR_ANNOTATIONS:
-                raise TypeError(f"it takes only the argument {only.name}")
-            # A sole parameter also collects several values or keywords, as a tuple or a struct does in Rust.
-            return [value], {}
-        if self._count and isinstance(value, list) and len(value) == self._count:
-            if not self._has_warned and not is_spread(body):
-                self._has_warned = True
-                remedy = "open its node with exact_calls=True to keep a list whole"
-                log.warning("one list was spread over the parameters of %s; %s", self._name, remedy)
-            return value, {}
-        if value is not None and not isinstance(value, dict):
-            raise TypeError(f"it takes {self._count} positional arguments")
-        self._signature.bind(**value or {})
-        return [], value or {}
 
 
 class Object(ByReference):

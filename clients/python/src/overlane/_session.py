@@ -51,8 +51,6 @@ class NodeOptions(TypedDict, total=False):
     """The daemon's or an application's API token."""
     response_timeout: float
     """How long the daemon may take beyond a call's own `wait`: by default 5 s, or 30 s for a call that has none."""
-    exact_calls: bool
-    """This client's objects get arguments exactly as they were passed, and its own calls to them return handles."""
 
 
 class Session:
@@ -60,7 +58,6 @@ class Session:
 
     def __init__(self, home: Home, options: NodeOptions) -> None:
         self.home, self._options, self.process = home, options, os.getpid()
-        self.exact_calls = options.get("exact_calls", False)
         self._may_start = options.get("start", True) and "url" not in options
         if self._may_start:
             require_threads("start a daemon")

@@ -19,9 +19,6 @@ const HANDLES_MAX: usize = 65_536;
 /// A client that leaves more than this unread loses its session.
 const UNREAD_MAX_BYTES: usize = 128 * 1024 * 1024;
 
-/// From this number on, an export becomes a handle when its program passes or returns it to itself.
-const SELF_HELD_MIN: u64 = 1 << 52;
-
 type Slots = Vec<Result<Ref, TakenBack>>;
 
 pub(super) struct Handle {
@@ -156,10 +153,6 @@ impl Tables {
         self.export_numbers.contains_key(&object)
     }
 
-    fn self_held(&self, number: u64) -> Option<&Export> {
-        (number >= SELF_HELD_MIN).then(|| self.exports.get(&number))?
-    }
-
     pub(super) fn reply(&mut self, id: u64, origin: &Origin, outcome: Result<Reply, SessionError>) {
         if self.has_ended {
             return;
@@ -173,7 +166,7 @@ impl Tables {
                 was_own,
                 arguments,
             } => {
-                let is_returned = tables.self_held(number).is_some_and(|own| own.is_returned);
+                let is_returned = tables.exports.get(&number).is_some_and(|own| own.is_returned);
                 is_returned && !arguments.contains(&number) && (*was_own || tables.is_own(*target))
             }
             Origin::Other => false,
@@ -189,7 +182,7 @@ impl Tables {
     /// Passes a call to the client, and returns its number.
     pub(super) fn deliver(&mut self, call: Call, incoming: Incoming) -> Result<u64, SessionError> {
         let holds = |tables: &Self, number| {
-            let callback = tables.self_held(number).filter(|own| !own.is_returned);
+            let callback = tables.exports.get(&number).filter(|own| !own.is_returned);
             let holder = callback.and_then(|own| own.passed_to);
             call.from.is_none() && holder.is_some_and(|holder| tables.is_own(holder))
         };
