@@ -1,7 +1,7 @@
 // Leases and settles the messages of a node in a browser.
 import { decodeText } from "./bodies.js";
 import { call, hasCode } from "./errors.js";
-import { warnOfUnknown } from "./options.js";
+import { refuseUnknown } from "./options.js";
 import { sleep, Worker } from "./worker.js";
 
 /** @import { Received, WebNode } from "./bindings.js" */
@@ -153,12 +153,12 @@ export class Consumer {
       text: () => decodeText(received.body),
       ack: () => settle(false, () => node.settle([id], "ack")),
       reply: async (body, { headers, ...unknown } = {}) => {
-        warnOfUnknown("reply", unknown);
+        refuseUnknown("reply", unknown);
         await reply(body, { headers });
       },
       replyError: (reason) => reply(String(reason), { failed: true }),
       nack: async ({ delayMs, reason, unread, ...unknown } = {}) => {
-        warnOfUnknown("nack", unknown);
+        refuseUnknown("nack", unknown);
         const failed = settle(true, () => node.nack([received.lease], { delayMs, reason, unread }));
         // The prefetched messages wait behind the retry.
         await Promise.all([failed, this.#request.unordered || this.giveBack()]);

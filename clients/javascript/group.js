@@ -1,5 +1,5 @@
 import { call, OverlaneError } from "./errors.js";
-import { warnOfUnknown } from "./options.js";
+import { refuseUnknown } from "./options.js";
 import { GroupReader, withText } from "./posts.js";
 
 /** @import { WebNode } from "./bindings.js" */
@@ -51,7 +51,7 @@ export class Group extends GroupReader {
    * @returns {Promise<string>}
    */
   async post(body, options) {
-    warnOfUnknown("post", options, ["key"]);
+    refuseUnknown("post", options, ["key"]);
     return (await this.#post([body], options?.key))[0];
   }
 
@@ -62,7 +62,7 @@ export class Group extends GroupReader {
    * @returns {Promise<string[]>}
    */
   async postBatch(bodies, { key, ...unknown } = {}) {
-    warnOfUnknown("postBatch", unknown);
+    refuseUnknown("postBatch", unknown);
     if (!Array.isArray(bodies)) throw new TypeError("postBatch takes an array of bodies; use post for one");
     return this.#post(bodies, key);
   }

@@ -2,7 +2,7 @@ import init, * as bindings from "./bindings.js";
 import { call, OverlaneError } from "./errors.js";
 import { Events } from "./events.js";
 import { OverlaneNode } from "./node.js";
-import { warnOfUnknown } from "./options.js";
+import { refuseUnknown } from "./options.js";
 import { deleteReserve, openWithReserve } from "./reserve.js";
 import { losesLocks, openResumable } from "./resume.js";
 import { openShared } from "./shared/client.js";
@@ -103,7 +103,9 @@ export function open(name = "default", options = {}) {
  * @param {OpenOptions} options
  */
 async function openNode(name, { signal, wait, shared, ...options }) {
-  warnOfUnknown("open", options, NODE_OPTIONS);
+  refuseUnknown("open", options, NODE_OPTIONS);
+  // Firefox asks the user, who may never answer. A worker lacks the call, and an insecure page the whole object.
+  navigator.storage?.persist?.().catch(() => {});
   await load();
   const events = new Events();
   if (shared) return new OverlaneNode(await openShared(name, { ...options, signal, wait }, events), events);
@@ -163,7 +165,7 @@ export async function importIdentity(name, file, passphrase) {
  * @returns {Promise<void>}
  */
 export async function deleteNode(name, options) {
-  warnOfUnknown("deleteNode", options, ["force"]);
+  refuseUnknown("deleteNode", options, ["force"]);
   await load();
   if (options?.force && navigator.locks) {
     await call(() => bindings.checkOptions({ name }));

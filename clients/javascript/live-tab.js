@@ -1,7 +1,7 @@
 // A tab's live messages.
 import { call, callUnlessClosed } from "./errors.js";
 import { liveBody, startListener } from "./live.js";
-import { warnOfUnknown } from "./options.js";
+import { refuseUnknown } from "./options.js";
 
 /** @import { WebNode } from "./bindings.js" */
 /** @import { Live } from "./records.js" */
@@ -23,11 +23,11 @@ export function liveOf(node, namespace) {
     namespace,
     send: (to, body) => call(() => node.sendLive(peer(to), namespace, liveBody(body))),
     reach(to, { signal, ...unknown } = {}) {
-      warnOfUnknown("reach", unknown);
+      refuseUnknown("reach", unknown);
       return call(() => node.reachLive(peer(to), namespace, signal));
     },
     listen({ signal, ...unknown } = {}) {
-      warnOfUnknown("listen", unknown);
+      refuseUnknown("listen", unknown);
       return startListener((sink) => feed(node, namespace, sink), signal);
     },
   };

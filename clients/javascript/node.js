@@ -4,7 +4,7 @@ import { Download } from "./download.js";
 import { call, callUnlessClosed, closedError, convert, OverlaneError } from "./errors.js";
 import { Group } from "./group.js";
 import { liveOf } from "./live-tab.js";
-import { warnOfUnknown } from "./options.js";
+import { refuseUnknown } from "./options.js";
 import { joinStart } from "./posts.js";
 import { retryParked } from "./worker.js";
 
@@ -77,7 +77,7 @@ export class OverlaneNode {
    * @param {Abortable} [options]
    */
   async join(ticket, { signal, ...unknown } = {}) {
-    warnOfUnknown("join", unknown);
+    refuseUnknown("join", unknown);
     return (await call(() => this.#node.join(ticket, signal))).did;
   }
 
@@ -95,7 +95,7 @@ export class OverlaneNode {
    * @param {Abortable} [options]
    */
   connect(peer, { signal, ...unknown } = {}) {
-    warnOfUnknown("connect", unknown);
+    refuseUnknown("connect", unknown);
     return call(() => this.#node.connect(peer, signal));
   }
 
@@ -127,7 +127,7 @@ export class OverlaneNode {
    */
   #send(method, to, messages) {
     return call(() => {
-      for (const message of messages) warnOfUnknown(method, message, SEND_OPTIONS);
+      for (const message of messages) refuseUnknown(method, message, SEND_OPTIONS);
       const options = messages.map(({ body, key, namespace, fileName, ttlMs, receipt, headers }) => (
         { key, namespace, ttlMs, headers, alone: receipt, fileName: fileName ?? (body instanceof File ? body.name : undefined) }
       ));
@@ -146,7 +146,7 @@ export class OverlaneNode {
    * @returns {Promise<Reply>}
    */
   async request(to, body, { key, namespace, headers, timeoutMs = REQUEST_TIMEOUT_MS, signal, ...unknown } = {}) {
-    warnOfUnknown("request", unknown);
+    refuseUnknown("request", unknown);
     const options = { key, namespace, headers, ttlMs: timeoutMs };
     const reply = await call(() => this.#bodies.submit([body], ([body]) => this.#node.ask(this.#peer(to), { ...options, body }, signal)));
     return { ...reply, text: () => decodeText(reply.body) };
@@ -180,7 +180,7 @@ export class OverlaneNode {
    * @param {Abortable} [options]
    */
   outcome(id, { signal, ...unknown } = {}) {
-    warnOfUnknown("outcome", unknown);
+    refuseUnknown("outcome", unknown);
     return call(() => this.#node.sendStatus(id, "final", signal));
   }
 
@@ -190,7 +190,7 @@ export class OverlaneNode {
    * @param {Abortable} [options]
    */
   receipt(id, { signal, ...unknown } = {}) {
-    warnOfUnknown("receipt", unknown);
+    refuseUnknown("receipt", unknown);
     return call(() => this.#node.receipt(id, signal));
   }
 
@@ -224,7 +224,7 @@ export class OverlaneNode {
    * @param {{ unconfirmed?: boolean }} [options]
    */
   retryAll(to, options = {}) {
-    warnOfUnknown("retryAll", options, ["unconfirmed"]);
+    refuseUnknown("retryAll", options, ["unconfirmed"]);
     return call(() => this.#node.retryAll(to, options));
   }
 
@@ -233,7 +233,7 @@ export class OverlaneNode {
    * @param {{ to?: string, failed?: boolean, after?: string, limit?: number }} [options]
    */
   outbox(options = {}) {
-    warnOfUnknown("outbox", options, ["to", "failed", "after", "limit"]);
+    refuseUnknown("outbox", options, ["to", "failed", "after", "limit"]);
     return call(() => this.#node.outbox(options));
   }
 
@@ -243,7 +243,7 @@ export class OverlaneNode {
    * @returns {Promise<Message>}
    */
   async receive({ from, namespace, unordered, leaseMs, signal, ...unknown } = {}) {
-    warnOfUnknown("receive", unknown, CONSUMER_NAME);
+    refuseUnknown("receive", unknown, CONSUMER_NAME);
     const consumer = this.#consumer({ consumer: SINGLE_CONSUMER, from, namespace, unordered, leaseMs });
     try {
       return consumer.message(await consumer.next(1, signal));
@@ -264,7 +264,7 @@ export class OverlaneNode {
    * @returns {AsyncGenerator<Message, void, void>}
    */
   async *messages({ from, namespace, unordered, leaseMs, prefetch, signal, ...unknown } = {}) {
-    warnOfUnknown("messages", unknown, CONSUMER_NAME);
+    refuseUnknown("messages", unknown, CONSUMER_NAME);
     const consumer = this.#consumer({ consumer: ++this.#lastConsumer, from, namespace, unordered, leaseMs, prefetch });
     // A timed lease must not run while its message waits here.
     const limit = prefetch ?? (leaseMs === undefined ? undefined : 1);
@@ -289,7 +289,7 @@ export class OverlaneNode {
    * @returns {Promise<import("./records.js").Consumer>}
    */
   async consume(handler, { from, namespace, unordered, signal, concurrency, timeLimitMs, prefetch, count, idleTimeoutMs, ...unknown } = {}) {
-    warnOfUnknown("consume", unknown, CONSUMER_NAME);
+    refuseUnknown("consume", unknown, CONSUMER_NAME);
     if (this.#closing) throw closedError();
     const consumer = this.#consumer({ consumer: ++this.#lastConsumer, from, namespace, unordered });
     return new TabWorker(consumer, handler, { signal, concurrency, timeLimitMs, prefetch, count, idleTimeoutMs }).start(this.#workers);
@@ -317,7 +317,7 @@ export class OverlaneNode {
    * @param {Selection & { parked?: boolean, limit?: number, bodies?: boolean }} [options]
    */
   queue(options = {}) {
-    warnOfUnknown("queue", options, ["from", "namespace", "parked", "limit", "bodies"]);
+    refuseUnknown("queue", options, ["from", "namespace", "parked", "limit", "bodies"]);
     return call(() => this.#node.listQueue(options));
   }
 
@@ -352,7 +352,7 @@ export class OverlaneNode {
    * @param {JoinGroupOptions} [options]
    */
   async joinGroup(ticket, { name, owner, from, last, publishOnly, signal, ...unknown } = {}) {
-    warnOfUnknown("joinGroup", unknown);
+    refuseUnknown("joinGroup", unknown);
     const options = { name, owner, ...joinStart({ from, last, publishOnly }) };
     return new Group(this.#node, this.#bodies, await call(() => this.#node.joinGroup(ticket, options, signal)));
   }
@@ -378,7 +378,7 @@ export class OverlaneNode {
    * @param {Abortable} [options]
    */
   async fetch(ticket, { signal, ...unknown } = {}) {
-    warnOfUnknown("fetch", unknown);
+    refuseUnknown("fetch", unknown);
     return new Download(await call(() => this.#node.fetch(ticket, signal)), signal);
   }
 
@@ -421,7 +421,7 @@ export class OverlaneNode {
    * @param {Abortable} [options]
    */
   events({ signal, ...unknown } = {}) {
-    warnOfUnknown("events", unknown);
+    refuseUnknown("events", unknown);
     return this.#events.subscribe(signal);
   }
 

@@ -1,32 +1,14 @@
-// Checks option objects. An unknown option is only a warning, because programs pass objects with fields of their own.
-
-const WARNINGS_MAX = 100;
-/** @type {Set<string>} */
-const warned = new Set();
-const inNode = Boolean(globalThis.process?.versions?.node);
+// Checks option objects.
 
 /**
- * @param {string} code
- * @param {string} warning
- */
-export function warnOnce(code, warning) {
-  if (warned.has(warning) || warned.size >= WARNINGS_MAX) return;
-  warned.add(warning);
-  if (inNode) process.emitWarning(warning, { type: "OverlaneWarning", code });
-  else console.warn(`overlane: ${warning}`);
-}
-
-/**
- * Warns once of each option.
+ * Throws on an unknown option, because a misspelt one would silently lose its effect.
  * @param {string} method
  * @param {object | undefined} unknown What remains after the method has taken its options.
  * @param {string[]} [known] The options that it has left in there.
  */
-export function warnOfUnknown(method, unknown, known = []) {
+export function refuseUnknown(method, unknown, known = []) {
   for (const [name, value] of Object.entries(unknown ?? {})) {
-    if (known.includes(name)) continue;
-    const warning = `${method}() ignores the unknown option "${name}"; see ${inNode ? "the Node.js reference" : "its types"} for its options`;
-    if (value !== undefined) warnOnce("OVERLANE_UNKNOWN_OPTION", warning);
+    if (value !== undefined && !known.includes(name)) throw new TypeError(`${method}() has no option "${name}"; its types list the options`);
   }
 }
 

@@ -1,7 +1,7 @@
 // Reads a group, in a tab and in Node.js.
 import { decodeText } from "./bodies.js";
 import { hasCode, OverlaneError } from "./errors.js";
-import { requireInteger, warnOfUnknown } from "./options.js";
+import { requireInteger, refuseUnknown } from "./options.js";
 import { sleep, TIMER_MAX_MS } from "./worker.js";
 
 /** @import { Abortable, JoinGroupOptions, Page, Post, ReadAfterOptions, ReadOptions } from "./records.js" */
@@ -71,7 +71,7 @@ export class GroupReader {
    * @returns {Promise<void>}
    */
   async synced({ signal, ...unknown } = {}) {
-    warnOfUnknown("synced", unknown);
+    refuseUnknown("synced", unknown);
     for (let pauseMs = SYNC_POLL_MS.first; ; pauseMs = Math.min(2 * pauseMs, SYNC_POLL_MS.most)) {
       signal?.throwIfAborted();
       const { settled, removed } = await this.#source.progress(signal);
@@ -100,7 +100,7 @@ export class GroupReader {
    * @returns {Promise<Post[]>}
    */
   async read({ from, limit, last, before, ...unknown } = {}) {
-    warnOfUnknown("read", unknown);
+    refuseUnknown("read", unknown);
     if (last === undefined && before === undefined) {
       return (await this.#source.page(from ?? 0, { limit: limit ?? LIMIT_DEFAULT })).map(withText);
     }
@@ -164,7 +164,7 @@ export class GroupReader {
    * @returns {Promise<Page>}
    */
   async readAfter(cursor, { from = "beginning", limit = LIMIT_DEFAULT, waitMs = 0, signal, ...unknown } = {}) {
-    warnOfUnknown("readAfter", unknown);
+    refuseUnknown("readAfter", unknown);
     const start = NEW_CURSORS.get(from);
     if (!start) throw new RangeError(`from must be "beginning", "now" or "last", not ${from}`);
     if (typeof (cursor ?? "") !== "string") throw new TypeError("readAfter takes a cursor or undefined first, and then its options");
@@ -189,7 +189,7 @@ export class GroupReader {
    * @returns {AsyncGenerator<Post, void, void>}
    */
   async *posts({ from = 0, signal, ...unknown } = {}) {
-    warnOfUnknown("posts", unknown);
+    refuseUnknown("posts", unknown);
     for (;;) {
       const page = await this.#source.page(from, { limit: PAGE_MAX, wait: true, signal })
         .catch((error) => (hasCode(error, "node/closed") ? undefined : Promise.reject(error)));

@@ -1,7 +1,7 @@
 // Groups and their subscriptions.
 import { BodyReader } from "../bodies.js";
 import { OverlaneError } from "../errors.js";
-import { warnOfUnknown } from "../options.js";
+import { refuseUnknown } from "../options.js";
 import { GroupReader, withText } from "../posts.js";
 import { hasCode } from "./api.js";
 import { present } from "./reports.js";
@@ -195,7 +195,7 @@ export class Group extends GroupReader {
    * @returns {Promise<string>}
    */
   async invite(peer, { history, host = false, member = true, ...unknown } = {}) {
-    warnOfUnknown("invite", unknown);
+    refuseUnknown("invite", unknown);
     return (await this.#invite({ account: peer, member, host }, history)).ticket;
   }
 
@@ -206,7 +206,7 @@ export class Group extends GroupReader {
    * @returns {Promise<Invitation>}
    */
   async inviteTag(tag, { history, ...unknown } = {}) {
-    warnOfUnknown("inviteTag", unknown);
+    refuseUnknown("inviteTag", unknown);
     return this.#inviteMany({ tag }, history);
   }
 
@@ -216,7 +216,7 @@ export class Group extends GroupReader {
    * @returns {Promise<Invitation>}
    */
   async inviteAll({ history, ...unknown } = {}) {
-    warnOfUnknown("inviteAll", unknown);
+    refuseUnknown("inviteAll", unknown);
     return this.#inviteMany({ all: true }, history);
   }
 
@@ -259,7 +259,7 @@ export class Group extends GroupReader {
    * @returns {Promise<string>}
    */
   async post(body, { key, waitMs, ...unknown } = {}) {
-    warnOfUnknown("post", unknown);
+    refuseUnknown("post", unknown);
     return (await this.#groups.post(this.id, [body], { key, waitMs }))[0];
   }
 
@@ -270,7 +270,7 @@ export class Group extends GroupReader {
    * @returns {Promise<string[]>}
    */
   async postBatch(bodies, { key, waitMs, ...unknown } = {}) {
-    warnOfUnknown("postBatch", unknown);
+    refuseUnknown("postBatch", unknown);
     if (!Array.isArray(bodies)) throw new TypeError("postBatch takes an array of bodies; use post for one");
     return this.#groups.post(this.id, bodies, { key, waitMs });
   }
@@ -289,7 +289,7 @@ export class Group extends GroupReader {
    * @returns {Promise<Retention>}
    */
   async setRetention({ keepMs, posts, maxBytes, keepLatest, reset, ...unknown }) {
-    warnOfUnknown("setRetention", unknown);
+    refuseUnknown("setRetention", unknown);
     const fields = { keep_ms: keepMs, keep_posts: posts, keep_max_bytes: maxBytes, keep_latest: keepLatest, reset };
     const report = await this.#call("retention", fields).catch(needs("limits for one group", "0.6.0"));
     return { keepMs: report.keep_ms, keepPosts: report.keep_posts, keepMaxBytes: report.keep_max_bytes, keepLatest: report.keep_latest };
@@ -333,7 +333,7 @@ export class Group extends GroupReader {
    * @returns {Promise<Subscription>}
    */
   async subscribe(name, { from = "beginning", ...unknown } = {}) {
-    warnOfUnknown("subscribe", unknown);
+    refuseUnknown("subscribe", unknown);
     if (from instanceof Date && Number.isNaN(from.getTime())) throw new RangeError("`from` is an invalid date");
     const json = { group: this.id, name, ...(from instanceof Date ? { since_ms: from.getTime() } : { from }) };
     const report = await this.#groups.callNew("subscriptions", "POST", "/v1/groups/subscribe", json)

@@ -1,5 +1,5 @@
 import { OverlaneError } from "../errors.js";
-import { requireInteger, warnOfUnknown } from "../options.js";
+import { requireInteger, refuseUnknown } from "../options.js";
 import { TIMER_MAX_MS } from "../worker.js";
 import { OverlaneNode } from "./node.js";
 import { Session } from "./session.js";
@@ -76,7 +76,7 @@ export { OverlaneError, OverlaneNode };
  */
 export async function open(path, options = {}) {
   const { start, listen, private: isPrivate, team, settings, program, url, token, responseTimeoutMs, ...unknown } = options;
-  warnOfUnknown("open", unknown);
+  refuseUnknown("open", unknown);
   requireInteger("responseTimeoutMs", responseTimeoutMs, 1, TIMER_MAX_MS);
   if (url && path !== undefined) throw new TypeError("pass either a home or `url`");
   const session = new Session(path, { start, listen, private: isPrivate, team, settings, program, url, token, responseTimeoutMs });

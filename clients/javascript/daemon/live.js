@@ -1,7 +1,7 @@
 // Live messages through a daemon.
 import { OverlaneError } from "../errors.js";
 import { LISTENER_MESSAGES_MAX, liveBody, startListener } from "../live.js";
-import { warnOfUnknown } from "../options.js";
+import { refuseUnknown } from "../options.js";
 import { hasCode, isGone } from "./api.js";
 import { needs } from "./groups.js";
 import { liveMessage } from "./reports.js";
@@ -50,12 +50,12 @@ export class LiveMessages {
       namespace,
       send: async (to, body) => this.#send({ to, namespace }, liveBody(body)),
       reach: async (to, { signal, ...unknown } = {}) => {
-        warnOfUnknown("reach", unknown);
+        refuseUnknown("reach", unknown);
         const call = { query: { to, namespace, reach: true }, signal, workMs: REACH_MS };
         return (await this.#session.api.call("POST", PATH, call).catch(explainAge)).reached;
       },
       listen: ({ signal, ...unknown } = {}) => {
-        warnOfUnknown("listen", unknown);
+        refuseUnknown("listen", unknown);
         return this.#listen(namespace, signal);
       },
     };

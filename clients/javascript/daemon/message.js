@@ -1,5 +1,5 @@
 import { decodeText } from "../bodies.js";
-import { warnOfUnknown } from "../options.js";
+import { refuseUnknown } from "../options.js";
 import { duration, hasCode } from "./api.js";
 import * as reports from "./reports.js";
 
@@ -42,12 +42,12 @@ export function leasedMessage(received, { api, bodies, settle, ordered }) {
     text: () => decodeText(message.body),
     ack: () => settle("/v1/ack", { body: message.id }),
     reply: (body, { headers, ...unknown } = {}) => {
-      warnOfUnknown("reply", unknown);
+      refuseUnknown("reply", unknown);
       return bodies.submit([body], ([body]) => reply({ body: Buffer.from(body), headers }));
     },
     replyError: (reason) => reply({ query: { error: true }, body: reasonText(reason) }),
     nack: async ({ delayMs, reason, unread, ...unknown } = {}) => {
-      warnOfUnknown("nack", unknown);
+      refuseUnknown("nack", unknown);
       const json = { ids: [received.lease], delay: duration(delayMs), reason: reason && reasonText(reason) };
       const failed = settle("/v1/nack", { query: { unread }, json });
       await Promise.all([failed, ordered?.giveBack(failed)]);

@@ -4,7 +4,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { BodyReader, decodeText } from "../bodies.js";
 import { OverlaneError } from "../errors.js";
-import { keyOf, warnOfUnknown } from "../options.js";
+import { keyOf, refuseUnknown } from "../options.js";
 import { joinStart } from "../posts.js";
 import { retryParked } from "../worker.js";
 import { RECONNECT_MS, duration, hasCode, isGone, isUnanswered } from "./api.js";
@@ -116,7 +116,7 @@ export class OverlaneNode {
    * @returns {Promise<string>}
    */
   async invite({ name, tags = [], urls = [], uses, expiresMs, shared, ...unknown } = {}) {
-    warnOfUnknown("invite", unknown);
+    refuseUnknown("invite", unknown);
     const options = [...urls.map((url) => ["url", url]), ...tags.map((tag) => ["tag", tag]), ["uses", uses], ["expires", duration(expiresMs)]];
     const flags = options.flatMap(([flag, value]) => (value === undefined ? [] : `--${flag}=${value}`)).concat(shared ? "--shared" : []);
     return (await this.#command(["invite", ...flags, "--", ...(name === undefined ? [] : [name])])).ticket;
@@ -130,7 +130,7 @@ export class OverlaneNode {
    * @returns {Promise<string>}
    */
   async join(ticket, { signal, ...unknown } = {}) {
-    warnOfUnknown("join", unknown);
+    refuseUnknown("join", unknown);
     const { did, changed, joined, failure } = await this.#command(["join", "-"], { input: ticket, signal });
     if (failure && !joined && (changed || failure.error !== "link/unreachable")) throw new OverlaneError(failure.error, "unreachable", failure.message);
     return did;
@@ -225,7 +225,7 @@ export class OverlaneNode {
    * @param {SendOptions} [options]
    */
   async send(to, body, { key, id, namespace, fileName, ttlMs, waitMs, receipt, headers, ...unknown } = {}) {
-    warnOfUnknown("send", unknown);
+    refuseUnknown("send", unknown);
     fileName ??= body instanceof File ? body.name : undefined;
     const query = { to, namespace, file_name: fileName, ttl: duration(ttlMs), alone: receipt };
     return this.#send("/v1/messages", body, { query, key: keyOf(key, id), headers }, waitMs);
@@ -238,7 +238,7 @@ export class OverlaneNode {
    * @param {Omit<SendOptions, "receipt">} [options]
    */
   async sendMany(to, body, { key, id, namespace, fileName, ttlMs, waitMs, headers, ...unknown } = {}) {
-    warnOfUnknown("sendMany", unknown);
+    refuseUnknown("sendMany", unknown);
     fileName ??= body instanceof File ? body.name : undefined;
     const query = { ...to, namespace, file_name: fileName, ttl: duration(ttlMs) };
     return this.#send("/v1/messages/many", body, { query, key: keyOf(key, id), headers }, waitMs);
@@ -255,7 +255,7 @@ export class OverlaneNode {
     const needsSend = (/** @type {SendOptions} */ it) => it.ttlMs !== ttlMs || it.fileName || it.receipt;
     if (messages.some(needsSend)) throw badRequest("a batch has one ttlMs, and no fileName or receipt; use send for those");
     const options = messages.map(({ key, id, namespace, headers, ...others }) => {
-      warnOfUnknown("sendBatch", { ...others, body: undefined, ttlMs: undefined });
+      refuseUnknown("sendBatch", { ...others, body: undefined, ttlMs: undefined });
       return { key: keyOf(key, id), namespace, headers };
     });
     const encode = (/** @type {string | Uint8Array} */ it) => (typeof it === "string" ? { text: it } : { hex: Buffer.from(it).toString("hex") });
@@ -273,7 +273,7 @@ export class OverlaneNode {
    * @returns {Promise<Reply>}
    */
   async request(to, body, { key, id, namespace, headers, timeoutMs = REQUEST_TIMEOUT_DEFAULT_MS, signal, ...unknown } = {}) {
-    warnOfUnknown("request", unknown);
+    refuseUnknown("request", unknown);
     const query = { to, namespace, timeout: duration(timeoutMs) }, limitMs = Number(timeoutMs) + REQUEST_GRACE_MS;
     const reply = await this.#bodies.submit([body], ([body]) => (
       this.#api.call("POST", "/v1/request", { query, key: keyOf(key, id), body: Buffer.from(body), headers, signal, limitMs, after: this.#sends.settled })
@@ -300,7 +300,7 @@ export class OverlaneNode {
    * @param {{ waitMs?: number, until?: "final" | "settled" }} [options]
    */
   async sendStatus(id, { waitMs, until, ...unknown } = {}) {
-    warnOfUnknown("sendStatus", unknown);
+    refuseUnknown("sendStatus", unknown);
     return reports.sendStatus(await this.#api.call("GET", outboxPath(id), { query: { until }, waitMs }));
   }
 
@@ -310,7 +310,7 @@ export class OverlaneNode {
    * @param {Abortable} [options]
    */
   async outcome(id, { signal, ...unknown } = {}) {
-    warnOfUnknown("outcome", unknown);
+    refuseUnknown("outcome", unknown);
     for (;;) {
       const status = reports.sendStatus(await this.#persist(() => this.#api.call("GET", outboxPath(id), { waitMs: OUTCOME_POLL_MS, signal }), signal));
       if (status.final) return status;
@@ -350,7 +350,7 @@ export class OverlaneNode {
    * @returns {Promise<{ messages: number, unconfirmed: number }>}
    */
   retryAll(to, { unconfirmed, ...unknown } = {}) {
-    warnOfUnknown("retryAll", unknown);
+    refuseUnknown("retryAll", unknown);
     return this.#api.call("POST", "/v1/outbox/retry", { query: { to, unconfirmed } });
   }
 
@@ -417,7 +417,7 @@ export class OverlaneNode {
    * @returns {Promise<Message>}
    */
   async receive({ from, namespace, unordered, leaseMs, name, signal, ...unknown } = {}) {
-    warnOfUnknown("receive", unknown);
+    refuseUnknown("receive", unknown);
     const options = { from, namespace, unordered, leaseMs, name, signal };
     const next = await this.#next(undefined, options, { max: 1 });
     if (!next) throw new OverlaneError("node/closed", "usage", "this client is closed");
@@ -436,7 +436,7 @@ export class OverlaneNode {
    * @returns {AsyncGenerator<Message, void, void>}
    */
   async *messages({ from, namespace, unordered, leaseMs, name, signal, prefetch, ...unknown } = {}) {
-    warnOfUnknown("messages", unknown);
+    refuseUnknown("messages", unknown);
     const options = { from, namespace, unordered, leaseMs, name, signal };
     // A timed lease must not run while its message waits here.
     const limits = { max: prefetch ?? (leaseMs === undefined ? undefined : 1), max_unacked: prefetch };
@@ -473,7 +473,7 @@ export class OverlaneNode {
    * @returns {Promise<import("../records.js").Consumer>}
    */
   async consume(handler, { from, namespace, unordered, name, signal, concurrency, timeLimitMs, prefetch, count, idleTimeoutMs, ...unknown } = {}) {
-    warnOfUnknown("consume", unknown);
+    refuseUnknown("consume", unknown);
     if (this.#closing) throw new OverlaneError("node/closed", "usage", "this client is closed");
     const options = { from, namespace, unordered, name, signal, concurrency, timeLimitMs, prefetch, count, idleTimeoutMs };
     return new DaemonWorker(this.#session, handler, options).start(this.#workers);
@@ -530,7 +530,7 @@ export class OverlaneNode {
    * @returns {Promise<Group>}
    */
   async createGroup(name, { existOk, ...unknown } = {}) {
-    warnOfUnknown("createGroup", unknown);
+    refuseUnknown("createGroup", unknown);
     return new Group(this.#groups, await this.#api.call("POST", "/v1/groups", { json: { name } }).catch(async (error) => {
       const existing = existOk && hasCode(error, "group/name_taken") && await this.#groups.find(name);
       return existing?.owned ? existing : Promise.reject(error);
@@ -544,7 +544,7 @@ export class OverlaneNode {
    * @returns {Promise<Group>}
    */
   async joinGroup(ticket, { name, owner, from, last, publishOnly, signal, ...unknown } = {}) {
-    warnOfUnknown("joinGroup", unknown);
+    refuseUnknown("joinGroup", unknown);
     const start = joinStart({ from, last, publishOnly });
     const json = { ticket, name, owner, from: start.from, since_ms: start.sinceMs, last: start.last, publish_only: start.publishOnly };
     const joining = this.#api.call("POST", "/v1/groups/join", { query: { exist_ok: true }, json, signal })
@@ -584,7 +584,7 @@ export class OverlaneNode {
    * @returns {Promise<Share>}
    */
   async share(path, { copy = false, ...unknown } = {}) {
-    warnOfUnknown("share", unknown);
+    refuseUnknown("share", unknown);
     const json = { path: absolute(path) };
     // Hashing takes as long as the content needs.
     const inPlace = () => this.#api.call("POST", "/v1/share", { json, limitMs: Infinity }).catch((error) => {
@@ -627,7 +627,7 @@ export class OverlaneNode {
   async fetch(ticket, options = {}) {
     if (typeof options === "string" || options instanceof URL) throw new TypeError("pass the target as { path }");
     const { path, wait, signal, ...unknown } = options;
-    warnOfUnknown("fetch", unknown);
+    refuseUnknown("fetch", unknown);
     const slash = typeof path === "string" && path.endsWith("/") ? "/" : "";
     const target = path === undefined ? [] : [`--output=${absolute(path)}${slash}`], directory = process.cwd();
     // The program resumes a download, checks its hash and unpacks a folder safely.

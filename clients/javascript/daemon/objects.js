@@ -1,6 +1,6 @@
 // The public interface of remote objects.
 import { OverlaneError, hasCode } from "../errors.js";
-import { requireInteger, warnOfUnknown } from "../options.js";
+import { requireInteger, refuseUnknown } from "../options.js";
 import { TIMER_MAX_MS } from "../worker.js";
 import { handleOf, isReference, release } from "./bridge.js";
 import { NO_BODY } from "./channel.js";
@@ -23,7 +23,7 @@ const OWN_MISTAKES = ["refs/too_large", "refs/foreign"];
  * @param {(signal: AbortSignal | undefined) => Promise<T>} work
  */
 async function within({ timeoutMs, signal, ...unknown }, subject, work) {
-  warnOfUnknown(subject, unknown);
+  refuseUnknown(subject, unknown);
   requireInteger("timeoutMs", timeoutMs, 0, TIMER_MAX_MS);
   signal?.throwIfAborted();
   if (timeoutMs === undefined) return work(signal);

@@ -253,10 +253,10 @@ test("a member joins from a point, reads the latest values and limits what it ke
 });
 
 test("options follow the command line, and a slow loop leaves the backlog to others", LIMIT, async (t) => {
-  const node = await open(join(root, "options")), warning = once(process, "warning");
+  const node = await open(join(root, "options"));
   t.after(() => node.close());
-  const sent = await node.send("self", "pay", /** @type {object} */ ({ id: "k", ttl: 5 }));
-  assert.match((await warning)[0].message, /^send\(\) ignores the unknown option "ttl"/);
+  await assert.rejects(node.send("self", "lost", /** @type {object} */ ({ ttl: 5 })), /^TypeError: send\(\) has no option "ttl"/);
+  const sent = await node.send("self", "pay", { id: "k" });
   assert.equal((await node.sendBatch("self", [{ body: "pay", id: "k" }, { body: "next" }]))[0].id, sent.id);
   assert.equal((await node.send("ab".repeat(20), "never", { waitMs: 10 })).final, false);
   await assert.rejects(node.consume(() => {}, { concurrency: 0 }), RangeError);

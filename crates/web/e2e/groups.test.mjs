@@ -174,8 +174,8 @@ export default [
       }));
       assert.deepEqual([refusal.id, refusal.code, typeof refusal.refusedMs], [late, "log/too_old", "number"]);
 
-      await tab.run((node) => node.send("self", "", /** @type {object} */ ({ id: "k" })));
-      await until("the option is reported", () => tab.log.includes('send() ignores the unknown option "id"'));
+      const refused = await tab.run((node) => node.send("self", "", /** @type {object} */ ({ id: "k" })).then(() => "sent", String));
+      assert.match(refused, /send\(\) has no option "id"/);
     },
   },
 ];

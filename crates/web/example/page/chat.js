@@ -273,8 +273,6 @@ addEventListener("drop", (event) => {
   event.preventDefault();
   sendFiles(event.dataTransfer.files);
 });
-// Asks the browser not to evict the identity when the disk runs low.
-element("compose").addEventListener("submit", () => navigator.storage.persist(), { once: true });
 
 const entries = await history.all();
 for (const entry of entries) {
