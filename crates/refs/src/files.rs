@@ -29,6 +29,8 @@ pub struct About {
     pub size: u64,
     /// The BLAKE3 hash of its content.
     pub hash: [u8; 32],
+    /// Whether every user of its owner's machine can read all of it. Otherwise a fetched copy is private to its user.
+    pub is_public: bool,
 }
 
 impl About {
@@ -138,18 +140,28 @@ pub enum Wanted {
 
 impl Encode for About {
     fn encode(&self, writer: &mut Writer) {
-        let writer = writer.array(3).text(&self.name);
+        // Notes that were stored without the fourth field read as private, which is the safe guess.
+        let writer = writer.array(if self.is_public { 4 } else { 3 }).text(&self.name);
         writer.value(&self.size).value(&self.hash);
+        if self.is_public {
+            writer.boolean(true);
+        }
     }
 }
 
 impl<'a> Decode<'a> for About {
     fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(3)?;
+        let at = reader.at();
+        let fields = reader.array()?;
         Ok(Self {
             name: short(reader, NAME_MAX_BYTES)?,
             size: reader.value()?,
             hash: reader.value()?,
+            is_public: match fields {
+                3 => false,
+                4 if reader.boolean()? => true,
+                _ => return Err(Reader::invalid(at, "file metadata")),
+            },
         })
     }
 }
@@ -255,6 +267,7 @@ mod tests {
             name: "notes.txt".to_owned(),
             size: 7,
             hash: [3; 32],
+            is_public: true,
         };
         for note in [
             Note::Shared {

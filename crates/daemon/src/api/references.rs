@@ -77,6 +77,8 @@ pub struct FileReport {
     pub size: u64,
     /// The BLAKE3 hash of its content.
     pub hash: String,
+    /// Whether every user of its owner's machine can read all of it. Otherwise, keep a fetched copy private.
+    pub public: bool,
     /// Its local path, if this node shares it.
     pub path: Option<String>,
 }
@@ -544,6 +546,7 @@ fn file(about: &About, path: Option<String>) -> FileReport {
         name: about.name.clone(),
         size: about.size,
         hash: hex::encode(about.hash),
+        public: about.is_public,
         path,
     }
 }

@@ -32,6 +32,9 @@ pub(super) struct CopyParams {
     size: u64,
     /// The BLAKE3 hash of the body, in hexadecimal.
     hash: String,
+    /// Whether fetched copies may be readable by other users. By default they are private.
+    #[serde(default)]
+    public: bool,
 }
 
 impl CopyParams {
@@ -44,7 +47,7 @@ impl CopyParams {
         let mut hash = [0; 32];
         hex::decode_to_slice(self.hash, &mut hash)
             .map_err(|_| bad_request("hash must be 64 hexadecimal digits"))?;
-        Ok(About { name, size, hash })
+        Ok(About { name, size, hash, is_public: self.public })
     }
 }
 

@@ -273,12 +273,13 @@ fn about(
         name,
         size,
         hash: digits,
+        public,
         ..
     }: FileReport,
 ) -> Result<About, Failure> {
     let mut hash = [0; 32];
     hex::decode_to_slice(digits, &mut hash).map_err(|_| interrupted())?;
-    Ok(About { name, size, hash })
+    Ok(About { name, size, hash, is_public: public })
 }
 
 fn interrupted() -> Failure {

@@ -62,9 +62,9 @@ impl Download {
         let partial = partial_path(&target, about);
         let mut hasher = blake3::Hasher::new();
         let sink = match about.is_folder() {
-            true => Sink::Folder(Box::new(Unpacker::open(&partial, about.size, &mut hasher)?)),
+            true => Sink::Folder(Box::new(Unpacker::open(&partial, about, &mut hasher)?)),
             false => {
-                let file = resume_file(&partial, about.size, &mut hasher);
+                let file = resume_file(&partial, about, &mut hasher);
                 Sink::File(file.map_err(ShareError::unwritable(&partial))?)
             }
         };
@@ -186,9 +186,14 @@ fn partial_path(target: &Path, about: &About) -> PathBuf {
     target.with_file_name(name)
 }
 
-fn resume_file(path: &Path, size: u64, hasher: &mut blake3::Hasher) -> io::Result<LockFile> {
-    let file = lock(open_own_file(path, 0o666)?)?;
-    file.set_len(io::copy(&mut (&*file).take(size), hasher)?)?;
+/// The permission bits that a fetched file may have, before the umask.
+pub(super) fn mode_mask(about: &About) -> u16 {
+    if about.is_public { 0o777 } else { 0o700 }
+}
+
+fn resume_file(path: &Path, about: &About, hasher: &mut blake3::Hasher) -> io::Result<LockFile> {
+    let file = lock(open_own_file(path, 0o666 & mode_mask(about))?)?;
+    file.set_len(io::copy(&mut (&*file).take(about.size), hasher)?)?;
     Ok(file)
 }
 

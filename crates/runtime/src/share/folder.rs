@@ -42,13 +42,18 @@ pub(super) struct Listing {
     /// Changes with any name, size or modification time.
     pub(super) fingerprint: u64,
     pub(super) summary: FolderSummary,
+    /// Whether other users can read every entry. Only [`Listing::of`] finds that out.
+    pub(super) is_public: bool,
 }
 
 impl Listing {
     /// Lists `root` without following links, and without reading any file.
     pub(super) fn of(root: &Path) -> Result<Self, ShareError> {
         let (found, skipped) = walk(root)?;
+        let path_of = |found: &Found| root.join(overlane_os::path_from_bytes(&found.entry.path));
+        let is_public = found.iter().all(|found| is_public(&path_of(found)));
         let mut listing = Self::of_entries(root, found)?;
+        listing.is_public = is_public;
         listing.summary.skipped = skipped;
         Ok(listing)
     }
@@ -127,6 +132,7 @@ impl Listing {
                 files: regular.count(),
                 skipped: 0,
             },
+            is_public: false,
         })
     }
 
@@ -240,6 +246,11 @@ fn walk(root: &Path) -> Result<(Vec<Found>, usize), ShareError> {
         }
     }
     Ok((found, skipped))
+}
+
+/// Whether every user of this machine can read the file or directory.
+pub(super) fn is_public(path: &Path) -> bool {
+    overlane_os::access_at(path).is_ok_and(|access| access.mode & 0o004 != 0)
 }
 
 /// The time of creation or, where the file system has none, of the last change of status.

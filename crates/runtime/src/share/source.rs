@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use super::folder::{FolderSummary, Listing};
+use super::folder::{FolderSummary, Listing, is_public};
 use super::index::{Index, Indexes};
 use super::stamp::{Stamp, Unavailable, Unservable};
 use super::{About, NAME_MAX_BYTES, Note, PATH_MAX_BYTES, ShareError};
@@ -65,8 +65,10 @@ impl Source {
         if name.len() > NAME_MAX_BYTES {
             return Err(no_file("its name is too long"));
         }
+        let mut is_public = is_public(&whole);
         let (size, hash, modified_ns, folder) = if metadata.is_dir() {
             let listing = Listing::of(&whole)?;
+            is_public &= listing.is_public;
             let (hash, files) = listing.hash()?;
             let inspected = Inspected {
                 summary: listing.summary,
@@ -88,7 +90,7 @@ impl Source {
         let note = Note::Shared {
             path: whole,
             modified_ns,
-            about: About { name, size, hash },
+            about: About { name, size, hash, is_public },
         };
         Ok((note, folder))
     }

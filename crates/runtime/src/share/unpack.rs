@@ -15,8 +15,8 @@ use std::path::{Path, PathBuf};
 use overlane_os::{self as os, Dir, LockFile};
 use overlane_relay::manifest::{Entry, EntryKind, LENGTH_BYTES, MANIFEST_MAX_BYTES, Manifest};
 
-use super::ShareError;
-use super::download::{check_size, lock};
+use super::download::{check_size, lock, mode_mask};
+use super::{About, ShareError};
 
 const MANIFEST: &[u8] = b"manifest";
 const CONTENT: &str = "content";
@@ -36,6 +36,7 @@ pub(super) struct Unpacker {
     staging: Dir,
     _lock: LockFile,
     size: u64,
+    mode_mask: u16,
     /// The head of the stream, until it is complete.
     head: Vec<u8>,
     manifest: Option<Manifest>,
@@ -49,7 +50,7 @@ impl Unpacker {
     /// Opens or creates the staging directory, and feeds what it already holds to `hasher`.
     pub(super) fn open(
         path: &Path,
-        size: u64,
+        about: &About,
         hasher: &mut blake3::Hasher,
     ) -> Result<Self, ShareError> {
         let (staging, _lock) = open_staging(path).map_err(ShareError::unwritable(path))?;
@@ -57,7 +58,8 @@ impl Unpacker {
             path: path.to_owned(),
             staging,
             _lock,
-            size,
+            size: about.size,
+            mode_mask: mode_mask(about),
             head: Vec::new(),
             manifest: None,
             next: 0,
@@ -103,10 +105,14 @@ impl Unpacker {
 
     /// Creates every entry below `root`, empty. None may exist, or the disk takes two names for one.
     fn create_all(&self, root: &str, manifest: &Manifest) -> Result<(), ShareError> {
+        // A private root also hides the names in the folder.
+        if self.mode_mask & 0o077 == 0 {
+            os::create_private_dirs(&self.path.join(root)).map_err(ShareError::unwritable(&self.path))?;
+        }
         for entry in manifest.entries() {
             let created =
                 self.parent_in(root, entry)
-                    .and_then(|(parent, name)| match file_mode(entry) {
+                    .and_then(|(parent, name)| match file_mode(entry, self.mode_mask) {
                         Some(mode) => parent.create_file(name, mode).map(drop),
                         None if parent.child(name).is_ok() => Err(ErrorKind::AlreadyExists.into()),
                         None => parent.make_child(name).map(drop),
@@ -221,7 +227,7 @@ impl Unpacker {
     /// Returns the open file, or `None` for a directory. Creates either if it is missing.
     fn open_entry(&self, entry: &Entry) -> io::Result<Option<File>> {
         let (parent, name) = self.parent_of(entry)?;
-        match file_mode(entry) {
+        match file_mode(entry, self.mode_mask) {
             Some(mode) => parent.open_own_file(name, mode).map(Some),
             None => parent.make_child(name).map(|_| None),
         }
@@ -284,11 +290,11 @@ impl Unpacker {
 }
 
 /// `None` for a directory.
-fn file_mode(entry: &Entry) -> Option<u16> {
+fn file_mode(entry: &Entry, mask: u16) -> Option<u16> {
     match entry.kind {
         EntryKind::Directory => None,
-        EntryKind::Executable => Some(0o777),
-        _ => Some(0o666),
+        EntryKind::Executable => Some(0o777 & mask),
+        _ => Some(0o666 & mask),
     }
 }
 

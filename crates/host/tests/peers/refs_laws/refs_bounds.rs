@@ -230,6 +230,7 @@ fn about() -> About {
         name: "notes.txt".to_owned(),
         size: 7,
         hash: [3; 32],
+        is_public: false,
     }
 }
 

@@ -85,6 +85,7 @@ async fn upload(
     let call = Call::post("/v1/share/copy")
         .param("name", &about.name)
         .param("size", about.size)
+        .param("public", about.is_public)
         .param("hash", hex::encode(about.hash));
     let progress = Progress::new(Some(about.size), 0, output);
     // The connection reports a failed read only as a broken request.

@@ -77,6 +77,7 @@ mod tests {
             name: name.to_owned(),
             size: 0,
             hash: [0; 32],
+            is_public: false,
         }
     }
 

@@ -260,3 +260,24 @@ fn a_file_that_is_removed_during_the_download_is_fetched_again() {
     complete(&target, &about, &source).unwrap();
     assert_eq!(tree(&target), tree(&dir.path().join("from")));
 }
+
+#[test]
+fn a_fetched_copy_is_no_more_readable_than_its_source() {
+    let (dir, ..) = shared();
+    let from = dir.path().join("from");
+    let others_read = |path: PathBuf| path.metadata().unwrap().permissions().mode() & 0o044 != 0;
+    let fetch = |source: &Path, name: &str| {
+        let Note::Shared { path, modified_ns, about } = Source::inspect(source).unwrap().0 else {
+            panic!("it is shared");
+        };
+        let source = Source::reopen(&path, modified_ns, &about, &Default::default()).unwrap();
+        complete(&dir.path().join(name), &about, &source).unwrap();
+        dir.path().join(name)
+    };
+    // The umask decides about both the source and its copy.
+    assert_eq!(others_read(fetch(&from.join("a/one"), "usual")), others_read(from.join("a/one")));
+    fs::set_permissions(from.join("a/one"), fs::Permissions::from_mode(0o600)).unwrap();
+    assert!(!others_read(fetch(&from.join("a/one"), "file")));
+    let folder = fetch(&from, "folder");
+    assert!(!others_read(folder.join("a/one")) && !others_read(folder));
+}
