@@ -461,7 +461,9 @@ fn snapshot_managed_config(
     owner: Option<u32>,
     sink: &mut dyn FnMut(Piece<'_>) -> Result<(), BackupError>,
 ) -> Result<(), BackupError> {
-    let text = String::from_utf8_lossy(&tree::contents(home.dir(), CONFIG, owner)?).into_owned();
+    let text = tree::contents(home.dir(), CONFIG, owner)?;
+    let text = overlane_os::text::decode(&text).map_err(std::io::Error::from);
+    let text = text.map_err(HomeError::io("read", &home.config_path()))?.into_owned();
     let changes = tree::contents(home.dir(), managed::CHANGES, owner)?;
     let text = managed::with_changes(text, &home.config_path(), &changes)?;
     sink(Piece::File(CONFIG))?;

@@ -49,7 +49,7 @@ record! {
     pub(super) struct Member {
         source: Source,
         namespace: Bytes,
-        body: Bytes,
+        pub(super) body: Bytes,
     }
 }
 

@@ -9,7 +9,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use overlane_os::Dir;
-use overlane_storage_native::kind_of;
+use overlane_storage_native::repair::{DatabaseKind, verify};
+use overlane_storage_native::{QueuesStore, kind_of};
 use overlane_storage_native::vfs::RealVfs;
 
 use super::tree::{self, Piece};
@@ -90,9 +91,10 @@ impl BackupWriter {
             if let Some(kind) = store.database_kind()
                 && files::exists(&path)?
             {
-                overlane_storage_native::repair::verify(Arc::new(RealVfs), &path, kind)?;
+                verify(Arc::new(RealVfs), &path, kind)?;
             }
         }
+        self.erase_acknowledged(&copy)?;
         let mut listed = Vec::new();
         for name in COPIED {
             list(&self.dir, Path::new(name), &mut listed)?;
@@ -107,6 +109,21 @@ impl BackupWriter {
         self.commit(&serde_json::to_vec_pretty(&backup).unwrap_or_default())?;
         self.created.clear();
         Ok(backup)
+    }
+
+    /// Leaves no body of an acknowledged message in the copy of the queue store.
+    fn erase_acknowledged(&self, copy: &HomeDir) -> Result<(), BackupError> {
+        let path = copy.queues_path();
+        if !files::exists(&path)? {
+            return Ok(());
+        }
+        let mut store = QueuesStore::open(&path)?;
+        overlane_delivery::erase_acknowledged(&mut store)?;
+        let scratch = self.dir.join("queues.new");
+        store.rewrite(&scratch)?;
+        fs::remove_dir_all(&scratch).map_err(HomeError::io("remove", &scratch))?;
+        // This open also removes what is left of the old database's log.
+        Ok(verify(Arc::new(RealVfs), &path, DatabaseKind::Queues)?)
     }
 
     /// Copies a complete backup byte for byte. Opening its stores could migrate them, and the

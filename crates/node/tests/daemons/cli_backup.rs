@@ -1,6 +1,7 @@
 //! `backup` takes a consistent snapshot, and `restore` causes no duplicates.
 
 mod access;
+mod acknowledged;
 mod paths;
 mod rollback;
 
