@@ -66,7 +66,7 @@ pub const ENTRIES: &[Entry] = &[
     entry(
         "postgres/tls",
         "The TLS handshake with the server failed, or a certificate file cannot be used.",
-        "check sslmode and sslrootcert in `postgres.url`, and the names in the server's certificate",
+        "check sslmode and sslrootcert in `postgres.url`, and the names in the server's certificate; a server without TLS on another machine needs sslmode=disable",
     ),
     entry(
         "postgres/unreachable",

@@ -31,8 +31,10 @@ use revocations::Revocations;
 
 impl TlsSettings {
     /// How to connect to a TCP host. The second way is tried if the server refuses the first.
-    pub(crate) fn attempts(&self) -> &'static [Negotiation] {
+    pub(crate) fn attempts(&self, is_loopback: bool) -> &'static [Negotiation] {
         match self.mode() {
+            // Unlike in libpq, only the URL can allow plaintext across a network.
+            _ if self.mode.is_none() && !is_loopback => &[Negotiation::Require],
             SslMode::Disable => &[Negotiation::Disable],
             SslMode::Allow => &[Negotiation::Disable, Negotiation::Require],
             SslMode::Prefer => &[Negotiation::Prefer, Negotiation::Disable],
@@ -266,5 +268,18 @@ impl ServerCertVerifier for Verifier {
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.algorithms.supported_schemes()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn plaintext_leaves_this_machine_only_if_the_url_allows_it() {
+        let attempts = |mode, is_loopback| TlsSettings { mode, ..TlsSettings::default() }.attempts(is_loopback);
+        assert_eq!(attempts(None, false), [Negotiation::Require]);
+        assert!(attempts(None, true).contains(&Negotiation::Disable));
+        assert!(attempts(Some(SslMode::Prefer), false).contains(&Negotiation::Disable));
     }
 }

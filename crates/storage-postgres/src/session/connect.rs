@@ -157,9 +157,9 @@ impl Target<'_> {
         let url = self.url;
         let mut config = url.config(self.host)?;
         config.application_name(self.name);
-        let attempts = match self.host.is_socket() {
-            true => &[SslMode::Disable],
-            false => url.tls().attempts(),
+        let attempts = match &self.address {
+            Address::Unix(_) => &[SslMode::Disable],
+            Address::Tcp(address) => url.tls().attempts(address.ip().to_canonical().is_loopback()),
         };
         let mut first: Option<StoreError> = None;
         for &mode in attempts {
