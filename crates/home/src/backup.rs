@@ -463,7 +463,9 @@ fn snapshot_managed_config(
 ) -> Result<(), BackupError> {
     let text = tree::contents(home.dir(), CONFIG, owner)?;
     let text = overlane_os::text::decode(&text).map_err(std::io::Error::from);
-    let text = text.map_err(HomeError::io("read", &home.config_path()))?.into_owned();
+    let text = text
+        .map_err(HomeError::io("read", &home.config_path()))?
+        .into_owned();
     let changes = tree::contents(home.dir(), managed::CHANGES, owner)?;
     let text = managed::with_changes(text, &home.config_path(), &changes)?;
     sink(Piece::File(CONFIG))?;

@@ -54,7 +54,9 @@ impl KeyLock {
         let raw = Self::passphrase(first_line(&bytes));
         match from_utf16(&bytes) {
             // The whole file is kept, because a stored key may need either spelling.
-            Some(text) => raw.or(Self::passphrase(text)).map(|_| Self::Passphrase(bytes)),
+            Some(text) => raw
+                .or(Self::passphrase(text))
+                .map(|_| Self::Passphrase(bytes)),
             None => raw,
         }
     }
@@ -70,7 +72,9 @@ impl KeyLock {
     fn secret(&self) -> keyfile::KeyLock {
         match self.clone() {
             Self::Open => keyfile::KeyLock::Open,
-            Self::Passphrase(text) => keyfile::KeyLock::Passphrase(from_utf16(&text).unwrap_or(text)),
+            Self::Passphrase(text) => {
+                keyfile::KeyLock::Passphrase(from_utf16(&text).unwrap_or(text))
+            }
             Self::KeyFile(bytes) => keyfile::KeyLock::KeyFile(bytes),
         }
     }
@@ -84,7 +88,10 @@ impl KeyLock {
     }
 
     /// Tries the secret, and then the undecoded line of a file in UTF-16, under which releases before 0.12.0 sealed keys.
-    fn open<T>(&self, open: impl Fn(&keyfile::KeyLock) -> Result<T, LockError>) -> Result<T, LockError> {
+    fn open<T>(
+        &self,
+        open: impl Fn(&keyfile::KeyLock) -> Result<T, LockError>,
+    ) -> Result<T, LockError> {
         match (open(&self.secret()), self) {
             (Err(LockError::Wrong(_)), Self::Passphrase(bytes)) if from_utf16(bytes).is_some() => {
                 open(&keyfile::KeyLock::Passphrase(first_line(bytes)))
@@ -143,7 +150,12 @@ mod tests {
         let account = Account::ed25519([1; 32].into()).unwrap();
         let saved = KeyLock::from_passphrase_file(utf16_file()).unwrap();
         let typed = KeyLock::passphrase(Zeroizing::new(TEXT.into())).unwrap();
-        assert_eq!(open(&seal(&account, &saved).unwrap(), &typed).unwrap().key(), account.key());
+        assert_eq!(
+            open(&seal(&account, &saved).unwrap(), &typed)
+                .unwrap()
+                .key(),
+            account.key()
+        );
     }
 
     #[test]

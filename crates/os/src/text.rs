@@ -53,7 +53,9 @@ impl LineDecoder {
     /// A decoder for the input that begins with `start`.
     pub fn new(start: &[u8], charset: Option<&str>) -> Self {
         let declared = || Some((Encoding::for_label(charset?.as_bytes())?, 0));
-        let (encoding, mark_bytes) = Encoding::for_bom(start).or_else(declared).unwrap_or((UTF_8, 0));
+        let (encoding, mark_bytes) = Encoding::for_bom(start)
+            .or_else(declared)
+            .unwrap_or((UTF_8, 0));
         let is_utf16 = encoding == UTF_16LE || encoding == UTF_16BE;
         Self {
             utf16: is_utf16.then(|| encoding.new_decoder_without_bom_handling()),
@@ -98,10 +100,14 @@ mod tests {
 
     #[test]
     fn lines_stay_bytes_unless_they_are_declared_as_utf16() {
-        let read = |bytes: &'static [u8], charset| LineDecoder::new(bytes, charset).decode(bytes, true);
+        let read =
+            |bytes: &'static [u8], charset| LineDecoder::new(bytes, charset).decode(bytes, true);
         assert_eq!(read(b"\xe9\0\n\0", None).unwrap(), &b"\xe9\0\n\0"[..]);
         assert_eq!(read(b"\xe9\n", Some("latin1")).unwrap(), &b"\xe9\n"[..]);
-        assert_eq!(read(b"\xe9\0\n\0", Some("UTF-16LE")).unwrap(), "é\n".as_bytes());
+        assert_eq!(
+            read(b"\xe9\0\n\0", Some("UTF-16LE")).unwrap(),
+            "é\n".as_bytes()
+        );
         assert_eq!(read(b"\xff\xfea", None), Err(NotText));
     }
 

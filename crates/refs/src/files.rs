@@ -141,7 +141,9 @@ pub enum Wanted {
 impl Encode for About {
     fn encode(&self, writer: &mut Writer) {
         // Notes that were stored without the fourth field read as private, which is the safe guess.
-        let writer = writer.array(if self.is_public { 4 } else { 3 }).text(&self.name);
+        let writer = writer
+            .array(if self.is_public { 4 } else { 3 })
+            .text(&self.name);
         writer.value(&self.size).value(&self.hash);
         if self.is_public {
             writer.boolean(true);

@@ -277,7 +277,13 @@ mod tests {
 
     #[test]
     fn plaintext_leaves_this_machine_only_if_the_url_allows_it() {
-        let attempts = |mode, is_loopback| TlsSettings { mode, ..TlsSettings::default() }.attempts(is_loopback);
+        let attempts = |mode, is_loopback| {
+            TlsSettings {
+                mode,
+                ..TlsSettings::default()
+            }
+            .attempts(is_loopback)
+        };
         assert_eq!(attempts(None, false), [Negotiation::Require]);
         assert!(attempts(None, true).contains(&Negotiation::Disable));
         assert!(attempts(Some(SslMode::Prefer), false).contains(&Negotiation::Disable));

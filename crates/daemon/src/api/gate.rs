@@ -367,7 +367,8 @@ fn read(path: &Path) -> Result<Option<Zeroizing<String>>, GateError> {
     let max_bytes = 4 * TOKEN_BYTES as u64 + 6;
     let taken = file.take(max_bytes).read_to_end(&mut bytes);
     taken.map_err(HomeError::io("read", path))?;
-    let text = overlane_os::text::decode(&bytes).map_err(|_| GateError::TokenForm { path: name() })?;
+    let text =
+        overlane_os::text::decode(&bytes).map_err(|_| GateError::TokenForm { path: name() })?;
     let token = Zeroizing::new(text.trim().to_owned());
     let form = token.len() == 2 * TOKEN_BYTES && token.bytes().all(|it| it.is_ascii_hexdigit());
     if !form {

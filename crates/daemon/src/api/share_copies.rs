@@ -47,7 +47,12 @@ impl CopyParams {
         let mut hash = [0; 32];
         hex::decode_to_slice(self.hash, &mut hash)
             .map_err(|_| bad_request("hash must be 64 hexadecimal digits"))?;
-        Ok(About { name, size, hash, is_public: self.public })
+        Ok(About {
+            name,
+            size,
+            hash,
+            is_public: self.public,
+        })
     }
 }
 

@@ -46,7 +46,8 @@ pub(super) async fn upload(
     })?;
     let asked = request.slice(..end);
     // The raw body follows at once, so the line cannot end with the two bytes of a line break in UTF-16.
-    let asked = overlane_os::text::decode(&asked).map_err(|_| unsupported("the line of JSON must be UTF-8"))?;
+    let asked = overlane_os::text::decode(&asked)
+        .map_err(|_| unsupported("the line of JSON must be UTF-8"))?;
     let asked: Object<UploadRequest> =
         serde_json::from_str(&asked).map_err(|cause| bad(cause.to_string()))?;
     let Object(asked) = asked;

@@ -38,7 +38,11 @@ pub fn erase_acknowledged(store: &mut dyn QueueStore) -> Stored {
             StoredPage::Own(row) => {
                 for record in &mut row.records {
                     // One tombstone stands for a run of messages, each of which has a mark.
-                    let skipped = if record.is_tombstone() { record.part.saturating_sub(1) } else { 0 };
+                    let skipped = if record.is_tombstone() {
+                        record.part.saturating_sub(1)
+                    } else {
+                        0
+                    };
                     if acked.nth(skipped as usize) != Some(true) {
                         continue;
                     }

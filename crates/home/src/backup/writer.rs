@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use overlane_os::Dir;
 use overlane_storage_native::repair::{DatabaseKind, verify};
-use overlane_storage_native::{QueuesStore, kind_of};
 use overlane_storage_native::vfs::RealVfs;
+use overlane_storage_native::{QueuesStore, kind_of};
 
 use super::tree::{self, Piece};
 use super::{Backup, BackupError, COPIED, FORM, LIST, checked, list};

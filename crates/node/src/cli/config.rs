@@ -42,7 +42,9 @@ pub(super) fn config_of(home: &Home, asked: &Asked, output: &Output) -> Result<D
 
 fn save(home: &Home, name: &str, value: &str, output: &Output) -> Result<Done, Failure> {
     let changed = match value {
-        files::STANDARD => home.set_config(name, &files::read_text(value.as_ref(), VALUE_MAX_BYTES)?)?,
+        files::STANDARD => {
+            home.set_config(name, &files::read_text(value.as_ref(), VALUE_MAX_BYTES)?)?
+        }
         _ => home.set_config(name, value)?,
     };
     let variable = key(name).map(KeySpec::environment).unwrap_or_default();

@@ -50,6 +50,7 @@ mod replay;
 mod request;
 mod role;
 mod run;
+mod secret_arguments;
 mod send;
 #[cfg_attr(windows, path = "service_windows.rs")]
 mod service;
@@ -90,7 +91,9 @@ use output::{Failure, Output, escape_around, hide_passwords, notice};
 
 /// Parses the arguments and runs the command.
 pub(crate) fn main() -> ExitCode {
-    let typed: Vec<OsString> = std::env::args_os().collect();
+    #[cfg(unix)]
+    secret_arguments::hide();
+    let typed = secret_arguments::typed();
     match Cli::try_parse_from(&typed) {
         Ok(cli) if matches!(cli.command, Command::Run(_)) => {
             output::streams::never_block();

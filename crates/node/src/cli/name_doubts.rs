@@ -13,7 +13,7 @@ pub(super) fn warn_of_shadowing(home: &Home, output: &Output) {
     let Some(team) = super::team::saved(home) else {
         return;
     };
-    for argument in std::env::args_os().skip(1) {
+    for argument in super::secret_arguments::typed().into_iter().skip(1) {
         for name in argument
             .to_string_lossy()
             .split(['=', ','])

@@ -279,7 +279,12 @@ fn about(
 ) -> Result<About, Failure> {
     let mut hash = [0; 32];
     hex::decode_to_slice(digits, &mut hash).map_err(|_| interrupted())?;
-    Ok(About { name, size, hash, is_public: public })
+    Ok(About {
+        name,
+        size,
+        hash,
+        is_public: public,
+    })
 }
 
 fn interrupted() -> Failure {

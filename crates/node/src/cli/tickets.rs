@@ -71,7 +71,10 @@ const KINDS: [Kind; 7] = [NETWORK, PRIVATE, GROUP, SHARE, BENCH, REQUEST, DELEGA
 
 fn read(text: &mut String) -> Result<(), Failure> {
     if text == files::STANDARD {
-        text.clone_from(&*files::read_text(files::STANDARD.as_ref(), TICKET_MAX_BYTES)?);
+        text.clone_from(&*files::read_text(
+            files::STANDARD.as_ref(),
+            TICKET_MAX_BYTES,
+        )?);
     }
     *text = unwrapped(text);
     Ok(())
@@ -87,6 +90,17 @@ pub(super) fn unwrapped(text: &str) -> String {
         true => word.trim_end_matches(['.', ',']).to_owned(),
         false => text.trim_start_matches('\u{feff}').trim().to_owned(),
     }
+}
+
+/// Whether an argument, or its value after `=`, begins as a ticket does. Shorter text holds no secret.
+#[cfg(unix)]
+pub(super) fn looks_like_one(argument: &str) -> bool {
+    const SECRET_MIN_BYTES: usize = 32;
+    argument.split('=').any(|value| {
+        let value =
+            value.trim_start_matches(|letter: char| !letter.is_alphanumeric() && letter != '/');
+        value.len() >= SECRET_MIN_BYTES && KINDS.iter().any(|kind| value.starts_with(kind.prefix))
+    })
 }
 
 /// Replaces a ticket of `-` with standard input, and refuses a ticket of another command.

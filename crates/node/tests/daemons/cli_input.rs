@@ -242,3 +242,27 @@ fn cli_an_overlong_option_is_not_blamed_on_the_node() {
         );
     }
 }
+
+#[test]
+#[cfg(target_os = "linux")]
+fn cli_a_ticket_does_not_stay_in_the_process_list() {
+    let pair = Pair::linked();
+    let file = pair.there.dir.path().join("file");
+    fs::write(&file, "content").expect("written");
+    let shared = succeeds(pair.there.overlane(["share", file.to_str().expect("text")]));
+    let ticket = shared.out.trim();
+    drop(pair.receiver);
+    let mut command = pair.here.command(["fetch", ticket, "--wait", "--output"]);
+    command.arg(pair.here.dir.path().join("copy"));
+    let mut fetch = command
+        .stderr(std::process::Stdio::null())
+        .spawn()
+        .expect("a process");
+    crate::support::eventually(|| {
+        let listed =
+            fs::read_to_string(format!("/proc/{}/cmdline", fetch.id())).unwrap_or_default();
+        listed.contains("--wait") && !listed.contains(ticket)
+    });
+    fetch.kill().expect("ended");
+    fetch.wait().expect("ended");
+}

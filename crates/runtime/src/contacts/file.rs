@@ -66,8 +66,7 @@ pub(super) fn read(path: &Path) -> Result<ContactList, ContactError> {
 }
 
 fn decode(bytes: &[u8]) -> Result<ContactList, Box<dyn std::error::Error>> {
-    let text = overlane_os::text::decode(bytes)
-        .map_err(|cause| format!("it {cause}"))?;
+    let text = overlane_os::text::decode(bytes).map_err(|cause| format!("it {cause}"))?;
     let Stored {
         version,
         contacts,

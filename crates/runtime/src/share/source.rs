@@ -90,7 +90,12 @@ impl Source {
         let note = Note::Shared {
             path: whole,
             modified_ns,
-            about: About { name, size, hash, is_public },
+            about: About {
+                name,
+                size,
+                hash,
+                is_public,
+            },
         };
         Ok((note, folder))
     }

@@ -107,16 +107,17 @@ impl Unpacker {
     fn create_all(&self, root: &str, manifest: &Manifest) -> Result<(), ShareError> {
         // A private root also hides the names in the folder.
         if self.mode_mask & 0o077 == 0 {
-            os::create_private_dirs(&self.path.join(root)).map_err(ShareError::unwritable(&self.path))?;
+            os::create_private_dirs(&self.path.join(root))
+                .map_err(ShareError::unwritable(&self.path))?;
         }
         for entry in manifest.entries() {
-            let created =
-                self.parent_in(root, entry)
-                    .and_then(|(parent, name)| match file_mode(entry, self.mode_mask) {
-                        Some(mode) => parent.create_file(name, mode).map(drop),
-                        None if parent.child(name).is_ok() => Err(ErrorKind::AlreadyExists.into()),
-                        None => parent.make_child(name).map(drop),
-                    });
+            let created = self.parent_in(root, entry).and_then(|(parent, name)| {
+                match file_mode(entry, self.mode_mask) {
+                    Some(mode) => parent.create_file(name, mode).map(drop),
+                    None if parent.child(name).is_ok() => Err(ErrorKind::AlreadyExists.into()),
+                    None => parent.make_child(name).map(drop),
+                }
+            });
             created.map_err(|error| refusal(entry, &error))?;
         }
         let marker = self.staging.open_own_file(NAMES_TRIED.as_bytes(), 0o600);

@@ -159,7 +159,9 @@ impl Target<'_> {
         config.application_name(self.name);
         let attempts = match &self.address {
             Address::Unix(_) => &[SslMode::Disable],
-            Address::Tcp(address) => url.tls().attempts(address.ip().to_canonical().is_loopback()),
+            Address::Tcp(address) => url
+                .tls()
+                .attempts(address.ip().to_canonical().is_loopback()),
         };
         let mut first: Option<StoreError> = None;
         for &mode in attempts {

@@ -166,7 +166,10 @@ impl Tables {
                 was_own,
                 arguments,
             } => {
-                let is_returned = tables.exports.get(&number).is_some_and(|own| own.is_returned);
+                let is_returned = tables
+                    .exports
+                    .get(&number)
+                    .is_some_and(|own| own.is_returned);
                 is_returned && !arguments.contains(&number) && (*was_own || tables.is_own(*target))
             }
             Origin::Other => false,

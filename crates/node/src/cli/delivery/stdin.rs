@@ -91,7 +91,10 @@ fn forward(input: impl Read, sender: &mpsc::Sender<io::Result<Vec<u8>>>) -> io::
     let mut input = BufReader::with_capacity(READ_BYTES, input);
     let mut part = Vec::new();
     // A first line that is shorter than a byte-order mark must not wait for the second.
-    input.by_ref().take(LineDecoder::START_BYTES).read_until(b'\n', &mut part)?;
+    input
+        .by_ref()
+        .take(LineDecoder::START_BYTES)
+        .read_until(b'\n', &mut part)?;
     let mut decoder = LineDecoder::new(&part, None);
     loop {
         let is_last = part.is_empty();

@@ -27,7 +27,10 @@ pub(super) fn load(path: &Path) -> Result<Option<String>, Failure> {
         Ok(metadata) if !metadata.is_file() => Err(invalid()),
         _ => {
             let bytes = files::read_limited(path, 2 * FILE_MAX_BYTES + 1)?;
-            match overlane_os::text::decode(&bytes).map_err(|_| invalid())?.trim() {
+            match overlane_os::text::decode(&bytes)
+                .map_err(|_| invalid())?
+                .trim()
+            {
                 "" => Ok(None),
                 // Every version is a short CBOR array in hexadecimal.
                 text if text.starts_with(['8', '9'])

@@ -20,7 +20,10 @@ fn cli_a_backup_holds_no_acknowledged_body() {
     let input = place.dir.path().join("lines");
     // The second batch stays as one page, whose first few messages are acknowledged.
     let kept = "still waiting\n".repeat(400);
-    for lines in ["already read\n".repeat(300), "already read\n".repeat(3) + &kept] {
+    for lines in [
+        "already read\n".repeat(300),
+        "already read\n".repeat(3) + &kept,
+    ] {
         fs::write(&input, lines).unwrap();
         let mut send = place.command(["send", "self", "--lines"]);
         let sent = send.stdin(File::open(&input).unwrap()).output().unwrap();

@@ -267,7 +267,12 @@ fn a_fetched_copy_is_no_more_readable_than_its_source() {
     let from = dir.path().join("from");
     let others_read = |path: PathBuf| path.metadata().unwrap().permissions().mode() & 0o044 != 0;
     let fetch = |source: &Path, name: &str| {
-        let Note::Shared { path, modified_ns, about } = Source::inspect(source).unwrap().0 else {
+        let Note::Shared {
+            path,
+            modified_ns,
+            about,
+        } = Source::inspect(source).unwrap().0
+        else {
             panic!("it is shared");
         };
         let source = Source::reopen(&path, modified_ns, &about, &Default::default()).unwrap();
@@ -275,7 +280,10 @@ fn a_fetched_copy_is_no_more_readable_than_its_source() {
         dir.path().join(name)
     };
     // The umask decides about both the source and its copy.
-    assert_eq!(others_read(fetch(&from.join("a/one"), "usual")), others_read(from.join("a/one")));
+    assert_eq!(
+        others_read(fetch(&from.join("a/one"), "usual")),
+        others_read(from.join("a/one"))
+    );
     fs::set_permissions(from.join("a/one"), fs::Permissions::from_mode(0o600)).unwrap();
     assert!(!others_read(fetch(&from.join("a/one"), "file")));
     let folder = fetch(&from, "folder");
