@@ -207,7 +207,7 @@ pub use quiet::{QUIET_SYNC_MS, REMINDERS_MAX};
 pub use refused::{REFUSED_KEPT_MS, REFUSED_MAX, RefusedPost};
 pub use repair::repair;
 #[doc(hidden)]
-pub use restored::mark_restored;
+pub use restored::{compares_rosters, grants_access, mark_restored};
 pub use retention::GroupRetention;
 pub use signatures::{Task, Workers};
 pub use status::GroupStatus;

@@ -1,11 +1,12 @@
-//! The mark that a restore leaves in the group store.
+//! The mark that a restore leaves in the group store, and what a restored node may do before its operator confirms it.
 //!
 //! Invariant: the mark lasts until the next restore replaces it, and covers only the groups that the store had then.
 
-use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, to_vec};
+use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
 use overlane_relay::log::{Change, LogId, LogStore};
 
-use super::rows::{GROUP_ROWS, RESTORED_ROW, of_key};
+use super::rows::{GROUP_ROWS, GroupRow, MEMBER_ROWS, RESTORED_ROW, of_key};
+use super::wire::WireMessage;
 use super::{GROUPS_MAX, Groups};
 
 const ROW_VERSION: u8 = 1;
@@ -32,6 +33,35 @@ pub fn mark_restored<S: LogStore>(store: &mut S, at_ms: u64) -> Result<(), S::Er
         .collect();
     let (key, value) = (vec![RESTORED_ROW], Some(to_vec(&Restored { at_ms, logs })));
     store.commit(vec![Change::Row { key, value }])
+}
+
+/// Whether the store has a group that its node owns, and that lists another account.
+///
+/// # Errors
+/// The store fails.
+pub fn grants_access<S: LogStore>(store: &mut S) -> Result<bool, S::Error> {
+    let groups = store.rows(&[GROUP_ROWS])?;
+    let owner_of = |log: LogId| {
+        let is_of_log = |key: &[u8]| of_key(key).is_some_and(|(other, _)| other == log);
+        let (_, row) = groups.iter().find(|(key, _)| is_of_log(key))?;
+        from_slice::<GroupRow>(row).ok().map(|row| row.owner)
+    };
+    // Only the owner of a group has these rows.
+    let members = store.rows(&[MEMBER_ROWS])?;
+    let mut members = members.iter().filter_map(|(key, _)| of_key(key));
+    Ok(members.any(|(log, account)| owner_of(log).is_none_or(|owner| owner.0 != account)))
+}
+
+/// Whether a message only compares rosters, and so carries no post.
+pub fn compares_rosters(body: &[u8]) -> bool {
+    matches!(
+        WireMessage::read(body),
+        Ok(WireMessage::Greet { .. }
+            // This one asks for the roster. Any other would keep a member from failing over to a host that serves it.
+            | WireMessage::Greeted { revision: 0, .. }
+            | WireMessage::Roster(_)
+            | WireMessage::History { .. })
+    )
 }
 
 impl<S: LogStore> Groups<S> {

@@ -366,9 +366,9 @@ impl Backup {
         format!(
             "This is the state of {}. Stop the original node for good before you restore it.\n\
              - Later changes to peers, contacts, tags, references and groups are lost.\n\
-             - Access that was revoked since then is back: revoked shares, blocked contacts, replaced \
-             application tokens, and removed members until a peer reports the removal. `doctor` warns \
-             of each until `restore --confirm`. Invitations are revoked; `member extend` reopens a shared one.\n\
+             - Revocations since then are forgotten: revoked shares, blocked contacts, replaced \
+             application tokens, and removed members until a peer reports the removal. A node that had \
+             granted access therefore exchanges no messages until `restore --confirm`. Invitations are revoked; `member extend` reopens a shared one.\n\
              - The restored node starts at once. It refuses mail and other transactions that were \
              signed before the restore; senders' outboxes retransmit their messages.\n\
              - Messages in the backup's receive queue are redelivered with the same ids, even if a \
@@ -555,6 +555,7 @@ pub fn restore(
         })?;
         tree::flush(&path)?;
     }
+    home.review_backup()?;
     recover_locked(
         home,
         Loss::WholeHome,

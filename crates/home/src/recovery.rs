@@ -130,7 +130,7 @@ fn begin_fence(home: &HomeDir, now_ms: u64) -> Result<u64, HomeError> {
 }
 
 /// Whether a store exists. Opening an emptied directory would hide its loss.
-fn has_store(home: &HomeDir, store: StoreName) -> Result<bool, HomeError> {
+pub(super) fn has_store(home: &HomeDir, store: StoreName) -> Result<bool, HomeError> {
     Ok(home.check_present(store).is_ok() && files::exists(&store.path(home))?)
 }
 

@@ -1,7 +1,7 @@
-//! Reminds the operator that a restore may have brought back access that was revoked after the backup.
+//! Records that a restore may have brought back access that was revoked after the backup.
 //!
 //! A home cannot know what was revoked later, so `restore-review.json` stays until the operator
-//! confirms the current state. It decides nothing: the stores carry their own marks.
+//! confirms the current state. If the backup had granted any access, the node honours none until then.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -14,8 +14,10 @@ use overlane_relay::refs::store::Store;
 use serde::{Deserialize, Serialize};
 
 use super::database::save_locally;
-use super::{HomeDir, HomeError, StoreName, files};
+use super::recovery::has_store;
+use super::{BackupError, HomeDir, HomeError, Sources, StoreName, files};
 use crate::clock::wall_ms;
+use crate::contacts::Accept;
 
 const VERSION: u32 = 1;
 
@@ -31,6 +33,9 @@ pub struct RestoreReview {
     pub restored_ms: Option<u64>,
     /// The numbers of the shares and other references that the node served then; `None` if unknown.
     pub references: Option<Vec<u64>>,
+    /// Whether the node withholds the access that it has granted. Only a restore from a backup sets it.
+    #[serde(default)]
+    pub suspends_access: bool,
 }
 
 impl HomeDir {
@@ -41,11 +46,19 @@ impl HomeDir {
             read => read.unwrap_or_default(),
         };
         let review = serde_json::from_slice::<RestoreReview>(&bytes).ok();
-        Some(
-            review
-                .filter(|it| it.version == VERSION)
-                .unwrap_or_default(),
-        )
+        let unreadable = RestoreReview {
+            suspends_access: true,
+            ..RestoreReview::default()
+        };
+        let review = review.filter(|review| review.version == VERSION);
+        Some(review.unwrap_or(unreadable))
+    }
+
+    /// Whether the node honours no member, group member, reference or application's token until
+    /// [`confirm_restore`](Self::confirm_restore).
+    pub fn is_suspended(&self) -> bool {
+        self.restore_review()
+            .is_some_and(|review| review.suspends_access)
     }
 
     /// The time of a restore by an earlier release, of which the group store may not know yet.
@@ -57,7 +70,7 @@ impl HomeDir {
     }
 
     /// Accepts the access that the restored home grants. Returns whether a review was open. The node
-    /// may be running.
+    /// may be running, and then resumes within a moment.
     ///
     /// # Errors
     /// The home has no account, or cannot be written.
@@ -106,13 +119,45 @@ impl HomeDir {
         Some(served.map(|it| it.id.0).collect())
     }
 
+    /// Opens a review. A suspension lasts through it.
     #[doc(hidden)]
     pub fn start_review(&self, references: Option<Vec<u64>>) -> Result<(), HomeError> {
+        self.save_review(references, self.is_suspended())
+    }
+
+    /// Opens the review of a backup that has just been copied into this locked home.
+    pub(super) fn review_backup(&self) -> Result<(), HomeError> {
+        let references = self.read_served_references();
+        // A store that cannot be read may grant access once it is repaired.
+        let serves_references = references.as_ref().is_none_or(|served| !served.is_empty());
+        let grants_access = serves_references || self.grants_other_access().unwrap_or(true);
+        self.save_review(references, grants_access)
+    }
+
+    fn grants_other_access(&self) -> Result<bool, BackupError> {
+        let has_members = match self.read_membership() {
+            Ok(membership) => membership.is_some_and(|membership| membership.grants_access()),
+            Err(_) => true,
+        };
+        Ok(has_members
+            || self.settings(&Sources::default())?.config.accept == Accept::Contacts
+            || has_store(self, StoreName::Queues)?
+                && overlane_delivery::grants_access(&mut self.open_queues()?)?
+            || has_store(self, StoreName::Groups)?
+                && overlane_peer::groups::grants_access(&mut self.open_groups()?)?)
+    }
+
+    fn save_review(
+        &self,
+        references: Option<Vec<u64>>,
+        suspends_access: bool,
+    ) -> Result<(), HomeError> {
         let review = RestoreReview {
             version: VERSION,
             has_marked_groups: true,
             restored_ms: Some(wall_ms()),
             references,
+            suspends_access,
         };
         let bytes = serde_json::to_vec(&review).unwrap_or_default();
         save_locally(&self.review_path(), Some(&bytes))

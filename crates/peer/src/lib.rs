@@ -50,6 +50,7 @@ mod ring_api;
 mod ring_glue;
 mod seal;
 mod services;
+mod suspension;
 mod trace;
 
 /// Mail: messages that other nodes hold for an offline destination.
@@ -306,11 +307,16 @@ impl Peer {
     fn policy_allows(&self, payload: &Verified<Payload>, from: Did) -> Result<(), Refusal> {
         let stream = payload.stream();
         self.policies.member(stream.origin)?;
-        let passes_by = stream.class == Class::Control || stream.destination != self.did;
-        if passes_by || payload.chunk().is_some() {
+        if stream.destination != self.did || payload.chunk().is_some() {
             return Ok(());
         }
         let message = payload.message();
+        if self.withholds(stream.origin, &message) {
+            return Err(policy::PolicyRefusal::Suspended.into());
+        }
+        if stream.class == Class::Control {
+            return Ok(());
+        }
         // The hook sees a live message once it is open, so that it does not see acknowledgements and probes.
         if is_reserved(&message) || LiveFrame::is_claimed_by(&message) {
             return Ok(());

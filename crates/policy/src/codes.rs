@@ -177,6 +177,11 @@ pub const ENTRIES: &[Entry] = &[
         "to accept that sender, use `{overlane} contact add NAME DID` or `{overlane} contact unblock DID`",
     ),
     entry(
+        "policy/suspended",
+        "This node was restored from a backup, so it may have forgotten that access was revoked. Until the restore is confirmed, it exchanges no messages, posts or calls with other nodes, and accepts no application's token. Queued messages wait.",
+        "review the access that `{overlane} doctor` lists, then run `{overlane} restore --confirm`",
+    ),
+    entry(
         "relay/declined",
         "A node did not forward a message, because of its `relay` settings. The sender sees `route/congested` and dials the destination directly.",
         "no action needed if the direct link opens; otherwise add the destination, or a node that relays, with `{overlane} peer add URL`",

@@ -141,6 +141,9 @@ pub enum PolicyRefusal {
     /// The account is outside this node's private overlay.
     #[error(transparent)]
     Overlay(#[from] Denied),
+    /// The node was restored from a backup, and the operator has not confirmed that.
+    #[error("this node accepts no messages until its restore is confirmed")]
+    Suspended,
     /// The operator switched off holding mail.
     #[error("this node holds no mail for others")]
     HoldingOff,
@@ -161,6 +164,7 @@ impl Coded for PolicyRefusal {
             Self::Sender { .. } => "policy/refused_sender",
             Self::Broken => "policy/broken",
             Self::Overlay(denied) => denied.code(),
+            Self::Suspended => "policy/suspended",
             Self::HoldingOff => "inbox/holding_off",
             Self::RelayDeclined { .. } => "relay/declined",
         }

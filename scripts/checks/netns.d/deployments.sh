@@ -96,6 +96,7 @@ inside compose overlane backup "$backups/monday" >/dev/null
 inside compose overlane stop >/dev/null
 find "$home" -mindepth 1 ! -path "$config" -delete
 inside compose overlane-start restore "$backups/monday" >/dev/null
+inside compose overlane-start restore --confirm >/dev/null
 boot compose
 [ "$(inside compose overlane-start --json recv --count 1 | jq -r .text)" = kept ] || fail "the restore lost a message"
 inside compose overlane config show | grep 'advertise.*10.0.1.2' >/dev/null || fail "the restore lost a setting"

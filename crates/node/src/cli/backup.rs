@@ -5,16 +5,22 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use axum::http::Method;
 use overlane_core::Fault;
+use overlane_node::api::checks::{ChecksReport, SUSPENSION};
 use overlane_node::api::{BackupLine, BackupReport, BackupRequest, Client, Nothing};
 use overlane_node::home::{self, Backup, BackupError, BackupWriter, Home, Piece};
 use serde_json::{Value, json};
 
 use super::output::{Done, Failure, Output, Text};
 use super::progress::Progress;
-use super::{ask, depths};
+use super::{ask, depths, request};
+
+/// How long `restore --confirm` waits for a running node, and how often it asks.
+const RESUMES_WITHIN: Duration = Duration::from_secs(10);
+const RESUMPTION_POLL: Duration = Duration::from_millis(100);
 
 /// The directory in the home where a daemon without `/v1/backup/stream` writes its backup first.
 const STAGING: &str = "backup.tmp";
@@ -130,18 +136,26 @@ pub(super) fn restore(home: &Home, from: &Path, output: &Output) -> Result<Done,
     let cost = backup.cost();
     let dir = home.dir().display().to_string();
     let shares = home.restore_review().and_then(|it| it.references);
+    let is_suspended = home.is_suspended();
     let answer = json!({
         "did": backup.did, "taken_ms": backup.taken_ms, "home": dir, "cost": cost, "shares": shares,
+        "suspended": is_suspended,
     });
     output.answer(&answer, |_| {
         let mut text = Text::page(&format!("Restored {} to {dir}\n{cost}", backup.did));
         if let Some(shares) = shares.as_ref().filter(|it| !it.is_empty()) {
             text.line(format_args!(
-                "Warning: these shares may have been revoked since the backup, and will be served again: {}",
+                "These shares may have been revoked since the backup: {}",
                 depths::list(shares.iter().map(u64::to_string), ", ")
             ));
         }
         text.line(format_args!("Start the node: {} start", output.overlane));
+        if is_suspended {
+            text.line(format_args!(
+                "It serves nobody until you have reviewed its access with `{0} doctor`, and run `{0} restore --confirm`.",
+                output.overlane
+            ));
+        }
         text
     })?;
     Ok(Done::Yes)
@@ -149,6 +163,9 @@ pub(super) fn restore(home: &Home, from: &Path, output: &Output) -> Result<Done,
 
 pub(super) fn confirm(home: &Home, output: &Output) -> Result<Done, Failure> {
     let confirmed = home.confirm_restore()?;
+    if confirmed {
+        await_resumption(home);
+    }
     output.answer(&json!({"confirmed": confirmed}), |_| {
         Text::new(match confirmed {
             true => "confirmed the restored shares, contacts, tokens and members",
@@ -156,4 +173,15 @@ pub(super) fn confirm(home: &Home, output: &Output) -> Result<Done, Failure> {
         })
     })?;
     Ok(Done::Yes)
+}
+
+/// Waits until a running node has noticed the confirmation, so that the next command finds it serving.
+fn await_resumption(home: &Home) {
+    let began = Instant::now();
+    while began.elapsed() < RESUMES_WITHIN
+        && let Ok(report) = request::get::<ChecksReport>(home, "/v1/checks")
+        && report.checks.iter().any(|check| check.step == SUSPENSION)
+    {
+        std::thread::sleep(RESUMPTION_POLL);
+    }
 }

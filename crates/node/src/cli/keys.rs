@@ -167,16 +167,14 @@ pub(super) fn exported(file: &Path, lock: &KeyLock) -> Result<Account, Failure> 
 fn import(home: &Home, file: &Path, lock: &Lock, output: &Output) -> Result<Done, Failure> {
     let lock = lock.given()?;
     let account = exported(file, &lock)?;
-    home.init(&account, &Config::default(), &lock)?;
+    home.import_account(&account, &lock)?;
     let identity = Identity::of(account.key(), config(home)?.network);
     output.answer(&identity, |identity| {
         format!(
-            "imported {} into {}; the key is {}; never run another node with it\n\
-             if a node has used this key before, run this first, to refuse replays: {} replay recover",
+            "imported {} into {}; the key is {}; never run another node with it",
             identity.did,
             home.dir().display(),
-            sealed_under(&lock),
-            output.overlane
+            sealed_under(&lock)
         )
     })?;
     Ok(Done::Yes)

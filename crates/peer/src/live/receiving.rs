@@ -97,6 +97,9 @@ impl Peer {
         let now_ms = now.steady_ms;
         let refused = LiveError::Refused { to: self.did };
         self.accepts(from).map_err(|_| refused.code())?;
+        if self.is_suspended_for(from) {
+            return Err(crate::policy::PolicyRefusal::Suspended.code());
+        }
         let is_stranger = self.policies.is_stranger(from);
         let receiver = &mut self.live.receiver;
         let mut displaced = None;

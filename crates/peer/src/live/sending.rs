@@ -117,6 +117,7 @@ impl Peer {
         let is_open_due = |flow: &Outflow| flow.open_due_ms(now_ms) == Some(now_ms);
         // A member that has been removed gets nothing more, although it still has the session's keys.
         let checked = match self.policies.member(to) {
+            Ok(()) if self.is_suspended_for(to) => Err(Some(SendError::Suspended)),
             Ok(()) => self.check_send(to, now).map_err(Some),
             Err(_) => Err(None),
         };

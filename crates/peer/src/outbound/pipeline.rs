@@ -58,6 +58,9 @@ impl Peer {
 
     /// Starts a send that has passed its checks, unless too many are pending.
     pub(crate) fn start_send(&mut self, id: SendId, outgoing: Outgoing, now: Now) {
+        if self.is_suspended_for(outgoing.destination) {
+            return self.sent(id, Err(SendError::Suspended));
+        }
         if !self
             .outbound
             .begin(id, outgoing.destination, outgoing.data_bytes())
@@ -546,6 +549,9 @@ impl Peer {
         let (stream, digest) = transaction.claims()?;
         let sequence = transaction.sequence();
         let destination = stream.destination;
+        if self.is_suspended_for(destination) {
+            return Err(SendError::Suspended);
+        }
         if destination == self.did && via.is_none() {
             return Err(SendError::ToItself { destination });
         }

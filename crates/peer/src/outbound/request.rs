@@ -160,6 +160,9 @@ pub enum SendError {
          retry later"
     )]
     TooManyPending,
+    /// The node was restored from a backup, and the operator has not confirmed that.
+    #[error("this node sends nothing until its restore is confirmed")]
+    Suspended,
     /// The send was cancelled before it was queued on a link.
     #[error("the send was cancelled before transmission")]
     Cancelled,
@@ -183,6 +186,7 @@ impl Coded for SendError {
             Self::Seal(error) => error.code(),
             Self::SealerStopped => "seal/stopped",
             Self::TooManyPending => "send/too_many_pending",
+            Self::Suspended => "policy/suspended",
             Self::Cancelled => "send/cancelled",
             Self::Closed => "node/closed",
         }
@@ -200,7 +204,9 @@ impl Coded for SendError {
             Self::NotDelegated(error) => error.fault(),
             Self::Replay(refusal) => refusal.fault(),
             Self::Sign(error) => error.fault(),
-            Self::TooManyPending | Self::KeysAsked | Self::SealerStopped => Fault::RefusedByBound,
+            Self::TooManyPending | Self::Suspended | Self::KeysAsked | Self::SealerStopped => {
+                Fault::RefusedByBound
+            }
         }
     }
 }

@@ -28,6 +28,9 @@ impl Peer {
     #[doc(hidden)]
     pub fn send_block(&mut self, to: Did, block: Block<'_>, now: Now) -> Option<SendId> {
         self.links.to(to)?;
+        if self.is_suspended_for(to) {
+            return None;
+        }
         if let Some(id) = self.send_in_link_frame(to, block, now) {
             return Some(id);
         }

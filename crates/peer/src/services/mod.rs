@@ -205,6 +205,9 @@ impl Peer {
     ) {
         let to = outgoing.destination;
         self.claim_send(owner, id, to);
+        if self.withholds(to, &outgoing.data.message()) {
+            return self.sent(id, Err(SendError::Suspended));
+        }
         if let Err(error) = self.check_send(to, now) {
             return self.sent(id, Err(error));
         }

@@ -226,6 +226,14 @@ impl Membership {
         &self.invitations.0
     }
 
+    /// Whether this node decides who belongs, and has other members or has issued an invitation.
+    pub fn grants_access(&self) -> bool {
+        let is_other_member = |account| account != self.account && self.check(account).is_ok();
+        let mut accounts = self.roster.entries().map(|(account, _)| account);
+        self.authority.governs(self.account)
+            && (accounts.any(is_other_member) || !self.invitations.0.is_empty())
+    }
+
     /// Checks that `account` is a member.
     ///
     /// # Errors

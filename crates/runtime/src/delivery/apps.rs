@@ -48,6 +48,9 @@ impl Node {
     ) -> Result<Option<(AppHandle, App)>, DeliveryError> {
         let hash = hash(token);
         let app = self.apps().ask(AppRequest::Authenticate(hash)).await?;
+        if app.is_some() && self.members().is_suspended() {
+            return Err(DeliveryError::Suspended);
+        }
         Ok(app.map(|app| {
             let mut grant = Grant::new(&app.name, Some(hash));
             grant.groups.clone_from(&app.groups);

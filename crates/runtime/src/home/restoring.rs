@@ -4,18 +4,37 @@ use std::fs;
 use std::path::Path;
 use std::time::UNIX_EPOCH;
 
+use overlane_core::identity::Account;
 use overlane_home::internal::{is_backup, recover_locked};
 
-use super::{Backup, BackupError, Home, Loss, Recovered};
+use super::{Backup, BackupError, Config, Home, KeyLock, Loss, Recovered, Sources};
 use crate::runtime::Clock;
 
-/// Restores the backup at `from` into a home without an account. The node can start at once. An interrupted call can be
+/// Restores the backup at `from` into a home without an account. The node can start at once. If the backup had granted
+/// access, the node honours none of it until [`confirm_restore`](super::HomeDir::confirm_restore). An interrupted call can be
 /// repeated.
 ///
 /// # Errors
 /// [`BackupError`]. Nothing is written if the backup is incomplete or was modified.
 pub fn restore(home: &Home, from: &Path) -> Result<Backup, BackupError> {
     overlane_home::restore(home, from, &|| home.revoke_invitations())
+}
+
+impl Home {
+    /// Creates a home for an account that may have run elsewhere. It sets the fence, as [`recover`] does, so that
+    /// nothing that the account has admitted is admitted again.
+    ///
+    /// # Errors
+    /// The home has an account, or cannot be written.
+    pub fn import_account(&self, account: &Account, key_lock: &KeyLock) -> Result<(), BackupError> {
+        self.init(account, &Config::default(), key_lock)?;
+        let settings = self.settings(&Sources::of_process())?;
+        // A database has its own record of what was admitted, and another daemon may be serving it.
+        if settings.config.postgres_url.is_none() {
+            recover(self, Loss::ReplayStore)?;
+        }
+        Ok(())
+    }
 }
 
 /// Makes a stopped node's lost, rolled-back or damaged replay store safe to start with.

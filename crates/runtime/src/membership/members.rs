@@ -70,6 +70,12 @@ pub struct MemberStatus {
 }
 
 impl Members {
+    /// Whether this node was restored from a backup that had granted access, and honours none of it until
+    /// [`confirm_restore`](crate::home::HomeDir::confirm_restore).
+    pub fn is_suspended(&self) -> bool {
+        self.0.parts().registrar.gate().is_suspended()
+    }
+
     /// The owner, and then the members and removed members in the order of their last change.
     ///
     /// # Errors

@@ -29,6 +29,7 @@ mod spares;
 mod stores;
 mod supervisor;
 mod suspends;
+mod suspension;
 mod verify;
 mod waits;
 mod worker;
@@ -156,6 +157,9 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     let registrar = Registrar::open(overlay, Arc::clone(&identity), contacts.clone()).await?;
     let policies = builder.policies.clone().holding_mail(builder.holds_mail);
     builder.policies = policies.in_overlay(registrar.gate().clone());
+    if let Some(home) = contacts.home() {
+        suspension::begin(home, registrar.gate());
+    }
     let (worked_out, worked) = mpsc::unbounded_channel();
     let workers = CryptoPool::start(&worked_out).map_err(|error| NodeError::Thread {
         cause: error.to_string(),
@@ -393,6 +397,12 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         }
     };
     tokio::spawn(registrar.clone().run(commands.downgrade(), wake_groups));
+    if registrar.gate().is_suspended()
+        && let Some(home) = contacts.home()
+    {
+        let (dir, driver) = (home.dir().to_owned(), commands.downgrade());
+        tokio::spawn(suspension::await_confirmation(dir, driver));
+    }
     let node = Node::new(Parts {
         identity,
         clock,

@@ -8,6 +8,25 @@ use crate::home::RestoreReview;
 /// An owner renews a roster half a year before its end, so one this close is overdue.
 const ROSTER_OVERDUE_MS: u64 = 30 * DAY_MS;
 
+/// The name of the check that fails while access is suspended.
+pub const SUSPENSION: &str = "suspension";
+
+pub(super) fn suspension(facts: &Facts) -> Option<Step> {
+    facts.is_suspended.then(|| {
+        let confirm = format!("`{} restore --confirm`", facts.overlane);
+        let found = "access is suspended after a restore (policy/suspended)";
+        Step::good(SUSPENSION, "check that the node serves others", found)
+            .but(
+                Finding::Bad,
+                "messages and posts wait, and shares, objects and applications' tokens do not work",
+                format!("revoke any access that has come back, then run {confirm}"),
+            )
+            .fails_health(format!(
+                "access is suspended after a restore, until {confirm}"
+            ))
+    })
+}
+
 pub(super) fn steps(facts: &Facts) -> Vec<Step> {
     let groups = facts.groups.iter().flatten();
     let mut steps = Vec::from_iter(groups.filter_map(|group| roster(group, facts)));

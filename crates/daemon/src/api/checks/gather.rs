@@ -63,6 +63,7 @@ impl Daemon {
         status.subscriptions = survey.subscriptions;
         facts.groups = Some(survey.groups);
 
+        facts.is_suspended = node.members().is_suspended();
         facts.contacts = node.contacts().list();
         facts.membership = node.members().membership();
         let mut overlay = OverlayReport::of_running(self).0;

@@ -37,6 +37,7 @@ use super::{
     GroupWarning, InboxReport, OverlayReport, ReferenceReport, StatusReport,
 };
 use crate::home::Home;
+pub use access::SUSPENSION;
 pub use delivery::of_peer;
 pub(super) use fleet::{members_by_state, recently_refused};
 pub(super) use gather::Purpose;
@@ -60,6 +61,8 @@ pub struct Facts {
     pub overlane: String,
     /// The time, in Unix milliseconds.
     pub now_ms: u64,
+    /// Whether the node honours no access until its restore is confirmed.
+    pub is_suspended: bool,
     /// The contacts and published names.
     pub contacts: Arc<ContactList>,
     /// The private overlay's roster and names.
@@ -105,6 +108,7 @@ impl Facts {
             home: home.clone(),
             overlane: overlane.to_owned(),
             now_ms: u64::try_from(since_epoch.as_millis()).unwrap_or(u64::MAX),
+            is_suspended: home.is_suspended(),
             contacts: Arc::default(),
             membership: None,
             overlay: None,
@@ -156,6 +160,7 @@ impl Running {
 /// Runs every check. It reads a few files of the home, so it may block.
 pub fn list(facts: &Facts) -> Vec<Step> {
     let mut steps = Vec::from_iter(overlay::own(facts));
+    steps.extend(access::suspension(facts));
     if let Some(running) = &facts.running {
         steps.extend([disk(&facts.home), machine::running_clock(facts, running)]);
         steps.extend(of_machine(&facts.home));

@@ -19,21 +19,21 @@ fn cli_the_review_after_a_restore_takes_back_each_kind_of_access() {
     let said = hub.sees("doctor", "restore --confirm");
     let number = hub.json("ref list")["references"][0]["number"].to_string();
     hub.paste(&hint(&said, "ref revoke").replace("NUMBER", &number));
-    ann.refused(&format!("fetch {share}"), "revoked");
     let renew = hint(&said, "app new-token").replace("NAME", "billing");
     assert_ne!(hub.paste(&renew), hub.paste(&renew));
     hub.paste(&hint(&said, "group remove").replace("GROUP DID", "ops ann"));
+    hub.paste(&hint(&said, "member remove").replace("DID", "ben"));
+    ben.sees("peer list", "overlay/removed");
+    hub.follow(&said, "restore --confirm");
+    hub.is_rid_of("brought back access");
+    hub.gets(&ann, &["kept"]);
+    ann.refused(&format!("fetch {share}"), "revoked");
     ann.sees("doctor", "this node was removed");
     hub.paste(&hint(&said, "contact block").replace("DID", "ann"));
     ann.refused("send hub blocked --wait 60", "rejected");
     let blocked = hub.refused("group invite ops ann", "contact/blocked");
     hub.paste(&hint(&blocked, "contact unblock").replace("PEER", "ann"));
     hub.ok("group invite ops ann");
-    hub.paste(&hint(&said, "member remove").replace("DID", "ben"));
-    ben.sees("peer list", "overlay/removed");
-    hub.follow(&said, "restore --confirm");
-    hub.is_rid_of("brought back access");
-    hub.gets(&hub, &["kept"]);
 }
 
 #[test]
@@ -48,7 +48,7 @@ fn cli_a_restored_owner_regains_its_tags_and_its_shared_ticket() {
     let adopted = User::started(&lost);
     hub.restore();
     for device in [&single, &adopted] {
-        hub.gets(device, &[]);
+        hub.sees("member list --json", &device.did());
     }
     let said = hub.sees("doctor", "members without tags");
     hub.paste(
@@ -64,6 +64,7 @@ fn cli_a_restored_owner_regains_its_tags_and_its_shared_ticket() {
     hub.follow(&said, "member extend");
     let last = User::started(&fleet);
     hub.is_rid_of("members without tags");
+    hub.follow(&said, "restore --confirm");
     hub.ok("send --tag sensor hello");
     for device in [&first, &single, &adopted, &last] {
         device.gets(&hub, &["hello"]);

@@ -3,6 +3,7 @@
 use std::fs;
 use std::sync::{Arc, Mutex};
 
+use overlane_node::home::Home;
 use overlane_node::membership::{InviteOptions, Membership, MembershipError, MembershipStore};
 use overlane_node::{Node, NodeBuilder};
 use serde_json::{Value, json};
@@ -94,6 +95,94 @@ fn cli_restored_access_is_reported_until_revoked_or_confirmed() {
 
 #[test]
 #[ignore = "slow"]
+fn law_a_restored_owner_serves_nobody_until_it_is_confirmed() {
+    let [mut owner, mut ann, mut ben] = team();
+    let output = |host: &Host, line: &str| host.place.overlane(line.split(' ')).out;
+    ben.stop();
+    owner.ok(&["backup", "copy"]);
+    owner.ok(&["member", "remove", &ben.did]);
+    until("ann sees the removal", || !lists(&ann, &ben));
+    ann.stop();
+    assert_eq!(restore(&mut owner)["suspended"], true);
+    owner.start(&[]);
+    ben.start(&[]);
+    until("ben links", || output(&ben, "health").contains("1 link"));
+
+    let health = owner.place.overlane(["health"]);
+    assert!(
+        health.code == 1 && health.out.contains("restore --confirm"),
+        "{health:?}"
+    );
+    for member in [&ann, &ben] {
+        let sent = owner.ok(&["send", &member.did, "door code", "--wait", "0"]);
+        assert_eq!(sent["state"], "queued");
+    }
+    assert!(output(&owner, "outbox list --json").contains("policy/suspended"));
+    output(&owner, "group post team secret");
+    output(&ben, &format!("send {} command --wait 3", owner.did));
+    assert_eq!(output(&ben, "recv --timeout 3"), "");
+    assert!(!output(&ben, "group log team").contains("secret"));
+    owner.ok(&["send", "self", "own"]);
+    assert_eq!(output(&owner, "recv --timeout 2"), "own\n");
+
+    // The owner learns of the removal while it is suspended, and nothing that has waited is lost.
+    ann.start(&[]);
+    ann.ok(&["send", &owner.did, "report", "--wait", "0"]);
+    until("the owner learns", || !lists(&owner, &ben));
+    owner.ok(&["restore", "--confirm"]);
+    assert!(!output(&owner, "health").contains("suspended"));
+    assert_eq!(output(&ann, "recv --count 1 --timeout 60"), "door code\n");
+    assert_eq!(output(&owner, "recv --count 1 --timeout 60"), "report\n");
+    until("ann reads the post", || {
+        output(&ann, "group log team").contains("secret")
+    });
+    assert_eq!(output(&owner, "recv --timeout 1"), "");
+}
+
+#[test]
+#[ignore = "slow"]
+fn cli_a_restore_suspends_only_a_home_that_had_granted_access() {
+    type Grant<'a> = &'a dyn Fn(&Host);
+    let guest = Host::init(&[]);
+    let grants: [(Grant<'_>, bool); 6] = [
+        (&|host| drop(host.ok(&["group", "create", "team"])), false),
+        (&|host| drop(host.invite(&[])), true),
+        (&|host| drop(host.ok(&["share", "file"])), true),
+        (&|host| drop(host.ok(&["app", "add", "billing"])), true),
+        (
+            &|host| drop(host.ok(&["config", "set", "accept", "contacts"])),
+            true,
+        ),
+        (
+            &|host| {
+                host.ok(&["group", "create", "team"]);
+                invite(host, &guest);
+            },
+            true,
+        ),
+    ];
+    for (index, (grant, is_suspended)) in grants.into_iter().enumerate() {
+        let mut host = Host::running(&["--private"]);
+        fs::write(host.place.dir.path().join("file"), "confidential").expect("written");
+        grant(&host);
+        host.ok(&["backup", "copy"]);
+        assert_eq!(restore(&mut host)["suspended"], is_suspended, "{index}");
+        // A recovery neither begins a suspension nor ends one.
+        host.ok(&["replay", "recover", "--whole-home"]);
+        let home = Home::at(host.place.home());
+        assert_eq!(home.is_suspended(), is_suspended, "{index}");
+    }
+
+    let [_owner, mut member, _other] = team();
+    member.ok(&["backup", "copy"]);
+    assert_eq!(restore(&mut member)["suspended"], false);
+    let earlier = r#"{"version":1,"has_marked_groups":true,"restored_ms":1,"references":[1]}"#;
+    fs::write(member.place.home().join("restore-review.json"), earlier).expect("written");
+    assert!(!Home::at(member.place.home()).is_suspended());
+}
+
+#[test]
+#[ignore = "slow"]
 fn cli_a_restore_keeps_the_names_and_tags_of_the_latest_guests() {
     let mut owner = Host::running(&["--private"]);
     let ticket = owner.invite(&["ann", "--tag", "sensor"]);
@@ -174,6 +263,8 @@ fn cli_a_restored_owner_undoes_no_group_removal() {
     guests.iter().for_each(|it| drop(invite(&owner, it)));
     assert!(lists(&owner, &ben));
     ann.start(&[]);
+    until("the suspended owner learns", || !lists(&owner, &ben));
+    owner.ok(&["restore", "--confirm"]);
     until("the rosters merge", || lists(&ann, &guests[1]));
     assert!(!lists(&ann, &ben) && !lists(&owner, &ben));
 }
@@ -202,6 +293,7 @@ fn cli_diverged_rosters_fail_health_until_the_owner_merges_them() {
     until("ann sees the removal", || !lists(&ann, &ben));
     ann.stop();
     restore(&mut owner);
+    owner.ok(&["restore", "--confirm"]);
     owner.start(&[]);
     guests.iter().for_each(|it| drop(invite(&owner, it)));
     cy.start(&[]);

@@ -169,7 +169,7 @@ fn a_full_application_is_named_and_delays_no_other() {
 fn a_restore_keeps_an_application_and_its_allowed_senders() {
     let (old, new, sender) = (Place::with_node(), Place::new(), Place::with_node());
     let allowed = "09".repeat(20);
-    out(&old, &format!("app add billing --allow {allowed}"));
+    let added = object(&old, &format!("app add billing --allow {allowed}"));
     let backup = old.dir.path().join("backup").display().to_string();
     assert_eq!(old.overlane(["backup", &backup]).code, 0);
     assert_eq!(new.overlane(["restore", &backup]).code, 0);
@@ -178,6 +178,17 @@ fn a_restore_keeps_an_application_and_its_allowed_senders() {
         json!([allowed])
     );
     run(&new, "app add billing.eu --json").is_refused(2, "app/invalid");
+
+    let mut daemon = daemon_with(&new, "api.listen=127.0.0.1:0");
+    let billing = Caller {
+        address: text(&daemon.up["api"]).replace("http://", ""),
+        token: text(&added["token"]).to_owned(),
+    };
+    let (_, refusal) = billing.ask("GET /v1/queue", "");
+    assert_eq!(refusal["error"], "policy/suspended");
+    out(&new, "restore --confirm");
+    billing.ok("GET /v1/queue", "");
+    assert_eq!(daemon.running.terminate(), Some(0));
 
     let pair = Pair::of(sender, new);
     let to = pair.receiver.did();

@@ -125,7 +125,7 @@ fn cli_runbook_lost_owner_disk() {
     // With the exported account key, the same owner returns.
     owner.place = Place::new();
     owner.ok(&["key", "import", &export]);
-    owner.ok(&["replay", "recover"]);
+    assert!(owner.ok(&["replay", "floor"])["fence_ms"].as_u64() > Some(0));
     owner.ok(&["config", "set", "overlay.owner", &owner.did]);
     owner.start(&["--set", "listen=127.0.0.1:0"]);
     owner.ok(&["peer", "add", &ann.url]);

@@ -45,7 +45,8 @@ impl MailContext<'_> {
             return self.offer_again(id, &signed);
         };
         self.state().sender.holdable.insert(id);
-        if live && self.has_route(receipt.stream.destination) {
+        // A suspended node refuses the offer, and must not mail the transaction either.
+        if self.gate().is_suspended() || live && self.has_route(receipt.stream.destination) {
             return self.offer_again(id, &signed);
         }
         let digest = receipt.digest;

@@ -1,0 +1,44 @@
+//! Suspends the access that a restored home grants, until its operator confirms the restore.
+//!
+//! Any process may confirm it, so the node watches the home's record.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use overlane_home::HomeDir;
+use overlane_peer::membership::Gate;
+use tokio::sync::mpsc::WeakSender;
+use tokio::task::spawn_blocking;
+
+use super::Command;
+
+/// How often a suspended node looks for the confirmation.
+const CHECK_EVERY: Duration = Duration::from_millis(200);
+
+/// Suspends `gate` if the home asks for that. It must precede the opening of the stores.
+pub(super) fn begin(home: &HomeDir, gate: &Gate) {
+    if home.is_suspended() {
+        gate.set_suspended(true);
+        tracing::warn!(
+            "this home was restored, so it serves no other node and no application's token; review its access with `overlane doctor`, then run `overlane restore --confirm`"
+        );
+    }
+}
+
+/// Resumes the node once the restore is confirmed. It ends with the driver.
+pub(super) async fn await_confirmation(dir: PathBuf, driver: WeakSender<Command>) {
+    while driver.upgrade().is_some_and(|driver| !driver.is_closed()) {
+        tokio::time::sleep(CHECK_EVERY).await;
+        let home = HomeDir::at(dir.clone());
+        // The record also vanishes with a home that is deleted or moved.
+        let is_confirmed = move || !home.is_suspended() && home.require_account().is_ok();
+        if let Ok(true) = spawn_blocking(is_confirmed).await
+            && let Some(driver) = driver.upgrade()
+        {
+            tracing::info!("the restore is confirmed; resuming");
+            let resume = Command::host(|host, now| host.resume_access(now));
+            let _ = driver.send(resume).await;
+            return;
+        }
+    }
+}
