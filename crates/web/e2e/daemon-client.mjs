@@ -13,6 +13,7 @@ import { Sends } from "../../../clients/javascript/daemon/sends.js";
 import { OverlaneError } from "../../../clients/javascript/errors.js";
 import { testLive } from "./daemon-live.mjs";
 import { testObjects } from "./daemon-objects.mjs";
+import { readGuide } from "./guides.mjs";
 
 /** @import { Message, OverlaneNode } from "../../../clients/javascript/daemon/index.js" */
 /** @import { OverlaneNode as TabNode } from "../../../clients/javascript/index.js" */
@@ -184,7 +185,7 @@ test("a started daemon ends with its process", LIMIT, async () => {
 });
 
 test("the guide's shop runs", LIMIT, async (t) => {
-  const guide = readFileSync("docs/guides/node.md", "utf8");
+  const guide = readGuide("node.md");
   for (const [, name, source] of guide.matchAll(/```js\n\/\/ (\S+)\n(.*?)```/gs)) writeFileSync(join(root, name), source);
   const start = async (/** @type {string} */ name) => {
     const child = spawn(process.execPath, [name], { cwd: root, env: { ...process.env, PORT: "0" }, stdio: ["ignore", "pipe", "inherit"] });
@@ -209,7 +210,7 @@ test("the guide's shop runs", LIMIT, async (t) => {
 });
 
 test("the guide's group and file examples run, and the declarations check them", LIMIT, async () => {
-  const guide = readFileSync("docs/guides/node.md", "utf8");
+  const guide = readGuide("node.md");
   const [prices, cursor, catalogue] = ["prices", "cursor", "catalogue"].map((name) => guide.split(`// ${name}.mjs\n`)[1].split("```")[0]);
   const evaluate = (/** @type {string} */ source) => run(process.execPath, "--input-type=module", "-e", source);
   assert.equal(await evaluate(prices), "green tea: 4.50\n0 left\n");
@@ -375,7 +376,7 @@ test("members of a team know each other by name", LIMIT, async (context) => {
 });
 
 test("the guide's team is saved, and its server lets a sender leave", LIMIT, async (context) => {
-  const example = readFileSync("docs/guides/node.md", "utf8").split("// team.mjs\n")[1].split("```")[0];
+  const example = readGuide("node.md").split("// team.mjs\n")[1].split("```")[0];
   assert.equal(await run(process.execPath, "--input-type=module", "-e", example), "ann lunch?\n");
   const hub = await open(join(root, "team/hub"));
   const ann = await open(join(root, "team/ann"));

@@ -2,11 +2,12 @@
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { EventEmitter, once } from "node:events";
-import { copyFileSync, readFileSync, writeFileSync } from "node:fs";
+import { copyFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { bind } from "../../../clients/javascript/daemon/methods.js";
 import { KEYWORDS } from "../../../clients/javascript/daemon/values.js";
+import { readGuide } from "./guides.mjs";
 
 /** @import { Remote } from "../../../clients/javascript/daemon/index.js" */
 
@@ -169,7 +170,7 @@ export async function testObjects(context, root, run, daemon) {
         })();
       }
     }
-    const [, example] = /```js\n(.*?)```/s.exec(readFileSync("docs/guides/objects.md", "utf8")) ?? assert.fail();
+    const [, example] = /```js\n(.*?)```/s.exec(readGuide("objects.md")) ?? assert.fail();
     writeFileSync(join(root, "guest.mjs"), example);
     assert.equal(await run("node", "guest.mjs", await owner.objects.publish("room", new Room())), "cat: hello\n");
   });
@@ -182,7 +183,7 @@ export async function testObjects(context, root, run, daemon) {
         return seat;
       }
     }
-    const [[, example], [, staying]] = readFileSync("docs/guides/objects.md", "utf8").matchAll(/```js\n(.*?)```/gs);
+    const [[, example], [, staying]] = readGuide("objects.md").matchAll(/```js\n(.*?)```/gs);
     const source = example.replace("node.objects.release(seat);", staying);
     writeFileSync(join(root, "staying.mjs"), `setInterval(gc, 50).unref();\n${source}`);
     const ticket = await owner.objects.publish("lounge", new Room());

@@ -1,11 +1,10 @@
 // Runs each snippet of the guide twice, across a reload.
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
-import { join } from "node:path";
+import { readGuide } from "./guides.mjs";
 import { until } from "./support.mjs";
 import { randomFile } from "./world.mjs";
 
-const guide = readFileSync(join(import.meta.dirname, "../../../docs/guides/browser.md"), "utf8");
+const guide = readGuide("browser.md");
 
 /** The snippets by the heading of their section. */
 const snippets = guide.split("\n## ").flatMap((section) => (

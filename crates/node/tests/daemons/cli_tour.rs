@@ -11,9 +11,6 @@ use std::process::{Command, Stdio};
 
 use crate::support::workspace;
 
-const TOUR: &str = include_str!("../../../../docs/tutorial/tour.md");
-const RECIPES: &str = include_str!("../../../../docs/tutorial/recipes.md");
-const FLEET: &str = include_str!("../../../../docs/tutorial/fleet.md");
 const README: &str = include_str!("../../../../README.md");
 
 /// The marker that follows each block of commands in the output.
@@ -88,7 +85,7 @@ fn own_address() -> String {
 #[test]
 #[ignore = "slow"]
 fn cli_tour_prints_what_the_page_shows() {
-    let blocks = blocks(TOUR);
+    let blocks = blocks(&example_page("docs/tutorial/tour.md"));
     assert!(blocks.len() > 15, "{blocks:?}");
     run(&blocks);
 }
@@ -96,7 +93,7 @@ fn cli_tour_prints_what_the_page_shows() {
 #[test]
 #[ignore = "slow"]
 fn cli_recipes_are_short_and_work_as_printed() {
-    let blocks = blocks(RECIPES);
+    let blocks = blocks(&example_page("docs/tutorial/recipes.md"));
     assert_eq!(blocks.iter().filter(|it| it.printed.is_some()).count(), 5);
     assert!(blocks.iter().all(|it| it.commands.lines().count() < 15));
     run(&blocks);
@@ -106,7 +103,8 @@ fn cli_recipes_are_short_and_work_as_printed() {
 #[ignore = "slow"]
 fn cli_fleet_recipe_works_as_printed() {
     // The rest of the page needs systemd.
-    let (trial, _) = FLEET.split_once("## Real devices").expect("the section");
+    let page = example_page("docs/tutorial/fleet.md");
+    let (trial, _) = page.split_once("## Real devices").expect("the section");
     let mut blocks = blocks(trial);
     for block in &mut blocks {
         let (place, commands) = block.commands.split_once('\n').expect("a comment");
@@ -144,7 +142,7 @@ fn cli_fleet_recipe_works_as_printed() {
 fn cli_readme_commands_work_as_printed() {
     // The reader's own node may be listening on the README's port.
     let port = format!(":{}", crate::ports::reserved_address().port());
-    let mut blocks = blocks(&README.replace(":7420", &port));
+    let mut blocks = blocks(&example_page("README.md").replace(":7420", &port));
     for block in &mut blocks {
         // The program is already built, and these tests are already running.
         let lines = block.commands.lines();
@@ -186,6 +184,7 @@ fn the_readme_quotes_the_python_guide() {
 #[test]
 #[ignore = "slow"]
 fn cli_guide_examples_work_as_printed() {
+    let mut has_failed = false;
     for (guide, heading) in [
         ("access", "Example"),
         ("access", "Name other nodes"),
@@ -202,8 +201,13 @@ fn cli_guide_examples_work_as_printed() {
         ("receiving", "Separate several programs"),
         ("recovery", "Example"),
     ] {
-        run_section(guide, heading);
+        // scripts/checks/examples needs the name of every example that fails.
+        if std::panic::catch_unwind(|| run_section(guide, heading)).is_err() {
+            println!("example failed: {guide}, {heading}");
+            has_failed = true;
+        }
     }
+    assert!(!has_failed);
 }
 
 #[test]
@@ -214,7 +218,7 @@ fn cli_a_hub_moves_to_a_new_address_as_printed() {
 
 /// Runs the commands under one heading of a guide, which must show some output.
 fn run_section(guide: &str, heading: &str) {
-    let page = read_page(&format!("guides/{guide}.md"));
+    let page = example_page(&format!("docs/guides/{guide}.md"));
     let start = format!("\n## {heading}\n");
     let (_, section) = page.split_once(&start).expect("the section");
     let (section, _) = section.split_once("\n## ").expect("a later section");
@@ -246,6 +250,12 @@ fn packaged_readmes_have_no_relative_links() {
             "{path}"
         );
     }
+}
+
+/// A page whose examples run. `MANUAL` names the directory of another release's pages.
+pub(crate) fn example_page(path: &str) -> String {
+    let root = std::env::var_os("MANUAL").map_or_else(workspace, Into::into);
+    fs::read_to_string(root.join(path)).expect("a page")
 }
 
 fn read_page(name: &str) -> String {

@@ -33,7 +33,7 @@ impl Manual {
 
     /// A page's blocks in `language`, with this server in place of the example's.
     fn blocks<const N: usize>(&self, page: &str, language: &str) -> [String; N] {
-        let text = fs::read_to_string(root().join("docs/guides").join(page)).expect("a page");
+        let text = crate::cli_tour::example_page(&format!("docs/guides/{page}"));
         let (host, ca) = (
             format!("127.0.0.1:{}", self.server_file("port")),
             self.server.dir().join("ca.crt"),
