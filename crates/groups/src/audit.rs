@@ -35,7 +35,6 @@ const ROW_VERSION: u8 = 1;
 
 /// `[id, written_ms]`: a post that its author has evicted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct EvictedPost {
     pub(super) id: EnvelopeId,
     pub(super) written_ms: u64,

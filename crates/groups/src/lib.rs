@@ -185,7 +185,6 @@ pub use idempotency::{POST_KEY_KEPT_MS, PostKey};
 pub use invitation::Admissions;
 #[doc(hidden)]
 pub use keys::KeyBundle;
-#[doc(hidden)]
 pub use keys::MaskedPostKey;
 #[doc(hidden)]
 pub use keys::Period;
@@ -195,7 +194,6 @@ pub use keys::SHARED_KEYS_MAX;
 pub use keys::{EARLIER_MAX, EARLIER_MAX_BYTES};
 pub use leaving::{LEAVING_MAX, LEAVING_MS};
 pub use open::{OpenError, Own};
-#[doc(hidden)]
 pub use order::{AuthorProgress, AuthorStart};
 pub use order::{
     Backlog, BadGroupCursor, CURSOR_SPANS_MAX, CursorPage, GAP_WAIT_MAX_MS, GAP_WAIT_MS, Gap,

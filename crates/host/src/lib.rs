@@ -22,8 +22,7 @@
 //!    [`Peer::finish_intake`] once the links are closing.
 
 mod crypto;
-#[doc(hidden)]
-pub mod exclusion;
+mod exclusion;
 #[doc(hidden)]
 pub mod lifecycle;
 mod output;

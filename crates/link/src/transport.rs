@@ -34,7 +34,6 @@ const _: () = assert!(SEND_BUFFER_MAX_BYTES >= FRAME_MAX_BYTES);
 
 /// The layer that repairs a connection's losses. It decides SCTP's timeout, which is fixed when the connection is
 /// created.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Recovery {
@@ -55,7 +54,6 @@ pub trait Connector: fmt::Debug + Send + Sync + 'static {
 
     /// Opens a transport that will make an offer. Without `recovery` it guesses, so the caller must check
     /// [`Transport::reopen_with`].
-    #[doc(hidden)]
     async fn open_with(&self, _recovery: Option<Recovery>) -> Result<Opened, TransportError> {
         self.open().await
     }
@@ -112,7 +110,6 @@ pub trait Transport: fmt::Debug + Send + Sync + 'static {
     async fn conclude(&self, answer: &str) -> Result<(), TransportError>;
 
     /// The recovery that the peer's answer needs, if this transport was opened for another.
-    #[doc(hidden)]
     fn reopen_with(&self) -> Option<Recovery> {
         None
     }

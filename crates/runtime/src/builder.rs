@@ -335,6 +335,7 @@ impl NodeBuilder {
     /// Uses a custom transport, or a wrapper around [`WebRtc`](overlane_link::connection::WebRtc).
     /// `held` counts the system resources that it uses. The builder's address, port and ICE
     /// settings then have no effect; configure the connector instead.
+    #[doc(hidden)]
     pub fn connector(mut self, connector: Arc<dyn Connector>, held: Held) -> Self {
         self.connector = Some((connector, held));
         self

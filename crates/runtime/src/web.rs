@@ -12,7 +12,7 @@ impl NodeBuilder {
     /// Sets the trusted certificate authorities and reverse proxies, and when links use a WebSocket.
     ///
     /// The default is [`WebConfig::default`], except that a node with a custom
-    /// [`connector`](Self::connector) has no WebSocket links.
+    /// transport has no WebSocket links.
     pub fn web(mut self, web: WebConfig) -> Self {
         self.web = Some(web);
         self

@@ -39,7 +39,6 @@ const ROW_VERSION: u8 = 1;
 
 /// `[post, key]`, where the key is encrypted under the secret of its message.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct MaskedPostKey {
     id: [u8; 32],
     key: [u8; 32],

@@ -36,7 +36,6 @@ const _: () = assert!(
 
 /// `[author, rank of its last post, [[stream, posts], …]]`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct AuthorProgress {
     author: Did,
     newest: Rank,
@@ -45,7 +44,6 @@ pub struct AuthorProgress {
 
 /// `[author, rank]`: its last post before the start of a log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct AuthorStart {
     pub(crate) author: Did,
     pub(crate) last: Rank,

@@ -12,29 +12,10 @@ use super::{Evidence, Membership};
 
 impl Membership {
     /// A new certificate for a member whose accepted offer was `shown`, unless it needs none. `ticket` is that of its
-    /// [entitlement](super::Entitlement), and `name` the one that this node has granted it.
+    /// [entitlement](super::Entitlement), `name` the one that this node has granted it, and `changes` what the operator
+    /// has changed in its contact.
     #[doc(hidden)]
     pub fn certify(
-        &self,
-        member: Did,
-        shown: &Credential,
-        ticket: Option<InvitationId>,
-        name: Option<&str>,
-        signer: &Signer,
-    ) -> Option<Box<Certificate>> {
-        self.certify_changed(
-            member,
-            shown,
-            ticket,
-            name,
-            ContactChanges::default(),
-            signer,
-        )
-    }
-
-    /// Like [`certify`](Self::certify), for a member whose contact the operator has changed.
-    #[doc(hidden)]
-    pub fn certify_changed(
         &self,
         member: Did,
         shown: &Credential,

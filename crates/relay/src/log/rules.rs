@@ -121,7 +121,6 @@ pub trait Rules {
 
     /// `Some` for a log with fair eviction that has a separate budget: the most bytes in all such logs together. They
     /// count against neither [`slot_bytes`](Self::slot_bytes) nor [`all_bytes`](Self::all_bytes).
-    #[doc(hidden)]
     fn separate_bytes(&self, _log: &LogId) -> Option<u64> {
         None
     }

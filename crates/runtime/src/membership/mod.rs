@@ -74,7 +74,6 @@ pub trait MembershipStore: Send + 'static {
     ///
     /// # Errors
     /// [`MembershipError::Unreadable`]
-    #[doc(hidden)]
     fn load_founded(&self) -> Result<Option<Membership>, MembershipError> {
         Ok(None)
     }

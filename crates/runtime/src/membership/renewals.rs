@@ -151,7 +151,7 @@ impl Registrar {
             return Ok(None);
         }
         let name = contacts.given_name(did).filter(|_| !is_disputed);
-        let renewed = membership.certify_changed(
+        let renewed = membership.certify(
             did,
             &shown,
             ticket,

@@ -25,9 +25,14 @@ impl Party {
         let mut device = Self::invited(seed, ticket);
         let (did, offer) = (device.did(), device.state.credential());
         let mut answer = self.offered(did, &offer, NOW_MS).unwrap();
-        answer.certificate =
-            self.state
-                .certify(did, &offer, Some(ticket.id()), Some("pump"), &self.signer);
+        answer.certificate = self.state.certify(
+            did,
+            &offer,
+            Some(ticket.id()),
+            Some("pump"),
+            Default::default(),
+            &self.signer,
+        );
         device
             .state
             .handle_answer(self.did(), Some(&answer))
