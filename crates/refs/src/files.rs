@@ -109,17 +109,11 @@ impl Note {
     }
 }
 
-/// A folder's refusal of [`Wanted::About`]. Version 0.1.0 shows it, instead of saving the folder's
-/// stream as a file; later versions recognise it. It is part of the protocol.
-pub const IS_FOLDER: &str = "this is a folder; fetching it needs a newer version of Overlane";
-
 /// A call to a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Wanted {
     /// Its metadata.
     About,
-    /// Like `About`, from a node that can unpack a folder.
-    Folder,
     /// Some of its bytes.
     Part {
         /// The offset.
@@ -216,7 +210,6 @@ impl Encode for Wanted {
     fn encode(&self, writer: &mut Writer) {
         match self {
             Self::About => writer.array(1).uint(0),
-            Self::Folder => writer.array(1).uint(2),
             Self::Part { at, bytes } => writer.array(3).uint(1).value(at).value(bytes),
             Self::Range { at, parts, id } => writer
                 .array(4)
@@ -234,7 +227,6 @@ impl<'a> Decode<'a> for Wanted {
         let fields = reader.array()?;
         match (reader.u8()?, fields) {
             (0, 1) => Ok(Self::About),
-            (2, 1) => Ok(Self::Folder),
             (1, 3) => Ok(Self::Part {
                 at: reader.value()?,
                 bytes: reader.value()?,
@@ -291,7 +283,6 @@ mod tests {
         assert_eq!(Note::read(b"another program's"), None);
         for wanted in [
             Wanted::About,
-            Wanted::Folder,
             Wanted::Part { at: 1, bytes: 2 },
             Wanted::Range {
                 at: 1,

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use futures_util::stream::{self, Stream, StreamExt};
 use overlane_core::wire::cbor::{from_slice, to_vec};
 use overlane_core::{Coded, Did};
-use overlane_peer::refs::files::{About, IS_FOLDER, Note, Wanted};
+use overlane_peer::refs::files::{About, Note, Wanted};
 use tokio::time::{Duration, Instant, sleep, timeout};
 
 use super::ShareError;
@@ -174,12 +174,7 @@ async fn redeem(
     digest: [u8; 32],
 ) -> Result<(Ref, Token, About), ShareError> {
     let file = node.redeem_once(ticket, true).await?;
-    let Reply { bytes, .. } = match file.send(to_vec(&Wanted::About), &[]).await?.await {
-        Err(CallError::Refused(why)) if why == IS_FOLDER => {
-            file.send(to_vec(&Wanted::Folder), &[]).await?.await?
-        }
-        reply => reply?,
-    };
+    let Reply { bytes, .. } = file.send(to_vec(&Wanted::About), &[]).await?.await?;
     let about: About = from_slice(&bytes).map_err(|_| ShareError::NotAFile {
         what: "it returned no valid file metadata",
     })?;

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use async_trait::async_trait;
 use overlane_core::wire::cbor::{from_slice, to_vec};
-use overlane_peer::refs::files::{About, IS_FOLDER, Note, RANGE_PARTS_MAX, Wanted};
+use overlane_peer::refs::files::{About, Note, RANGE_PARTS_MAX, Wanted};
 use tokio::task::spawn_blocking;
 
 use super::index::Indexes;
@@ -174,7 +174,7 @@ impl Shared {
 
     fn answer(&self, wanted: Wanted) -> Result<Vec<u8>, Unservable> {
         let (at, bytes) = match wanted {
-            Wanted::About | Wanted::Folder => {
+            Wanted::About => {
                 return self.source(true).map(|_| to_vec(&self.about));
             }
             Wanted::Part { at, bytes } => (
@@ -199,12 +199,8 @@ impl Shared {
 #[async_trait]
 impl Service for Shared {
     async fn call(&self, call: Call) -> Answer {
-        let wanted = match from_slice(&call.bytes) {
-            Ok(Wanted::About) if self.about.is_folder() => {
-                return Answer::refuse(IS_FOLDER);
-            }
-            Ok(wanted) => wanted,
-            Err(_) => return Answer::refuse("unknown request for a shared file"),
+        let Ok(wanted) = from_slice(&call.bytes) else {
+            return Answer::refuse("unknown request for a shared file");
         };
         let range = match (wanted, call.from) {
             (Wanted::Range { id, .. }, Some(to)) => Some((to, id, self.blocks.turn(to).await)),

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use overlane_core::wire::cbor::{from_slice, to_vec};
 use overlane_core::{Did, Fault};
-use overlane_peer::refs::files::{About, IS_FOLDER, PART_BYTES, PARTS_AHEAD, Wanted};
-use overlane_peer::refs::{Ask, CallError, ReferenceError, Ticket};
+use overlane_peer::refs::files::{About, PART_BYTES, PARTS_AHEAD, Wanted};
+use overlane_peer::refs::{Ask, ReferenceError, Ticket};
 
 use super::Node;
 use super::peers::Dialled;
@@ -42,17 +42,16 @@ impl Node {
         let link = self.reach(from, ticket.url.as_deref()).await?;
         let (_, file) = self.call(Ask::Redeem(from, ticket.secret())).await??;
         let file = file.ok_or_else(|| not_a_file("it returned no reference"))?;
-        let (about, _) = match self.call(request(&file, Wanted::About)).await? {
-            Err(CallError::Refused(why)) if why == IS_FOLDER => {
-                let message = "the ticket leads to a folder, which a tab cannot fetch: \
-                               use `overlane fetch`, or share an archive";
-                return Err(Error::usage("share/not_a_file", message));
-            }
-            response => response?,
-        };
+        let (about, _) = self.call(request(&file, Wanted::About)).await??;
+        let about: About = from_slice(&about).map_err(|_| not_a_file("its metadata is invalid"))?;
+        if about.is_folder() {
+            let message = "the ticket leads to a folder, which a tab cannot fetch: \
+                           use `overlane fetch`, or share an archive";
+            return Err(Error::usage("share/not_a_file", message));
+        }
         Ok(Fetch {
             node: self.clone(),
-            about: from_slice(&about).map_err(|_| not_a_file("its metadata is invalid"))?,
+            about,
             from,
             file,
             ahead: VecDeque::new(),
