@@ -100,16 +100,13 @@ tests:
     promql_expr_test:
       - { expr: 'count(ALERTS{alertstate="firing"}) or vector(0)', eval_time: 50m, exp_samples: [{ labels: '{}', value: 2 }] }
       - { expr: 'count(ALERTS{alertstate="firing"}) or vector(0)', eval_time: 70m, exp_samples: [{ labels: '{}', value: 0 }] }
-  # scripts/checks/ops.d/incidents.py tests the rules on real nodes. The cases below take days, or need older nodes.
+  # scripts/checks/ops.d/incidents.py tests the rules on real nodes. The cases below take days.
   - name: only a server that stops answering rings, unless a label says otherwise
     interval: 1m
     input_series:
       - { series: 'up{instance="laptop"}', values: '1x5 0x10' }
       - { series: 'overlane_active{instance="laptop"}', values: '1x5 stale' }
       - { series: 'overlane_server{instance="laptop"}', values: '0x5 stale' }
-      - { series: 'up{instance="old-laptop"}', values: '1x5 0x10' }
-      - { series: 'overlane_active{instance="old-laptop"}', values: '1x5 stale' }
-      - { series: 'overlane_peers{instance="old-laptop",state="linked"}', values: '1x5 stale' }
       - { series: 'up{instance="standby"}', values: '1x5 0x10' }
       - { series: 'overlane_active{instance="standby"}', values: '0x5 stale' }
       - { series: 'up{instance="worker",always_on="true"}', values: '0x15' }

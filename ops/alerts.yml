@@ -1,5 +1,4 @@
 # Alert rules for Prometheus. docs/reference/metrics.md describes the metrics.
-# A clause with `unless on (instance) overlane_healthy` applies to nodes older than 0.11.0, which lack that metric.
 groups:
   - name: overlane
     rules:
@@ -10,7 +9,7 @@ groups:
           or (up{always_on!="false"} == 0 and on (job, instance) (
             last_over_time(overlane_server[7d]) == 1
             or on (job, instance) (last_over_time(overlane_active[7d])
-              unless on (job, instance) (last_over_time(overlane_server[7d]) or last_over_time(overlane_peers[7d])))))
+              unless on (job, instance) last_over_time(overlane_server[7d]))))
         for: 2m
         labels: { severity: page }
         annotations:
@@ -77,7 +76,7 @@ groups:
           what_to_do: "Stop the node and run `overlane replay forks` to see the evidence."
       - alert: OverlaneBoundNearlyFull
         expr: >-
-          overlane_bound_current{bound!~"links.max|replay_accepted_headers|replay_slot_floor"} / overlane_bound_limit > 0.9
+          overlane_bound_current / overlane_bound_limit > 0.9
           unless overlane_bound_refuses == 0
         for: 15m
         labels: { severity: ticket }
@@ -160,7 +159,6 @@ groups:
           overlane_outbox_oldest_age_seconds > 5 * 86400
           or (overlane_outbox_oldest_age_seconds > 86400 and on (instance)
             overlane_outbox_waiting_age_seconds{code!~"delivery/(offline|behind_shared|shared_too_large)"} > 86400)
-          or (overlane_outbox_oldest_age_seconds > 86400 unless on (instance) overlane_healthy)
         for: 10m
         labels: { severity: ticket }
         annotations:
@@ -199,8 +197,6 @@ groups:
           overlane_refused_nodes{code!="overlay/removed"} > 0
           or increase(overlane_offers_refused_total{code="link/links_full"}[2h]) > 0
           or increase(overlane_leaves_refused_total[2h]) > 0
-          or (increase(overlane_offers_refused_total{code=~"overlay/.*",code!="overlay/removed"}[2h]) > 0
-            unless on (instance) overlane_healthy)
         labels: { severity: ticket }
         annotations:
           summary: This node refuses the links of other nodes ({{ $labels.code }}).

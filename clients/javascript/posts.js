@@ -37,7 +37,7 @@ const NEW_CURSORS = new Map([["beginning", "new"], ["now", "now"], ["last", "las
 export const withText = (post) => ({ ...post, text: () => decodeText(post.body) });
 
 /**
- * Checks the options of `joinGroup` that say where to start. The default has no field, so that older nodes accept it.
+ * Checks the options of `joinGroup` that say where to start.
  * @param {JoinGroupOptions} options
  * @returns {{ from?: "now", sinceMs?: number, last?: number, publishOnly?: true }}
  */

@@ -236,7 +236,7 @@ export class Worker {
         else await message.ack();
       } catch (error) {
         if (!(error instanceof ErrorReply && message.request)) throw error;
-        // A daemon older than 0.4.0 refuses an error reply, and retries the request.
+        // The handler's own error says more than the failure to send it.
         await message.replyError(error.message).catch(() => Promise.reject(error));
       }
     } catch (error) {

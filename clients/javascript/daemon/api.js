@@ -24,6 +24,9 @@ import { TIMER_MAX_MS } from "../worker.js";
 
 export { hasCode };
 
+/** This client works only with a daemon of the same protocol. */
+const PROTOCOL = 2;
+
 export const RECONNECT_MS = 200;
 /** How long the daemon may take beyond a call's own wait. */
 export const GRACE_MS = 5000;
@@ -75,6 +78,18 @@ export const unlessAborted = (work, signal) => new Promise((resolve, reject) => 
 
 /** @param {number | undefined} ms */
 export const duration = (ms) => (ms === undefined ? undefined : `${Math.round(ms)}ms`);
+
+/**
+ * Refuses a response of another protocol. A client only reads until it is open, so it has not changed anything then.
+ * @param {import("node:http").IncomingMessage} response
+ */
+function ofOwnProtocol(response) {
+  const daemon = Number(response.headers["overlane-protocol"] ?? 1);
+  if (daemon === PROTOCOL) return response;
+  response.destroy();
+  const remedy = daemon < PROTOCOL ? "restart the daemon with the new program" : "upgrade this package";
+  throw new OverlaneError("api/other_protocol", "usage", `the running daemon has protocol ${daemon}, and this client has protocol ${PROTOCOL}: ${remedy}`);
+}
 
 /** Calls the daemon's HTTP API, and reports every failure as an `OverlaneError`. */
 export class Api {
@@ -199,6 +214,7 @@ export class Api {
       "content-length": Buffer.byteLength(content),
       // Without it, a call with a short wait would make do with the saved names and posts.
       "overlane-ready": "wait",
+      "user-agent": `overlane/node protocol/${PROTOCOL}`,
       ...(document && { "content-type": "application/json" }),
       ...(upgrade && { connection: "upgrade", upgrade }),
       ...(this.#token && { authorization: `Bearer ${this.#token}` }),
@@ -259,11 +275,7 @@ export class Api {
    * @returns {Promise<number>}
    */
   #delayAgeMs() {
-    return this.call("GET", "/v1/queue/ready/delay", { limitMs: LAST_MS }).then(
-      (report) => report.age_ms ?? Infinity,
-      // A daemon older than 0.11.0 answers, but does not tell.
-      (error) => (hasCode(error, "api/no_such_request", "app/forbidden") ? 0 : Infinity),
-    );
+    return this.call("GET", "/v1/queue/ready/delay", { limitMs: LAST_MS }).then((report) => report.age_ms ?? Infinity, () => Infinity);
   }
 
   /**
@@ -288,9 +300,11 @@ export class Api {
       const warning = `a recipient's name is in doubt (${doubt}); \`overlane doctor\` has the remedy`;
       process.emitWarning(warning, { type: "OverlaneWarning", code: "OVERLANE_NAME_IN_DOUBT" });
     }
-    if (response.statusCode === (outgoing.hasHeader("upgrade") ? 101 : 200)) return response;
+    if (response.statusCode === (outgoing.hasHeader("upgrade") ? 101 : 200)) return ofOwnProtocol(response);
     const { error, fault, message } = /** @type {{ error?: string, fault: Fault, message: string }} */ (await json(response));
-    throw error ? new OverlaneError(error, fault, message) : new Error(`HTTP status ${response.statusCode}`);
+    if (!error) throw new Error(`HTTP status ${response.statusCode}`);
+    ofOwnProtocol(response);
+    throw new OverlaneError(error, fault, message);
   }
 
   /**

@@ -106,12 +106,7 @@ export class Bridge {
 
   async #open() {
     await loadCodec();
-    const socket = await this.#session.api.upgrade("/v1/objects", PROTOCOL).catch((error) => {
-      if (hasCode(error, "api/no_such_request")) {
-        error.message = "remote objects need a daemon of release 0.8.0 or later; upgrade and restart it";
-      }
-      throw error;
-    });
+    const socket = await this.#session.api.upgrade("/v1/objects", PROTOCOL);
     const channel = (this.#channel = new Channel(socket, (frame) => this.#receive(channel, frame)));
     void channel.ended.then(() => this.#lose());
     if (this.#isClosed) channel.abort();

@@ -1,4 +1,4 @@
-import { GRACE_MS, duration, hasCode, unlessAborted } from "./api.js";
+import { GRACE_MS, duration, unlessAborted } from "./api.js";
 
 /** @import { Api, Call } from "./api.js" */
 /** @import { ReceiveOptions } from "./records.js" */
@@ -37,12 +37,8 @@ export class Consumer {
 
   /** @param {ReceiveOptions} options */
   async open({ from, namespace, unordered, leaseMs, name, signal }) {
-    const query = { from, namespace, unordered, lease: duration(leaseMs) };
-    const subscribe = (/** @type {string | undefined} */ name) => this.#api.subscribe("GET", "/v1/consumer", { query: { ...query, name }, signal: this.#abandon.signal });
-    // A daemon older than 0.4.0 has no names.
-    const opening = subscribe(name).catch((error) => (
-      hasCode(error, "api/bad_request") && error.message.includes("parameter `name`") ? subscribe(undefined) : Promise.reject(error)
-    ));
+    const query = { from, namespace, unordered, name, lease: duration(leaseMs) };
+    const opening = this.#api.subscribe("GET", "/v1/consumer", { query, signal: this.#abandon.signal });
     const { report, ended, close } = await unlessAborted(opening, signal);
     [this.#name, this.hangUp, this.ended] = [report.consumer, close, ended];
     // The response ends when the daemon stops, and so do the leases.

@@ -3,7 +3,6 @@ import { BodyReader } from "../bodies.js";
 import { OverlaneError } from "../errors.js";
 import { refuseUnknown } from "../options.js";
 import { GroupReader, withText } from "../posts.js";
-import { hasCode } from "./api.js";
 import { present } from "./reports.js";
 
 /** @import { PostSource, Reading, StoredPost } from "../posts.js" */
@@ -17,25 +16,6 @@ const POSTS_MAX_BYTES = 120 << 10;
 
 /** The longest that the daemon waits for a post. */
 const READ_WAIT_MS = 1000;
-
-/**
- * @param {string} feature
- * @param {string} release
- */
-const tooOld = (feature, release) => (
-  new OverlaneError("api/no_such_request", "usage", `${feature} need Overlane ${release}, and the daemon is older; restart it with the new program`)
-);
-
-/**
- * Returns a handler of errors that explains the refusal of a daemon older than `release`.
- * @param {string} feature
- * @param {string} release
- * @param {RegExp} [refusal]
- * @returns {(error: any) => never}
- */
-export const needs = (feature, release, refusal = /unknown field/) => (error) => {
-  throw hasCode(error, "api/no_such_request") || (error instanceof OverlaneError && refusal.test(error.message)) ? tooOld(feature, release) : error;
-};
 
 /**
  * @param {any} report
@@ -74,9 +54,7 @@ export class Groups {
     const read = async (cursor, from, { limit, wait, signal }) => {
       const call = { query: { cursor }, json: { group, from, most: limit }, waitMs: wait ? READ_WAIT_MS : undefined, signal };
       const attempt = () => this.api.call("POST", "/v1/groups/read", call);
-      const page = await (wait ? this.persist(attempt, signal) : attempt());
-      if (cursor && !page.cursor) throw tooOld("cursors", "0.5.0");
-      return page;
+      return wait ? this.persist(attempt, signal) : attempt();
     };
     return {
       // Only a read with a cursor can wait.
@@ -88,8 +66,7 @@ export class Groups {
         return { settled: owned || courses.some((/** @type {any} */ sync) => sync.settled_ms != null), removed };
       },
       after: async (cursor, reading) => {
-        const explain = ["now", "last"].includes(cursor) ? needs("cursors from a later point", "0.6.0", /not a group cursor/) : undefined;
-        const page = await read(cursor, 0, reading).catch(explain);
+        const page = await read(cursor, 0, reading);
         return { posts: page.posts.map(storedPost), cursor: page.cursor, missed: page.missed ?? 0, more: page.next != null };
       },
     };
@@ -109,18 +86,7 @@ export class Groups {
 
   /** @returns {Promise<any[]>} */
   async subscriptions() {
-    return (await this.callNew("subscriptions", "GET", "/v1/groups/subscriptions")).subscriptions;
-  }
-
-  /**
-   * Makes a call that a daemon older than 0.5.0 does not know.
-   * @param {string} feature
-   * @param {string} method
-   * @param {string} path
-   * @param {object} [json]
-   */
-  callNew(feature, method, path, json) {
-    return this.api.call(method, path, { json }).catch(needs(feature, "0.5.0"));
+    return (await this.api.call("GET", "/v1/groups/subscriptions")).subscriptions;
   }
 
   /**
@@ -237,9 +203,7 @@ export class Group extends GroupReader {
    * @param {boolean | undefined} history
    */
   #invite(fields, history) {
-    const json = { group: this.id, ...fields, history: history || undefined };
-    if ("all" in fields) return this.#call("invite", json).catch(needs("invitations of all members", "0.8.0"));
-    return this.#groups.callNew("invitations with history or by tag", "POST", "/v1/groups/invite", json);
+    return this.#call("invite", { ...fields, history });
   }
 
   /**
@@ -291,7 +255,7 @@ export class Group extends GroupReader {
   async setRetention({ keepMs, posts, maxBytes, keepLatest, reset, ...unknown }) {
     refuseUnknown("setRetention", unknown);
     const fields = { keep_ms: keepMs, keep_posts: posts, keep_max_bytes: maxBytes, keep_latest: keepLatest, reset };
-    const report = await this.#call("retention", fields).catch(needs("limits for one group", "0.6.0"));
+    const report = await this.#call("retention", fields);
     return { keepMs: report.keep_ms, keepPosts: report.keep_posts, keepMaxBytes: report.keep_max_bytes, keepLatest: report.keep_latest };
   }
 
@@ -305,7 +269,7 @@ export class Group extends GroupReader {
     /** @type {string | undefined} */
     let after;
     do {
-      const page = await this.#call("unsent", { after }).catch(needs("unsent posts", "0.11.0"));
+      const page = await this.#call("unsent", { after });
       for (const { id, written_ms: writtenMs, body: hex } of page.posts) {
         const body = hex == null ? undefined : new Uint8Array(Buffer.from(hex, "hex"));
         posts.push(withText(present({ id, writtenMs, body })));
@@ -335,9 +299,7 @@ export class Group extends GroupReader {
   async subscribe(name, { from = "beginning", ...unknown } = {}) {
     refuseUnknown("subscribe", unknown);
     if (from instanceof Date && Number.isNaN(from.getTime())) throw new RangeError("`from` is an invalid date");
-    const json = { group: this.id, name, ...(from instanceof Date ? { since_ms: from.getTime() } : { from }) };
-    const report = await this.#groups.callNew("subscriptions", "POST", "/v1/groups/subscribe", json)
-      .catch((error) => (from === "last" ? needs("subscriptions from the last posts", "0.6.0", /unknown variant/)(error) : Promise.reject(error)));
+    const report = await this.#call("subscribe", { name, ...(from instanceof Date ? { since_ms: from.getTime() } : { from }) });
     return new Subscription(this.#groups, report.name);
   }
 
@@ -395,6 +357,6 @@ export class Subscription {
 
   /** Deletes the subscription and its queued posts. The group keeps them. */
   async unsubscribe() {
-    await this.#groups.callNew("subscriptions", "POST", "/v1/groups/unsubscribe", { name: this.name });
+    await this.#groups.api.call("POST", "/v1/groups/unsubscribe", { json: { name: this.name } });
   }
 }

@@ -77,7 +77,6 @@ export class Home {
   #daemon;
   /** @type {number | undefined} */
   #directory;
-  #isShared = false;
   /** Whether `create` made a new account. */
   created = false;
   /** Whether the daemon that `start` ran has exited. */
@@ -143,12 +142,9 @@ export class Home {
    * @param {() => void} onExit
    */
   async start({ listen, settings = {} }, onExit) {
-    // A program older than 0.4.0 refuses this option, and its daemon ends with this process.
-    const [status] = await once(spawn(this.#program, ["run", "--stop-when-unused", "--help"], { stdio: "ignore" }), "exit");
-    this.#isShared = status === 0;
     const options = Object.entries(settings).map(([key, value]) => `--set=${key}=${value}`).concat(listen ? `--listen=${listen}` : []);
     // The system closes the daemon's input even if this process is killed.
-    const command = [`--home=${this.path}`, "--json", "run", this.#isShared ? "--stop-when-unused" : "--stop-on-eof", ...options];
+    const command = [`--home=${this.path}`, "--json", "run", "--stop-when-unused", ...options];
     // Elsewhere, a daemon that outlives this process releases its standard error by itself.
     const log = process.platform === "win32" ? openSync(join(this.path, "overlane.log"), "a") : "inherit";
     // In its own session, the daemon outlives a Ctrl-C for as long as this process needs it.
@@ -176,15 +172,6 @@ export class Home {
     return existsSync(join(this.path, RESTART_MARKER));
   }
 
-  /** A daemon older than 0.5.0 makes no marker, but may have found one. */
-  daemonMadeMarker() {
-    try {
-      return statSync(join(this.path, RESTART_MARKER)).mtimeMs >= statSync(join(this.path, "overlane.sock")).mtimeMs;
-    } catch {
-      return false;
-    }
-  }
-
   /** Whether the daemon that `start` ran is the home's latest. */
   startedDaemon() {
     return Boolean(this.#daemon) || this.daemonExited;
@@ -204,12 +191,12 @@ export class Home {
   }
 
   /**
-   * Waits for the exit of a daemon that is stopping, or that only this process keeps running.
+   * Waits for the exit of a daemon that is stopping.
    * @param {boolean} stopping
    */
   async close(stopping) {
     const created = stopping && !this.#daemon ? this.#socketTime() : undefined, deadline = performance.now() + EXIT_WAIT_MS;
-    const isAwaited = () => (created === undefined ? this.#daemon && (stopping || !this.#isShared) : this.#socketTime() === created);
+    const isAwaited = () => (created === undefined ? this.#daemon && stopping : this.#socketTime() === created);
     this.#daemon?.stdin?.destroy();
     while (isAwaited() && performance.now() < deadline) await sleep(EXIT_POLL_MS);
     if (this.#directory !== undefined) closeSync(this.#directory);

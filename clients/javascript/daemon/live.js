@@ -3,7 +3,6 @@ import { OverlaneError } from "../errors.js";
 import { LISTENER_MESSAGES_MAX, liveBody, startListener } from "../live.js";
 import { refuseUnknown } from "../options.js";
 import { hasCode, isGone } from "./api.js";
-import { needs } from "./groups.js";
 import { liveMessage } from "./reports.js";
 
 /** @import { Live, LiveListener } from "../records.js" */
@@ -19,7 +18,6 @@ const REACH_MS = 6000;
 /** Keeps a proxy from closing a silent stream. */
 const HEARTBEAT = "15s";
 
-const explainAge = needs("live messages", "0.11.0");
 const closedError = () => new OverlaneError("node/closed", "usage", "this client is closed");
 
 /** The live messages of one client. Sends go to the daemon one at a time, since separate connections could overtake each other. */
@@ -52,7 +50,7 @@ export class LiveMessages {
       reach: async (to, { signal, ...unknown } = {}) => {
         refuseUnknown("reach", unknown);
         const call = { query: { to, namespace, reach: true }, signal, workMs: REACH_MS };
-        return (await this.#session.api.call("POST", PATH, call).catch(explainAge)).reached;
+        return (await this.#session.api.call("POST", PATH, call)).reached;
       },
       listen: ({ signal, ...unknown } = {}) => {
         refuseUnknown("listen", unknown);
@@ -109,7 +107,7 @@ export class LiveMessages {
     this.#remove(send);
     route.skipped = 0;
     try {
-      await this.#session.api.call("POST", PATH, { query: { ...route.query, skipped: skipped || undefined }, body }).catch(explainAge);
+      await this.#session.api.call("POST", PATH, { query: { ...route.query, skipped: skipped || undefined }, body });
       send.resolve();
     } catch (error) {
       // The daemon has not learnt the count.
@@ -129,7 +127,7 @@ export class LiveMessages {
       const read = async () => {
         if (this.#closed) throw closedError();
         const call = { query: { namespace, heartbeat: HEARTBEAT }, signal: sink.signal };
-        const { ended } = await this.#session.api.stream("GET", PATH, call, (report) => sink.push(liveMessage(report))).catch(explainAge);
+        const { ended } = await this.#session.api.stream("GET", PATH, call, (report) => sink.push(liveMessage(report)));
         hasListened = true;
         sink.listening();
         await ended;

@@ -10,7 +10,7 @@ import { retryParked } from "../worker.js";
 import { RECONNECT_MS, duration, hasCode, isGone, isUnanswered } from "./api.js";
 import { Bridge } from "./bridge.js";
 import { Consumer } from "./consumer.js";
-import { Group, Groups, needs } from "./groups.js";
+import { Group, Groups } from "./groups.js";
 import { LiveMessages } from "./live.js";
 import { leasedMessage } from "./message.js";
 import { Objects, makeProxy } from "./objects.js";
@@ -107,7 +107,7 @@ export class OverlaneNode {
    * @returns {Promise<boolean>}
    */
   async ready() {
-    return (await this.#api.call("GET", "/v1/queue/ready").catch(needs("calls of `ready`", "0.11.0"))).current;
+    return (await this.#api.call("GET", "/v1/queue/ready")).current;
   }
 
   /**
@@ -174,7 +174,7 @@ export class OverlaneNode {
    * @param {string} name
    */
   async acceptName(name) {
-    await this.#api.call("POST", "/v1/overlay/accept-name", { json: { name } }).catch(needs("names", "0.8.0"));
+    await this.#api.call("POST", "/v1/overlay/accept-name", { json: { name } });
   }
 
   /**
@@ -547,16 +547,7 @@ export class OverlaneNode {
     refuseUnknown("joinGroup", unknown);
     const start = joinStart({ from, last, publishOnly });
     const json = { ticket, name, owner, from: start.from, since_ms: start.sinceMs, last: start.last, publish_only: start.publishOnly };
-    const joining = this.#api.call("POST", "/v1/groups/join", { query: { exist_ok: true }, json, signal })
-      .catch(needs("joins from a later point", "0.6.0"));
-    return new Group(this.#groups, await joining.catch(async (error) => {
-      if (!hasCode(error, "group/known_already")) throw error;
-      // A daemon older than 0.10.0 refuses a repeat, and quotes the group's name. A ticket contains its id.
-      const joined = (await this.#groups.list()).find((report) => (
-        ticket.toLowerCase().includes(report.group) || error.message.includes(`"${report.name}"`)
-      ));
-      return joined && (name ?? joined.name) === joined.name ? joined : Promise.reject(error);
-    }));
+    return new Group(this.#groups, await this.#api.call("POST", "/v1/groups/join", { query: { exist_ok: true }, json, signal }));
   }
 
   /**

@@ -28,7 +28,6 @@ const queuedNothing = (error) => error instanceof OverlaneError && ["usage", "re
  */
 export class Sends {
   #api;
-  #daemonMerges = true;
   /** @type {Send[] | undefined} The last call in the queue, if it is a batch that has not started. */
   #open;
   /** @type {Promise<unknown>} Resolves when every send so far has settled. */
@@ -63,20 +62,16 @@ export class Sends {
   /**
    * @param {string} path
    * @param {Send[]} batch
+   * @returns {Promise<void>}
    */
   async #post(path, batch) {
-    if (batch.length === 1 || !this.#daemonMerges) {
-      for (const { call, resolve, reject } of batch) await this.#api.call("POST", path, call).then(resolve, reject);
-      return;
-    }
+    if (batch.length === 1) return this.#api.call("POST", path, batch[0].call).then(batch[0].resolve, batch[0].reject);
     const { to, ttl } = batch[0].call.query ?? {};
     try {
       const { statuses } = await this.#api.call("POST", `${SINGLE}/batch`, { query: { to, ttl, statuses: true }, json: { messages: batch.map(entry) } });
       batch.forEach((send, index) => send.resolve(statuses[index]));
     } catch (error) {
       if (!queuedNothing(error)) return batch.forEach((send) => send.reject(error));
-      // A daemon older than 0.4.0 refuses the parameter.
-      if (String(error).includes("unknown query parameter `statuses`")) this.#daemonMerges = false;
       // Halving finds the sends that are at fault, and keeps the order of the others.
       await this.#post(path, batch.slice(0, batch.length >> 1));
       await this.#post(path, batch.slice(batch.length >> 1));

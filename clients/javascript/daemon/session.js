@@ -95,7 +95,7 @@ export class Session {
         unref();
         [this.#attachment, this.#onDemand, this.#startFailed] = [report.attachment, report.on_demand, false];
         [home.daemonExited, this.failure] = [false, undefined];
-        marked = home.daemonMadeMarker();
+        marked = home.hasRestartMarker();
         first?.resolve();
         // A daemon that has crashed does not complete the response.
         const isGraceful = await ended;
@@ -106,7 +106,6 @@ export class Session {
       } catch (error) {
         if (first && hasCode(error, ...ABSENT)) return first.reject(error);
         first?.resolve();
-        // A daemon older than 0.4.0 has no attachments.
         if (!isGone(error)) return void (this.#onDemand = false);
         if (this.#onDemand && marked && !home.hasRestartMarker()) {
           this.#onDemand = false;

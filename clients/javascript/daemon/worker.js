@@ -116,7 +116,7 @@ export class DaemonWorker extends Worker {
       const ids = jobs.filter((job) => this.started.get(job.id) === job).map((job) => job.lease);
       if (ids.length === 0) return;
       const call = { query: { resume: true, lease: "10s" }, json: { ids }, signal: this.#abandon.signal };
-      // It fails while the daemon is down, and on one older than 0.4.0.
+      // It fails while the daemon is down.
       await this.#session.api.call("POST", "/v1/extend", call).catch(() => {});
       await sleep(RECONNECT_MS, undefined, { ref: false });
     }

@@ -73,13 +73,6 @@ def test_each_send_has_its_own_options_result_and_error(home: Path) -> None:
     assert exchange(home, keyed)[0][0].id == first.id
 
 
-def test_an_older_daemon_is_asked_once(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    calls = Calls(monkeypatch, OverlaneError("api/bad_request", "usage", "unknown query parameter `statuses`"))
-    sent, messages = exchange(home, *[{"body": ""}] * 4)
-    assert sorted(status.id for status in sent) == sorted(message.id for message in messages)
-    assert calls.sizes == [4, 1, 1, 1, 1, 1]
-
-
 def test_a_batch_that_may_have_arrived_is_not_repeated(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     Calls(monkeypatch, OverlaneError("api/broken", "unreachable", "the connection broke"))
     errors, messages = exchange(home, *[{"body": ""}] * 2)

@@ -120,6 +120,11 @@ pub const ENTRIES: &[Entry] = &[
         "if you trust the page, add its origin to `api.origins`",
     ),
     entry(
+        "api/other_protocol",
+        "The running daemon and this command or client are of releases with different protocols. A daemon keeps its release until it is restarted.",
+        "use one release for both; to restart the daemon, restart its service, or run `{overlane} stop` and `{overlane} start`; to be able to go back, first take a backup with the old program",
+    ),
+    entry(
         "api/private_path",
         "The node sees another file at this path, or none. The system service has its own /tmp and no access to home directories.",
         "use `{overlane} backup DIR` or `{overlane} share PATH`, which work with any path, or name a directory that the node shares with you",
@@ -171,7 +176,7 @@ pub const ENTRIES: &[Entry] = &[
     ),
     entry(
         "cli/no_dashboard",
-        "The node could not open a loopback port for the dashboard, or is an older release that needs `api.listen`.",
+        "The node could not open a loopback port for the dashboard.",
         "set `api.listen` in config.toml, or start the node with `{overlane} run --set \
          api.listen=127.0.0.1:7490`",
     ),

@@ -86,12 +86,6 @@ pub const ENTRIES: &[Entry] = &[
         "raise `--timeout`; if this persists, run `{overlane} doctor`",
     ),
     entry(
-        "delivery/diverged",
-        "A node older than 0.4.0 has stopped sending these messages, because its home was reverted or \
-         copied. Later releases recover from that by themselves.",
-        "upgrade that node, and then see `{overlane} outbox list --failed`",
-    ),
-    entry(
         "delivery/headers_dropped",
         "The destination got the body without its headers, as a release older than 0.3.0 does.",
         "do not resend; upgrade the destination",

@@ -472,37 +472,6 @@ fn snapshot_managed_config(
     sink(Piece::Data(text.as_bytes()))
 }
 
-/// The size that a backup of the home would have now.
-#[doc(hidden)]
-pub fn backup_bytes(home: &HomeDir) -> u64 {
-    fn bytes(path: &Path) -> u64 {
-        match entries(path) {
-            Ok(entries) => entries.iter().map(|it| bytes(it)).sum(),
-            Err(_) => fs::metadata(path).map_or(0, |it| it.len()),
-        }
-    }
-    COPIED.iter().map(|it| bytes(&home.dir().join(it))).sum()
-}
-
-/// Copies the home's backup at `from` to the new directory `to`, and checks the copy.
-#[doc(hidden)]
-pub fn copy_backup(home: &HomeDir, from: &Path, to: &Path) -> Result<Backup, BackupError> {
-    BackupWriter::create(home, to)?.copy_from(from)
-}
-
-/// Checks and flushes a backup that another process wrote.
-#[doc(hidden)]
-pub fn confirm_backup(path: &Path) -> Result<Backup, BackupError> {
-    let backup = checked(path)?;
-    tree::flush(path)?;
-    files::flush_entry(path)?;
-    // The writer may have created these too. Read-only file systems further up refuse a flush.
-    for dir in path.ancestors().skip(2) {
-        let _ = files::flush(dir);
-    }
-    Ok(backup)
-}
-
 /// Restores the backup at `from` into a home without an account. The node can start at once.
 /// `revoke_invitations` runs on the restored files, before the key is written. An interrupted call can be repeated.
 ///

@@ -35,10 +35,7 @@ pub mod words;
 
 pub use backup::{Backup, BackupError, Kept, Stillness, backup, check_ripe, check_start, restore};
 #[doc(hidden)]
-pub use backup::{
-    BackupWriter, Piece, backup_bytes, backup_stopped, backup_with, confirm_backup, copy_backup,
-    snapshot,
-};
+pub use backup::{BackupWriter, Piece, backup_stopped, backup_with, snapshot};
 pub use config::{
     ALLOWED_MAX, ApiConfig, Config, GroupsConfig, HttpConfig, KEYS, KeyConfig, KeySpec, Kind,
     LinksConfig, LogFilter, LogsConfig, MAIL_LIFE_MIN_MS, Origin, PEERS_MAX, Setting, Settings,

@@ -8,8 +8,8 @@ pub const NUMBER: u32 = 2;
 /// The name of this release.
 pub const RELEASE: &str = env!("CARGO_PKG_VERSION");
 
-/// The protocol of a description that states none.
-const NUMBER_UNSTATED: u32 = 1;
+/// The protocol of a node that states none.
+pub const NUMBER_UNSTATED: u32 = 1;
 
 const NUMBER_ATTRIBUTE: &str = "a=x-overlane-protocol:";
 const RELEASE_ATTRIBUTE: &str = "a=x-overlane-version:";

@@ -122,19 +122,17 @@ def subscription_starts_later(stage: Stage) -> None:
 
 
 @scenario
-def older_daemon_is_named(stage: Stage) -> None:
-    def answer(path: str) -> tuple[int, object]:
-        if path == "/v1/groups/invite":
-            return 400, {"error": "api/bad_request", "fault": "usage", "message": "unknown field `history`"}
-        if path in ("/v1/status", "/v1/groups"):
-            return 200, {"did": "", "groups": [{"group": "00", "name": "team"}]}
-        return 404, {"error": "api/no_such_request", "fault": "usage", "message": "no such route or method"}
-
-    with mock_server(answer) as (url, _):
+def daemon_of_another_protocol_is_named(stage: Stage) -> None:
+    headers = {"Overlane-Protocol": "2"}
+    with mock_server(lambda _: (200, {"did": "", "groups": []}, headers)) as (url, _):
         caller = stage.caller(stage.site, url=url, token="none")
-        caller.call("node.group", "team")
-        for refusal in caller.fails("group.subscribe", "feed"), caller.fails("group.invite", "ben", history=True):
-            assert refusal.startswith("api/no_such_request") and "need Overlane 0.5.0" in refusal
+        assert caller.call("node.groups") == []
+        headers["Overlane-Protocol"] = "3"
+        newer = caller.fails("node.groups")
+        assert newer.startswith("api/other_protocol") and "upgrade this package" in newer
+        headers.clear()
+        older = caller.fails("node.groups")
+        assert older.startswith("api/other_protocol") and "restart the daemon" in older
 
 
 @scenario

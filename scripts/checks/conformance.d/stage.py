@@ -47,16 +47,18 @@ def tab_command(options: dict[str, Any]) -> list[str]:
 
 
 @contextmanager
-def mock_server(answer: Callable[[str], tuple[int, object]]) -> Iterator[tuple[str, list[str]]]:
-    """Answers each path with a status and JSON. Yields its URL, and the paths that have been asked for."""
+def mock_server(answer: Callable[[str], tuple[int, object, dict[str, str]]]) -> Iterator[tuple[str, list[str]]]:
+    """Answers each path with a status, JSON and headers. Yields its URL, and the paths that have been asked for."""
     paths: list[str] = []
 
     class Handler(BaseHTTPRequestHandler):
         def respond(self) -> None:
             paths.append(self.path)
             self.rfile.read(int(self.headers.get("Content-Length", 0)))
-            status, body = answer(self.path)
+            status, body, headers = answer(self.path)
             self.send_response_only(status)
+            for name, value in headers.items():
+                self.send_header(name, value)
             self.end_headers()
             self.wfile.write(json.dumps(body).encode())
 

@@ -70,7 +70,7 @@ def daemon_releases_the_output(stage: Stage) -> None:
 @surroundings
 def token_bypasses_a_proxy(stage: Stage) -> None:
     token = (stage.site.home / "api.token").read_text().strip()
-    with mock_server(lambda _: (502, {})) as (proxy, requests):
+    with mock_server(lambda _: (502, {}, {})) as (proxy, requests):
         stage.variables |= dict.fromkeys(["HTTP_PROXY", "http_proxy", "ALL_PROXY"], proxy)
         stage.variables |= {"NODE_USE_ENV_PROXY": "1", "NO_PROXY": "", "no_proxy": "", "PROXY_FOR_AGENT": proxy}
         stage.send("ok")

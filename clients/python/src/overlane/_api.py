@@ -21,6 +21,8 @@ from ._records import OverlaneError
 log = logging.getLogger("overlane")
 
 CBOR = "application/cbor"
+# This client works only with a daemon of the same protocol.
+PROTOCOL = 2
 RECONNECT_SECONDS = 0.2
 # How long the daemon may take for a call that has no wait of its own, and beyond the wait of one that has.
 RESPONSE_SECONDS = 30
@@ -142,7 +144,7 @@ class Api:
         """While `restarts` returns true, a call waits for a daemon that is not running."""
         self._address, self.response_timeout, self._restarts = address, response_timeout, restarts
         # Without the second header, a call with a short `wait` would make do with the saved names and posts.
-        headers = {"Accept": CBOR, "Overlane-Ready": "wait"}
+        headers = {"Accept": CBOR, "Overlane-Ready": "wait", "User-Agent": f"overlane/python protocol/{PROTOCOL}"}
         headers |= {"Authorization": f"Bearer {address.token}"} if address.token else {}
         local = PipeConnector if sys.platform == "win32" else UnixConnector
         # With a limit, calls that wait could hold up the calls that they wait for.
@@ -170,9 +172,8 @@ class Api:
         """How long ago a call last waited until the daemon was ready."""
         try:
             age_ms = (await self.call("GET", "/v1/queue/ready/delay", limit=LAST_SECONDS))["age_ms"]
-        except OverlaneError as error:
-            # A daemon older than 0.11.0 answers, but does not tell.
-            return 0 if error.code in ("api/no_such_request", "app/forbidden") else math.inf
+        except OverlaneError:
+            return math.inf
         return math.inf if age_ms is None else float(age_ms) / 1000
 
     @asynccontextmanager
@@ -225,6 +226,7 @@ class Api:
                 async with await self._request(method, url, params=params, data=body, headers=http) as response:
                     if not response.ok:
                         raise await refusal(response)
+                    _check_protocol(response)
                     self._warn_of_doubt(response.headers.get("Overlane-Name-Doubt"))
                     if endless:
                         lift()
@@ -274,9 +276,20 @@ def closed() -> OverlaneError:
     return OverlaneError("node/closed", "usage", "this client is not open; use it inside its `with` block")
 
 
+def _check_protocol(response: aiohttp.ClientResponse) -> None:
+    """A client only reads until it is open, so this stops it before it has changed anything."""
+    daemon = int(response.headers.get("Overlane-Protocol", 1))
+    if daemon != PROTOCOL:
+        cause = f"the running daemon has protocol {daemon}, and this client has protocol {PROTOCOL}"
+        remedy = "restart the daemon with the new program" if daemon < PROTOCOL else "upgrade this package"
+        raise OverlaneError("api/other_protocol", "usage", f"{cause}: {remedy}")
+
+
 async def refusal(response: aiohttp.ClientResponse) -> OverlaneError:
     try:
-        error = json.loads(await response.read())
-        return OverlaneError(error["error"], error["fault"], error["message"])
+        report = json.loads(await response.read())
+        error = OverlaneError(report["error"], report["fault"], report["message"])
+        _check_protocol(response)
+        return error
     except (ValueError, KeyError, TypeError):
         return OverlaneError("api/broken", "unreachable", f"HTTP status {response.status} is not a node's response")

@@ -114,8 +114,6 @@ def _broken() -> OverlaneError:
 def _refusal(body: bytes) -> OverlaneError:
     try:
         error = json.loads(body)
-        if error["error"] == "api/no_such_request":
-            error["message"] = "remote objects need a daemon of release 0.8.0 or later; upgrade and restart it"
         return OverlaneError(error["error"], error["fault"], error["message"])
     except (ValueError, KeyError, TypeError):
         return _broken()

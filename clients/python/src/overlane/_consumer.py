@@ -202,10 +202,7 @@ class Worker:
                             await asyncio.sleep(RECONNECT_SECONDS)
                         raise
             except OverlaneError as error:
-                if self._label is not None and "parameter `name`" in error.message:
-                    # A daemon older than 0.4.0 has no names.
-                    self._label = None
-                elif self._name is None or error.code not in DAEMON_GONE or self._session.gone_for_good():
+                if self._name is None or error.code not in DAEMON_GONE or self._session.gone_for_good():
                     self.stop(error)
                 elif not self._stopping:
                     if connected:
@@ -223,7 +220,7 @@ class Worker:
             await asyncio.sleep(RESUME_SECONDS)
             earlier, held = held, {job.lease for job in [*self._started.copy().values(), *self._unread.copy()]}
             if leases := list(earlier & held):
-                # It fails while the daemon is down, and on one older than 0.4.0.
+                # It fails while the daemon is down.
                 with suppress(OverlaneError):
                     query = {"resume": True, "lease": "10s"}
                     await self._session.api.call("POST", "/v1/extend", query, {"ids": leases})
@@ -306,7 +303,7 @@ class Worker:
                 await self._reply(message, error or result)
                 error = None
             except Exception as failure:
-                # A daemon older than 0.4.0 refuses an error reply, and retries the request.
+                # The handler's own error says more than the failure to send it.
                 error = error or failure
         elif error is None:
             self._handled.append(message.id)

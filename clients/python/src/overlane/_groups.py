@@ -19,9 +19,6 @@ POSTS_MAX_BYTES = 120 << 10
 # The daemon waits no longer than this for a post, in seconds.
 READ_WAIT_MAX = 1
 
-# What a daemon says about a request that it is too old for.
-UNKNOWN_INPUT = ("unknown field", "unknown variant `last`")
-
 JoinStart = Literal["beginning", "now"] | datetime
 """From where a new member fetches the log."""
 
@@ -153,38 +150,12 @@ class SubscriptionStatus:
     """An error code that says why it is stuck."""
 
 
-def _too_old(feature: str, release: str) -> OverlaneError:
-    message = f"{feature} need Overlane {release}, and the daemon is older; restart it with the new program"
-    return OverlaneError("api/no_such_request", "usage", message)
-
-
-async def _call_new(
-    node: "AsyncNode",
-    feature: str,
-    method: str,
-    path: str,
-    body: object = None,
-    *,
-    release: str = "0.5.0",
-    **query: bool,
-) -> Any:
-    """Makes a call that a daemon older than `release` does not know."""
-    try:
-        return await node._api.call(method, path, query, body)
-    except OverlaneError as error:
-        if error.code != "api/no_such_request" and not any(text in error.message for text in UNKNOWN_INPUT):
-            raise
-        raise _too_old(feature, release) from error
-
-
 def _position(start: Start) -> dict[str, object]:
     return {"since_ms": round(start.timestamp() * 1000)} if isinstance(start, datetime) else {"from": start}
 
 
 def _parse_post(post: dict[str, Any]) -> Post:
-    # A daemon older than 0.5.0 answers in JSON.
-    body = post.get("body")
-    return parse(Post, {**post, "body": bytes.fromhex(body) if isinstance(body, str) else body})
+    return parse(Post, {"body": None, **post})
 
 
 def _parse_invitation(report: Any) -> Invitation:
@@ -199,13 +170,11 @@ async def request_join(
         raise ValueError(f"start must be 'beginning', 'now' or a datetime, not {start!r}")
     part = {} if start == "beginning" else _position(start)
     part |= ({} if last is None else {"last": last}) | ({"publish_only": True} if publish_only else {})
-    body = {**group, **part}
-    feature = "joins with a part of the log"
-    return await _call_new(node, feature, "POST", "/v1/groups/join", body, release="0.6.0", exist_ok=True)
+    return await node._api.call("POST", "/v1/groups/join", {"exist_ok": True}, {**group, **part})
 
 
 async def _statuses(node: "AsyncNode") -> list[Any]:
-    return list((await _call_new(node, "subscriptions", "GET", "/v1/groups/subscriptions"))["subscriptions"])
+    return list((await node._api.call("GET", "/v1/groups/subscriptions"))["subscriptions"])
 
 
 async def find_group(node: "AsyncNode", name: str) -> Any:
@@ -248,13 +217,10 @@ class AsyncGroup:
 
     async def invite_all(self, *, history: bool = False) -> Invitation:
         """Like `invite`, for every present member of the private overlay. They can join by the group's name."""
-        feature, body = "invitations of all members", {"group": self.id, "all": True, "history": history}
-        report = await _call_new(self._node, feature, "POST", "/v1/groups/invite", body, release="0.8.0")
-        return _parse_invitation(report)
+        return _parse_invitation(await self._invite({"all": True}, history))
 
     async def _invite(self, fields: Mapping[str, object], history: bool) -> Any:
-        body = {"group": self.id, **fields} | ({"history": True} if history else {})
-        return await _call_new(self._node, "invitations with history or by tag", "POST", "/v1/groups/invite", body)
+        return await self._call("invite", {**fields, "history": history})
 
     async def remove(self, peer: str) -> None:
         """Removes an account and changes the group's key, so that it cannot read later posts.
@@ -305,16 +271,9 @@ class AsyncGroup:
         position, deadline = cursor or {"beginning": "new"}.get(start, start), time.monotonic() + wait
         while True:
             left = min(max(0, deadline - time.monotonic()), READ_WAIT_MAX)
-            try:
-                page = await self._node._api.call(
-                    "POST", "/v1/groups/read", {"cursor": position}, {"group": self.id, "most": limit}, wait=left
-                )
-            except OverlaneError as error:
-                if position in ("now", "last") and "not a group cursor" in error.message:
-                    raise _too_old("cursors that start later", "0.6.0") from error
-                raise
-            if "cursor" not in page:
-                raise _too_old("cursors", "0.5.0")
+            page = await self._node._api.call(
+                "POST", "/v1/groups/read", {"cursor": position}, {"group": self.id, "most": limit}, wait=left
+            )
             position, missed = page["cursor"], page.get("missed", 0)
             if page["posts"] or missed or time.monotonic() >= deadline:
                 return Page(list(map(_parse_post, page["posts"])), position, missed, page.get("next") is not None)
@@ -342,16 +301,14 @@ class AsyncGroup:
             "keep_max_bytes": max_bytes,
             "keep_latest": keep_latest,
         }
-        body = {"group": self.id, "reset": reset, **limits}
-        report = await _call_new(self._node, "a group's limits", "POST", "/v1/groups/retention", body, release="0.6.0")
-        return parse(Retention, report)
+        return parse(Retention, await self._call("retention", {"reset": reset, **limits}))
 
     async def unsent(self) -> list[UnsentPost]:
         """Lists this node's posts that wait for a host, oldest first. Each keeps its id when it appears in the log."""
         posts: list[UnsentPost] = []
-        request = {"group": self.id}
+        request: dict[str, object] = {}
         while True:
-            page = await _call_new(self._node, "unsent posts", "POST", "/v1/groups/unsent", request, release="0.11.0")
+            page = await self._call("unsent", request)
             for post in page["posts"]:
                 body = None if post["body"] is None else bytes.fromhex(post["body"])
                 posts.append(UnsentPost(post["id"], post["written_ms"], body))
@@ -368,9 +325,7 @@ class AsyncGroup:
 
         If the subscription exists, it keeps its position, so a program can call this at every start.
         """
-        feature, release = ("starts at the last posts", "0.6.0") if start == "last" else ("subscriptions", "0.5.0")
-        body = {"group": self.id, "name": name, **_position(start)}
-        report = await _call_new(self._node, feature, "POST", "/v1/groups/subscribe", body, release=release)
+        report = await self._call("subscribe", {"name": name, **_position(start)})
         return AsyncSubscription(self._node, report["name"])
 
     async def subscriptions(self) -> list["AsyncSubscription"]:
@@ -413,4 +368,4 @@ class AsyncSubscription:
 
     async def unsubscribe(self) -> None:
         """Deletes the subscription and its queued posts. The group keeps them."""
-        await _call_new(self._node, "subscriptions", "POST", "/v1/groups/unsubscribe", {"name": self.name})
+        await self._node._api.call("POST", "/v1/groups/unsubscribe", None, {"name": self.name})

@@ -72,7 +72,6 @@ class Home:
         self.path = (default_home() if path is None else Path(path)).expanduser().absolute()
         self._program = program
         self._daemon: subprocess.Popen[bytes] | None = None
-        self._is_shared = False
         self._starting = threading.Lock()
         self._directory: int | None = None
         self._transfers: set[asyncio.subprocess.Process] = set()
@@ -129,10 +128,7 @@ class Home:
         options = [f"--set={key}={value}" for key, value in settings.items()] + [f"--listen={listen}"] * bool(listen)
         with self._starting:
             self._release_daemon(False)
-            # A program older than 0.4.0 refuses this option, and its daemon ends with this process.
-            probe = subprocess.run(self._command("run", "--stop-when-unused", "--help"), capture_output=True)
-            self._is_shared = probe.returncode == 0
-            self._spawn("--stop-when-unused" if self._is_shared else "--stop-on-eof", *options)
+            self._spawn("--stop-when-unused", *options)
 
     def _spawn(self, *options: str) -> None:
         # The system closes the daemon's input even if this process is killed.
@@ -157,13 +153,6 @@ class Home:
         """An on-demand daemon creates this file, and `overlane stop` deletes it."""
         return os.path.exists(self.path / RESTART_MARKER)
 
-    def daemon_made_marker(self) -> bool:
-        """A daemon older than 0.5.0 makes none, but may have found one."""
-        try:
-            return (self.path / RESTART_MARKER).stat().st_mtime_ns >= (self.path / "overlane.sock").stat().st_mtime_ns
-        except OSError:
-            return False
-
     def started_daemon(self) -> bool:
         return self._daemon is not None
 
@@ -180,13 +169,10 @@ class Home:
         daemon, self._daemon = self._daemon, None
         if not daemon:
             return
-        # A process that C code forked may hold the daemon's input open. Windows has no fork, and would kill the daemon.
-        if not self._is_shared and sys.platform != "win32":
-            daemon.terminate()
         assert daemon.stdin and daemon.stdout
         daemon.stdin.close()
         try:
-            daemon.wait(EXIT_WAIT_SECONDS if stopping or not self._is_shared else 0)
+            daemon.wait(EXIT_WAIT_SECONDS if stopping else 0)
         except subprocess.TimeoutExpired:
             # An exiting interpreter starts no thread, and leaves the reaping to the system.
             with suppress(RuntimeError):
@@ -194,7 +180,7 @@ class Home:
         daemon.stdout.close()
 
     def close(self, stopping: bool) -> None:
-        """Waits for the exit of a daemon that is `stopping`, or that only this process keeps running."""
+        """Waits for the exit of a daemon that is `stopping`."""
         with self._starting:
             if stopping and not self._daemon:
                 self._await_socket_removal()

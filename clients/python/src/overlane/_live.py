@@ -58,13 +58,6 @@ def _parse(line: bytes) -> LiveMessage:
     return LiveMessage(body, report["from"], report["missed"], *names)
 
 
-def _explained(error: Exception) -> Exception:
-    if isinstance(error, OverlaneError) and error.code == "api/no_such_request":
-        message = "live messages need Overlane 0.11.0, and the daemon is older; restart it with the new program"
-        return OverlaneError(error.code, error.fault, message)
-    return error
-
-
 class Newest:
     """Keeps the newest messages of each sender, and adds those that it drops to the next one's `missed`."""
 
@@ -184,7 +177,7 @@ class LiveMessages:
             # The daemon has not learnt the count.
             if isinstance(error, OverlaneError) and error.code == "api/not_running":
                 route.skipped += skipped
-            return _explained(error)
+            return error
         return None
 
     async def close(self) -> None:
@@ -229,7 +222,7 @@ class Stream:
             except Exception as error:
                 is_gone = isinstance(error, OverlaneError) and error.code in DAEMON_GONE
                 if not is_gone or not self.has_listened or self._session.gone_for_good():
-                    self.error = _explained(error)
+                    self.error = error
                     return
             # The daemon has stopped, or the token was replaced. The next call finds out which.
             await asyncio.sleep(RECONNECT_SECONDS)
@@ -349,10 +342,7 @@ class AsyncLive:
         api = self._session().api
         # The route has no `wait`, but the call's time limit must allow for it.
         query = {"to": to, "namespace": self.namespace, "reach": True, "wait": None}
-        try:
-            return str((await api.call("POST", PATH, query, wait=REACH_SECONDS))["reached"])
-        except OverlaneError as error:
-            raise _explained(error) from None
+        return str((await api.call("POST", PATH, query, wait=REACH_SECONDS))["reached"])
 
     def listen(self) -> AsyncLiveListener:
         """Starts a listener. Every listener gets every message."""

@@ -10,7 +10,7 @@ from . import _files, _fork
 from ._api import Api, closed, duration
 from ._consumer import AsyncConsumer, ConsumeOptions, Worker
 from ._files import Fetched, Share, ShareStatus
-from ._groups import AsyncGroup, JoinStart, _call_new, find_group, request_join
+from ._groups import AsyncGroup, JoinStart, find_group, request_join
 from ._handlers import Handler
 from ._home import Home
 from ._live import AsyncLive
@@ -122,7 +122,7 @@ class AsyncNode:
         Returns false in the second case. Calls that depend on those wait by themselves, unless they only look, as
         `queue` and a `receive` with `wait=0` do.
         """
-        return bool((await _call_new(self, "calls of `ready`", "GET", "/v1/queue/ready", release="0.11.0"))["current"])
+        return bool((await self._api.call("GET", "/v1/queue/ready"))["current"])
 
     async def send(
         self,
@@ -450,17 +450,8 @@ class AsyncNode:
         The node fetches the log from `start` on, or else its `last` posts and all later ones, or with `publish_only`,
         nothing. In a private overlay, `ticket` may be the group's name, and `owner` chooses among several such groups.
         """
-        try:
-            wanted = {"ticket": ticket, "name": name} | ({} if owner is None else {"owner": owner})
-            report = await request_join(self, wanted, start, last, publish_only)
-        except OverlaneError as error:
-            # A daemon older than 0.10.0 refuses a repeat, and quotes the group's name. A ticket contains its id.
-            for group in await self.groups() if error.code == "group/known_already" else []:
-                is_same = group.id in ticket.lower() or f'"{group.name}"' in error.message
-                if is_same and name in (None, group.name):
-                    return group
-            raise
-        return AsyncGroup(self, report)
+        wanted = {"ticket": ticket, "name": name, "owner": owner}
+        return AsyncGroup(self, await request_join(self, wanted, start, last, publish_only))
 
     async def group(self, name: str) -> AsyncGroup:
         """Finds a group of this node by its name or id."""

@@ -41,14 +41,14 @@ class Send:
 
 class Sends:
     def __init__(self, api: Api) -> None:
-        self._api, self._daemon_merges = api, True
+        self._api = api
         self._queues: dict[str, deque[Send]] = {}
         self._tasks: set[asyncio.Task[None]] = set()
 
     async def submit(self, send: Send) -> Any:
         """Returns the daemon's report. The time in the queue counts towards the send's time limit."""
         to = str(send.query["to"])
-        if to not in self._queues and self._may_merge(send):
+        if to not in self._queues and send.fits_batch():
             queue = self._queues[to] = deque()
             task = asyncio.create_task(self._drain(to, queue))
             self._tasks.add(task)
@@ -60,9 +60,6 @@ class Sends:
                     return report
             return await self._post_one(send)
 
-    def _may_merge(self, send: Send) -> bool:
-        return self._daemon_merges and send.fits_batch()
-
     def _forget(self, task: asyncio.Task[None], to: str, queue: deque[Send]) -> None:
         """The queue remains only if the application has cancelled its task."""
         self._tasks.discard(task)
@@ -73,7 +70,7 @@ class Sends:
     async def _drain(self, to: str, queue: deque[Send]) -> None:
         while queue:
             batch = [first := queue.popleft()]
-            if not self._may_merge(first):
+            if not first.fits_batch():
                 _resolve(first, None)
                 continue
             ttl = first.query["ttl"]
@@ -96,8 +93,6 @@ class Sends:
                 _resolve(send, report)
         except Exception as error:
             if len(batch) > 1 and _queued_nothing(error):
-                # A daemon older than 0.4.0 refuses the parameter.
-                self._daemon_merges &= "unknown query parameter `statuses`" not in str(error)
                 # Halving finds the sends that are at fault, and keeps the order of the others.
                 await self._post(batch[: len(batch) // 2])
                 await self._post(batch[len(batch) // 2 :])
@@ -107,8 +102,8 @@ class Sends:
                     send.result.set_exception(error if send is batch[0] else copy.copy(error))
 
     async def _reports(self, batch: list[Send]) -> list[Any]:
-        if not batch or not self._daemon_merges:
-            return [None] * len(batch)
+        if not batch:
+            return []
         if len(batch) == 1:
             return [await self._post_one(batch[0])]
         query = {"to": batch[0].query["to"], "ttl": batch[0].query["ttl"], "statuses": True}

@@ -175,7 +175,7 @@ class Session:
                 async with control.stream("POST", "/v1/attach") as response:
                     report = json.loads(await first_line(response))
                     self._attachment, self._on_demand = report["attachment"], report["on_demand"]
-                    self._start_failed, marked, yields_turn = False, self.home.daemon_made_marker(), False
+                    self._start_failed, marked, yields_turn = False, self.home.has_restart_marker(), False
                     self.home.forget_exited_daemon()
                     if attached and not attached.done():
                         attached.set_result(None)
@@ -189,7 +189,6 @@ class Session:
                         return attached.set_exception(error)
                     attached.set_result(None)
                 if error.code not in DAEMON_GONE:
-                    # A daemon older than 0.4.0 has no attachments.
                     self._on_demand = False
                     return
                 if marked and not self.home.has_restart_marker():

@@ -2,7 +2,7 @@
 
 use super::types::{BoundReport, BoundsReport};
 
-/// The rule `OverlaneBoundNearlyFull` repeats these names.
+/// The bounds at whose limit nothing is refused.
 const HARMLESS: [&str; 3] = [
     // A link that the ring does not need makes way. A refused link has a check of its own.
     "links.max",

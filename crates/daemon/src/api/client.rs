@@ -5,6 +5,7 @@ mod decode;
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use axum::body::{Body, Bytes};
 use axum::http::{Method, Request, Response, StatusCode, header, request};
@@ -13,11 +14,12 @@ use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
 use overlane_core::Fault;
+use overlane_peer::driver::link::protocol::NUMBER;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::types::Refusal;
-use super::{ready, socket};
+use super::{protocol, ready, socket};
 use crate::home::Home;
 pub(super) use connection::ESCAPED;
 pub use connection::{Call, Connection};
@@ -32,6 +34,11 @@ const LINE_MAX_BYTES: usize = 1 << 20;
 /// The longest URL that the HTTP library takes. It also bounds the idempotency key, which travels in a header.
 const HEAD_MAX_BYTES: usize = 65_534;
 const TOO_LONG: &str = "api/options_too_long";
+
+const OTHER_PROTOCOL: &str = "api/other_protocol";
+
+/// Whether the last response to this process stated its own protocol.
+static HAS_MATCHED: AtomicBool = AtomicBool::new(false);
 
 /// Refuses a request that could not reach the node, whose failure would otherwise look like a lost response.
 fn check_head(bytes: usize) -> Result<(), ClientError> {
@@ -199,21 +206,43 @@ impl Client {
         request: request::Builder,
         body: impl Into<Body>,
     ) -> Result<Response<Incoming>, ClientError> {
+        // A daemon of protocol 1 would carry the request out before its response shows the mismatch.
+        if request.method_ref() != Some(&Method::GET) && !HAS_MATCHED.load(Ordering::Relaxed) {
+            let probe = Request::get(protocol::MODE_PATH);
+            let mode = self.round_trip(sender, probe, Body::empty()).await?;
+            self.whole(mode.into_body()).await?;
+            sender.ready().await.map_err(|cause| self.broken(&cause))?;
+        }
+        self.round_trip(sender, request, body.into()).await
+    }
+
+    async fn round_trip(
+        &self,
+        sender: &mut Sender,
+        request: request::Builder,
+        body: Body,
+    ) -> Result<Response<Incoming>, ClientError> {
         let request = request
             .header(header::HOST, "overlane")
             // This client has no time limit that the wait could exceed.
             .header(ready::READY_HEADER, ready::WAIT)
-            .header(
-                header::USER_AGENT,
-                concat!("overlane/", env!("CARGO_PKG_VERSION")),
-            )
-            .body(body.into())
+            .header(header::USER_AGENT, protocol::user_agent())
+            .body(body)
             .map_err(|cause| self.broken(&cause))?;
         let answer = sender
             .send_request(request)
             .await
             // A node silently closes a connection from another user's process.
             .map_err(|cause| self.not_ours().unwrap_or_else(|| self.broken(&cause)))?;
+        let daemon = protocol::of_daemon(answer.headers());
+        HAS_MATCHED.store(daemon == NUMBER, Ordering::Relaxed);
+        if daemon != NUMBER {
+            return Err(ClientError::Refused(Refusal {
+                error: OTHER_PROTOCOL.to_owned(),
+                message: protocol::difference(daemon, NUMBER),
+                fault: Fault::Usage.into(),
+            }));
+        }
         if answer.status() == StatusCode::OK {
             return Ok(answer);
         }

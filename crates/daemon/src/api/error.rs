@@ -29,6 +29,12 @@ pub enum ApiError {
     /// No route has this path and method.
     #[error("no such route or method")]
     NoSuchRequest,
+    /// The request is from a command or client of another protocol.
+    #[error("{}", super::protocol::difference(overlane_peer::driver::link::protocol::NUMBER, *client))]
+    OtherProtocol {
+        /// The client's protocol.
+        client: u32,
+    },
     /// The route exists, but not with this method.
     #[error("the route does not take this method")]
     WrongMethod,
@@ -224,6 +230,7 @@ impl Coded for ApiError {
     fn code(&self) -> &'static str {
         match self {
             Self::NoSuchRequest | Self::WrongMethod => "api/no_such_request",
+            Self::OtherProtocol { .. } => "api/other_protocol",
             Self::UnsupportedBody { .. } => "api/unsupported_body",
             Self::BadRequest { .. } => "api/bad_request",
             Self::BadDestination { .. } => "api/bad_destination",
@@ -270,6 +277,7 @@ impl Coded for ApiError {
     fn fault(&self) -> Fault {
         match self {
             Self::NoSuchRequest
+            | Self::OtherProtocol { .. }
             | Self::WrongMethod
             | Self::UnsupportedBody { .. }
             | Self::BadRequest { .. }

@@ -116,7 +116,7 @@ mod names;
 mod objects;
 mod openapi;
 mod overlay;
-mod probes;
+mod protocol;
 mod queue_status;
 mod ready;
 mod reference_peers;

@@ -104,7 +104,7 @@ pub struct AppReport {
     /// The subscriptions in its namespaces to groups that it is not declared with. It still gets their posts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub outside_subscriptions: Vec<String>,
-    /// Whether its token can send messages. Releases before 0.5.0 omit it.
+    /// Whether its token can send messages.
     #[serde(default)]
     pub messages: Option<bool>,
     /// The pending messages that were sent since it was declared.
@@ -197,10 +197,7 @@ impl BacklogReport {
 
     /// Whether it waits for something other than an offline or full destination, which is ordinary.
     pub(super) fn is_stuck(&self) -> bool {
-        match self.problem.as_deref() {
-            Some("delivery/no_answer") => self.oldest_age_ms > SILENCE_MAX_MS,
-            problem => problem == Some("delivery/diverged"),
-        }
+        self.problem.as_deref() == Some("delivery/no_answer") && self.oldest_age_ms > SILENCE_MAX_MS
     }
 }
 
@@ -336,7 +333,6 @@ mod tests {
         };
         assert!(!is_stuck("delivery/no_answer", SILENCE_MAX_MS));
         assert!(is_stuck("delivery/no_answer", SILENCE_MAX_MS + 1));
-        assert!(is_stuck("delivery/diverged", 0));
         assert!(!is_stuck("delivery/offline", u64::MAX));
         assert!(!is_stuck("delivery/receiver_full", u64::MAX));
     }

@@ -11,6 +11,7 @@ use axum::http::header::EXPECT;
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use futures_util::FutureExt;
 use http_body_util::BodyExt;
 use overlane_core::wire::bounds::MESSAGE_MAX_BYTES;
 use overlane_link::keep_alive;
@@ -34,7 +35,7 @@ use super::fatal_calls;
 use super::gate::{self, Gate, Guard, by_address};
 use super::json::Json;
 use super::openapi::{ApiDoc, PublishedOpenApi, complete};
-use super::probes::ProbeDetector;
+use super::protocol;
 use super::send_buffer::{Connection, Shrink, Shrinkable, limit_unsent};
 use super::socket::{LocalListener, client_process_id};
 use super::state::admissions::Admissions;
@@ -60,7 +61,6 @@ const STOP_WITHIN: Duration = Duration::from_secs(2);
 pub struct LocalApi {
     stop: watch::Sender<bool>,
     server: JoinHandle<()>,
-    last_prober: watch::Receiver<Option<i32>>,
     daemon: Arc<Daemon>,
 }
 
@@ -125,27 +125,18 @@ impl LocalApi {
             }
         });
         let (served, router) = (Arc::clone(&daemon), router(Arc::clone(&daemon)));
-        let (probers, last_prober) = watch::channel(None);
         let accept = move |connection: &Connection| {
             let caller = Caller {
                 pid: client_process_id(&connection.stream),
             };
-            let detector = ProbeDetector::new(caller.pid, probers.clone());
             let shrink = connection.shrink.clone();
-            on_socket(
-                Arc::clone(&served),
-                router.clone(),
-                caller,
-                detector,
-                shrink,
-            )
+            on_socket(Arc::clone(&served), router.clone(), caller, shrink)
         };
         let listener = Shrinkable(listener);
         let server = tokio::spawn(keep_alive::serve(listener, accept, stopped(stopping)));
         Self {
             stop,
             server,
-            last_prober,
             daemon,
         }
     }
@@ -200,12 +191,6 @@ impl LocalApi {
         starter_gone: F,
     ) -> impl Future<Output = ()> + use<F> {
         self.daemon.attachments.unused(starter_gone)
-    }
-
-    /// The last process that connected to the socket and left without a request.
-    #[doc(hidden)]
-    pub fn last_prober(&self) -> watch::Receiver<Option<i32>> {
-        self.last_prober.clone()
     }
 
     /// Lets open consumers settle their messages. Then stops accepting requests, ends streaming
@@ -372,24 +357,20 @@ fn on_socket(
     daemon: Arc<Daemon>,
     router: Router,
     caller: Caller,
-    detector: ProbeDetector,
     shrink: Shrink,
 ) -> keep_alive::Handler {
     let routed = keep_alive::routed(router);
     Box::new(move |mut request| {
-        detector.note_request();
         let direct = delivery::direct(&request);
         let Some(handler) = direct.filter(|_| gate::app_token(request.headers()).is_none()) else {
             shrink.if_listening(&request);
             request.extensions_mut().insert(ConnectInfo(caller));
-            return routed(request);
+            return Box::pin(routed(request).then(protocol::state));
         };
         let daemon = Arc::clone(&daemon);
         Box::pin(async move {
-            checked(&daemon, request, |request| {
-                handler(request, Arc::clone(&daemon))
-            })
-            .await
+            let handler = |request| handler(request, Arc::clone(&daemon));
+            protocol::state(checked(&daemon, request, handler).await).await
         })
     })
 }
@@ -412,7 +393,7 @@ async fn around_route(daemon: Shared, request: Request, next: Next) -> Response 
     .await
 }
 
-/// Refuses a body that no route can read, and limits waiting calls in number and in time.
+/// Refuses a client of another protocol and a body that no route can read, and limits waiting calls in number and in time.
 async fn checked<F: Future<Output = Response>>(
     daemon: &Daemon,
     mut request: Request,
@@ -427,6 +408,7 @@ async fn checked<F: Future<Output = Response>>(
         }),
         _ => body::check_wrapping(&mut request).await.err(),
     };
+    let refused = protocol::check_client(&request).err().or(refused);
     let admitted = refused.map_or_else(
         || daemon.capacity.admit(request.method(), request.uri()),
         Err,
@@ -472,7 +454,8 @@ fn serve_tcp(daemon: &Arc<Daemon>, listener: TcpListener, gate: Gate) {
         .layer(for_all);
     let router = router
         .merge(pages)
-        .layer(middleware::from_fn(dashboard::for_browsers));
+        .layer(middleware::from_fn(dashboard::for_browsers))
+        .layer(middleware::map_response(protocol::state));
     if let Err(error) = socket2::SockRef::from(&listener).listen(BACKLOG) {
         tracing::warn!(%error, "cannot raise the backlog of the API's listener");
     }

@@ -18,6 +18,7 @@ use super::gate::{self, Gate, Guard, by_address};
 use super::json::Json;
 use super::metrics::{METRICS_CONTENT_TYPE, STANDBY_METRICS};
 use super::mode::{HealthParams, ModeName, ModeReport, VERSION};
+use super::protocol;
 use super::socket::LocalListener;
 use super::state::{Shared, stopped};
 use super::types::HealthReport;
@@ -50,7 +51,9 @@ impl StandbyApi {
             report: watch::Sender::new(report),
             stop: watch::Sender::new(false),
         };
-        let router = api.router();
+        let router = api
+            .router()
+            .layer(middleware::map_response(protocol::state));
         let accept = move |_: &_| keep_alive::routed(router.clone());
         tokio::spawn(keep_alive::serve(listener, accept, api.stopped()));
         api
@@ -64,8 +67,14 @@ impl StandbyApi {
             confines_apps: false,
         };
         let guarded = middleware::from_fn_with_state(guard, gate::guard);
-        let (router, limits) = (self.router().layer(guarded), ServerLimits::default());
-        tokio::spawn(serve(listener, router, limits, self.stopped()));
+        let stating = middleware::map_response(protocol::state);
+        let router = self.router().layer(guarded).layer(stating);
+        tokio::spawn(serve(
+            listener,
+            router,
+            ServerLimits::default(),
+            self.stopped(),
+        ));
     }
 
     /// As [`LocalApi::serve_metrics`](super::LocalApi::serve_metrics).

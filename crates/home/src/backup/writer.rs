@@ -14,7 +14,7 @@ use overlane_storage_native::vfs::RealVfs;
 use overlane_storage_native::{QueuesStore, kind_of};
 
 use super::tree::{self, Piece};
-use super::{Backup, BackupError, COPIED, FORM, LIST, checked, list};
+use super::{Backup, BackupError, COPIED, FORM, LIST, list};
 use crate::{HomeDir, HomeError, StoreName, files, store};
 
 /// A backup that is being written.
@@ -124,19 +124,6 @@ impl BackupWriter {
         fs::remove_dir_all(&scratch).map_err(HomeError::io("remove", &scratch))?;
         // This open also removes what is left of the old database's log.
         Ok(verify(Arc::new(RealVfs), &path, DatabaseKind::Queues)?)
-    }
-
-    /// Copies a complete backup byte for byte. Opening its stores could migrate them, and the
-    /// version that took it must still be able to restore it.
-    pub(super) fn copy_from(mut self, from: &Path) -> Result<Backup, BackupError> {
-        let owner = self.owner.map(|(user, _)| user);
-        for name in COPIED {
-            tree::read(from, Path::new(name), owner, &mut |it| self.write(it))?;
-        }
-        self.commit(&tree::contents(from, LIST, owner)?)?;
-        let backup = checked(&self.dir)?;
-        self.created.clear();
-        Ok(backup)
     }
 
     fn commit(&self, list: &[u8]) -> Result<(), BackupError> {

@@ -3,16 +3,14 @@
 //! This process writes the backup, because the daemon may have another user and another view of the
 //! file system.
 
-use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
-use axum::http::Method;
 use overlane_core::Fault;
 use overlane_node::api::checks::{ChecksReport, SUSPENSION};
-use overlane_node::api::{BackupLine, BackupReport, BackupRequest, Client, Nothing};
-use overlane_node::home::{self, Backup, BackupError, BackupWriter, Home, Piece};
-use serde_json::{Value, json};
+use overlane_node::api::{BackupLine, BackupReport, Client, Nothing};
+use overlane_node::home::{self, BackupError, BackupWriter, Home, Piece};
+use serde_json::json;
 
 use super::output::{Done, Failure, Output, Text};
 use super::progress::Progress;
@@ -21,9 +19,6 @@ use super::{ask, depths, request};
 /// How long `restore --confirm` waits for a running node, and how often it asks.
 const RESUMES_WITHIN: Duration = Duration::from_secs(10);
 const RESUMPTION_POLL: Duration = Duration::from_millis(100);
-
-/// The directory in the home where a daemon without `/v1/backup/stream` writes its backup first.
-const STAGING: &str = "backup.tmp";
 
 pub(super) fn backup(home: &Home, to: &Path, output: &Output) -> Result<Done, Failure> {
     let to = std::path::absolute(to).map_err(|cause| {
@@ -34,7 +29,6 @@ pub(super) fn backup(home: &Home, to: &Path, output: &Output) -> Result<Done, Fa
     let streamed = home::backup_with(home, &to, |writer| ask(receive(&client, writer, output)));
     let backup = match streamed {
         Err(failure) if failure.code() == "api/not_running" => home::backup_stopped(home, &to)?,
-        Err(failure) if failure.code() == "api/no_such_request" => from_older(home, &client, &to)?,
         streamed => streamed?,
     };
     output.answer(&BackupReport::of(&backup, &to), |report| {
@@ -85,50 +79,6 @@ async fn receive(
             }
         })?;
     }
-}
-
-/// An older daemon writes backups itself. Its home is the one place that both processes surely share.
-fn from_older(home: &Home, client: &Client, to: &Path) -> Result<Backup, Failure> {
-    let take = |path: &Path| -> Result<BackupReport, Failure> {
-        let path = path.display().to_string();
-        let asked = BackupRequest { path };
-        let taken = async { client.call(Method::POST, "/v1/backup", &asked).await };
-        ask(async { taken.await.map_err(|error| Failure::of_daemon(&error)) })
-    };
-    if home::backup_bytes(home) > home.spare_bytes() {
-        let report = take(to)?;
-        let found = home::confirm_backup(to).ok();
-        let found = found.filter(|it| (&it.did, it.taken_ms) == (&report.did, report.taken_ms));
-        return found.ok_or_else(|| {
-            let message = format!(
-                "the running node wrote {} where this process cannot see it, and its home has no room for a copy",
-                to.display()
-            );
-            let failure = Failure::new("api/private_path", Fault::Usage, message);
-            failure.with_remedy("stop the node, then back it up")
-        });
-    }
-    // Concurrent backups take turns. On a file system without locks, one of them may fail instead.
-    let turn = overlane_os::Dir::open(&home.dir().join(".")).and_then(|dir| dir.lock_file());
-    let _turn = turn.and_then(|file| file.lock().map(|()| file));
-    let staging = home.dir().join(STAGING);
-    let _ = fs::remove_dir_all(&staging);
-    let copied = take(&home_of_daemon(home, client)?.join(STAGING))
-        .and_then(|_| Ok(home::copy_backup(home, &staging, to)?));
-    let _ = fs::remove_dir_all(&staging);
-    copied
-}
-
-/// A daemon in a container has another path for the home.
-fn home_of_daemon(home: &Home, client: &Client) -> Result<PathBuf, Failure> {
-    let status = async { client.get::<Value>("/v1/status").await };
-    let status = ask(async { status.await.map_err(|error| Failure::of_daemon(&error)) })?;
-    let own = std::path::absolute(home.dir()).unwrap_or_default();
-    let theirs = status
-        .get("home")
-        .and_then(Value::as_str)
-        .map(PathBuf::from);
-    Ok(theirs.filter(|it| it.is_absolute()).unwrap_or(own))
 }
 
 pub(super) fn restore(home: &Home, from: &Path, output: &Output) -> Result<Done, Failure> {

@@ -4,9 +4,7 @@ use std::process::{Command, Stdio};
 
 use axum::http::Method;
 use overlane_core::Fault;
-use overlane_node::api::{
-    Client, DASHBOARD_PATH, DashboardReport, Nothing, StatusReport, token_of,
-};
+use overlane_node::api::{Client, DashboardReport, Nothing};
 use overlane_node::home::Home;
 use serde_json::json;
 use zeroize::Zeroizing;
@@ -34,24 +32,11 @@ pub(super) fn dashboard(home: &Home, open: bool, output: &Output) -> Result<Done
 }
 
 async fn address(home: &Home) -> Result<String, Failure> {
-    let (client, failed) = (Client::of(home), |error| Failure::of_daemon(&error));
-    match client
+    let client = Client::of(home);
+    let report: Result<DashboardReport, _> = client
         .call(Method::POST, "/v1/dashboard", &Nothing {})
-        .await
-    {
-        Ok(DashboardReport { url, .. }) => Ok(url),
-        // A daemon of an older release serves the page only at `api.listen`.
-        Err(error) if error.code() == "api/no_such_request" => {
-            let status: StatusReport = client.get("/v1/status").await.map_err(failed)?;
-            let (api, token) = status.api.zip(token_of(home)?).ok_or_else(|| {
-                let message =
-                    "the running node is an older release, which cannot open a port on demand";
-                Failure::new("cli/no_dashboard", Fault::Usage, message)
-            })?;
-            Ok(format!("{api}{DASHBOARD_PATH}#{}", *token))
-        }
-        Err(error) => Err(failed(error)),
-    }
+        .await;
+    Ok(report.map_err(|error| Failure::of_daemon(&error))?.url)
 }
 
 /// Command-line arguments are visible to all local users, so the browser gets the address from a

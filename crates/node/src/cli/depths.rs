@@ -1,6 +1,6 @@
 //! Queue depths for `status`, `bounds` and `doctor`.
 
-use overlane_node::api::checks::words::{self, depth, first_few, undeclared_senders};
+use overlane_node::api::checks::words::{self, depth, first_few};
 pub(super) use overlane_node::api::checks::words::{backlog, in_sql, list, of_app};
 use overlane_node::api::{Client, DeliveryReport, StatusReport};
 use overlane_node::delivery::QueueStats;
@@ -51,7 +51,7 @@ pub(super) fn summary(report: &DeliveryReport) -> Text {
     if report.disk_full {
         text.line("  the disk is full or nearly full, so new messages wait");
     }
-    let blocked = undeclared_senders(report).iter();
+    let blocked = report.blocked_undeclared.iter();
     text.append(indented(first_few(
         blocked.map(|it| format!("full for sender {it}")),
     )));

@@ -87,7 +87,6 @@ fn run(home: &Home, asked: Groups, output: &Output) -> Result<Done, Failure> {
                             format_args!("{missing} missing from {author}, skipped {when}"),
                         );
                     }
-                    // A daemon of an older release does not have the route.
                     let posts = refused(home, &group.group).map_or(0, |it| it.posts.len());
                     if posts > 0 {
                         let (overlane, name) = (&output.overlane, shell_word(&group.name));

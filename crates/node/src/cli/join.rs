@@ -7,7 +7,7 @@ use overlane_core::Fault;
 use overlane_core::overlay::Invitation;
 use overlane_core::ring::Ticket;
 use overlane_node::api::{
-    Cause, Client, ContactChanged, JoinStatusReport, PeerChanged, PeerReport, PeerRequest,
+    Cause, Client, ContactChanged, JoinStatusReport, PeerChanged, PeerRequest,
 };
 use overlane_node::contacts::{ticket_name, valid_name};
 use overlane_node::home::{Home, Sources};
@@ -16,7 +16,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::config::config;
-use super::dials::{announcing, await_peers, code_in, has_failed, is_linked, remedy};
+use super::dials::{announcing, code_in, remedy};
 use super::output::{Done, Failure, Output, Text, names, notice};
 use super::{ask, members, only_if_running, peers, request, team};
 
@@ -140,46 +140,13 @@ impl Joined {
         let body = json!({"ticket": self.ticket, "wait_ms": wait_s.saturating_mul(1_000)});
         let call = client.call(Method::POST, "/v1/overlay/await-join", &body);
         let status: JoinStatusReport =
-            match request::wait_for(announcing(Duration::from_secs(wait_s), output, call)) {
-                Err(failure) if failure.code() == "api/no_such_request" => {
-                    return self.poll_older_daemon(home, wait_s, output);
-                }
-                status => status?,
-            };
+            request::wait_for(announcing(Duration::from_secs(wait_s), output, call))?;
         let linked = status.failure.is_none();
         self.linked = Some(linked);
         self.joined = status.joined;
         self.failure = status
             .failure
             .map(|cause| failed_dial(self.urls.join(","), &cause, output));
-        Ok(())
-    }
-
-    /// A daemon that has run since before an upgrade shows the result only in its list of peers.
-    fn poll_older_daemon(
-        &mut self,
-        home: &Home,
-        wait_s: u64,
-        output: &Output,
-    ) -> Result<(), Failure> {
-        let url = self.urls.join(",");
-        let is_inviter =
-            |peer: &PeerReport| is_linked(peer) && peer.did.as_ref() == Some(&self.did);
-        let has_result =
-            |peer: &PeerReport| peer.url == url && (is_linked(peer) || has_failed(peer));
-        let peers = await_peers(home, Duration::from_secs(wait_s), output, |peers| {
-            peers
-                .iter()
-                .any(|peer| is_inviter(peer) || has_result(peer))
-        })?;
-        self.joined = peers.iter().any(is_inviter);
-        self.linked = Some(self.joined);
-        if !self.joined {
-            let dialled = peers.into_iter().find(|peer| peer.url == url);
-            self.failure = Some(failed_dial(url, &why_unlinked(dialled, wait_s), output));
-        } else if self.may_get_names {
-            team::await_names(home, &self.did);
-        }
         Ok(())
     }
 
@@ -260,21 +227,6 @@ pub(super) fn check(home: &Home, ticket: &Ticket) -> Result<(), Failure> {
             "create a node with `overlane --home DIR init --network {invited}`"
         )),
         error => error.into(),
-    })
-}
-
-/// Reads the cause of a failed join from an older daemon's entry for the ticket's addresses.
-fn why_unlinked(peer: Option<PeerReport>, wait_s: u64) -> Cause {
-    let other = peer.as_ref().filter(|peer| is_linked(peer));
-    if let Some(other) = other.and_then(|peer| peer.did.as_ref()) {
-        return Cause {
-            error: "link/other_signer".to_owned(),
-            message: format!("another node, {other}, answers at this address"),
-        };
-    }
-    peer.and_then(|peer| peer.error).unwrap_or_else(|| Cause {
-        error: "link/not_opened".to_owned(),
-        message: format!("the dial did not complete within {wait_s} s"),
     })
 }
 

@@ -5,9 +5,7 @@ mod table;
 use std::collections::BTreeSet;
 
 use overlane_core::Fault;
-use overlane_node::api::{
-    Client, ClientError, InvitationReport, MemberReport, OverlayReport, counted, instant,
-};
+use overlane_node::api::{Client, InvitationReport, MemberReport, OverlayReport, counted, instant};
 use overlane_node::home::{Home, Sources};
 use overlane_node::membership::{Invitation, MembershipError};
 use serde_json::{Value, json};
@@ -50,11 +48,7 @@ pub(super) fn member(home: &Home, command: &Member, output: &Output) -> Result<D
         Member::Accept { name } => accept(home, name.trim(), output)?,
         Member::Remove { did, keep_ticket } => {
             let before = self::report(home).ok();
-            // An older daemon rejects the second field.
-            let body = match keep_ticket {
-                true => json!({"member": did, "keep_invitation": true}),
-                false => json!({"member": did}),
-            };
+            let body = json!({"member": did, "keep_invitation": keep_ticket});
             let report: OverlayReport = request::post(home, "/v1/overlay/remove", &body)?;
             output.answer(&report, |_| format!("removed {}", did.trim()))?;
             if let Some(before) = &before {
@@ -208,12 +202,7 @@ pub(super) fn load(home: &Home, is_detailed: bool) -> Result<OverlayReport, Fail
         false => "/v1/overlay?brief=true",
     };
     let client = Client::of(home);
-    let running = ask(async {
-        match client.get(path).await {
-            Err(error) if lacks_route(&error) => Ok(Some(OverlayReport::of(None))),
-            answer => only_if_running(answer),
-        }
-    })?;
+    let running = ask(async { only_if_running(client.get(path).await) })?;
     if let Some(report) = running {
         return Ok(report);
     }
@@ -363,11 +352,6 @@ fn stranded_notes(home: &Home, output: &Output) -> Vec<String> {
         )
     });
     notes.collect()
-}
-
-/// Whether the daemon is of a release without private overlays.
-fn lacks_route(error: &ClientError) -> bool {
-    error.code() == "api/no_such_request"
 }
 
 /// Whether the member is online, its version, its backlog and its tags, as columns.

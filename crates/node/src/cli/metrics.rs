@@ -6,10 +6,7 @@ use serde_json::json;
 
 use super::args::Metrics;
 use super::output::{Done, Failure, Output, Text};
-use super::release::Release;
 use super::request;
-
-const BUILD_INFO: &str = "overlane_build_info";
 
 /// Prints the page of the documentation, which needs no node.
 pub(super) fn page(output: &Output) -> Result<Done, Failure> {
@@ -22,19 +19,7 @@ pub(super) fn metrics(home: &Home, asked: &Metrics, output: &Output) -> Result<D
     if asked.page {
         return page(output);
     }
-    let mut text = request::wait_for(Client::of(home).text("/metrics"))?;
-    // A daemon older than 0.11.0 does not name its release there.
-    if !text.contains(BUILD_INFO)
-        && let Some(Release {
-            name,
-            is_older: true,
-        }) = Release::of_running(home)
-    {
-        text.insert_str(
-            0,
-            &format!("# TYPE {BUILD_INFO} gauge\n{BUILD_INFO}{{version={name:?}}} 1.0\n"),
-        );
-    }
+    let text = request::wait_for(Client::of(home).text("/metrics"))?;
     output.answer(&json!({ "openmetrics": text }), |_| {
         Text::page(text.trim_end())
     })?;

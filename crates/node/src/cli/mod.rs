@@ -190,7 +190,6 @@ fn run(
         name_doubts::warn_of_shadowing(&home, &output);
     }
     let secrets = git::secret_files(&command, &home);
-    let age_check = release::AgeCheck::before(&command, &home);
     let ended = match command {
         Command::Init(init) => identity::init(&home, &init, &output),
         Command::Id => identity::id(&home, &output),
@@ -258,7 +257,6 @@ fn run(
         Command::Sim(asked) => sim::sim(&asked, &output),
     };
     git::warn_of_secrets(&secrets, &home);
-    age_check.after(&ended, &home, &output);
     output.end(ended.map_err(|failure| embedded::explain(failure, &home)))
 }
 

@@ -1,9 +1,8 @@
 //! A daemon that its clients start and share: when they may restart it, and where it logs.
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 use std::{fs, io};
 
-use overlane_node::api::LocalApi;
 use overlane_node::home::Home;
 
 /// While this file is in the home, clients restart an on-demand daemon that has ended.
@@ -15,14 +14,8 @@ const MARKER: &str = "on-demand";
 /// How long after its starter's exit a daemon that had no other client has begun to stop.
 const DETACH_WITHIN: Duration = Duration::from_secs(1);
 
-/// How long a signal may overtake the connection that its sender made before it.
-const PROBE_WITHIN: Duration = Duration::from_millis(200);
-
-/// Call this after binding the socket. Clients ignore a marker that is older than the socket,
-/// because a release whose `stop` does not delete it may be running.
 pub(super) fn allow_restarts(home: &Home) {
-    let marker = overlane_os::open_private(&home.dir().join(MARKER));
-    if let Err(error) = marker.and_then(|file| file.set_modified(SystemTime::now())) {
+    if let Err(error) = overlane_os::open_private(&home.dir().join(MARKER)) {
         tracing::warn!(%error, "clients will restart this daemon only after a crash");
     }
 }
@@ -31,33 +24,6 @@ pub(super) fn forbid_restarts(home: &Home) -> io::Result<()> {
     match fs::remove_file(home.dir().join(MARKER)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         removed => removed,
-    }
-}
-
-/// Deletes the marker for the `stop` of a release that does not know it. Call this after a signal, before the clients
-/// learn of it.
-///
-/// That command connects without a request, signals, and waits for the home. Only Linux shows its arguments.
-pub(super) async fn honour_older_stop(api: &LocalApi, home: &Home) {
-    if !cfg!(target_os = "linux") || !home.dir().join(MARKER).exists() {
-        return;
-    }
-    let runs_stop = |pid: i32| {
-        let arguments = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-        arguments
-            .split(|byte| *byte == 0)
-            .any(|argument| argument == b"stop")
-    };
-    let mut prober = api.last_prober();
-    let found = tokio::time::timeout(
-        PROBE_WITHIN,
-        prober.wait_for(|pid| pid.is_some_and(runs_stop)),
-    );
-    if matches!(found.await, Ok(Ok(_)))
-        && home.check_held().is_ok()
-        && let Err(error) = forbid_restarts(home)
-    {
-        tracing::warn!(%error, "the node's clients may start it again");
     }
 }
 

@@ -18,7 +18,7 @@ use serde::Serialize;
 use super::advertise::advertise;
 use super::args::Invite;
 use super::output::{Done, Failure, Output, Text, names, notice};
-use super::{ask, members, peers, request};
+use super::{members, peers, request};
 
 #[derive(Serialize)]
 struct Invited {
@@ -63,15 +63,10 @@ pub(super) fn invite(home: &Home, asked: &Invite, output: &Output) -> Result<Don
     if let Some(name) = &asked.name {
         check_guest_name(home, &valid_name(name)?, is_private, output);
     }
-    // An older daemon lacks the route, and has one URL.
-    let listed = ask(async { Ok(client.get::<UrlsReport>("/v1/urls").await) })?;
-    let own_name = listed.as_ref().ok().and_then(|it| it.name.clone());
-    let addresses = listed
-        .as_ref()
-        .map(|report| report.addresses.clone())
-        .unwrap_or_default();
+    let listed = request::wait_for(client.get::<UrlsReport>("/v1/urls"))?;
+    let (own_name, addresses) = (listed.name, listed.addresses);
     let urls: Vec<String> = if given.is_empty() {
-        listed.map_or_else(|_| Vec::from_iter(report.url), |it| it.urls)
+        listed.urls
     } else {
         let list = peers::named(&given.join(URL_SEPARATOR))?;
         advertise(&client, &list);

@@ -318,10 +318,7 @@ impl Daemon<'_> {
         if told.is_ok() {
             let manager = self.manager.get_or_insert_with(ReadyGuard::up);
             tokio::select! {
-                () = self.stop.asked() => {
-                    self.manager = None;
-                    on_demand::honour_older_stop(&api, self.home).await;
-                }
+                () = self.stop.asked() => self.manager = None,
                 Some(()) = OptionFuture::from(unused) => self.manager = None,
                 () = node.ended() => ended = Ended::ByItself,
                 () = manager.alive(node) => {}

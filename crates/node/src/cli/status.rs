@@ -7,7 +7,7 @@ use overlane_node::home::Home;
 
 use super::dials::is_linked;
 use super::output::{Done, Failure, Output, Text, span};
-use super::release::Release;
+use super::release;
 use super::{depths, identity, peers, request, role, standby, team};
 
 /// Prints the status.
@@ -21,23 +21,12 @@ pub(super) fn status(home: &Home, output: &Output) -> Result<Done, Failure> {
         output.answer(&report, |report| standby::describe(report, output))?;
         return Ok(Done::Yes);
     }
-    let mut report = report?;
-    let release = Release::of_running(home);
-    if let Some(release) = &release {
-        report.version = Some(release.name.clone());
-    }
-    output.answer(&report, |report| {
-        in_words(home, report, release.as_ref(), output)
-    })?;
+    let report = report?;
+    output.answer(&report, |report| in_words(home, report, output))?;
     Ok(Done::Yes)
 }
 
-fn in_words(
-    home: &Home,
-    report: &StatusReport,
-    release: Option<&Release>,
-    output: &Output,
-) -> Text {
+fn in_words(home: &Home, report: &StatusReport, output: &Output) -> Text {
     let mut text = Text::new(format_args!("running for {}", span(report.uptime_ms)));
     text.append(team::name_field(home, output))
         .append(identity::fields(&report.identity));
@@ -63,7 +52,7 @@ fn in_words(
     );
     let mut problems = problems(report);
     problems.extend(report.udp_port_failed.clone());
-    problems.extend(release.and_then(Release::difference));
+    problems.extend(report.version.as_deref().and_then(release::difference));
     if let Some(sql) = &report.sql {
         text.field("sql", depths::in_sql(sql));
         let causes = sql.failures().chain(sql.warnings.iter().cloned());

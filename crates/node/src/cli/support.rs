@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use super::files;
 use super::identity::random;
 use super::output::{Done, Failure, Output, size};
-use super::release::Release;
+use super::release;
 use super::{ask, doctor, only_if_running};
 
 /// Writes the bundle.
@@ -67,16 +67,12 @@ fn collected(home: &Home, output: &Output) -> Result<Value, Failure> {
         Ok(answers) => (answers, None),
         Err(failure) => ((None, None, None), Some(failure.message().to_owned())),
     };
-    let (mut status, bounds, log) = running;
-    let running_version = Release::of_running(home).map(|release| release.name);
-    if let Some(status) = &mut status {
-        status.version = status.version.take().or(running_version.clone());
-    }
+    let (status, bounds, log) = running;
     let metrics = status.clone().zip(bounds.clone());
     let metrics = metrics.and_then(|(status, bounds)| status.metrics_text(bounds.bounds).ok());
     Ok(json!({
         "version": env!("CARGO_PKG_VERSION"),
-        "running_version": running_version,
+        "running_version": release::of_running(home),
         "platform": {"os": std::env::consts::OS, "architecture": std::env::consts::ARCH},
         "configuration": configuration(home),
         "doctor": doctor::steps_as_json(home, output),

@@ -3,16 +3,11 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use overlane_node::api::{DestinationRequest, PingReport};
 use overlane_node::home::{Home, Sources};
 use overlane_node::membership::Membership;
 use overlane_peer::membership::{folded_name, is_publishable};
 
 use super::output::{Output, Text, names, notice};
-use super::request;
-
-/// The round trips after which a new link has carried the names: their offer, the request, and one to spare.
-const ROUND_TRIPS: usize = 3;
 
 /// How long the node has to save a name.
 const SAVED_WITHIN: Duration = Duration::from_millis(500);
@@ -50,22 +45,6 @@ pub(super) fn name_field(home: &Home, output: &Output) -> Text {
     text
 }
 
-/// Waits briefly for the names after a join, which a daemon older than 0.10.0 does not. Nothing but their arrival shows
-/// that an overlay has any.
-pub(super) fn await_names(home: &Home, inviter: &str) {
-    let ping = DestinationRequest {
-        destination: inviter.to_owned(),
-    };
-    for _ in 0..ROUND_TRIPS {
-        if saved(home).is_some() || request::post::<PingReport>(home, "/v1/ping", &ping).is_err() {
-            break;
-        }
-    }
-    if wait_until(home, SAVED_WITHIN, |_| true) {
-        await_own_name(home);
-    }
-}
-
 /// Waits briefly until the owner has published this node's name, or an entry without one.
 pub(super) fn await_own_name(home: &Home) {
     wait_until(home, NAMED_WITHIN, |team| {
@@ -75,15 +54,14 @@ pub(super) fn await_own_name(home: &Home) {
     wait_until(home, 2 * SAVED_WITHIN, |team| own_name(team).is_some());
 }
 
-fn wait_until(home: &Home, limit: Duration, holds: fn(&Membership) -> bool) -> bool {
+fn wait_until(home: &Home, limit: Duration, holds: fn(&Membership) -> bool) {
     let began = Instant::now();
     while !saved(home).is_some_and(|team| holds(&team)) {
         if began.elapsed() >= limit {
-            return false;
+            return;
         }
         sleep(POLL_INTERVAL);
     }
-    true
 }
 
 /// Says so if this node has no published name, or another than the configured one.

@@ -87,9 +87,9 @@ fn in_sources() -> BTreeSet<String> {
             codes_in(&line.replace('\'', "\""), &mut codes);
         }
     }
-    // The codes of retention, and those that `doctor` takes from older nodes, are constants.
+    // The codes of retention and of the client are constants.
     for file in [
-        "daemon/src/api/checks/delivery.rs",
+        "policy/src/membership/protocols.rs",
         "daemon/src/api/client.rs",
         "daemon/src/api/groups/problems.rs",
         "groups/src/audit.rs",
@@ -108,8 +108,6 @@ fn in_sources() -> BTreeSet<String> {
     codes.remove("recon/settled");
     // Never shown, because its reader is gone.
     codes.remove("cli/reader_gone");
-    // Releases up to 0.10.0 report it, because their command encodes the metrics itself.
-    codes.insert("cli/metrics".to_owned());
     codes
 }
 

@@ -53,6 +53,7 @@ mod mail_node;
 mod ports;
 mod postgres;
 mod private_overlay;
+mod protocols;
 mod sigkill;
 mod stalls;
 mod support;

@@ -117,12 +117,6 @@ impl Leftovers {
         }
     }
 
-    /// Deletes those of the last stop, which a daemon older than 0.10.0 does not.
-    #[doc(hidden)]
-    pub fn discard(home: &HomeDir) -> Result<(), HomeError> {
-        Self::default().save(home)
-    }
-
     /// Deletes the file if nothing is left.
     pub(crate) fn save(self, home: &HomeDir) -> Result<(), HomeError> {
         let saved = (self != Self::default()).then_some(Saved {

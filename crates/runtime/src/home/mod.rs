@@ -72,10 +72,7 @@ pub use overlane_home::{
     clear_record, config_page, key, peer_url, read_fence,
 };
 #[doc(hidden)]
-pub use overlane_home::{
-    BackupWriter, Piece, backup_bytes, backup_stopped, backup_with, confirm_backup, copy_backup,
-    snapshot,
-};
+pub use overlane_home::{BackupWriter, Piece, backup_stopped, backup_with, snapshot};
 #[cfg(feature = "postgres")]
 pub use postgres::{ActiveHome, Destination, Migrated, MigratedStore, Mode, PostgresHome};
 pub use repair::{Databases, Repair};

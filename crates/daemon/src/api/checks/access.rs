@@ -96,9 +96,12 @@ fn roster(group: &GroupReport, facts: &Facts) -> Option<Step> {
     let is_overdue = (1..facts.now_ms.saturating_add(ROSTER_OVERDUE_MS)).contains(&ends_ms);
     is_overdue.then(|| {
         let (name, ends) = (&group.name, instant(ends_ms));
-        step(format!("group {name}: the owner has not renewed its roster, which ends {ends}")).but(
+        step(format!(
+            "group {name}: the owner has not renewed its roster, which ends {ends}"
+        ))
+        .but(
             Finding::Warning,
-            "the group keeps working, except on release 0.2.0 and older, but nobody can join after that",
+            "the group keeps working, but nobody can join after that",
             "bring the owner's node online".to_owned(),
         )
     })

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use super::words::{
     backlog, declaration, depth, list, meaning, move_or_cancel, of_app, span, to_do,
-    undeclared_senders,
 };
 use super::{Facts, Finding, Nature, Step};
 use crate::api::{AppReport, BacklogReport, DeliveryReport, DepthReport, counted};
@@ -20,9 +19,6 @@ const UNREAD_WARNING_MS: u64 = 3_600_000;
 const MAY_REPEAT: &str = "; an unconfirmed message that did arrive then arrives twice";
 
 const CHECK_STORE: &str = "check the queue store";
-
-/// Only a running node that is older than 0.4.0 reports this.
-const DIVERGED: &str = "delivery/diverged";
 
 const REMOVED: &str = "overlay/removed";
 
@@ -136,12 +132,6 @@ fn problems(destinations: &[BacklogReport], facts: &Facts) -> Vec<Step> {
         }
     }
     let step = |(code, waiting): (&str, Vec<&BacklogReport>)| {
-        // Every other problem can end without this node's operator.
-        let finding = if code == DIVERGED {
-            Finding::Bad
-        } else {
-            Finding::Warning
-        };
         // The remedy of a transport error may say to send again, which would queue a duplicate.
         let next = match code {
             REMOVED => waiting
@@ -173,7 +163,7 @@ fn problems(destinations: &[BacklogReport], facts: &Facts) -> Vec<Step> {
         let backlogs = waiting.into_iter().map(backlog);
         let found = format!("{} ({code})", list(backlogs, "; "));
         Step::good("delivery", "check pending messages", found)
-            .but(finding, meaning(code).unwrap_or(code), next)
+            .but(Finding::Warning, meaning(code).unwrap_or(code), next)
             .of_nature(nature)
             .in_brief(stall)
             .fails_health(stuck)
@@ -284,7 +274,7 @@ fn queue(report: &DeliveryReport, overlane: &str) -> Step {
 }
 
 fn blocked(report: &DeliveryReport, overlane: &str) -> Option<Step> {
-    let senders = undeclared_senders(report);
+    let senders = &report.blocked_undeclared;
     (!senders.is_empty()).then(|| {
         let senders = list(senders.iter().cloned(), ", ");
         let found = format!("the receive queue is full for {senders}");
@@ -390,11 +380,11 @@ fn unplaced_mail(report: &DeliveryReport) -> Option<Step> {
 
 fn restore_gaps(report: &DeliveryReport) -> Option<Step> {
     let gaps = report.counters.get("restore_gaps").filter(|it| **it > 0)?;
-    let mut found = format!("{} in received messages", counted(gaps, "gap"));
-    // An older daemon does not name them.
-    if !report.restore_gap_senders.is_empty() {
-        found += &format!(" from {}", list(report.restore_gap_senders.clone(), ", "));
-    }
+    let senders = list(report.restore_gap_senders.clone(), ", ");
+    let found = format!(
+        "{} in received messages from {senders}",
+        counted(gaps, "gap")
+    );
     let step = Step::good("restore", "look for gaps left by a restore", found);
     let meaning = "messages delivered after the backup are missing, and senders have deleted them \
                    (a rollback or a repair has the same effect)";

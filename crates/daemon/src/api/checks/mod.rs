@@ -1,7 +1,7 @@
 //! The one list of a node's problems, which `health`, `doctor`, the dashboard and the metrics all show.
 //!
 //! A check is a function from [`Facts`] to [`Step`]s, and never uses the network. A running node gathers its own facts.
-//! `doctor` gathers them only for a stopped node or a daemon of an older release, and then calls the same functions.
+//! `doctor` gathers them only for a stopped node, and then calls the same functions.
 //!
 //! To add a check, return its step from [`list`]. [`Step::but`] makes it a fault, which every interface shows and
 //! which raises an alert. Give it another [`Nature`] if it also occurs in a healthy network.

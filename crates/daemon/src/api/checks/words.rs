@@ -121,15 +121,6 @@ pub fn of_app(app: &AppReport) -> (String, String) {
     (outbox, queue)
 }
 
-/// The senders that are blocked in namespaces that no application has declared. An older daemon
-/// does not report them separately, so all blocked senders are used if no application is listed.
-pub fn undeclared_senders(report: &DeliveryReport) -> &[String] {
-    match report.apps.is_empty() {
-        true => &report.blocked_senders,
-        false => &report.blocked_undeclared,
-    }
-}
-
 pub fn backlog(of: &BacklogReport) -> String {
     format!("to {}: {}", of.to, messages(of.messages, of.oldest_age_ms))
 }

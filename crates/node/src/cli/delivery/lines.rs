@@ -83,16 +83,7 @@ pub(in crate::cli) fn send_lines(
 impl Sender<'_> {
     async fn run(&mut self, import: &mut Import) -> Result<(), Failure> {
         // An empty batch checks the node and the destination before any input is consumed.
-        let mut checked = self.submit(Bytes::new(), 1).await;
-        if checked
-            .as_ref()
-            .is_err_and(|error| error.code() == "api/bad_request")
-            && self.pipe.take().is_some()
-        {
-            // A node before 0.5.0 has no pipes.
-            checked = self.submit(Bytes::new(), 1).await;
-        }
-        checked.map_err(failed)?;
+        self.submit(Bytes::new(), 1).await.map_err(failed)?;
         import.run(self, InputLines::of(std::io::stdin())).await?;
         self.report_headers().await;
         Ok(())

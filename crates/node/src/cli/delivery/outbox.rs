@@ -243,7 +243,6 @@ pub(super) fn may_leave<'a>(servers: impl Iterator<Item = &'a String>) -> String
     labels.sort_unstable();
     labels.dedup();
     match labels.as_slice() {
-        // An older daemon does not name them.
         [] => "you may leave".to_owned(),
         [server] => format!("you may leave while {server} stays online"),
         servers => format!("you may leave while {} stay online", servers.join(" and ")),

@@ -140,8 +140,7 @@ pub(in crate::cli) fn queue(home: &Home, args: &Queue, output: &Output) -> Resul
                 let call = selection.apply(Call::get("/v1/consumers").param("limit", limit));
                 let workers = match parked {
                     true => None,
-                    // An older daemon lacks the route.
-                    false => client.get(call.target()).await.ok(),
+                    false => Some(client.get(call.target()).await.map_err(failed)?),
                 };
                 let listing = Listing {
                     listed: &listed,

@@ -1,12 +1,8 @@
-//! Gets the node's list of checks. If the node is stopped or too old to make it, the facts are gathered here instead.
+//! Gets the node's list of checks. If the node is stopped, the facts are gathered here instead.
 
 use std::sync::Arc;
 
-use overlane_node::api::checks::{self, ChecksReport, FAILED_SENDS_MAX, Facts, Running, Step};
-use overlane_node::api::delivery::OutboxList;
-use overlane_node::api::{
-    FatalCallsReport, GroupsReport, HealthReport, ReferencesReport, StatusReport,
-};
+use overlane_node::api::checks::{self, ChecksReport, Facts, Step};
 use overlane_node::home::Home;
 
 use super::failed;
@@ -15,53 +11,7 @@ use crate::cli::request::get;
 use crate::cli::{depths, members, team};
 
 pub(super) fn of_running(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> {
-    match get::<ChecksReport>(home, &checks::checks_path(&output.overlane)) {
-        Err(failure) if failure.code() == "api/no_such_request" => of_older_daemon(home, output),
-        report => Ok(report?.checks),
-    }
-}
-
-/// The older the daemon, the more of these routes it lacks. Their checks are then skipped.
-fn of_older_daemon(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> {
-    let status: StatusReport = get(home, "/v1/status")?;
-    let (mut facts, mut steps) = of_home(home, output);
-    if status
-        .delivery
-        .as_ref()
-        .is_some_and(|queues| queues.expired_bytes > 0)
-    {
-        let path = format!("/v1/outbox?failed=true&limit={FAILED_SENDS_MAX}");
-        facts.failed_sends =
-            get(home, &path).map_or_else(|_| Vec::new(), |list: OutboxList| list.messages);
-    }
-    if Facts::needs_references(home, &status) {
-        facts.references = get(home, "/v1/refs")
-            .ok()
-            .map(|report: ReferencesReport| report.references);
-    }
-    if let Ok(FatalCallsReport { calls, .. }) = get(home, "/v1/refs/fatal-calls") {
-        facts.fatal_calls = calls;
-    }
-    facts.groups = get(home, "/v1/groups").ok().map(|report: GroupsReport| {
-        report
-            .groups
-            .into_iter()
-            .map(|listed| listed.group)
-            .collect()
-    });
-    let (group_problems, group_warnings) = get(home, "/v1/health")
-        .map(|health: HealthReport| (health.group_problems, health.group_warnings))
-        .unwrap_or_default();
-    facts.running = Some(Running {
-        status,
-        diagnosis: get(home, "/v1/diagnosis").unwrap_or_default(),
-        inbox: get(home, "/v1/inbox").ok(),
-        consumers: get(home, "/v1/consumers").ok(),
-        group_problems,
-        group_warnings,
-    });
-    steps.extend(checks::list(&facts));
-    Ok(steps)
+    Ok(get::<ChecksReport>(home, &checks::checks_path(&output.overlane))?.checks)
 }
 
 /// Opens the stores of a stopped node, except for the `damaged` ones.

@@ -27,7 +27,7 @@ use super::args::{Doctor, DoctorOf, Health};
 use super::dials::{await_peers, has_failed, is_linked};
 use super::explain::to_do;
 use super::output::{Done, Failure, Output, Text, hide_passwords, names, span};
-use super::release::Release;
+use super::release;
 use super::{ask, only_if_running, watchdog};
 pub(super) use servers::advise_server;
 
@@ -113,11 +113,15 @@ pub(super) fn steps_as_json(home: &Home, output: &Output) -> serde_json::Value {
 
 /// The warning of a daemon that does not run this program's release.
 fn other_release(home: &Home, output: &Output) -> Option<Step> {
-    let release = Release::of_running(home)?;
+    let release = release::of_running(home)?;
     let check = "compare the daemon's release with this program's";
-    let step = Step::good("release", check, release.difference()?);
+    let step = Step::good("release", check, release::difference(&release)?);
     let meaning = "the node has the features and the faults of the release that it runs";
-    Some(step.but(Finding::Warning, meaning, release.remedy(output)))
+    let overlane = &output.overlane;
+    let next = format!(
+        "to run this one, restart its service, or run `{overlane} stop` and `{overlane} start`"
+    );
+    Some(step.but(Finding::Warning, meaning, next))
 }
 
 fn whole(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> {

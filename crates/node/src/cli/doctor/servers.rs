@@ -97,7 +97,6 @@ pub(in crate::cli) fn advise_server(home: &Home, url: Option<&str>, output: &Out
     }
 }
 
-/// An older daemon lacks the route.
 fn report(home: &Home) -> Option<ServersReport> {
     let client = Client::of(home);
     ask(async { only_if_running(client.get("/v1/servers").await) }).ok()?

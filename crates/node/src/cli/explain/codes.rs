@@ -57,7 +57,6 @@ pub(super) const ENTRIES: &[Entry] = &[
         "The manual pages could not be written.",
         "choose a writable directory, as in `overlane man ~/.local/share/man/man1`",
     ),
-    entry("cli/metrics", "The metrics could not be encoded.", BUG),
     entry(
         "cli/metrics_listen",
         "The metrics endpoint cannot listen on its address.",

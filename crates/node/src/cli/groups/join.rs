@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use overlane_core::Fault;
 use overlane_node::api::{GroupFetchReport, GroupReport, InvitedGroupsReport, counted, instant};
 use overlane_node::groups::Start;
 use overlane_node::home::Home;
@@ -30,16 +29,7 @@ pub(super) fn join(home: &Home, args: &GroupJoin, output: &Output) -> Result<Don
     let asked: Map<_, _> = fields
         .map(|(name, value)| (name.to_owned(), value))
         .collect();
-    let joined: GroupReport =
-        request::post(home, "/v1/groups/join", &asked).map_err(|failure| {
-            match is_partial && failure.message().contains("unknown field") {
-                true => {
-                    let message = "the running node is older than this program, and fetches only whole logs: restart it";
-                    Failure::new("api/bad_request", Fault::Usage, message)
-                }
-                false => failure,
-            }
-        })?;
+    let joined: GroupReport = request::post(home, "/v1/groups/join", &asked)?;
     match args.from {
         Some(Start::Since(since_ms)) => super::warn_of_future(since_ms),
         Some(Start::Last) => {
@@ -86,7 +76,6 @@ pub(in crate::cli) fn list_invitations(home: &Home, output: &Output) {
     if output.json {
         return;
     }
-    // A daemon of an older release does not have the route.
     let Ok(InvitedGroupsReport { groups, .. }) = request::get(home, "/v1/groups/invitations")
     else {
         return;

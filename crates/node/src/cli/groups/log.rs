@@ -152,9 +152,8 @@ fn print_after_cursor(
                 warn_of_unfinished_sync(&output.overlane, &asked.group);
             }
             let Some(after) = page.cursor else {
-                let message =
-                    "the running node is older than this program, and has no cursors: restart it";
-                return Err(Failure::new("api/bad_request", Fault::Usage, message));
+                let message = "the node's page of posts has no cursor";
+                return Err(Failure::new("api/broken", Fault::Unreachable, message));
             };
             if let Some(missed @ 1..) = page.missed {
                 notice(format_args!(

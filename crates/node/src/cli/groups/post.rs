@@ -42,8 +42,6 @@ struct Poster<'a> {
     args: &'a Post,
     connection: Connection,
     totals: Totals,
-    /// Whether the node has shown that it gives each line a key.
-    numbers_keys: bool,
 }
 
 pub(super) fn post(home: &Home, args: &Post, output: &Output) -> Result<Done, Failure> {
@@ -51,7 +49,6 @@ pub(super) fn post(home: &Home, args: &Post, output: &Output) -> Result<Done, Fa
         args,
         connection: Client::of(home).connection(),
         totals: Totals::default(),
-        numbers_keys: false,
     };
     let path = args.file.as_deref().unwrap_or(files::STANDARD.as_ref());
     if args.lines {
@@ -116,10 +113,6 @@ impl Poster<'_> {
         let input = files::open(path)?;
         // An empty batch checks the node and the group before any input is consumed.
         self.submit(Bytes::new(), 1).await.map_err(Self::failure)?;
-        if self.args.id.is_some() && !self.numbers_keys {
-            let message = "the running node is older than this program, and has no --id for lines: restart it";
-            return Err(Failure::new("api/bad_request", Fault::Usage, message));
-        }
         import
             .run(self, InputLines::of(input).cutting_at(POST_BODY_MAX_BYTES))
             .await
@@ -130,7 +123,6 @@ impl Poster<'_> {
             .key(self.args.id.as_deref())
             .posts(&self.args.group, bodies);
         let mut accepted: PostsAccepted = self.connection.send(call).await?;
-        self.numbers_keys = accepted.duplicates.is_some();
         self.totals.posts += accepted.posts.len();
         self.totals.numbered += accepted
             .posts

@@ -87,7 +87,6 @@ pub(super) fn unsubscribe(home: &Home, name: &str, output: &Output) -> Result<Do
 
 pub(super) fn of_group(home: &Home, group: &GroupReport) -> Vec<SubscriptionReport> {
     let call = Call::get("/v1/groups/subscriptions").param("group", &group.group);
-    // A daemon of an older release does not have the route.
     request::get(home, call.target())
         .map(|report: SubscriptionsReport| report.subscriptions)
         .unwrap_or_default()

@@ -9,9 +9,7 @@ use std::sync::{Arc, OnceLock};
 use axum::body::Body;
 use axum::http::Method;
 use overlane_core::Fault;
-use overlane_node::api::{
-    Call, Client, ClientError, DropRequest, ReferenceReport, ShareRequest, SharedContent,
-};
+use overlane_node::api::{Call, Client, ShareRequest, SharedContent};
 use overlane_node::home::Home;
 use overlane_node::share::{self, Content};
 
@@ -19,9 +17,6 @@ use crate::cli::output::{Failure, Output, notice};
 use crate::cli::progress::{Progress, QUICK};
 
 const UPLOAD_PART_BYTES: usize = 256 << 10;
-
-const OLDER_REMEDY: &str = "restart the node with this version, or move the content to a directory \
-                            that the node can read, such as /srv";
 
 pub(super) async fn offer(
     home: &Home,
@@ -51,16 +46,10 @@ pub(super) async fn offer(
     let answer: Result<SharedContent, _> =
         hashing(path, client.call(Method::POST, call.target(), &asked)).await;
     match answer {
-        Ok(shared) if shared.copied.is_some() => Ok(shared),
         Err(error) if error.code() == "api/private_path" => {
             upload(home, &client, Content::open(path)?, output).await
         }
-        // An older daemon ignores the identity, and takes no copies.
-        Ok(shared) => confirm(&client, path, shared).await,
-        Err(error) if error.code() == "share/unreadable" => {
-            Err(Failure::of_daemon(&error).with_remedy(OLDER_REMEDY))
-        }
-        Err(error) => Err(Failure::of_daemon(&error)),
+        answer => answer.map_err(|error| Failure::of_daemon(&error)),
     }
 }
 
@@ -105,27 +94,4 @@ async fn upload(
     // The node has seen only the copy.
     shared.skipped = summary.map(|summary| summary.skipped);
     Ok(shared)
-}
-
-/// Withdraws a share that differs from what is at `path`, before anyone has its ticket.
-async fn confirm(
-    client: &Client,
-    path: &Path,
-    content: SharedContent,
-) -> Result<SharedContent, Failure> {
-    let own = Content::open(path).map(|it| hex::encode(it.about().hash));
-    if matches!(&own, Ok(hash) if *hash == content.shared.file.hash) {
-        return Ok(content);
-    }
-    let number = content.shared.number;
-    let dropped: Result<ReferenceReport, ClientError> = client
-        .call(Method::DELETE, "/v1/refs", &DropRequest { number })
-        .await;
-    dropped.map_err(|error| Failure::of_daemon(&error))?;
-    own?;
-    let message = format!(
-        "the node finds other content at {}; nothing was shared",
-        path.display()
-    );
-    Err(Failure::new("api/private_path", Fault::Usage, message).with_remedy(OLDER_REMEDY))
 }

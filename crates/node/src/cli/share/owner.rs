@@ -71,7 +71,7 @@ impl<'a> Owner<'a> {
             && opened.as_ref().is_err_and(is_absent)
         {
             self.note_offline()?;
-            // A daemon older than 0.10.0 ignores the request to wait, and fails at once.
+            // The node itself does not wait out every passing error.
             if std::mem::replace(&mut has_asked_to_wait, true) {
                 sleep(RETRY).await;
             }

@@ -1,15 +1,14 @@
-//! A path means what it means to the caller, whatever the daemon's sandbox, user or version.
+//! A path means what it means to the caller, whatever the daemon's sandbox or user.
 //!
 //! These tests need mount namespaces, root or strace. Each says so and skips where it lacks them.
 
 use std::fs::{self, Permissions};
-use std::io::{self, Read, Write};
+use std::io::{Read, Write};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
-use std::os::unix::net::{UnixListener, UnixStream};
+use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::thread;
 
 use axum::http::Method;
 use overlane_node::api::{Call, Client, ClientError};
@@ -72,60 +71,28 @@ fn code_of(request: impl Future<Output = Result<Value, ClientError>>) -> String 
     answer.map_or_else(|error| error.code().to_owned(), |_| "ok".to_owned())
 }
 
-/// Makes the daemon look like an older one, by replacing text in its requests.
-fn rewrite_requests(place: &Place, rules: &'static [(&str, &str)]) {
-    let (public, real) = (
-        place.home().join("overlane.sock"),
-        place.home().join("real.sock"),
-    );
-    fs::rename(&public, &real).expect("renamed");
-    let listener = UnixListener::bind(public).expect("bound");
-    thread::spawn(move || {
-        for mut client in listener.incoming().flatten() {
-            let mut daemon = UnixStream::connect(&real).expect("a daemon");
-            let clone = |it: &UnixStream| it.try_clone().expect("cloned");
-            let (mut from, mut to) = (clone(&daemon), clone(&client));
-            thread::spawn(move || io::copy(&mut from, &mut to));
-            let mut buffer = [0; 8192];
-            thread::spawn(move || {
-                while let Ok(length @ 1..) = client.read(&mut buffer) {
-                    let text = String::from_utf8_lossy(&buffer[..length]).into_owned();
-                    let text = rules.iter().fold(text, |it, (a, b)| it.replace(a, b));
-                    daemon.write_all(text.as_bytes()).expect("forwarded");
-                }
-            });
-        }
-    });
-}
-
 #[test]
 #[ignore = "slow"]
 fn cli_backup_is_where_the_caller_named_it() {
-    for older in [false, true] {
-        let place = Place::with_node();
-        let Some(mut daemon) = sandboxed(&place, LIKE_THE_UNIT) else {
-            return;
-        };
-        let stranger = "ab".repeat(20);
-        run_json(&place, &["send", &stranger, "queued", "--wait", "0"]);
-        if older {
-            rewrite_requests(&place, &[("/backup/stream", "/backup/absent")]);
-        }
-        let targets = ["tmp/monday", "mnt/monday", "users/ann/new/monday"];
-        for to in targets {
-            run_json(&place, &["backup", to]);
-        }
-        assert_eq!(daemon.terminate(), Some(0));
-        assert_eq!(entries(&place.dir.path().join("systemd-private-1/tmp")), 0);
-        assert!(!place.home().join("backup.tmp").exists());
-        for (number, from) in targets.into_iter().enumerate() {
-            run_json(&place, &["--home", &format!("h{number}"), "restore", from]);
-        }
-        let mut restored = place.start(["--home", "h0", "run", "--json"]);
-        restored.line();
-        let outbox = run_json(&place, &["--home", "h0", "outbox", "list"]);
-        assert_eq!(outbox["messages"][0]["to"], stranger, "{outbox}");
+    let place = Place::with_node();
+    let Some(mut daemon) = sandboxed(&place, LIKE_THE_UNIT) else {
+        return;
+    };
+    let stranger = "ab".repeat(20);
+    run_json(&place, &["send", &stranger, "queued", "--wait", "0"]);
+    let targets = ["tmp/monday", "mnt/monday", "users/ann/new/monday"];
+    for to in targets {
+        run_json(&place, &["backup", to]);
     }
+    assert_eq!(daemon.terminate(), Some(0));
+    assert_eq!(entries(&place.dir.path().join("systemd-private-1/tmp")), 0);
+    for (number, from) in targets.into_iter().enumerate() {
+        run_json(&place, &["--home", &format!("h{number}"), "restore", from]);
+    }
+    let mut restored = place.start(["--home", "h0", "run", "--json"]);
+    restored.line();
+    let outbox = run_json(&place, &["--home", "h0", "outbox", "list"]);
+    assert_eq!(outbox["messages"][0]["to"], stranger, "{outbox}");
 }
 
 #[test]
@@ -195,25 +162,6 @@ fn cli_share_serves_the_callers_file_until_it_is_revoked() {
     run_json(&ann, &["ref", "drop", &unfetched]);
     assert_eq!(entries(&ann.home().join("shares")), 2);
     assert!(!interrupted.exists());
-}
-
-#[test]
-fn cli_share_withdraws_what_an_older_daemon_found_instead() {
-    let place = Place::with_node();
-    let _daemon = place.daemon();
-    for name in ["same.txt", "mine.txt", "else.txt"] {
-        write(&place, name, name);
-    }
-    let rules = &[("identity=", "ignored="), ("mine.txt", "else.txt")];
-    rewrite_requests(&place, rules);
-    run_json(&place, &["share", "same.txt"]);
-    let refused = place.overlane(["share", "mine.txt", "--json"]);
-    refused.is_refused(2, "api/private_path");
-    let listed = place.overlane(["ref", "list"]).out;
-    assert!(
-        listed.contains("same") && !listed.contains("else"),
-        "{listed}"
-    );
 }
 
 #[test]

@@ -105,43 +105,6 @@ fn an_on_demand_daemon_stays_until_its_last_client_leaves() {
     }
 }
 
-/// The `stop` of 0.4.0 connects without a request, signals, and waits. A second process of this test plays it.
-#[cfg(target_os = "linux")]
-#[test]
-fn only_an_older_stop_command_forbids_restarts() {
-    if let Some(socket) = std::env::var_os("PROBED_SOCKET") {
-        drop(UnixStream::connect(socket).expect("a connection"));
-        eprintln!("probed");
-        std::io::read_to_string(std::io::stdin()).expect("the end of input");
-        return;
-    }
-    let place = Place::with_node();
-    for (argument, restarts) in [("start", true), ("stop", false)] {
-        let mut command = place.command(["run", "--json", "--stop-when-unused"]);
-        command.stdin(Stdio::piped());
-        let mut daemon = Running::of(command);
-        assert_eq!(daemon.line()["up"], true);
-        let _starter = daemon.child.stdin.take();
-        let name = "cli_delivery::shared_api::only_an_older_stop_command_forbids_restarts";
-        let mut prober = Command::new(std::env::current_exe().expect("a path"))
-            .args(["--nocapture", "--exact", name, argument])
-            .env(
-                "PROBED_SOCKET",
-                overlane_node::home::Home::at(place.home()).socket_path(),
-            )
-            .stdin(Stdio::piped())
-            .stdout(Stdio::null())
-            .stderr(Stdio::piped())
-            .spawn()
-            .expect("a process");
-        let mut lines = BufReader::new(prober.stderr.take().expect("a pipe")).lines();
-        assert_eq!(lines.next().expect("a line").expect("text"), "probed");
-        assert_eq!(daemon.terminate(), Some(0));
-        assert_eq!(place.home().join("on-demand").exists(), restarts);
-        assert!(prober.wait().expect("its end").success());
-    }
-}
-
 #[test]
 fn interop_batches_of_cbor_x_and_cbor2_are_read() {
     let place = Place::with_node();
