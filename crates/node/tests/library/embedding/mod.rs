@@ -9,6 +9,7 @@ mod messaging;
 mod rules;
 mod short_runs;
 mod teams;
+mod transactions;
 
 use std::time::Duration;
 
