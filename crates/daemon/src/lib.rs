@@ -1,6 +1,6 @@
 //! The parts of the Overlane daemon: its local HTTP API and log.
 //!
-//! Programs use them through the `overlane-node` crate, with its `daemon` feature.
+//! Programs use [`api::ServeApi`] and [`logs`] through the `overlane-node` crate, with its `daemon` feature.
 
 pub mod api;
 #[doc(hidden)]

@@ -158,9 +158,17 @@
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 #[cfg(feature = "daemon")]
-pub use overlane_daemon::{api, logs};
+pub use overlane_daemon::logs;
 pub use overlane_peer::policy;
-pub use overlane_runtime::*;
+pub use overlane_runtime::{
+    ClockOffset, Delegatees, Delivery, Diagnosis, Distribution, DuplicateIdentity, EVENTS_KEPT_MAX,
+    Event, Health, Inspect, LeafStatus, Limits, Mailbox, Messages, NEIGHBOURS_MAX, Neighbour,
+    NeighbourStatus, Node, NodeBuilder, NodeError, OtherProtocol, PEERS_MAX, PeerState, PeerStatus,
+    Pong, Presigned, Profile, Progress, QueueStatus, Quota, Quotas, Receipt, Refusal, Relaying,
+    Role, RoleStatus, SHUTDOWN_GRACE_DEFAULT, Sealing, SendBuilder, SendError, Sending, SentMail,
+    Single, Status, StoreStatus, StoreTimes, Waiting, contacts, delivery, groups, inbox, live,
+    membership, objects, refs, servers, share, testing,
+};
 
 pub use bytes::Bytes;
 pub use libp2p_identity::PeerId;
@@ -171,6 +179,25 @@ pub use overlane_core::transaction::Message;
 pub use overlane_core::transaction::Namespace;
 pub use overlane_core::{Class, Coded, Did, Fault, NetworkId, StreamKey, TransactionDigest, TxId};
 pub use zeroize::Zeroizing;
+
+/// Serves the local HTTP API from an embedded node.
+#[cfg(feature = "daemon")]
+pub mod api {
+    pub use overlane_daemon::api::ServeApi;
+}
+
+/// A node's home directory, which holds its key, configuration and stores.
+///
+/// All functions here block. Call them before the async runtime starts, or from a blocking task.
+pub mod home {
+    #[cfg(feature = "postgres")]
+    pub use overlane_runtime::home::{ActiveHome, Mode, PostgresHome};
+    pub use overlane_runtime::home::{
+        ApiConfig, BackupError, Config, Databases, GroupsConfig, Home, HomeDir, HomeError,
+        HomeLock, HttpConfig, KeyConfig, KeyLock, LinksConfig, LockError, LogFilter, LogsConfig,
+        OpenHome, Origin, PostgresUrl, Repair, Setting, Settings, Sources, Stillness, StoreName,
+    };
+}
 
 /// The settings of links that [`NodeBuilder`] takes, and the state of links that [`Node`] reports.
 pub mod link {

@@ -1,7 +1,7 @@
 //! The advertised address that `invite --url` implies.
 
 use axum::http::Method;
-use overlane_node::api::{AdvertisedReport, Client, PeerRequest};
+use overlane_daemon::api::{AdvertisedReport, Client, PeerRequest};
 
 use super::output::notice;
 use super::request;

@@ -1,7 +1,7 @@
 //! `api`: prints the local API's address or its OpenAPI document.
 
 use overlane_core::Fault;
-use overlane_node::api::{Client, PublishedOpenApi, StatusReport};
+use overlane_daemon::api::{Client, PublishedOpenApi, StatusReport};
 use overlane_node::home::Home;
 use serde_json::json;
 

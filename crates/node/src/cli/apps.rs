@@ -3,7 +3,7 @@
 //! These call the daemon if one runs. Otherwise they open the queue store under the home's lock.
 
 use axum::http::Method;
-use overlane_node::api::{AddAppRequest, ApiError, AppChanged, AppsReport, ByteSize, Client};
+use overlane_daemon::api::{AddAppRequest, ApiError, AppChanged, AppsReport, ByteSize, Client};
 use overlane_node::delivery::Apps;
 use overlane_node::home::{Home, Sources};
 use serde::Serialize;

@@ -20,8 +20,8 @@ use std::time::Duration;
 
 use clap::builder::{PathBufValueParser, TypedValueParser};
 use clap::{Args, Parser, Subcommand};
-use overlane_node::api::ClassName;
-use overlane_node::input::parse_duration;
+use overlane_daemon::api::ClassName;
+use overlane_runtime::input::parse_duration;
 
 pub(super) use apps::App;
 pub(super) use bench::Bench;
@@ -528,7 +528,7 @@ pub(super) enum Peer {
         /// The URL that the peer's `overlane run` prints, or https://HOST/PATH behind a proxy
         url: String,
         /// How long to wait for the link [default: 5s, or 0 with --json]
-        #[arg(long, value_name = "DURATION", value_parser = overlane_node::api::delivery::parse_duration)]
+        #[arg(long, value_name = "DURATION", value_parser = overlane_daemon::api::delivery::parse_duration)]
         wait: Option<std::time::Duration>,
     },
     /// Ping a node through the network, and show the round-trip time and hop count
@@ -582,7 +582,7 @@ pub(super) enum Inbox {
         #[arg(long)]
         fetch: bool,
         /// With --fetch, wait at most this long
-        #[arg(long, value_name = "DURATION", default_value = "20s", requires = "fetch", value_parser = overlane_node::api::delivery::parse_duration)]
+        #[arg(long, value_name = "DURATION", default_value = "20s", requires = "fetch", value_parser = overlane_daemon::api::delivery::parse_duration)]
         wait: std::time::Duration,
     },
     /// Test each mail holder by storing and retrieving an encrypted item

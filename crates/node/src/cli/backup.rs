@@ -7,9 +7,9 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use overlane_core::Fault;
-use overlane_node::api::checks::{ChecksReport, SUSPENSION};
-use overlane_node::api::{BackupLine, BackupReport, Client, Nothing};
-use overlane_node::home::{self, BackupError, BackupWriter, Home, Piece};
+use overlane_daemon::api::checks::{ChecksReport, SUSPENSION};
+use overlane_daemon::api::{BackupLine, BackupReport, Client, Nothing};
+use overlane_runtime::home::{self, BackupError, BackupWriter, Home, Piece};
 use serde_json::json;
 
 use super::output::{Done, Failure, Output, Text};

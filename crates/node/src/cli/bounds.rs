@@ -3,7 +3,7 @@
 use overlane_core::identity::Verified;
 use overlane_core::replay::{Engine, EngineConfig};
 use overlane_core::transaction::Payload;
-use overlane_node::api::{BoundReport, BoundsReport, Client, DeliveryReport};
+use overlane_daemon::api::{BoundReport, BoundsReport, Client, DeliveryReport};
 use overlane_node::home::Home;
 
 use super::output::{Done, Failure, Output, Text};

@@ -1,8 +1,8 @@
 //! `config`: edits, checks, shows and explains the configuration.
 
 use overlane_core::Fault;
-use overlane_node::api::counted;
-use overlane_node::home::{
+use overlane_daemon::api::counted;
+use overlane_runtime::home::{
     Config, Home, HomeError, KEYS, KeySpec, Origin, Profile, Setting, Settings, Sources,
     config_page, key,
 };

@@ -3,7 +3,7 @@
 //! These call the daemon if one runs. Otherwise they edit the home under its lock.
 
 use axum::http::Method;
-use overlane_node::api::{Client, ContactChanged, ContactEdit, ContactReport, ContactsReport};
+use overlane_daemon::api::{Client, ContactChanged, ContactEdit, ContactReport, ContactsReport};
 use overlane_node::home::Home;
 use serde_json::json;
 

@@ -4,7 +4,7 @@ use std::process::{Command, Stdio};
 
 use axum::http::Method;
 use overlane_core::Fault;
-use overlane_node::api::{Client, DashboardReport, Nothing};
+use overlane_daemon::api::{Client, DashboardReport, Nothing};
 use overlane_node::home::Home;
 use serde_json::json;
 use zeroize::Zeroizing;

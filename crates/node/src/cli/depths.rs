@@ -1,8 +1,8 @@
 //! Queue depths for `status`, `bounds` and `doctor`.
 
-use overlane_node::api::checks::words::{self, depth, first_few};
-pub(super) use overlane_node::api::checks::words::{backlog, in_sql, list, of_app};
-use overlane_node::api::{Client, DeliveryReport, StatusReport};
+use overlane_daemon::api::checks::words::{self, depth, first_few};
+pub(super) use overlane_daemon::api::checks::words::{backlog, in_sql, list, of_app};
+use overlane_daemon::api::{Client, DeliveryReport, StatusReport};
 use overlane_node::delivery::QueueStats;
 use overlane_node::home::{Home, Sources};
 

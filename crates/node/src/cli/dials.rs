@@ -2,9 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-pub(super) use overlane_node::api::checks::words::code_in;
-use overlane_node::api::checks::words::dial_remedy;
-use overlane_node::api::{Cause, Client, DiagnosisReport, PeerReport, PeersReport};
+pub(super) use overlane_daemon::api::checks::words::code_in;
+use overlane_daemon::api::checks::words::dial_remedy;
+use overlane_daemon::api::{Cause, Client, DiagnosisReport, PeerReport, PeersReport};
 use overlane_node::home::Home;
 
 use super::ask;

@@ -1,6 +1,6 @@
 //! `events`: prints the node's events as they happen. It reads no message.
 
-use overlane_node::api::{Client, EventLine, counted};
+use overlane_daemon::api::{Client, EventLine, counted};
 use overlane_node::home::Home;
 
 use super::ask;

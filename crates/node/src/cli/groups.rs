@@ -12,7 +12,7 @@ mod subscriptions;
 use std::io::IsTerminal;
 
 use overlane_core::{Fault, NetworkId};
-use overlane_node::api::{
+use overlane_daemon::api::{
     CreateGroupRequest, GroupRemovalReport, GroupReport, GroupRequest, GroupsReport, LeftReport,
     PlanReport, RefusedPostsReport, RemoveGroupRequest, StatusReport, SyncedReport, counted,
     instant,

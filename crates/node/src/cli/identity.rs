@@ -2,9 +2,9 @@
 
 use overlane_core::identity::{Account, AccountKey};
 use overlane_core::{Fault, NetworkId};
-use overlane_node::api::Identity;
-use overlane_node::home::{Config, DelegatedKey, Home, KeyLock, Sources};
+use overlane_daemon::api::Identity;
 use overlane_node::membership::MembershipError;
+use overlane_runtime::home::{Config, DelegatedKey, Home, KeyLock, Sources};
 use serde::Serialize;
 use zeroize::Zeroizing;
 

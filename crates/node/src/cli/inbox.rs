@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use axum::http::Method;
-use overlane_node::api::checks::words::{is_full, mailbox_full};
-use overlane_node::api::{
+use overlane_daemon::api::checks::words::{is_full, mailbox_full};
+use overlane_daemon::api::{
     Client, ClientError, EndedReport, InboxReport, ProbeReport, ProbedReport, StatusReport,
     counted, instant,
 };

@@ -6,7 +6,7 @@ use axum::http::Method;
 use overlane_core::Fault;
 use overlane_core::overlay::Invitation;
 use overlane_core::ring::Ticket;
-use overlane_node::api::{
+use overlane_daemon::api::{
     Cause, Client, ContactChanged, JoinStatusReport, PeerChanged, PeerRequest,
 };
 use overlane_node::contacts::{ticket_name, valid_name};

@@ -9,7 +9,7 @@ use overlane_core::receipt::{AdmissionReceipt, RECEIPT_MAX_BYTES};
 use overlane_core::transaction::Payload;
 use overlane_core::wire::bounds::FRAME_MAX_BYTES;
 use overlane_core::wire::cbor::from_slice;
-use overlane_node::api::SendReceipt;
+use overlane_daemon::api::SendReceipt;
 
 use super::args::ReceiptOptions;
 use super::delivery::sync_parent;

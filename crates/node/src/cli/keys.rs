@@ -7,7 +7,7 @@ use std::path::Path;
 
 use overlane_core::Fault;
 use overlane_core::identity::Account;
-use overlane_node::api::{DelegateeReport, Identity, instant};
+use overlane_daemon::api::{DelegateeReport, Identity, instant};
 use overlane_node::home::{Config, Home, HomeDir, HomeError, KeyConfig, KeyLock, LockError};
 use serde_json::json;
 use zeroize::Zeroizing;

@@ -1,7 +1,7 @@
 //! `log`: shows or changes the running node's log filter.
 
 use axum::http::Method;
-use overlane_node::api::{Client, LogReport, LogRequest};
+use overlane_daemon::api::{Client, LogReport, LogRequest};
 use overlane_node::home::Home;
 
 use super::ask;

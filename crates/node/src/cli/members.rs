@@ -5,7 +5,9 @@ mod table;
 use std::collections::BTreeSet;
 
 use overlane_core::Fault;
-use overlane_node::api::{Client, InvitationReport, MemberReport, OverlayReport, counted, instant};
+use overlane_daemon::api::{
+    Client, InvitationReport, MemberReport, OverlayReport, counted, instant,
+};
 use overlane_node::home::{Home, Sources};
 use overlane_node::membership::{Invitation, MembershipError};
 use serde_json::{Value, json};

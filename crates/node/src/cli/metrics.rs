@@ -1,6 +1,6 @@
 //! `metrics`: prints a node's metrics as OpenMetrics text.
 
-use overlane_node::api::{Client, metrics_page};
+use overlane_daemon::api::{Client, metrics_page};
 use overlane_node::home::Home;
 use serde_json::json;
 

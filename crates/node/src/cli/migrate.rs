@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use overlane_node::api::counted;
-use overlane_node::home::{Destination, Home, KeyLock, MigratedStore, Origin, Sources};
+use overlane_daemon::api::counted;
+use overlane_runtime::home::{Destination, Home, KeyLock, MigratedStore, Origin, Sources};
 
 use super::keys;
 use super::output::{Done, Failure, Output, Text, notice, size};

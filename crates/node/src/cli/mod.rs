@@ -81,8 +81,8 @@ use std::task::{Context, Poll};
 use clap::Parser;
 use clap::error::ErrorKind;
 use overlane_core::Fault;
-use overlane_node::api::ClientError;
-use overlane_node::api::checks::words::shell_word;
+use overlane_daemon::api::ClientError;
+use overlane_daemon::api::checks::words::shell_word;
 use overlane_node::home::{Home, HomeError};
 use overlane_node::logs::{Logs, escape_line};
 

@@ -1,7 +1,7 @@
 //! Warns of contact names that may stand for the wrong member.
 
 use overlane_core::Did;
-use overlane_node::api::checks::words::{describe_doubts, doubts_remedy};
+use overlane_daemon::api::checks::words::{describe_doubts, doubts_remedy};
 use overlane_node::contacts::{NameDoubt, valid_name};
 use overlane_node::home::Home;
 

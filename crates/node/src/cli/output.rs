@@ -18,14 +18,14 @@ use std::process::ExitCode;
 
 use console::Term;
 use overlane_core::{Coded, Fault};
-use overlane_node::api::{ClientError, Refusal, to_json};
+use overlane_daemon::api::{ClientError, Refusal, to_json};
 use overlane_node::home::Home;
 use overlane_node::logs::{escape_json, escape_line};
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::explain::to_do;
-pub(super) use overlane_node::api::checks::words::{size, span};
+pub(super) use overlane_daemon::api::checks::words::{size, span};
 pub(super) use passwords::hide_passwords;
 use streams::{to_stderr, to_stdout};
 use text::Render;

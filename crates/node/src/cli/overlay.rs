@@ -5,11 +5,11 @@ use std::io::{IsTerminal, stderr};
 use axum::http::Method;
 use overlane_core::Fault;
 use overlane_core::ring::Ticket;
-use overlane_link::http::{NodeUrl, URL_SEPARATOR};
-use overlane_node::api::{
+use overlane_daemon::api::{
     Client, DestinationRequest, InviteReport, InviteRequest, ListenAddressReport, PeerReport,
     PingReport, RouteReport, StatusReport, UrlsReport, counted, instant,
 };
+use overlane_link::http::{NodeUrl, URL_SEPARATOR};
 use overlane_node::contacts::{named_ticket, valid_name};
 use overlane_node::home::Home;
 use overlane_node::membership::MembershipError;

@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use axum::http::Method;
 use overlane_core::Fault;
-use overlane_link::http::URL_SEPARATOR;
-use overlane_node::api::{
+use overlane_daemon::api::{
     Cause, Client, NeighbourReport, PeerChanged, PeerReport, PeerRequest, PeersReport, RoleName,
     counted,
 };
-use overlane_node::home::{Home, HomeDir, Sources, peer_url};
+use overlane_link::http::URL_SEPARATOR;
+use overlane_runtime::home::{Home, HomeDir, Sources, peer_url};
 use serde::Serialize;
 
 use super::args::Peer;

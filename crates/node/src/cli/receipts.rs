@@ -7,7 +7,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use overlane_core::Fault;
 use overlane_core::receipt::{self, AdmissionReceipt, RECEIPT_MAX_BYTES};
 use overlane_core::wire::cbor::{from_slice, to_vec};
-use overlane_node::api::instant;
+use overlane_daemon::api::instant;
 use serde_json::{Value, json};
 
 use super::files;

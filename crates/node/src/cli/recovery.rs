@@ -4,7 +4,7 @@ use std::path::Path;
 use std::{fs, io};
 
 use overlane_core::Fault;
-use overlane_node::api::{OverlayReport, counted};
+use overlane_daemon::api::{OverlayReport, counted};
 use overlane_node::home::Home;
 use overlane_node::membership::{MembershipError, RecoveryKey};
 use serde_json::{Value, json};

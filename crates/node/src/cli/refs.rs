@@ -2,7 +2,7 @@
 
 use axum::http::Method;
 use overlane_core::Fault;
-use overlane_node::api::{
+use overlane_daemon::api::{
     Client, DropRequest, ReferencePeerReport, ReferencePeersReport, ReferenceReport,
     ReferencesReport, ReleasePeerRequest, RevokeRequest, TicketReport, TicketRequest, counted,
 };

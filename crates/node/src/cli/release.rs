@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use overlane_node::api::{Client, ModeReport};
+use overlane_daemon::api::{Client, ModeReport};
 use overlane_node::home::Home;
 use tokio::time::timeout;
 

@@ -1,7 +1,7 @@
 //! Blocking requests to the daemon, for commands that make one at a time.
 
 use axum::http::Method;
-use overlane_node::api::{Client, ClientError};
+use overlane_daemon::api::{Client, ClientError};
 use overlane_node::home::Home;
 use serde::Serialize;
 use serde::de::DeserializeOwned;

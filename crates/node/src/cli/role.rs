@@ -1,7 +1,7 @@
 //! The node's role in `status` and `peer list`.
 
-use overlane_node::api::RoleReport;
-pub(super) use overlane_node::api::checks::words::role_summary as summary;
+use overlane_daemon::api::RoleReport;
+pub(super) use overlane_daemon::api::checks::words::role_summary as summary;
 
 use super::output::Text;
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::{FutureExt, OptionFuture};
 use overlane_core::{Fault, NetworkId};
-use overlane_node::api::{
+use overlane_daemon::api::{
     self, Gate, Identity, LocalApi, LocalListener, ModeName, OpenedStore, counted,
 };
 use overlane_node::home::{

@@ -5,7 +5,7 @@ use std::path::Path;
 use indicatif::ProgressStyle;
 use overlane_core::Fault;
 use overlane_core::wire::bounds::MESSAGE_MAX_BYTES;
-use overlane_node::api::{Client, OverlayReport};
+use overlane_daemon::api::{Client, OverlayReport};
 use overlane_node::home::Home;
 
 use super::args::Send;
@@ -64,7 +64,7 @@ pub(super) fn warn_of_exclusion(home: &Home) {
 
 /// Says so if the node is offline, and the meaning of `to`, or else of "all", may have changed.
 fn note_saved_names(home: &Home, to: Option<&String>) {
-    let call = overlane_node::api::Call::get("/v1/overlay/ready").optional("to", to);
+    let call = overlane_daemon::api::Call::get("/v1/overlay/ready").optional("to", to);
     let report: Result<serde_json::Value, _> =
         super::request::wait_for(Client::of(home).connection().send(call));
     if report.is_ok_and(|report| report.get("current") == Some(&false.into())) {

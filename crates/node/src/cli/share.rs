@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use axum::http::Method;
 use overlane_core::Fault;
-use overlane_node::api::{
+use overlane_daemon::api::{
     Client, DropRequest, FetchLine, FetchRequest, FileReport, Lines, RawPart, ReferenceReport,
     counted,
 };

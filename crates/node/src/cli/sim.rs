@@ -6,7 +6,7 @@ use std::io::{IsTerminal, Write};
 use std::time::Instant;
 
 use overlane_core::Fault as Whose;
-use overlane_node::api::counted;
+use overlane_daemon::api::counted;
 use overlane_sim::{
     Access, Broken, BrokenAccess, BrokenDelivery, BrokenRetention, BrokenTurnover, Conditions,
     Deliveries, DeliveryCounts, Faults, GroupCounts, Internet, MailCounts, Minute, Nights,

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use overlane_core::Coded;
+use overlane_daemon::api::{Cause, Client, ModeName, ModeReport, StandbyApi};
 use overlane_node::NodeError;
-use overlane_node::api::{Cause, Client, ModeName, ModeReport, StandbyApi};
 use overlane_node::home::{Home, HomeError, KeyLock, Mode, OpenHome, PostgresHome};
 use overlane_storage_postgres::is_transient;
 use tokio::task::spawn_blocking;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use overlane_node::api::{LinkReport, LiveReport, OpenedStore, StatusReport};
+use overlane_daemon::api::{LinkReport, LiveReport, OpenedStore, StatusReport};
 use overlane_node::home::Home;
 
 use super::dials::is_linked;

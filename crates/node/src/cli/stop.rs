@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use overlane_core::Fault;
-use overlane_node::api::{Client, counted};
-use overlane_node::home::{Home, HomeError, Leftovers};
+use overlane_daemon::api::{Client, counted};
+use overlane_runtime::home::{Home, HomeError, Leftovers};
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 

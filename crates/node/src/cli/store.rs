@@ -4,7 +4,7 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
 use overlane_core::replay::{Fence, restored};
-use overlane_node::api::counted;
+use overlane_daemon::api::counted;
 use overlane_node::home::{Databases, Home, Repair, StoreName};
 use serde::Serialize;
 use serde_json::json;

@@ -6,7 +6,7 @@
 use std::path::Path;
 
 use overlane_core::Fault;
-use overlane_node::api::{BoundsReport, Client, LogReport, StatusReport};
+use overlane_daemon::api::{BoundsReport, Client, LogReport, StatusReport};
 use overlane_node::home::{Home, Sources};
 use overlane_node::logs::Redactor;
 use serde_json::{Value, json};

@@ -9,7 +9,7 @@ use overlane_core::Fault;
 use overlane_core::mail::MAIL_DATA_MAX_BYTES;
 use overlane_core::seal::SEALED_OVERHEAD_BYTES;
 use overlane_core::wire::bounds::{DATA_MAX_BYTES, FRAME_MAX_BYTES, NAMESPACE_MAX_BYTES};
-use overlane_node::api::{
+use overlane_daemon::api::{
     ArrivedReport, ClassName, Client, ClientError, DestinationRequest, OfferAgainRequest,
     PeersReport, PingReport, SendOutcome, SendReceipt, SendRequest, UploadLine, UploadRequest,
     counted, instant,

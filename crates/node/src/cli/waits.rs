@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::future::Future;
 use std::time::Duration;
 
-use overlane_node::api::{Client, LinksReport};
+use overlane_daemon::api::{Client, LinksReport};
 use tokio::time::sleep;
 
 use super::output::notice;

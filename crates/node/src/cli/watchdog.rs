@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use futures_util::future::{FutureExt, LocalBoxFuture};
 use overlane_core::Fault;
-use overlane_node::api::Client;
+use overlane_daemon::api::Client;
 use overlane_node::home::Home;
 use serde::de::IgnoredAny;
 use tokio::time::{sleep, timeout};

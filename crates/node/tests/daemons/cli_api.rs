@@ -314,7 +314,7 @@ fn cli_api_reports_verdicts_over_time() {
     pair.send(&["hello"]);
     pair.take();
     let home = overlane_node::home::Home::at(pair.there.home());
-    let client = overlane_node::api::Client::of(&home);
+    let client = overlane_daemon::api::Client::of(&home);
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let report = client.get::<Value>("/v1/admissions");
     let report: Value = runtime.block_on(report).expect("an answer");
@@ -461,7 +461,7 @@ fn cli_api_shows_streams_and_health() {
     pair.take();
     let ask = |place: &Place, path: &str| -> Value {
         let home = overlane_node::home::Home::at(place.home());
-        let client = overlane_node::api::Client::of(&home);
+        let client = overlane_daemon::api::Client::of(&home);
         let runtime = tokio::runtime::Runtime::new().expect("a runtime");
         runtime.block_on(client.get(path)).expect("an answer")
     };

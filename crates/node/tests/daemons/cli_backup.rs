@@ -11,7 +11,7 @@ use std::path::Path;
 use crate::support::{Pair, Place};
 use axum::http::Method;
 use overlane_core::replay::LEASE_SEQUENCES;
-use overlane_node::api::{ClassName, Client, SendReceipt, SendRequest};
+use overlane_daemon::api::{ClassName, Client, SendReceipt, SendRequest};
 use overlane_node::home::Home;
 
 fn text(path: &Path) -> &str {

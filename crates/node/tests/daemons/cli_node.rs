@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use crate::support::{Pair, Place, Running, event};
 use axum::http::Method;
-use overlane_node::api::{ClassName, Client, UploadLine, UploadRequest};
+use overlane_daemon::api::{ClassName, Client, UploadLine, UploadRequest};
 use overlane_node::home::Home;
 use serde_json::{Value, json};
 

@@ -7,7 +7,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use crate::support::{Answer, Place};
-use overlane_node::api::{Client, FetchLine, FetchRequest};
+use overlane_daemon::api::{Client, FetchLine, FetchRequest};
 use overlane_node::home::Home;
 use serde_json::Value;
 

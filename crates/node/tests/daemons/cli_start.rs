@@ -216,7 +216,7 @@ fn config_examples() -> Vec<String> {
             }
             let spans = part.split('`').skip(1).step_by(2).filter(|span| {
                 let key = span.split_once(" = ").map(|it| it.0);
-                key.is_some_and(|it| overlane_node::home::key(it).is_ok())
+                key.is_some_and(|it| overlane_runtime::home::key(it).is_ok())
             });
             examples.extend(spans.map(|span| format!("{span}\n")));
         }

@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use overlane_node::api::{Client, ServeApi};
+use overlane_daemon::api::{Client, ServeApi};
 use overlane_node::home::{Home, KeyLock};
 use overlane_node::logs::Logs;
 use overlane_node::testing;

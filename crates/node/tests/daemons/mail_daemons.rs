@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use crate::mail_node::{Node, ring_of};
 use axum::http::Method;
 use overlane_core::replay::CUSTODY_CAPACITY;
-use overlane_node::api::{ArrivedReport, SendReceipt, SendRequest, StatusReport};
+use overlane_daemon::api::{ArrivedReport, SendReceipt, SendRequest, StatusReport};
 use tokio::task::{JoinSet, block_in_place};
 
 /// Mails that a holder of these keeps for one account.

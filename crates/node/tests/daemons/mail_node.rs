@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 
-use overlane_node::api::{Client, EventLine, InboxReport};
+use overlane_daemon::api::{Client, EventLine, InboxReport};
 use overlane_node::home::Home;
 use tokio::sync::watch;
 use tokio::task::block_in_place;

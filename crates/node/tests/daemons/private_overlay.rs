@@ -11,7 +11,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use axum::http::Method;
-use overlane_node::api::Client;
+use overlane_daemon::api::Client;
 use overlane_node::home::Home;
 use overlane_node::membership::InviteOptions;
 use overlane_node::{Node, NodeBuilder};

@@ -8,8 +8,8 @@ use std::sync::{Arc, Mutex};
 
 use crate::support::{Daemon, Place};
 use axum::http::Method;
-use overlane_node::api::delivery::{MessageList, ReceivedMessage, Settled};
-use overlane_node::api::{
+use overlane_daemon::api::delivery::{MessageList, ReceivedMessage, Settled};
+use overlane_daemon::api::{
     Call, Client, ClientError, EventLine, OfferAgainRequest, SendReceipt, SendRequest, StatusReport,
 };
 use overlane_node::home::Home;

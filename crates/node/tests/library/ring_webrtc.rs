@@ -3,7 +3,8 @@
 use overlane_core::ring::{PathEnd, WhyUnreachable};
 use overlane_core::transaction::{Message, Namespace};
 use overlane_core::{Coded, Did};
-use overlane_node::{Event, Neighbour, Node, NodeBuilder, Outcome, PeerState, Sealing};
+use overlane_node::{Event, Neighbour, Node, NodeBuilder, PeerState, Sealing};
+use overlane_runtime::Outcome;
 use overlane_runtime::internal::Internals;
 use overlane_storage_native::testkit::MemoryStore;
 use tokio::sync::mpsc;

@@ -1,7 +1,7 @@
 //! Arguments of `app`.
 
 use clap::Subcommand;
-use overlane_node::input::parse_size;
+use overlane_runtime::input::parse_size;
 
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum App {

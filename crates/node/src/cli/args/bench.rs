@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use overlane_node::input::{parse_duration, parse_listen_address, parse_size};
+use overlane_runtime::input::{parse_duration, parse_listen_address, parse_size};
 
 const TIME_MAX: Duration = Duration::from_secs(600);
 const SIZE_MAX_BYTES: usize = 1 << 20;

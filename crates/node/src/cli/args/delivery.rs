@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand, value_parser};
 use overlane_node::delivery::{BATCH_MAX, LEASES_MAX};
-use overlane_node::input::parse_duration;
+use overlane_runtime::input::parse_duration;
 
 pub(super) const RECV_HELP: &str = "\
 Example: overlane recv                            print messages until Ctrl-C

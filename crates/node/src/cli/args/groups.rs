@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use clap::{Args, Subcommand};
 use overlane_node::groups::Start;
-use overlane_node::input::{
+use overlane_runtime::input::{
     parse_boolean, parse_duration, parse_duration_in, parse_size, parse_time,
 };
 

@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use clap::builder::{PathBufValueParser, TypedValueParser};
 use clap::{Args, Subcommand};
 use overlane_core::identity::DELEGATION_TTL_DEFAULT_MS;
-use overlane_node::home::Profile;
-use overlane_node::input::parse_listen_address;
+use overlane_runtime::home::Profile;
+use overlane_runtime::input::parse_listen_address;
 use overlane_storage_native::StoreKind;
 
 use super::values::{DAY_MS, days, file_or_stdin, real_path};

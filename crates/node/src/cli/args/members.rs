@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 
-use overlane_node::input::parse_duration;
+use overlane_runtime::input::parse_duration;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Invite {

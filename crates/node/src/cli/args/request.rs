@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use overlane_node::api::delivery::parse_duration;
+use overlane_daemon::api::delivery::parse_duration;
 
 pub(super) const REQUEST_HELP: &str = "\
 Example: overlane recv --namespace shout --exec 'tr a-z A-Z' --reply    on the server

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use clap::{Args, Subcommand};
 use overlane_node::home::LogFilter;
-use overlane_node::input::{parse_listen_address, parse_local_address};
+use overlane_runtime::input::{parse_listen_address, parse_local_address};
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Run {
@@ -12,7 +12,7 @@ pub(in crate::cli) struct Run {
     #[arg(long, value_name = "HOST:PORT", value_parser = parse_listen_address)]
     pub(in crate::cli) listen: Option<SocketAddr>,
     /// The URL at which other machines reach this server, for tickets and for use as a spare (the key public_url)
-    #[arg(long, value_name = "URL", value_parser = overlane_node::home::peer_url)]
+    #[arg(long, value_name = "URL", value_parser = overlane_runtime::home::peer_url)]
     pub(in crate::cli) url: Option<String>,
     /// Serve GET /metrics on this address: on loopback, unless the key metrics_public is set
     #[arg(long, value_name = "HOST:PORT", value_parser = parse_local_address)]

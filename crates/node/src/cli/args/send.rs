@@ -6,8 +6,8 @@ use std::time::Duration;
 use clap::builder::{PathBufValueParser, TypedValueParser};
 use clap::{Args, Subcommand};
 use overlane_core::Class;
-use overlane_node::api::ClassName;
-use overlane_node::input::parse_duration;
+use overlane_daemon::api::ClassName;
+use overlane_runtime::input::parse_duration;
 
 pub(super) const SEND_HELP: &str = "\
 Without TEXT or --file, the body is read from standard input.

@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use clap::Args;
 use overlane_node::home::Config;
-use overlane_node::input::parse_listen_address;
+use overlane_runtime::input::parse_listen_address;
 
 use super::values::seconds;
 
@@ -39,7 +39,7 @@ pub(in crate::cli) struct Start {
     #[arg(long, value_name = "HOST:PORT", value_parser = listen_address)]
     pub(in crate::cli) listen: Option<SocketAddr>,
     /// The URL at which other machines reach this server, for tickets and for use as a spare (the key public_url)
-    #[arg(long, value_name = "URL", value_parser = overlane_node::home::peer_url)]
+    #[arg(long, value_name = "URL", value_parser = overlane_runtime::home::peer_url)]
     pub(in crate::cli) url: Option<String>,
     /// This node's name, for the nodes that it invites and for the one that admits it
     ///

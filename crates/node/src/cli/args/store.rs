@@ -2,7 +2,7 @@
 
 use clap::Subcommand;
 use clap::builder::TypedValueParser;
-use overlane_node::home::{Destination, StoreName};
+use overlane_runtime::home::{Destination, StoreName};
 
 #[derive(Debug, Subcommand)]
 pub(in crate::cli) enum Store {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use overlane_core::identity::DELEGATION_TTL_MAX_MS;
-use overlane_node::input::{parse_duration, parse_duration_in};
+use overlane_runtime::input::{parse_duration, parse_duration_in};
 
 pub(in crate::cli) const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
 

@@ -1,8 +1,8 @@
 //! Describes consumers and running jobs, for `queue list` and `doctor`.
 
-use overlane_node::api::checks::words::{consumer_title, holder};
-use overlane_node::api::counted;
-use overlane_node::api::delivery::{ConsumerReport, ConsumersReport, JobReport};
+use overlane_daemon::api::checks::words::{consumer_title, holder};
+use overlane_daemon::api::counted;
+use overlane_daemon::api::delivery::{ConsumerReport, ConsumersReport, JobReport};
 
 use crate::cli::output::span;
 

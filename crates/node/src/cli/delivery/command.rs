@@ -5,7 +5,7 @@ use std::process::{Command, ExitStatus};
 use std::time::Duration;
 
 use overlane_core::Fault;
-use overlane_node::api::delivery::ReceivedMessage;
+use overlane_daemon::api::delivery::ReceivedMessage;
 use overlane_node::delivery::{BODY_MAX_BYTES, Headers};
 use overlane_node::home::Home;
 

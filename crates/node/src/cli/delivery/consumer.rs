@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use overlane_core::Fault;
-use overlane_node::api::delivery::{ConsumerOpened, MessageList, ReceivedMessage, Settled};
-use overlane_node::api::{Call, Client, ClientError, Connection, Lines};
+use overlane_daemon::api::delivery::{ConsumerOpened, MessageList, ReceivedMessage, Settled};
+use overlane_daemon::api::{Call, Client, ClientError, Connection, Lines};
 use overlane_node::delivery::BATCH_MAX;
 use tokio::sync::Mutex;
 

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use overlane_core::Fault;
-use overlane_node::api::delivery::{MessageStatus, RecipientStatus};
-use overlane_node::api::{Call, Client, counted};
+use overlane_daemon::api::delivery::{MessageStatus, RecipientStatus};
+use overlane_daemon::api::{Call, Client, counted};
 use overlane_node::home::Home;
 
 use super::notice;

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use axum::body::Bytes;
 use indicatif::ProgressBar;
-use overlane_node::api::{ClientError, counted};
+use overlane_daemon::api::{ClientError, counted};
 use overlane_node::delivery::REMEMBERED_MS;
 
 use super::send::{UNCERTAIN, not_accepted};

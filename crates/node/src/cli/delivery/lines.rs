@@ -3,8 +3,8 @@
 use std::io::IsTerminal;
 
 use axum::body::Bytes;
-use overlane_node::api::delivery::{BatchAccepted, MessageStatus, OutboxList};
-use overlane_node::api::{Call, Client, ClientError, Connection, counted};
+use overlane_daemon::api::delivery::{BatchAccepted, MessageStatus, OutboxList};
+use overlane_daemon::api::{Call, Client, ClientError, Connection, counted};
 use overlane_node::delivery::{BATCH_MAX, BATCH_MAX_BYTES};
 use overlane_node::home::Home;
 use serde::Serialize;

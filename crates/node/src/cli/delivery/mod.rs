@@ -19,7 +19,7 @@ mod send;
 mod stdin;
 mod stop;
 
-use overlane_node::api::{Call, ClientError};
+use overlane_daemon::api::{Call, ClientError};
 
 use super::args::Selection;
 pub(super) use super::output::notice;

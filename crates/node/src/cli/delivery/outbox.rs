@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use axum::http::Method;
 use indicatif::ProgressBar;
-use overlane_node::api::delivery::{
+use overlane_daemon::api::delivery::{
     BacklogEntry, BacklogPage, MessageStatus, OutboxList, OutboxTally,
 };
-use overlane_node::api::{Call, Client, Connection, counted, instant};
+use overlane_daemon::api::{Call, Client, Connection, counted, instant};
 use overlane_node::delivery::{BACKLOG_FULL, BEHIND_SHARED, MessageId, REFUSED, SHARED_TOO_LARGE};
 use overlane_node::home::Home;
 

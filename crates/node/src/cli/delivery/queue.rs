@@ -3,8 +3,8 @@
 use std::io::{self, IsTerminal};
 
 use overlane_core::Fault;
-use overlane_node::api::delivery::{ConsumersReport, MessageList, ReceivedMessage, Settled};
-use overlane_node::api::{Call, Client, Connection, counted, instant};
+use overlane_daemon::api::delivery::{ConsumersReport, MessageList, ReceivedMessage, Settled};
+use overlane_daemon::api::{Call, Client, Connection, counted, instant};
 use overlane_node::delivery::{BATCH_MAX, MessageId, REASON_MAX_BYTES};
 use overlane_node::home::Home;
 use serde::Serialize;

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use overlane_node::api::delivery::ReceivedMessage;
+use overlane_daemon::api::delivery::ReceivedMessage;
 use overlane_node::delivery::BATCH_MAX;
 
 use super::recv::{SHORT_BODY_BYTES, save};

@@ -5,8 +5,8 @@ use std::io::{self, IsTerminal, Write};
 use std::time::{Duration, Instant};
 
 use overlane_core::Fault;
-use overlane_node::api::Client;
-use overlane_node::api::delivery::ReceivedMessage;
+use overlane_daemon::api::Client;
+use overlane_daemon::api::delivery::ReceivedMessage;
 use overlane_node::delivery::BATCH_MAX;
 use overlane_node::home::Home;
 use overlane_node::logs::{escape_json, escape_line};

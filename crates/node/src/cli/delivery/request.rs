@@ -4,8 +4,8 @@ use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
 
 use overlane_core::Fault;
-use overlane_node::api::delivery::ReplyMessage;
-use overlane_node::api::{Call, Client, ClientError};
+use overlane_daemon::api::delivery::ReplyMessage;
+use overlane_daemon::api::{Call, Client, ClientError};
 use overlane_node::home::Home;
 
 use super::failed;

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use indicatif::ProgressBar;
 use overlane_core::Fault;
-use overlane_node::api::delivery::MessageStatus;
-use overlane_node::api::{ArrivedReport, Call, Client, ClientError, Connection};
+use overlane_daemon::api::delivery::MessageStatus;
+use overlane_daemon::api::{ArrivedReport, Call, Client, ClientError, Connection};
 use overlane_node::home::Home;
 use serde::Serialize;
 use serde_json::Value;

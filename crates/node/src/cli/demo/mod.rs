@@ -272,8 +272,8 @@ async fn send(from: &Actor, to: Did, text: &str) -> Result<Receipt, Failure> {
 /// The window verdict behind an admission or a refusal, if there is one.
 fn verdict_of(answer: &Answer) -> Option<&'static str> {
     use overlane_core::replay::Refusal as Replay;
+    use overlane_daemon::api::verdict_word;
     use overlane_node::Refusal;
-    use overlane_node::api::verdict_word;
     match answer {
         Answer::Admitted(verdict) => Some(verdict_word(*verdict)),
         Answer::Refused(Refusal::Replay(refusal)) => match refusal {

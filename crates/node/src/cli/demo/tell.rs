@@ -4,7 +4,7 @@ use overlane_core::identity::Verified;
 use overlane_core::replay::Verdict;
 use overlane_core::transaction::ForkEvidence;
 use overlane_core::{Coded, Did};
-use overlane_node::api::verdict_word;
+use overlane_daemon::api::verdict_word;
 use overlane_node::{Receipt, Refusal};
 use serde::Serialize;
 

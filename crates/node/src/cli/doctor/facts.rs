@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use overlane_node::api::checks::{self, ChecksReport, Facts, Step};
+use overlane_daemon::api::checks::{self, ChecksReport, Facts, Step};
 use overlane_node::home::Home;
 
 use super::failed;

@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use axum::http::Method;
-use overlane_node::api::checks::words::is_full;
-use overlane_node::api::{Client, InboxReport, PeersReport, ProbeReport, counted};
+use overlane_daemon::api::checks::words::is_full;
+use overlane_daemon::api::{Client, InboxReport, PeersReport, ProbeReport, counted};
 use overlane_node::home::Home;
 
 use super::super::output::{Failure, Output};

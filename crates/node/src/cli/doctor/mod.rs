@@ -18,8 +18,8 @@ mod way;
 
 use std::time::{Duration, Instant};
 
-use overlane_node::api::checks::{self, Finding, Step};
-use overlane_node::api::{Client, HealthReport, ModeName, StatusReport, counted};
+use overlane_daemon::api::checks::{self, Finding, Step};
+use overlane_daemon::api::{Client, HealthReport, ModeName, StatusReport, counted};
 use overlane_node::home::Home;
 use serde_json::json;
 

@@ -1,7 +1,7 @@
 //! Checks of a home whose data is in PostgreSQL.
 
 use overlane_core::Fault;
-use overlane_node::api::ModeReport;
+use overlane_daemon::api::ModeReport;
 use overlane_node::home::{Home, Sources};
 
 use super::{CHECK_DAEMON, Finding, Step};

@@ -3,8 +3,8 @@
 use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
+use overlane_daemon::api::{Client, ServersReport, SpareReport, StatusReport};
 use overlane_link::http::NodeUrl;
-use overlane_node::api::{Client, ServersReport, SpareReport, StatusReport};
 use overlane_node::home::Home;
 
 use super::super::output::{Output, notice};

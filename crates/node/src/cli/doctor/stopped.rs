@@ -3,11 +3,11 @@
 use std::net::UdpSocket;
 use std::time::Duration;
 
+use overlane_daemon::api::checks::words::{renew_delegation, udp_port_to_open};
+use overlane_daemon::api::checks::{clock, disk, ending};
+use overlane_daemon::api::{counted, instant};
 use overlane_link::http::{Client, NodeUrl};
-use overlane_node::api::checks::words::{renew_delegation, udp_port_to_open};
-use overlane_node::api::checks::{clock, disk, ending};
-use overlane_node::api::{counted, instant};
-use overlane_node::home::{Config, Home, HomeError, Settings, Sources, check_start};
+use overlane_runtime::home::{Config, Home, HomeError, Settings, Sources, check_start};
 
 use super::super::keys;
 use super::super::listeners::{self, Listener};

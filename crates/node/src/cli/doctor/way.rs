@@ -1,6 +1,6 @@
 //! Checks of the path to one other node.
 
-use overlane_node::api::{
+use overlane_daemon::api::{
     DestinationRequest, LinkReport, PingReport, RouteReport, StatusReport, counted,
 };
 use overlane_node::home::Home;

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 use overlane_core::Fault;
 use overlane_core::catalogue::Entry;
-use overlane_node::api::checks::words::{COMMAND, catalogue, remedy_of};
+use overlane_daemon::api::checks::words::{COMMAND, catalogue, remedy_of};
 use overlane_node::home::Home;
 use serde::Serialize;
 

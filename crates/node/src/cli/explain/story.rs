@@ -1,14 +1,14 @@
 //! `explain TRANSACTION`: the running node's trace of one transaction.
 
 use overlane_core::TransactionDigest;
-use overlane_node::api::{ExplainRequest, FactReport, StoryReport, TransactionReport};
+use overlane_daemon::api::{ExplainRequest, FactReport, StoryReport, TransactionReport};
 use overlane_node::home::Home;
 
 use super::super::args::Explain;
 use super::super::output::{Done, Failure, Output, Text, span};
 use super::super::request;
 use super::to_do;
-use overlane_node::api::{counted, instant};
+use overlane_daemon::api::{counted, instant};
 
 /// The transaction that the arguments name, if they name one.
 pub(super) fn asked(asked: &Explain) -> Option<ExplainRequest> {

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use clap::{Command, CommandFactory};
-use overlane_node::home::key;
+use overlane_runtime::home::key;
 
 use super::super::args::Cli;
 use super::{COMMAND, entries};

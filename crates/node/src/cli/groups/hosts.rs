@@ -3,10 +3,10 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use overlane_node::api::checks::words::HOSTS_REMOVED;
-pub(in crate::cli) use overlane_node::api::checks::words::how_to_leave;
-use overlane_node::api::{GroupReport, GroupsReport, ServersReport, StatusReport, counted};
-use overlane_node::home::{GroupLeftovers, Home};
+use overlane_daemon::api::checks::words::HOSTS_REMOVED;
+pub(in crate::cli) use overlane_daemon::api::checks::words::how_to_leave;
+use overlane_daemon::api::{GroupReport, GroupsReport, ServersReport, StatusReport, counted};
+use overlane_runtime::home::{GroupLeftovers, Home};
 
 use crate::cli::depths::list;
 use crate::cli::output::{Failure, Output, names, notice};

@@ -1,6 +1,6 @@
 //! `group invite`.
 
-use overlane_node::api::{GroupInvitationReport, GroupInvitationRequest, counted};
+use overlane_daemon::api::{GroupInvitationReport, GroupInvitationRequest, counted};
 use overlane_node::home::Home;
 
 use crate::cli::args::GroupInvite;

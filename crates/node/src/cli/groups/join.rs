@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use overlane_node::api::{GroupFetchReport, GroupReport, InvitedGroupsReport, counted, instant};
+use overlane_daemon::api::{GroupFetchReport, GroupReport, InvitedGroupsReport, counted, instant};
 use overlane_node::groups::Start;
 use overlane_node::home::Home;
 use overlane_peer::groups::NAME_MAX_BYTES;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use overlane_core::Fault;
-use overlane_node::api::{
+use overlane_daemon::api::{
     Client, FollowLine, GroupsReport, ListedGroupReport, PageReport, PostReport, ReadGroupRequest,
     UnsentPostsReport, UnsentPostsRequest, counted, instant,
 };

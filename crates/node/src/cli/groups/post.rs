@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use axum::body::Bytes;
 use overlane_core::Fault;
-use overlane_node::api::{
+use overlane_daemon::api::{
     Call, Client, ClientError, Connection, GroupsReport, PostsAccepted, counted,
 };
 use overlane_node::groups::{POST_BODY_MAX_BYTES, POSTS_PER_ASK};

@@ -1,6 +1,6 @@
 //! `group retention`: shows and sets the limits of one group.
 
-use overlane_node::api::{RetentionReport, RetentionRequest, counted};
+use overlane_daemon::api::{RetentionReport, RetentionRequest, counted};
 use overlane_node::home::Home;
 
 use crate::cli::args::GroupLimits;

@@ -1,6 +1,6 @@
 //! `group subscribe`, `group subscriptions` and `group unsubscribe`.
 
-use overlane_node::api::{
+use overlane_daemon::api::{
     Call, GroupReport, SubscriptionReport, SubscriptionsReport, counted, instant,
 };
 use overlane_node::groups::Start;

@@ -3,8 +3,8 @@
 use axum::http::Method;
 use overlane_core::Fault;
 use overlane_core::identity::{Delegation, DelegationRequest, KeyKind, Life};
-use overlane_node::api::{Client, DelegateeReport, instant};
-use overlane_node::home::{DelegatedKey, Home, HomeError};
+use overlane_daemon::api::{Client, DelegateeReport, instant};
+use overlane_runtime::home::{DelegatedKey, Home, HomeError};
 use serde::Serialize;
 use serde_json::json;
 

@@ -2,7 +2,7 @@
 
 use std::time::UNIX_EPOCH;
 
-use overlane_node::api::{MemberReport, OverlayReport, counted};
+use overlane_daemon::api::{MemberReport, OverlayReport, counted};
 use unicode_width::UnicodeWidthStr;
 
 use crate::cli::output::{Text, names, span, wrap};

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use overlane_core::Did;
-use overlane_node::api::{annotate, annotates};
+use overlane_daemon::api::{annotate, annotates};
 use overlane_node::contacts::{ContactList, Contacts};
 use overlane_node::home::{Home, Sources};
 use serde_json::Value;

@@ -4,7 +4,7 @@ use overlane_core::replay::inspect::RecordLine;
 use overlane_core::replay::record::{Record, RecordId};
 use overlane_core::replay::{Bad, restored};
 use overlane_core::store::RecordName;
-use overlane_node::home::clear_record;
+use overlane_runtime::home::clear_record;
 use serde::Serialize;
 
 use super::{Done, Failure, Opened, Output};

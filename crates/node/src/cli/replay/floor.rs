@@ -10,8 +10,8 @@ use overlane_core::replay::record::{FloorRecord, Record, RecordId};
 use overlane_core::replay::restored;
 use overlane_core::store::{Change, Effect, StoreError};
 use overlane_core::wire::cbor::to_vec;
-use overlane_node::api::instant;
-use overlane_node::home::read_fence;
+use overlane_daemon::api::instant;
+use overlane_runtime::home::read_fence;
 use serde::Serialize;
 use std::sync::Arc;
 

@@ -9,7 +9,7 @@ use overlane_core::replay::restored;
 use overlane_core::store::RecordName;
 use overlane_core::transaction::ForkEvidence;
 use overlane_core::wire::cbor::from_slice;
-use overlane_node::api::instant;
+use overlane_daemon::api::instant;
 use serde::Serialize;
 
 use super::{Done, Failure, Opened, Output};

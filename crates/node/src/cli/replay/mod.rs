@@ -14,8 +14,8 @@ use overlane_core::replay::inspect::{self, Bound, Figures, RecordLine, Verified}
 use overlane_core::replay::record::Record;
 use overlane_core::replay::{Bad, Fence, Now, restored};
 use overlane_core::store::RecordName;
-use overlane_node::api::OpenedStore;
-use overlane_node::home::{BackupError, Home, HomeLock, check_start, read_fence};
+use overlane_daemon::api::OpenedStore;
+use overlane_runtime::home::{BackupError, Home, HomeLock, check_start, read_fence};
 use overlane_storage_native::{StoreAdmin, StoreSummary};
 
 use super::args::Replay;

@@ -1,7 +1,7 @@
 //! `replay recover`: makes a lost, rolled-back or damaged replay store safe to start with.
 
-use overlane_node::api::counted;
-use overlane_node::home::{self, Home, Loss};
+use overlane_daemon::api::counted;
+use overlane_runtime::home::{self, Home, Loss};
 
 use super::{Done, Failure, Output, Text};
 

@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock};
 use axum::body::Body;
 use axum::http::Method;
 use overlane_core::Fault;
-use overlane_node::api::{Call, Client, ShareRequest, SharedContent};
+use overlane_daemon::api::{Call, Client, ShareRequest, SharedContent};
 use overlane_node::home::Home;
 use overlane_node::share::{self, Content};
 

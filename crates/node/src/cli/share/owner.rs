@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use axum::http::Method;
 use overlane_core::Fault;
-use overlane_node::api::{Client, DestinationRequest, PingReport};
+use overlane_daemon::api::{Client, DestinationRequest, PingReport};
 use overlane_node::refs::Ticket;
 use tokio::time::sleep;
 

@@ -4,7 +4,7 @@ use std::io::Write;
 use std::time::Instant;
 
 use overlane_core::Fault;
-use overlane_node::api::counted;
+use overlane_daemon::api::counted;
 use overlane_sim::{BrokenLife, Coverage, Life, Report};
 use serde_json::json;
 

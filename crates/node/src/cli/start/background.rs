@@ -12,7 +12,7 @@ use std::thread;
 use std::time::Duration;
 
 use overlane_core::Fault;
-use overlane_node::home::{Config, Home, KeyLock, PASSPHRASE_MAX_BYTES};
+use overlane_runtime::home::{Config, Home, KeyLock, PASSPHRASE_MAX_BYTES};
 use serde_json::Value;
 use zeroize::Zeroizing;
 

@@ -30,7 +30,7 @@ pub(super) fn detach(settings: &Settings) {
     }
     // A database's URL and environment can name files too, which each connection reads.
     if files.iter().all(|file| file.is_absolute()) && settings.config.postgres_url.is_none() {
-        overlane_node::api::leave_working_directory();
+        overlane_daemon::api::leave_working_directory();
     }
 }
 

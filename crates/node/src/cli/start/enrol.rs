@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use std::{env, fs};
 
 use overlane_core::Fault;
-use overlane_node::home::{Config, Home, KeyLock, Loss, Sources, recover};
-use overlane_node::input::{parse_boolean, shortened_name};
+use overlane_runtime::home::{Config, Home, KeyLock, Loss, Sources, recover};
+use overlane_runtime::input::{parse_boolean, shortened_name};
 
 use crate::cli::args::Run;
 use crate::cli::join::{self, NodeTicket};

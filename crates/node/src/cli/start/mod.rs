@@ -11,8 +11,8 @@ mod ports;
 use std::time::{Duration, Instant};
 
 use overlane_core::Fault;
+use overlane_daemon::api::{Client, ModeName, StatusReport};
 use overlane_link::http::NodeUrl;
-use overlane_node::api::{Client, ModeName, StatusReport};
 use overlane_node::contacts::valid_name;
 use overlane_node::home::{Config, Home, Sources};
 use serde::Serialize;

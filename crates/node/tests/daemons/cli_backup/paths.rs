@@ -11,8 +11,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use axum::http::Method;
-use overlane_node::api::{Call, Client, ClientError};
-use overlane_node::home::{self, Home, Piece};
+use overlane_daemon::api::{Call, Client, ClientError};
+use overlane_runtime::home::{self, Home, Piece};
 use serde_json::{Value, json};
 
 use crate::support::{Place, Running, run_json};

@@ -11,7 +11,7 @@ use std::net::TcpStream;
 use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, Result};
-use overlane_node::api::Client;
+use overlane_daemon::api::Client;
 use overlane_node::home::Home;
 use overlane_node::prelude::*;
 

@@ -9,9 +9,9 @@ use futures_util::FutureExt;
 use futures_util::future::try_join_all;
 use overlane_node::delivery::{NewMessage, SendState, Until};
 use overlane_node::groups::Start;
-use overlane_node::home::{Home, Leftovers};
 use overlane_node::membership::new_recovery_key;
 use overlane_node::prelude::*;
+use overlane_runtime::home::{Home, Leftovers};
 use tokio::io::copy_bidirectional;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
@@ -220,7 +220,7 @@ async fn a_recovery_keeps_the_members_that_joined_while_the_node_was_off() -> Re
 #[ignore = "slow"]
 async fn a_recovery_reports_the_owner_that_took_over_while_the_node_was_off() -> Result<()> {
     use axum::http::Method;
-    use overlane_node::api::{Client, ServeApi};
+    use overlane_daemon::api::{Client, ServeApi};
     use serde_json::{Value, json};
 
     let dir = temp_dir()?;

@@ -14,7 +14,8 @@ use crate::support::message;
 async fn transactions_arrive_with_the_requested_sealing() -> Result<()> {
     let [ann, ben] = linked(["ann", "ben"]).await?;
     let to = ben.did();
-    let text = |body: &'static str| ann.transaction(to, message(Class::Application, body.as_bytes()));
+    let text =
+        |body: &'static str| ann.transaction(to, message(Class::Application, body.as_bytes()));
     let arrives = async |body: &str, sealing: Sealing| {
         let next = timeout(PATIENCE, ben.messages().next()).await;
         let delivery = next.expect(body).expect("a running node");

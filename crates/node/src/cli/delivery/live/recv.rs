@@ -9,7 +9,7 @@ use std::io::{self, IsTerminal, Write};
 use std::time::{Duration, Instant};
 
 use overlane_core::Fault;
-use overlane_node::api::{Call, Client, ClientError, Lines, LiveLine, counted};
+use overlane_daemon::api::{Call, Client, ClientError, Lines, LiveLine, counted};
 use overlane_node::home::Home;
 use overlane_node::live::LISTENER_MESSAGES_MAX;
 use overlane_node::logs::escape_json;

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use axum::body::Bytes;
-use overlane_node::api::{Call, Client, ClientError, Connection, LiveAccepted, counted};
+use overlane_daemon::api::{Call, Client, ClientError, Connection, LiveAccepted, counted};
 use overlane_node::home::Home;
 use overlane_node::live::{BODY_MAX_BYTES, LISTENER_MESSAGES_MAX, LiveError};
 use serde::Serialize;

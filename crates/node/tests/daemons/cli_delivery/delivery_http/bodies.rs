@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs::{self, File};
 
 use ciborium::Value as Cbor;
-use overlane_node::api::delivery::{BatchAccepted, MessageList, ReplyMessage, Settled};
+use overlane_daemon::api::delivery::{BatchAccepted, MessageList, ReplyMessage, Settled};
 use serde_json::json;
 
 use super::{JSON, post};
@@ -100,7 +100,7 @@ fn the_json_of_ordinary_messages_is_that_of_the_list() {
     }
     let response = post(&pair.there, "/v1/receive?max=9", &[], "").body;
     let list: MessageList = serde_json::from_slice(&response).unwrap();
-    assert_eq!(overlane_node::api::to_json(&list).unwrap(), response);
+    assert_eq!(overlane_daemon::api::to_json(&list).unwrap(), response);
     let bodies: Vec<_> = list
         .messages
         .iter()
@@ -346,7 +346,7 @@ fn a_group_post_with_a_key_is_posted_once() {
 
 #[test]
 fn the_document_has_unique_operations_and_declares_durations() {
-    let document = serde_json::to_value(overlane_node::api::openapi()).unwrap();
+    let document = serde_json::to_value(overlane_daemon::api::openapi()).unwrap();
     let mut ids = BTreeSet::new();
     for methods in document["paths"].as_object().unwrap().values() {
         for operation in methods.as_object().unwrap().values() {

@@ -48,7 +48,7 @@ fn law_a_new_home_fences_a_restored_database() {
             .expect("the home")
             .expect("a database");
         let mut store = postgres.open_replay().expect("the store");
-        let fence = overlane_node::home::read_fence(store.as_mut()).expect("a fence");
+        let fence = overlane_runtime::home::read_fence(store.as_mut()).expect("a fence");
         (warned, fence.latest_ms() > 0)
     };
     assert_eq!(serve(&mut service, "before"), (false, false));

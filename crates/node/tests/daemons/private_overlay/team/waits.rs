@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::thread;
 
-use overlane_node::api::Client;
+use overlane_daemon::api::Client;
 use overlane_node::home::Home;
 use serde_json::{Value, json};
 
