@@ -8,6 +8,7 @@ mod peer_receipts;
 mod peer_replay;
 mod peer_room;
 mod peer_sends;
+mod peer_suspension;
 
 use std::collections::BTreeSet;
 
