@@ -65,7 +65,7 @@ def create_fork(hub: Home) -> None:
     """Two copies of one home start under the same frozen clock, and so sign the same sequences."""
     frozen = time.strftime("%Y-%m-%d %H:%M:%S", time.gmtime(hub.program.now()))
     twins = [Home(hub.program, name, FAKETIME=frozen, TZ="UTC") for name in ("twin", "other-twin")]
-    twins[0]("init", "--listen", "127.0.0.1:0")
+    twins[0]("init", "--listen", "127.0.0.1:0", "--open")
     shutil.copytree(twins[0].name, twins[1].name)
     for twin in twins:
         twin.start("--leaf")
@@ -92,7 +92,7 @@ def create_shared_page(hub: Home, author: Home) -> None:
         hub.lines("recv", "--timeout", "0")
         daemon.send_signal(signal.SIGSTOP)
         for text in SINGLES:
-            author("send", key, text, "--no-hold", "--plain", "--keep", "signed.log")
+            author("transaction", key, text, "--no-hold", "--plain", "--keep", "signed.log")
         daemon.send_signal(signal.SIGCONT)
         wait_for("the messages", lambda: len(hub("queue", "list", "--namespace", "text")["messages"]) == len(SINGLES))
         log = b"".join(path.read_bytes() for path in sorted(Path("hub/queues").glob("segment-*")))
@@ -104,11 +104,12 @@ def create_shared_page(hub: Home, author: Home) -> None:
 
 def create(program: Program, archive: Path) -> None:
     hub, author = nodes(program)
-    hub("init", "--listen", f"127.0.0.1:{program.ports['hub']}")
+    hub("init", "--listen", f"127.0.0.1:{program.ports['hub']}", "--open")
     hub.start()
     create_fork(hub)
     address = f"127.0.0.1:{program.ports['author']}"
-    author.start("--enrol", "--listen", address, "--name", "author", "--set", f"outbox.ttl_ms={OWN_TTL_MS}")
+    own_settings = ("--name", "author", "--set", f"outbox.ttl_ms={OWN_TTL_MS}")
+    author.start("--enrol", "--open", "--listen", address, *own_settings)
     author("join", hub.text("invite"), "--wait", "90")
     hub("group", "create", "team")
     author("group", "join", hub.text("group", "invite", "team", author.key))

@@ -54,7 +54,7 @@ def await_overlay(home: Home, wanted: Json) -> None:
 
 def fill_receive_queue(admin: Home, hub: Home) -> Json:
     delayed = send(admin, hub, "delayed", *BILLING, "--header", "trace=7", until="delivered")
-    lease = hub("recv", "--no-ack", "--count", "1")["lease"]
+    lease = hub("recv", *BILLING, "--no-ack", "--count", "1")["lease"]
     hub("nack", lease, "--delay", "1d", "--reason", "rate limited")
     behind = send(admin, hub, "large", *BILLING, until="delivered")
     return {"billing": [delayed | {"headers": {"trace": "7"}, "reason": "rate limited"}, behind]}

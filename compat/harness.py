@@ -77,6 +77,11 @@ class Program:
     def now(self) -> int:
         return int(time.time()) + self.clock_offset
 
+    def advance(self, seconds: int) -> None:
+        """Moves the clock of the processes that start from now on."""
+        self.clock_offset += seconds
+        self.env["FAKETIME"] = f"{self.clock_offset:+d}"
+
 
 class Home:
     """A home in the sandbox. Calling it runs a command and returns the last line of JSON."""
@@ -143,7 +148,7 @@ class Home:
         wait_for(f"a route from {self.name} to {other.name}", lambda: self("peer", "ping", other.did))
 
     def receive(self) -> list[str]:
-        return [line["text"] for line in self.lines("watch", "--count", "1") if "text" in line]
+        return [message["text"] for message in self.drain(1)]
 
     def drain(self, count: int, *selection: str) -> list[Any]:
         """Waits for `count` messages, and adds any further ones that are queued."""

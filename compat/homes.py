@@ -73,7 +73,7 @@ def create_keys(program: Program) -> None:
     for home in nodes(program):
         store = "journal" if home.name == "journal" else "files"
         address = f"127.0.0.1:{program.ports[home.name]}"
-        home("init", "--listen", address, "--store", store, *key_flags.get(home.name, ()))
+        home("init", "--listen", address, "--store", store, "--open", *key_flags.get(home.name, ()))
     delegate(program)
     Home(program, "journal")("key", "export", "exported.key", *PASSPHRASE)
 
@@ -127,7 +127,7 @@ def create(program: Program, archive: Path) -> None:
     delegated("join", tickets["ring"])
     for home in holders:
         delegated.reach(home)
-        delegated("send", home.key, "once", "--keep", f"{home.name}.signed", f"--receipt={home.name}.receipt")
+        delegated("transaction", home.key, "once", "--keep", f"{home.name}.signed", f"--receipt={home.name}.receipt")
         expect(home.receive(), ["once"], "message")
         home("backup", f"{home.name}.backup")
     delegated.stop()
@@ -185,7 +185,7 @@ def verify_window(home: Home, carrier: Home) -> None:
 
     carrier.reach(home)
     before = replays()
-    carrier("send", "--signed", f"{home.name}.signed")
+    carrier("transaction", "--signed", f"{home.name}.signed")
     wait_for(f"{home.name} to reject a replay", lambda: replays() > before)
 
 
@@ -198,7 +198,7 @@ def verify_together(program: Program, tickets: dict[str, str]) -> None:
     delegated.start()
     for home in (journal, files):
         delegated.reach(home)
-        delegated("send", "--signed", f"{home.name}.signed")
+        delegated("transaction", "--signed", f"{home.name}.signed")
         delegated("send", home.key, "after the duplicate")
         expect(home.receive(), ["after the duplicate"], f"{home.name}: next message")
     delegate(program)
@@ -212,8 +212,7 @@ def verify_together(program: Program, tickets: dict[str, str]) -> None:
     sealed.start("--set", f"key.passphrase_file={Path('passphrase').resolve()}")
     sealed("join", tickets["ring"])
     sealed.reach(journal)
-    wait_for("held mail", lambda: sealed("inbox", "list", "--fetch")["waiting"])
-    expect([mail["text"] for mail in sealed.lines("inbox", "take", "--all")], ["held mail"], "mail")
+    expect(sealed.receive(), ["held mail"], "mail")
     sealed("group", "join", tickets["group"])
     files("group", "post", "team", "new post")
     wait_for("the new post", lambda: "new post" in sealed.posts() and len(journal.posts()) == 3)

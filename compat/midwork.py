@@ -29,8 +29,6 @@ TEAM_DIR = HOMES_DIR.with_name("overlane-compat-midwork-team")
 RING_DIR = HOMES_DIR.with_name("overlane-compat-midwork-ring")
 TEAM_PORTS = {name: 14401 + index for index, name in enumerate(NAMES)}
 RING_PORTS = {name: 14481 + index for index, name in enumerate(NAMES)}
-# The start of the id of a single transaction from an outbox.
-SINGLE = bytes.fromhex("d74f4c706f")
 # Ben's node has the first two calls, and only Ann's has the others.
 CALLS = ["stored 0", "stored 1", "unsent 0", "unsent 1"]
 POSTS = {"hub": 4, "box": 1, "ann": 4}
@@ -83,7 +81,7 @@ def create_network(program: Program, is_team: bool) -> str:
     """Returns Cleo's ticket."""
     hub, box, ann, ben, cleo, dora = nodes(program)
     for home in (hub, box, ann, ben, cleo, dora):
-        flags = ["--team"] if is_team and home is hub else []
+        flags = [] if is_team else ["--open"]
         home("init", "--listen", f"127.0.0.1:{program.ports[home.name]}", *flags)
         if home not in (hub, box):
             home("config", "set", "role", "leaf")
@@ -134,7 +132,6 @@ def create(program: Program, archive: Path, is_team: bool) -> None:
     large = ann("send", cleo.key, "--file", "large.txt", "--wait", "0", exits=(0, 1))["id"]
     queued = {"id": large, "text": LARGE_TEXT, "file_name": "large.txt"}
     ann.stop(signal.SIGKILL)
-    expect(holds(box, SINGLE), True, "mail that is held as single transactions")
 
     hub.start()
     hub.reach(box)
@@ -192,7 +189,7 @@ def verify_rest(program: Program, expected: Json, unread: dict[str, list[Json]])
     await_state(ann, expected["queued"]["id"], "delivered")
     with closing(Session(ben)) as owner:
         owner.publish("till")
-        expect([owner.answer_next() for _ in CALLS], CALLS, "the calls")
+        expect([owner.answer_next()[0] for _ in CALLS], CALLS, "the calls")
     for home in (hub, box, ann):
         await_posts(home, POSTS)
     for home in reversed(nodes(program)):

@@ -75,7 +75,10 @@ class Session:
                 length = int.from_bytes(self.source.read(4))
             except TimeoutError as error:
                 raise Mismatch(f"timed out waiting for a {kind}") from error
-            self.frames.append(decode(io.BytesIO(self.source.read(length))))
+            frame = self.source.read(length)
+            if length == 0 or len(frame) < length:
+                raise Mismatch(f"the session ended before a {kind}")
+            self.frames.append(decode(io.BytesIO(frame)))
         self.frames.remove(found[0])
         expect(found[0][0], kind, f"the frame {found[0]}")
         return found[0]
@@ -102,8 +105,8 @@ class Session:
     def next_method(self) -> str:
         return str(decode(io.BytesIO(self.receive("call")[3]))[1])
 
-    def answer_next(self) -> str:
-        """Answers the next call without a value, and returns its method."""
-        _, call_id, _, body, *_ = self.receive("call")
+    def answer_next(self) -> tuple[str, bool]:
+        """Answers the next call without a value, and returns its method and whether it may have run before."""
+        _, call_id, _, body, _, _, _, is_repeat, *_ = self.receive("call")
         self.write(["answer", call_id, 0, encode([1, None]), [], False])
-        return str(decode(io.BytesIO(body))[1])
+        return str(decode(io.BytesIO(body))[1]), bool(is_repeat)

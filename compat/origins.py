@@ -109,7 +109,7 @@ def verify_team(server: Home, ann: Home, chosen: str) -> None:
 def create(program: Program, archive: Path) -> None:
     server, ann, restoring, recovering = (Home(program, name) for name in PORTS)
     for home in (restoring, recovering):
-        init(home)
+        init(home, "--open")
         home.start()
         home("group", "create", "team")
         home("group", "post", "team", "kept")

@@ -109,7 +109,7 @@ def texts(messages: list[Any]) -> list[str]:
 def fill(program: Program, database: Database, archive: Path) -> None:
     bank, client = nodes(program, database)
     for name, port in PORTS.items():
-        Home(program, name)("init", "--listen", f"127.0.0.1:{port}")
+        Home(program, name)("init", "--listen", f"127.0.0.1:{port}", "--open")
     config = Path("bank/config.toml")
     config.write_text(config.read_text().replace("[postgres]", '[postgres]\nnamespaces = ["orders"]'))
     start(bank)

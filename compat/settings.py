@@ -34,7 +34,8 @@ def create(program: Program, archive: Path) -> None:
     for home in nodes(program):
         Home(program, home.name)("init", "--listen", "127.0.0.1:0")
         if home.name in COMPATIBILITY:
-            home("config", "set", "compatibility", COMPATIBILITY[home.name])
+            config = Path(home.name, "config.toml")
+            config.write_text(f'compatibility = "{COMPATIBILITY[home.name]}"\n{config.read_text()}')
         else:
             secret = passphrase_file(home.name)
             Path(secret).write_bytes(PASSPHRASE.encode(home.name))

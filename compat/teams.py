@@ -132,7 +132,7 @@ def create_partial_folder(shop: Home, client: Home) -> str:
 
 def create_service(shop: Home, client: Home) -> str:
     for home in (shop, client):
-        init(home)
+        init(home, "--open")
         home.start()
     folder_ticket = create_partial_folder(shop, client)
     with closing(Session(client)) as caller:
@@ -174,7 +174,7 @@ def read_after(home: Home, cursor: str) -> Any:
 
 
 def create_restored(home: Home, member: Home, forgotten: Home) -> str:
-    init(home)
+    init(home, "--open")
     home.start()
     group_id = home("group", "create", "team")["group"]
     home("group", "invite", "team", member.key)
