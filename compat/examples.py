@@ -79,7 +79,8 @@ def objections(failed: set[str], steps: dict[str, str]) -> list[str]:
     changes = " ".join((ROOT / "CHANGELOG.md").read_text().split("\n## ")[1].split())
     found = [f"{name} fails; repair it, or list its upgrade step in {BROKEN}" for name in sorted(failed - steps.keys())]
     found += [f"{name} works; remove it from {BROKEN}" for name in sorted(steps.keys() - failed)]
-    return found + [f"the changelog lacks the step for {name}: {step}" for name, step in steps.items() if step not in changes]
+    found += [f"the changelog lacks this for {name}: {step}" for name, step in steps.items() if step not in changes]
+    return found
 
 
 def main() -> int:

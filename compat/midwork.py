@@ -10,7 +10,6 @@ dora    has fetched Ann's first messages while Ann was off, and has read one of 
 Release 0.11.0 left such first messages as single transactions without terms, and each one with headers twice.
 """
 
-import shutil
 import signal
 from contextlib import closing
 from functools import partial

@@ -149,7 +149,8 @@ class Team:
         for name in self.running:
             self.read(name)
         due = {name: self.batches[name] + len(PORTS) for name in self.running}
-        jobs = [self.call, self.answer, *(partial(self.write, name) for name in self.running)]
+        jobs: list[Callable[[], None]] = [self.call, self.answer]
+        jobs += [partial(self.write, name) for name in self.running]
         self.is_killed.clear()
         with ThreadPoolExecutor(len(jobs)) as pool:
             runs = [pool.submit(self.until_killed, job) for job in jobs]
