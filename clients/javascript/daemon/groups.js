@@ -193,9 +193,9 @@ export class Group extends GroupReader {
    */
   async #inviteMany(audience, history) {
     const report = await this.#invite({ ...audience, member: true, host: false }, history);
-    const { ticket, invited = [], already = [], left_out: leftOut = [] } = report;
+    const { ticket, invited = [], already = [], left_out: leftOut = [], former } = report;
     const reasons = leftOut.map((/** @type {any} */ { account, message }) => [account, message]);
-    return { ticket, invited, already, leftOut: Object.fromEntries(reasons) };
+    return { ticket, invited, already, leftOut: Object.fromEntries(reasons), former };
   }
 
   /**

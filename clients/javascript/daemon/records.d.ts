@@ -80,7 +80,7 @@ export interface Message extends MessageInfo, Omit<Tab.Message, "mail"> {
 }
 
 export interface GroupInviteOptions {
-  /** Let the account read all earlier posts. */
+  /** Let the account read the earlier posts. Without it, it reads none of them. */
   history?: boolean | undefined;
   /** Let it store and serve the log. */
   host?: boolean | undefined;
@@ -88,7 +88,7 @@ export interface GroupInviteOptions {
   member?: boolean | undefined;
 }
 
-/** The result of `inviteTag`. */
+/** The result of `inviteTag` and `inviteAll`. */
 export interface Invitation {
   /** The ticket for all of them. */
   ticket: string;
@@ -97,6 +97,8 @@ export interface Invitation {
   already: string[];
   /** The accounts that could not be added, each with the reason. */
   leftOut: Record<string, string>;
+  /** The accounts that were skipped, because they had been removed or had left. `invite` readmits one. */
+  former: string[];
 }
 
 export interface GroupInfo extends Tab.GroupInfo {

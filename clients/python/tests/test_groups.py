@@ -39,7 +39,7 @@ def test_a_member_joins_with_the_last_posts(tmp_path: Path) -> None:
         pump.join(hub.invite())
         config = hub.create_group("config")
         config.post_batch(["1", "2", "3"])
-        ticket = config.invite(pump.did)
+        ticket = config.invite(pump.did, history=True)
         with pytest.raises(OverlaneError, match="only one"):
             pump.join_group(ticket, start="now", publish_only=True)
         joined = pump.join_group(ticket, last=2)

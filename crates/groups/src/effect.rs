@@ -34,6 +34,8 @@ pub enum Ask {
         member: Option<SealingKey>,
         /// Whether it hosts the group.
         hosts: bool,
+        /// Whether a member also gets the keys of the earlier posts.
+        earlier_posts: bool,
     },
     /// Remove an account from the roster, and begin an epoch without it.
     Remove {

@@ -1,4 +1,6 @@
 //! Adds accounts to a group that this node owns.
+//!
+//! Invariant: an account that is admitted without the earlier posts gets no key that one of them may have.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +11,7 @@ use overlane_core::seal::SealingKey;
 use overlane_relay::log::{LogId, LogStore};
 
 use super::history::Role;
-
+use super::owner::Occasion;
 use super::{AskId, Effect, GroupTicket, Groups, GroupsError, Reply};
 use crate::Now;
 
@@ -23,6 +25,8 @@ pub struct Admissions {
     pub hosts: BTreeSet<Did>,
     /// Whether `members` also get the keys of the earlier posts.
     pub earlier_posts: bool,
+    /// Whether the accounts that were removed from the group, or have left it, stay out.
+    pub skips_former: bool,
 }
 
 impl<S: LogStore> Groups<S> {
@@ -39,28 +43,22 @@ impl<S: LogStore> Groups<S> {
         self.held.push(Effect::Answer(id, reply));
     }
 
-    pub(super) fn invite(
+    /// Returns whether there was anything to grant.
+    pub(super) fn admit(
         &mut self,
         group: GroupId,
-        account: Did,
-        member: Option<SealingKey>,
-        hosts: bool,
+        asked: &Admissions,
         now: Now,
-    ) -> Result<GroupTicket, GroupsError> {
-        let admissions = Admissions {
-            members: member.map(|key| (account, key)).into_iter().collect(),
-            hosts: hosts.then_some(account).into_iter().collect(),
-            earlier_posts: false,
-        };
-        match self.admit(group, &admissions, now)? {
-            true => self.ticket(group),
-            false => Err(GroupsError::InAlready { account }),
-        }
-    }
-
-    /// Returns whether there was anything to grant.
-    fn admit(&mut self, group: GroupId, asked: &Admissions, now: Now) -> Result<bool, GroupsError> {
+    ) -> Result<bool, GroupsError> {
         let (log, before) = (LogId::group(group), self.own_history(group)?);
+        let mut asked = asked.clone();
+        if asked.skips_former {
+            let former = before.removals();
+            asked
+                .members
+                .retain(|account, _| !former.contains_key(account));
+            asked.hosts.retain(|account| !former.contains_key(account));
+        }
         let mut accounts = asked.members.keys().chain(&asked.hosts);
         accounts.try_for_each(|account| self.check_allowed(*account))?;
         let mut joiners = OrderedMap::new();
@@ -73,12 +71,16 @@ impl<S: LogStore> Groups<S> {
         let mut history = self.own_history(group)?;
         let mut new_hosts = asked.hosts.clone();
         new_hosts.retain(|host| !history.has(host, Role::Host));
-        let shares = asked.earlier_posts && !asked.members.is_empty();
+        let grants_history = asked.earlier_posts && !asked.members.is_empty();
+        let shares = grants_history && self.has_earlier_keys(&log);
         if joiners.is_empty() && new_hosts.is_empty() && !shares {
             return Ok(false);
         }
+        let hides_posts = !joiners.is_empty() && !grants_history && self.may_have_posts(&log)?;
+        // A member gets the key of each post from its admission on, and the last one may be of this millisecond.
+        let admitted_ms = now.wall_ms.saturating_add(u64::from(hides_posts));
         for account in joiners.keys() {
-            history.admit(*account, Role::Member, now.wall_ms);
+            history.admit(*account, Role::Member, admitted_ms);
         }
         for host in new_hosts {
             history.admit(host, Role::Host, now.wall_ms);
@@ -88,7 +90,12 @@ impl<S: LogStore> Groups<S> {
             known.members.extend(&joiners);
             readers.extend(known.keyring.history_readers());
         }
-        let published = self.publish(log, history, None, now);
+        let occasion = if hides_posts {
+            Occasion::Newcomers
+        } else {
+            Occasion::Change
+        };
+        let published = self.publish(log, history, occasion, now);
         if let (Err(_), Some(known)) = (&published, self.groups.get_mut(&log)) {
             known
                 .members
@@ -111,6 +118,21 @@ impl<S: LogStore> Groups<S> {
             self.notify_followers(log, &own, now);
         }
         Ok(true)
+    }
+
+    fn has_earlier_keys(&self, log: &LogId) -> bool {
+        let group = self.groups.get(log);
+        group.is_some_and(|group| group.keyring.epochs() > 1)
+    }
+
+    /// Whether anybody may have posted. The owner cannot know what another member has written offline, or what a
+    /// restore has lost.
+    fn may_have_posts(&mut self, log: &LogId) -> Result<bool, GroupsError> {
+        let next_seq = self.logs.next_seq(log);
+        let is_empty = self.check(next_seq)? <= 1;
+        let roster = self.groups.get(log).and_then(|group| group.roster.as_ref());
+        let is_alone = roster.is_some_and(|roster| roster.subject().members().len() == 1);
+        Ok(!is_empty || !is_alone || self.restored_ms(log).is_some())
     }
 
     pub(super) fn check_allowed(&self, account: Did) -> Result<(), GroupsError> {

@@ -240,7 +240,7 @@ pub const PAGE_MAX: usize = 256;
 pub const ASKS_WAITING_MAX: usize = 64;
 
 /// The maximum number of epoch keys kept per group. The oldest is evicted first.
-pub const KEYS_MAX: usize = 1_024;
+pub const KEYS_MAX: usize = 65_536;
 
 /// The maximum number of messages in flight to one node.
 pub const IN_HAND_MAX: usize = 8;

@@ -1,7 +1,8 @@
 //! The owner's side of a group: changes its history, merges other branches, and signs rosters.
 //!
 //! Invariant: a new roster outranks every known one, and keeps a key only if every account that may
-//! have that key is still a member. An account that returns never gets a key that was in use during its absence.
+//! have that key is still a member. An account that returns never gets a key that was in use during its absence,
+//! and a newcomer gets one that was in use only if it is invited with the earlier posts.
 
 use std::collections::BTreeSet;
 
@@ -21,6 +22,26 @@ use super::state::Group;
 use super::wire::WireMessage;
 use super::{Groups, GroupsError};
 use crate::Now;
+
+/// Why a roster is signed, as far as that bears on its key.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Occasion<'a> {
+    /// Any change for which the history alone shows whether the key may stay.
+    Change,
+    /// It admits members that must not read the earlier posts.
+    Newcomers,
+    /// It merges this roster of another branch.
+    Merge(&'a Verified<Roster>),
+}
+
+impl<'a> Occasion<'a> {
+    fn merged(self) -> Option<&'a Verified<Roster>> {
+        match self {
+            Self::Merge(other) => Some(other),
+            Self::Change | Self::Newcomers => None,
+        }
+    }
+}
 
 impl<S: LogStore> Groups<S> {
     /// Keeps these accounts out of the groups that this node owns, and refuses posts to groups that only they host.
@@ -157,7 +178,7 @@ impl<S: LogStore> Groups<S> {
                 .max(history.epoch.saturating_add(1));
         }
         history.remove(account, now.wall_ms);
-        self.publish(log, history, None, now)?;
+        self.publish(log, history, Occasion::Change, now)?;
         self.record_change(log, Some(account));
         Ok(())
     }
@@ -169,7 +190,7 @@ impl<S: LogStore> Groups<S> {
         }
         let group = GroupId(log.0);
         let history = self.own_history(group);
-        if let Err(error) = history.and_then(|it| self.publish(log, it, None, now)) {
+        if let Err(error) = history.and_then(|it| self.publish(log, it, Occasion::Change, now)) {
             tracing::warn!(%group, %error, "cannot renew the group's roster");
         }
     }
@@ -206,12 +227,16 @@ impl<S: LogStore> Groups<S> {
         let is_outranked = current.is_some_and(|it| {
             *it == **other || it.subject().revision() > other.subject().revision()
         });
-        if history == before && is_outranked && self.safe_key(log, &history, Some(other)).is_some()
+        if history == before
+            && is_outranked
+            && self
+                .safe_key(log, &history, Occasion::Merge(other))
+                .is_some()
         {
             return Ok(false);
         }
         tracing::info!(%group, "merging a roster that this node had lost");
-        self.publish(log, history, Some(other), now)?;
+        self.publish(log, history, Occasion::Merge(other), now)?;
         if let Some(theirs) = theirs.filter(|_| is_listed) {
             self.note_earlier_admissions(log, &theirs);
             if !before.covers(&theirs) {
@@ -229,20 +254,20 @@ impl<S: LogStore> Groups<S> {
         Ok(true)
     }
 
-    /// Signs and installs the roster that follows from `history`. `other` is a merged roster.
+    /// Signs and installs the roster that follows from `history`.
     pub(super) fn publish(
         &mut self,
         log: LogId,
         mut history: History,
-        other: Option<&Verified<Roster>>,
+        occasion: Occasion<'_>,
         now: Now,
     ) -> Result<(), GroupsError> {
         let roster = self.groups.get(&log).and_then(|it| it.roster.as_ref());
         let nonce = *roster.ok_or(GroupsError::NoRoster)?.subject().nonce();
-        if other.is_some() {
+        if occasion.merged().is_some() {
             history.fit(self.did, now.wall_ms);
         }
-        self.sign_roster(log, nonce, history, other, now)
+        self.sign_roster(log, nonce, history, occasion, now)
     }
 
     /// Like [`publish`](Self::publish), also for a group without a roster.
@@ -251,7 +276,7 @@ impl<S: LogStore> Groups<S> {
         log: LogId,
         nonce: [u8; 16],
         mut history: History,
-        other: Option<&Verified<Roster>>,
+        occasion: Occasion<'_>,
         now: Now,
     ) -> Result<(), GroupsError> {
         let group = GroupId(log.0);
@@ -262,7 +287,7 @@ impl<S: LogStore> Groups<S> {
                 history.remove(*account, now.wall_ms);
             }
         }
-        let key = match self.safe_key(log, &history, other) {
+        let key = match self.safe_key(log, &history, occasion) {
             Some(key) => key,
             None => {
                 let least = self.unused_epoch(log).unwrap_or_default();
@@ -278,7 +303,7 @@ impl<S: LogStore> Groups<S> {
             let key = match sealing.get(&member) {
                 Some(to) => key.wrap(group, member, to, self.draw())?,
                 // It stays a member, and gets a new key once its own is known.
-                None => (current.iter().chain(other))
+                None => (current.iter().chain(occasion.merged()))
                     .filter(|it| it.subject().epoch() == key.epoch())
                     .find_map(|it| wrapped_key(it, member))
                     .unwrap_or_default(),
@@ -312,16 +337,25 @@ impl<S: LogStore> Groups<S> {
     }
 
     /// The key of the latest epoch, unless two branches have different ones or a removed account has it, or
-    /// would get it on its return.
-    fn safe_key(
-        &self,
-        log: LogId,
-        history: &History,
-        other: Option<&Verified<Roster>>,
-    ) -> Option<GroupKey> {
-        let rosters = self.groups.get(&log)?.roster.iter().chain(other);
+    /// it would open earlier posts to an account that joins or returns.
+    fn safe_key(&self, log: LogId, history: &History, occasion: Occasion<'_>) -> Option<GroupKey> {
+        let rosters = self
+            .groups
+            .get(&log)?
+            .roster
+            .iter()
+            .chain(occasion.merged());
+        let rosters = rosters.filter(|roster| roster.subject().epoch() == history.epoch);
+        // In a merge, that is an account which only the branch with the earlier epoch has admitted.
+        let is_new = |account: Did| !rosters.clone().any(|roster| roster.subject().has(&account));
+        if !matches!(occasion, Occasion::Change)
+            && self.keeps_starts()
+            && history.accounts(Role::Member).any(is_new)
+        {
+            return None;
+        }
         let mut latest: Option<GroupKey> = None;
-        for roster in rosters.filter(|it| it.subject().epoch() == history.epoch) {
+        for roster in rosters {
             let key = self.unwrap_key(roster)?;
             let mut members = roster.subject().members().iter();
             let returns =

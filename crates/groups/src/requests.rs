@@ -5,12 +5,13 @@ use overlane_core::group::{GroupError, GroupId};
 use overlane_relay::log::{EnvelopeId, LogId, LogStore, LogsError, Numbering, Refusal};
 
 use super::history::{History, Role};
+use super::owner::Occasion;
 use super::regained::{NonceTail, end_nonces_with};
 use super::rows::GroupRow;
 use super::state::{Group, HostRequest};
 use super::{
-    ASKS_WAITING_MAX, Ask, AskId, GROUPS_MAX, GroupTicket, GroupView, Groups, GroupsError,
-    POSTS_PER_ASK, POSTS_WAITING_MAX, Posted, Reply, is_name,
+    ASKS_WAITING_MAX, Admissions, Ask, AskId, GROUPS_MAX, GroupTicket, GroupView, Groups,
+    GroupsError, POSTS_PER_ASK, POSTS_WAITING_MAX, Posted, Reply, is_name,
 };
 use crate::Now;
 
@@ -32,7 +33,19 @@ impl<S: LogStore> Groups<S> {
                 account,
                 member,
                 hosts,
-            } => Reply::Ticket(Box::new(self.invite(group, account, member, hosts, now)?)),
+                earlier_posts,
+            } => {
+                let admissions = Admissions {
+                    members: member.map(|key| (account, key)).into_iter().collect(),
+                    hosts: hosts.then_some(account).into_iter().collect(),
+                    earlier_posts,
+                    skips_former: false,
+                };
+                if !self.admit(group, &admissions, now)? {
+                    return Err(GroupsError::InAlready { account });
+                }
+                Reply::Ticket(Box::new(self.ticket(group)?))
+            }
             Ask::Remove { group, account } => {
                 self.remove(group, account, now)?;
                 Reply::Group(Box::new(self.view(&LogId::group(group))?))
@@ -104,7 +117,7 @@ impl<S: LogStore> Groups<S> {
         let mut created = Group::new(row);
         created.order.has_start = true;
         self.groups.insert(log, created);
-        if let Err(refused) = self.sign_roster(log, nonce, history, None, now) {
+        if let Err(refused) = self.sign_roster(log, nonce, history, Occasion::Change, now) {
             self.groups.remove(&log);
             return Err(refused);
         }

@@ -19,7 +19,7 @@
 //! | `9e`, log, number | `[1, [[number, place in the log, posts], …]]`: earlier runs, which end at this number |
 //! | `9f`, log, author, awaited stream and count, stream, place in the log | `1`: a post that waits for an earlier one |
 //! | `a0`, log | `1`: this node was removed from the group |
-//! | `a8`, log | the owner's signed bundle of past keys |
+//! | `a8`, log, part unless it is 0 | a part of the owner's signed bundle of past keys |
 //! | `a9`, log, post | `1`, then the post's own key, encrypted for this account |
 //! | `aa`, log | `[1, [[account, from_ms, to_ms], …]]`: memberships that have ended |
 //! | `ab`, log, end of a nonce | `[1, written_ms, post]`: an own post that another node has brought back |

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 
 use overlane_core::Did;
+use overlane_core::ordered::OrderedSet;
 use overlane_core::transaction::Data;
 use overlane_relay::log::{LogId, LogStore};
 
@@ -14,6 +15,8 @@ use super::{Effect, Groups, IN_HAND_MAX, LINES_MAX, STRAYS_MAX, WORDS_MAX, WORDS
 pub(super) struct SendQueue {
     control: VecDeque<Data>,
     control_bytes: usize,
+    /// The parts of bundles of past keys that are still to be sent. Together they may exceed the limit of `control`.
+    bundle_parts: OrderedSet<(LogId, u8)>,
     /// A frame that did not fit in the previous message, and begins the next.
     pub(super) frame: Option<Vec<u8>>,
     /// The number of messages in flight.
@@ -39,6 +42,15 @@ impl<S: LogStore> Groups<S> {
                 self.counters.not_said += 1;
                 false
             }
+        }
+    }
+
+    /// Queues further parts of a group's bundle, behind the control messages and ahead of the posts that need them.
+    pub(super) fn send_bundle_parts(&mut self, to: Did, log: LogId, parts: Vec<u8>) {
+        if let Some(queue) = self.lines.get_mut(&to) {
+            queue
+                .bundle_parts
+                .extend(parts.into_iter().map(|part| (log, part)));
         }
     }
 
@@ -97,6 +109,14 @@ impl<S: LogStore> Groups<S> {
             queue.control_bytes = queue.control_bytes.saturating_sub(message.as_bytes().len());
             return Some(message);
         }
+        while let Some((log, part)) = queue.bundle_parts.pop_first() {
+            if let Some(group) = self.groups.get(&log)
+                && let Some(signed) = group.keyring.shared_part(part)
+                && let Ok(message) = WireMessage::Keys(signed).to_data()
+            {
+                return Some(message);
+            }
+        }
         let mut frames: Vec<Vec<u8>> = Vec::new();
         let mut bytes = 0;
         let mut next = queue.frame.take();
@@ -143,11 +163,12 @@ impl SendQueue {
     pub(super) fn clear(&mut self) {
         self.control.clear();
         self.control_bytes = 0;
+        self.bundle_parts.clear();
         self.frame = None;
     }
 
     fn has_queued(&self) -> bool {
-        self.frame.is_some() || !self.control.is_empty()
+        self.frame.is_some() || !self.control.is_empty() || !self.bundle_parts.is_empty()
     }
 }
 

@@ -190,7 +190,7 @@ impl Group {
     }
 
     /// Adds an account as a member, and optionally as a host, and returns its ticket. The member
-    /// can read posts from the current key epoch onwards; [`invite_all`](Self::invite_all) can
+    /// can read the posts from now on; [`invite_all`](Self::invite_all) can
     /// include the earlier ones. A repeat returns the ticket again.
     ///
     /// # Errors

@@ -107,6 +107,8 @@ impl World<'_> {
             account,
             member: SealingKey::of_account(&key),
             hosts: false,
+            // Members post while others are still being invited, and everybody must read every post.
+            earlier_posts: true,
         };
         self.ask_groups(owner, ask, GroupRequest::Invite(number, who));
     }

@@ -113,7 +113,7 @@ export default [
         assert.deepEqual(await latest(client, await group.invite(client.did, invitation), options), expected);
       }
 
-      // A removal changes the key, and nobody gives a later member the earlier one.
+      // Nobody gives a later member an earlier key.
       const rekeyed = await owner.createGroup("rekeyed");
       await rekeyed.invite(client.did);
       await rekeyed.post("secret");

@@ -72,14 +72,16 @@ def tag_is_invited_with_history(stage: Stage) -> None:
     owner, member = stage.caller(peer), stage.caller(stage.site)
     owner.call("node.create_group", stage.namespace)
     owner.call("group.post", "early")
-    # A removal changes the key, which hides the post from later members.
-    owner.call("group.invite", stage.node.did)
-    owner.call("group.remove", stage.node.did)
-    for did in stage.node.did, absent:
+    # A removal changes the key, and makes the account a former member.
+    former = "cd" * 20
+    owner.call("group.invite", former, member=False)
+    owner.call("group.remove", former)
+    for did in stage.node.did, absent, former:
         peer.node.tag(did, "sensors")
     peer.node.block(absent)
     invitation = owner.call("group.invite_tag", "sensors", history=True)
     assert invitation["invited"] == [stage.node.did] and set(invitation["left_out"]) <= {absent}
+    assert invitation["former"] == [former]
     member.call("node.join_group", invitation["ticket"])
     assert [post.get("body") for post in member.call("group.read")] == [b"early".hex()]
 

@@ -122,7 +122,7 @@ class RefusedPost:
 
 @dataclass(slots=True)
 class Invitation:
-    """The result of `invite_tag`."""
+    """The result of `invite_tag` and `invite_all`."""
 
     ticket: str
     """The ticket for all of them."""
@@ -131,6 +131,8 @@ class Invitation:
     """The accounts that were members before."""
     left_out: dict[str, str]
     """The accounts that could not be added, each with the reason."""
+    former: list[str]
+    """The accounts that were skipped, because they had been removed or had left. `invite` readmits one."""
 
 
 @dataclass(slots=True)
@@ -160,7 +162,7 @@ def _parse_post(post: dict[str, Any]) -> Post:
 
 def _parse_invitation(report: Any) -> Invitation:
     left_out = {entry["account"]: entry["message"] for entry in report.get("left_out", [])}
-    return Invitation(report["ticket"], report.get("invited", []), report.get("already", []), left_out)
+    return Invitation(report["ticket"], report.get("invited", []), report.get("already", []), left_out, report["former"])
 
 
 async def request_join(
@@ -206,8 +208,8 @@ class AsyncGroup:
     async def invite(self, peer: str, *, history: bool = False, host: bool = False, member: bool = True) -> str:
         """Adds an account to a group that this node owns, and returns a ticket for `join_group`.
 
-        With `history`, it can read all earlier posts. A `host` stores and serves the log, and cannot read it unless it
-        is a `member` too. The ticket is no secret.
+        It can read the earlier posts only with `history`. A `host` stores and serves the log, and cannot read it unless
+        it is a `member` too. The ticket is no secret.
         """
         return str((await self._invite({"account": peer, "member": member, "host": host}, history))["ticket"])
 

@@ -49,11 +49,11 @@ use past_rosters::{EarlierRosters, EarlierRow, RosterInfo, earlier_row};
 use periods::Periods;
 use rival_keys::{read_rival_key, rival_key_row};
 use search::KeySearch;
-use shared_keys::SharedKeys;
+use shared_keys::{SharedKeys, shared_key_row};
 use signed_periods::SignedPeriods;
 
 /// The kinds of rows that a keyring has at most one of.
-const SINGLE_ROWS: [u8; 4] = [FLOOR_ROWS, PERIOD_ROWS, SIGNED_PERIOD_ROWS, SHARED_KEY_ROWS];
+const SINGLE_ROWS: [u8; 3] = [FLOOR_ROWS, PERIOD_ROWS, SIGNED_PERIOD_ROWS];
 
 /// Everything that this node knows about the keys of one group.
 #[derive(Debug, Default)]
@@ -69,8 +69,8 @@ pub(crate) struct Keyring {
     signed_periods: SignedPeriods,
     /// The rosters of past epochs.
     earlier: EarlierRosters,
-    /// The past keys for the members that were invited with the earlier posts.
-    shared_keys: Option<SharedKeys>,
+    /// The past keys for the members that were invited with the earlier posts, by the number of their part.
+    shared_keys: OrderedMap<u8, SharedKeys>,
 }
 
 impl Keyring {
@@ -82,7 +82,7 @@ impl Keyring {
         secret: Option<&SealingSecret>,
     ) -> Result<Self, OpenError> {
         let mut keyring = Self::default();
-        for kind in [KEY_ROWS, RIVAL_KEY_ROWS, EARLIER_ROWS]
+        for kind in [KEY_ROWS, RIVAL_KEY_ROWS, EARLIER_ROWS, SHARED_KEY_ROWS]
             .into_iter()
             .chain(SINGLE_ROWS)
         {
@@ -120,7 +120,10 @@ impl Keyring {
             FLOOR_ROWS => self.floor = u64::from_be_bytes(value.try_into().ok()?),
             PERIOD_ROWS => self.periods = from_slice(value).ok()?,
             SIGNED_PERIOD_ROWS => self.signed_periods = from_slice(value).ok()?,
-            SHARED_KEY_ROWS => self.shared_keys = Some(SharedKeys::read(value).ok()?.1),
+            SHARED_KEY_ROWS => {
+                let (_, shared) = SharedKeys::read(value).ok()?;
+                self.shared_keys.insert(shared.part(), shared);
+            }
             _ => return None,
         }
         Some(())
@@ -136,6 +139,11 @@ impl Keyring {
                 .map(|epoch| rival_key_row(log, *epoch)),
         );
         rows.extend(self.earlier.epochs().map(|epoch| earlier_row(log, epoch)));
+        rows.extend(
+            self.shared_keys
+                .keys()
+                .map(|part| shared_key_row(log, *part)),
+        );
         rows
     }
 
@@ -158,7 +166,24 @@ impl Keyring {
 
     /// The members that were invited with the earlier posts.
     pub(crate) fn history_readers(&self) -> impl Iterator<Item = Did> {
-        self.shared_keys.iter().flat_map(SharedKeys::readers)
+        let newest = self.shared_keys.get(&0);
+        newest.into_iter().flat_map(SharedKeys::readers)
+    }
+
+    /// A signed part of the bundle of past keys.
+    pub(crate) fn shared_part(&self, part: u8) -> Option<&[u8]> {
+        self.shared_keys.get(&part).map(SharedKeys::signed)
+    }
+
+    /// Adds an epoch's first key. At the limit, it evicts the oldest epoch's, and returns that epoch.
+    fn insert_key(&mut self, key: GroupKey) -> Option<u64> {
+        self.search.found_epoch(key.epoch());
+        self.keys.insert(key.epoch(), key);
+        if self.keys.len() <= KEYS_MAX {
+            return None;
+        }
+        let (oldest, _) = self.keys.pop_first()?;
+        Some(oldest)
     }
 }
 
@@ -201,15 +226,7 @@ impl<S: LogStore> Groups<S> {
             return;
         };
         self.logs.put_row(key_row(&log, key.epoch()), Some(wrapped));
-        group.keyring.search.found_epoch(key.epoch());
-        group.keyring.keys.insert(key.epoch(), key);
-        let oldest = group
-            .keyring
-            .keys
-            .first_key_value()
-            .map(|(epoch, _)| *epoch);
-        if let Some(oldest) = oldest.filter(|_| group.keyring.keys.len() > KEYS_MAX) {
-            group.keyring.keys.remove(&oldest);
+        if let Some(oldest) = group.keyring.insert_key(key) {
             if group.keyring.rival_keys.remove(&oldest).is_some() {
                 self.logs.put_row(rival_key_row(&log, oldest), None);
             }
@@ -234,4 +251,18 @@ fn earlier_roster(key: &[u8], value: &[u8]) -> Option<(u64, RosterInfo)> {
         last: row.last,
     };
     Some((epoch, kept))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn law_the_keys_of_a_group_are_bounded() {
+        let mut keyring = Keyring::default();
+        let mut insert = |epoch| keyring.insert_key(GroupKey::new(epoch, [7; 32].into()));
+        assert_eq!((1..=KEYS_MAX as u64).find_map(&mut insert), None);
+        assert_eq!(insert(u64::MAX), Some(1));
+        assert_eq!(keyring.epochs(), KEYS_MAX);
+    }
 }

@@ -31,7 +31,7 @@ use crate::{Effect, GroupEvent, Groups, GroupsError, KEYS_MAX, Now, PAUSE_MS};
 pub(super) const RETRY_MISSED: Backoff = Backoff::new(PAUSE_MS, PAUSE_MS << 16);
 
 /// The maximum number of past rosters that a node keeps per group. The oldest is evicted first.
-pub const EARLIER_MAX: usize = KEYS_MAX;
+pub const EARLIER_MAX: usize = 1_024;
 
 /// The byte limit of those rosters.
 pub const EARLIER_MAX_BYTES: usize = 16 * 1024 * 1024;
@@ -149,7 +149,8 @@ impl Group {
             true => !self.keyring.earlier.is_sure(*epoch),
             false => !self.keyring.keys.contains_key(epoch),
         };
-        (1..current.min(below)).rev().take(KEYS_MAX).find(lacks)
+        let most = if keeps { EARLIER_MAX } else { KEYS_MAX };
+        (1..current.min(below)).rev().take(most).find(lacks)
     }
 
     /// Whether a walk may still bring this epoch's key.

@@ -2,7 +2,7 @@
 //!
 //! The owner encrypts those keys under a fresh secret, seals the secret to each such member, and
 //! signs the result. Hosts store the latest of these bundles and forward it, so the owner may be
-//! offline when a member joins.
+//! offline when a member joins. A bundle that exceeds one message has several parts, each with its own signature.
 //!
 //! Invariant: a bundle opens only for accounts that the owner invited with the earlier posts, and
 //! that have been members ever since. A host learns no key from it.
@@ -22,15 +22,19 @@ use zeroize::Zeroizing;
 use crate::Now;
 use crate::rows::{SHARED_KEY_ROWS, key};
 use crate::wire::WireMessage;
-use crate::{Effect, GroupEvent, Groups, GroupsError};
+use crate::{Effect, GroupEvent, Groups, GroupsError, KEYS_MAX};
 
-/// The most epochs, counted from the newest, whose keys an invitation includes.
+/// The most keys in one part of a bundle.
 pub const SHARED_KEYS_MAX: usize = 700;
 
 const _: () = assert!(
     SHARED_KEYS_MAX * 44 + GROUP_MEMBERS_MAX * (24 + WRAPPED_KEY_MAX_BYTES) + 1_024
         < DATA_MAX_BYTES,
-    "a bundle fits one message"
+    "a part fits one message"
+);
+const _: () = assert!(
+    2 * KEYS_MAX / (SHARED_KEYS_MAX - 1) < u8::MAX as usize,
+    "a bundle has parts for both keys of every epoch"
 );
 
 /// Distinguishes a bundle from a membership history, which is signed in the same envelope.
@@ -38,10 +42,13 @@ const LABEL: &str = "keys";
 
 const VERSION: u64 = 1;
 
+/// The version of every part but the first.
+const LATER_PART_VERSION: u64 = 2;
+
 /// A bundle's secret is wrapped like the key of this epoch, which no roster has.
 pub(super) const SECRET_EPOCH: u64 = 0;
 
-/// A bundle of past keys. Its signed body is `["keys", 1, revision, keys, readers]`.
+/// A part of a bundle of past keys. Its signed body is `["keys", 1, revision, keys, readers]`. Version 2 appends `part`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[doc(hidden)]
 pub struct KeyBundle {
@@ -50,6 +57,8 @@ pub struct KeyBundle {
     keys: Vec<MaskedKey>,
     /// The members that can open it, each with the secret.
     readers: Vec<Membership>,
+    /// Counts from 0, which has the newest keys.
+    part: u8,
 }
 
 /// `[epoch, key]`, encrypted under the bundle's secret. An epoch's second key directly follows its first.
@@ -59,7 +68,7 @@ struct MaskedKey {
     key: [u8; 32],
 }
 
-/// A bundle with the owner's signature. Its row is the signed statement.
+/// A part with the owner's signature. Its row is the signed statement.
 #[derive(Debug)]
 pub(super) struct SharedKeys {
     signed: Vec<u8>,
@@ -73,6 +82,14 @@ impl SharedKeys {
         let bundle = from_slice(statement.subject().body())?;
         let signed = bytes.to_vec();
         Ok((statement, Self { signed, bundle }))
+    }
+
+    pub(super) fn part(&self) -> u8 {
+        self.bundle.part
+    }
+
+    pub(super) fn signed(&self) -> &[u8] {
+        &self.signed
     }
 
     pub(super) fn readers(&self) -> impl Iterator<Item = Did> {
@@ -103,6 +120,10 @@ fn key_name(epoch: u64, is_second: bool) -> Vec<u8> {
         .collect()
 }
 
+pub(super) fn shared_key_row(log: &LogId, part: u8) -> Vec<u8> {
+    key(SHARED_KEY_ROWS, log, (part > 0).then_some(part).as_slice())
+}
+
 impl<S: LogStore> Groups<S> {
     /// At the owner: signs a bundle of its keys for those of `readers` that are members.
     pub(crate) fn share_keys(
@@ -116,37 +137,51 @@ impl<S: LogStore> Groups<S> {
         let seeds: Vec<_> = readers.iter().map(|_| self.draw()).collect();
         let group = self.groups.get(&log);
         let group = group.ok_or(GroupsError::NotKnown { group: id })?;
-        let newest = group.keyring.keys.iter().rev();
-        let keys = newest.flat_map(|(epoch, _)| group.keyring.keys_of(*epoch).zip([false, true]));
-        let keys = keys
-            .take(SHARED_KEYS_MAX)
-            .map(|(key, is_second)| MaskedKey {
-                epoch: key.epoch(),
-                key: *mask(
-                    &secret.to_secret(),
-                    &key_name(key.epoch(), is_second),
-                    &key.to_secret(),
-                ),
-            });
-        let mut bundle = KeyBundle {
-            revision: group.revision(),
-            keys: keys.collect(),
-            readers: Vec::new(),
-        };
+        let mut wrapped = Vec::new();
         for (&member, seed) in readers.iter().zip(seeds) {
             if let Some(sealing) = group.members.get(&member) {
                 let key = secret.wrap(id, member, sealing, seed)?;
-                bundle.readers.push(Membership { member, key });
+                wrapped.push(Membership { member, key });
             }
         }
+        let mut parts: Vec<Vec<MaskedKey>> = Vec::new();
+        for &epoch in group.keyring.keys.keys().rev() {
+            let keys = group.keyring.keys_of(epoch).zip([false, true]);
+            let keys = keys.map(|(key, is_second)| MaskedKey {
+                epoch,
+                key: *mask(
+                    &secret.to_secret(),
+                    &key_name(epoch, is_second),
+                    &key.to_secret(),
+                ),
+            });
+            // Both keys of an epoch must be in one part.
+            match parts
+                .last_mut()
+                .filter(|part| part.len() + 2 <= SHARED_KEYS_MAX)
+            {
+                Some(part) => part.extend(keys),
+                None => parts.push(keys.collect()),
+            }
+        }
+        let revision = group.revision();
         let life = Life {
             issued_ms: now.wall_ms,
             ttl_ms: ROSTER_TTL_MAX_MS,
         };
-        let subject = HistorySubject::new(id, to_vec(&bundle));
-        let signed = SignedHistory::sign(subject, &self.signer, life).map_err(GroupError::from)?;
-        let signed = to_vec(&signed);
-        self.store_shared_keys(log, SharedKeys { signed, bundle });
+        for (keys, part) in parts.into_iter().zip(0..=u8::MAX) {
+            let bundle = KeyBundle {
+                revision,
+                keys,
+                readers: wrapped.clone(),
+                part,
+            };
+            let subject = HistorySubject::new(id, to_vec(&bundle));
+            let signed =
+                SignedHistory::sign(subject, &self.signer, life).map_err(GroupError::from)?;
+            let signed = to_vec(&signed);
+            self.store_shared_keys(log, SharedKeys { signed, bundle });
+        }
         Ok(())
     }
 
@@ -177,14 +212,19 @@ impl<S: LogStore> Groups<S> {
 
     fn send_keys_if(&mut self, to: Did, log: LogId, is_wanted: impl Fn(&SharedKeys) -> bool) {
         let group = self.groups.get(&log);
-        let shared = group.and_then(|group| group.keyring.shared_keys.as_ref());
-        if let Some(shared) = shared.filter(|shared| is_wanted(shared)) {
-            let signed = shared.signed.clone();
-            self.send(to, &WireMessage::Keys(&signed));
-        }
+        let parts = group
+            .iter()
+            .flat_map(|group| group.keyring.shared_keys.values());
+        let mut parts = parts.filter(|shared| is_wanted(shared));
+        let Some(first) = parts.next().map(|shared| shared.signed.clone()) else {
+            return;
+        };
+        let others: Vec<_> = parts.map(SharedKeys::part).collect();
+        self.send(to, &WireMessage::Keys(&first));
+        self.send_bundle_parts(to, log, others);
     }
 
-    /// Stores a newer bundle from a host or the owner, and opens it if it is for this node.
+    /// Stores a part of a newer bundle from a host or the owner, and opens it if it is for this node.
     pub(crate) fn handle_shared_keys(&mut self, from: Did, bytes: &[u8]) {
         let Ok((statement, shared)) = SharedKeys::read(bytes) else {
             self.counters.malformed += 1;
@@ -194,7 +234,8 @@ impl<S: LogStore> Groups<S> {
         let log = LogId::group(id);
         // The cheap checks come before the signature check.
         let is_wanted = self.groups.get(&log).is_some_and(|group| {
-            let (owner, stored) = (group.row.owner, group.keyring.shared_keys.as_ref());
+            let owner = group.row.owner;
+            let stored = group.keyring.shared_keys.get(&shared.part());
             (from == owner || group.hosts().contains(&from))
                 && statement.signer() == owner
                 && stored.is_none_or(|stored| stored.bundle.revision < shared.bundle.revision)
@@ -249,35 +290,47 @@ impl<S: LogStore> Groups<S> {
 
     fn store_shared_keys(&mut self, log: LogId, shared: SharedKeys) {
         if let Some(group) = self.groups.get_mut(&log) {
-            let row = key(SHARED_KEY_ROWS, &log, &[]);
+            let row = shared_key_row(&log, shared.part());
             self.logs.put_row(row, Some(shared.signed.clone()));
-            group.keyring.shared_keys = Some(shared);
+            group.keyring.shared_keys.insert(shared.part(), shared);
         }
     }
 }
 
 impl Encode for KeyBundle {
     fn encode(&self, writer: &mut Writer) {
-        let writer = writer.array(5).text(LABEL).uint(VERSION);
+        match self.part {
+            0 => writer.array(5).text(LABEL).uint(VERSION),
+            _ => writer.array(6).text(LABEL).uint(LATER_PART_VERSION),
+        };
         writer
             .uint(self.revision)
             .list(&self.keys)
             .list(&self.readers);
+        if self.part > 0 {
+            writer.value(&self.part);
+        }
     }
 }
 
 impl<'a> Decode<'a> for KeyBundle {
     fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
         let at = reader.at();
-        reader.expect_array(5)?;
-        if reader.text()? != LABEL || reader.uint()? != VERSION {
-            return Err(Reader::invalid(at, "shared keys: version"));
-        }
-        Ok(Self {
+        let is_later = match (reader.array()?, reader.text()?, reader.uint()?) {
+            (5, LABEL, VERSION) => false,
+            (6, LABEL, LATER_PART_VERSION) => true,
+            _ => return Err(Reader::invalid(at, "shared keys: version")),
+        };
+        let bundle = Self {
             revision: reader.uint()?,
             keys: reader.list(SHARED_KEYS_MAX)?,
             readers: reader.list(GROUP_MEMBERS_MAX)?,
-        })
+            part: if is_later { reader.u8()? } else { 0 },
+        };
+        if is_later && bundle.part == 0 {
+            return Err(Reader::invalid(at, "shared keys: part"));
+        }
+        Ok(bundle)
     }
 }
 
@@ -312,7 +365,10 @@ mod tests {
             revision: 3,
             keys: vec![masked.clone(); SHARED_KEYS_MAX],
             readers: Vec::new(),
+            part: 0,
         };
+        assert_eq!(from_slice(&to_vec(&bundle)), Ok(bundle.clone()));
+        bundle.part = 1;
         assert_eq!(from_slice(&to_vec(&bundle)), Ok(bundle.clone()));
         assert!(from_slice::<History>(&to_vec(&bundle)).is_err());
         assert!(from_slice::<KeyBundle>(&to_vec(&History::default())).is_err());

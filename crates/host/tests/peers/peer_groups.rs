@@ -43,6 +43,7 @@ fn team(mesh: &mut Mesh, member: usize) -> GroupView {
         account: account.did(),
         member: SealingKey::of_account(account.key()),
         hosts: false,
+        earlier_posts: false,
     };
     let Reply::Ticket(ticket) = asked(mesh, 0, invite) else {
         panic!("it is invited")

@@ -134,7 +134,7 @@ fn cli_group_created_invited_joined_posted_read_synced_and_left() {
             &removed["epoch"],
             &removed["members"].as_array().unwrap().len()
         ),
-        (&2.into(), &2)
+        (&3.into(), &2)
     );
     run_json(&host, &["group", "post", "team", "without eve"]);
     assert_eq!(follow(&ben, 3)[2].1, "without eve");

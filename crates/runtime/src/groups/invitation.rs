@@ -15,6 +15,7 @@ pub struct GroupInvitation {
     members: Vec<AccountKey>,
     hosts: Vec<Did>,
     history: bool,
+    skips_former: bool,
 }
 
 impl GroupInvitation {
@@ -35,10 +36,18 @@ impl GroupInvitation {
         self
     }
 
-    /// Whether the members can also read the posts from before the group's key last changed. This
+    /// Whether the members can also read the posts from before their invitation. This
     /// cannot be undone, and applies to accounts that are members already too.
     pub fn history(mut self, history: bool) -> Self {
         self.history = history;
+        self
+    }
+
+    /// Leaves out the accounts that were removed from the group or have left it, which
+    /// [`GroupStatus::former_members`](super::GroupStatus::former_members) lists. Use it when you invite a whole
+    /// team or tag.
+    pub fn skip_former(mut self) -> Self {
+        self.skips_former = true;
         self
     }
 }
@@ -73,7 +82,7 @@ impl Group {
     /// let sensors = contacts.iter().filter(|contact| contact.tags.contains("sensor"));
     /// let keys = sensors.filter_map(|contact| contact.key.clone());
     /// let invitation = keys.fold(GroupInvitation::new(), GroupInvitation::member);
-    /// println!("{}", group.invite_all(invitation.history(true)).await?);
+    /// println!("{}", group.invite_all(invitation.skip_former().history(true)).await?);
     /// # Ok(()) }
     /// ```
     ///
@@ -90,6 +99,7 @@ impl Group {
         }
         admissions.hosts.extend(invitation.hosts);
         admissions.earlier_posts = invitation.history;
+        admissions.skips_former = invitation.skips_former;
         let contacts = self.node.contacts().list();
         for &account in admissions.members.keys().chain(&admissions.hosts) {
             if contacts.refuse_blocked(account).is_err() {

@@ -69,6 +69,7 @@ impl World<'_> {
             account: self.account_of(node)?,
             member: SealingKey::of_account(&self.nodes.get(node)?.key()),
             hosts: node == HOST,
+            earlier_posts: FOUNDERS.contains(&node),
         };
         self.ask_groups(OWNER, ask, GroupRequest::Access);
         None

@@ -58,8 +58,6 @@ struct Account {
     /// When it was a member for certain, and when it may have been one.
     certain: Periods,
     possible: Periods,
-    /// From each removal that the owner has not lost to the next invitation.
-    absent: Periods,
     /// The owner has forgotten its current membership, unless another node knows of it.
     forgotten: Option<Range<u64>>,
     /// The other nodes than the owner that have seen its last admission.
@@ -169,7 +167,6 @@ impl TurnoverChecker {
     pub(crate) fn inviting(&mut self, node: usize, now_ms: u64) {
         let account = self.account(node);
         account.possible.open(now_ms);
-        account.absent.close(now_ms);
         account.forgotten = None;
         account.witnesses.clear();
     }
@@ -194,7 +191,6 @@ impl TurnoverChecker {
         let account = self.account(node);
         account.removed_in = epoch;
         account.possible.close(now_ms);
-        account.absent.open(now_ms);
         account.is_leaving = false;
     }
 
@@ -242,10 +238,6 @@ impl TurnoverChecker {
     /// The owner goes back to a backup that lists `members`.
     pub(crate) fn restored(&mut self, backup_ms: u64, members: &BTreeSet<usize>, now_ms: u64) {
         for (node, account) in &mut self.accounts {
-            account
-                .absent
-                .0
-                .retain(|absence| absence.start <= backup_ms);
             let last = account.certain.0.last().cloned();
             if let Some(last) = last.as_ref().filter(|last| last.start > backup_ms)
                 && !account.witnesses.contains(node)
@@ -368,11 +360,9 @@ impl TurnoverChecker {
         post.holders.insert(node);
         self.texts.entry(view.id).or_insert_with(|| text.clone());
         let (account, serial) = (self.accounts.entry(node).or_default(), post.serial);
-        // A newcomer gets the current key. An absent member has only the keys from before, which an offline author uses.
+        // An absent member has only the keys from before, which an offline author uses.
         let listed_at = self.listed.get(&(view.epoch, node));
-        let has_key = listed_at.is_some_and(|listed_at| {
-            *listed_at <= serial || !account.absent.contain(&post.during_ms)
-        });
+        let has_key = listed_at.is_some_and(|listed_at| *listed_at <= serial);
         if !has_key && !account.possible.touch(&post.during_ms) {
             return Err((
                 NO_GAIN,

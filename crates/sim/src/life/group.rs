@@ -79,6 +79,7 @@ impl Run<'_, '_> {
             account: self.world.account_of(member.node())?,
             member: SealingKey::of_account(&self.world.nodes.get(member.node())?.key()),
             hosts: member.is_server(),
+            earlier_posts: group.founders.contains(&member),
         };
         let owner = group.owner;
         let invited = self.as_program(owner, |run| run.call_groups(owner, invite))?;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use overlane_core::seal::SealingKey;
-use overlane_peer::groups::{Admissions, Ask, GroupsError, POSTS_PER_ASK};
+use overlane_peer::groups::{Ask, GroupsError, POSTS_PER_ASK};
 use overlane_relay::log::Retention;
 use overlane_storage_native::disk::Image;
 
@@ -280,22 +280,13 @@ impl World<'_> {
         let (group, state) = (scenario.ticket.as_ref()?.group, self.nodes.get(node)?);
         let member = SealingKey::of_account(&state.key()).filter(|_| is_member);
         let account = state.did;
-        if self.breaks_turnover(BrokenTurnover::GenerousOwner) && !hosts {
-            let mut admissions = Admissions::default();
-            admissions.members.insert(account, member?);
-            admissions.earlier_posts = true;
-            let (now, worker) = (self.now_at(OWNER), self.running(OWNER)?.groups.as_mut()?);
-            let id = worker.expect(GroupRequest::Turnover(Vec::new()));
-            worker.groups.invite_all(id, group, &admissions, now);
-            self.schedule_group_round(OWNER);
-        } else {
-            self.ask_owner(Ask::Invite {
-                group,
-                account,
-                member,
-                hosts,
-            });
-        }
+        self.ask_owner(Ask::Invite {
+            group,
+            account,
+            member,
+            hosts,
+            earlier_posts: self.breaks_turnover(BrokenTurnover::GenerousOwner) && !hosts,
+        });
         None
     }
 

@@ -150,9 +150,10 @@ const ACTIONS = {
 
   inviteAll: (group) => prompt({ title: "Invite all members?", text: "They join by the group's name.", verb: "Invite" },
     async () => {
-      /** @type {{ invited: string[], left_out: unknown[] }} */
-      const { invited, left_out: leftOut } = await call("POST", "/v1/groups/invite", { group, all: true });
+      /** @type {{ invited: string[], former: string[], left_out: unknown[] }} */
+      const { invited, former, left_out: leftOut } = await call("POST", "/v1/groups/invite", { group, all: true });
       return [`Invited ${count(invited.length, "member", "members")}.`,
+        former.length > 0 && ` Skipped ${count(former.length, "former member", "former members")}: ${former.join(", ")}.`,
         leftOut.length > 0 && ` Left out ${leftOut.length} without a usable key.`];
     }),
 

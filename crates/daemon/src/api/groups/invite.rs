@@ -30,10 +30,10 @@ pub struct GroupInvitationRequest {
     /// Several accounts, each given like `account`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub accounts: Vec<String>,
-    /// Invites every contact that has this tag now.
+    /// Invites every contact that has this tag now, except former members of the group.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tag: Option<String>,
-    /// Invites every present member of the private overlay, except blocked ones.
+    /// Invites every present member of the private overlay, except blocked ones and former members of the group.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub all: bool,
     /// Whether the accounts become members, who can read and post. By default they do.
@@ -42,7 +42,7 @@ pub struct GroupInvitationRequest {
     /// Whether the accounts become hosts.
     #[serde(default)]
     pub host: bool,
-    /// Whether the members can also read the posts from before the group's key last changed.
+    /// Whether the members can also read the posts from before their invitation.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub history: bool,
 }
@@ -63,6 +63,9 @@ pub struct GroupInvitationReport {
     /// Those of `invited` that had been removed from the group, or had left it.
     #[serde(default)]
     pub readmitted: Vec<String>,
+    /// The accounts that `tag` or `all` skipped, because they had been removed from the group or had left it.
+    #[serde(default)]
+    pub former: Vec<String>,
     /// The accounts that had their roles already.
     #[serde(default)]
     pub already: Vec<String>,
@@ -100,7 +103,15 @@ pub(in crate::api) async fn invite(
             "only a member can read the history: omit history, or invite a member",
         ));
     }
-    let (audience, accounts) = accounts_of(&daemon, &asked).await?;
+    let (audience, mut accounts) = accounts_of(&daemon, &asked).await?;
+    let mut invitation = GroupInvitation::new().history(asked.history);
+    let former_members = group.status().await?.former_members;
+    let mut former = Vec::new();
+    if asked.all || asked.tag.is_some() {
+        invitation = invitation.skip_former();
+        // Their keys are not looked up either, so one that is offline does not count as left out.
+        former.extend(accounts.extract_if(.., |account| former_members.contains(account)));
+    }
     let group = &group;
     let lookups = iter(accounts).map(|account| async move {
         let key = match as_member {
@@ -111,7 +122,6 @@ pub(in crate::api) async fn invite(
     });
     let lookups: Vec<_> = lookups.buffered(KEY_LOOKUPS_MAX).collect().await;
 
-    let mut invitation = GroupInvitation::new().history(asked.history);
     let (mut invited, mut already, mut left_out) = (Vec::new(), Vec::new(), Vec::new());
     for (account, key) in lookups {
         match key {
@@ -138,7 +148,7 @@ pub(in crate::api) async fn invite(
     {
         return Err(error.into());
     }
-    let mut readmitted = group.status().await?.former_members;
+    let mut readmitted = former_members;
     readmitted.retain(|account| invited.contains(account));
     let ticket = group.invite_all(invitation).await?;
     if let (&[account], Some(_), false) = (already.as_slice(), &asked.account, asked.history) {
@@ -155,6 +165,7 @@ pub(in crate::api) async fn invite(
         ticket: ticket.to_string(),
         invited: invited.iter().map(Did::to_string).collect(),
         readmitted: readmitted.iter().map(Did::to_string).collect(),
+        former: former.iter().map(Did::to_string).collect(),
         already: already.iter().map(Did::to_string).collect(),
         left_out: left_out.collect(),
     }))

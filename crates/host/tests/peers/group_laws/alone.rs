@@ -61,6 +61,7 @@ pub(crate) fn group_of_two<S: LogStore>(owner: &mut Groups<S>, member: u8) -> Gr
         account: member.did(),
         member: SealingKey::of_account(member.key()),
         hosts: false,
+        earlier_posts: false,
     };
     owner.ask(AskId(1), invite, at(0));
     match answer(owner) {

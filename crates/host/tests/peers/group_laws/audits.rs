@@ -190,7 +190,7 @@ fn law_group_a_loss_is_withdrawn_when_another_member_returns_the_post() {
     {
         let mut net = Net::linked(3, 1);
         let group = net.create(0, &[]);
-        let ticket = net.invite(0, group, 2);
+        let ticket = net.invite_with_history(0, group, 2);
         net.join(2, ticket);
         post(&mut net, 0, group, 1);
         join_from(&mut net, group, from);

@@ -100,6 +100,7 @@ fn law_group_bounds_refuse_by_name() {
         account: net.nodes[1].did,
         member: sealing_key(1),
         hosts: false,
+        earlier_posts: false,
     };
     assert_eq!(code(net.asked(0, again)), "group/in_already");
 }

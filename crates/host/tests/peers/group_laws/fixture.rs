@@ -150,11 +150,32 @@ impl Net {
     }
 
     pub(crate) fn invite(&mut self, owner: usize, group: GroupId, who: usize) -> GroupTicket {
+        self.admit(owner, group, who, false)
+    }
+
+    /// It changes no key, unless the account returns.
+    pub(crate) fn invite_with_history(
+        &mut self,
+        owner: usize,
+        group: GroupId,
+        who: usize,
+    ) -> GroupTicket {
+        self.admit(owner, group, who, true)
+    }
+
+    fn admit(
+        &mut self,
+        owner: usize,
+        group: GroupId,
+        who: usize,
+        earlier_posts: bool,
+    ) -> GroupTicket {
         let ask = Ask::Invite {
             group,
             account: self.nodes[who].did,
             member: sealing_key(who),
             hosts: false,
+            earlier_posts,
         };
         match self.asked(owner, ask) {
             Ok(Reply::Ticket(ticket)) => *ticket,
@@ -173,7 +194,7 @@ impl Net {
     pub(crate) fn team(&mut self) -> GroupId {
         let group = self.create(0, &[]);
         for node in 1..self.nodes.len() {
-            let ticket = self.invite(0, group, node);
+            let ticket = self.invite_with_history(0, group, node);
             let view = self.join(node, ticket);
             assert!(view.member, "{view:?}");
         }

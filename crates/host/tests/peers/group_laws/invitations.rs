@@ -121,6 +121,38 @@ fn law_several_accounts_are_invited_together_or_not_at_all() {
     }
 }
 
+#[test]
+fn law_an_invitation_of_many_changes_the_key_once_and_one_with_history_never() {
+    let mut net = Net::linked(5, 9);
+    let group = net.create(0, &[]);
+    invite(&mut net, group, &[1], false);
+    assert_eq!(view(&mut net, 0).epoch, 1, "nobody can have posted");
+    net.post(0, group, &["earlier"]);
+    let without = invite(&mut net, group, &[2, 3], false);
+    let with = invite(&mut net, group, &[4], true);
+    assert_eq!(view(&mut net, 0).epoch, 2);
+    net.post(0, group, &["later"]);
+    net.join(2, without);
+    net.join(4, with);
+    assert_eq!(readable(&mut net, 2, group), ["later"]);
+    assert_eq!(readable(&mut net, 4, group), ["earlier", "later"]);
+}
+
+#[test]
+fn law_an_invitation_of_everybody_readmits_no_former_member() {
+    let mut net = Net::new(3, 11);
+    let group = net.create(0, &[]);
+    invite(&mut net, group, &[1], false);
+    post_and_remove(&mut net, group, 0, "first", 1);
+    let mut everybody = admissions(&net, &[1, 2], true);
+    everybody.hosts.insert(net.nodes[1].did);
+    everybody.skips_former = true;
+    try_invite(&mut net, group, &everybody).unwrap();
+    let listed = view(&mut net, 0);
+    assert_eq!((listed.members.len(), listed.hosts.len()), (2, 1));
+    assert!(!listed.members.contains(&net.nodes[1].did));
+}
+
 fn search(
     net: &mut Net,
     node: usize,

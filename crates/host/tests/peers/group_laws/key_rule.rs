@@ -17,7 +17,11 @@ const LOCKED: &str = "?";
 /// Node 0 owns and hosts a group with these members.
 fn group_with(net: &mut Net, members: &[usize]) -> GroupId {
     let group = net.create(0, &[]);
-    members.iter().for_each(|node| admit(net, group, *node));
+    for &node in members {
+        let ticket = net.invite_with_history(0, group, node);
+        net.join(node, ticket);
+        net.run_for(1_000);
+    }
     group
 }
 
@@ -35,7 +39,7 @@ fn remove(net: &mut Net, group: GroupId, node: usize) {
 
 /// Changes the key by inviting and removing a node that never joins.
 fn rotate(net: &mut Net, group: GroupId, spare: usize) {
-    net.invite(0, group, spare);
+    net.invite_with_history(0, group, spare);
     remove(net, group, spare);
 }
 
@@ -205,6 +209,7 @@ fn group_an_owner_finds_a_member_that_follows_a_lost_host_and_never_greets_it() 
         account: net.nodes[1].did,
         member: None,
         hosts: true,
+        earlier_posts: false,
     };
     let Ok(Reply::Ticket(ticket)) = net.asked(0, invite) else {
         panic!("no ticket")
@@ -379,6 +384,7 @@ fn group_a_member_that_two_branches_invited_is_told_of_the_earlier_admission() {
     let backup = net.copied(0);
     rotate(&mut net, group, 3);
     net.invite(0, group, 2);
+    net.run_for(1_000);
     post(&mut net, 0, group, "lost branch");
     rotate(&mut net, group, 3);
     net.unlink(0, 1);
@@ -421,8 +427,8 @@ fn law_group_a_newcomer_gets_no_key_of_an_earlier_post() {
     let mut net = Net::linked(3, 9);
     let group = net.create(0, &[]);
     let log = LogId::group(group);
-    post(&mut net, 0, group, "secret");
-    rotate(&mut net, group, 2);
+    // The invitation follows in the same millisecond.
+    net.post(0, group, &["secret"]);
     admit(&mut net, group, 1);
     post(&mut net, 0, group, "open");
     // It also writes a post of today that has the epoch and the nonce of the secret one.
@@ -459,6 +465,34 @@ fn law_group_a_newcomer_gets_no_key_of_an_earlier_post() {
             "{entry:?}"
         );
     }
+}
+
+#[test]
+fn law_group_a_newcomer_reads_no_earlier_post_that_the_owner_has_not_seen() {
+    let mut net = Net::linked(3, 19);
+    let group = group_with(&mut net, &[1]);
+    isolate(&mut net, 1);
+    post(&mut net, 1, group, "earlier");
+    admit(&mut net, group, 2);
+    post(&mut net, 1, group, "later");
+    reconnect(&mut net, 1);
+    assert_follows(&mut net, 2, group, &[LOCKED, "later"]);
+}
+
+#[test]
+fn law_group_a_merge_gives_a_newcomer_no_key_of_the_lost_branch() {
+    let mut net = Net::linked(4, 20);
+    let group = group_with(&mut net, &[1]);
+    let backup = net.copied(0);
+    (0..2).for_each(|_| rotate(&mut net, group, 3));
+    post(&mut net, 1, group, "lost branch");
+    isolate(&mut net, 1);
+    net.put_back(0, backup);
+    admit(&mut net, group, 2);
+    reconnect(&mut net, 1);
+    net.run_for(3 * EVERY_MS);
+    assert_eq!(texts(&mut net, 0, group), ["lost branch"]);
+    assert_eq!(texts(&mut net, 2, group), [LOCKED]);
 }
 
 #[test]
@@ -547,18 +581,7 @@ fn law_group_an_invitation_with_history_has_both_keys_of_an_epoch() {
     post(&mut net, 0, group, "new branch");
     reconnect(&mut net, 1);
     net.run_for(120_000);
-    let (mut admissions, now) = (overlane_peer::groups::Admissions::default(), net.now());
-    admissions
-        .members
-        .insert(net.nodes[2].did, super::fixture::sealing_key(2).unwrap());
-    admissions.earlier_posts = true;
-    let ticket = net.invite(0, group, 2);
-    net.groups(0).invite_all(
-        overlane_peer::groups::AskId(1 << 40),
-        group,
-        &admissions,
-        now,
-    );
+    let ticket = net.invite_with_history(0, group, 2);
     net.join(2, ticket);
     assert_follows(&mut net, 2, group, &["new branch", "lost branch"]);
 }

@@ -3,7 +3,7 @@
 use overlane_core::group::{GroupId, GroupKey};
 use overlane_core::seal::SealingSecret;
 use overlane_core::wire::cbor::Writer;
-use overlane_peer::groups::{Ask, EARLIER_MAX, EVERY_MS, KEYS_MAX, PostView, Reply};
+use overlane_peer::groups::{Ask, EARLIER_MAX, EVERY_MS, PostView, Reply, SHARED_KEYS_MAX};
 use overlane_relay::log::testkit::MemoryLogs;
 use overlane_relay::log::{Change, LogId, LogStore};
 use zeroize::Zeroizing;
@@ -12,34 +12,41 @@ use crate::group_laws::fixture::{Net, sealing_key};
 use crate::group_laws::scenes::{said, two_hosts, view};
 use crate::mesh::{self, account};
 
-/// Each removal and each return of a member starts an epoch. The number of retained keys is bounded.
+/// Each removal and each return of a member starts an epoch. Their keys outlast the rosters, and fill several parts.
 #[test]
 #[ignore = "slow"]
-fn law_group_keys_of_earlier_epochs_are_bounded() {
-    let mut net = Net::new(2, 29);
-    let group = net.create(0, &[]);
+fn law_group_history_reaches_every_epoch() {
+    const EPOCHS: usize = EARLIER_MAX + 2;
+    const _: () = assert!(EPOCHS > SHARED_KEYS_MAX);
+    let mut net = Net::new(4, 29);
+    let group = net.create(0, &[2]);
     let account = net.nodes[1].did;
-    for _ in 0..=KEYS_MAX / 2 {
+    net.invite(0, group, 1);
+    net.post(0, group, &["first"]);
+    net.asked(0, Ask::Remove { group, account }).unwrap();
+    for _ in 0..EARLIER_MAX / 2 {
         net.invite(0, group, 1);
         net.asked(0, Ask::Remove { group, account }).unwrap();
     }
-    let Ok(Reply::Groups(views)) = net.asked(0, Ask::List) else {
-        panic!("it has a group")
-    };
-    assert_eq!(
-        (views[0].keys, views[0].epoch),
-        (KEYS_MAX, KEYS_MAX as u64 + 2)
-    );
-    // The number of past rosters that are kept for offline members is bounded too.
+    net.post(0, group, &["last"]);
+    let ticket = net.invite_with_history(0, group, 3);
     assert_eq!(net.groups(0).counters().earlier_let_go, 1);
-    let earlier = |net: &mut Net| net.copied(0).rows(&[0x96]).unwrap().len();
-    assert_eq!(earlier(&mut net), EARLIER_MAX);
+    assert_eq!(net.copied(0).rows(&[0x96]).unwrap().len(), EARLIER_MAX);
+
+    // A host without keys stores every part, and serves them while the owner is offline.
+    net.link(0, 2);
+    net.join(2, ticket.clone());
+    net.run_for(2 * EVERY_MS);
     net.crash(0);
-    net.start(0);
-    let Ok(Reply::Groups(views)) = net.asked(0, Ask::List) else {
-        panic!("it has a group")
-    };
-    assert_eq!(views[0].keys, KEYS_MAX);
+    net.crash(2);
+    net.start(2);
+    net.link(2, 3);
+    net.join(3, ticket);
+    net.run_for(2 * EVERY_MS);
+    net.crash(3);
+    net.start(3);
+    assert_eq!(view(&mut net, 3).keys, EPOCHS);
+    assert_eq!(net.bodies(3, group), ["first", "last"]);
 }
 
 /// A member is offline during many key rotations, with posts in each epoch. It gets the keys from
@@ -222,6 +229,7 @@ fn rotate(net: &mut Net, group: GroupId, who: usize) {
             account,
             member,
             hosts,
+            earlier_posts: true,
         },
     )
     .unwrap();

@@ -81,10 +81,10 @@ fn law_the_last_posts_of_members_outlive_the_retention() {
     net.asked(ANN, other).unwrap();
     let other = net.groups(ANN).find("other").unwrap();
     for member in [BEN, 2] {
-        let ticket = net.invite(ANN, group, member);
+        let ticket = net.invite_with_history(ANN, group, member);
         net.join(member, ticket);
     }
-    let ticket = net.invite(ANN, group, 3);
+    let ticket = net.invite_with_history(ANN, group, 3);
     retain(&mut net, ANN, group, |retention| {
         (retention.keep_ms, retention.keep_latest) = (Some(MAINTAIN_MS), true);
     });

@@ -258,7 +258,7 @@ fn group_rosters_are_renewed_and_outlive_their_owner() {
 fn of_four(net: &mut Net) -> GroupId {
     let group = net.create(0, &[1]);
     for node in [1, 2, 3] {
-        let ticket = net.invite(0, group, node);
+        let ticket = net.invite_with_history(0, group, node);
         net.join(node, ticket);
     }
     net.run_for(EVERY_MS);

@@ -223,7 +223,7 @@ fn law_group_a_removed_member_knows_and_cannot_post() {
         "group/not_a_member"
     );
     net.link(0, 1);
-    net.invite(0, group, 1);
+    net.invite_with_history(0, group, 1);
     net.run_for(2 * EVERY_MS);
     post(&mut net, 1, group, 0..1);
     net.run_until_all_hold(&[0], group, 1);

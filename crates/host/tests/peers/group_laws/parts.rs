@@ -68,7 +68,7 @@ pub(super) fn list(numbers: Range<u64>) -> Vec<u64> {
 }
 
 pub(super) fn join_from(net: &mut Net, group: GroupId, from: FetchFrom) {
-    let (ticket, now) = (net.invite(ANN, group, BEN), net.now());
+    let (ticket, now) = (net.invite_with_history(ANN, group, BEN), net.now());
     net.groups(BEN)
         .join_from(AskId(1 << 40), ticket, None, from, now);
     net.run_for(1_000);
@@ -81,6 +81,7 @@ pub(super) fn add_host(net: &mut Net, group: GroupId) {
         account: net.nodes[CEM].did,
         member: super::fixture::sealing_key(CEM),
         hosts: true,
+        earlier_posts: true,
     };
     let Ok(Reply::Ticket(ticket)) = net.asked(ANN, ask) else {
         panic!("no ticket")
@@ -175,7 +176,7 @@ fn law_now_is_the_time_of_joining_even_if_the_host_is_offline() {
     let mut net = Net::linked(2, 3);
     let group = net.create(ANN, &[]);
     post(&mut net, ANN, group, 0..10);
-    let ticket = net.invite(ANN, group, BEN);
+    let ticket = net.invite_with_history(ANN, group, BEN);
     net.unlink(ANN, BEN);
     let now = net.now();
     net.groups(BEN)
@@ -224,7 +225,7 @@ fn law_a_partial_member_misses_nothing_after_its_host_is_restored() {
     let mut net = Net::linked(2, 5);
     let group = net.create(ANN, &[]);
     post(&mut net, ANN, group, 0..10);
-    let ticket = net.invite(ANN, group, BEN);
+    let ticket = net.invite_with_history(ANN, group, BEN);
     let backup = net.copied(ANN);
     post(&mut net, ANN, group, 10..50);
     let now = net.now();

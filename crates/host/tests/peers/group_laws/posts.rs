@@ -94,7 +94,7 @@ fn group_partitioned_hosts_converge() {
         assert!(view.host && !view.member, "{view:?}");
         let mut tickets = Vec::new();
         for node in 2..4 {
-            tickets.push(net.invite(0, group, node));
+            tickets.push(net.invite_with_history(0, group, node));
         }
         // Node 3 follows the second host, which is the first to answer it.
         net.unlink(0, 3);

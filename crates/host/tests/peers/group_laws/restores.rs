@@ -16,13 +16,20 @@ use crate::mesh::account;
 /// Node 0 owns a group with these members. Node 1 also hosts it if `two_hosts`.
 fn group_with(net: &mut Net, members: &[usize], two_hosts: bool) -> GroupId {
     let group = net.create(0, if two_hosts { &[1] } else { &[] });
-    members.iter().for_each(|it| admit(net, group, *it));
+    members
+        .iter()
+        .for_each(|it| admit_with_history(net, group, *it));
     net.run_for(2 * EVERY_MS);
     group
 }
 
 fn admit(net: &mut Net, group: GroupId, node: usize) {
     let ticket = net.invite(0, group, node);
+    net.join(node, ticket);
+}
+
+fn admit_with_history(net: &mut Net, group: GroupId, node: usize) {
+    let ticket = net.invite_with_history(0, group, node);
     net.join(node, ticket);
 }
 
@@ -175,9 +182,9 @@ fn law_group_a_restored_owner_removes_and_rekeys_later_members() {
     restore_alone(&mut net, backup);
     net.link(0, 1);
     net.run_for(2 * EVERY_MS);
-    // Without the public keys of nodes 2 and 3, it still invites, and they keep the group key.
+    // Without the public keys of nodes 2 and 3, it still invites with history, and they keep the group key.
     net.link(0, 4);
-    admit(&mut net, group, 4);
+    admit_with_history(&mut net, group, 4);
     net.run_for(3 * EVERY_MS);
     assert_converged(&mut net, group, &[0, 1, 2, 3, 4]);
     remove(&mut net, group, 2).unwrap();
@@ -266,6 +273,7 @@ fn law_group_excluded_accounts_leave_and_stay_out() {
         account,
         member: sealing_key(2),
         hosts: false,
+        earlier_posts: false,
     };
     assert_eq!(net.asked(0, invite).unwrap_err().code(), "group/excluded");
     net.run_for(EVERY_MS);

@@ -66,7 +66,7 @@ fn law_a_catch_up_stops_where_the_room_ends() {
         &bodies.iter().map(String::as_str).collect::<Vec<_>>(),
     );
     set_room(&mut net, BEN, Some(SPARE_MIN_BYTES + (2 << 20)));
-    let ticket = net.invite(ANN, group, BEN);
+    let ticket = net.invite_with_history(ANN, group, BEN);
     net.join(BEN, ticket);
     net.run_until(|net| net.held(BEN, group) > 0);
     set_room(&mut net, BEN, Some(SPARE_MIN_BYTES));

@@ -78,7 +78,9 @@ pub(crate) fn two_hosts(net: &mut Net) -> GroupId {
     let joined = net.join(1, ticket);
     assert!(joined.host && !joined.member, "{joined:?}");
     let last = net.nodes.len() - 1;
-    let tickets: Vec<_> = (2..=last).map(|node| net.invite(0, group, node)).collect();
+    let tickets: Vec<_> = (2..=last)
+        .map(|node| net.invite_with_history(0, group, node))
+        .collect();
     net.run_for(2 * EVERY_MS);
     for (node, ticket) in (2..=last).zip(tickets) {
         let other = usize::from(node != last);

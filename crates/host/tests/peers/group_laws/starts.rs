@@ -22,7 +22,7 @@ fn law_the_latest_value_does_not_go_back_when_a_host_regains_an_older_one() {
     for backed_up in [0, 1] {
         let mut net = Net::linked(4, 1);
         let group = net.create(ANN, &[]);
-        let tickets = [BEN, CEM, DEE].map(|member| net.invite(ANN, group, member));
+        let tickets = [BEN, CEM, DEE].map(|member| net.invite_with_history(ANN, group, member));
         net.join(BEN, tickets[0].clone());
         net.join(CEM, tickets[1].clone());
         post(&mut net, ANN, group, 0..backed_up);
@@ -68,7 +68,7 @@ fn law_a_reader_from_now_gets_an_offline_post_and_no_history_from_another_host()
     for from in [FetchFrom::All, FetchFrom::Now] {
         let mut net = Net::linked(4, 2);
         let group = net.create(ANN, &[]);
-        let ticket = net.invite(ANN, group, DEE);
+        let ticket = net.invite_with_history(ANN, group, DEE);
         net.join(DEE, ticket);
         add_host(&mut net, group);
         post(&mut net, DEE, group, 0..10);

@@ -15,7 +15,7 @@ const CONFIRMED_MS: u64 = 3_000;
 fn two_hosts(seed: u64) -> (Net, GroupId) {
     let mut net = Net::linked(3, seed);
     let group = net.create(ANN, &[]);
-    let ticket = net.invite(ANN, group, BEN);
+    let ticket = net.invite_with_history(ANN, group, BEN);
     net.join(BEN, ticket);
     add_host(&mut net, group);
     net.run_for(CONFIRMED_MS);
@@ -183,6 +183,7 @@ fn law_a_first_other_host_lacks_the_whole_log_until_it_joins() {
         account: net.nodes[CEM].did,
         member: None,
         hosts: true,
+        earlier_posts: false,
     };
     let Ok(Reply::Ticket(ticket)) = net.asked(ANN, invite) else {
         panic!("no ticket")
@@ -204,7 +205,7 @@ fn law_evicted_posts_and_undone_removals_are_not_reported() {
     });
     post(&mut net, ANN, group, 0..9);
     remove(&mut net, group, BEN);
-    net.invite(ANN, group, BEN);
+    net.invite_with_history(ANN, group, BEN);
     let left = unshared(&mut net, group).unwrap();
     assert_eq!((left.posts, left.roster), (4, true));
     assert_eq!(left.removals, []);

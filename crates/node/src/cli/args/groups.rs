@@ -26,8 +26,8 @@ pub(in crate::cli) enum Groups {
     /// Add members to a group that you own, and print a ticket for them
     ///
     /// The ticket is not a secret: only accounts that you added can join. Without --history, a new
-    /// member can read only the posts made since the last removal. With several accounts, --tag or --all, the exit code
-    /// is 1 if an account was left out.
+    /// member can read only the posts made after its invitation. --tag and --all skip former members of the group, and
+    /// name them. With several accounts, --tag or --all, the exit code is 1 if any other account was left out.
     #[command(
         after_help = "Example: overlane group invite team did:key:z6MkpTHR8VNsBxYAAWHut2Geadd9jSwuBV8xRoAnwWsdvktH\n         overlane group invite team ben cy\n         overlane group invite team --tag sensor --history\n         overlane group invite team --all"
     )]

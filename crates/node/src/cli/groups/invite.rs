@@ -48,15 +48,11 @@ pub(super) fn invite(home: &Home, args: GroupInvite, output: &Output) -> Result<
             "a colleague can also join without the ticket: overlane group join {name}"
         ));
     }
-    let (noun, remedy) = match asked.tag.is_none() {
-        true => ("member", "remove it again"),
-        false => ("contact", "remove and untag it"),
+    let noun = if asked.tag.is_none() {
+        "member"
+    } else {
+        "contact"
     };
-    for account in report.readmitted.iter().filter(|_| !is_by_name) {
-        notice(names::in_message(&format!(
-            "warning: readmitted {account}, which had been removed or had left; to keep it out, {remedy}"
-        )));
-    }
     if asked.account.is_none() && !output.json {
         notice(format!(
             "invited {}; {} already in the group",
@@ -65,6 +61,12 @@ pub(super) fn invite(home: &Home, args: GroupInvite, output: &Output) -> Result<
         ));
         if asked.all {
             notice(format!("each joins with: overlane group join {name}"));
+        }
+        for account in &report.former {
+            notice(names::in_message(&format!(
+                "skipped {account}, which was removed from the group or has left it; to readmit it: {} group invite {name} {account}",
+                output.overlane
+            )));
         }
         for contact in &report.left_out {
             let line = format!("left out {}: {}", contact.account, contact.message);

@@ -40,9 +40,15 @@ fn cli_tagged_devices_join_a_group_with_its_history() {
     valve.run("stop");
     let invited = collector.run("group invite team --tag sensor --history");
     assert_eq!(invited["account"], "tag:sensor");
-    assert_eq!(invited["invited"].as_array().map(Vec::len), Some(2));
+    assert_eq!(invited["invited"].as_array().map(Vec::len), Some(1));
+    let skipped = collector.try_run("group invite team --all");
+    assert_eq!((skipped.code, &skipped.json()["invited"]), (0, &json!([])));
+    assert_eq!(skipped.json()["former"], invited["former"]);
+    let readmitted = collector.run("group invite team pump --history");
+    assert_eq!(readmitted["readmitted"].as_array().map(Vec::len), Some(1));
+    assert_eq!(readmitted["readmitted"], invited["former"]);
     let again = collector.run("group invite team --tag sensor");
-    assert_eq!(again["already"], invited["invited"]);
+    assert_eq!(again["already"].as_array().map(Vec::len), Some(2));
 
     valve.run("start");
     for device in [&pump, &valve] {

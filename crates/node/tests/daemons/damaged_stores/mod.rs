@@ -302,7 +302,7 @@ fn cli_a_repaired_member_or_host_fetches_its_lost_posts() {
         let key = run(&other, &["id"])["did_key"].clone();
         let invited = run(
             &owner,
-            &[&["group", "invite", "team", text(&key)], role].concat(),
+            &[&["group", "invite", "team", text(&key), "--history"], role].concat(),
         );
         run(&other, &["group", "join", text(&invited["ticket"])]);
         until(|| {
