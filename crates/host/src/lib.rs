@@ -91,12 +91,15 @@ impl Host {
 
     /// A link has opened.
     pub fn link_up(&mut self, new: &NewLink<'_>, now: Now) {
-        self.lifecycle.link_up(&self.peer, new.remote, now);
+        let is_visit = self.peer.is_visit(new.remote);
+        if !is_visit {
+            self.lifecycle.link_up(&self.peer, new.remote, now);
+        }
         let peer = &mut self.peer;
         if let Some(account) = new.account {
             peer.learn(account, now);
         }
-        if new.is_pinned {
+        if new.is_pinned && !is_visit {
             peer.pin(new.remote);
         }
         peer.handle_link_up(new.link, new.remote, new.witness_ms, now);

@@ -20,6 +20,7 @@ use overlane_signal::listening;
 use overlane_signal::registry::Direction;
 use overlane_signal::rule::Mark;
 use overlane_signal::transport::tunnel_key;
+use overlane_signal::visit;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 
@@ -138,7 +139,7 @@ impl Links {
             .inspect_err(|error| self.note_protocol(error, false))?;
         let peer = offer.signer();
         self.may_connect(peer, false)?;
-        let credential = self.admit_offer(peer, offer.sdp()).await?;
+        let (credential, is_visit) = self.admit_offer_or_visit(peer, offer.sdp()).await?;
         let caller = from.is_none().then_some(source);
         // Only a private overlay answers with a credential. Its members may share an address.
         let source = credential
@@ -164,6 +165,7 @@ impl Links {
             let answer = transport.answer(offer.sdp());
             let sdp = self.within_signal_deadline(answer).await?;
             let sdp = listening::told(sdp, self.shared.config.listens);
+            let sdp = visit::mark(sdp, is_visit);
             let nonce = self.shared.identity.nonce();
             self.signing().answer(&offer, sdp, credential, nonce)
         };
@@ -277,10 +279,16 @@ impl Links {
     {
         let sdp = self.within_signal_deadline(offer).await?;
         let sdp = listening::told(sdp, self.shared.config.listens);
+        let visited = self.visit_at(target.url(), target.peer());
+        let sdp = visit::mark(sdp, visited.is_some());
         let nonce = self.shared.identity.nonce();
         let (offer, mark) = self.signing().offer(sdp, self.credential(), nonce)?;
         let answer = carry(offer.to_bytes()).await;
-        let answer = answer.inspect_err(|it| self.note_refusal(it))?;
+        // The refusal of a visit says nothing about this node's standing in its own overlay.
+        if let (Err(error), None) = (&answer, visited) {
+            self.note_refusal(error);
+        }
+        let answer = answer?;
         let answer = self
             .signing()
             .verify_answer(&answer, &offer, target.peer())
@@ -291,7 +299,8 @@ impl Links {
             dial.note_reached(peer);
             self.may_connect(peer, true)?;
         }
-        self.admit_answer(peer, answer.sdp()).await?;
+        self.admit_answer_or_visit(peer, answer.sdp(), visited)
+            .await?;
         if let Target::Url(source, dial) = target {
             self.memory().note_answer(source, &dial.url, peer);
         }

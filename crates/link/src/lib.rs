@@ -45,6 +45,7 @@ mod task_group;
 mod tests;
 pub mod transport;
 pub mod tried;
+mod visits;
 mod web;
 mod websocket;
 

@@ -14,7 +14,7 @@ pub use overlane_signal::{
 pub mod link {
     pub use overlane_signal::{
         credential, dialling, error, fallback, handshake, http, listening, path, protocol, sdp,
-        spares, transport, url,
+        spares, transport, url, visit,
     };
 }
 

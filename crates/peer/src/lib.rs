@@ -69,7 +69,8 @@ use overlane_core::store::{Scan, StoreError};
 use overlane_core::transaction::{Message, Payload};
 use overlane_core::{Class, Did, NetworkId, TransactionDigest};
 
-use overlane_policy::{Arriving, Policies, fair_share};
+use overlane_policy::membership::Denied;
+use overlane_policy::{Arriving, Policies, PolicyRefusal, fair_share};
 
 pub use clock::CLOCK_CHECK_MS;
 pub use counters::Counters;
@@ -306,6 +307,12 @@ impl Peer {
     /// hooks do not see the node's own protocols, forwarded messages or chunks.
     fn policy_allows(&self, payload: &Verified<Payload>, from: Did) -> Result<(), Refusal> {
         let stream = payload.stream();
+        if self.links.is_visitor(from) {
+            if self.visit_carries(payload, from) {
+                return Ok(());
+            }
+            return Err(PolicyRefusal::from(Denied::NotMember(from)).into());
+        }
         self.policies.member(stream.origin)?;
         if stream.destination != self.did || payload.chunk().is_some() {
             return Ok(());
@@ -344,6 +351,9 @@ impl Peer {
     /// our nonces for the link. It confirms this node's wall clock, which retiring a stream
     /// requires.
     pub fn handle_link_up(&mut self, link: LinkId, peer: Did, witness_ms: Option<u64>, now: Now) {
+        if let Some(visit) = self.policies.gate().visit(peer) {
+            return self.visit_up(link, peer, visit, now);
+        }
         // The peer may have been removed since its handshake.
         if self.policies.member(peer).is_err() {
             return self.effects.push_back(Effect::Close { link });
@@ -379,6 +389,9 @@ impl Peer {
         let Some(peer) = self.links.down(link) else {
             return;
         };
+        if self.links.link(link).is_some_and(|state| state.visit.is_some()) {
+            return self.visit_down(link, peer, now);
+        }
         let reason = reason.to_owned();
         self.emit(Event::LinkDown { link, peer, reason });
         self.router().links_changed(peer, now);

@@ -12,7 +12,7 @@ pub const ENTRIES: &[Entry] = &[
     ),
     entry(
         "overlay/already_joined",
-        "The node belongs to a different private overlay from the one in the invitation or `overlay.owner`. A node is in one overlay at a time.",
+        "The node belongs to a different private overlay from the one in the invitation or `overlay.owner`, or it belongs to one and was told to be open. A node is in one overlay at a time.",
         "use another home with --home, or run `{overlane} stop`, `{overlane} member leave` and this command again; an owner with members cannot leave",
     ),
     entry(
@@ -29,6 +29,11 @@ pub const ENTRIES: &[Entry] = &[
         "overlay/bad_terms",
         "The invitation's lifetime or number of uses is out of range.",
         "give --expires between 1s and 365d, and --uses between 1 and 1024",
+    ),
+    entry(
+        "overlay/closed",
+        "The ticket is for an open network. A node joins one only if the setting `open` is true, because anyone who knows a URL there could then send to it.",
+        "ask for a ticket to a team; or run `{overlane} stop` and `{overlane} start --open TICKET`, or set OVERLANE_OPEN=1 for a service",
     ),
     entry(
         "overlay/forged_roster",
@@ -77,8 +82,8 @@ pub const ENTRIES: &[Entry] = &[
     ),
     entry(
         "overlay/not_private",
-        "The node is in an open network, which has no members. Its tickets do not expire and anyone can use them.",
-        "create a private overlay in a new home with `overlane --home DIR init --private`",
+        "The node is in no private overlay, so it has no members and no invitations. It is open, or it has left its overlay, or its key was imported.",
+        "to found a team, run `{overlane} stop` and `{overlane} start --team`; to join one, run `{overlane} join TICKET`",
     ),
     entry(
         "overlay/not_saved",
@@ -87,8 +92,8 @@ pub const ENTRIES: &[Entry] = &[
     ),
     entry(
         "overlay/other_overlay",
-        "The two nodes belong to different private overlays.",
-        "stop dialling that node with `{overlane} peer drop URL`, or join its overlay from another home",
+        "The two nodes belong to different private overlays. Each new node founds its own.",
+        "stop dialling that node with `{overlane} peer drop URL`, or join its overlay with a ticket from its owner's `overlane invite`",
     ),
     entry(
         "overlay/other_recovery_key",

@@ -54,7 +54,7 @@ impl References {
             return self.answer_at_once(result, refusal, now_ms);
         }
         if self.numbers.bootstrap == Some(target) {
-            return self.answer_bootstrap(&body, result, now_ms);
+            return self.answer_bootstrap(from, &body, result, now_ms);
         }
         let row = CallRow {
             from,
@@ -122,13 +122,23 @@ impl References {
     }
 
     /// Answers a call to the bootstrap object, in the commit that received it.
-    fn answer_bootstrap(&mut self, body: &Body<Local>, result: Option<LocalPromise>, now_ms: u64) {
+    fn answer_bootstrap(&mut self, from: Source, body: &Body<Local>, result: Option<LocalPromise>, now_ms: u64) {
         let outcome = match BootstrapCall::read(&body.bytes) {
-            Ok(BootstrapCall::Redeem(secret)) => self.redeemed(&secret),
-            Err(_) => Outcome::broken(Reason::UNKNOWN_TICKET),
+            Ok(BootstrapCall::Redeem(secret)) if self.may_redeem(from) => self.redeemed(&secret),
+            _ => Outcome::broken(Reason::UNKNOWN_TICKET),
         };
         self.release_refs(body, now_ms);
         self.answer_at_once(result, outcome, now_ms);
+    }
+
+    /// A team's tickets are for its members, also on a link that this node has opened for a stranger's ticket.
+    fn may_redeem(&self, from: Source) -> bool {
+        let Source::Link(link) = from else {
+            return true;
+        };
+        let gate = self.policies.gate();
+        let is_member = |did| gate.check(did).is_ok();
+        gate.serves_strangers() || self.remotes.get(link).is_some_and(|remote| is_member(remote.did))
     }
 
     fn redeemed(&mut self, secret: &[u8; 32]) -> Outcome<Local> {

@@ -191,6 +191,11 @@ impl References {
         self.failure.as_deref()
     }
 
+    /// Whether another node may have a ticket or a reference of this one.
+    pub fn has_shared(&self) -> bool {
+        !self.tickets.is_empty() || self.remotes.len() > 0
+    }
+
     /// The number of exported services.
     pub fn exports(&self) -> usize {
         self.attached.len()

@@ -182,18 +182,24 @@ impl Node {
         self.parts()
             .supervisor
             .note_chosen(&crate::input::complete_url(url));
-        self.connect_for_ticket(url).await
+        self.connect_for_ticket(url, None).await
     }
 
     /// As [`connect`](Self::connect), for the URL in the ticket of an object or group. That node introduces nobody.
-    pub(crate) async fn connect_for_ticket(&self, url: &str) -> Result<Did, NodeError> {
+    /// The link to an object's `owner` may be a visit.
+    pub(crate) async fn connect_for_ticket(&self, url: &str, owner: Option<Did>) -> Result<Did, NodeError> {
         let url = crate::input::complete_url(url);
         // A shutdown waits for the dial's socket, which a future that is no longer polled would hold for ever.
         // Dropping the set cancels the dial.
         let mut dialling = JoinSet::new();
         let links = self.parts().links.clone();
         dialling.spawn_on(
-            async move { links.dial(&url).await },
+            async move {
+                match owner {
+                    Some(owner) => links.dial_owner(&url, owner).await,
+                    None => links.dial(&url).await,
+                }
+            },
             self.parts().queues.runtime(),
         );
         let dialed = tokio::select! {
@@ -202,6 +208,13 @@ impl Node {
             () = self.ended() => return Err(NodeError::Closed),
         };
         let (link, peer) = (dialed.link, dialed.peer);
+        if self.parts().registrar.gate().visit(peer).is_some() {
+            let opened = self.parts().waits.until(move |host| host.has_reference_link(peer));
+            return match timeout(UP_WITHIN, opened).await {
+                Ok(()) => Ok(peer),
+                Err(_) => Err(NodeError::Link(LinkError::Unknown(link))),
+            };
+        }
         let mut up = self.parts().up.clone();
         // The link may also have been replaced by a newer one to the same peer.
         let told = up

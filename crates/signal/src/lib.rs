@@ -25,6 +25,7 @@ pub mod sdp;
 pub mod spares;
 pub mod transport;
 pub mod url;
+pub mod visit;
 
 pub use budget::{HANDSHAKES_DEFAULT_MAX, LEAVES_MAX, LinkBudget, PEERS_DEFAULT_MAX};
 pub use link_id::LinkId;

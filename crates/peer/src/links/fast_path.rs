@@ -35,6 +35,12 @@ impl LinkTable {
         self.to(peer).filter(announced)
     }
 
+    /// As [`fast_to`](Self::fast_to), for blocks, which may also take a visit.
+    pub(crate) fn fast_for_blocks(&self, peer: Did) -> Option<LinkId> {
+        let announced = |link: &LinkId| self.link(*link).is_some_and(|state| state.fast.announced);
+        self.any_to(peer).filter(announced)
+    }
+
     /// The key for a message to a linked peer. A new context draws on `seed`.
     pub(crate) fn sealing_key(
         &mut self,
@@ -91,9 +97,12 @@ impl Peer {
         let Some(peer) = self.links.link(link).map(|it| it.peer) else {
             return Ok(());
         };
-        self.policies.member(peer)?;
+        let is_visit = self.links.link(link).is_some_and(|state| state.visit.is_some());
+        if !is_visit {
+            self.policies.member(peer)?;
+        }
         match frame.map_err(VerifyError::from)? {
-            LinkFrame::Ack(ack) => self.delivery_service(now).take_link_ack(peer, ack)?,
+            LinkFrame::Ack(ack) if !is_visit => self.delivery_service(now).take_link_ack(peer, ack)?,
             LinkFrame::Block(body) => {
                 self.report_block(BlockEvent::Received(peer, body.to_vec().into()));
             }

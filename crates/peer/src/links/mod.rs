@@ -2,6 +2,7 @@
 
 mod delegations;
 pub(crate) mod fast_path;
+pub(crate) mod visits;
 
 use std::sync::Arc;
 
@@ -9,6 +10,7 @@ use overlane_core::Did;
 use overlane_core::identity::{Delegation, DelegationDigest, Verified};
 use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::replay::{Bucket, QuotaLimits, Slot};
+use overlane_policy::membership::Visit;
 
 use crate::LinkId;
 use delegations::Delegations;
@@ -73,6 +75,8 @@ pub(crate) struct Link {
     fast: FastPath,
     /// The most payloads in a signed run, if its peer accepts runs.
     pub(crate) run_max: Option<usize>,
+    /// Set if it carries only references.
+    pub(crate) visit: Option<Visit>,
 }
 
 impl LinkTable {
@@ -90,6 +94,7 @@ impl LinkTable {
             latest: None,
             fast: FastPath::default(),
             run_max: None,
+            visit: None,
         };
         self.links.insert(link, state);
         self.by_peer.insert((peer, link));
@@ -147,7 +152,7 @@ impl LinkTable {
     /// The link for messages to `peer`: the one that came up last. A link comes up only if it wins
     /// against every other link to its peer, so it supersedes them whatever its id.
     pub(crate) fn to(&self, peer: Did) -> Option<LinkId> {
-        let to_peer = self.of(peer).filter(|(_, link)| link.carries());
+        let to_peer = self.of(peer).filter(|(_, link)| link.carries() && link.visit.is_none());
         let last = to_peer.max_by_key(|(_, link)| link.order_up);
         last.map(|(link, _)| link)
     }
@@ -188,9 +193,9 @@ impl LinkTable {
         self.forwarded.get(digest)
     }
 
-    /// Every link that is up and its peer, in the order they came up.
+    /// Every link that is up and its peer, in the order they came up. Visits are left out.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (LinkId, Did)> {
-        let up = self.links.iter().filter(|(_, link)| link.up);
+        let up = self.links.iter().filter(|(_, link)| link.up && link.visit.is_none());
         up.map(|(&id, link)| (id, link.peer))
     }
 

@@ -232,7 +232,8 @@ impl Peer {
             let paced = (stream, bytes);
             return self.cancel_paced(id, paced, outgoing.data.is_large());
         }
-        let way = self.route_own(destination, (outgoing.via, outgoing.reply_via));
+        let way = self.visit_route(id, destination);
+        let way = way.or_else(|| self.route_own(destination, (outgoing.via, outgoing.reply_via)));
         let way = way.filter(|(_, relay)| self.may_route(id, destination, relay.next_hop));
         if let Outcome::Reserved(reservation) = &outcome
             && (self.outbound.sign_only.contains(&id)

@@ -90,7 +90,7 @@ impl Peer {
     pub fn handle_quota_hint(&mut self, peer: Did, hint: QuotaHint) {
         let direct = &mut self.quota.announcements.direct;
         // A node that announces the default has one quota for all routes, and refuses the excess.
-        if hint == QuotaHint::default() || self.links.to(peer).is_none() {
+        if hint == QuotaHint::default() || self.links.any_to(peer).is_none() {
             direct.remove(&peer);
         } else {
             direct.insert(peer, limits_of(hint));
@@ -111,7 +111,7 @@ impl Peer {
         }
         let announced = &self.quota.announcements;
         let direct = announced.direct.get(&destination).copied();
-        limits.direct = direct.filter(|_| self.links.to(destination).is_some());
+        limits.direct = direct.filter(|_| self.links.any_to(destination).is_some());
         let paused = self.quota.pauses.destinations.get(&destination).copied();
         limits.paused_until_ms = paused
             .filter(|_| class != Class::E2e)

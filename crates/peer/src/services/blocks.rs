@@ -27,7 +27,7 @@ impl Peer {
     /// is too large; otherwise [`BlockEvent::Sent`] follows.
     #[doc(hidden)]
     pub fn send_block(&mut self, to: Did, block: Block<'_>, now: Now) -> Option<SendId> {
-        self.links.to(to)?;
+        self.links.any_to(to)?;
         if self.is_suspended_for(to) {
             return None;
         }
@@ -42,7 +42,7 @@ impl Peer {
 
     /// A quota counts only transactions, so a peer that has set one gets no blocks this way.
     fn send_in_link_frame(&mut self, to: Did, block: Block<'_>, now: Now) -> Option<SendId> {
-        let lane = self.fast_lane(to, Class::Application);
+        let lane = self.with_room((self.links.fast_for_blocks(to)?, Class::Application));
         let lane = lane.filter(|_| self.has_no_direct_quota(to))?;
         let body = Some(block.to_body()).filter(|it| it.len() <= LINK_FRAME_DATA_MAX_BYTES)?;
         let (id, _) = self.next_own_send();

@@ -23,6 +23,7 @@ use zeroize::Zeroizing;
 use super::{Inbound, SendResult, Services, Stage, Subsystem};
 use crate::inbound::dispatch::Charge;
 use crate::inbound::reorder::InboundLane;
+use crate::links::visits::is_for_visits;
 use crate::policy::PolicyRefusal;
 use crate::trace::Step;
 use crate::{Counters, Effect, Event, Now, Outgoing, Peer, SendId};
@@ -142,6 +143,11 @@ impl<'a, S: Service> Context<'a, S> {
         self.peer.links.to(remote).is_some()
     }
 
+    /// Whether there is a link to `remote` that carries references, if nothing else.
+    pub(crate) fn has_reference_link(&self, remote: Did) -> bool {
+        self.peer.has_reference_link(remote)
+    }
+
     pub(crate) fn linked_peers(&self) -> OrderedSet<Did> {
         self.peer.linked_peers()
     }
@@ -207,6 +213,9 @@ impl<'a, S: Service> Context<'a, S> {
     pub(crate) fn send_direct(&mut self, to: Did, data: Data) -> SendId {
         let (id, tx_id) = self.peer.next_own_send();
         self.peer.services.own_sends.direct_only.insert(id);
+        if is_for_visits(&data.message()) {
+            self.peer.services.own_sends.for_visits.insert(id);
+        }
         let outgoing = Outgoing::new(to, data, tx_id);
         self.peer.submit_own(attach::<S>(), id, outgoing, self.now);
         id

@@ -67,6 +67,10 @@ pub(crate) struct Services {
 }
 
 impl Services {
+    pub(crate) fn may_take_visit(&self, id: SendId) -> bool {
+        self.own_sends.for_visits.contains(&id)
+    }
+
     /// Whether admitting this transaction left its body here. With a queue, a crash can come
     /// between admission and storage.
     fn has_body_of(&self, digest: &TransactionDigest) -> bool {
@@ -156,6 +160,8 @@ struct OwnSends {
     in_flight: OrderedMap<SendId, (&'static dyn Subsystem, Did)>,
     /// Unsealed sends that must not pass through a relay.
     direct_only: OrderedSet<SendId>,
+    /// Those of them that a visit may carry.
+    for_visits: OrderedSet<SendId>,
 }
 
 /// Key derivation context of [`OwnSends::seed`].
@@ -208,8 +214,10 @@ impl Peer {
         if self.withholds(to, &outgoing.data.message()) {
             return self.sent(id, Err(SendError::Suspended));
         }
-        if let Err(error) = self.check_send(to, now) {
-            return self.sent(id, Err(error));
+        match self.check_send(to, now) {
+            Ok(()) => {}
+            Err(SendError::Unreachable { .. }) if self.visit_route(id, to).is_some() => {}
+            Err(error) => return self.sent(id, Err(error)),
         }
         if !self.outbound.begin(id, to, outgoing.data_bytes()) {
             return self.sent(id, Err(SendError::TooManyPending));
@@ -232,6 +240,7 @@ impl Peer {
         self.services.mail.note_sent(id, &result);
         if let Some((owner, to)) = self.services.own_sends.in_flight.remove(&id) {
             self.services.own_sends.direct_only.remove(&id);
+            self.services.own_sends.for_visits.remove(&id);
             return owner.own_send_done(self, id, to, &result);
         }
         self.effects.push_back(Effect::Sent { id, result });

@@ -40,6 +40,8 @@ pub(super) struct ReferenceService {
     /// Pings in flight; the ring bounds their number.
     pings: OrderedMap<RequestId, Did>,
     seeds: SealSeeds,
+    /// What the gate was last told of [`References::has_shared`].
+    has_shared: bool,
 }
 
 /// Derives the one-time seed of each sealed message.
@@ -83,6 +85,9 @@ impl Peer {
     pub(crate) fn share_policy_with_references(&mut self) {
         if let Some(references) = &mut self.services.references.machine {
             references.set_policies(self.policies.clone());
+            let has_shared = references.has_shared();
+            self.policies.gate().note_shared(has_shared);
+            self.services.references.has_shared = has_shared;
         }
     }
 
@@ -162,10 +167,21 @@ impl Peer {
             references.take_over_from(failed, now);
         }
         self.carry(references, seed);
-        for remote in self.linked_peers() {
+        let visitors = self.links.visits().into_iter().map(|(_, peer, _)| peer);
+        for remote in self.linked_peers().into_iter().chain(visitors) {
             ReferenceService::link_up(&mut Context::new(self, now), remote);
         }
         self.settle(now);
+    }
+
+    /// A visit to `remote` has opened, or its last one has ended.
+    pub(crate) fn reference_link_changed(&mut self, remote: Did, now: Now) {
+        if self.has_reference_link(remote) {
+            ReferenceService::link_up(&mut Context::new(self, now), remote);
+        } else {
+            ReferenceService::link_down(&mut Context::new(self, now), remote);
+            self.handle_quota_hint(remote, Default::default());
+        }
     }
 
     /// Takes the result of a ring request if it was a ping of the references.
@@ -214,7 +230,7 @@ fn send_pings(cx: &mut Context<'_, ReferenceService>) -> bool {
 }
 
 fn send_message(cx: &mut Context<'_, ReferenceService>, to: Did, data: Data) {
-    if cx.is_linked(to) || !cx.can_use_relays() {
+    if cx.has_reference_link(to) || !cx.can_use_relays() {
         cx.send_direct(to, data);
         return;
     }
@@ -275,6 +291,10 @@ impl Service for ReferenceService {
     }
 
     fn link_down(cx: &mut Context<'_, Self>, remote: Did) {
+        // A visit may have replaced the link.
+        if cx.has_reference_link(remote) {
+            return;
+        }
         let now = cx.now();
         if let Some(references) = &mut cx.state().machine {
             references.handle_unlinked(remote, now);
@@ -293,6 +313,11 @@ impl Service for ReferenceService {
     }
 
     fn settle(cx: &mut Context<'_, Self>) -> bool {
+        let state = cx.state();
+        let has_shared = state.machine.as_ref().is_some_and(References::has_shared);
+        if std::mem::replace(&mut state.has_shared, has_shared) != has_shared {
+            cx.gate().note_shared(has_shared);
+        }
         let mut any = send_pings(cx);
         while let Some(references) = &mut cx.state().machine
             && let Some(effect) = references.poll_effect()

@@ -60,7 +60,10 @@ impl Coded for Denied {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum MembershipError {
-    /// The node is in an open network.
+    /// The ticket is for an open network, and this node is not open.
+    #[error("the ticket is for an open network, which anyone can join, but this node is closed")]
+    Closed,
+    /// The node is in an open network, or in none.
     #[error("this node is not in a private overlay")]
     NotPrivate,
     /// This node is neither the owner nor an administrator.
@@ -155,6 +158,7 @@ pub enum MembershipError {
 impl Coded for MembershipError {
     fn code(&self) -> &'static str {
         match self {
+            Self::Closed => "overlay/closed",
             Self::NotPrivate => "overlay/not_private",
             Self::NotOwner(_) | Self::OwnerOnly(_) => "overlay/not_owner",
             Self::IsOwner => "overlay/is_owner",

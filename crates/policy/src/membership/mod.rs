@@ -28,6 +28,7 @@ mod rosters;
 mod shared;
 #[cfg(test)]
 mod tests;
+mod visits;
 
 use std::sync::Arc;
 
@@ -56,6 +57,11 @@ pub use protocols::{OtherProtocol, UPGRADE_REQUIRED};
 pub use removals::Removals;
 use rosters::Rosters;
 pub use rosters::SIGNERS_MAX;
+#[doc(hidden)]
+pub use visits::{TicketDial, Visit};
+
+/// The owner in the view of a [closed](Membership::closed) node. No key has this hash.
+const NOBODY: Did = Did([0; 20]);
 
 /// The result of an accepted offer.
 #[doc(hidden)]
@@ -143,9 +149,31 @@ impl Membership {
         }
     }
 
+    /// The view of a node that is neither open nor in an overlay. It links to nobody until it takes an invitation.
+    pub fn closed(network: NetworkId, account: Did) -> Self {
+        let owner = NOBODY;
+        Self::new(OverlayId { network, owner }, account)
+    }
+
+    /// Whether this is the view of a [closed](Self::closed) node, which has no owner.
+    pub fn is_closed(&self) -> bool {
+        self.overlay().owner == NOBODY
+    }
+
+    /// Whether this node is closed, or has founded its overlay and has never admitted anybody.
+    pub fn is_alone(&self) -> bool {
+        let is_founder = self.is_owner() && self.overlay().owner == self.account;
+        let mut listed = self.roster.entries();
+        self.is_closed()
+            || (is_founder
+                && self.vouched.is_empty()
+                && listed.all(|(account, _)| account == self.account))
+    }
+
     /// The view of `account` once it has taken `invitation`. `current` is `None` in an open network.
     /// The issuer admits the account when the node next dials it. Until that node's answer names the
     /// founder, a newcomer takes the issuer for the owner and so trusts nobody else.
+    /// A founder that is [alone](Self::is_alone) gives up its own overlay and invitations.
     ///
     /// # Errors
     /// The invitation is expired, the node's own or for another network, or the node belongs to
@@ -166,7 +194,7 @@ impl Membership {
         }
         let mut next = match current {
             Some(current) if current.may_be_invited_by(overlay.owner) => current.clone(),
-            Some(current) if current.is_admitted() => {
+            Some(current) if current.is_admitted() && !current.is_alone() => {
                 return Err(MembershipError::AlreadyJoined(current.owner()));
             }
             _ => Self::new(overlay, account),
@@ -511,6 +539,9 @@ impl Membership {
     }
 
     fn require_governor(&self) -> Result<(), MembershipError> {
+        if self.is_closed() {
+            return Err(MembershipError::NotPrivate);
+        }
         let refused = MembershipError::NotOwner(self.owner());
         let governs = self.authority.governs(self.account);
         governs.then_some(()).ok_or(refused)

@@ -231,7 +231,7 @@ impl Node {
             return;
         }
         // The host may still be reachable through the ring, or through a link that is being opened.
-        if let Err(error) = self.connect_for_ticket(url).await {
+        if let Err(error) = self.connect_for_ticket(url, None).await {
             tracing::debug!(%error, "no link to where the ticket says");
             let host = ticket.hosts.first().copied().unwrap_or(ticket.owner);
             let _ = timeout(LINK_WITHIN, self.await_route(host)).await;

@@ -1,9 +1,11 @@
 //! Finds a path to the owner of a reference: a direct link if possible, otherwise relays.
 
 use overlane_core::{Coded, Did};
+use overlane_link::LinkError;
 use tokio::time::{Duration, sleep};
 
 use super::{RedeemError, ReferenceError};
+use crate::error::NodeError;
 use crate::node::Node;
 
 /// The delay before each ping through relays. The first gives a direct link a head start.
@@ -22,17 +24,34 @@ const RELAYED_CHECK: Duration = Duration::from_secs(30);
 const CHECKS_PER_UPGRADE: u32 = 4;
 
 impl Node {
-    pub(super) fn has_link_to(&self, owner: Did) -> bool {
+    /// Whether a full link or a visit leads to `owner`.
+    pub(crate) async fn has_link_to(&self, owner: Did) -> bool {
+        if self.parts().registrar.gate().visit(owner).is_some() {
+            let is_open = self.seen(move |peer| peer.has_reference_link(owner));
+            return matches!(is_open.await, Ok(true));
+        }
         self.parts().up.borrow().values().any(|did| *did == owner)
+    }
+
+    /// Waits until no link leads to `owner`. Returns `false` if the node has shut down.
+    async fn unlinked(&self, owner: Did) -> bool {
+        if self.parts().registrar.gate().visit(owner).is_some() {
+            let waits = &self.parts().waits;
+            waits.until(move |host| !host.has_reference_link(owner)).await;
+            return self.seen(|_| ()).await.is_ok();
+        }
+        let mut up = self.parts().up.clone();
+        let unlinked = up.wait_for(|links| links.values().all(|did| *did != owner));
+        unlinked.await.is_ok()
     }
 
     /// Waits until `owner` is linked or answers through relays.
     pub(super) async fn reach(&self, owner: Did, url: Option<&str>) -> Result<(), RedeemError> {
-        if !self.has_link_to(owner) {
+        if !self.has_link_to(owner).await {
             // The link that is opening may lead to the owner, and a second dial would replace it.
             self.parts().waits.opened().await;
         }
-        if self.has_link_to(owner) {
+        if self.has_link_to(owner).await {
             return Ok(());
         }
         // Dialling continues after relays answer: a link is faster, and older releases need one.
@@ -40,6 +59,9 @@ impl Node {
         let dialling = tokio::spawn(async move { node.dial_owner(owner, url.as_deref()).await });
         let direct = async {
             let dialled = dialling.await.map_err(|_| ReferenceError::Closed)?;
+            if dialled.is_ok() && self.has_link_to(owner).await {
+                return Ok(());
+            }
             // The owner may have dialled this node at the same time, or its server may be restarting.
             let given_up =
                 async { tokio::join!(sleep(AFTER_DIALS), self.parts().waits.redialled()) };
@@ -64,12 +86,7 @@ impl Node {
 
     /// Dials `owner` whenever it is not linked. Returns when the node shuts down.
     pub(crate) async fn keep_dialling(&self, owner: Did, mut url: Option<&str>) {
-        let mut up = self.parts().up.clone();
-        while up
-            .wait_for(|links| links.values().all(|did| *did != owner))
-            .await
-            .is_ok()
-        {
+        while self.unlinked(owner).await {
             match self.dial_owner(owner, url).await {
                 Ok(()) => continue,
                 Err(RedeemError::OtherNode { .. }) => url = None,
@@ -93,9 +110,9 @@ impl Node {
             return Err(ReferenceError::Unreachable { peer: owner }.into());
         }
         let error = match url {
-            Some(url) => match self.connect_for_ticket(url).await {
+            Some(url) => match self.connect_for_ticket(url, Some(owner)).await {
                 Ok(found) if found == owner => return Ok(()),
-                Ok(found) => RedeemError::OtherNode {
+                Ok(found) | Err(NodeError::Link(LinkError::OtherSigner { found, .. })) => RedeemError::OtherNode {
                     wanted: owner,
                     found,
                 },
@@ -108,7 +125,7 @@ impl Node {
             None => ReferenceError::Unreachable { peer: owner }.into(),
         };
         // A link may have opened while the address was silent, and another would replace it.
-        if self.has_link_to(owner) {
+        if self.has_link_to(owner).await {
             return Ok(());
         }
         self.link_to(owner).await.map_err(|_| error)

@@ -446,7 +446,9 @@ impl Driver {
                 dialed_url,
             } => {
                 if let Some(handle) = self.links.handle(link) {
-                    self.note_origin(peer, &handle, dialed_url.as_deref(), now);
+                    if !self.host.is_visit(peer) {
+                        self.note_origin(peer, &handle, dialed_url.as_deref(), now);
+                    }
                     self.handles.insert(link, handle);
                 }
                 let new = NewLink {
@@ -597,7 +599,7 @@ impl Driver {
     fn note_neighbours(&self) {
         let links = self.links.status().into_iter();
         let listening: BTreeMap<Did, Neighbour> = links
-            .filter(|link| self.handles.contains_key(&link.link))
+            .filter(|link| self.handles.contains_key(&link.link) && !self.host.is_visit(link.peer))
             .filter_map(|link| {
                 let (did, at) = (link.peer, link.listens_at?);
                 Some((did, Neighbour { did, at }))

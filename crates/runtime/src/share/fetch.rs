@@ -137,8 +137,7 @@ impl Fetch {
 
 /// Signals through the overlay, because the ticket's address may be a private one that never answers.
 async fn try_direct_link(node: &Node, peer: Did, wait: Duration) {
-    let is_linked = node.parts().up.borrow().values().any(|did| *did == peer);
-    if !is_linked && node.inspect().interfaces().can_cross_nat() {
+    if !node.has_link_to(peer).await && node.inspect().interfaces().can_cross_nat() {
         // The dial continues after the timeout.
         let _ = timeout(wait, node.link_to(peer)).await;
     }

@@ -17,7 +17,9 @@ use overlane_peer::driver::link::handshake::{Signing, mark};
 use overlane_peer::driver::link::sdp::Description;
 use overlane_peer::driver::link::transport::{Ended, TransportError, tunnel_key};
 use overlane_peer::driver::link::url::NodeUrl;
+use overlane_peer::driver::link::visit;
 use overlane_peer::driver::registry::Direction;
+use overlane_peer::membership::Visit;
 
 use super::connection::Remote;
 use super::http::within;
@@ -119,6 +121,7 @@ impl Links {
             .verify_offer(offer, Some(from))
             .inspect_err(|error| self.note_protocol(error, false))?;
         let credential = self.admit_offer(from, offer.sdp())?;
+        self.gate().note_handshake(from, None);
         let remote_sdp = self.read(offer.sdp())?;
         {
             // The guard records each offer that it admits, so the stateless checks come first.
@@ -167,6 +170,8 @@ impl Links {
         sdp: String,
         carry: impl AsyncFnOnce(Vec<u8>) -> Result<Vec<u8>, LinkError>,
     ) -> Result<(Remote, Vec<u8>, Verified<Answer>), LinkError> {
+        let visited = target.address.and_then(|url| self.gate().visit_at(url, target.did));
+        let sdp = visit::mark(sdp, visited.is_some());
         let (offer, mark) = self.signing().offer(sdp, self.credential(), random()?)?;
         let answer = carry(offer.to_bytes()).await?;
         let answer = self
@@ -179,7 +184,11 @@ impl Links {
             is_pinned: target.address.is_some(),
             witness_ms: Some((answer.life().issued_ms, steady_ms())),
         };
-        self.admit_answer(remote.did, answer.sdp())?;
+        let is_visit = visited == Some(remote.did) && visit::is_marked(answer.sdp());
+        if !is_visit {
+            self.admit_answer(remote.did, answer.sdp())?;
+        }
+        self.gate().note_handshake(remote.did, is_visit.then_some(Visit::Made));
         if let Some(address) = target.address {
             self.report(address, Dial::Answered(remote.did));
         }

@@ -15,11 +15,12 @@ use overlane_core::overlay::{
 use overlane_peer::driver::link::credential::extract;
 use overlane_peer::driver::link::error::LinkError;
 use overlane_peer::driver::link::protocol::release;
-use overlane_peer::membership::{Denied, Gate, Membership, MembershipError};
+use overlane_peer::membership::{Denied, Gate, Membership, MembershipError, TicketDial};
 use overlane_peer::policy::PolicyRefusal;
 
 use super::Links;
 use super::feed::Input;
+use super::join::Address;
 use super::platform::{sleep, wall_ms};
 
 /// The delay before a failed save is retried.
@@ -44,6 +45,16 @@ impl Registrar {
 }
 
 impl Links {
+    pub(super) fn gate(&self) -> &Gate {
+        &self.0.registrar.gate
+    }
+
+    /// While the result exists, a dial of `url` may become a visit to `owner`.
+    pub(crate) fn dial_for_ticket(&self, url: &str, owner: Did) -> Option<TicketDial> {
+        let address = Address::parse(url).ok()?;
+        Some(self.gate().dial_for_ticket(&address.text, owner))
+    }
+
     /// The credential for this node's offers.
     pub(super) fn credential(&self) -> Option<Credential> {
         self.0.registrar.gate.current().map(|it| it.credential())

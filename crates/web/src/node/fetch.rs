@@ -6,6 +6,7 @@ use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use overlane_core::wire::cbor::{from_slice, to_vec};
 use overlane_core::{Did, Fault};
+use overlane_peer::membership::TicketDial;
 use overlane_peer::refs::files::{About, PART_BYTES, PARTS_AHEAD, Wanted};
 use overlane_peer::refs::{Ask, ReferenceError, Ticket};
 
@@ -31,6 +32,8 @@ pub(crate) struct Fetch {
     /// A fetch that failed must never continue behind the missing part.
     failure: Option<Error>,
     _link: Option<Dialled>,
+    /// Lets that link, and its redials, be a visit.
+    _dial: Option<TicketDial>,
 }
 
 impl Node {
@@ -39,7 +42,9 @@ impl Node {
         if from == self.identity().key().did() {
             return Err(ReferenceError::ToItself { did: from }.into());
         }
-        let link = self.reach(from, ticket.url.as_deref()).await?;
+        let url = ticket.url.as_deref();
+        let dial = url.and_then(|url| self.links.dial_for_ticket(url, from));
+        let link = self.reach(from, url).await?;
         let (_, file) = self.call(Ask::Redeem(from, ticket.secret())).await??;
         let file = file.ok_or_else(|| not_a_file("it returned no reference"))?;
         let (about, _) = self.call(request(&file, Wanted::About)).await??;
@@ -59,6 +64,7 @@ impl Node {
             hasher: blake3::Hasher::new(),
             failure: None,
             _link: link,
+            _dial: dial,
         })
     }
 
