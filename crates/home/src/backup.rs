@@ -46,6 +46,7 @@ const COPIED: &[&str] = &[
     "delegated.key",
     "account.key",
     CONFIG,
+    crate::access::CLOSED,
     // Nothing reads this file, but the list of a stored backup may name it.
     "from-0.2.0.marker",
     // Before the contacts, which have an invitation's guests once the membership drops it.

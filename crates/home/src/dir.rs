@@ -225,7 +225,7 @@ impl HomeDir {
     }
 
     /// Creates the directory, the configuration and the key file. The key is written last, so an
-    /// interrupted call can be repeated. An existing key is never overwritten.
+    /// interrupted call can be repeated. An existing key is never overwritten. The home founds no team.
     ///
     /// # Errors
     /// [`HomeError::AlreadyInitialised`], [`HomeError::RestoreUnfinished`], [`HomeError::InUse`] or an I/O error.
@@ -235,7 +235,21 @@ impl HomeDir {
         config: &Config,
         key_lock: &KeyLock,
     ) -> Result<(), HomeError> {
-        self.make(config, || key::write(&self.key_path(), account, key_lock))
+        self.make(config, false, || key::write(&self.key_path(), account, key_lock))
+    }
+
+    /// Like [`init`](Self::init), for an account that has just been generated. The home [founds](Self::is_founder) a
+    /// team when its node first starts.
+    ///
+    /// # Errors
+    /// Those of [`init`](Self::init).
+    pub fn init_founder(
+        &self,
+        account: &Account,
+        config: &Config,
+        key_lock: &KeyLock,
+    ) -> Result<(), HomeError> {
+        self.make(config, true, || key::write(&self.key_path(), account, key_lock))
     }
 
     /// Like [`init`](Self::init), for a home whose account key is kept elsewhere.
@@ -248,7 +262,7 @@ impl HomeDir {
         config: &Config,
         key_lock: &KeyLock,
     ) -> Result<(), HomeError> {
-        self.make(config, || {
+        self.make(config, false, || {
             delegated::write(&self.delegated_path(), key, key_lock)
         })
     }
@@ -256,6 +270,7 @@ impl HomeDir {
     fn make(
         &self,
         config: &Config,
+        is_founder: bool,
         write_key: impl FnOnce() -> Result<(), HomeError>,
     ) -> Result<(), HomeError> {
         let _lock = self.create_and_lock()?;
@@ -266,6 +281,7 @@ impl HomeDir {
                 path: self.dir.clone(),
             });
         }
+        self.mark_new(is_founder)?;
         if !files::exists(&self.config_path())? {
             files::replace(
                 &self.config_path(),
@@ -401,7 +417,10 @@ impl HomeDir {
     /// # Errors
     /// One or more of [`HomeError::Config`] and [`HomeError::Setting`].
     pub fn check(&self, sources: &Sources) -> Result<Settings, Vec<HomeError>> {
-        Config::resolve(&self.config_path(), sources)
+        let mut settings = Config::resolve(&self.config_path(), sources)?;
+        // Settings are read before the home is locked, and so before its migration.
+        settings.config.open |= self.was_open(&settings);
+        Ok(settings)
     }
 
     /// Adds `url` to `peers`, keeping the rest of the file. Returns whether it was new.
@@ -480,6 +499,7 @@ impl HomeDir {
         self.check_restored()?;
         // Should the key go missing later, no restore may take the stores for its own copy.
         Pending::Restore.end(self)?;
+        self.migrate_access()?;
         Ok(lock)
     }
 

@@ -3,6 +3,7 @@
 //! Nothing here starts a node, and every function blocks. Programs use this crate through
 //! `overlane_node::home`, whose `Home` dereferences to [`HomeDir`].
 
+mod access;
 mod backup;
 mod clock;
 mod config;

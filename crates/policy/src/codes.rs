@@ -32,8 +32,8 @@ pub const ENTRIES: &[Entry] = &[
     ),
     entry(
         "overlay/closed",
-        "The ticket is for an open network. A node joins one only if the setting `open` is true, because anyone who knows a URL there could then send to it.",
-        "ask for a ticket to a team; or run `{overlane} stop` and `{overlane} start --open TICKET`, or set OVERLANE_OPEN=1 for a service",
+        "The ticket or the option needs an open node, and this one is closed. A node is open only if the setting `open` is true, because anyone who knows a URL in its network can then send to it.",
+        "use an invitation to a team, from `overlane invite` or `Node::invite`; or open the node with `{overlane} stop` and `{overlane} start --open`, or with OVERLANE_OPEN=1 for a service",
     ),
     entry(
         "overlay/forged_roster",

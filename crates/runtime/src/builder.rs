@@ -404,6 +404,7 @@ impl NodeBuilder {
         let held_home = self.held_home.take();
         if let Some(home) = &held_home {
             home.check_held()?;
+            self = crate::home::team::prepare(self, home.clone()).await?;
         }
         if let Some((path, address)) = self.last_port.take().zip(self.listen) {
             self.listener = crate::home::bind_last_port(path, address).await;

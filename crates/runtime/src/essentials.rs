@@ -15,6 +15,8 @@ impl Node {
     /// A new home gets an Ed25519 account, all durable stores and a `config.toml` with the daemon's
     /// defaults, except that it listens on a free loopback port. It takes the same port at later starts if that is
     /// free. To be reached from other machines, set [`listen`](NodeBuilder::listen) on [`NodeBuilder::open`].
+    /// It founds a [team](NodeBuilder::team), so only the nodes that it [invites](Self::invite) can reach it. Until it
+    /// has admitted one, it can still [join](Self::join_ticket) another team.
     ///
     /// One node uses a home at a time. If a node of this process is closing it, this waits for that.
     /// `overlane --home PATH run` can use the same home after [`shutdown`](Self::shutdown).

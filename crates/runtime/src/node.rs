@@ -113,7 +113,8 @@ pub(crate) struct Parts {
 
 /// # Lifetime and identity
 impl Node {
-    /// Returns a builder for a node without a home directory.
+    /// Returns a builder for a node without a home directory. It links to nobody unless it is
+    /// [open](NodeBuilder::open_network), or has a [membership store](NodeBuilder::membership_store) and an overlay.
     pub fn builder() -> NodeBuilder {
         NodeBuilder::new()
     }

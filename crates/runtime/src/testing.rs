@@ -1,5 +1,7 @@
 //! Nodes for tests, which keep everything in memory and link over loopback.
 //!
+//! Unlike other nodes, they are [open](NodeBuilder::open_network) unless they are in a team.
+//!
 //! They run the same code as a node with a home, in real time: pausing Tokio's clock does not shorten their retries,
 //! but [`QueueLimits::retry_delay`](crate::delivery::QueueLimits::retry_delay) does.
 //!
@@ -23,7 +25,7 @@ use crate::contacts::ContactError;
 use crate::delivery::{Changes, QueueStore, Row};
 use crate::home::log_store::HomeLogs;
 use crate::home::random_account;
-use crate::membership::{InviteOptions, Membership, MembershipError, MembershipStore};
+use crate::membership::{InviteOptions, Membership, MembershipError, MembershipStore, Openness};
 use crate::{Node, NodeBuilder, NodeError};
 
 /// How long the names of a team may take to reach all its members.
@@ -190,7 +192,9 @@ impl NodeBuilder {
     /// # Errors
     /// The system provides no randomness for the account.
     pub fn in_memory() -> Result<Self, NodeError> {
-        Ok(Self::new()
+        let mut builder = Self::new();
+        builder.overlay.choice.openness = Openness::Configured;
+        Ok(builder
             .account(random_account()?)
             .store(Box::new(NeverReopened))
             .refs_store(NeverReopened)

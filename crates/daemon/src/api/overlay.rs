@@ -26,9 +26,9 @@ use crate::home::peer_url;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub struct OverlayReport {
-    /// `open`, `owner`, `admin`, `member`, or `invited` until this node is admitted.
+    /// `owner`, `admin`, `member`, or `invited` until this node is admitted. Outside an overlay, `open` or `closed`.
     pub role: String,
-    /// The owner's DID; absent in an open network.
+    /// The owner's DID; absent outside a private overlay.
     pub owner: Option<String>,
     /// The members and removed members besides the owner, in the order of their last change.
     pub members: Vec<MemberReport>,
@@ -313,11 +313,13 @@ impl OverlayReport {
     pub fn of(membership: Option<&Membership>) -> Self {
         let role = match membership {
             None => "open",
+            Some(it) if it.is_closed() => "closed",
             Some(it) if it.is_owner() => "owner",
             Some(it) if it.is_admin() => "admin",
             Some(it) if it.is_admitted() => "member",
             Some(_) => "invited",
         };
+        let membership = membership.filter(|membership| !membership.is_closed());
         let entries = membership.into_iter().flat_map(|it| it.roster().entries());
         let owner = membership.map(Membership::owner);
         let entries = entries.filter(|it| Some(it.0) != owner);

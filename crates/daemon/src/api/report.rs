@@ -69,6 +69,7 @@ pub(super) fn status(
         high_water: queue.high_water,
     });
     StatusReport {
+        open: false,
         identity: Identity::of(account, status.network),
         home,
         url: status.url.clone(),

@@ -29,6 +29,7 @@ impl Daemon {
         let (groups_failed, groups) = groups::numbers(self.node.inspect().group_numbers().await);
         let (mail_failed, mail) = inbox::numbers(&self.node.mailbox().status().await?);
         Ok(StatusReport {
+            open: self.node.members().membership().is_none(),
             references_failed: failed,
             references: numbers,
             groups_failed,

@@ -55,6 +55,7 @@ pub(super) enum Key {
     Peers,
     Role,
     Routing,
+    Open,
     Accept,
     Log,
     LogsFormat,
@@ -271,6 +272,15 @@ pub const KEYS: &[KeySpec] = &[
         unit: "",
         what: "What a ring node does while it cannot link to its neighbours. With \"auto\", it routes through a \
                gateway until it can. With \"ring\", it keeps its position, where other nodes' routes may end.",
+    },
+    KeySpec {
+        key: Key::Open,
+        name: "open",
+        kind: BOOLEAN,
+        unit: "",
+        what: "Whether anyone who knows this node's URL can join its network and send to it. The node also needs \
+               this to join an open network. It ends the team that a new home founds, while that has admitted \
+               nobody. It has no effect in any other private overlay, and joining one turns it off.",
     },
     KeySpec {
         key: Key::Accept,

@@ -209,6 +209,16 @@ impl Settings {
             || (is_in_file(Key::PostgresUrl) && url.is_some_and(|url| url.has_password))
     }
 
+    /// Whether a flag of this run makes the node open. Unlike the file and the environment, it never yields to an overlay.
+    pub fn requires_open(&self) -> bool {
+        self.config.open && matches!(self.origin(Key::Open), Origin::Flag(_))
+    }
+
+    /// Whether any source sets `open`.
+    pub(crate) fn decides_open(&self) -> bool {
+        self.origins.contains_key(&Key::Open)
+    }
+
     pub(super) fn origin(&self, key: Key) -> Origin {
         let fallback = || match KEYS.iter().find(|spec| spec.key == key) {
             Some(spec) if spec.is_of_profile() => Origin::Profile(self.config.profile),

@@ -124,6 +124,8 @@ pub struct Config {
     pub accept: Accept,
     /// Whether a confined node hides the posts of the accounts whose messages it refuses for that reason.
     pub confines_posts: bool,
+    /// Whether anyone can join the node, unless it is in a private overlay.
+    pub open: bool,
     /// The owner of the node's private overlay.
     pub overlay_owner: Option<Did>,
     /// Whether the node, as the owner, publishes its members' names.
@@ -267,6 +269,7 @@ impl Config {
             absence_limit_ms: 0,
             accept: Accept::default(),
             confines_posts: true,
+            open: false,
             overlay_owner: None,
             publishes_names: false,
             relaying: Relaying::default(),

@@ -109,6 +109,7 @@ pub(super) fn set(config: &mut Config, spec: &KeySpec, value: &Value) -> Result<
         Key::Peers => config.peers = peers(value)?,
         Key::Role => config.leaf = word(value, "ring", "leaf")?,
         Key::Routing => config.stays_in_ring = word(value, "auto", "ring")?,
+        Key::Open => config.open = boolean(value)?,
         Key::Accept => config.accept = parsed(value)?,
         Key::Log => config.log = parsed(value)?,
         Key::LinksAdvertise => {
@@ -245,6 +246,7 @@ pub(super) fn written(config: &Config, key: Key) -> Option<Value> {
         Key::LinksPorts => links.ports.to_string().into(),
         Key::Role => if config.leaf { "leaf" } else { "ring" }.into(),
         Key::Routing => if config.stays_in_ring { "ring" } else { "auto" }.into(),
+        Key::Open => config.open.into(),
         Key::Accept => config.accept.name().into(),
         Key::LinksDiscover => config.links_discover.into(),
         Key::LinksMetered => config.http.metered.into(),

@@ -129,11 +129,14 @@ pub(super) enum Command {
     ///
     /// Saves the inviting node as a peer and discovers other nodes through it. If this node is running,
     /// waits for the link; exit code 1 if it fails. A ticket to a private overlay makes this node private:
-    /// it then links only to members.
+    /// it then links only to members. A node that has admitted nobody gives up its own team.
     #[command(after_help = "Example: overlane join TICKET")]
     Join {
         /// The ticket, or - for standard input
         ticket: String,
+        /// Make this stopped node open, as a ticket to an open network needs
+        #[arg(long)]
+        open: bool,
         /// How long to wait for the link; 0 only saves the peer
         #[arg(long, value_name = "DURATION", default_value = "25s", value_parser = seconds::<u64, 86_400>)]
         wait: u64,

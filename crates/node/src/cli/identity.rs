@@ -28,8 +28,11 @@ pub(super) fn init(home: &Home, init: &Init, output: &Output) -> Result<Done, Fa
             let failure = Failure::from(MembershipError::NotPrivate);
             return Err(failure.and("--if-missing does not change an existing node"));
         }
-        if init.team && members::report(home)?.role == "owner" {
-            home.save_team_settings(&Sources::of_process())?;
+        if is_private && members::report(home)?.role == "owner" {
+            home.keep_private()?;
+            if init.team {
+                home.save_team_settings(&Sources::of_process())?;
+            }
         }
         return id(home, output);
     }
@@ -56,12 +59,14 @@ pub(super) fn init(home: &Home, init: &Init, output: &Output) -> Result<Done, Fa
                 Some("secp256k1") => Account::secp256k1(seed()?)?,
                 _ => new_account()?,
             };
-            home.init(&account, &config, &lock)?;
+            home.init_founder(&account, &config, &lock)?;
             account.key().clone()
         }
     };
     if is_private {
         home.make_private(&home.settings(&Sources::of_process())?)?;
+    } else {
+        save_open(home, init.open)?;
     }
     if init.team {
         home.save_team_settings(&Sources::of_process())?;
@@ -94,6 +99,14 @@ pub(super) fn init(home: &Home, init: &Init, output: &Output) -> Result<Done, Fa
         text
     })?;
     Ok(Done::Yes)
+}
+
+/// A home that is created open, by a flag or by the environment, stays so.
+pub(super) fn save_open(home: &Home, has_flag: bool) -> Result<(), Failure> {
+    if has_flag || config::config(home)?.open {
+        home.set_config("open", "true")?;
+    }
+    Ok(())
 }
 
 /// The secret that the configuration names, to seal a new key with.

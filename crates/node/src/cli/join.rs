@@ -69,16 +69,32 @@ impl NodeTicket {
         };
         Ok(Self { node, invitation })
     }
+
+    /// Refuses an invitation beside `--open`.
+    pub(super) fn require_open(&self) -> Result<(), Failure> {
+        if self.invitation.is_none() {
+            return Ok(());
+        }
+        let message = "the ticket is for a private overlay, whose members are never open";
+        Err(Failure::new("cli/usage", Fault::Usage, message).with_remedy("leave out --open"))
+    }
 }
 
 /// Keeps a link to the node of a ticket from now on, and waits up to `wait_s` for it.
 pub(super) fn join(
     home: &Home,
     ticket: &str,
+    opens: bool,
     wait_s: u64,
     output: &Output,
 ) -> Result<Done, Failure> {
-    let mut joined = Joined::save(home, &NodeTicket::parse(ticket)?, output)?;
+    let ticket = NodeTicket::parse(ticket)?;
+    if opens {
+        ticket.require_open()?;
+        check(home, &ticket.node)?;
+        members::make_open(home)?;
+    }
+    let mut joined = Joined::save(home, &ticket, output)?;
     if joined.running {
         joined.await_link(home, wait_s, output)?;
     }
@@ -91,6 +107,9 @@ impl Joined {
     /// Saves the ticket's peer, invitation and name, through the daemon if one runs.
     pub(super) fn save(home: &Home, ticket: &NodeTicket, output: &Output) -> Result<Self, Failure> {
         check(home, &ticket.node)?;
+        if ticket.invitation.is_none() {
+            members::refuse_closed(home)?;
+        }
         // The addresses lead to one node, so they are one peer.
         let url = peers::named(&ticket.node.urls.join(","))?;
         let saved = home.read_membership().ok().flatten();

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use overlane_core::Fault;
 use overlane_daemon::api::{
-    Client, InvitationReport, MemberReport, OverlayReport, counted, instant,
+    Client, InvitationReport, MemberReport, OverlayReport, StatusReport, counted, instant,
 };
 use overlane_node::home::{Home, Sources};
 use overlane_node::membership::{Invitation, MembershipError};
@@ -142,14 +142,36 @@ fn leave(home: &Home, output: &Output) -> Result<(), Failure> {
     output.answer(&json!({"left": owner.to_string()}), |_| {
         if owner == own {
             return Text::new(
-                "ended this node's own overlay and its tickets; anyone can link to this node now",
+                "ended this node's own overlay and its tickets; the node stays closed",
             );
         }
         Text::from_iter([
-            format!("left the private overlay of {owner}; anyone can link to this node now"),
+            format!("left the private overlay of {owner}; the node stays closed"),
             format!("its members refuse this node; stop dialling them: {overlane} peer drop URL"),
         ])
     })
+}
+
+/// Carries out `--open`, which a running node cannot follow.
+pub(super) fn make_open(home: &Home) -> Result<(), Failure> {
+    let client = Client::of(home);
+    match ask(async { only_if_running(client.get::<StatusReport>("/v1/status").await) })? {
+        Some(status) if status.open => Ok(()),
+        Some(_) => {
+            let message = "the node is running, and is not open";
+            Err(Failure::new("overlay/closed", Fault::Usage, message))
+        }
+        None => Ok(home.make_open(&home.settings(&Sources::of_process())?)?),
+    }
+}
+
+/// Fails if the node links to nobody without an invitation, so that a peer is not saved in vain.
+pub(super) fn refuse_closed(home: &Home) -> Result<(), Failure> {
+    let report = report(home)?;
+    if report.role == "closed" || (report.role == "owner" && report.members.is_empty()) {
+        return Err(MembershipError::Closed.into());
+    }
+    Ok(())
 }
 
 /// The node refuses a ticket of another overlay in the same words, whether it is a member or the owner.
@@ -187,7 +209,7 @@ fn owners_way_out(home: &Home, overlane: &str) -> String {
         )
     } else {
         format!(
-            "it has no other member, so run `{overlane} stop`, `{overlane} member leave` and this command again"
+            "its members are all removed, so run `{overlane} stop`, `{overlane} member leave` and this command again"
         )
     }
 }
@@ -211,7 +233,7 @@ pub(super) fn load(home: &Home, is_detailed: bool) -> Result<OverlayReport, Fail
     super::standby::refresh_files(home)?;
     let membership = home.membership(&home.settings(&Sources::of_process())?)?;
     let report = OverlayReport::of(membership.as_ref());
-    let Some(membership) = membership.filter(|_| is_detailed) else {
+    let Some(membership) = membership.filter(|membership| is_detailed && !membership.is_closed()) else {
         return Ok(report);
     };
     // `contact list` reports damaged contacts.

@@ -215,7 +215,7 @@ fn run(
         Command::App(args) => apps::app(&home, args, &output),
         Command::Invite(asked) => overlay::invite(&home, &asked, &output),
         Command::Member(asked) => members::member(&home, &asked, &output),
-        Command::Join { ticket, wait } => join::join(&home, &ticket, wait, &output),
+        Command::Join { ticket, open, wait } => join::join(&home, &ticket, open, wait, &output),
         Command::Route { did } => overlay::route(&home, did, &output),
         Command::Send(send) => send::send(&home, send, &output),
         Command::Request(args) => {

@@ -47,7 +47,7 @@ pub(super) fn invite(home: &Home, asked: &Invite, output: &Output) -> Result<Don
             "warning: this node is a leaf, so its ticket links only to it and not to the ring"
         ));
     }
-    let is_private = members::report(home)?.owner.is_some();
+    let is_private = members::report(home)?.role != "open";
     if !is_private && (asked.expires.is_some() || asked.uses.is_some()) {
         let failure = Failure::from(MembershipError::NotPrivate);
         return Err(failure.and("its tickets cannot expire or be used up"));

@@ -27,7 +27,7 @@ use super::on_demand::{self, InheritedOutput};
 use super::output::{Done, Failure, Output, Text, size};
 use super::service::{self, ReadyGuard};
 use super::signals::{self, Interrupt, Terminate};
-use super::{identity, keys, no_runtime, standby};
+use super::{identity, keys, no_runtime, standby, team};
 
 /// A runtime with a worker for every second core, unless `TOKIO_WORKER_THREADS` is set. The stores
 /// and the cryptography have threads of their own, and every message wakes a spare worker in vain.
@@ -57,6 +57,8 @@ struct Up {
     #[serde(flatten)]
     identity: Identity,
     url: Option<String>,
+    /// Whether anyone can join the node.
+    open: bool,
     /// The metrics address, if enabled.
     metrics: Option<String>,
     /// The local API's TCP address, if enabled.
@@ -396,6 +398,7 @@ impl Run {
             metrics,
             log,
             leaf,
+            open,
             name,
             profile,
             enrol: _,
@@ -415,6 +418,7 @@ impl Run {
         flag("--name", "name", name.clone());
         flag("--profile", "profile", profile.clone());
         flag("--leaf", "role", leaf.then(|| "leaf".to_owned()));
+        flag("--open", "open", open.then(|| true.to_string()));
         flag("--log", "log", log.as_ref().map(|it| it.text().to_owned()));
         sources
     }
@@ -451,6 +455,7 @@ impl Up {
             mode: ModeName::Active,
             identity: Identity::of(&node.account(), network),
             url: node.url().map(str::to_owned),
+            open: node.members().membership().is_none(),
             metrics: None,
             api: None,
             home: home.shown_dir().display().to_string(),
@@ -465,6 +470,9 @@ impl Up {
         text.append(identity::fields(&self.identity))
             .field("url", self.url.as_deref().unwrap_or("not listening"))
             .field("home", &self.home);
+        if self.open {
+            text.field("access", team::OPEN_ACCESS);
+        }
         if store.kind == OpenedStore::POSTGRES {
             text.field("mode", "active").field("database", &store.path);
         }

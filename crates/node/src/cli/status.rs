@@ -34,6 +34,9 @@ fn in_words(home: &Home, report: &StatusReport, output: &Output) -> Text {
         text.field("release", version);
     }
     text.field("url", report.url.as_deref().unwrap_or("not listening"));
+    if report.open {
+        text.field("access", team::OPEN_ACCESS);
+    }
     if let Some(port) = report.udp_port {
         text.field("udp port", port);
     }

@@ -17,6 +17,9 @@ const NAMED_WITHIN: Duration = Duration::from_secs(5);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
 
+/// What `start`, `run` and `status` say about an open node.
+pub(super) const OPEN_ACCESS: &str = "open: anyone can join this node and send to it";
+
 const COLLEAGUES_SHOWN: usize = 12;
 
 /// The saved membership, if its overlay has published names.
@@ -77,6 +80,8 @@ pub(super) fn check_name(home: &Home, output: &Output) {
         (Some(_), _) => {}
         // A program that has asked for no name does not miss one.
         (None, None) if output.json => {}
+        // Nobody else would use it yet.
+        (None, None) if team.is_alone() => {}
         (None, wanted) => explain_missing_name(&team, wanted.as_deref(), output),
     }
 }

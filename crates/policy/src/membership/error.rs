@@ -60,8 +60,8 @@ impl Coded for Denied {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum MembershipError {
-    /// The ticket is for an open network, and this node is not open.
-    #[error("the ticket is for an open network, which anyone can join, but this node is closed")]
+    /// A ticket for an open network was to be made or used, and this node is not open.
+    #[error("this node is closed, so it neither takes nor gives a ticket for an open network, which anyone can join")]
     Closed,
     /// The node is in an open network, or in none.
     #[error("this node is not in a private overlay")]

@@ -1,8 +1,8 @@
 //! The `membership` file of a home in a private overlay.
 //!
-//! The key `overlay.owner` is written to `config.toml` before the file. Releases without private
-//! overlays reject the unknown key, so they cannot run the home as an open node. Either the key or
-//! the file keeps the home private.
+//! The key `overlay.owner` is written to `config.toml` before the file, so that a home which loses one of them stays in
+//! its overlay. The team that a new home founds gets the key only with its first member; until then, the setting
+//! `open` ends it.
 //! Likewise, the empty file `confined` keeps a node confined if `membership` is lost.
 
 use std::path::{Path, PathBuf};
@@ -16,8 +16,8 @@ use super::{Home, HomeError, Settings, Sources};
 use crate::NodeError;
 use crate::contacts::{ContactList, save_guests};
 use crate::membership::{
-    Invitation, MemberStatus, Membership, MembershipError, MembershipStore, RecoveryKey, at_start,
-    new_recovery_key, or_founded, saved_members,
+    Choice, Invitation, MemberStatus, Membership, MembershipError, MembershipStore, Openness,
+    RecoveryKey, at_start, new_recovery_key, or_founded, refuse_restored_founder, saved_members,
 };
 use crate::runtime::Clock;
 
@@ -28,8 +28,22 @@ impl Home {
     /// The home has no account, or the file is damaged or contradicts `settings`.
     pub fn membership(&self, settings: &Settings) -> Result<Option<Membership>, NodeError> {
         let node = (settings.config.network, self.account_key()?.0.did());
-        let owner = settings.config.overlay_owner;
-        Ok(at_start(self.read_membership()?, owner, node)?)
+        Ok(at_start(self.read_membership()?, self.choice(settings), node)?)
+    }
+
+    pub(super) fn choice(&self, settings: &Settings) -> Choice {
+        let openness = if settings.requires_open() {
+            Openness::Required
+        } else if settings.config.open {
+            Openness::Configured
+        } else {
+            Openness::Closed
+        };
+        Choice {
+            owner: settings.config.overlay_owner,
+            openness,
+            is_founder: self.is_founder(),
+        }
     }
 
     /// As [`Members::list`](crate::membership::Members::list), from the files of a stopped node. Nobody
@@ -48,10 +62,56 @@ impl Home {
         let node = (settings.config.network, own);
         let mut file = MembershipFile::of(&home);
         let saved = or_founded(self.read_membership()?, &file)?;
-        if let Some(membership) = at_start(saved, Some(own), node)? {
+        let choice = Choice {
+            owner: Some(own),
+            ..Choice::default()
+        };
+        if let Some(membership) = at_start(saved, choice, node)? {
+            home.configure_owner(membership.overlay().owner)?;
             file.save(&membership)?;
         }
         Ok(())
+    }
+
+    /// Makes the team that the home has founded by default a chosen one, which the setting `open` does not end. It
+    /// changes no other home, and the node may be running.
+    ///
+    /// # Errors
+    /// The home cannot be read or written.
+    pub fn keep_private(&self) -> Result<(), NodeError> {
+        if self.is_founder() && self.read_membership()?.is_none_or(|saved| saved.is_alone()) {
+            let own = self.account_key()?.0.did();
+            self.configure_owner(self.configured_owner()?.unwrap_or(own))?;
+        }
+        Ok(())
+    }
+
+    /// Saves the setting `open`, and ends the team of a founder that has admitted nobody. The node must be stopped.
+    ///
+    /// # Errors
+    /// The home is in use, cannot be written, or is in an overlay that may have other members.
+    pub fn make_open(&self, settings: &Settings) -> Result<(), NodeError> {
+        let node = (settings.config.network, self.account_key()?.0.did());
+        let home = self.lock_for_editing()?;
+        let saved = self.read_membership()?;
+        let choice = Choice {
+            openness: Openness::Required,
+            ..self.choice(settings)
+        };
+        at_start(saved.clone(), choice, node)?;
+        if let Some(saved) = saved {
+            home.end_team(&saved)?;
+        }
+        self.set_config("open", "true")?;
+        Ok(())
+    }
+
+    /// Ends the overlay of a founder that has admitted nobody, with its invitations and settings.
+    pub(super) fn end_team(&self, saved: &Membership) -> Result<(), NodeError> {
+        refuse_restored_founder(self, Some(saved))?;
+        self.drop_team_settings()?;
+        write_value(&self.config_path(), Some("overlay"), "owner", None)?;
+        Ok(self.save_file(&self.membership_path(), None)?)
     }
 
     /// Saves an invitation, which the node redeems when it next dials the owner. The node must be
@@ -80,15 +140,20 @@ impl Home {
         let home = self.lock_for_editing()?;
         let current = self.membership(settings)?;
         let next = Membership::invited(current.as_ref(), node, invitation, now_ms)?;
+        refuse_restored_founder(self, current.as_ref())?;
+        // A founder that has lost its file may have members that it does not know of.
+        if settings.config.overlay_owner == Some(node.1) && !self.membership_path().exists() {
+            return Err(MembershipError::AlreadyJoined(node.1).into());
+        }
         save_guests(&home)?;
         Ok(MembershipFile::of(&home).save(&next)?)
     }
 
-    /// Makes a member's home an open one again, and returns the former overlay's owner. The node
+    /// Takes a member's home out of its overlay, which leaves it closed, and returns the former owner. The node
     /// must be stopped. The owner can leave once it is the only member, which ends its invitations.
     ///
     /// # Errors
-    /// The home is in use, is open already, or owns an overlay that may have other members.
+    /// The home is in use, is in no overlay, or owns an overlay that may have other members.
     pub fn leave_overlay(&self) -> Result<Did, NodeError> {
         let own = self.account_key()?.0.did();
         let home = self.lock_for_editing()?;
@@ -100,7 +165,10 @@ impl Home {
         };
         if owner == own {
             self.give_up_ownership()?;
+            self.drop_team_settings()?;
         }
+        self.end_founding()?;
+        write_value(&self.config_path(), None, "open", Some(false.into()))?;
         save_guests(&home)?;
         crate::contacts::release_owner_name(&home, owner)?;
         save_locally(&self.confined_path(), None)?;
@@ -181,11 +249,25 @@ impl Home {
 
     fn configure_owner(&self, owner: Did) -> Result<(), HomeError> {
         self.check_held()?;
-        if self.configured_owner()? == Some(owner) {
-            return Ok(());
+        if self.configured_owner()? != Some(owner) {
+            let value = Some(owner.to_string().into());
+            write_value(&self.config_path(), Some("overlay"), "owner", value)?;
         }
-        let value = Some(owner.to_string().into());
-        write_value(&self.config_path(), Some("overlay"), "owner", value)
+        if self.config()?.open {
+            write_value(&self.config_path(), None, "open", Some(false.into()))?;
+        }
+        self.end_founding()
+    }
+
+    /// Prepares the first save of a membership in the overlay of `owner`.
+    fn enter_overlay(&self, owner: Did) -> Result<(), HomeError> {
+        if let Ok(Some(former)) = self.read_membership()
+            && former.is_alone()
+            && former.account() != owner
+        {
+            self.drop_team_settings()?;
+        }
+        self.configure_owner(owner)
     }
 }
 
@@ -208,12 +290,13 @@ impl MembershipFile {
 impl MembershipStore for MembershipFile {
     fn load(&mut self) -> Result<Option<Membership>, MembershipError> {
         let saved = self.home.read_membership()?;
-        self.configured = saved.as_ref().map(|it| it.overlay().owner);
+        let chosen = saved.as_ref().filter(|saved| !saved.is_alone());
+        self.configured = chosen.map(|chosen| chosen.overlay().owner);
         if let Some(owner) = self.configured
             && matches!(self.home.configured_owner(), Ok(None))
             && let Err(error) = self.home.configure_owner(owner)
         {
-            tracing::warn!(%error, "cannot set overlay.owner; an older release would run this home as an open node");
+            tracing::warn!(%error, "cannot set overlay.owner");
         }
         Ok(saved.inspect(|saved| self.home.mark_if_confined(saved)))
     }
@@ -221,8 +304,8 @@ impl MembershipStore for MembershipFile {
     fn save(&mut self, membership: &Membership) -> Result<(), MembershipError> {
         let not_saved = |error: HomeError| MembershipError::NotSaved(error.to_string());
         let owner = membership.overlay().owner;
-        if self.configured != Some(owner) {
-            self.home.configure_owner(owner).map_err(not_saved)?;
+        if self.configured != Some(owner) && !membership.is_alone() {
+            self.home.enter_overlay(owner).map_err(not_saved)?;
             self.configured = Some(owner);
         }
         self.home.write_membership(membership).map_err(not_saved)?;

@@ -17,6 +17,8 @@
 //!   overlane.log       0600  the log of a node that `start` ran; `.1` is its previous part
 //!   overlane.sock      0600  the local API, while the daemon runs
 //!   membership         0600  the members and invitations of a private overlay
+//!   closed-1.marker          shows that only the setting `open` opens this home
+//!   founder-1.marker         shows that the home founds a team, or has only that one
 //!   membership-shared.json   which of its own changes of membership another node has confirmed
 //!   leftovers.json     0600  what the last stop could not hand over
 //!   contacts.json      0600  contact names, tags and blocks

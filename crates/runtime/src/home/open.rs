@@ -122,6 +122,7 @@ impl Home {
         });
         builder.addresses.home = Some(self.0.clone());
         builder.daily_keys = builder.daily_keys.map(|file| file.in_home(self));
+        builder.overlay.choice = self.choice(settings);
         builder.held_home = Some(self.clone());
         builder.home_settings = Some(Arc::new(settings.clone()));
         builder.restore_shares = true;
@@ -155,7 +156,7 @@ impl Home {
                 listen: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
                 ..Config::default()
             };
-            self.init(
+            self.init_founder(
                 &random_account()?,
                 &config,
                 key_lock.as_ref().unwrap_or(&KeyLock::Open),
@@ -226,10 +227,6 @@ fn configured(config: &Config) -> Result<NodeBuilder, NodeError> {
         .into_iter()
         .fold(builder, NodeBuilder::key_tables_max_bytes);
     let builder = config.name.iter().fold(builder, NodeBuilder::name);
-    let builder = config
-        .overlay_owner
-        .into_iter()
-        .fold(builder, NodeBuilder::overlay_owner);
     Ok(builder
         .web(config.http.web())
         .links_discover(config.links_discover)

@@ -2,7 +2,12 @@
 
 use std::time::Duration;
 
+use overlane_core::NetworkId;
+use overlane_core::mail::MAIL_LIFE_DEFAULT_MS;
+use overlane_home::internal::write_value;
+
 use super::{Home, HomeError, Origin, Settings, Sources};
+use crate::membership::{Choice, Openness, at_start};
 use crate::{Node, NodeBuilder, NodeError};
 
 const LIFETIME_KEY: &str = "inbox.lifetime_ms";
@@ -11,6 +16,8 @@ const LIFETIME_MS: u64 = 7 * 86_400_000;
 const COPIES_KEY: &str = "inbox.copies";
 /// Room for a message of the largest size.
 const COPIES: u64 = 4_096;
+
+const NAMES_KEY: &str = "overlay.names";
 
 /// Whether the operator has set a key, which a team then leaves as it is.
 fn is_chosen(settings: Option<&Settings>, key: &str) -> bool {
@@ -27,7 +34,7 @@ impl Home {
             .into_iter()
             .filter(|(key, _)| !is_chosen(settings.as_ref(), key))
             .map(|(key, value)| (key, value.to_string()))
-            .chain([("overlay.names", true.to_string())])
+            .chain([(NAMES_KEY, true.to_string())])
             .collect()
     }
 
@@ -41,6 +48,86 @@ impl Home {
         }
         Ok(())
     }
+
+    /// Removes the settings that still have a team's values from `config.toml`.
+    pub(super) fn drop_team_settings(&self) -> Result<(), HomeError> {
+        let config = self.config()?;
+        for (key, is_set) in [
+            (LIFETIME_KEY, config.inbox_lifetime_ms == LIFETIME_MS),
+            (COPIES_KEY, config.inbox_copies == COPIES),
+            (NAMES_KEY, config.publishes_names),
+        ] {
+            if let Some((table, name)) = key.split_once('.').filter(|_| is_set) {
+                write_value(&self.config_path(), Some(table), name, None)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Founds, keeps or ends the home's own team, as the node that is about to start needs.
+    fn change_team(
+        &self,
+        (choice, is_own): (Choice, bool),
+        network: NetworkId,
+        settings: Option<&Settings>,
+    ) -> Result<Option<TeamChange>, NodeError> {
+        // The node reports an unreadable or contradictory membership when it loads it.
+        let Ok(saved) = self.read_membership() else {
+            return Ok(None);
+        };
+        if is_own {
+            return self.keep_private().map(|()| None);
+        }
+        let node = (network, self.account_key()?.0.did());
+        match (at_start(saved.clone(), choice, node), saved) {
+            (Ok(None), Some(saved)) => self.end_team(&saved).map(|()| Some(TeamChange::Ended)),
+            (Ok(Some(_)), None) if choice.has_default_team(None) => {
+                for (key, value) in self.team_settings(&Sources::default()) {
+                    if !is_chosen(settings, key) {
+                        self.set_config(key, &value)?;
+                    }
+                }
+                Ok(Some(TeamChange::Founded))
+            }
+            (Ok(Some(_)), _) if choice.openness == Openness::Configured => {
+                tracing::info!("the setting `open` has no effect in a private overlay");
+                Ok(None)
+            }
+            _ => Ok(None),
+        }
+    }
+}
+
+enum TeamChange {
+    Founded,
+    Ended,
+}
+
+/// Gives a new home its default team, or ends the team of a lone founder that is to be open.
+pub(crate) async fn prepare(mut builder: NodeBuilder, home: Home) -> Result<NodeBuilder, NodeError> {
+    let chosen = (builder.overlay.choice, builder.overlay.is_own);
+    let (network, settings) = (builder.network, builder.home_settings.clone());
+    let change = move || home.change_team(chosen, network, settings.as_deref());
+    let change = tokio::task::spawn_blocking(change).await;
+    let settings = builder.home_settings.as_deref();
+    match change.map_err(|_| NodeError::Broken)?? {
+        Some(TeamChange::Founded) => {
+            // What the program has set on the builder stays too.
+            if !is_chosen(settings, LIFETIME_KEY) && builder.inbox_lifetime_ms == MAIL_LIFE_DEFAULT_MS {
+                builder.inbox_lifetime_ms = LIFETIME_MS;
+            }
+            if !is_chosen(settings, COPIES_KEY) && builder.inbox_copies == 0 {
+                builder.inbox_copies = COPIES;
+            }
+            builder.overlay.publishes_names |= !is_chosen(settings, NAMES_KEY);
+        }
+        Some(TeamChange::Ended) => {
+            builder.overlay.choice.owner = None;
+            builder.overlay.publishes_names = false;
+        }
+        None => {}
+    }
+    Ok(builder)
 }
 
 impl NodeBuilder {

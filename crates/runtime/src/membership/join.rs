@@ -12,6 +12,14 @@ use crate::contacts::named_ticket;
 use crate::{Node, NodeError, PeerState};
 
 impl Node {
+    /// A ticket without an invitation links only open nodes, or two members of one overlay.
+    pub(super) fn refuse_closed(&self) -> Result<(), MembershipError> {
+        match self.membership() {
+            Some(membership) if membership.is_alone() => Err(MembershipError::Closed),
+            _ => Ok(()),
+        }
+    }
+
     /// Without `urls`, the ticket has the node's own.
     pub(super) fn ticket_at(&self, urls: Vec<String>) -> Result<Ticket, MembershipError> {
         let urls = if urls.is_empty() {
@@ -42,6 +50,7 @@ impl Node {
         }
         let ticket: Ticket = ticket.parse().map_err(MembershipError::from)?;
         super::check_ticket(&ticket, self.inspect().network(), self.did())?;
+        self.refuse_closed()?;
         self.stay_linked(&ticket, false).await?;
         self.name_from(&ticket).await;
         Ok(ticket.did)

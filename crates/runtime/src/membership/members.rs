@@ -101,7 +101,8 @@ impl Members {
     /// # Errors
     /// [`MembershipError::NotPrivate`]
     pub fn list_without_backlog(&self) -> Result<Vec<MemberStatus>, NodeError> {
-        let membership = self.0.membership().ok_or(MembershipError::NotPrivate)?;
+        let membership = self.0.membership().filter(|membership| !membership.is_closed());
+        let membership = membership.ok_or(MembershipError::NotPrivate)?;
         let mut seen = self.0.parts().registrar.sightings().all();
         let own = Sighting {
             seen_ms: Clock::wall_ms(),
@@ -163,7 +164,8 @@ impl Members {
     /// # Errors
     /// [`MembershipError::NotPrivate`]
     pub fn accounts(&self) -> Result<Vec<Did>, NodeError> {
-        let membership = self.0.membership().ok_or(MembershipError::NotPrivate)?;
+        let membership = self.0.membership().filter(|membership| !membership.is_closed());
+        let membership = membership.ok_or(MembershipError::NotPrivate)?;
         Ok(other_members(&membership, &self.0.contacts().list()))
     }
 

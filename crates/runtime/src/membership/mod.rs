@@ -3,9 +3,9 @@
 //! ```no_run
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
 //! use overlane_runtime::membership::InviteOptions;
-//! use overlane_runtime::{Node, NodeBuilder};
+//! use overlane_runtime::Node;
 //!
-//! let owner = NodeBuilder::open("owner").await?.private().spawn().await?;
+//! let owner = Node::open("owner").await?;
 //! let invitation = owner.invite(InviteOptions::default()).await?;
 //!
 //! let guest = Node::open("guest").await?;
@@ -27,12 +27,13 @@ mod refusals;
 mod registrar;
 mod renewals;
 mod sightings;
+mod start;
 mod tickets;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use overlane_core::{Coded, Did, NetworkId};
+use overlane_core::{Coded, Did};
 use zeroize::Zeroizing;
 
 pub use administration::{Administration, new_recovery_key};
@@ -51,6 +52,7 @@ pub use overlane_peer::membership::{
 pub(crate) use ready::{await_name, awaits_name};
 pub use refusals::{REFUSALS_MAX, RefusedNode};
 pub(crate) use registrar::Registrar;
+pub(crate) use start::{Choice, Openness, at_start, or_founded, refuse_restored_founder};
 
 use crate::contacts::{valid_name, valid_tags};
 use crate::runtime::Clock;
@@ -176,9 +178,9 @@ impl InviteOptions {
 #[derive(Default)]
 pub(crate) struct OverlaySettings {
     store: Option<Box<dyn MembershipStore>>,
-    owner: Option<Did>,
-    is_own: bool,
-    publishes_names: bool,
+    pub(crate) choice: Choice,
+    pub(crate) is_own: bool,
+    pub(crate) publishes_names: bool,
 }
 
 impl NodeBuilder {
@@ -186,12 +188,29 @@ impl NodeBuilder {
     /// so the node stays private at later starts.
     pub fn private(mut self) -> Self {
         self.overlay.is_own = true;
+        self.overlay.choice.openness = Openness::Closed;
+        self
+    }
+
+    /// Whether anyone who knows a URL in this node's network can join it and send to this node. The node also needs
+    /// this to join an open network. It holds for this run; the key `open` in a home's `config.toml` holds for all.
+    ///
+    /// A founder that has admitted nobody gives up its team and its invitations. In any other private overlay,
+    /// [`spawn`](Self::spawn) fails with `overlay/already_joined`.
+    pub fn open_network(mut self, is_open: bool) -> Self {
+        self.overlay.is_own &= !is_open;
+        self.is_team &= !is_open;
+        self.overlay.choice.openness = if is_open {
+            Openness::Required
+        } else {
+            Openness::Closed
+        };
         self
     }
 
     /// Keeps this node in the private overlay of `owner`, even before it has joined.
     pub fn overlay_owner(mut self, owner: Did) -> Self {
-        self.overlay.owner = Some(owner);
+        self.overlay.choice.owner = Some(owner);
         self
     }
 
@@ -214,8 +233,10 @@ impl Node {
     /// without an [invitation](Self::invite).
     ///
     /// # Errors
-    /// [`NodeError::Membership`] if the node does not listen.
+    /// [`NodeError::Membership`] if the node does not listen, or is neither [open](NodeBuilder::open_network) nor has
+    /// other members.
     pub fn own_ticket(&self) -> Result<String, NodeError> {
+        self.refuse_closed()?;
         Ok(self.ticket_at(Vec::new())?.to_string())
     }
 
@@ -287,7 +308,8 @@ impl Node {
 }
 
 impl Members {
-    /// This node's view of its private overlay; `None` in an open network.
+    /// This node's view of its private overlay; `None` in an open network. A node that is in neither has a
+    /// [closed](Membership::is_closed) one.
     pub fn membership(&self) -> Option<Arc<Membership>> {
         self.0.membership()
     }
@@ -377,41 +399,5 @@ impl Members {
             }
             revoked => Ok(revoked?),
         }
-    }
-}
-
-/// What a node that is to own an overlay continues from: its present overlay, or else the one that it once founded.
-pub(crate) fn or_founded(
-    saved: Option<Membership>,
-    store: &dyn MembershipStore,
-) -> Result<Option<Membership>, MembershipError> {
-    if saved.as_ref().is_some_and(Membership::is_admitted) {
-        return Ok(saved);
-    }
-    Ok(store.load_founded()?.or(saved))
-}
-
-/// The membership that a node starts with, given what it saved and the configured owner.
-pub(crate) fn at_start(
-    saved: Option<Membership>,
-    owner: Option<Did>,
-    (network, account): (NetworkId, Did),
-) -> Result<Option<Membership>, MembershipError> {
-    let fresh = owner.map(|owner| Membership::new(OverlayId { network, owner }, account));
-    let Some(saved) = saved else {
-        return Ok(fresh);
-    };
-    let overlay = saved.overlay();
-    if (overlay.network, saved.account()) != (network, account) {
-        return Err(MembershipError::Unreadable(format!(
-            "it is for account {} on network {}, but this node is {account} on network {network}",
-            saved.account(),
-            overlay.network
-        )));
-    }
-    match owner.is_none_or(|owner| owner == overlay.owner || owner == saved.owner()) {
-        true => Ok(Some(saved)),
-        false if saved.is_admitted() => Err(MembershipError::AlreadyJoined(saved.owner())),
-        false => Ok(fresh),
     }
 }

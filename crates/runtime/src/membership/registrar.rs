@@ -27,7 +27,8 @@ use tokio::time::timeout;
 use super::refusals::{Refusals, RefusedNode};
 use super::renewals::Renewals;
 use super::sightings::{SAVE_LINKS, SAVE_NEWS, Sightings};
-use super::{Denied, Membership, MembershipError, MembershipStore, OverlaySettings, at_start};
+use super::{Choice, Denied, Membership, MembershipError, MembershipStore, OverlaySettings, at_start};
+use super::start::refuse_restored_founder;
 use crate::contacts::{ContactList, Contacts, valid_name};
 use crate::runtime::{Clock, Command, Identity};
 
@@ -75,6 +76,10 @@ struct WaitingOffer {
 
 impl Disk {
     fn save(&mut self, membership: &Membership) -> Result<(), MembershipError> {
+        // A home without a saved membership is closed again at its next start.
+        if membership.is_closed() {
+            return Ok(());
+        }
         let cause = match self.is_closed {
             true => "the node has shut down",
             false => "the node has no membership store",
@@ -124,7 +129,11 @@ impl Registrar {
         contacts: Contacts,
     ) -> Result<Self, MembershipError> {
         let node = (identity.network(), identity.did());
-        let owner = settings.is_own.then_some(node.1).or(settings.owner);
+        let owner = settings.is_own.then_some(node.1).or(settings.choice.owner);
+        let choice = Choice {
+            owner,
+            ..settings.choice
+        };
         let this = Self::new(settings.store, identity, contacts);
         this.0
             .publishes_names
@@ -135,7 +144,7 @@ impl Registrar {
                 Some(store) if owner == Some(node.1) => super::or_founded(saved.clone(), store)?,
                 _ => saved.clone(),
             };
-            if let Some(mut membership) = at_start(known, owner, node)? {
+            if let Some(mut membership) = at_start(known, choice, node)? {
                 if disk.store.as_ref().is_some_and(|store| store.is_confined()) {
                     membership.confine();
                 }
@@ -354,16 +363,23 @@ impl Registrar {
         self.0.wake.notify_one();
     }
 
-    /// Saves `invitation`, which makes an open node private.
+    /// Saves `invitation`, which makes an open node private, and ends the team of a founder that is alone.
     pub(super) async fn accept(&self, invitation: Invitation) -> Result<(), MembershipError> {
         self.with_disk(move |shared, disk| {
             let node = (shared.identity.network(), shared.identity.did());
-            shared.commit(disk, |current| {
+            let was_alone = shared.commit(disk, |current| {
                 let next = Membership::invited(current, node, &invitation, Clock::wall_ms())?;
+                if let Some(home) = shared.contacts.home() {
+                    refuse_restored_founder(home, current)?;
+                }
                 *lock(&shared.refusal) = None;
                 shared.gate.clear_own_refusal();
-                Ok(((), Some(next)))
-            })
+                Ok((current.is_some_and(Membership::is_alone), Some(next)))
+            })?;
+            if was_alone {
+                shared.publishes_names.store(false, Ordering::SeqCst);
+            }
+            Ok(())
         })
         .await
     }

@@ -206,13 +206,13 @@ const mayInvite = () => ["owner", "admin"].includes(overlay.role);
 export function showMembers(latest, own) {
   overlay = latest;
   checkPresence(latest, own);
-  const isOpen = overlay.role === "open";
+  const hasNoOverlay = !overlay.owner;
   const { online, offline, removed } = tally(othersIn(overlay, own));
   const unlinked = overlay.role === "owner" || Date.now() - checkedMs < ANSWER_SHOWN_MS ? "offline" : "not linked";
-  show("member-summary", isOpen
-    ? ["This node is in an open network, which has no member list. ", code("overlane start --team"), " creates a private overlay."]
+  show("member-summary", hasNoOverlay
+    ? [overlay.role === "open" ? "This node is in an open network, which has no member list. " : "This node is in no overlay. ", code("overlane start --team"), " creates a private overlay."]
     : `${count(online + offline, "member", "members")} besides this node: ${number(online)} online, ${number(offline)} ${unlinked}. ${number(removed)} removed.`);
-  byId("member-list").hidden = isOpen;
+  byId("member-list").hidden = hasNoOverlay;
   byId("invitations-section").hidden = !mayInvite();
   drawTable();
   const invitations = overlay.invitations.toReversed().sort((a, b) => Number(b.state === "open") - Number(a.state === "open"));

@@ -19,6 +19,9 @@ pub struct StatusReport {
     pub home: String,
     /// The URL at which the node accepts links.
     pub url: Option<String>,
+    /// Whether anyone who knows a URL in the node's network can join it.
+    #[serde(default)]
+    pub open: bool,
     /// Milliseconds since the node started.
     pub uptime_ms: u64,
     /// When the current delegation expires, in Unix milliseconds.

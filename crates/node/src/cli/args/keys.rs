@@ -20,6 +20,9 @@ pub(in crate::cli) struct Init {
     /// Create a private overlay with the settings of `start --team`; with --if-missing, an existing owner gets them too
     #[arg(long)]
     pub(in crate::cli) team: bool,
+    /// Let anyone who knows a URL of this node join it and send to it, instead of founding a team
+    #[arg(long, conflicts_with_all = ["private", "team"])]
+    pub(in crate::cli) open: bool,
     /// The network number; only nodes with the same number can link [default: 1]
     #[arg(long, value_name = "NUMBER")]
     pub(in crate::cli) network: Option<u32>,

@@ -144,7 +144,7 @@ pub(in crate::cli) enum Member {
         #[arg(long = "tag", value_name = "TAG")]
         tags: Vec<String>,
     },
-    /// Leave the private overlay and make this node an open one again
+    /// Leave the private overlay; the node then links to nobody until it joins or founds another
     ///
     /// The node must be stopped. Its account stays on the owner's list until the owner removes it.
     /// The owner itself can leave once it has no other members.

@@ -23,6 +23,9 @@ pub(in crate::cli) struct Run {
     /// Run as a leaf, which forwards nothing and holds no mail for others
     #[arg(long)]
     pub(in crate::cli) leaf: bool,
+    /// Let anyone who knows a URL of this node join it and send to it; a ticket to an open network needs this
+    #[arg(long, conflicts_with_all = ["private", "team", "require_private"])]
+    pub(in crate::cli) open: bool,
     /// Override the node's name
     #[arg(long, value_name = "NAME")]
     pub(in crate::cli) name: Option<String>,
@@ -63,7 +66,7 @@ pub(in crate::cli) struct Enrol {
     /// With --enrol: own a private overlay with the settings of `start --team`
     #[arg(long, requires = "enrol")]
     pub(in crate::cli) team: bool,
-    /// With --enrol: refuse to run as an open node, as after a mistake in the environment
+    /// With --enrol: refuse to run without a ticket to a private overlay or the order to own one, as after a mistake in the environment
     #[arg(long, requires = "enrol")]
     pub(in crate::cli) require_private: bool,
 }

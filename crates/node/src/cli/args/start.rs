@@ -26,9 +26,13 @@ pub(in crate::cli) struct Start {
     pub(in crate::cli) private: bool,
     /// Own a private overlay whose members know each other by name, and hold their mail for a week
     ///
-    /// This is --private with the settings overlay.names, inbox.lifetime_ms and inbox.copies.
+    /// This is --private with the settings overlay.names, inbox.lifetime_ms and inbox.copies. A new home founds such a
+    /// team by default; with this flag, OVERLANE_OPEN does not end it.
     #[arg(long, conflicts_with = "ticket")]
     pub(in crate::cli) team: bool,
+    /// Let anyone who knows a URL of this node join it and send to it, from now on; a ticket to an open network needs this
+    #[arg(long, conflicts_with_all = ["private", "team"])]
+    pub(in crate::cli) open: bool,
     /// Run as a leaf from now on: outside the ring, as for a device or a laptop
     #[arg(long)]
     pub(in crate::cli) leaf: bool,

@@ -69,6 +69,7 @@ impl Actor {
         let store = self.home.open_store(Config::default().store)?;
         let node = Node::builder()
             .network(NETWORK)
+            .open_network(true)
             .account(self.account.clone())
             .store(store)
             .embedded_logs_store(self.home.open_groups()?)

@@ -125,7 +125,7 @@ impl Daemon {
 
     fn spawn(actor: &Actor) -> io::Result<(Self, String)> {
         let mut command = overlane(actor)?;
-        command.args(["run", "--listen", "127.0.0.1:0", "--log", "error"]);
+        command.args(["run", "--open", "--listen", "127.0.0.1:0", "--log", "error"]);
         let mut daemon = Self(command.spawn()?);
         let mut line = String::new();
         if let Some(stdout) = &mut daemon.0.stdout {

@@ -9,6 +9,7 @@ use std::{env, fs};
 use overlane_core::Fault;
 use overlane_runtime::home::{Config, Home, KeyLock, Loss, Sources, recover};
 use overlane_runtime::input::{parse_boolean, shortened_name};
+use overlane_runtime::membership::MembershipError;
 
 use crate::cli::args::Run;
 use crate::cli::join::{self, NodeTicket};
@@ -133,14 +134,22 @@ fn check_identity(home: &Home, file: &Path, config: &Config) -> Result<(), Failu
 fn create(home: &Home, config: &Config) -> Result<(), Failure> {
     identity::refuse_orphaned_stores(home)?;
     let key_lock = identity::configured_lock(config)?;
-    let account = match identity_file() {
-        Some(file) => keys::exported(&file, &key_lock)?,
-        None => identity::new_account()?,
-    };
-    Ok(home.init(&account, &Config::default(), &key_lock)?)
+    match identity_file() {
+        Some(file) => home.init(&keys::exported(&file, &key_lock)?, &Config::default(), &key_lock)?,
+        None => home.init_founder(&identity::new_account()?, &Config::default(), &key_lock)?,
+    }
+    Ok(())
 }
 
-/// Stops a node that would be open although it was meant to be private.
+/// Whether the node is in a private overlay that its operator has chosen.
+fn is_private(home: &Home, args: &Run) -> Result<bool, Failure> {
+    let settings = home.settings(&args.sources())?;
+    let is_chosen = settings.config.overlay_owner.is_some() || !home.is_founder();
+    let membership = home.membership(&settings)?;
+    Ok(membership.is_some_and(|membership| !membership.is_closed() && (is_chosen || !membership.is_alone())))
+}
+
+/// Stops a node that would be open, or alone, although it was meant to be in a private overlay.
 fn refuse_open(home: &Home, args: &Run) -> Result<(), Failure> {
     let is_first_boot = !home.store_path().exists() && !home.is_in_postgres()?;
     let misspelt = env::vars_os().find_map(|(name, _)| {
@@ -155,21 +164,25 @@ fn refuse_open(home: &Home, args: &Run) -> Result<(), Failure> {
         }
         _ => return Ok(()),
     };
-    if home.membership(&home.settings(&args.sources())?)?.is_some() {
+    if is_private(home, args)? {
         return Ok(());
     }
     let remedy = "correct the environment; its file needs plain NAME=VALUE lines, without `export` or a byte-order mark";
-    Err(usage(format!("the node would be open to anyone: {cause}")).with_remedy(remedy))
+    Err(usage(format!("the node would not be in its private overlay: {cause}")).with_remedy(remedy))
 }
 
 fn enrol(home: &Home, args: &Run, output: &Output) -> Result<(), Failure> {
     let owns = args.enrol.private || args.enrol.team || is_private_by_environment()?;
+    if owns && args.open {
+        return Err(usage("a node is either open or owns a private overlay")
+            .with_remedy("remove --open, or OVERLANE_PRIVATE"));
+    }
     let source = TicketSource::of(args, owns)?;
     if !owns && source.is_none() {
         return Ok(());
     }
     let settings = home.settings(&args.sources())?;
-    let is_private = home.membership(&settings)?.is_some();
+    let is_private = is_private(home, args)?;
     let Some(source) = source else {
         // After a recovery the founder is an ordinary member, and must still start.
         if !is_private {
@@ -219,9 +232,15 @@ fn apply(home: &Home, ticket: &NodeTicket, args: &Run, output: &Output) -> Resul
     }
     join::check(home, &ticket.node)?;
     let url = peers::named(&ticket.node.urls.join(","))?;
+    let settings = home.settings(&args.sources())?;
+    if args.open {
+        ticket.require_open()?;
+    }
     if let Some(invitation) = &ticket.invitation {
         // The clock may not be set yet, so the issuer alone judges the expiry.
-        home.accept_invitation_at(invitation, &home.settings(&args.sources())?, 0)?;
+        home.accept_invitation_at(invitation, &settings, 0)?;
+    } else if home.membership(&settings)?.is_some_and(|membership| membership.is_alone()) {
+        return Err(MembershipError::Closed.into());
     }
     peers::add_without_daemon(home, &url)?;
     join::save_name(home, &ticket.node, false, output);
@@ -262,7 +281,7 @@ impl TicketSource {
     fn read(&self) -> Result<String, Failure> {
         match self {
             Self::Text(text) if text.is_empty() => Err(usage("the ticket is empty")
-                .with_remedy("fill in OVERLANE_TICKET or OVERLANE_TICKET_FILE, or unset both to run an open node")),
+                .with_remedy("fill in OVERLANE_TICKET or OVERLANE_TICKET_FILE, or unset both to found a team")),
             Self::Text(text) => Ok(unwrapped(text)),
             Self::File(path) => read_file(path).map_err(|failure| transient(&failure)),
         }

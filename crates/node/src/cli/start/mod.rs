@@ -15,6 +15,7 @@ use overlane_daemon::api::{Client, ModeName, StatusReport};
 use overlane_link::http::NodeUrl;
 use overlane_node::contacts::valid_name;
 use overlane_node::home::{Config, Home, Sources};
+use overlane_node::membership::MembershipError;
 use serde::Serialize;
 
 use self::ports::{Ports, check_free};
@@ -45,6 +46,8 @@ struct Started {
     name: Option<String>,
     /// `None` for a standby.
     url: Option<String>,
+    /// Whether anyone can join the node. It is false for a standby.
+    open: bool,
     home: String,
     /// `None` for a node that was running already, which may log elsewhere.
     log: Option<String>,
@@ -57,10 +60,14 @@ struct Running {
     mode: ModeName,
     pid: Option<i32>,
     url: Option<String>,
+    open: bool,
 }
 
 pub(super) fn start(home: &Home, args: &Start, output: &Output) -> Result<Done, Failure> {
     let ticket = ticket_of(home, args)?;
+    if let Some(ticket) = ticket.as_ref().filter(|_| args.open) {
+        ticket.require_open()?;
+    }
     let name = args.name.as_deref().map(valid_name).transpose()?;
     let listen = args.listen.map(|it| it.to_string());
     let chosen = [
@@ -69,6 +76,7 @@ pub(super) fn start(home: &Home, args: &Start, output: &Output) -> Result<Done, 
         ("name", name),
         ("role", args.leaf.then(|| "leaf".to_owned())),
         ("profile", args.profile.clone()),
+        ("open", args.open.then(|| true.to_string())),
     ];
     let team = args
         .team
@@ -95,7 +103,8 @@ pub(super) fn start(home: &Home, args: &Start, output: &Output) -> Result<Done, 
     if let Some(joined) = &mut started.joined {
         joined.await_link(home, args.wait, output)?;
     }
-    if args.team && !started.was_running && started.name.is_some() && started.url.is_some() {
+    let has_founded = args.team || (started.created && !args.private && !started.open && ticket.is_none());
+    if has_founded && !started.was_running && started.name.is_some() && started.url.is_some() {
         team::await_own_name(home);
     }
     output.answer(&started, |started| describe(home, started, output))?;
@@ -175,10 +184,12 @@ impl Steps<'_> {
         }
         if self.args.private || self.args.team {
             self.make_private(was_running)?;
+        } else if self.args.open {
+            members::make_open(home)?;
         }
         self.configure(was_running)?;
         ports::reserve(home);
-        // Saved first, so that a guest never runs as an open node.
+        // Saved first, so that a guest never runs outside its overlay.
         let joined = self.ticket.map(|it| Joined::save(home, it, output));
         let joined = joined.transpose()?;
         if !was_running {
@@ -190,7 +201,7 @@ impl Steps<'_> {
             background::spawn(home, &flags, &key_lock, wait, output)?;
         }
         let log = home.log_path().display().to_string();
-        let Some(Running { mode, pid, url }) = running(home)? else {
+        let Some(Running { mode, pid, url, open }) = running(home)? else {
             let message = format!("the node has stopped again; see {log}");
             return Err(Failure::new(
                 "cli/start_failed",
@@ -207,6 +218,7 @@ impl Steps<'_> {
             did: home.account_key()?.0.did().to_string(),
             name: home.settings(&Sources::of_process())?.config.name,
             url,
+            open,
             home: home.dir().display().to_string(),
             log: (!was_running).then_some(log),
             joined,
@@ -215,7 +227,12 @@ impl Steps<'_> {
 
     fn create(&self) -> Result<(), Failure> {
         identity::refuse_orphaned_stores(self.home)?;
-        let key_lock = identity::configured_lock(&config(self.home)?)?;
+        let configured = config(self.home)?;
+        let is_invited = self.ticket.is_some_and(|ticket| ticket.invitation.is_some());
+        if self.ticket.is_some() && !is_invited && !self.args.open && !configured.open {
+            return Err(MembershipError::Closed.into());
+        }
+        let key_lock = identity::configured_lock(&configured)?;
         let mut config = Config::default();
         let mut inviter_ports = Vec::new();
         if let Some(NodeTicket { node, .. }) = self.ticket {
@@ -233,20 +250,24 @@ impl Steps<'_> {
             }
         };
         let account = identity::new_account()?;
-        Ok(self.home.init(&account, &config, &key_lock)?)
+        self.home.init_founder(&account, &config, &key_lock)?;
+        if is_invited || self.args.private || self.args.team {
+            return Ok(());
+        }
+        identity::save_open(self.home, self.args.open)
     }
 
     fn make_private(&self, is_running: bool) -> Result<(), Failure> {
         let home = self.home;
         match members::report(home)?.role.as_str() {
-            "owner" => Ok(()),
-            "open" | "invited" if is_running => {
+            "owner" => Ok(home.keep_private()?),
+            "open" | "closed" | "invited" if is_running => {
                 let message = "the node is running, and does not own a private overlay";
                 let failure = Failure::new("overlay/not_private", Fault::Usage, message);
                 let overlane = &self.output.overlane;
                 Err(failure.with_remedy(format!("run `{overlane} stop`, then this command again; restart a service or container with OVERLANE_PRIVATE=true instead")))
             }
-            "open" | "invited" => Ok(home.make_private(&home.settings(&Sources::of_process())?)?),
+            "open" | "closed" | "invited" => Ok(home.make_private(&home.settings(&Sources::of_process())?)?),
             _ => {
                 let message = "this node is a member of another account's private overlay";
                 let failure = Failure::new("overlay/already_joined", Fault::Usage, message);
@@ -273,15 +294,15 @@ impl Steps<'_> {
 fn running(home: &Home) -> Result<Option<Running>, Failure> {
     let client = Client::of(home);
     ask(async {
-        let (mode, url) = match client.get::<StatusReport>("/v1/status").await {
-            Err(error) if error.code() == standby::REFUSAL => (ModeName::Standby, None),
+        let (mode, url, open) = match client.get::<StatusReport>("/v1/status").await {
+            Err(error) if error.code() == standby::REFUSAL => (ModeName::Standby, None, false),
             answer => match only_if_running(answer)? {
-                Some(status) => (ModeName::Active, status.url),
+                Some(status) => (ModeName::Active, status.url, status.open),
                 None => return Ok(None),
             },
         };
         let pid = only_if_running(client.process_id().await)?.flatten();
-        Ok(Some(Running { mode, pid, url }))
+        Ok(Some(Running { mode, pid, url, open }))
     })
 }
 
@@ -327,6 +348,9 @@ fn describe(home: &Home, started: &Started, output: &Output) -> Text {
         Some(url) => text.field("url", url),
         None => text.field("mode", "standby"),
     };
+    if started.open {
+        text.field("access", team::OPEN_ACCESS);
+    }
     text.field("home", &started.home);
     if let Some(log) = &started.log {
         text.field("log", log);
