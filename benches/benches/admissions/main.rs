@@ -142,7 +142,7 @@ fn real_node(c: &mut Criterion) {
                 let home = scratch.path().join("home");
                 let length = has_runs.then(|| *run_length.get_or_insert_with(measure_length));
                 let start =
-                    async { Loaded::start(NodeBuilder::open(home).await?, origins, length).await };
+                    async { Loaded::start(NodeBuilder::open(home).await?.open_network(true), origins, length).await };
                 let loaded = loaded.get_or_insert_with(|| or_panic(runtime.block_on(start)));
                 bencher.iter_custom(|iters| or_panic(runtime.block_on(loaded.admit(count(iters)))));
             });

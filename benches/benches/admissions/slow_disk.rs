@@ -112,6 +112,7 @@ pub(crate) fn builder(folder: &Path) -> Result<NodeBuilder> {
         JOURNAL_BUDGET_BYTES,
     )?;
     Ok(Node::builder()
+        .open_network(true)
         .network(NETWORK)
         .account(Account::ed25519(Zeroizing::new(seed))?)
         .listen(([127, 0, 0, 1], 0).into())

@@ -72,6 +72,7 @@ async fn main() -> Result<()> {
     });
     let node = NodeBuilder::open(&home)
         .await?
+        .open_network(true)
         .listen((args.ip, 0).into())
         .links_bind(args.ip)
         .spawn()

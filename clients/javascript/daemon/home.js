@@ -128,9 +128,9 @@ export class Home {
    * Creates the account if there is none.
    * @param {OpenOptions} options
    */
-  async create({ listen, private: isPrivate, team }) {
+  async create({ listen, open, private: isPrivate, team }) {
     const isNew = !existsSync(join(this.path, "config.toml"));
-    const flags = [...(isPrivate ? ["--private"] : []), ...(team ? ["--team"] : [])];
+    const flags = [...(open ? ["--open"] : []), ...(isPrivate ? ["--private"] : []), ...(team ? ["--team"] : [])];
     // The port is saved, so that tickets outlive a restart.
     await this.run(["init", "--if-missing", `--listen=${listen ?? (await freeAddress())}`, ...flags]);
     this.created ||= isNew;
@@ -141,10 +141,10 @@ export class Home {
    * @param {OpenOptions} options
    * @param {() => void} onExit
    */
-  async start({ listen, settings = {} }, onExit) {
+  async start({ listen, open, settings = {} }, onExit) {
     const options = Object.entries(settings).map(([key, value]) => `--set=${key}=${value}`).concat(listen ? `--listen=${listen}` : []);
     // The system closes the daemon's input even if this process is killed.
-    const command = [`--home=${this.path}`, "--json", "run", "--stop-when-unused", ...options];
+    const command = [`--home=${this.path}`, "--json", "run", "--stop-when-unused", ...(open ? ["--open"] : []), ...options];
     // Elsewhere, a daemon that outlives this process releases its standard error by itself.
     const log = process.platform === "win32" ? openSync(join(this.path, "overlane.log"), "a") : "inherit";
     // In its own session, the daemon outlives a Ctrl-C for as long as this process needs it.

@@ -75,11 +75,11 @@ export { OverlaneError, OverlaneNode };
  * @returns {Promise<OverlaneNode>}
  */
 export async function open(path, options = {}) {
-  const { start, listen, private: isPrivate, team, settings, program, url, token, responseTimeoutMs, ...unknown } = options;
+  const { start, listen, open: isOpen, private: isPrivate, team, settings, program, url, token, responseTimeoutMs, ...unknown } = options;
   refuseUnknown("open", unknown);
   requireInteger("responseTimeoutMs", responseTimeoutMs, 1, TIMER_MAX_MS);
   if (url && path !== undefined) throw new TypeError("pass either a home or `url`");
-  const session = new Session(path, { start, listen, private: isPrivate, team, settings, program, url, token, responseTimeoutMs });
+  const session = new Session(path, { start, listen, open: isOpen, private: isPrivate, team, settings, program, url, token, responseTimeoutMs });
   try {
     return new OverlaneNode(session, await session.open());
   } catch (error) {

@@ -8,7 +8,9 @@ export interface OpenOptions {
   start?: boolean | undefined;
   /** `HOST:PORT` of a started daemon. A new home gets a free loopback port by default. */
   listen?: string | undefined;
-  /** Makes a new home the owner of a private overlay. */
+  /** Lets anyone who knows the node's URL join it and send to it. Otherwise a new home founds a team. */
+  open?: boolean | undefined;
+  /** Makes a new home the owner of a private overlay without a team's settings. */
   private?: boolean | undefined;
   /** Like `private`, with published names and a week of held mail. A started daemon's home saves it, like `--team`. */
   team?: boolean | undefined;

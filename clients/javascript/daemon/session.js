@@ -55,6 +55,7 @@ export class Session {
         const identity = await this.api.call("GET", "/v1/status").catch((error) => (
           hasCode(error, "app/forbidden") ? { did: "", did_key: "", network: 0 } : Promise.reject(error)
         ));
+        checkAccess(this.#options, identity.open);
         if (home) await new Promise((resolve, reject) => void this.#supervise(home, { resolve, reject }));
         if (home) addExitHandler(this.#closeAtExit);
         this.failure = undefined;
@@ -177,4 +178,17 @@ export class Session {
     await this.#starting?.catch(() => {});
     await this.home?.close(Boolean(detached?.stopping));
   }
+}
+
+/**
+ * Refuses the options that a running daemon contradicts.
+ * @param {OpenOptions} options
+ * @param {boolean | undefined} isOpen Unknown to an application's token.
+ */
+function checkAccess(options, isOpen) {
+  const remedy = "stop it, or leave out the option";
+  if (isOpen && (options.private || options.team)) {
+    throw new OverlaneError("overlay/not_private", "usage", `the running daemon is open, not private; ${remedy}`);
+  }
+  if (isOpen === false && options.open) throw new OverlaneError("overlay/closed", "usage", `the running daemon is not open; ${remedy}`);
 }

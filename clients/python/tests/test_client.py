@@ -310,3 +310,16 @@ def test_a_started_daemon_ends_with_its_process(tmp_path: Path, mode: str) -> No
         assert [(it.text, it.attempt) for it in left] == [("two", 1)]
     else:
         assert [it.text for it in left][:1] == ["one"]
+
+
+def test_a_node_is_closed_unless_opened_and_refuses_an_option_that_its_daemon_contradicts(tmp_path: Path) -> None:
+    with Node(tmp_path / "hub", open=True) as hub, Node(tmp_path / "ann") as ann:
+        assert (hub.status()["open"], ann.status()["open"]) == (True, False)
+        with fails("overlay/closed"):
+            ann.join(hub.invite())
+        with fails("overlay/closed"):
+            Node(tmp_path / "ann", open=True)
+        with fails("overlay/not_private"):
+            Node(tmp_path / "hub", private=True)
+    with Node(tmp_path / "hub") as hub, Node(tmp_path / "ann", open=True) as ann:
+        assert ann.join(hub.invite()) == hub.did

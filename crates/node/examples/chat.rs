@@ -19,7 +19,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let mut guests = Vec::new();
     for name in ["ann", "ben", "cem"] {
         let guest = Node::open(folder.path().join(name)).await?;
-        guest.join_ticket(&room.own_ticket()?).await?;
+        let ticket = room.invite(Default::default()).await?;
+        guest.join_ticket(&ticket.to_string()).await?;
         guests.push((name, guest));
     }
 

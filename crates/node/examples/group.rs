@@ -22,6 +22,10 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let ann = Node::open(&ann_home).await?;
     let ben = Node::open(&ben_home).await?;
     let eve = Node::open(&eve_home).await?;
+    for member in [&ben, &eve] {
+        let ticket = ann.invite(Default::default()).await?;
+        member.join_ticket(&ticket.to_string()).await?;
+    }
 
     // Ann owns the group and hosts it. Tickets are not secret: only invited accounts can join.
     let hers = ann.create_group("plans", &[]).await?;
@@ -45,8 +49,6 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let bodies = (0..1_000).map(|number| format!("note {number}").into_bytes());
     hers.post(bodies.collect()).await?;
     let ben = Node::open(&ben_home).await?;
-    let url = ann.url().ok_or("ann is not listening")?;
-    ben.connect(url).await?;
     let his = ben.group(id);
     let behind = texts(&mut his.follow(3), 1_000).await?;
     println!(

@@ -12,9 +12,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let alice = Node::open(dir.join("alice")).await?;
     let bob = Node::open(dir.join("bob")).await?;
 
-    let peer = alice
-        .connect(bob.url().ok_or("bob is not listening")?)
-        .await?;
+    let ticket = bob.invite(Default::default()).await?;
+    let peer = alice.join_ticket(&ticket.to_string()).await?;
     println!("alice {} is linked to bob {peer}", alice.did());
 
     // This returns once the message is in alice's outbox, on disk.

@@ -49,12 +49,11 @@ fn book(transaction: &Transaction<'_>, message: &QueuedMessage, amount: u32) -> 
 }
 
 /// The receiving program, with its own node. At `crash` it stops and waits to be killed.
-async fn consume(dir: &Path, sender_url: &str, crash: &str) -> Result {
+async fn consume(dir: &Path, crash: &str) -> Result {
     let mut database = Connection::open(dir.join("ledger.db"))?;
     // The commit must be on disk before the acknowledgement deletes the message.
     database.pragma_update(None, "synchronous", "FULL")?;
     let node = Node::open(dir.join("bank")).await?;
-    node.add_peer(sender_url)?;
     let mut receiver = node.receiver();
     loop {
         let message = receiver.recv().await?;
@@ -82,11 +81,11 @@ async fn consume(dir: &Path, sender_url: &str, crash: &str) -> Result {
 }
 
 /// Runs the consumer as a child process, and sends it SIGKILL when it reaches `crash`.
-fn run_consumer(dir: &Path, sender_url: &str, crash: &str) -> Result {
+fn run_consumer(dir: &Path, crash: &str) -> Result {
     let mut command = Command::new(std::env::current_exe()?);
     let mut child = command
         .arg(dir)
-        .args([sender_url, crash])
+        .arg(crash)
         .stdout(Stdio::piped())
         .spawn()?;
     for line in BufReader::new(child.stdout.take().ok_or("no pipe")?).lines() {
@@ -106,24 +105,25 @@ fn run_consumer(dir: &Path, sender_url: &str, crash: &str) -> Result {
 
 #[tokio::main]
 async fn main() -> Result {
-    if let [_, dir, sender_url, crash] = &std::env::args().collect::<Vec<_>>()[..] {
-        return consume(Path::new(dir), sender_url, crash).await;
+    if let [_, dir, crash] = &std::env::args().collect::<Vec<_>>()[..] {
+        return consume(Path::new(dir), crash).await;
     }
     let dir = tempfile::tempdir()?;
     let database = Connection::open(dir.path().join("ledger.db"))?;
     database.execute_batch(SCHEMA)?;
     let bank = Node::open(dir.path().join("bank")).await?;
+    let shop = Node::open(dir.path().join("shop")).await?;
+    let ticket = shop.invite(Default::default()).await?;
+    bank.join_ticket(&ticket.to_string()).await?;
     bank.shutdown().await;
 
-    let shop = Node::open(dir.path().join("shop")).await?;
     let payments = (1..=PAYMENTS).map(|amount| NewMessage::new(amount.to_string()));
     shop.outbox().send(bank.did(), payments.collect()).await?;
     let total: u32 = (1..=PAYMENTS).sum();
     println!("sent {PAYMENTS} payments, total {total}");
 
-    let url = shop.url().ok_or("the shop is not listening")?;
     for crash in CRASHES.into_iter().chain(["never"]) {
-        run_consumer(dir.path(), url, crash)?;
+        run_consumer(dir.path(), crash)?;
     }
     shop.shutdown().await;
 

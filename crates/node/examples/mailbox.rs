@@ -18,11 +18,13 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let ann = Node::open(home("ann")).await?;
     let ben = Node::open(home("ben")).await?;
     let cem = Node::open(home("cem")).await?;
-    ann.join_ticket(&ben.own_ticket()?).await?;
-    cem.join_ticket(&ben.own_ticket()?).await?;
+    for member in [&cem, &ann] {
+        let ticket = ben.invite(Default::default()).await?;
+        member.join_ticket(&ticket.to_string()).await?;
+    }
 
-    // The first message is delivered directly, and ann learns cem's encryption key.
-    let recipient = ann.join_ticket(&cem.own_ticket()?).await?;
+    // The first message finds cem online, and ann learns cem's encryption key.
+    let recipient = cem.did();
     let sent = ann.message(recipient, "are you there?").await?;
     sent.delivered().await?;
     read(&cem).await?;

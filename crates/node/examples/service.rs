@@ -1,7 +1,8 @@
 //! A web service with an embedded node. It passes orders and price requests to other nodes, and serves theirs.
 //!
 //! ```sh
-//! cargo run --example service -- shop 127.0.0.1:8080 [TICKET]   # a home, an HTTP address, another node's ticket
+//! cargo run --example service -- shop 127.0.0.1:8080 [TICKET]   # a home, an HTTP address, a team's ticket
+//! overlane --home shop invite                                   # a ticket for another service
 //! curl localhost:8080/orders/self --json '{"item": "tea", "count": 2}' -H 'Idempotency-Key: order-7'
 //! curl localhost:8080/prices/self --json '{"item": "tea", "count": 2}'
 //! overlane --home shop doctor
@@ -80,11 +81,7 @@ pub(crate) async fn run(
         .route("/prices/{to}", post(ask_price))
         .with_state(node.clone());
     let listener = TcpListener::bind(address).await?;
-    println!(
-        "listening at {}\nticket {}",
-        listener.local_addr()?,
-        node.own_ticket()?
-    );
+    println!("listening at {}", listener.local_addr()?);
     axum::serve(listener, routes)
         .with_graceful_shutdown(stop)
         .await?;

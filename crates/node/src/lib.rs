@@ -16,8 +16,8 @@
 //!     let ann = Node::open("ann").await?;
 //!     let ben = Node::open("ben").await?;
 //!
-//!     // A ticket is text that says where a node is. Ann stays linked, also after a restart.
-//!     let did = ann.join_ticket(&ben.own_ticket()?).await?;
+//!     // A ticket is a secret text that admits one node to ben's team. Ann stays linked, also after a restart.
+//!     let did = ann.join_ticket(&ben.invite(Default::default()).await?.to_string()).await?;
 //!     ann.contacts().add("ben", did).await?;
 //!
 //!     // This returns once the message is on disk. The outbox retransmits it until ben has stored it.
@@ -35,8 +35,8 @@
 //! }
 //! ```
 //!
-//! A node listens on loopback unless [`NodeBuilder::listen`] says otherwise, and anyone who reaches it can join.
-//! [`NodeBuilder::private`] admits only those whom it has [invited](Node::invite).
+//! A node listens on loopback unless [`NodeBuilder::listen`] says otherwise, and admits only those whom it has
+//! [invited](Node::invite). [`NodeBuilder::open_network`] lets anyone join.
 //!
 //! # Serve jobs and requests
 //!

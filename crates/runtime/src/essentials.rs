@@ -41,8 +41,9 @@ impl Node {
         NodeBuilder::open(path).await?.spawn().await
     }
 
-    /// Links to the node that issued a ticket, and returns its DID. The text is an open node's
-    /// [`own_ticket`](Self::own_ticket), an [invitation](Self::invite) to a private overlay, or the output of `overlane invite`.
+    /// Links to the node that issued a ticket, and returns its DID. The text is an [invitation](Self::invite), or
+    /// the output of `overlane invite`. An [open](NodeBuilder::open_network) node also takes another's
+    /// [`own_ticket`](Self::own_ticket).
     ///
     /// The node is saved under `peers` in the home's `config.toml`, so the link comes back after an outage or a restart.
     /// A name in the ticket becomes a contact. The first join needs the other node online. A repeat, as at every start
@@ -52,8 +53,8 @@ impl Node {
     /// # use overlane_runtime::{Node, NodeBuilder};
     /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # let ann = overlane_runtime::testing::node().await?;
-    /// let ben = NodeBuilder::in_memory()?.name("ben").spawn().await?;
-    /// ann.join_ticket(&ben.own_ticket()?).await?;
+    /// let ben = NodeBuilder::in_memory()?.team().name("ben").spawn().await?;
+    /// ann.join_ticket(&ben.invite(Default::default()).await?.to_string()).await?;
     /// ann.message_to("ben", "hello").await?.delivered().await?;
     /// # Ok(()) }
     /// ```

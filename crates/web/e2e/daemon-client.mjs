@@ -69,6 +69,14 @@ test("a new home saves no ephemeral port", LIMIT, async () => {
   assert.ok(Number(port) >= 1024 && Number(port) < 32768, port);
 });
 
+test("a node is closed unless opened, and refuses an option that its daemon contradicts", LIMIT, async (context) => {
+  const [hub, ann] = await Promise.all([open(join(root, "opened"), { open: true }), open(join(root, "closed"))]);
+  context.after(() => Promise.all([hub.close(), ann.close()]));
+  await assert.rejects(ann.join(await hub.invite()), { code: "overlay/closed" });
+  await assert.rejects(open(join(root, "closed"), { open: true }), { code: "overlay/closed" });
+  await assert.rejects(open(join(root, "opened"), { team: true }), { code: "overlay/not_private" });
+});
+
 test("the manual's example runs, and the declarations check it", LIMIT, async () => {
   const [, example] = readFileSync("docs/reference/clients.md", "utf8").match(/```js\n(.*?)```/s) ?? [];
   writeFileSync(join(root, "example.mjs"), example);

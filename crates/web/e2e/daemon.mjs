@@ -17,7 +17,8 @@ export class Daemon {
   port = nextPort++;
   url = `http://10.0.0.2:${this.port}`;
   did = "";
-  env = inherited;
+  /** @type {NodeJS.ProcessEnv} Tabs join by URL, unless a test asks for a private overlay. */
+  env = { ...inherited, OVERLANE_OPEN: "1" };
   /** The daemon's standard error, which a failed test prints. */
   log = "";
   /** @type {import("node:child_process").ChildProcess | undefined} */

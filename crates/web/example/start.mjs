@@ -24,7 +24,8 @@ async function invite(url) {
 function startDaemon() {
   /** @param {string[]} args */
   const overlane = (...args) => execFileSync(OVERLANE, ["--home", EXAMPLE_HOME, ...args], { encoding: "utf8", stdio: "pipe" });
-  if (!existsSync(join(EXAMPLE_HOME, "config.toml"))) overlane("init", "--listen", `127.0.0.1:${port + 1}`);
+  // The room is public: every tab that loads the page may join.
+  if (!existsSync(join(EXAMPLE_HOME, "config.toml"))) overlane("init", "--open", "--listen", `127.0.0.1:${port + 1}`);
   const daemon = spawn(OVERLANE, ["--home", EXAMPLE_HOME, "run"], { stdio: ["ignore", "ignore", "inherit"] });
   daemon.on("exit", (code) => process.exit(code ?? 1));
   process.on("exit", () => daemon.kill());

@@ -135,7 +135,7 @@ class Site:
         self.daemon.wait()
 
     def _create(self, home: Path, address: str) -> None:
-        self.cli(home, "init", "--listen", address)
+        self.cli(home, "init", "--open", "--listen", address)
         for key, value in ("queue.retry_ms", "5"), ("links.bind", "127.0.0.1"), ("links.ports", "any"):
             self.cli(home, "config", "set", key, value)
 

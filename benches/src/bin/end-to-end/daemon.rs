@@ -117,6 +117,7 @@ impl Daemon {
             .arg("--home")
             .arg(self.path(""))
             .args(args)
+            .env("OVERLANE_OPEN", "1")
             .stdin(Stdio::null());
         command
     }

@@ -118,9 +118,8 @@ class Home:
             with suppress(ProcessLookupError):
                 process.kill()
 
-    def create(self, listen: str | None, private: bool, team: bool) -> None:
+    def create(self, listen: str | None, flags: list[str]) -> None:
         """Creates the account if there is none. The port is saved, so that tickets outlive a restart."""
-        flags = ["--private"] * private + ["--team"] * team
         self.run("init", "--if-missing", f"--listen={listen or free_address()}", *flags)
 
     def start(self, listen: str | None, settings: Mapping[str, str]) -> None:

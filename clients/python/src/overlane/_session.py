@@ -37,8 +37,10 @@ class NodeOptions(TypedDict, total=False):
     """Whether to start a daemon if the home has none, which is the default."""
     listen: str
     """`HOST:PORT` of a started daemon. A new home gets a free loopback port by default."""
+    open: bool
+    """Lets anyone who knows the node's URL join it and send to it. Otherwise a new home founds a team."""
     private: bool
-    """Makes a new home the owner of a private overlay."""
+    """Makes a new home the owner of a private overlay without a team's settings."""
     team: bool
     """Like `private`, with published names and a week of held mail. A started daemon's home saves it, like `--team`."""
     settings: Mapping[str, str]
@@ -144,18 +146,31 @@ class Session:
 
     async def _identify(self) -> str | OverlaneError:
         try:
-            return str((await self.api.call("GET", "/v1/status"))["did"])
+            status = await self.api.call("GET", "/v1/status")
         except OverlaneError as error:
             if error.code != "app/forbidden":
                 raise
             return error
+        self._check_access(status["open"])
+        return str(status["did"])
+
+    def _check_access(self, is_open: bool) -> None:
+        """Refuses the options that a running daemon contradicts."""
+        options, remedy = self._options, "stop it, or leave out the option"
+        if is_open and (options.get("private") or options.get("team")):
+            raise OverlaneError("overlay/not_private", "usage", f"the running daemon is open, not private; {remedy}")
+        if not is_open and options.get("open"):
+            raise OverlaneError("overlay/closed", "usage", f"the running daemon is not open; {remedy}")
 
     def _create(self) -> None:
         options = self._options
-        self.home.create(options.get("listen"), options.get("private", False), options.get("team", False))
+        flags = [f"--{name}" for name in ("open", "private", "team") if options.get(name)]
+        self.home.create(options.get("listen"), flags)
 
     def _start(self) -> None:
-        self.home.start(self._options.get("listen"), self._options.get("settings", {}))
+        options = self._options
+        access = {"open": "true"} if options.get("open") else {}
+        self.home.start(options.get("listen"), {**options.get("settings", {}), **access})
 
     async def _supervise(self, attached: Future[None] | None) -> None:
         """Runs on its own thread, so that the daemon stays when the application cancels its tasks."""

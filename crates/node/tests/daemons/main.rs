@@ -39,6 +39,7 @@ mod cli_service;
 mod cli_socket;
 mod cli_start;
 mod cli_tour;
+mod closed;
 mod contacts;
 mod damaged_stores;
 mod delivery_chaos;

@@ -17,9 +17,11 @@ use crate::ports::reserved_address;
 /// Under `cargo test` all tests share one process, which macOS gives 256 descriptors.
 const OPEN_FILES: u64 = 8_192;
 
-/// A temporary directory for a home that is not yet initialised.
+/// A temporary directory for a home that is not yet initialised. Its commands have `OVERLANE_OPEN=1`, so that tests
+/// can link nodes by their URLs, unless it is made [`by_default`](Self::by_default).
 pub(crate) struct Place {
     pub(crate) dir: TempDir,
+    is_open: bool,
 }
 
 /// The exit code and output of a command.
@@ -33,8 +35,19 @@ pub(crate) struct Answer {
 impl Place {
     pub(crate) fn new() -> Self {
         overlane_os::raise_open_files(OPEN_FILES).expect("a limit within the hard one");
-        let dir = tempfile::tempdir().expect("a temporary folder");
-        Self { dir }
+        Self::in_dir(tempfile::tempdir().expect("a temporary folder"))
+    }
+
+    pub(crate) fn in_dir(dir: TempDir) -> Self {
+        Self { dir, is_open: true }
+    }
+
+    /// A place whose commands have a user's environment, in which a new home is closed.
+    pub(crate) fn by_default() -> Self {
+        Self {
+            is_open: false,
+            ..Self::new()
+        }
     }
 
     /// Initialises a node that listens on any free port.
@@ -72,6 +85,7 @@ impl Place {
         command
             .env_remove("XDG_DATA_HOME")
             .env("OVERLANE_HOME", self.home());
+        command.envs(self.is_open.then_some(("OVERLANE_OPEN", "1")));
         command.current_dir(self.dir.path()).stdin(Stdio::null());
         command
     }

@@ -24,7 +24,7 @@ export class Daemon {
   }
 
   async init() {
-    await this.overlane("init", "--listen", "127.0.0.1:0");
+    await this.overlane("init", "--open", "--listen", "127.0.0.1:0");
     return this;
   }
 

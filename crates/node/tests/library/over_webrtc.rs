@@ -146,7 +146,7 @@ impl RecordStore for Panicking {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_store_that_panics_is_a_store_that_failed() {
     let account = Account::ed25519(Zeroizing::new([1; 32])).expect("an account");
-    let here = Node::builder().account(account).store(Box::new(Panicking));
+    let here = Node::builder().open_network(true).account(account).store(Box::new(Panicking));
     let here = here.spawn().await.expect("a node");
     let there = builder(2, &MemoryStore::new())
         .spawn()
@@ -270,6 +270,7 @@ async fn a_caller_that_goes_away_abandons_only_its_wait() {
 async fn without_a_store_a_node_runs_and_refuses() {
     let account = Account::ed25519(Zeroizing::new([2; 32])).expect("an account");
     let there = Node::builder()
+        .open_network(true)
         .account(account)
         .spawn()
         .await

@@ -26,6 +26,7 @@ pub(crate) fn account(seed: u8) -> Account {
 pub(crate) fn builder(number: u8, store: &MemoryStore) -> NodeBuilder {
     overlane_os::raise_open_files(OPEN_FILES).expect("a limit within the hard one");
     Node::builder()
+        .open_network(true)
         .account(account(number))
         .store(Box::new(store.clone()))
 }

@@ -8,6 +8,8 @@ mount -t tmpfs netns /run/netns
 mount -t tmpfs shm /dev/shm
 ip link set lo up
 unset http_proxy https_proxy all_proxy no_proxy HTTP_PROXY HTTPS_PROXY ALL_PROXY NO_PROXY
+# Most cases link nodes by their URLs. --private, --team and invitations outrank this.
+export OVERLANE_OPEN=1
 declare -A PID=()
 
 # fail MESSAGE: ends the case, with the logs and the status of every running node.

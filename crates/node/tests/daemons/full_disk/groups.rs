@@ -13,7 +13,7 @@ use crate::support::Place;
 fn cli_a_group_leaves_room_for_messages_and_can_be_left_on_a_full_disk() {
     let Some(disk) = Disk::of("60m") else { return };
     let dir = TempDir::new_in(&disk.root).expect("a folder on it");
-    let (device, hub) = (init(Place { dir }), init(Place::new()));
+    let (device, hub) = (init(Place::in_dir(dir)), init(Place::new()));
     let (small, large) = (device.daemon(), hub.daemon());
     run(&device, &["peer", "add", large.url()]);
     run(&hub, &["group", "create", "team"]);

@@ -145,7 +145,7 @@ async fn mail_holder_with_a_full_disk_loses_nothing() {
         return;
     };
     let dir = TempDir::new_in(&disk.root).expect("a folder on it");
-    let place = Place { dir };
+    let place = Place::in_dir(dir);
     let made = place.overlane(["init", "--listen", "127.0.0.1:0", "--store", "journal"]);
     assert_eq!(made.code, 0, "{made:?}");
     let holder = Node::at(place, MAILS_KEPT);

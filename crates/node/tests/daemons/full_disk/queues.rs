@@ -15,7 +15,7 @@ const DISK: &str = "48m";
 
 pub(super) fn node_on(disk: &Disk) -> Place {
     let dir = TempDir::new_in(&disk.root).expect("a folder on it");
-    let place = Place { dir };
+    let place = Place::in_dir(dir);
     assert_eq!(place.overlane(["init", "--listen", "127.0.0.1:0"]).code, 0);
     place
 }

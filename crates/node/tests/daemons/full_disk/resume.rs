@@ -15,7 +15,7 @@ use crate::support::Place;
 
 fn place_on(disk: &Disk) -> Place {
     let dir = TempDir::new_in(&disk.root).expect("a folder on it");
-    Place { dir }
+    Place::in_dir(dir)
 }
 
 #[test]
