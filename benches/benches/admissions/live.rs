@@ -26,7 +26,11 @@ impl LivePair {
     pub(crate) async fn start(folder: &Path) -> Result<Self> {
         let open = async |name| -> Result<Node> {
             let builder = NodeBuilder::open(folder.join(name)).await?;
-            Ok(builder.open_network(true).listen(SocketAddr::new(host()?, 0)).spawn().await?)
+            Ok(builder
+                .open_network(true)
+                .listen(SocketAddr::new(host()?, 0))
+                .spawn()
+                .await?)
         };
         let sender = open("sender").await?;
         let receiver = open("receiver").await?;

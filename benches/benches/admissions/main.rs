@@ -141,8 +141,14 @@ fn real_node(c: &mut Criterion) {
             group.bench_function(BenchmarkId::new(name, origins), |bencher| {
                 let home = scratch.path().join("home");
                 let length = has_runs.then(|| *run_length.get_or_insert_with(measure_length));
-                let start =
-                    async { Loaded::start(NodeBuilder::open(home).await?.open_network(true), origins, length).await };
+                let start = async {
+                    Loaded::start(
+                        NodeBuilder::open(home).await?.open_network(true),
+                        origins,
+                        length,
+                    )
+                    .await
+                };
                 let loaded = loaded.get_or_insert_with(|| or_panic(runtime.block_on(start)));
                 bencher.iter_custom(|iters| or_panic(runtime.block_on(loaded.admit(count(iters)))));
             });

@@ -338,7 +338,8 @@ pub(crate) async fn stream(from: &Node, to: &Node, count: usize) -> Result<Insta
 pub(crate) async fn real_run_length(folder: &Path) -> Result<usize> {
     let from = Node::open(folder.join("from")).await?;
     let to = Node::open(folder.join("to")).await?;
-    from.join_ticket(&to.invite(Default::default()).await?.to_string()).await?;
+    from.join_ticket(&to.invite(Default::default()).await?.to_string())
+        .await?;
     let before = from.seen(|peer| peer.run_counts()).await?;
     stream(&from, &to, 16_384).await?;
     let length = from

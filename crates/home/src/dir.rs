@@ -235,7 +235,9 @@ impl HomeDir {
         config: &Config,
         key_lock: &KeyLock,
     ) -> Result<(), HomeError> {
-        self.make(config, false, || key::write(&self.key_path(), account, key_lock))
+        self.make(config, false, || {
+            key::write(&self.key_path(), account, key_lock)
+        })
     }
 
     /// Like [`init`](Self::init), for an account that has just been generated. The home [founds](Self::is_founder) a
@@ -249,7 +251,9 @@ impl HomeDir {
         config: &Config,
         key_lock: &KeyLock,
     ) -> Result<(), HomeError> {
-        self.make(config, true, || key::write(&self.key_path(), account, key_lock))
+        self.make(config, true, || {
+            key::write(&self.key_path(), account, key_lock)
+        })
     }
 
     /// Like [`init`](Self::init), for a home whose account key is kept elsewhere.

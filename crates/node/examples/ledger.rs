@@ -83,11 +83,7 @@ async fn consume(dir: &Path, crash: &str) -> Result {
 /// Runs the consumer as a child process, and sends it SIGKILL when it reaches `crash`.
 fn run_consumer(dir: &Path, crash: &str) -> Result {
     let mut command = Command::new(std::env::current_exe()?);
-    let mut child = command
-        .arg(dir)
-        .arg(crash)
-        .stdout(Stdio::piped())
-        .spawn()?;
+    let mut child = command.arg(dir).arg(crash).stdout(Stdio::piped()).spawn()?;
     for line in BufReader::new(child.stdout.take().ok_or("no pipe")?).lines() {
         let line = line?;
         if line == crash {

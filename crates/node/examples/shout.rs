@@ -11,7 +11,8 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let dir = std::env::temp_dir().join(format!("overlane-shout-{}", std::process::id()));
     let ann = Node::open(dir.join("ann")).await?;
     let ben = Node::open(dir.join("ben")).await?;
-    ann.join_ticket(&ben.invite(Default::default()).await?.to_string()).await?;
+    ann.join_ticket(&ben.invite(Default::default()).await?.to_string())
+        .await?;
     ann.contacts().add("ben", ben.did()).await?;
     let worker = Worker::new(ben.receiver().namespace("shout"));
     let mark = String::from("!"); // any state, such as a database pool

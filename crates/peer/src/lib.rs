@@ -389,7 +389,11 @@ impl Peer {
         let Some(peer) = self.links.down(link) else {
             return;
         };
-        if self.links.link(link).is_some_and(|state| state.visit.is_some()) {
+        if self
+            .links
+            .link(link)
+            .is_some_and(|state| state.visit.is_some())
+        {
             return self.visit_down(link, peer, now);
         }
         let reason = reason.to_owned();

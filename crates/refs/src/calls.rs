@@ -122,7 +122,13 @@ impl References {
     }
 
     /// Answers a call to the bootstrap object, in the commit that received it.
-    fn answer_bootstrap(&mut self, from: Source, body: &Body<Local>, result: Option<LocalPromise>, now_ms: u64) {
+    fn answer_bootstrap(
+        &mut self,
+        from: Source,
+        body: &Body<Local>,
+        result: Option<LocalPromise>,
+        now_ms: u64,
+    ) {
         let outcome = match BootstrapCall::read(&body.bytes) {
             Ok(BootstrapCall::Redeem(secret)) if self.may_redeem(from) => self.redeemed(&secret),
             _ => Outcome::broken(Reason::UNKNOWN_TICKET),
@@ -138,7 +144,11 @@ impl References {
         };
         let gate = self.policies.gate();
         let is_member = |did| gate.check(did).is_ok();
-        gate.serves_strangers() || self.remotes.get(link).is_some_and(|remote| is_member(remote.did))
+        gate.serves_strangers()
+            || self
+                .remotes
+                .get(link)
+                .is_some_and(|remote| is_member(remote.did))
     }
 
     fn redeemed(&mut self, secret: &[u8; 32]) -> Outcome<Local> {

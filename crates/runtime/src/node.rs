@@ -188,7 +188,11 @@ impl Node {
 
     /// As [`connect`](Self::connect), for the URL in the ticket of an object or group. That node introduces nobody.
     /// The link to an object's `owner` may be a visit.
-    pub(crate) async fn connect_for_ticket(&self, url: &str, owner: Option<Did>) -> Result<Did, NodeError> {
+    pub(crate) async fn connect_for_ticket(
+        &self,
+        url: &str,
+        owner: Option<Did>,
+    ) -> Result<Did, NodeError> {
         let url = crate::input::complete_url(url);
         // A shutdown waits for the dial's socket, which a future that is no longer polled would hold for ever.
         // Dropping the set cancels the dial.
@@ -210,7 +214,10 @@ impl Node {
         };
         let (link, peer) = (dialed.link, dialed.peer);
         if self.parts().registrar.gate().visit(peer).is_some() {
-            let opened = self.parts().waits.until(move |host| host.has_reference_link(peer));
+            let opened = self
+                .parts()
+                .waits
+                .until(move |host| host.has_reference_link(peer));
             return match timeout(UP_WITHIN, opened).await {
                 Ok(()) => Ok(peer),
                 Err(_) => Err(NodeError::Link(LinkError::Unknown(link))),

@@ -233,7 +233,8 @@ pub(super) fn load(home: &Home, is_detailed: bool) -> Result<OverlayReport, Fail
     super::standby::refresh_files(home)?;
     let membership = home.membership(&home.settings(&Sources::of_process())?)?;
     let report = OverlayReport::of(membership.as_ref());
-    let Some(membership) = membership.filter(|membership| is_detailed && !membership.is_closed()) else {
+    let Some(membership) = membership.filter(|membership| is_detailed && !membership.is_closed())
+    else {
         return Ok(report);
     };
     // `contact list` reports damaged contacts.

@@ -111,7 +111,11 @@ fn an_open_network_needs_the_setting_and_says_so() {
     assert!(!new.home().exists());
 
     let (ann, mut daemon) = running(&[]);
-    for command in [&["join", &open][..], &["join", "--open", &open], &["start", "--open"]] {
+    for command in [
+        &["join", &open][..],
+        &["join", "--open", &open],
+        &["start", "--open"],
+    ] {
         ann.overlane(command.iter().chain(&["--json"]))
             .is_refused(2, "overlay/closed");
     }
@@ -126,7 +130,11 @@ fn an_open_network_needs_the_setting_and_says_so() {
 
 #[test]
 fn the_environment_opens_a_default_home_but_no_chosen_overlay() {
-    for (flags, opens) in [(&[][..], true), (&["--private"], false), (&["--team"], false)] {
+    for (flags, opens) in [
+        (&[][..], true),
+        (&["--private"], false),
+        (&["--team"], false),
+    ] {
         let (place, mut daemon) = running(flags);
         daemon.running.terminate();
         let mut command = place.command(["run", "--json"]);
@@ -188,7 +196,11 @@ fn an_imported_or_restored_account_founds_no_team() {
 fn an_open_home_of_an_earlier_release_stays_open() {
     let (place, mut daemon) = running(&["--open"]);
     daemon.running.terminate();
-    fs::write(place.home().join("config.toml"), "listen = \"127.0.0.1:0\"\n").expect("a file");
+    fs::write(
+        place.home().join("config.toml"),
+        "listen = \"127.0.0.1:0\"\n",
+    )
+    .expect("a file");
     for marker in ["closed-1.marker", "founder-1.marker"] {
         fs::remove_file(place.home().join(marker)).expect("a marker");
     }
@@ -222,7 +234,10 @@ fn law_a_lone_founders_ticket_opens_only_its_file() {
     eventually(|| run_json(&cem, &["status"])["links"][0].is_null());
     let (late, _late) = running(&[]);
     let refused = late.overlane(["fetch", &shared, "-o", "fetched.bin", "--json"]);
-    assert!(refused.code != 0 && refused.out.contains("overlay/"), "{refused:?}");
+    assert!(
+        refused.code != 0 && refused.out.contains("overlay/"),
+        "{refused:?}"
+    );
 }
 
 #[test]
@@ -240,7 +255,10 @@ async fn embedded_nodes_are_closed_and_still_share_objects() -> anyhow::Result<(
     let ben = Node::open(dir.path().join("ben")).await?;
     let url = ann.url().expect("a URL").to_owned();
     assert!(ann.members().publishes_names());
-    assert_eq!(ann.own_ticket().expect_err("closed").code(), "overlay/closed");
+    assert_eq!(
+        ann.own_ticket().expect_err("closed").code(),
+        "overlay/closed"
+    );
     assert!(ben.connect(&url).await.is_err());
 
     let greeter = || Object::new(()).method("greet", async |(), ()| Ok("hello"));

@@ -146,7 +146,10 @@ impl RecordStore for Panicking {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_store_that_panics_is_a_store_that_failed() {
     let account = Account::ed25519(Zeroizing::new([1; 32])).expect("an account");
-    let here = Node::builder().open_network(true).account(account).store(Box::new(Panicking));
+    let here = Node::builder()
+        .open_network(true)
+        .account(account)
+        .store(Box::new(Panicking));
     let here = here.spawn().await.expect("a node");
     let there = builder(2, &MemoryStore::new())
         .spawn()

@@ -97,12 +97,17 @@ impl Peer {
         let Some(peer) = self.links.link(link).map(|it| it.peer) else {
             return Ok(());
         };
-        let is_visit = self.links.link(link).is_some_and(|state| state.visit.is_some());
+        let is_visit = self
+            .links
+            .link(link)
+            .is_some_and(|state| state.visit.is_some());
         if !is_visit {
             self.policies.member(peer)?;
         }
         match frame.map_err(VerifyError::from)? {
-            LinkFrame::Ack(ack) if !is_visit => self.delivery_service(now).take_link_ack(peer, ack)?,
+            LinkFrame::Ack(ack) if !is_visit => {
+                self.delivery_service(now).take_link_ack(peer, ack)?
+            }
             LinkFrame::Block(body) => {
                 self.report_block(BlockEvent::Received(peer, body.to_vec().into()));
             }

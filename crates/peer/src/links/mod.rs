@@ -152,7 +152,9 @@ impl LinkTable {
     /// The link for messages to `peer`: the one that came up last. A link comes up only if it wins
     /// against every other link to its peer, so it supersedes them whatever its id.
     pub(crate) fn to(&self, peer: Did) -> Option<LinkId> {
-        let to_peer = self.of(peer).filter(|(_, link)| link.carries() && link.visit.is_none());
+        let to_peer = self
+            .of(peer)
+            .filter(|(_, link)| link.carries() && link.visit.is_none());
         let last = to_peer.max_by_key(|(_, link)| link.order_up);
         last.map(|(link, _)| link)
     }
@@ -195,7 +197,10 @@ impl LinkTable {
 
     /// Every link that is up and its peer, in the order they came up. Visits are left out.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (LinkId, Did)> {
-        let up = self.links.iter().filter(|(_, link)| link.up && link.visit.is_none());
+        let up = self
+            .links
+            .iter()
+            .filter(|(_, link)| link.up && link.visit.is_none());
         up.map(|(&id, link)| (id, link.peer))
     }
 

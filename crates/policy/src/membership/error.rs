@@ -61,7 +61,9 @@ impl Coded for Denied {
 #[non_exhaustive]
 pub enum MembershipError {
     /// A ticket for an open network was to be made or used, and this node is not open.
-    #[error("this node is closed, so it neither takes nor gives a ticket for an open network, which anyone can join")]
+    #[error(
+        "this node is closed, so it neither takes nor gives a ticket for an open network, which anyone can join"
+    )]
     Closed,
     /// The node is in an open network, or in none.
     #[error("this node is not in a private overlay")]

@@ -77,7 +77,8 @@ impl Gate {
 
     /// Whether this node's tickets for files and objects work for whoever holds them.
     pub fn serves_strangers(&self) -> bool {
-        self.current().is_none_or(|membership| membership.is_alone())
+        self.current()
+            .is_none_or(|membership| membership.is_alone())
     }
 
     /// Whether this node accepts an offer that asks for a visit.

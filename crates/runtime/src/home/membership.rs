@@ -28,7 +28,11 @@ impl Home {
     /// The home has no account, or the file is damaged or contradicts `settings`.
     pub fn membership(&self, settings: &Settings) -> Result<Option<Membership>, NodeError> {
         let node = (settings.config.network, self.account_key()?.0.did());
-        Ok(at_start(self.read_membership()?, self.choice(settings), node)?)
+        Ok(at_start(
+            self.read_membership()?,
+            self.choice(settings),
+            node,
+        )?)
     }
 
     pub(super) fn choice(&self, settings: &Settings) -> Choice {

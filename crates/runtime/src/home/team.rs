@@ -104,7 +104,10 @@ enum TeamChange {
 }
 
 /// Gives a new home its default team, or ends the team of a lone founder that is to be open.
-pub(crate) async fn prepare(mut builder: NodeBuilder, home: Home) -> Result<NodeBuilder, NodeError> {
+pub(crate) async fn prepare(
+    mut builder: NodeBuilder,
+    home: Home,
+) -> Result<NodeBuilder, NodeError> {
     let chosen = (builder.overlay.choice, builder.overlay.is_own);
     let (network, settings) = (builder.network, builder.home_settings.clone());
     let change = move || home.change_team(chosen, network, settings.as_deref());
@@ -113,7 +116,9 @@ pub(crate) async fn prepare(mut builder: NodeBuilder, home: Home) -> Result<Node
     match change.map_err(|_| NodeError::Broken)?? {
         Some(TeamChange::Founded) => {
             // What the program has set on the builder stays too.
-            if !is_chosen(settings, LIFETIME_KEY) && builder.inbox_lifetime_ms == MAIL_LIFE_DEFAULT_MS {
+            if !is_chosen(settings, LIFETIME_KEY)
+                && builder.inbox_lifetime_ms == MAIL_LIFE_DEFAULT_MS
+            {
                 builder.inbox_lifetime_ms = LIFETIME_MS;
             }
             if !is_chosen(settings, COPIES_KEY) && builder.inbox_copies == 0 {

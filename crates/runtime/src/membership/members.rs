@@ -101,7 +101,10 @@ impl Members {
     /// # Errors
     /// [`MembershipError::NotPrivate`]
     pub fn list_without_backlog(&self) -> Result<Vec<MemberStatus>, NodeError> {
-        let membership = self.0.membership().filter(|membership| !membership.is_closed());
+        let membership = self
+            .0
+            .membership()
+            .filter(|membership| !membership.is_closed());
         let membership = membership.ok_or(MembershipError::NotPrivate)?;
         let mut seen = self.0.parts().registrar.sightings().all();
         let own = Sighting {
@@ -164,7 +167,10 @@ impl Members {
     /// # Errors
     /// [`MembershipError::NotPrivate`]
     pub fn accounts(&self) -> Result<Vec<Did>, NodeError> {
-        let membership = self.0.membership().filter(|membership| !membership.is_closed());
+        let membership = self
+            .0
+            .membership()
+            .filter(|membership| !membership.is_closed());
         let membership = membership.ok_or(MembershipError::NotPrivate)?;
         Ok(other_members(&membership, &self.0.contacts().list()))
     }

@@ -27,8 +27,10 @@ use tokio::time::timeout;
 use super::refusals::{Refusals, RefusedNode};
 use super::renewals::Renewals;
 use super::sightings::{SAVE_LINKS, SAVE_NEWS, Sightings};
-use super::{Choice, Denied, Membership, MembershipError, MembershipStore, OverlaySettings, at_start};
 use super::start::refuse_restored_founder;
+use super::{
+    Choice, Denied, Membership, MembershipError, MembershipStore, OverlaySettings, at_start,
+};
 use crate::contacts::{ContactList, Contacts, valid_name};
 use crate::runtime::{Clock, Command, Identity};
 

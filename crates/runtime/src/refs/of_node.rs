@@ -249,7 +249,8 @@ impl Node {
             if may_dial {
                 let reached = self.reach(ticket.peer, ticket.url.as_deref()).await;
                 reached.map_err(|error| self.explain_absence(ticket.peer, error))?;
-            } else if !self.has_link_to(ticket.peer).await && self.ping(ticket.peer).await.is_err() {
+            } else if !self.has_link_to(ticket.peer).await && self.ping(ticket.peer).await.is_err()
+            {
                 return Err(ReferenceError::Unreachable { peer: ticket.peer }.into());
             }
             let ask = Ask::Redeem(ticket.peer, ticket.secret());

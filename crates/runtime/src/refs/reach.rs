@@ -37,7 +37,9 @@ impl Node {
     async fn unlinked(&self, owner: Did) -> bool {
         if self.parts().registrar.gate().visit(owner).is_some() {
             let waits = &self.parts().waits;
-            waits.until(move |host| !host.has_reference_link(owner)).await;
+            waits
+                .until(move |host| !host.has_reference_link(owner))
+                .await;
             return self.seen(|_| ()).await.is_ok();
         }
         let mut up = self.parts().up.clone();
@@ -112,10 +114,12 @@ impl Node {
         let error = match url {
             Some(url) => match self.connect_for_ticket(url, Some(owner)).await {
                 Ok(found) if found == owner => return Ok(()),
-                Ok(found) | Err(NodeError::Link(LinkError::OtherSigner { found, .. })) => RedeemError::OtherNode {
-                    wanted: owner,
-                    found,
-                },
+                Ok(found) | Err(NodeError::Link(LinkError::OtherSigner { found, .. })) => {
+                    RedeemError::OtherNode {
+                        wanted: owner,
+                        found,
+                    }
+                }
                 // A laptop's ticket has a loopback or private address, which this node may have too.
                 Err(error) if error.code() == "link/itself" => {
                     ReferenceError::Unreachable { peer: owner }.into()

@@ -437,7 +437,9 @@ fn disconnected<R>(cause: &str) -> Outcome<R> {
 }
 
 async fn redial(links: Links, shared: Arc<Shared>, owner: Did, url: String) {
-    let dialled = links.dial_owner(&crate::input::complete_url(&url), owner).await;
+    let dialled = links
+        .dial_owner(&crate::input::complete_url(&url), owner)
+        .await;
     let found = dialled
         .inspect_err(|error| tracing::debug!(%owner, %error, "cannot redial an owner"))
         .ok()

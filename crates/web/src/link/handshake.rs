@@ -170,7 +170,9 @@ impl Links {
         sdp: String,
         carry: impl AsyncFnOnce(Vec<u8>) -> Result<Vec<u8>, LinkError>,
     ) -> Result<(Remote, Vec<u8>, Verified<Answer>), LinkError> {
-        let visited = target.address.and_then(|url| self.gate().visit_at(url, target.did));
+        let visited = target
+            .address
+            .and_then(|url| self.gate().visit_at(url, target.did));
         let sdp = visit::mark(sdp, visited.is_some());
         let (offer, mark) = self.signing().offer(sdp, self.credential(), random()?)?;
         let answer = carry(offer.to_bytes()).await?;
@@ -188,7 +190,8 @@ impl Links {
         if !is_visit {
             self.admit_answer(remote.did, answer.sdp())?;
         }
-        self.gate().note_handshake(remote.did, is_visit.then_some(Visit::Made));
+        self.gate()
+            .note_handshake(remote.did, is_visit.then_some(Visit::Made));
         if let Some(address) = target.address {
             self.report(address, Dial::Answered(remote.did));
         }

@@ -135,7 +135,11 @@ fn create(home: &Home, config: &Config) -> Result<(), Failure> {
     identity::refuse_orphaned_stores(home)?;
     let key_lock = identity::configured_lock(config)?;
     match identity_file() {
-        Some(file) => home.init(&keys::exported(&file, &key_lock)?, &Config::default(), &key_lock)?,
+        Some(file) => home.init(
+            &keys::exported(&file, &key_lock)?,
+            &Config::default(),
+            &key_lock,
+        )?,
         None => home.init_founder(&identity::new_account()?, &Config::default(), &key_lock)?,
     }
     Ok(())
@@ -146,7 +150,8 @@ fn is_private(home: &Home, args: &Run) -> Result<bool, Failure> {
     let settings = home.settings(&args.sources())?;
     let is_chosen = settings.config.overlay_owner.is_some() || !home.is_founder();
     let membership = home.membership(&settings)?;
-    Ok(membership.is_some_and(|membership| !membership.is_closed() && (is_chosen || !membership.is_alone())))
+    Ok(membership
+        .is_some_and(|membership| !membership.is_closed() && (is_chosen || !membership.is_alone())))
 }
 
 /// Stops a node that would be open, or alone, although it was meant to be in a private overlay.
@@ -168,7 +173,10 @@ fn refuse_open(home: &Home, args: &Run) -> Result<(), Failure> {
         return Ok(());
     }
     let remedy = "correct the environment; its file needs plain NAME=VALUE lines, without `export` or a byte-order mark";
-    Err(usage(format!("the node would not be in its private overlay: {cause}")).with_remedy(remedy))
+    Err(usage(format!(
+        "the node would not be in its private overlay: {cause}"
+    ))
+    .with_remedy(remedy))
 }
 
 fn enrol(home: &Home, args: &Run, output: &Output) -> Result<(), Failure> {
@@ -239,7 +247,10 @@ fn apply(home: &Home, ticket: &NodeTicket, args: &Run, output: &Output) -> Resul
     if let Some(invitation) = &ticket.invitation {
         // The clock may not be set yet, so the issuer alone judges the expiry.
         home.accept_invitation_at(invitation, &settings, 0)?;
-    } else if home.membership(&settings)?.is_some_and(|membership| membership.is_alone()) {
+    } else if home
+        .membership(&settings)?
+        .is_some_and(|membership| membership.is_alone())
+    {
         return Err(MembershipError::Closed.into());
     }
     peers::add_without_daemon(home, &url)?;
@@ -280,8 +291,9 @@ impl TicketSource {
 
     fn read(&self) -> Result<String, Failure> {
         match self {
-            Self::Text(text) if text.is_empty() => Err(usage("the ticket is empty")
-                .with_remedy("fill in OVERLANE_TICKET or OVERLANE_TICKET_FILE, or unset both to found a team")),
+            Self::Text(text) if text.is_empty() => Err(usage("the ticket is empty").with_remedy(
+                "fill in OVERLANE_TICKET or OVERLANE_TICKET_FILE, or unset both to found a team",
+            )),
             Self::Text(text) => Ok(unwrapped(text)),
             Self::File(path) => read_file(path).map_err(|failure| transient(&failure)),
         }

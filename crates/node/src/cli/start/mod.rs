@@ -103,7 +103,8 @@ pub(super) fn start(home: &Home, args: &Start, output: &Output) -> Result<Done, 
     if let Some(joined) = &mut started.joined {
         joined.await_link(home, args.wait, output)?;
     }
-    let has_founded = args.team || (started.created && !args.private && !started.open && ticket.is_none());
+    let has_founded =
+        args.team || (started.created && !args.private && !started.open && ticket.is_none());
     if has_founded && !started.was_running && started.name.is_some() && started.url.is_some() {
         team::await_own_name(home);
     }
@@ -201,7 +202,13 @@ impl Steps<'_> {
             background::spawn(home, &flags, &key_lock, wait, output)?;
         }
         let log = home.log_path().display().to_string();
-        let Some(Running { mode, pid, url, open }) = running(home)? else {
+        let Some(Running {
+            mode,
+            pid,
+            url,
+            open,
+        }) = running(home)?
+        else {
             let message = format!("the node has stopped again; see {log}");
             return Err(Failure::new(
                 "cli/start_failed",
@@ -228,7 +235,9 @@ impl Steps<'_> {
     fn create(&self) -> Result<(), Failure> {
         identity::refuse_orphaned_stores(self.home)?;
         let configured = config(self.home)?;
-        let is_invited = self.ticket.is_some_and(|ticket| ticket.invitation.is_some());
+        let is_invited = self
+            .ticket
+            .is_some_and(|ticket| ticket.invitation.is_some());
         if self.ticket.is_some() && !is_invited && !self.args.open && !configured.open {
             return Err(MembershipError::Closed.into());
         }
@@ -267,7 +276,9 @@ impl Steps<'_> {
                 let overlane = &self.output.overlane;
                 Err(failure.with_remedy(format!("run `{overlane} stop`, then this command again; restart a service or container with OVERLANE_PRIVATE=true instead")))
             }
-            "open" | "closed" | "invited" => Ok(home.make_private(&home.settings(&Sources::of_process())?)?),
+            "open" | "closed" | "invited" => {
+                Ok(home.make_private(&home.settings(&Sources::of_process())?)?)
+            }
             _ => {
                 let message = "this node is a member of another account's private overlay";
                 let failure = Failure::new("overlay/already_joined", Fault::Usage, message);
@@ -302,7 +313,12 @@ fn running(home: &Home) -> Result<Option<Running>, Failure> {
             },
         };
         let pid = only_if_running(client.process_id().await)?.flatten();
-        Ok(Some(Running { mode, pid, url, open }))
+        Ok(Some(Running {
+            mode,
+            pid,
+            url,
+            open,
+        }))
     })
 }
 

@@ -57,15 +57,20 @@ async fn the_web_service_serves_logs_no_warning_and_stops_on_sigterm() -> Result
         return Ok(());
     }
     let dir = crate::support::temp_dir()?;
-    let depot = NodeBuilder::in_memory()?.team().name("depot").spawn().await?;
+    let depot = NodeBuilder::in_memory()?
+        .team()
+        .name("depot")
+        .spawn()
+        .await?;
     tokio::spawn(
         Worker::new(depot.receiver().namespace("prices")).run(|_| async { Ok(r#"{"cents":1}"#) }),
     );
     let mut command = Command::new(std::env::current_exe()?);
     command.args(["the_web_service_serves", "--nocapture"]);
-    command
-        .env("SERVICE_HOME", dir.path())
-        .env("SERVICE_TICKET", depot.invite(Default::default()).await?.to_string());
+    command.env("SERVICE_HOME", dir.path()).env(
+        "SERVICE_TICKET",
+        depot.invite(Default::default()).await?.to_string(),
+    );
     let mut service = Service(
         command
             .stdout(Stdio::piped())
