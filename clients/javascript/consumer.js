@@ -157,9 +157,9 @@ export class Consumer {
         await reply(body, { headers });
       },
       replyError: (reason) => reply(String(reason), { failed: true }),
-      nack: async ({ delayMs, reason, unread, ...unknown } = {}) => {
+      nack: async ({ delayMs, reason, unread, park, ...unknown } = {}) => {
         refuseUnknown("nack", unknown);
-        const failed = settle(true, () => node.nack([received.lease], { delayMs, reason, unread }));
+        const failed = settle(true, () => node.nack([received.lease], { delayMs, reason, unread, park }));
         // The prefetched messages wait behind the retry.
         await Promise.all([failed, this.#request.unordered || this.giveBack()]);
       },

@@ -283,7 +283,7 @@ export class OverlaneNode {
 
   /**
    * Calls `handler` with each message. A return acknowledges the message, unless the handler has settled it. An exception
-   * is logged, and the message is retried with backoff until it is parked.
+   * is logged, and the message is retried with backoff until it succeeds.
    * @param {Handler} handler
    * @param {ConsumeOptions} [options]
    * @returns {Promise<import("./records.js").Consumer>}

@@ -133,6 +133,8 @@ export interface ReceiveOptions extends Selection, Abortable {
 }
 
 export interface NackOptions {
+  /** Parks the message instead of retrying it, so that later ones pass it. */
+  park?: boolean | undefined;
   /** Retry after this time, at most 30 days, instead of with backoff. */
   delayMs?: number | undefined;
   /** Why it failed. The first 1,000 bytes are kept with the message. */
@@ -214,7 +216,7 @@ export interface Message extends MessageInfo {
   reply(body: Body, options?: Pick<SendOptions, "headers">): Promise<void>;
   /** Like `reply`, but the caller gets the error `request/failed` with this reason. */
   replyError(reason: string): Promise<void>;
-  /** Counts a failure and retries the message with backoff. The fifth failure parks it. Does nothing once the lease has ended. */
+  /** Counts a failure and retries the message with backoff, or parks it. Does nothing once the lease has ended. */
   nack(options?: NackOptions): Promise<void>;
   /** Lets a timed lease end this long from now. Resolves to false if it had already ended. */
   extend(leaseMs: number): Promise<boolean>;

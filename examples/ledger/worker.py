@@ -32,8 +32,8 @@ def work(db: Connection) -> bool:
                         {"id": message_id, "sender": sender, "body": body},
                     )
             except (psycopg.DataError, psycopg.IntegrityError) as error:
-                db.execute("SELECT overlane.fail(%s, %s)", [message_id, error.diag.message_primary])
-                break  # The sender's later messages wait until this one succeeds or is parked.
+                # No retry can mend it, and the sender's later messages would wait behind it.
+                db.execute("SELECT overlane.park(%s, %s)", [message_id, error.diag.message_primary])
     return bool(messages)
 
 

@@ -46,10 +46,10 @@ export function leasedMessage(received, { api, bodies, settle, ordered }) {
       return bodies.submit([body], ([body]) => reply({ body: Buffer.from(body), headers }));
     },
     replyError: (reason) => reply({ query: { error: true }, body: reasonText(reason) }),
-    nack: async ({ delayMs, reason, unread, ...unknown } = {}) => {
+    nack: async ({ delayMs, reason, unread, park, ...unknown } = {}) => {
       refuseUnknown("nack", unknown);
       const json = { ids: [received.lease], delay: duration(delayMs), reason: reason && reasonText(reason) };
-      const failed = settle("/v1/nack", { query: { unread }, json });
+      const failed = settle("/v1/nack", { query: { unread, park }, json });
       await Promise.all([failed, ordered?.giveBack(failed)]);
     },
     extend: async (leaseMs) => (await api.call("POST", "/v1/extend", { query: { lease: duration(leaseMs) }, body: received.lease })).settled > 0,

@@ -467,7 +467,7 @@ export class OverlaneNode {
 
   /**
    * Calls `handler` with each message, also across restarts of the daemon. A return acknowledges the message, unless the
-   * handler has settled it. An exception is logged, and the message is retried with backoff until it is parked.
+   * handler has settled it. An exception is logged, and the message is retried with backoff until it succeeds.
    * @param {Handler} handler
    * @param {ConsumeOptions} [options]
    * @returns {Promise<import("../records.js").Consumer>}

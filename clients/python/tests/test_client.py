@@ -98,7 +98,7 @@ def test_bodies_headers_and_keys_arrive_unchanged(pair: Pair) -> None:
     ben.ack(again)
 
 
-def test_a_failed_message_is_retried_in_order_and_then_parked(pair: Pair) -> None:
+def test_a_failed_message_is_retried_in_order_until_its_handler_parks_it(pair: Pair) -> None:
     ann, ben = pair
     seen: queue.Queue[Message] = queue.Queue()
 
@@ -107,14 +107,14 @@ def test_a_failed_message_is_retried_in_order_and_then_parked(pair: Pair) -> Non
         if message.text == "later" and message.attempt == 1:
             raise overlane.Retry(0.01, "busy")
         if message.text == "poison":
-            raise ValueError("no \udcff")
+            raise ValueError("no \udcff") if message.attempt < 7 else overlane.Park("hopeless")
 
     ann.send_batch(ben.did, ["first", "later", "poison", "last"], namespace="jobs", wait=60)
     with ben.consume(handle, namespace="jobs", prefetch=10):
-        attempts = [seen.get() for _ in range(9)]
-    assert [it.text for it in attempts] == ["first", "later", "later", *["poison"] * 5, "last"]
-    assert [attempts[n].reason for n in (2, 4, 8)] == ["busy", "ValueError: no ?", None]
-    assert (attempts[8].attempt, seen.empty()) == (1, True)
+        attempts = [seen.get() for _ in range(11)]
+    assert [it.text for it in attempts] == ["first", "later", "later", *["poison"] * 7, "last"]
+    assert [attempts[n].reason for n in (2, 4, 10)] == ["busy", "ValueError: no ?", None]
+    assert (attempts[10].attempt, seen.empty()) == (1, True)
     assert ben.status()["delivery"]["parked"] == 1
     assert ben.receive(namespace="jobs", wait=0) == []
 

@@ -103,8 +103,7 @@ def test_the_guide_s_other_programs(shop: Path) -> None:
     with Node(shop) as node, service("shout.py"):
         assert node.request("self", "hi", namespace="shout", timeout=60).text == "HI"
         sent = node.send("self", b"\xff", namespace="orders")
-        for _ in range(5):
-            node.nack(*node.receive(namespace="orders", wait=60), delay=0, reason="bad")
+        node.nack(*node.receive(namespace="orders", wait=60), park=True, reason="bad")
         assert subprocess.check_output([sys.executable, "parked.py"]).decode() == f"{sent.id} bad b'\\xff'\n1 retried\n"
         assert [(message.id, message.parked) for message in node.queue()] == [(sent.id, False)]
 

@@ -294,7 +294,7 @@ pub const ENTRIES: &[Entry] = &[
     ),
     entry(
         "subscription/full",
-        "A subscription takes no more posts, because its parked posts fill its share of the receive queue or \
+        "A subscription takes no more posts, because its parked or held posts fill its share of the receive queue or \
          the disk is nearly full. Later posts wait in the group's log until retention evicts them.",
         "retry or delete the posts of `{overlane} queue list --parked --namespace NAME`, or free disk space",
     ),

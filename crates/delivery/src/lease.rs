@@ -75,7 +75,8 @@ pub struct Nack {
     pub reason: Option<String>,
     /// It was not processed: count neither the attempt nor a failure, and keep no reason.
     pub unread: bool,
-    /// No retry can succeed: park it now, so that later messages do not wait for it. `unread` overrides this.
+    /// No retry can succeed: park it now, so that later messages do not wait for it. A bare id needs no lease for this.
+    /// `unread` overrides it.
     pub park: bool,
 }
 
@@ -116,6 +117,8 @@ pub(crate) fn reason_bytes(reason: &str) -> Bytes {
 pub struct Outlook {
     /// The messages that it has leased and not settled.
     pub unacked: usize,
-    /// The time until the next retry that its filter selects.
+    /// The time until the next retry that its filter selects. That of a stuck message does not count.
     pub retry_in_ms: Option<u64>,
+    /// The oldest [stuck](crate::FailingMessage::stuck) message that holds this consumer's later ones.
+    pub stuck: Option<MessageId>,
 }

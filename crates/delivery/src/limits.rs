@@ -62,6 +62,13 @@ pub const LEASES_MAX: usize = 65_536;
 /// them. At the limit, nothing is leased until one is due.
 pub const RETRIES_MAX: usize = 131_072;
 
+/// After this many failures a message is parked if its consumer is unordered or keeps crashing, and otherwise reported
+/// as stuck. [`QueueLimits::failures_max`] replaces it.
+pub const FAILURES_MAX: u32 = 5;
+
+/// The failing messages that the statistics name.
+pub const FAILING_LISTED_MAX: usize = 16;
+
 /// The longest delay of a retry.
 pub const DELAY_MAX_MS: u64 = 30 * DAY_MS;
 
@@ -107,8 +114,9 @@ pub struct QueueLimits {
     pub outbox_bytes: u64,
     /// Budget of the receive queue. A sender may hold as much as it leaves free for the others.
     pub queue_bytes: u64,
-    /// A message is parked after this many failed attempts.
-    pub failures_max: u32,
+    /// A message is parked after this many failed attempts, and later ones pass it. Without a limit, an ordered
+    /// consumer skips nothing.
+    pub failures_max: Option<u32>,
     /// The delay of a message's first retry. Later ones wait 4, 16 and then 60 times as long.
     pub retry_ms: u64,
     /// The time to live of a message that does not set one.
@@ -130,7 +138,7 @@ impl Default for QueueLimits {
         Self {
             outbox_bytes: 1 << 30,
             queue_bytes: 1 << 30,
-            failures_max: 5,
+            failures_max: None,
             retry_ms: 1_000,
             ttl_ms: TTL_DEFAULT_MS,
             resends_expired: false,

@@ -62,6 +62,13 @@ impl Filter {
         self
     }
 
+    /// Also selects the messages of declared applications, which a consumer without a namespace leaves alone.
+    #[must_use]
+    pub fn with_apps(mut self) -> Self {
+        self.with_apps = true;
+        self
+    }
+
     /// Selects only this namespace. `tele.*` selects `tele` and every namespace below it.
     #[must_use]
     pub fn namespace(mut self, namespace: impl Into<String>) -> Self {
@@ -99,10 +106,11 @@ impl QueueLimits {
         self
     }
 
-    /// Sets how many failed attempts park a message; 5 by default.
+    /// Parks a message after this many failed attempts, so that later ones pass it. By default, an ordered consumer
+    /// retries it without limit.
     #[must_use]
     pub fn failures_max(mut self, failures: u32) -> Self {
-        self.failures_max = failures;
+        self.failures_max = Some(failures);
         self
     }
 

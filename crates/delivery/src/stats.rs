@@ -84,6 +84,25 @@ pub struct SkipStats {
     pub age_ms: u64,
 }
 
+/// A failed message that later ones of its sender and namespace wait behind.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize))]
+#[non_exhaustive]
+pub struct FailingMessage {
+    /// The message.
+    pub id: crate::MessageId,
+    /// Its sender.
+    pub from: Did,
+    /// Its namespace.
+    pub namespace: String,
+    /// How many attempts have failed.
+    pub failures: u32,
+    /// Whether it was set aside, because it keeps crashing its worker.
+    pub parked: bool,
+    /// Whether it is parked, or has failed [`FAILURES_MAX`](crate::FAILURES_MAX) times and no limit will park it.
+    pub stuck: bool,
+}
+
 /// The state of the outbox and the receive queue.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
@@ -104,6 +123,9 @@ pub struct QueueStats {
     pub retrying: u64,
     /// Messages that are parked.
     pub parked: u64,
+    /// The messages that have failed most often and hold later ones, up to
+    /// [`FAILING_LISTED_MAX`](crate::FAILING_LISTED_MAX).
+    pub failing: Vec<FailingMessage>,
     /// Senders that are held back because their share is full.
     pub blocked_senders: Vec<Did>,
     /// Those of them that are held back in undeclared namespaces.

@@ -25,7 +25,7 @@ use crate::{DeliveryError, NewMessage, RequestId};
 pub const SUBSCRIPTIONS_MAX: usize = 256;
 
 /// A subscription is fed while it has fewer posts than this in the queue, parked ones aside. The rest of its backlog
-/// stays in the log.
+/// stays in the log. The window does not apply while a failed post holds its author's later ones.
 pub const SUBSCRIPTION_WINDOW: u64 = 1_024;
 
 /// A subscription is fed while its posts in the queue, parked ones included, take less than this. They are charged to
@@ -215,6 +215,8 @@ pub(crate) struct Subscription {
     pub(crate) spec: SubscriptionSpec,
     pub(crate) totals: SubscriptionTotals,
     pub(crate) refill: Option<RefillRow>,
+    /// Its failed posts that hold later ones.
+    pub(crate) holds: usize,
     /// Whether `totals` must be written.
     pub(crate) changed: bool,
 }
@@ -269,22 +271,23 @@ impl Subscription {
     }
 
     pub(crate) fn has_room(&self, rows: &mut Rows) -> bool {
+        // One author's held posts could fill the window, which would stop every other author.
+        let is_in_window = self.holds > 0
+            || self.totals.queued.saturating_sub(self.totals.parked) < SUBSCRIPTION_WINDOW;
         // Consumers cannot make room before a refill.
         self.refill.is_some()
-            || self.totals.queued.saturating_sub(self.totals.parked) < SUBSCRIPTION_WINDOW
-                && self.totals.bytes < SUBSCRIPTION_MAX_BYTES
-                && !self.lacks_disk(rows)
+            || is_in_window && self.totals.bytes < SUBSCRIPTION_MAX_BYTES && !self.lacks_disk(rows)
     }
 
     pub(crate) fn state(&self, rows: &mut Rows) -> SubscriptionState {
-        let all_parked = self.totals.parked == self.totals.queued;
+        let is_stuck = self.totals.parked == self.totals.queued || self.holds > 0;
         let is_full = self.totals.bytes >= SUBSCRIPTION_MAX_BYTES || self.lacks_disk(rows);
         SubscriptionState {
             spec: self.spec.clone(),
             key: self.key,
             totals: self.totals,
             created: false,
-            problem: (all_parked && is_full).then_some("subscription/full"),
+            problem: (is_stuck && is_full).then_some("subscription/full"),
             refill: self.refill.clone().map(|row| Refill { key: self.key, row }),
         }
     }
@@ -355,6 +358,7 @@ impl Subscriptions {
             spec,
             totals,
             refill: None,
+            holds: 0,
             changed: false,
         })
     }

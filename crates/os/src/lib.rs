@@ -9,6 +9,7 @@ use std::ops::{Deref, DerefMut};
 use std::path::Path;
 
 mod heap;
+mod reader;
 mod shell;
 pub mod text;
 #[cfg(unix)]
@@ -21,6 +22,7 @@ mod windows;
 use windows as system;
 
 pub use heap::{limit_heap_slack, trim_heap};
+pub use reader::StdoutReader;
 pub use shell::could_not_run;
 pub use system::{
     Dir, access, access_at, check_writable, create_private_dir, create_private_dirs,
@@ -40,6 +42,17 @@ pub const ROOT: u32 = 0;
 /// Like [`stdout_backlog_bytes`], but 0 if that is unknown.
 pub fn unread_stdout_bytes() -> u64 {
     stdout_backlog_bytes().unwrap_or(0)
+}
+
+/// The standard output, if it is a regular file.
+pub fn stdout_file() -> Option<File> {
+    #[cfg(unix)]
+    let owned = std::os::fd::AsFd::as_fd(&io::stdout()).try_clone_to_owned();
+    #[cfg(windows)]
+    let owned = std::os::windows::io::AsHandle::as_handle(&io::stdout()).try_clone_to_owned();
+    let file = File::from(owned.ok()?);
+    // Windows describes a pipe as a file.
+    (!stdout_has_reader() && file.metadata().ok()?.is_file()).then_some(file)
 }
 
 /// The environment variable that names the user's home directory.

@@ -489,7 +489,7 @@ pub const ENTRIES: &[Entry] = &[
     ),
     entry(
         "sql/not_stored",
-        "Moving a large message into SQL failed repeatedly, so it is parked in the receive queue and later ones proceed.",
-        "remove the limit that the message names, then use `{overlane} queue list --parked` and `queue retry ID`",
+        "Moving a large message into SQL failed. It stays in the receive queue, and its sender's later ones wait unless it is parked.",
+        "remove the limit that the message names, then use `{overlane} queue retry ID`; `queue park ID` lets later messages pass it",
     ),
 ];

@@ -75,15 +75,19 @@ pub struct Routes {
     pub moved: Vec<MessageId>,
 }
 
-/// Sets the namespaces that go to SQL, and after how many failures a message is parked. Without
+/// Sets the namespaces that go to SQL, and any limit of failures that parks a message. Without
 /// a list the namespaces stay, so a standby that lacks one routes as the active node did.
 ///
 /// # Errors
 /// The database fails, or the lease has ended.
-pub fn route(lease: &Lease, namespaces: Option<&[String]>, failures_max: u32) -> Stored<Routes> {
+pub fn route(
+    lease: &Lease,
+    namespaces: Option<&[String]>,
+    failures_max: Option<u32>,
+) -> Stored<Routes> {
     const ROUTED: &str = "SELECT name, id FROM overlane_node.sql_namespaces WHERE routed";
     const MOVED: &str = "SELECT unnest(moved) FROM overlane_node.sql_namespaces WHERE NOT routed";
-    let failures_max = i32::try_from(failures_max).unwrap_or(i32::MAX);
+    let failures_max = failures_max.map(|limit| i32::try_from(limit).unwrap_or(i32::MAX));
     let mut writer = lease.own_writer("sql-route")?;
     writer.write(&[(
         "SELECT overlane_node.sql_route(

@@ -17,6 +17,9 @@ const DEPTHS: &str = "
     FROM (SELECT count(*), min(sent_at) AS oldest FROM overlane_node.sql_sends WHERE state = 'pending') pending,
         (SELECT count(*), min(received_at) AS oldest FROM overlane_node.sql_messages) waiting";
 
+const FAILING: &str = "
+    SELECT id, failures FROM overlane_node.sql_messages WHERE failures > 0 ORDER BY failures DESC, position LIMIT 1";
+
 /// A transaction id counts in any database, because every snapshot includes it. A snapshot counts only
 /// in this database, or if a replica reports it. Snapshots copy the oldest id, so its owner comes first.
 const HORIZON: &str = "
@@ -48,6 +51,8 @@ pub struct Sample {
     pub waiting_age_ms: u64,
     /// Received messages that are parked.
     pub parked: u64,
+    /// The id of the waiting message that has failed most often, and how often.
+    pub failing: Option<(String, u32)>,
     /// All messages and sends that have ever entered the tables.
     pub total: u64,
     /// Whether the server vacuums tables by itself.
@@ -93,7 +98,12 @@ impl Monitor {
             Some(row) => Some((column(row, 0)?, column(row, 1)?)),
             None => None,
         };
+        let failing = match self.0.query(FAILING, &[])?.first() {
+            Some(row) => Some((column(row, 0)?, column::<i32>(row, 1)?.unsigned_abs())),
+            None => None,
+        };
         Ok(Sample {
+            failing,
             pending: number(0)?,
             pending_age_ms: number(1)?,
             waiting: number(2)?,

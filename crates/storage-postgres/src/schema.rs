@@ -18,6 +18,7 @@ const MIGRATIONS: &[&str] = &[
         include_str!("sql/4_continuity.sql"),
         include_str!("sql/4_retries.sql"),
     ),
+    include_str!("sql/5_order.sql"),
 ];
 
 /// The version of the schema that this release writes.

@@ -205,7 +205,7 @@ test("the guide's shop runs", LIMIT, async (t) => {
   const order = async () => (await fetch(web.line, { method: "POST", body: "tea", headers: { "idempotency-key": "7" } })).text();
   const id = await order();
   assert.equal(await order(), id);
-  for (let failures = 0; failures < 5; failures++) await (await node.receive()).nack({ delayMs: 0, reason: "bad" });
+  await (await node.receive()).nack({ park: true, reason: "bad" });
   await node.close();
   assert.equal(await run(process.execPath, "parked.mjs"), `${id} bad\n1 retried\n`);
   const worker = await start("worker.mjs");

@@ -220,12 +220,13 @@ export default [
       assert.deepEqual(leases, ["poison", [false, true], "later"]);
 
       const parked = await tab.run(async (node) => {
-        while ((await node.queue({ parked: true })).length === 0) await (await node.receive()).nack({ delayMs: 0, reason: "bad" });
+        for (let failures = 2; failures < 8; failures++) await (await node.receive()).nack({ delayMs: 0 });
+        await (await node.receive()).nack({ park: true, reason: "bad" });
         const listed = await node.queue({ parked: true, bodies: true });
         const read = await Promise.all(listed.map(({ id }) => node.inspect(id)));
         return [...listed, ...read].map((it) => [new TextDecoder().decode(it?.body), it?.reason, it?.failures]);
       });
-      assert.deepEqual(parked, [["poison", "bad", 5], ["poison", "bad", 5]]);
+      assert.deepEqual(parked, [["poison", "bad", 9], ["poison", "bad", 9]]);
     },
   },
   {

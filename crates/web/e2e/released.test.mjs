@@ -100,7 +100,7 @@ async function record(world, release) {
   await tab.receive(1);
   const parked = await deliver("parked");
   await tab.run(async (node) => {
-    while ((await node.queue({ parked: true })).length === 0) await (await node.receive()).nack({ delayMs: 0 });
+    while ((await node.queue({ parked: true })).length === 0) await (await node.receive({ unordered: true })).nack({ delayMs: 0 });
   });
   const waiting = [await deliver("leased"), await deliver("large"), await deliver("waiting")];
   await tab.run(async (node) => void (await node.receive()));

@@ -2,7 +2,7 @@
 // scenarios.py describes what the handler does.
 
 /** @import { OverlaneNode } from "../../../clients/javascript/daemon/index.js" */
-/** @typedef {Record<string, (argument: string) => unknown>} Actions */
+/** @typedef {Record<string, (argument: string, attempt: number) => unknown>} Actions */
 
 /** @param {number | undefined} seconds */
 export const ms = (seconds) => seconds && seconds * 1000;
@@ -26,7 +26,7 @@ export async function startConsumers({ ErrorReply, Retry }, node, { group, time_
   };
   /** @type {Actions} */
   const everyAttempt = {
-    fail: () => Promise.reject(new Error("boom")),
+    fail: (_, attempt) => attempt < 8 && Promise.reject(new Error("boom")),
     refuse: () => Promise.reject(new ErrorReply("no such order")),
     stall: firstAttempt.hang,
     hold,
@@ -39,7 +39,7 @@ export async function startConsumers({ ErrorReply, Retry }, node, { group, time_
   async function handle({ text, attempt }) {
     const [action, argument] = text().split(" ");
     console.error(`begin ${text()} ${attempt}`);
-    await ((attempt === 1 && firstAttempt[action]) || everyAttempt[action])?.(argument);
+    await ((attempt === 1 && firstAttempt[action]) || everyAttempt[action])?.(argument, attempt);
     console.error(`end ${text()} ${attempt}`);
     return action === "object" ? { not: "a body" } : text();
   }

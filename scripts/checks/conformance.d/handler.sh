@@ -5,7 +5,7 @@ hold() { until [ -e release ]; do sleep 0.05; done; }
 
 echo "begin $body $OVERLANE_ATTEMPT" >&2
 case ${body%% *}:$OVERLANE_ATTEMPT in
-  fail:*) exit 1 ;;
+  fail:[1-7]) exit 1 ;;
   refuse:*) printf 'no such order' && exit 65 ;;
   cancel:1) kill -KILL $$ ;;
   hang:1) sleep 600 ;;

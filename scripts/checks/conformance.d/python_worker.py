@@ -33,7 +33,7 @@ def begin(message: overlane.Message) -> list[str]:
     match words:
         case ["cancel" | "hang" | "fork" | "delay" | "unprintable", *_] if message.attempt > 1:
             return ["ok"]
-        case ["fail", *_]:
+        case ["fail", *_] if message.attempt < 8:
             raise ValueError("boom")
         case ["refuse"]:
             raise overlane.ErrorReply("no such order")

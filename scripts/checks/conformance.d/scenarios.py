@@ -4,7 +4,7 @@ Every handler logs `begin BODY ATTEMPT`, acts on the body's first word, logs `en
 body. Actions with a star apply only to the first attempt.
 
     ok        nothing                       hold   waits for the file `release`
-    fail      fails                         fork*  leaves a child process behind, and holds
+    fail      fails seven times             fork*  leaves a child process behind, and holds
     refuse    answers with an error         call   holds, sends a request with a timeout of 1 s, and logs its error
     cancel*   is cancelled, or panics       hang*  never returns
 
@@ -45,8 +45,8 @@ def handler_fails(stage: Stage) -> None:
     stage.worker()
     stage.expect("end ok 1")
     stage.check_alive()
-    assert stage.count("begin fail") == 5 and stage.count(A_FAILURE)
-    assert stage.log().index("begin fail 5") < stage.log().index("begin ok")
+    assert stage.count("begin fail") == 8 and stage.count(A_FAILURE)
+    assert stage.log().index("end fail 8") < stage.log().index("begin ok")
 
 
 @every_client
@@ -238,7 +238,8 @@ def stop_returns_prefetched_messages(stage: Stage) -> None:
 @daemon_libraries
 def handler_always_hangs(stage: Stage) -> None:
     stage.send("stall")
-    stage.ready_worker(time_limit=0.2)
+    stage.ready_worker(time_limit=0.2, unordered=True)
+    until(lambda: stage.node.queue(parked=True, namespace=stage.namespace), "the fifth failure")
     parked = stage.node.queue(parked=True, namespace=stage.namespace)[0]
     assert parked.body == b"stall" and "time limit" in str(parked.reason)
 

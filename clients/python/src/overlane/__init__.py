@@ -1,7 +1,7 @@
 """A client of the Overlane daemon: `Node` blocks, and `AsyncNode` has the same methods for asyncio."""
 
 from ._blocking import Consumer, Group, Live, LiveListener, Node, Subscription
-from ._consumer import AsyncConsumer, ErrorReply, Retry
+from ._consumer import AsyncConsumer, ErrorReply, Park, Retry
 from ._files import Fetched, Share, ShareStatus
 from ._groups import (
     AsyncGroup,
@@ -73,6 +73,7 @@ __all__ = [
     "Outgoing",
     "OverlaneError",
     "Page",
+    "Park",
     "Post",
     "QueuedMessage",
     "Recipient",

@@ -131,7 +131,7 @@ class Node:
         """Starts a thread that calls `handler` with each message.
 
         A return acknowledges the message, and the value is the reply if it is a request. An exception is logged,
-        and the message is retried with backoff until it is parked. The thread outlasts restarts of the daemon.
+        and the message is retried with backoff until it succeeds. The thread outlasts restarts of the daemon.
         A handler that is not a coroutine function sees no event loop.
         """
         require_threads("run a blocking consumer")

@@ -69,6 +69,14 @@ class Retry(Exception):
         self.delay, self.reason = delay, reason
 
 
+class Park(Exception):
+    """A handler raises this if no retry can succeed. The message is set aside with `reason`, and later ones pass it."""
+
+    def __init__(self, reason: str) -> None:
+        super().__init__(reason)
+        self.reason = reason
+
+
 class ErrorReply(Exception):
     """A handler raises this to answer a request with an error. The caller gets `request/failed` with `reason` at once.
 
@@ -340,6 +348,8 @@ class Worker:
         self._started_before_poll.pop(message.id, None)
         if isinstance(error, Retry):
             nack = {"delay": _retry_delay(error.delay), "reason": reason_text(error.reason)}
+        elif isinstance(error, Park):
+            nack = {"reason": reason_text(error.reason)}
         else:
             log.error("attempt %d of message %s failed", message.attempt, message.id, exc_info=error)
             nack = {"reason": reason_text(_describe(error))}
@@ -349,7 +359,7 @@ class Worker:
             self.stop(RuntimeError("too many handlers still run after their time limit; restart this process"))
         # Later messages must wait behind the retry.
         behind = [] if self._options.get("unordered") else self._take_unread()
-        await self._settle("/v1/nack", None, {"ids": [message.lease], **nack})
+        await self._settle("/v1/nack", {"park": isinstance(error, Park)}, {"ids": [message.lease], **nack})
         await self._give_back(behind)
 
     def _take_unread(self) -> list[str]:

@@ -252,7 +252,7 @@ class AsyncNode:
         """Starts a task that calls `handler`, which may be a coroutine function, with each message.
 
         A return acknowledges the message, and the value is the reply if it is a request. An exception is logged,
-        and the message is retried with backoff until it is parked. The task outlasts restarts of the daemon.
+        and the message is retried with backoff until it succeeds. The task outlasts restarts of the daemon.
         """
         return await self._consume(None, handler, **options)
 
@@ -301,13 +301,20 @@ class AsyncNode:
             await self._api.call("POST", "/v1/ack", None, {"ids": _ids(messages)})
 
     async def nack(
-        self, message: Message, *, delay: float | None = None, reason: str | None = None, unread: bool = False
+        self,
+        message: Message,
+        *,
+        delay: float | None = None,
+        reason: str | None = None,
+        unread: bool = False,
+        park: bool = False,
     ) -> None:
-        """Counts a failure, and retries the message after `delay` or with backoff. The fifth failure parks it.
+        """Counts a failure, and retries the message after `delay` or with backoff.
 
-        With `unread`, neither the attempt nor a failure counts.
+        With `unread`, neither the attempt nor a failure counts. With `park`, the message is set aside instead, so that
+        later ones pass it.
         """
-        query = {"delay": duration(delay), "reason": reason and reason_text(reason), "unread": unread}
+        query = {"delay": duration(delay), "reason": reason and reason_text(reason), "unread": unread, "park": park}
         await self._api.call("POST", "/v1/nack", query, {"ids": [message.lease]})
 
     async def extend(self, message: Message, lease: float) -> bool:

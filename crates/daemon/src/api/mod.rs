@@ -197,7 +197,8 @@ pub use overlay::{
     OverlayReport, RefusedNodeReport,
 };
 pub use queue_status::{
-    AppDepthReport, AppReport, BacklogReport, DeliveryReport, DepthReport, SkipReport,
+    AppDepthReport, AppReport, BacklogReport, DeliveryReport, DepthReport, FailingReport,
+    SkipReport,
 };
 pub use reference_peers::{ReferencePeerReport, ReferencePeersReport, ReleasePeerRequest};
 pub use references::{

@@ -26,8 +26,10 @@ pub struct DeliveryReport {
     /// Messages that wait for a retry. Later ones of their sender and namespace may wait behind them.
     #[serde(default)]
     pub retrying: u64,
-    /// Messages that are parked after repeated failures.
+    /// Messages that are parked.
     pub parked: u64,
+    /// Up to 16 failed messages that hold later ones, those with the most failures first.
+    pub failing: Vec<FailingReport>,
     /// Senders that wait because their share of the receive queue is full.
     pub blocked_senders: Vec<String>,
     /// Those of them that wait in namespaces of no application.
@@ -62,6 +64,24 @@ pub struct DeliveryReport {
     pub skipped: Vec<SkipReport>,
     /// Event counts since the node started.
     pub counters: BTreeMap<String, u64>,
+}
+
+/// A failed message that later ones of its sender and namespace wait behind.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct FailingReport {
+    /// The message id.
+    pub id: String,
+    /// The sender.
+    pub from: String,
+    /// The namespace.
+    pub namespace: String,
+    /// How many attempts have failed.
+    pub failures: u32,
+    /// Whether it was set aside, because it keeps crashing its worker.
+    pub parked: bool,
+    /// Whether it is parked, or has failed five times and no limit will park it.
+    pub stuck: bool,
 }
 
 /// Messages of one sender that never arrived, because they expired or were cancelled or rejected.
@@ -249,6 +269,14 @@ impl From<QueueStats> for DeliveryReport {
             leased: stats.leased,
             retrying: stats.retrying,
             parked: stats.parked,
+            failing: Vec::from_iter(stats.failing.iter().map(|message| FailingReport {
+                id: message.id.to_string(),
+                from: message.from.to_string(),
+                namespace: message.namespace.clone(),
+                failures: message.failures,
+                parked: message.parked,
+                stuck: message.stuck,
+            })),
             blocked_senders: texts(&stats.blocked_senders),
             blocked_undeclared: texts(&stats.blocked_undeclared),
             unplaced_mail_senders: texts(&stats.unplaced_mail_senders),

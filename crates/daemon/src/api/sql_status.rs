@@ -28,16 +28,20 @@ pub struct SqlReport {
     pub waiting_age_ms: u64,
     /// Messages that are parked in SQL.
     pub parked: u64,
+    /// The id of the message in SQL that has failed most often.
+    pub failing: Option<String>,
+    /// How often it has failed.
+    pub failing_attempts: u32,
 }
 
 impl SqlReport {
-    /// Refused messages are reported while the receive queue has parked ones.
-    pub(super) fn new(status: SqlStatus, queue_has_parked: bool) -> Self {
+    /// Refused messages are reported while the receive queue has failing or parked ones.
+    pub(super) fn new(status: SqlStatus, queue_has_failed: bool) -> Self {
         let cause = |problem: SqlProblem| Cause {
             error: problem.code.to_owned(),
             message: problem.message,
         };
-        let refused = status.refused.into_values().filter(|_| queue_has_parked);
+        let refused = status.refused.into_values().filter(|_| queue_has_failed);
         let receiving = status.receiving_failed.into_iter();
         Self {
             sending_failed: status.sending_failed.map(cause),
@@ -53,6 +57,8 @@ impl SqlReport {
             waiting: status.waiting,
             waiting_age_ms: status.waiting_age_ms,
             parked: status.parked,
+            failing_attempts: status.failing.as_ref().map_or(0, |(_, failures)| *failures),
+            failing: status.failing.map(|(id, _)| id),
         }
     }
 

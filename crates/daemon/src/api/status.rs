@@ -65,7 +65,9 @@ impl Daemon {
             let keys = self.node.seen(|peer| peer.daily_keys()).await?;
             delivery.daily_keys_failed = keys.and_then(|it| it.failure);
         }
-        let has_parked = delivery.as_ref().is_some_and(|it| it.parked > 0);
+        let has_failed = delivery
+            .as_ref()
+            .is_some_and(|report| report.parked > 0 || !report.failing.is_empty());
         let sql = self.node.queue().sql_status();
         let port = self.node.inspect().shared_port();
         Ok(StatusReport {
@@ -75,7 +77,7 @@ impl Daemon {
             delivery,
             mode: ModeName::Active,
             ticket_warnings: super::tickets::warnings(&self.node),
-            sql: sql.map(|it| SqlReport::new(it, has_parked)),
+            sql: sql.map(|it| SqlReport::new(it, has_failed)),
             udp_port: port.and_then(|it| it.number()),
             udp_port_failed: port.and_then(|it| it.failure()).map(|it| it.to_string()),
             live: super::LiveReport::of(&self.node),

@@ -92,6 +92,7 @@ impl Queues {
         };
         self.cx.apps.copy_rules();
         self.queue.retry_blocked();
+        self.queue.update_filters(&self.cx);
         self.end_lapsed_grants();
         Ok(app.into_iter().collect())
     }

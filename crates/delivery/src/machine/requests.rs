@@ -75,6 +75,7 @@ impl Queues {
                 .as_ref()
                 .and_then(|name| self.cx.subscriptions.named(name.as_bytes()));
             filter.messages_only_from = subscription.map(|_| self.cx.own);
+            filter.leave_out(&self.cx.apps);
         }
         if !self.sends.is_empty()
             && matches!(
@@ -212,6 +213,7 @@ impl Queues {
                 Some(Response::Ids(queue.resume(cx, tokens, lease_ms)?))
             }
             Request::Outlook(consumer, mut filter) => {
+                filter.leave_out(&cx.apps);
                 if filter.namespace.is_none() {
                     let names = cx
                         .subscriptions

@@ -2,7 +2,8 @@
 //!
 //! Leases live in memory, so a restart ends them all. The attempt is durable before the hand-over.
 //!
-//! Invariant: an ordered consumer gets no message while an earlier one of its lane waits for a retry.
+//! Invariant: an ordered consumer gets no message while an earlier one of its lane waits for a retry, or has a
+//! [hold](super::holds).
 
 use std::mem::take;
 use std::num::NonZeroU64;
@@ -172,6 +173,13 @@ impl ReceiveQueue {
         self.consumers.demands.push(demand);
     }
 
+    /// Applies a change of the applications to the waiting requests.
+    pub(crate) fn update_filters(&mut self, cx: &Context) {
+        for demand in &mut self.consumers.demands {
+            demand.filter.leave_out(&cx.apps);
+        }
+    }
+
     /// Whether a consumer waits and no message does, so that an arrival is handed over at once.
     pub(crate) fn awaits_arrivals(&self) -> bool {
         !self.consumers.demands.is_empty() && self.is_exhausted()
@@ -215,10 +223,15 @@ impl ReceiveQueue {
     }
 
     pub(crate) fn outlook(&self, cx: &Context, consumer: ConsumerId, filter: &Filter) -> Outlook {
-        let due_ms = self.retries.next_due_ms(filter);
+        let is_ordered = !filter.unordered;
+        let is_stuck = |number| is_ordered && self.holds.is_stuck(cx, number);
+        let due_ms = self.retries.next_due_ms(filter, is_stuck);
         Outlook {
             unacked: self.consumers.unacked(consumer),
             retry_in_ms: due_ms.map(|due_ms| due_ms.saturating_sub(cx.now.steady_ms)),
+            stuck: is_ordered
+                .then(|| self.holds.first_stuck(cx, filter))
+                .flatten(),
         }
     }
 
@@ -291,8 +304,19 @@ impl ReceiveQueue {
         } = &mut self.consumers;
         let cursor = cursor_of(cursors, filter, &self.pages.totals);
         let (retries, trials) = (&self.retries, &mut self.trials);
-        let holds = retries.len() > 0 && (!filter.unordered || retries.len() >= RETRIES_MAX / 2);
-        let head = |lane: &Lane| retries.head(lane).filter(|_| holds);
+        let failed = Some(&self.holds).filter(|holds| !filter.unordered && !holds.is_empty());
+        let waits = retries.len() > 0 && (!filter.unordered || retries.len() >= RETRIES_MAX / 2);
+        let holds = waits || failed.is_some();
+        // The failed message is not held itself.
+        let head = |lane: &Lane| {
+            let waiting = retries.head(lane).filter(|_| waits);
+            let failed = failed.and_then(|holds| holds.head(lane));
+            waiting
+                .into_iter()
+                .chain(failed)
+                .min()
+                .map(|first| first + 1)
+        };
         let until_ms = demand.lease_ms.map(|lease_ms| cx.after(lease_ms));
         let isolates = (demand.wait || self.always_isolates) && !filter.at_most_once;
         let selection = Selection::of(filter);
@@ -318,7 +342,7 @@ impl ReceiveQueue {
                     continue;
                 }
                 if let Some(lane) = holds.then(|| page.lane(number)).flatten()
-                    && head(&lane).is_some_and(|head| head < number)
+                    && head(&lane).is_some_and(|head| head <= number)
                 {
                     cursor.hold(lane, number);
                     continue;
@@ -370,6 +394,7 @@ impl ReceiveQueue {
                     consumer: demand.consumer,
                     until_ms,
                     at_most_once: filter.at_most_once,
+                    unordered: filter.unordered,
                     isolates,
                     selection,
                     is_suspect,

@@ -20,7 +20,7 @@ const RANGES_MAX: usize = 1_024;
 /// whenever a retry comes due.
 const LANES_MAX: usize = 1_024;
 
-/// The first message of a lane that waits for a retry, if the filter waits behind it.
+/// The number from which a failed message holds its lane, if the filter waits behind it.
 type Head<'h> = &'h dyn Fn(&Lane) -> Option<u64>;
 
 /// Disjoint ranges of message numbers, as their start and end.
@@ -102,7 +102,7 @@ impl Cursor {
         self.next = self.next.max(to);
     }
 
-    /// Sets a message aside until no earlier one of its lane waits for a retry.
+    /// Sets a message aside until no earlier one holds its lane.
     pub(super) fn hold(&mut self, lane: Lane, number: u64) {
         let ranges = match self.held.len() < LANES_MAX || self.held.contains_key(&lane) {
             true => self.held.entry(lane).or_default(),
@@ -145,7 +145,7 @@ impl Cursors {
         }
     }
 
-    /// A message no longer waits for a retry.
+    /// A message no longer holds its lane.
     pub(super) fn release(&mut self) {
         for cursor in self.by_filter.values_mut() {
             for (start, end) in std::mem::take(&mut cursor.overflow).0 {

@@ -14,6 +14,7 @@ pub(super) struct Lease {
     pub(super) consumer: ConsumerId,
     pub(super) until_ms: Option<u64>,
     pub(super) at_most_once: bool,
+    pub(super) unordered: bool,
     /// Whether its request takes suspects singly.
     pub(super) isolates: bool,
     pub(super) selection: Selection,
@@ -135,6 +136,7 @@ mod tests {
             consumer: ConsumerId(consumer),
             until_ms: None,
             at_most_once: false,
+            unordered: false,
             isolates: false,
             selection: Selection::default(),
             is_suspect: false,

@@ -4,21 +4,23 @@ use bytes::Bytes;
 
 use super::ReceiveQueue;
 use super::consume::{cursor_of, select};
+use super::holds::Holds;
 use super::pages::{add_reason, is_large};
 use super::retries::Retries;
 use crate::machine::Context;
 use crate::rows::{Stored, Table};
 use crate::{BATCH_MAX, BATCH_MAX_BYTES, Filter, MessageId, PART_BYTES, QueuedMessage};
 
-/// Adds the last reason, and the time until the retry.
+/// Adds the last reason, the time until the retry, and whether it is stuck.
 fn add_history(
     cx: &mut Context,
-    retries: &Retries,
+    (retries, holds): (&Retries, &Holds),
     number: u64,
     message: &mut QueuedMessage,
 ) -> Stored {
     let due_ms = retries.due_ms(number);
     message.retry_in_ms = due_ms.map(|due_ms| due_ms.saturating_sub(cx.now.steady_ms));
+    message.stuck = holds.is_stuck(cx, number);
     add_reason(cx, number, message)
 }
 
@@ -65,7 +67,7 @@ impl ReceiveQueue {
                 let body = bodies.then(|| entry.0.body.clone());
                 let mut message = page.message(cx, entry, body.unwrap_or_default());
                 if message.parked == parked && self.consumers.leases.get(message.id).is_none() {
-                    add_history(cx, &self.retries, number, &mut message)?;
+                    add_history(cx, (&self.retries, &self.holds), number, &mut message)?;
                     listed.push(message);
                 }
                 if listed.len() == limit {
@@ -98,7 +100,7 @@ impl ReceiveQueue {
             false => Bytes::new(),
         };
         let mut message = page.message(cx, entry, body);
-        add_history(cx, &self.retries, number, &mut message)?;
+        add_history(cx, (&self.retries, &self.holds), number, &mut message)?;
         Ok(Some(message))
     }
 }

@@ -8,6 +8,7 @@ mod cursor;
 mod erase;
 mod extended;
 mod history;
+mod holds;
 mod intake;
 mod leases;
 mod list;
@@ -39,6 +40,7 @@ use consume::Consumers;
 pub(crate) use consume::Demand;
 pub use erase::erase_acknowledged;
 use extended::Intact;
+use holds::Holds;
 use intake::Intake;
 pub use intake::MailRequest;
 pub(crate) use intake::{dormant, may_hold_headers, note_unread};
@@ -67,6 +69,7 @@ pub(crate) struct ReceiveQueue {
     pub(crate) requests: Requests,
     consumers: Consumers,
     retries: Retries,
+    holds: Holds,
     grace: resume::Grace,
     pub(crate) trials: Trials,
     /// Whether a request that does not wait also gets suspects singly.
@@ -90,6 +93,7 @@ impl ReceiveQueue {
             requests: Requests::open(cx, restored)?,
             consumers: Consumers::default(),
             retries: Retries::open(cx)?,
+            holds: Holds::open(cx)?,
             grace: resume::Grace::default(),
             trials: Trials::open(cx, restored)?,
             always_isolates: false,
@@ -178,6 +182,7 @@ impl ReceiveQueue {
         };
         stats.leased = self.consumers.leases.len() as u64;
         stats.retrying = self.retries.len() as u64;
+        stats.failing = self.holds.report(cx);
         stats.parked = self.pages.totals.parked;
         stats.blocked_senders = self.intake.blocked_senders().into_iter().collect();
         stats.restore_gap_senders = self.intake.restore_gaps.iter().copied().collect();

@@ -162,6 +162,7 @@ impl Page {
             reason: None,
             retry_in_ms: None,
             parked: mark.parked,
+            stuck: false,
             bytes: record.total_bytes.into(),
             body,
             source: Arc::clone(self.source_of(record)),

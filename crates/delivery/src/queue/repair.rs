@@ -49,6 +49,7 @@ pub(crate) fn repair(
     unused_marks.extend(rows.keys(Table::Reason)?);
     unused_marks.extend(rows.keys(Table::Suspicion)?);
     unused_marks.extend(rows.keys(Table::Trial)?);
+    unused_marks.extend(rows.keys(Table::Hold)?);
     let mut unused_index: OrderedSet<_> = rows.keys(Table::Index)?.into_iter().collect();
     unused_index.extend(
         lost_keys
@@ -118,6 +119,9 @@ pub(crate) fn repair(
         let numbered = (0..=last).rev().zip(marks.iter().rev());
         for (number, mark) in numbered.filter(|(_, mark)| !mark.acked) {
             unused_marks.remove(&Table::Suspicion.number(number));
+            if !uncertain {
+                unused_marks.remove(&Table::Hold.number(number));
+            }
             if mark.failures > 0 {
                 unused_marks.remove(&Table::Reason.number(number));
             }

@@ -85,6 +85,10 @@ impl ReceiveQueue {
                     consumer,
                     until_ms: lease_ms.map(|lease_ms| cx.after(lease_ms)),
                     at_most_once: false,
+                    unordered: self
+                        .requests
+                        .filter_of(consumer)
+                        .is_some_and(|filter| filter.unordered),
                     isolates: true,
                     selection: Selection::default(),
                     is_suspect: false,

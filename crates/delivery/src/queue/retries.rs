@@ -107,13 +107,20 @@ impl Retries {
         self.by_lane.get(lane)?.first().copied()
     }
 
-    /// When the next retry that a filter selects is due.
-    pub(super) fn next_due_ms(&self, filter: &Filter) -> Option<u64> {
+    /// When the next retry that a filter selects is due, apart from those of the messages that `ignores` accepts.
+    pub(super) fn next_due_ms(
+        &self,
+        filter: &Filter,
+        ignores: impl Fn(u64) -> bool,
+    ) -> Option<u64> {
         let selected = |number: &u64| {
             let retry = self.by_number.get(number);
             retry.is_some_and(|((from, namespace), _)| filter.selects(*from, namespace))
         };
-        let next = self.by_due.iter().find(|(_, number)| selected(number));
+        let next = self
+            .by_due
+            .iter()
+            .find(|(_, number)| selected(number) && !ignores(*number));
         next.map(|(due_ms, _)| *due_ms)
     }
 

@@ -6,16 +6,20 @@ use overlane_core::ordered::OrderedMap;
 
 use super::ReceiveQueue;
 use super::consume::select;
+use super::holds::Hold;
 use super::leases::Lease;
 use super::marks::Mark;
 use super::suspects::{Ending, History};
 use crate::lease::reason_bytes;
 use crate::machine::Context;
 use crate::rows::{Stored, Table};
-use crate::{ConsumerId, DELAY_MAX_MS, Disposition, LeaseToken, MessageId, Nack};
+use crate::{ConsumerId, DELAY_MAX_MS, Disposition, FAILURES_MAX, LeaseToken, MessageId, Nack};
 
 /// Retries that become available in one round, at most.
 const ROUND_RETRIES_MAX: usize = 1_024;
+
+/// The shortest backoff of a stuck message. Without one, it would always be the oldest, and starve other senders.
+const STUCK_BACKOFF_MIN_MS: u64 = 100;
 
 /// The circumstances of a disposition.
 #[derive(Clone, Copy)]
@@ -84,11 +88,17 @@ impl ReceiveQueue {
         };
         let mut missed = Vec::new();
         for token in tokens {
-            match self.consumers.lease_of(token).map(|lease| lease.number) {
-                Some(number) => {
-                    self.apply(cx, (token.id, number), how, terms)?;
+            let number = match self.consumers.lease_of(token) {
+                Some(lease) => Some(lease.number),
+                // An operator parks a message between its attempts.
+                None if nack.park && !nack.unread && token.serial.is_none() => {
+                    self.pages.find(cx, token.id)?
                 }
-                None => missed.push(token.id),
+                None => None,
+            };
+            let apply = |number| self.apply(cx, (token.id, number), how, terms);
+            if !number.map_or(Ok(false), apply)? {
+                missed.push(token.id);
             }
         }
         Ok(missed)
@@ -114,6 +124,12 @@ impl ReceiveQueue {
     ) -> Stored<bool> {
         let lease = self.consumers.end(id);
         let at_most_once = lease.is_some_and(|lease| lease.at_most_once);
+        // A request ends at its deadline, so nothing waits for it.
+        let is_ordered = how == Disposition::Fail
+            && !at_most_once
+            && lease.is_none_or(|lease| !lease.unordered)
+            && !self.requests.contains(id);
+        let never_skips = is_ordered && cx.limits.failures_max.is_none();
         self.trials.end(cx, number);
         let was_waiting = self.end_wait(cx, number);
         let Some(page) = self.pages.load(cx, number)? else {
@@ -127,7 +143,7 @@ impl ReceiveQueue {
         match how {
             Disposition::Ack => (mark.acked, mark.failures) = (true, 0),
             Disposition::Fail => {
-                History::fail(cx, number, mark, terms.ending)?;
+                History::fail(cx, number, mark, terms.ending, never_skips)?;
                 mark.parked |= terms.parks;
                 if let Some(reason) = terms.reason {
                     cx.rows
@@ -178,8 +194,31 @@ impl ReceiveQueue {
             (_, Ending::Silence | Ending::SharedSilence) if !had_failed => 0,
             // An at-most-once reader never gets the message again, so it has nothing to wait for.
             _ if how != Disposition::Fail || at_most_once => 0,
+            _ if failures >= FAILURES_MAX && never_skips => {
+                cx.limits.backoff_ms(failures).max(STUCK_BACKOFF_MIN_MS)
+            }
             _ => cx.limits.backoff_ms(failures),
         };
+        let holds_lane = match (acked, parked) {
+            (true, _) => false,
+            // Only crashes park a message of such a consumer, and nobody has chosen to skip it.
+            (_, true) => never_skips && !terms.parks,
+            // A crash may be the fault of any message in its batch, so only an answer begins a hold.
+            _ => (is_ordered && terms.ending == Ending::Answer) || self.holds.contains(number),
+        };
+        if let Some(lane) = holds_lane.then(|| page.lane(number)).flatten() {
+            let hold = Hold {
+                number,
+                id,
+                lane,
+                subscription: page.source.subscription(),
+                failures,
+                is_parked: parked,
+            };
+            self.holds.insert(cx, hold);
+        } else if self.holds.remove(cx, number) {
+            self.consumers.cursors.release();
+        }
         if how == Disposition::Fail {
             self.requests
                 .note_failure(cx, id, (!parked).then_some(delay_ms));

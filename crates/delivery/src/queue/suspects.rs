@@ -19,7 +19,7 @@ use super::marks::Mark;
 use crate::codec::record;
 use crate::machine::Context;
 use crate::rows::{Stored, Table};
-use crate::{BATCH_MAX, Filter, MessageId};
+use crate::{BATCH_MAX, FAILURES_MAX, Filter, MessageId};
 use overlane_core::ordered::{OrderedMap, OrderedSet};
 
 /// Unanswered leases in a row that make a suspect. One crash says little, and trials are slow.
@@ -100,17 +100,25 @@ impl History {
         }
     }
 
-    /// Counts a failure, and parks the message if the failures are enough and are its own.
-    pub(super) fn fail(cx: &mut Context, number: u64, mark: &mut Mark, ending: Ending) -> Stored {
+    /// Counts a failure, and parks the message if the failures are enough and are its own. With `never_skips`, only
+    /// crashes can park it.
+    pub(super) fn fail(
+        cx: &mut Context,
+        number: u64,
+        mark: &mut Mark,
+        ending: Ending,
+        never_skips: bool,
+    ) -> Stored {
         let mut history = Self::of(cx, number, mark)?;
         history.node_crashes += u32::from(ending == Ending::NodeCrash);
         let is_culprit = match ending {
-            Ending::Answer | Ending::Silence => true,
+            Ending::Answer => !never_skips,
+            Ending::Silence => !never_skips || history.unanswered(mark) >= FAILURES_MAX,
             Ending::SharedSilence => history.unanswered(mark) >= UNANSWERED_MAX,
             Ending::NodeCrash => history.node_crashes >= NODE_CRASHES_MIN,
         };
         mark.failures += 1;
-        mark.parked = is_culprit && mark.failures >= cx.limits.failures_max;
+        mark.parked = is_culprit && mark.failures >= cx.limits.failures_max.unwrap_or(FAILURES_MAX);
         match ending {
             Ending::Answer => Self::reset(cx, number, mark),
             _ => cx.rows.put(Table::Suspicion.number(number), &history),

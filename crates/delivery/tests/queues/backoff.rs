@@ -48,8 +48,61 @@ impl Node {
 }
 
 #[test]
-fn the_defaults_outlast_a_minute_and_park_with_body_and_reason() {
+fn law_an_ordered_consumer_never_skips_a_failing_message() {
     let mut node = node_with(&[(A, "text", "poison"), (A, "text", "later")]);
+    let id = node.messages(Request::Peek(Filter::default(), 1))[0].id;
+    for failures in 1..=12 {
+        let leased = node.next();
+        assert_eq!(texts(&leased), ["poison"]);
+        // It also holds its lane during each retry.
+        assert!(failures == 1 || node.lease(2, &Filter::default(), 9).is_empty());
+        assert!(node.nack(&leased, Nack::default()));
+        node.restart();
+        let outlook = node.ask(Request::Outlook(ConsumerId(1), Filter::default()));
+        let Ok(Response::Outlook(outlook)) = outlook else {
+            panic!("another response")
+        };
+        let is_stuck = failures >= FAILURES_MAX;
+        assert_eq!(outlook.stuck, is_stuck.then_some(id));
+        assert_eq!(outlook.retry_in_ms.is_none(), is_stuck);
+        let failing = &node.stats().failing[0];
+        assert_eq!((failing.id, failing.failures), (id, failures));
+        node.pass(60_000);
+    }
+    // One crash after many answers does not set it aside.
+    node.next();
+    node.submit(Request::Close(ConsumerId(1)));
+    assert_eq!(node.stats().parked, 0);
+
+    for (number, from, namespace) in [(7, HOLDER, "text"), (8, A, "other")] {
+        let mut single = arrival(from, "unrelated".into());
+        (single.namespace, single.source.carrier) = (namespace.into(), carrier(number));
+        node.arrive(single);
+    }
+    assert_eq!(texts(&node.drain()), ["unrelated"; 2]);
+    assert!(node.applies(Request::Nack(vec![id.into()], Nack::default().park())));
+    assert_eq!(texts(&node.drain()), ["later"]);
+    assert!(node.stats().failing.is_empty());
+    assert!(node.backup().rows.keys().all(|key| key[0] != 97));
+}
+
+#[test]
+fn an_unordered_consumer_parks_a_message_at_its_fifth_failure() {
+    let mut node = node_with(&[(A, "text", "poison"), (A, "text", "later")]);
+    for _ in 0..FAILURES_MAX {
+        let leased = node.lease(1, &unordered(), 1);
+        assert_eq!(texts(&leased), ["poison"]);
+        assert!(node.nack(&leased, after(0)));
+    }
+    assert_eq!(node.stats().parked, 1);
+    assert_eq!(texts(&node.drain()), ["later"]);
+}
+
+#[test]
+fn a_limit_of_five_outlasts_a_minute_and_parks_with_body_and_reason() {
+    let mut node = node_with(&[(A, "text", "poison"), (A, "text", "later")]);
+    node.limits.failures_max = Some(5);
+    node.restart();
     for delay_ms in [1_000, 4_000, 16_000, 60_000] {
         let leased = node.next();
         assert_eq!(texts(&leased), ["poison"]);
@@ -129,8 +182,8 @@ fn many_held_lanes_all_resume_in_order() {
     node.nack(&leased, after(10));
     assert!(node.next().is_empty());
     node.pass(10);
-    let bodies = [vec!["first"; 1_100], vec!["second"; 1_100]].concat();
-    assert_eq!(texts(&node.drain()), bodies);
+    assert_eq!(texts(&node.drain()), ["first"; 1_100]);
+    assert_eq!(texts(&node.drain()), ["second"; 1_100]);
 }
 
 #[test]
@@ -169,29 +222,35 @@ fn law_a_lease_takes_the_oldest_messages_that_no_retry_holds() {
             .map(|(lane, body)| (lane.0, lane.1, body.as_str()))
             .collect();
         let mut node = node_with(&sent);
-        node.limits.failures_max = u32::MAX;
+        node.limits.failures_max = Some(u32::MAX);
         node.restart();
         // When each message is available; `None` while it is leased, and after its acknowledgement.
         let (mut due, mut held) = (vec![Some(0); 60], Vec::<QueuedMessage>::new());
+        // Whether each was last leased by an ordered consumer, and whether such a consumer has failed on it.
+        let (mut ordered, mut failed) = ([false; 60], [false; 60]);
         for _ in 0..400 {
             node.pass(below(3) as u64);
             let now = node.now.steady_ms;
             if !held.is_empty() && below(3) > 0 {
                 let message = [held.swap_remove(below(held.len()))];
+                let at: usize = texts(&message)[0].parse().unwrap();
                 if below(4) == 0 {
+                    failed[at] = false;
                     node.settle(&message, Disposition::Ack);
                 } else {
                     let delay_ms = below(30) as u64;
                     assert!(node.nack(&message, after(delay_ms)));
-                    due[texts(&message)[0].parse::<usize>().unwrap()] = Some(now + delay_ms);
+                    due[at] = Some(now + delay_ms);
+                    failed[at] |= ordered[at];
                 }
                 continue;
             }
             let (mut filter, limit) = (Filter::default(), 1 + below(4));
             filter.unordered = below(4) == 0;
             filter.from = (below(4) == 0).then_some(A);
-            let is_held =
-                |at: usize| (0..at).any(|it| lane_of[it] == lane_of[at] && due[it] > Some(now));
+            let is_held = |at: usize| {
+                (0..at).any(|it| lane_of[it] == lane_of[at] && (due[it] > Some(now) || failed[it]))
+            };
             let expected: Vec<_> = (0..60)
                 .filter(|at| due[*at].is_some_and(|due| due <= now))
                 .filter(|at| filter.from.is_none_or(|from| from == lane_of[*at].0))
@@ -204,7 +263,9 @@ fn law_a_lease_takes_the_oldest_messages_that_no_retry_holds() {
                 .map(|it| it.parse().unwrap())
                 .collect();
             assert_eq!(numbers, expected, "seed {seed}");
-            numbers.into_iter().for_each(|at| due[at] = None);
+            for at in numbers {
+                (due[at], ordered[at]) = (None, !filter.unordered);
+            }
             held.extend(leased);
         }
     }

@@ -64,7 +64,7 @@ fn namespace(name: &str) -> Filter {
 /// The store reads of each way to return the first message, with this many pages behind it.
 fn reads_of_returns(pages: u64) -> Vec<u64> {
     let mut node = Node::new(B, QueueLimits::default());
-    (node.limits.failures_max, node.limits.retry_ms) = (4, 0);
+    (node.limits.failures_max, node.limits.retry_ms) = (Some(4), 0);
     node.arrive(single(A, 0, "rare", "first".into()));
     (1..pages).for_each(|number| node.arrive(single(A, number, "text", "x".into())));
     let store = Metered::under(&mut node);

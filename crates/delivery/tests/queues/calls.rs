@@ -80,7 +80,7 @@ fn an_error_reply_fails_the_call_with_its_reason() {
 
 #[test]
 fn a_call_fails_as_soon_as_no_retry_is_left() {
-    for (failures_max, attempts) in [(5, 2), (1, 1)] {
+    for (failures_max, attempts) in [(None, 2), (Some(1), 1)] {
         let mut pair = Pair::acquainted();
         pair.b.limits.failures_max = failures_max;
         pair.b.restart();

@@ -54,15 +54,17 @@ fn an_unacked_message_is_redelivered() {
 }
 
 #[test]
-fn only_the_failing_message_is_parked_and_it_can_be_retried() {
+fn a_message_that_keeps_crashing_is_set_aside_and_holds_its_successors() {
     let (mut node, all) = three();
-    for _ in 0..node.limits.failures_max {
+    for _ in 0..FAILURES_MAX {
         assert_eq!(node.lease(1, &all, 9).len(), 3);
         node.submit(Request::Close(ConsumerId(1)));
         node.pass(60_000);
     }
     node.restart();
-    assert_eq!(texts(&node.drain()), ["b", "c"]);
+    assert!(node.drain().is_empty());
+    let failing = &node.stats().failing[0];
+    assert!(failing.parked && failing.stuck);
     let parked = node.messages(Request::ListQueue {
         filter: all,
         parked: true,
@@ -71,6 +73,29 @@ fn only_the_failing_message_is_parked_and_it_can_be_retried() {
     assert_eq!((parked.len(), node.stats().parked), (1, 1));
     node.settle(&parked, Disposition::Retry);
     assert_eq!(texts(&node.drain()), ["a"]);
+    assert_eq!(texts(&node.drain()), ["b", "c"]);
+    assert!(node.stats().failing.is_empty());
+}
+
+#[test]
+fn a_consumer_without_a_namespace_leaves_applications_alone() {
+    let mut node = Node::new(B, QueueLimits::default());
+    let waiting = node.submit(Request::Receive {
+        consumer: ConsumerId(1),
+        filter: Filter::default(),
+        limit: 9,
+        lease_ms: None,
+        wait: true,
+    });
+    let declare = AppRequest::Add(App::new("billing"), [0; 32]);
+    node.ask(Request::App(declare)).unwrap();
+    node.arrive(single(0, "billing.invoices", "invoice".into()));
+    assert!(!node.responses.contains_key(&waiting));
+    node.submit(Request::Close(ConsumerId(1)));
+    node.arrive(single(1, "billings", "other".into()));
+    assert_eq!(texts(&node.lease(2, &Filter::default(), 9)), ["other"]);
+    let own = Filter::default().namespace("billing.*");
+    assert_eq!(texts(&node.lease(3, &own, 9)), ["invoice"]);
 }
 
 #[test]

@@ -320,7 +320,7 @@ impl Node {
 
     /// Receives and acknowledges one batch.
     pub(crate) fn drain(&mut self) -> Vec<QueuedMessage> {
-        let messages = self.lease(0, &Filter::default(), BATCH_MAX);
+        let messages = self.lease(0, &Filter::default().with_apps(), BATCH_MAX);
         assert_eq!(self.settle(&messages, Disposition::Ack), 0);
         messages
     }

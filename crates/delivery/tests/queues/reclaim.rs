@@ -15,7 +15,7 @@ fn law_acknowledged_messages_free_their_room() {
         (None, 199),
     ] {
         let mut pair = Pair::acquainted();
-        pair.b.limits.failures_max = failures_max.unwrap_or(9);
+        pair.b.limits.failures_max = failures_max;
         pair.b.restart();
         let body =
             |number: usize| format!("{number:0200}").repeat(if number == 500 { 350 } else { 1 });

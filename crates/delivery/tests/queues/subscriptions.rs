@@ -137,9 +137,30 @@ fn law_a_full_subscription_delays_no_message_and_no_other_subscription() {
 }
 
 #[test]
+fn a_failing_post_holds_only_its_own_author() {
+    let mut node = node();
+    let key = subscribe(&mut node, "audit");
+    node.ask(posts(key, 0..SUBSCRIPTION_WINDOW, 1)).unwrap();
+    let feeder = node.submit(Request::Subscription(SubscriptionRequest::AwaitRoom(key)));
+    let first = node.lease(0, &only("audit"), 1);
+    assert!(!node.responses.contains_key(&feeder));
+    node.settle(&first, Disposition::Fail);
+    assert!(node.responses.contains_key(&feeder));
+    node.restart();
+    let mut feed = Feed::default();
+    (feed.from, feed.to) = (cursor(SUBSCRIPTION_WINDOW), cursor(9_001));
+    feed.posts.push(FeedPost {
+        author: B,
+        ..post(9_000, 1)
+    });
+    ask(&mut node, SubscriptionRequest::Feed(key, feed)).unwrap();
+    assert_eq!(texts(&drain(&mut node, "audit")), ["9000"]);
+}
+
+#[test]
 fn parked_posts_leave_the_window_and_count_against_the_size_limit() {
     let mut node = node();
-    node.limits.failures_max = 1;
+    node.limits.failures_max = Some(1);
     node.restart();
     let key = subscribe(&mut node, "audit");
     node.ask(posts(key, 0..330, 20_000)).unwrap();

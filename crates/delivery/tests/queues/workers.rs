@@ -17,7 +17,7 @@ fn send(node: &mut Node, namespace: &str, bodies: &[&'static str]) {
 
 fn node_with(failures_max: u32, bodies: &[&'static str]) -> Node {
     let mut limits = QueueLimits::default();
-    (limits.failures_max, limits.retry_ms) = (failures_max, 0);
+    (limits.failures_max, limits.retry_ms) = (Some(failures_max), 0);
     let mut node = Node::new(B, limits);
     send(&mut node, "jobs", bodies);
     node

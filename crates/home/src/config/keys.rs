@@ -545,8 +545,9 @@ pub const KEYS: &[KeySpec] = &[
         name: "queue.max_failures",
         kind: Kind::Number(1, 1_000_000),
         unit: "attempts",
-        what: "A received message is parked after this many failed attempts to process it. `overlane \
-               queue retry` returns it to the queue.",
+        what: "A received message is parked after this many failed attempts, and later ones pass it. \
+               Without it, an ordered consumer retries without limit, and an unordered one parks a \
+               message at its fifth failure. `overlane queue retry` returns it to the queue.",
     },
     KeySpec {
         key: Key::QueueRetry,

@@ -143,7 +143,8 @@ pub(super) fn set(config: &mut Config, spec: &KeySpec, value: &Value) -> Result<
         Key::OutboxResend => config.queues.resends_expired = boolean(value)?,
         Key::QueueMaxBytes => config.queues.queue_bytes = number(spec, value)?,
         Key::QueueMaxFailures => {
-            config.queues.failures_max = u32::try_from(number(spec, value)?).unwrap_or(u32::MAX)
+            config.queues.failures_max =
+                Some(u32::try_from(number(spec, value)?).unwrap_or(u32::MAX))
         }
         Key::QueueRetry => config.queues.retry_ms = number(spec, value)?,
         Key::InboxMails => config.inbox_mails = number(spec, value)?,
@@ -267,7 +268,7 @@ pub(super) fn written(config: &Config, key: Key) -> Option<Value> {
         Key::OutboxTtl => number(config.queues.ttl_ms),
         Key::OutboxResend => config.queues.resends_expired.into(),
         Key::QueueMaxBytes => number(config.queues.queue_bytes),
-        Key::QueueMaxFailures => number(config.queues.failures_max.into()),
+        Key::QueueMaxFailures => number(config.queues.failures_max?.into()),
         Key::QueueRetry => number(config.queues.retry_ms),
         Key::InboxMails => number(*inbox_mails),
         Key::InboxCopies => number(config.inbox_copies),

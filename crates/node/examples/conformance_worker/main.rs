@@ -28,7 +28,7 @@ async fn handle(outbox: Outbox, message: QueuedMessage) -> Result<Bytes, Handler
     let (word, rest) = body.split_once(' ').unwrap_or((body, ""));
     report(&format!("begin {body} {attempt}"))?;
     match (word, attempt) {
-        ("fail", _) => return Err(HandlerError::retry("boom")),
+        ("fail", ..8) => return Err(HandlerError::retry("boom")),
         ("refuse", _) => return Err(HandlerError::reject("no such order")),
         ("cancel", 1) => std::panic::resume_unwind(Box::new("cancelled")),
         ("hang", 1) => std::future::pending().await,

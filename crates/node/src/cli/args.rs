@@ -210,7 +210,7 @@ pub(super) enum Command {
     /// List, inspect, cancel and retry sent messages
     #[command(subcommand, after_help = "Example: overlane outbox list")]
     Outbox(Outbox),
-    /// List received messages, and retry parked ones
+    /// List, park and retry received messages
     #[command(subcommand, after_help = "Example: overlane queue list --parked")]
     Queue(Queue),
     /// Acknowledge received messages, which deletes them from the queue

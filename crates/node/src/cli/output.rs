@@ -3,6 +3,7 @@
 //! Everything written here is escaped, so commands pass text from peers as it is. The only other
 //! writer of such text is `recv`, whose output into a pipe is the message itself.
 
+mod handover;
 pub(super) mod names;
 #[cfg(test)]
 mod password_spellings;
@@ -25,6 +26,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::explain::to_do;
+pub(super) use handover::Handover;
 pub(super) use overlane_daemon::api::checks::words::{size, span};
 pub(super) use passwords::hide_passwords;
 use streams::{to_stderr, to_stdout};
@@ -123,17 +125,27 @@ impl Output {
     ) -> Result<(), Failure> {
         let mut lines = String::new();
         for value in values {
-            if self.json {
-                let json = json(value).map_err(|cause| Failure::of_output(&cause.into()))?;
-                lines += &escape_json(&String::from_utf8_lossy(&json));
-            } else {
-                lines += &words(value).render(value, self.verbose);
-            }
-            lines.push('\n');
+            lines += &self.named_line(value, json, words)?;
         }
         lines
             .strip_suffix('\n')
             .map_or(Ok(()), |lines| self.write_line(lines))
+    }
+
+    /// One line of [`named_answers`](Self::named_answers), with its line feed.
+    pub(super) fn named_line<T: Serialize>(
+        &self,
+        value: &T,
+        json: fn(&T) -> serde_json::Result<Vec<u8>>,
+        words: fn(&T) -> String,
+    ) -> Result<String, Failure> {
+        let line = if self.json {
+            let json = json(value).map_err(|cause| Failure::of_output(&cause.into()))?;
+            escape_json(&String::from_utf8_lossy(&json)).into_owned()
+        } else {
+            words(value).render(value, self.verbose)
+        };
+        Ok(line + "\n")
     }
 
     /// Prints exactly one line; a line break in `text` is escaped.

@@ -5,6 +5,7 @@ pub(crate) mod delivery_http;
 mod fanout;
 mod outbox_retry;
 mod polls;
+mod readers;
 mod requests;
 mod rollbacks;
 mod shared_api;
@@ -437,20 +438,26 @@ fn without_an_ack_a_message_comes_again() {
 
 #[test]
 #[ignore = "slow"]
-fn exec_retries_in_order_and_parks_a_message_that_keeps_failing() {
+fn a_failing_message_holds_its_successors_until_it_is_parked() {
     let pair = workers::pair_with("queue.retry_ms=5");
     pair.deliver("bad\ngood\n");
     let script = r#"body=$(cat); echo "$body $OVERLANE_ATTEMPT"; [ "$body" = good ]"#;
-    let ran = pair
-        .there
-        .overlane(["recv", "--count", "2", "--exec", script]);
-    assert_eq!(
-        (ran.code, ran.out.as_str()),
-        (1, "bad 1\nbad 2\nbad 3\nbad 4\nbad 5\ngood 1\n")
-    );
-    let parked = object(&pair.there, "queue list --parked");
-    let id = text(&parked["messages"][0]["id"]);
-    assert!(ran.err.contains(&format!("queue retry {id}")), "{ran:?}");
+    let recv = || {
+        pair.there
+            .overlane(["recv", "--timeout", "10m", "--count", "1", "--exec", script])
+    };
+    let ran = recv();
+    assert_eq!(ran.code, 1, "{ran:?}");
+    assert!(ran.out.starts_with("bad 1\nbad 2\nbad 3\nbad 4\nbad 5\n"));
+    assert!(!ran.out.contains("good"), "{ran:?}");
+    let waiting = object(&pair.there, "queue list");
+    let id = text(&waiting["messages"][0]["id"]);
+    assert!(ran.err.contains(&format!("queue park {id}")), "{ran:?}");
+    assert!(out(&pair.there, "health").contains(id));
+
+    out(&pair.there, &format!("queue park {id}"));
+    assert_eq!(recv().out, "good 1\n");
+    assert!(!out(&pair.there, "health").contains(id));
     assert_eq!(pair.drain(), "");
 
     assert_eq!(

@@ -49,7 +49,9 @@ pub use overlane_delivery::{
     Audience, CALLS_MAX, FanoutStatus, HEADERS_MAX_BYTES, Headers, RECIPIENTS_MAX,
     REQUEST_TIMEOUT_MAX_MS, REQUESTS_MAX, Reply, RequestError, check_headers,
 };
-pub use overlane_delivery::{BacklogMessage, PipePosition, SkipStats};
+pub use overlane_delivery::{
+    BacklogMessage, FAILURES_MAX, FailingMessage, PipePosition, SkipStats,
+};
 pub use queue::ReceiveQueue;
 pub use receiver::{Received, Receiver};
 pub use request::{REQUEST_TIMEOUT_DEFAULT, RequestBuilder};

@@ -315,7 +315,7 @@ impl Stream for Receiver {
 }
 
 /// A leased message. Dropping it without [`ack`](Self::ack) counts as a failure: the message comes
-/// again with backoff, and is parked if it keeps failing.
+/// again with backoff, and its sender's later messages in that namespace wait for it.
 #[derive(Debug)]
 pub struct Received {
     message: QueuedMessage,

@@ -12,8 +12,7 @@ pub struct SqlStatus {
     pub sending_failed: Option<SqlProblem>,
     /// Why no message moves into SQL, by namespace.
     pub receiving_failed: BTreeMap<String, SqlProblem>,
-    /// Why a message was last refused by the database, by namespace. It is parked in the receive queue
-    /// after repeated refusals.
+    /// Why a message was last refused by the database, by namespace. It stays in the receive queue.
     pub refused: BTreeMap<String, SqlProblem>,
     /// Conditions that do not stop the bridge.
     pub warnings: Vec<SqlProblem>,
@@ -27,6 +26,8 @@ pub struct SqlStatus {
     pub waiting_age_ms: u64,
     /// Messages that are parked in SQL.
     pub parked: u64,
+    /// The id of the message in SQL that has failed most often, and how often.
+    pub failing: Option<(String, u32)>,
 }
 
 /// A failure or a warning.

@@ -29,7 +29,7 @@ use super::{Received, Receiver};
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum HandlerError {
-    /// The message is retried, and parked if it keeps failing.
+    /// The message is retried with backoff.
     Retry(Nack),
     /// A request fails at once, and its sender gets this reason. Any other message is retried.
     Reject(String),

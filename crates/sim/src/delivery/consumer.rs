@@ -67,7 +67,7 @@ impl World<'_> {
         if self.permille(100) {
             self.list_parked(node);
         }
-        let mut filter = Filter::default();
+        let mut filter = Filter::default().with_apps();
         if number == 0 {
             filter.from = self
                 .nodes

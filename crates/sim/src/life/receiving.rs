@@ -30,7 +30,7 @@ impl Run<'_, '_> {
         loop {
             let receive = Request::Receive {
                 consumer: CONSUMER,
-                filter: Filter::default(),
+                filter: Filter::default().with_apps(),
                 limit,
                 lease_ms: None,
                 wait: false,
@@ -143,7 +143,7 @@ impl Run<'_, '_> {
     pub(super) fn glance(&mut self, who: Who) -> Option<()> {
         let messages = self.lease(who, GLANCED, self.link_ms(who) + 2_000)?;
         let messages = self.sort_out(who, messages)?;
-        // Repeated failures would delay a message, and then park it.
+        // Repeated failures would delay a message, and hold later ones.
         let is_fresh = messages.iter().all(|message| message.attempt == 1);
         let request = match self.world.rng.below(3) {
             0 if is_fresh => Request::Close(CONSUMER),

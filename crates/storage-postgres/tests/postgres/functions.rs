@@ -29,7 +29,10 @@ impl Fixture {
     fn new() -> Self {
         let database = TestDatabase::create();
         let (lease, role) = (database.lease(), database.name());
-        let namespace = route(&lease, Some(&["jobs".into()]), 2).unwrap().namespaces[0].1;
+        let namespace = route(&lease, Some(&["jobs".into()]), Some(2))
+            .unwrap()
+            .namespaces[0]
+            .1;
         let grants = format!(
             "CREATE ROLE {role} LOGIN PASSWORD 'secret';
             GRANT USAGE ON SCHEMA overlane TO {role};
@@ -218,9 +221,34 @@ fn a_failing_message_blocks_its_sender_until_parked() {
 
 #[test]
 #[ignore = "needs PostgreSQL: run scripts/postgres test"]
+fn without_a_limit_only_an_unordered_worker_parks_by_failing() {
+    let fixture = Fixture::new();
+    route(&fixture.lease, None, None).unwrap();
+    let mut worker = fixture.worker();
+    fixture.append(1, 3, 1);
+    let nack = |number| format!("SELECT overlane.nack('{}', '0 s')", id(1, number));
+    for _ in 0..9 {
+        worker.run("BEGIN");
+        assert_eq!(worker.receive(1), [id(1, 1)]);
+        assert_eq!(worker.run(&nack(1)), ["retrying"]);
+        worker.run("COMMIT");
+    }
+    let parks = [(); 2].map(|()| worker.call("park", &id(1, 1)));
+    assert_eq!(parks, ["parked", "gone"]);
+    for result in ["retrying", "retrying", "retrying", "retrying", "parked"] {
+        let receive = "BEGIN; SELECT id FROM overlane.receive_unordered('jobs', 1)";
+        assert_eq!(worker.run(receive), [id(1, 2)]);
+        assert_eq!(worker.run(&nack(2)), [result]);
+        worker.run("COMMIT");
+    }
+    assert_eq!(worker.receive(9), [id(1, 3)]);
+}
+
+#[test]
+#[ignore = "needs PostgreSQL: run scripts/postgres test"]
 fn retries_follow_the_nodes_backoff_or_the_given_delay() {
     let fixture = Fixture::new();
-    route(&fixture.lease, None, 9).unwrap();
+    route(&fixture.lease, None, Some(9)).unwrap();
     set_retry_delay(&fixture.lease, 3_600_000).unwrap();
     let (mut worker, mut owner, bad) = (fixture.worker(), fixture.owner(), id(1, 1));
     fixture.append(1, 2, 1);
@@ -286,7 +314,7 @@ fn a_namespace_that_is_no_longer_routed_can_be_drained() {
     let fixture = Fixture::new();
     let mut worker = fixture.worker();
     fixture.append(1, 1, 1);
-    let routes = route(&fixture.lease, Some(&[]), 2).unwrap();
+    let routes = route(&fixture.lease, Some(&[]), Some(2)).unwrap();
     assert_eq!(routes.moved, [id(1, 1).parse().unwrap()]);
     let drain = "SELECT overlane.ack(id) FROM overlane.receive('jobs')";
     assert_eq!(worker.run(drain).len(), 1);

@@ -54,7 +54,7 @@ fn law_role_defaults_and_foreign_functions_change_nothing() {
     lease.vouch().unwrap();
     put(&mut lease.records().unwrap(), 1).unwrap();
     assert_eq!(stored(&lease), 1);
-    let routes = route(&lease, Some(&["é".into()]), 2).unwrap();
+    let routes = route(&lease, Some(&["é".into()]), Some(2)).unwrap();
     let mut messages = MessageTable::open(&lease, routes.namespaces[0].1).unwrap();
     messages.append(&[]).unwrap();
     assert!(messages.moved().unwrap().is_empty());
@@ -85,7 +85,7 @@ fn a_database_that_cannot_work_is_refused_by_name() {
     admin.batch("CREATE SCHEMA overlane").unwrap();
     assert!(refused(Cause::Unsuitable, acquire()).contains("schema named overlane"));
     admin.batch("DROP SCHEMA overlane").unwrap();
-    let routed = route(&acquire().unwrap(), Some(&["注文".into()]), 2);
+    let routed = route(&acquire().unwrap(), Some(&["注文".into()]), Some(2));
     assert!(refused(Cause::Unsuitable, routed).contains("LATIN1"));
     admin
         .batch(&format!(

@@ -223,6 +223,7 @@ impl WebNode {
             let (options, mut nack) = (Arg("options", options), Nack::default());
             nack.reason = options.get("reason").optional(Arg::text)?;
             nack.unread = options.get("unread").optional(Arg::flag)? == Some(true);
+            nack.park = options.get("park").optional(Arg::flag)? == Some(true);
             nack.delay_ms = options.get("delayMs").optional(Arg::number)?;
             if nack.delay_ms > Some(DELAY_MAX_MS) {
                 return Err(options.get("delayMs").expected("at most 30 days"));

@@ -6,7 +6,7 @@ use super::words::{
     backlog, declaration, depth, list, meaning, move_or_cancel, of_app, span, to_do,
 };
 use super::{Facts, Finding, Nature, Step};
-use crate::api::{AppReport, BacklogReport, DeliveryReport, DepthReport, counted};
+use crate::api::{AppReport, BacklogReport, DeliveryReport, DepthReport, FailingReport, counted};
 
 const OUTBOX_WARNING_PERCENT: u64 = 80;
 
@@ -63,6 +63,7 @@ pub(super) fn steps(facts: &Facts) -> Vec<Step> {
     steps.extend(daily_keys(report));
     steps.extend(blocked(report, overlane));
     steps.extend(report.apps.iter().map(|it| app(it, overlane)));
+    steps.extend(failing(report, overlane));
     steps.extend(parked(report, overlane));
     steps.extend(unplaced_mail(report));
     steps.extend(restore_gaps(report));
@@ -255,7 +256,7 @@ fn queue(report: &DeliveryReport, overlane: &str) -> Step {
     if reaches(queue, QUEUE_WARNING_PERCENT) {
         let meaning = "the receive queue is filling up; one sender may use at most half of it";
         step.but(Finding::Warning, meaning, make_room(report, overlane))
-    } else if report.retrying > 0 {
+    } else if report.retrying > 0 && report.failing.is_empty() {
         let meaning = format!(
             "{} will be retried after a delay; later ones of the same sender and namespace wait too",
             counted(report.retrying, "message")
@@ -319,6 +320,39 @@ fn app(app: &AppReport, overlane: &str) -> Step {
     }
 }
 
+/// Names the messages that hold their senders' later ones. The node stays healthy, because a restart would not help.
+fn failing(report: &DeliveryReport, overlane: &str) -> Option<Step> {
+    let describe = |message: &FailingReport| {
+        let FailingReport {
+            id,
+            from,
+            namespace,
+            ..
+        } = message;
+        let state = if message.parked {
+            "keeps crashing its worker".to_owned()
+        } else {
+            format!("has failed {}", counted(message.failures, "time"))
+        };
+        format!("message {id} from {from} in {namespace:?} {state}")
+    };
+    let worst = report.failing.first()?;
+    let found = list(report.failing.iter().map(describe), "; ");
+    let meaning =
+        "later messages of the same sender and namespace wait until it succeeds or you park it";
+    let next = format!(
+        "`{overlane} queue show ID` says why; `queue retry ID` retries at once, and `queue park ID` lets the others pass"
+    );
+    let nature = if worst.stuck {
+        Nature::Fault
+    } else {
+        Nature::Routine
+    };
+    let step = Step::good("failing", "look for failing messages", found);
+    let step = step.but(Finding::Warning, meaning, next).of_nature(nature);
+    Some(step.in_brief(describe(worst)))
+}
+
 fn parked(report: &DeliveryReport, overlane: &str) -> Option<Step> {
     (report.parked > 0).then(|| {
         let step = Step::good(
@@ -326,7 +360,7 @@ fn parked(report: &DeliveryReport, overlane: &str) -> Option<Step> {
             "count parked messages",
             counted(report.parked, "parked message"),
         );
-        let meaning = "consumers failed on them repeatedly, so they are not redelivered \
+        let meaning = "a consumer, an operator or a limit of failures gave up on them, so they are not redelivered \
                        (a repair also parks those that may have been consumed)";
         let next = format!(
             "`{overlane} queue list --parked`, then `queue retry ID`, or `ack ID` to delete one"

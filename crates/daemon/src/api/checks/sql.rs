@@ -1,7 +1,9 @@
 //! Checks of the SQL functions and the database of a node whose data is in PostgreSQL.
 
+use overlane_runtime::delivery::FAILURES_MAX;
+
 use super::words::{in_sql, meaning, to_do};
-use super::{Facts, Finding, Running, Step};
+use super::{Facts, Finding, Nature, Running, Step};
 use crate::api::{Cause, counted};
 
 const DATABASE_TRIED: &str = "connect to the database and check its settings, owner and history";
@@ -33,6 +35,23 @@ pub(super) fn steps(facts: &Facts, running: &Running) -> Vec<Step> {
         steps.push(depths.but(Finding::Warning, meaning, next));
     } else if steps.is_empty() {
         steps.push(depths);
+    }
+    if let Some(id) = &sql.failing {
+        let times = counted(sql.failing_attempts, "time");
+        let found = format!("message {id} has failed {times} in SQL");
+        let meaning = "it is retried, and later messages of its sender and namespace wait";
+        let next = format!("fix its worker, or let them pass with SELECT overlane.park('{id}')");
+        let nature = if sql.failing_attempts >= FAILURES_MAX {
+            Nature::Fault
+        } else {
+            Nature::Routine
+        };
+        let step = Step::good("failing", SQL_TRIED, found.clone());
+        steps.push(
+            step.but(Finding::Warning, meaning, next)
+                .of_nature(nature)
+                .in_brief(found),
+        );
     }
     if sql.parked > 0 {
         let found = format!("{} in SQL", counted(sql.parked, "parked message"));

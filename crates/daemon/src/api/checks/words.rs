@@ -13,8 +13,8 @@ use overlane_runtime::contacts::{ContactList, NameDoubt};
 
 use crate::api::delivery::{ConsumerReport, ConsumersReport, JobReport};
 use crate::api::{
-    AppDepthReport, AppReport, BacklogReport, Cause, DeliveryReport, DepthReport, InboxReport,
-    LeafReport, RoleReport, SqlReport, counted, instant,
+    AppDepthReport, AppReport, BacklogReport, Cause, DepthReport, InboxReport, LeafReport,
+    RoleReport, SqlReport, counted, instant,
 };
 
 /// The placeholder in a remedy for the command that selects the home.

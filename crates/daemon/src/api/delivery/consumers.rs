@@ -25,7 +25,8 @@ const NAME_MAX_BYTES: usize = 128;
 pub(super) struct ConsumerParams {
     /// Only this sender's messages.
     from: Option<String>,
-    /// Only messages in this namespace. `tele.*` selects `tele` and those below it.
+    /// Only messages in this namespace. `tele.*` selects `tele` and those below it. Without it, the messages of
+    /// declared applications are left out.
     namespace: Option<String>,
     /// Go on with a sender's later messages while one waits for a retry.
     unordered: Option<bool>,

@@ -52,7 +52,8 @@ pub(super) struct ReceiveParams {
     lease: Option<Period>,
     /// Only this sender's messages.
     from: Option<String>,
-    /// Only messages in this namespace. `tele.*` selects `tele` and those below it.
+    /// Only messages in this namespace. `tele.*` selects `tele` and those below it. Without it, the messages of
+    /// declared applications are left out.
     namespace: Option<String>,
     /// Go on with a sender's later messages while one waits for a retry.
     unordered: Option<bool>,
@@ -168,6 +169,9 @@ pub(super) async fn receive(
     let retry_in_ms = outlook
         .filter(|_| leased.is_empty())
         .and_then(|it| it.retry_in_ms);
+    let stuck = outlook
+        .filter(|_| leased.is_empty())
+        .and_then(|outlook| outlook.stuck);
     let unacked = params.max_unacked.and(outlook).map(|it| it.unacked as u64);
     let bytes = leased
         .iter()
@@ -203,6 +207,7 @@ pub(super) async fn receive(
     let leased = MessageList {
         messages,
         retry_in_ms,
+        stuck: stuck.map(id_text),
         unacked,
     };
     Ok(format.respond(&leased, bytes))
@@ -299,6 +304,7 @@ fn describe(daemon: &Daemon, messages: &[QueuedMessage]) -> Vec<ReceivedMessage>
                 reason: message.reason.clone(),
                 retry_in_ms: message.retry_in_ms,
                 parked: message.parked,
+                stuck: message.stuck,
                 bytes: message.bytes,
                 received_ms: message.source.received_ms,
                 sealed: message.source.sealed,
@@ -369,6 +375,7 @@ pub(super) async fn list_queue(
     Ok(Json(MessageList {
         messages,
         retry_in_ms: None,
+        stuck: None,
         unacked: None,
     }))
 }

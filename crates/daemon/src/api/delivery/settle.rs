@@ -105,6 +105,8 @@ pub(super) async fn retry(
 pub(super) struct NackParams {
     /// The messages were not processed, so neither the attempt nor a failure counts.
     unread: Option<bool>,
+    /// Park the messages, so that later ones pass them. An id needs no lease for this.
+    park: Option<bool>,
     /// Retry after this time, at most 30 days, instead of with backoff.
     #[param(value_type = Option<String>)]
     delay: Option<Period>,
@@ -125,7 +127,7 @@ struct NackRequest {
     reason: Option<String>,
 }
 
-/// Returns leased messages for a retry with backoff. A message that keeps failing is parked. Name
+/// Returns leased messages for a retry with backoff, or parks them. Name
 /// each by its `lease`: an id ends whichever lease the message has by now.
 #[utoipa::path(post, path = "/v1/nack", params(NackParams),
     request_body(content((String = "text/plain"), (NackRequest = "application/json"), (NackRequest = "application/cbor"))),
@@ -148,15 +150,16 @@ pub(super) async fn nack(
     let (delay, reason) = body.map_or((None, None), |it| (it.delay, it.reason));
     let mut nack = Nack::default();
     (nack.unread, nack.reason) = (params.unread == Some(true), reason.or(params.reason));
+    nack.park = params.park == Some(true);
     if let Some(Period(delay)) = delay.or(params.delay) {
         nack = nack.delay(delay);
     }
     if nack.delay_ms > Some(DELAY_MAX_MS) {
         return Err(bad_request("the delay must be at most 30 days"));
     }
-    if nack.unread && nack.reason.is_some() {
+    if nack.unread && (nack.reason.is_some() || nack.park) {
         return Err(bad_request(
-            "an unread message has not failed: remove reason or unread",
+            "an unread message has not failed: remove reason and park, or unread",
         ));
     }
     let named = tokens.len();

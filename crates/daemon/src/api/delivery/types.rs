@@ -236,6 +236,9 @@ pub struct ReceivedMessage {
     /// Whether it is parked.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub parked: bool,
+    /// In listings, whether it holds later messages and has failed five times or more.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stuck: bool,
     /// The size of the body.
     pub bytes: u64,
     /// When it arrived, in Unix milliseconds.
@@ -331,6 +334,10 @@ pub struct MessageList {
     /// If nothing was leased, the milliseconds until the next retry that the request selects.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retry_in_ms: Option<u64>,
+    /// If nothing was leased, the id of a message that holds later ones and has failed five times or more. Its retries
+    /// do not count for `retry_in_ms`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stuck: Option<String>,
     /// With `max_unacked`, how many messages the consumer holds, these included.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unacked: Option<u64>,

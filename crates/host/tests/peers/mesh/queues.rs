@@ -104,7 +104,7 @@ impl QueueWorker {
     fn receive(&mut self, now: Now) {
         let receive = Request::Receive {
             consumer: ConsumerId(1),
-            filter: Filter::default(),
+            filter: Filter::default().with_apps(),
             limit: 256,
             lease_ms: None,
             wait: true,

@@ -16,9 +16,11 @@ Example: overlane recv                            print messages until Ctrl-C
          overlane recv --no-ack --count 1 --json  later: overlane ack ID
          overlane recv --live --namespace pose    print what `send --live` sends from now on
 
-A terminal shows who wrote, and leaves files queued for --save. A pipe gets only the bodies.
-SIGTERM lets the current messages finish.
-Exit code 1 if --timeout came before --count or --exec parked a message, 5 if the node stops.";
+A terminal shows who wrote, and leaves files queued for --save. A pipe gets only the bodies, and a
+message is acknowledged once the pipe's reader has read it. Without --namespace, the messages of
+declared applications stay queued. SIGTERM lets the current messages finish.
+Exit code 1 if --timeout came before --count, the reader stalled, or a message was parked or keeps
+failing; 5 if the node stops.";
 
 /// Each running command takes a thread and up to three open files.
 const CONCURRENCY_MAX: u64 = 256;
@@ -36,13 +38,15 @@ pub(in crate::cli) struct Selection {
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Recv {
-    /// Stop after this many messages
+    /// Stop after this many messages; with 1, a file or a binary body is written exactly
     #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..))]
     pub(in crate::cli) count: Option<u64>,
     /// Stop after this long without a message, such as 5s; 0 reads only what is queued
     ///
     /// After a start, the time begins once the node has read the mail at its servers.
     /// It also waits for retries that are due within 5 minutes; 0 only for those of its own --exec command.
+    /// It waits neither for a message that has failed five times, nor for a reader that takes nothing for
+    /// this long and at least 5 s.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     pub(in crate::cli) timeout: Option<Duration>,
     #[command(flatten)]
@@ -68,7 +72,7 @@ pub(in crate::cli) struct Recv {
     /// without --count, as many as the reader keeps up with]
     #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..=LEASES_MAX as u64), requires = "no_ack")]
     pub(in crate::cli) prefetch: Option<u64>,
-    /// Go on with a sender's later messages while one waits for a retry
+    /// Go on with a sender's later messages while one fails, and park that at its fifth failure
     #[arg(long)]
     pub(in crate::cli) unordered: bool,
     /// Run this shell command with each body on its standard input, and acknowledge on exit code 0
@@ -76,7 +80,7 @@ pub(in crate::cli) struct Recv {
     /// The command gets OVERLANE_MESSAGE_ID, OVERLANE_LEASE, OVERLANE_FROM, OVERLANE_FROM_NAME,
     /// OVERLANE_FROM_PUBLISHED_NAME, OVERLANE_NAMESPACE, OVERLANE_FILE_NAME and
     /// OVERLANE_ATTEMPT. Headers are in OVERLANE_HEADERS as JSON, and one by one as in OVERLANE_HEADER_CONTENT_TYPE.
-    /// A failed message is retried with backoff, and parked if it keeps failing.
+    /// A failed message is retried with backoff, and its sender's later ones in that namespace wait for it.
     #[arg(long, value_name = "CMD", conflicts_with_all = ["no_ack", "lease", "prefetch", "save"], value_parser = shell_command)]
     pub(in crate::cli) exec: Option<String>,
     /// Answer each request with the command's standard output
@@ -218,7 +222,7 @@ pub(in crate::cli) enum Queue {
     /// The consumers and their running jobs follow on standard error, or in the JSON.
     #[command(after_help = "Example: overlane queue list --parked")]
     List {
-        /// List the messages that were parked after repeated failures instead
+        /// List the messages that are parked instead
         #[arg(long)]
         parked: bool,
         #[command(flatten)]
@@ -242,6 +246,16 @@ pub(in crate::cli) enum Queue {
         /// The leases end this long from now [default: 30s]
         #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
         lease: Option<Duration>,
+    },
+    /// Set messages aside, so that their senders' later ones pass them
+    #[command(after_help = "Example: overlane queue park ID --reason \"unknown customer\"")]
+    Park {
+        /// The id of each message, or its `lease`
+        #[arg(value_name = "ID", required = true)]
+        ids: Vec<String>,
+        /// Why, for `overlane queue list --parked`
+        #[arg(long, value_name = "TEXT")]
+        reason: Option<String>,
     },
     /// Return parked messages to the queue, or end their wait for a retry
     #[command(after_help = "Example: overlane queue retry --all")]

@@ -25,8 +25,6 @@ const RETRY_WAIT_MAX: Duration = Duration::from_secs(300);
 const RETRY_LAG: Duration = Duration::from_millis(100);
 
 pub(super) struct Consumer {
-    /// Whether `--exec` provides the backoff, because the node has none.
-    pub(super) pauses_after_failure: bool,
     pub(super) polls: Polls,
     settlements: Connection,
     /// The node ends untimed leases when this stream closes.
@@ -43,6 +41,8 @@ pub(super) struct Polls {
     pub(super) waits_for_retries: bool,
     /// When the last of the messages that failed in this process is due again.
     own_retry: Option<Instant>,
+    /// Whether the last wait ended behind a message that keeps failing.
+    pub(super) is_stuck: bool,
     pub(super) stop: Stop,
     pub(super) window: Option<Window>,
 }
@@ -137,6 +137,10 @@ impl Polls {
                         if let Some(retry_in_ms) = retry {
                             notice(format_args!("the next retry is in {}", span(retry_in_ms)));
                         }
+                        self.is_stuck = leased.stuck.is_some();
+                        if let Some(id) = &leased.stuck {
+                            notice(stuck(id));
+                        }
                         if !self.connection.is_current() {
                             notice(
                                 "note: this node has not caught up with its servers, so more may be waiting there",
@@ -162,7 +166,6 @@ impl Consumer {
         let opened: Option<ConsumerOpened> = stream.next().await.map_err(interrupted)?;
         let name = opened.ok_or_else(stopped)?.consumer;
         Ok(Self {
-            pauses_after_failure: false,
             polls: Polls {
                 client: client.clone(),
                 receive: Call::post("/v1/receive").param("consumer", &name),
@@ -170,6 +173,7 @@ impl Consumer {
                 connection: client.connection(),
                 waits_for_retries: true,
                 own_retry: None,
+                is_stuck: false,
                 stop: Stop::default(),
                 window: None,
             },
@@ -206,6 +210,13 @@ impl Consumer {
         let call = Call::post("/v1/nack?unread=true");
         settle(&mut self.settlements, call, messages).await
     }
+}
+
+/// Why a consumer with a timeout gives up.
+pub(super) fn stuck(id: &str) -> String {
+    format!(
+        "{id} keeps failing, and its sender's later messages in that namespace wait; `queue park {id}` lets them pass"
+    )
 }
 
 /// The lease token of a leased message.

@@ -1,5 +1,6 @@
 //! `recv --exec`: keeps commands running, and settles each message by its command's result.
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::Arc;
@@ -7,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use overlane_core::{Backoff, Fault};
+use overlane_core::Fault;
 use overlane_daemon::api::delivery::{MessageList, MessageStatus, ReceivedMessage, Settled};
 use overlane_daemon::api::{Call, Client, Connection, Lines};
 use overlane_node::delivery::BODY_MAX_BYTES;
@@ -15,14 +16,11 @@ use overlane_node::home::Home;
 use tokio::sync::Mutex;
 
 use super::command::{self, Ended};
-use super::consumer::lease;
+use super::consumer::{lease, stuck};
 use super::stop::Stop;
 use super::{Consumer, failed, interrupted, notice};
 use crate::cli::args::Recv;
 use crate::cli::output::{Done, Failure, Output, span};
-
-/// The pause after a failed attempt, on a node that behaves as release 0.2.0.
-const PAUSE: Backoff = Backoff::new(200, 5_000);
 
 /// The shortest poll while commands run.
 const BUSY_POLL_MIN: Duration = Duration::from_millis(100);
@@ -37,7 +35,11 @@ const RESUME_EVERY: Duration = Duration::from_millis(200);
 enum Outcome {
     Acknowledged,
     Parked,
-    Queued { retry_in_ms: Option<u64> },
+    Queued {
+        retry_in_ms: Option<u64>,
+    },
+    /// It has failed so often that a timeout no longer waits for its retries.
+    Stuck(String),
 }
 
 /// A message counts towards `--count` once it is acknowledged or parked.
@@ -55,7 +57,6 @@ pub(super) async fn consume(
         output,
         stop: consumer.polls.stop.clone(),
         stream: Arc::clone(&consumer.stream),
-        pauses_after_failure: consumer.pauses_after_failure,
     };
     let mut jobs = FuturesUnordered::new();
     let done = dispatch(&mut consumer, args, &mut jobs, |message| {
@@ -75,6 +76,9 @@ async fn dispatch<F: Future<Output = Result<Outcome, Failure>>>(
 ) -> Result<Done, Failure> {
     let (mut left, mut done) = (args.count.unwrap_or(u64::MAX), Done::Yes);
     let (mut last_finish, mut runs_alone) = (Instant::now(), false);
+    // The messages that were stuck since any other one was handled.
+    let mut stuck_ids = BTreeSet::new();
+    let mut timeout = args.timeout;
     while left > 0 {
         let free = args.concurrency.unwrap_or(1).min(left) - jobs.len() as u64;
         let (is_idle, mut outcomes) = (jobs.is_empty(), Vec::new());
@@ -82,19 +86,24 @@ async fn dispatch<F: Future<Output = Result<Outcome, Failure>>>(
             outcomes.extend(jobs.next().await.transpose()?);
             last_finish = Instant::now();
         } else {
-            let timeout = args.timeout.map(|timeout| match is_idle {
+            let timeout = timeout.map(|timeout| match is_idle {
                 true => timeout.saturating_sub(last_finish.elapsed()),
                 false => timeout.max(BUSY_POLL_MIN),
             });
-            let mut poll = pin!(consumer.next(&[], free, timeout));
-            let messages = loop {
-                tokio::select! {
-                    messages = &mut poll => break messages?,
-                    Some(outcome) = jobs.next() => outcomes.push(outcome?),
+            let messages = {
+                let mut poll = pin!(consumer.next(&[], free, timeout));
+                loop {
+                    tokio::select! {
+                        messages = &mut poll => break messages?,
+                        Some(outcome) = jobs.next() => outcomes.push(outcome?),
+                    }
+                    last_finish = Instant::now();
                 }
-                last_finish = Instant::now();
             };
             if is_idle && messages.is_empty() {
+                if consumer.polls.is_stuck {
+                    return Ok(Done::No);
+                }
                 return Ok(args.count.map_or(done, |_| Done::No));
             }
             // A poll that times out would end the node's isolation of a suspect.
@@ -104,7 +113,21 @@ async fn dispatch<F: Future<Output = Result<Outcome, Failure>>>(
             jobs.extend(messages.into_iter().map(&start));
         }
         for outcome in outcomes {
+            if !matches!(outcome, Outcome::Stuck(_)) {
+                stuck_ids.clear();
+            }
             match outcome {
+                Outcome::Stuck(_) if timeout.is_none() => {}
+                // With a short backoff, stuck messages could keep each other due for ever.
+                Outcome::Stuck(id) if stuck_ids.contains(&id) => {
+                    notice(stuck(&id));
+                    return Ok(Done::No);
+                }
+                Outcome::Stuck(id) => {
+                    stuck_ids.insert(id);
+                    // The other senders' queued messages are still handled.
+                    timeout = Some(Duration::ZERO);
+                }
                 Outcome::Acknowledged => left -= 1,
                 Outcome::Parked => (left, done) = (left - 1, Done::No),
                 Outcome::Queued { retry_in_ms } => consumer.polls.expect_retry(retry_in_ms),
@@ -121,7 +144,6 @@ struct Handler<'a> {
     output: &'a Output,
     stop: Stop,
     stream: Arc<Mutex<Lines>>,
-    pauses_after_failure: bool,
 }
 
 impl Handler<'_> {
@@ -195,11 +217,6 @@ impl Handler<'_> {
 
     async fn fail(&self, mut job: Job<'_>, reason: String) -> Result<Outcome, Failure> {
         let ReceivedMessage { id, attempt, .. } = job.message;
-        if self.pauses_after_failure {
-            // Holding the lease keeps other consumers from using up the attempts meanwhile.
-            let pause_ms = PAUSE.delay_ms(attempt.saturating_sub(1));
-            tokio::time::sleep(Duration::from_millis(pause_ms)).await;
-        }
         job.settle(Call::post("/v1/nack").param("reason", &reason))
             .await?;
         let state = job.state().await?;
@@ -215,6 +232,7 @@ impl Handler<'_> {
             )),
             // The node ends a request instead of parking it.
             None if job.message.request => notice(format_args!("request {id} has no retry left")),
+            Some(state) if state.stuck => return Ok(Outcome::Stuck(state.id)),
             _ => return Ok(Outcome::Queued { retry_in_ms }),
         }
         Ok(Outcome::Parked)

@@ -82,12 +82,7 @@ pub(in crate::cli) fn nack(home: &Home, args: &Nack, output: &Output) -> Result<
     let call = Call::post("/v1/nack")
         .param("unread", args.unread)
         .duration("delay", args.delay)
-        .optional(
-            "reason",
-            args.reason
-                .as_deref()
-                .map(|it| prefix(it, REASON_MAX_BYTES)),
-        );
+        .optional("reason", reason(args.reason.as_deref()));
     settle(home, call, &args.leases)?.report("returned", LEASE_ENDED, output)
 }
 
@@ -196,6 +191,17 @@ pub(in crate::cli) fn queue(home: &Home, args: &Queue, output: &Output) -> Resul
                 extensions.add(&leases.join(" ")).await?;
                 extensions.report("extended", LEASE_ENDED, output)
             }
+            Queue::Park { ids, reason: why } => {
+                let call =
+                    Call::post("/v1/nack?park=true").optional("reason", reason(why.as_deref()));
+                let mut parks = Settlement::new(home, call);
+                parks.add(&ids.join(" ")).await?;
+                parks.report(
+                    "parked",
+                    "not in the queue, or a lease that has ended",
+                    output,
+                )
+            }
             Queue::Retry { ids, all } => {
                 let mut retries = Settlement::new(home, Call::post("/v1/queue/retry"));
                 retries.add(&ids.join(" ")).await?;
@@ -211,6 +217,10 @@ pub(in crate::cli) fn queue(home: &Home, args: &Queue, output: &Output) -> Resul
             }
         }
     })
+}
+
+fn reason(text: Option<&str>) -> Option<String> {
+    text.map(|text| prefix(text, REASON_MAX_BYTES))
 }
 
 fn prefix(text: &str, chars: usize) -> String {

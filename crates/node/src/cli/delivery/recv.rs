@@ -1,7 +1,7 @@
-//! `recv`: prints or saves messages, and acknowledges each only after that succeeded.
+//! `recv`: prints or saves messages, and acknowledges each only once the output has taken it.
 
 use std::borrow::Cow;
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, IsTerminal};
 use std::time::{Duration, Instant};
 
 use overlane_core::Fault;
@@ -18,7 +18,7 @@ use super::stop::Stop;
 use super::{Consumer, SaveDir, exec, reading};
 use crate::cli::args::Recv;
 use crate::cli::no_runtime;
-use crate::cli::output::{Done, Failure, Output};
+use crate::cli::output::{Done, Failure, Handover, Output, notice, span};
 use crate::cli::watchdog::ask_within;
 
 /// Batches grow while they are written within this time. A slow reader thus leases few messages,
@@ -29,8 +29,8 @@ const FIRST_BATCH: u64 = 16;
 
 const LEASE_DEFAULT: Duration = Duration::from_secs(30);
 
-/// A write of this size to a pipe is atomic, so a kill does not tear a short line.
-const WRITE_BYTES: usize = 4_096;
+/// However short `--timeout` is, a reader gets this long for a message. It may still be starting, or at work on the last.
+const READER_TIMEOUT_MIN: Duration = Duration::from_secs(5);
 
 /// Larger bodies are not printed when they are saved, nor in hexadecimal on a terminal.
 pub(super) const SHORT_BODY_BYTES: u64 = 4_096;
@@ -40,11 +40,13 @@ pub(in crate::cli) fn recv(home: &Home, args: &Recv, output: &Output) -> Result<
         save: args.save.as_deref().map(SaveDir::open).transpose()?,
         json: output.json,
         with_id: args.no_ack,
+        is_single: args.count == Some(1),
         terminal: io::stdout().is_terminal(),
     };
     let client = Client::of(home);
     let stop = match args.exec {
         None if output.is_terminal() => Stop::catch_at_terminal(),
+        None if has_reader() && !args.no_ack => Stop::catch_in_pipeline(),
         _ => Stop::catch(args.exec.is_some()),
     };
     let stop = stop.map_err(no_runtime)?;
@@ -79,48 +81,100 @@ pub(super) fn print_one(message: ReceivedMessage, output: &Output) -> Result<(),
         save: None,
         json: output.json,
         with_id: false,
+        is_single: true,
         terminal: io::stdout().is_terminal(),
     };
-    printer.print(&mut [message], &mut 0, &mut Vec::new())
+    let (lines, rendered) = printer.render_all(&mut [message]);
+    rendered?;
+    let (_, written) = Handover::unchecked().offer(&lines);
+    written.map_err(|cause| Failure::of_output(&cause))
 }
 
 async fn consume(mut consumer: Consumer, printer: &Printer, args: &Recv) -> Result<Done, Failure> {
     let (mut left, mut batch) = (args.count.unwrap_or(u64::MAX), FIRST_BATCH);
-    let mut messages = Vec::new();
+    // With `--no-ack`, the reader acknowledges for itself.
+    let mut handover = if args.no_ack {
+        Handover::unchecked()
+    } else {
+        Handover::checked()
+    };
+    let mut taken = Vec::new();
     while left > 0 {
-        messages = consumer
-            .next(&messages, batch.min(left), args.timeout)
-            .await?;
-        if messages.is_empty() {
-            return Ok(args.count.map_or(Done::Yes, |_| Done::No));
+        let mut unread = consumer.next(&taken, batch.min(left), args.timeout).await?;
+        if unread.is_empty() {
+            let is_complete = args.count.is_none() && !consumer.polls.is_stuck;
+            return Ok(if is_complete { Done::Yes } else { Done::No });
         }
-        let (started, mut written, mut sizes) = (Instant::now(), 0, Vec::new());
-        let printed = printer.print(&mut messages, &mut written, &mut sizes);
-        let unread = messages.split_off(written);
-        if let Some(window) = &mut consumer.polls.window {
-            window.wrote(messages.iter().map(|it| lease(it).to_owned()).zip(sizes));
+        let (started, leased) = (Instant::now(), unread.len() as u64);
+        let (mut lines, rendered) = printer.render_all(&mut unread);
+        let rendered_in = started.elapsed();
+        let ending = loop {
+            let (count, offered) = handover.offer(&lines);
+            taken = unread.drain(..count).collect();
+            let sizes = Vec::from_iter(lines.drain(..count).map(|line| line.len() as u64));
+            left -= count as u64;
+            if let Some(window) = &mut consumer.polls.window {
+                window.wrote(
+                    taken
+                        .iter()
+                        .map(|message| lease(message).to_owned())
+                        .zip(sizes),
+                );
+            }
+            if args.no_ack {
+                taken.clear();
+            }
+            if let Err(cause) = offered {
+                break Some(Err(Failure::of_output(&cause)));
+            }
+            if lines.is_empty() {
+                break rendered.err().map(Err);
+            }
+            if let Some(done) = give_up(&handover, &consumer.polls.stop, args) {
+                break Some(Ok(done));
+            }
+            consumer.ack(&taken).await?;
+        };
+        if let Some(ending) = ending {
+            consumer.ack(&taken).await?;
+            return consumer.unread(&unread).await.and(ending);
         }
-        if args.no_ack {
-            messages.clear();
-        }
-        if let Err(failure) = printed {
-            consumer.ack(&messages).await?;
-            return consumer.unread(&unread).await.and(Err(failure));
-        }
-        let written = written as u64;
-        left -= written;
-        batch = match started.elapsed() < BATCH_TIME {
-            true => (written * 2).clamp(batch, BATCH_MAX as u64),
-            false => written.div_ceil(2),
+        // Smaller batches would only make more syncs.
+        let took = if handover.is_file() {
+            rendered_in
+        } else {
+            started.elapsed()
+        };
+        batch = if took < BATCH_TIME {
+            (leased * 2).clamp(batch, BATCH_MAX as u64)
+        } else {
+            leased.div_ceil(2)
         };
     }
-    consumer.ack(&messages).await.map(|()| Done::Yes)
+    consumer.ack(&taken).await.map(|()| Done::Yes)
+}
+
+/// The command's result, if a signal or the timeout has ended the wait for a slow reader.
+fn give_up(handover: &Handover, stop: &Stop, args: &Recv) -> Option<Done> {
+    if stop.is_requested() {
+        return Some(args.count.map_or(Done::Yes, |_| Done::No));
+    }
+    let limit = args.timeout?.max(READER_TIMEOUT_MIN);
+    (handover.stalled() >= limit).then(|| {
+        notice(format_args!(
+            "the reader has taken nothing for {}; unread messages stay in the queue",
+            span(u64::try_from(limit.as_millis()).unwrap_or(u64::MAX))
+        ));
+        Done::No
+    })
 }
 
 struct Printer {
     save: Option<SaveDir>,
     json: bool,
     with_id: bool,
+    /// Only one message is printed, so it needs no separator.
+    is_single: bool,
     terminal: bool,
 }
 
@@ -132,33 +186,14 @@ struct Saved<'m> {
 }
 
 impl Printer {
-    /// Counts the messages that are written whole in `written`, also when it fails. `sizes` gets
-    /// the length of each line.
-    fn print(
-        &self,
-        messages: &mut [ReceivedMessage],
-        written: &mut usize,
-        sizes: &mut Vec<u64>,
-    ) -> Result<(), Failure> {
-        let mut out = io::stdout().lock();
-        let mut flush = |buffer: &mut Vec<u8>, count| {
-            let result = out.write_all(buffer).and_then(|()| out.flush());
-            result.map_err(|cause| Failure::of_output(&cause))?;
-            buffer.clear();
-            *written = count;
-            Ok::<(), Failure>(())
-        };
-        let (mut buffer, mut line) = (Vec::new(), Vec::new());
-        for (index, message) in messages.iter_mut().enumerate() {
-            let rendered = self.render(message, &mut line);
-            if rendered.is_err() || buffer.len() + line.len() > WRITE_BYTES {
-                flush(&mut buffer, index)?;
-            }
-            rendered?;
-            sizes.push(line.len() as u64);
-            buffer.append(&mut line);
-        }
-        flush(&mut buffer, messages.len())
+    /// The lines of the messages, up to the first that fails.
+    fn render_all(&self, messages: &mut [ReceivedMessage]) -> (Vec<Vec<u8>>, Result<(), Failure>) {
+        let mut lines = Vec::with_capacity(messages.len());
+        let rendered = messages.iter_mut().try_for_each(|message| {
+            let mut line = Vec::new();
+            self.render(message, &mut line).map(|()| lines.push(line))
+        });
+        (lines, rendered)
     }
 
     fn render(&self, message: &mut ReceivedMessage, line: &mut Vec<u8>) -> Result<(), Failure> {
@@ -183,13 +218,17 @@ impl Printer {
                 (Some(path), _) => line.extend(escape_line(&path).bytes()),
                 _ if !self.terminal && !self.with_id => {
                     line.extend_from_slice(&body(message)?);
+                    let is_binary = message.text.is_none() || line.contains(&0);
+                    if self.is_single && (is_binary || message.file_name.is_some()) {
+                        return Ok(());
+                    }
                     if let Some(name) = message
                         .file_name
                         .as_ref()
                         .filter(|_| !line.ends_with(b"\n"))
                     {
-                        super::notice(format_args!(
-                            "warning: a line feed was added to the file {name:?}; `recv --save DIR` keeps files exact"
+                        notice(format_args!(
+                            "warning: a line feed was added to the file {name:?}; `recv --save DIR` and `--count 1` keep files exact"
                         ));
                     }
                 }

@@ -46,6 +46,23 @@ impl Stop {
         })
     }
 
+    /// Catches SIGTERM and Ctrl-C, which a whole pipeline gets, so that what its reader has taken is acknowledged.
+    pub(super) fn catch_in_pipeline() -> io::Result<Self> {
+        Self::spawn(|sender| {
+            let mut terminate = signals::terminate()?;
+            let mut interrupt = signals::interrupt()?;
+            Ok(async move {
+                let code = tokio::select! {
+                    _ = terminate.recv() => TERMINATED,
+                    _ = interrupt.recv() => INTERRUPTED,
+                };
+                sender.send_replace(Some(code));
+                let _ = tokio::time::timeout(WRITE_GRACE, interrupt.recv()).await;
+                code
+            })
+        })
+    }
+
     /// Catches SIGTERM, Ctrl-C and the closing of the terminal, so that unread files can be returned.
     pub(super) fn catch_at_terminal() -> io::Result<Self> {
         Self::spawn(|sender| {

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use overlane_core::Fault;
 use overlane_daemon::api::{
-    Client, FollowLine, GroupsReport, ListedGroupReport, PageReport, PostReport, ReadGroupRequest,
-    UnsentPostsReport, UnsentPostsRequest, counted, instant,
+    Client, Connection, FollowLine, GroupsReport, ListedGroupReport, PageReport, PostReport,
+    ReadGroupRequest, UnsentPostsReport, UnsentPostsRequest, counted, instant,
 };
 use overlane_node::groups::GroupCursor;
 use overlane_node::home::Home;
@@ -13,7 +13,7 @@ use overlane_node::home::Home;
 use super::cursor_file;
 use crate::cli::args::{GroupLog, LogStart};
 use crate::cli::delivery::{interrupted, stopped, stopped_early};
-use crate::cli::output::{Done, Failure, Output, names, notice};
+use crate::cli::output::{Done, Failure, Handover, Output, names, notice};
 use crate::cli::{ask, request, shell_word};
 
 /// Shows the stored posts and, with `follow`, new ones as they arrive.
@@ -117,7 +117,7 @@ fn explain_empty_log(args: &GroupLog, known: Option<&ListedGroupReport>) {
     }
 }
 
-/// Reads with a cursor. If there is a cursor file, it is updated after each printed page.
+/// Reads with a cursor. If there is a cursor file, it follows the posts that the output has taken.
 fn print_after_cursor(
     client: Client,
     mut asked: ReadGroupRequest,
@@ -127,6 +127,7 @@ fn print_after_cursor(
     let path = args.cursor_file.as_deref();
     let save = |cursor: &str| path.map_or(Ok(()), |path| cursor_file::save(path, cursor));
     let saved = path.map(cursor_file::load).transpose()?.flatten();
+    let mut has_position = saved.is_some();
     let mut cursor = match (saved, args.from) {
         (Some(saved), _) => saved,
         (None, _) if args.last.is_some() => {
@@ -143,6 +144,7 @@ fn print_after_cursor(
     let (mut connection, mut left) = (client.connection(), args.count.unwrap_or(u64::MAX));
     let wait = args.follow.then_some(Duration::from_secs(1));
     let mut has_warned = false;
+    let mut handover = path.map_or_else(Handover::unchecked, |_| Handover::checked());
     ask(async {
         while left > 0 {
             asked.most = usize::try_from(left).ok();
@@ -163,7 +165,26 @@ fn print_after_cursor(
                     shell_word(&asked.group)
                 ));
             }
-            output.named_answers(&page.posts, PostReport::to_json, line_format(output))?;
+            let line = |post| output.named_line(post, PostReport::to_json, line_format(output));
+            let lines = page
+                .posts
+                .iter()
+                .map(|post| line(post).map(String::into_bytes));
+            let lines = lines.collect::<Result<Vec<_>, _>>()?;
+            let mut done = 0;
+            while let Some(unread @ [_, ..]) = lines.get(done..) {
+                let (taken, offered) = handover.offer(unread);
+                let posts = page.posts.get(done..).unwrap_or_default();
+                // A start such as "last" must become a position even if nothing is taken.
+                if path.is_some() && taken < posts.len() && (taken > 0 || !has_position) {
+                    cursor = cursor_within(&mut connection, &asked, &cursor, posts, taken).await;
+                    save(&cursor)?;
+                    has_position = true;
+                }
+                offered.map_err(|cause| Failure::of_output(&cause))?;
+                done += taken;
+            }
+            has_position = true;
             if after != cursor {
                 save(&after)?;
             }
@@ -174,6 +195,32 @@ fn print_after_cursor(
         }
         Ok(Done::Yes)
     })
+}
+
+/// The cursor after the first `taken` of the posts that follow `cursor`.
+async fn cursor_within(
+    connection: &mut Connection,
+    asked: &ReadGroupRequest,
+    cursor: &str,
+    posts: &[PostReport],
+    taken: usize,
+) -> String {
+    let (read, unread) = posts.split_at(taken.min(posts.len()));
+    // Only the node makes a cursor that outlasts a change of hosts, so it reads those posts again.
+    let mut asked = asked.clone();
+    asked.most = Some(taken);
+    if taken > 0
+        && let Ok(page) = connection.read_posts_after(&asked, cursor, None).await
+        && page.posts == read
+        && let Some(after) = page.cursor
+    {
+        return after;
+    }
+    // The log has changed meanwhile, or the node has stopped.
+    let next = unread
+        .first()
+        .map(|post| GroupCursor::at(post.seq).to_string());
+    next.unwrap_or_else(|| cursor.to_owned())
 }
 
 fn warn_of_unfinished_sync(overlane: &str, group: &str) {

@@ -218,6 +218,7 @@ pub(super) fn run(link: &Link) -> Ended {
             (status.pending, status.pending_age_ms) = (sample.pending, sample.pending_age_ms);
             (status.waiting, status.waiting_age_ms) = (sample.waiting, sample.waiting_age_ms);
             status.parked = sample.parked;
+            status.failing = sample.failing;
             status.warnings = warnings.into_iter().flatten().collect();
         }
         link.worked();

@@ -117,7 +117,7 @@ fn decline_requests(queues: &QueueClient, mut leased: Unread) -> Option<Unread> 
 }
 
 /// Counts a failure of a large message that failed alone, as when a proxy limits the size of requests.
-/// The queue parks it after `queue.max_failures` of them. An outage counts once, because the table must
+/// It then holds only its sender's messages. An outage counts once, because the table must
 /// be opened again before the next attempt.
 fn blame(link: &Link, namespace: &str, leased: &mut Unread, error: &StoreError) {
     let [message] = leased.messages.as_slice() else {
