@@ -106,10 +106,6 @@ export interface SendStatus {
   heldBy?: { did: string; untilMs: number }[];
   /** Set once a server has confirmed a `held` message, so that this node may go offline. The server keeps it until this Unix time. */
   serverUntilMs?: number;
-  /** Set if the destination gets the body without its headers, as one older than 0.3.0 does. */
-  headersDropped?: true;
-  /** Set while that is unknown, because the destination has not answered. */
-  headersInDoubt?: true;
   /** Set if the destination has confirmed a cancelled or expired message afterwards. The state stays as it is. */
   arrived?: true;
   namespace?: string;
@@ -255,10 +251,10 @@ export interface Live {
   readonly namespace: string;
   /**
    * Sends up to 16 KiB, and never waits for the destination. Calls keep their order without being awaited.
-   * Rejects for bad input, or if the destination is known to be older (`live/unsupported`) or to refuse (`live/refused`).
+   * Rejects for bad input, or if the destination is known to refuse (`live/refused`).
    */
   send(to: string, body: string | ArrayBuffer | ArrayBufferView): Promise<void>;
-  /** Resolves to the destination's DID once it has answered. Rejects with `live/offline`, `live/unsupported` or `live/refused`. */
+  /** Resolves to the destination's DID once it has answered. Rejects with `live/offline` or `live/refused`. */
   reach(to: string, options?: Abortable): Promise<string>;
   /** Starts a listener. Every listener gets every message. */
   listen(options?: Abortable): LiveListener;

@@ -31,8 +31,6 @@ export const sendStatus = (report) => present({
   problem: report.problem,
   heldBy: report.held_by.length ? report.held_by.map((/** @type {any} */ it) => ({ did: it.did, untilMs: it.until_ms })) : undefined,
   serverUntilMs: report.server_until_ms,
-  headersDropped: report.headers_dropped || undefined,
-  headersInDoubt: report.headers_in_doubt || undefined,
   arrived: report.arrived || undefined,
   namespace: report.pending?.namespace,
   fileName: report.pending?.file_name,

@@ -86,11 +86,6 @@ pub const ENTRIES: &[Entry] = &[
         "raise `--timeout`; if this persists, run `{overlane} doctor`",
     ),
     entry(
-        "delivery/headers_dropped",
-        "The destination got the body without its headers, as a release older than 0.3.0 does.",
-        "do not resend; upgrade the destination",
-    ),
-    entry(
         "delivery/key_reused",
         "The idempotency key already names a different message to this destination. The new \
          message was not sent.",
@@ -106,6 +101,13 @@ pub const ENTRIES: &[Entry] = &[
         "The destination has a link to this node but has not acknowledged the message yet. The line \
          is slow, or the destination is busy or paused. The message stays in the outbox.",
         "do not resend; if this persists, run `{overlane} doctor peer DID`",
+    ),
+    entry(
+        "delivery/no_queue",
+        "The destination runs without a queue store, so it refuses messages and requests. A message \
+         stays in the outbox, and a request fails.",
+        "do not resend; the destination's program must open its node on a home, with `Node::open`, \
+         or call `NodeBuilder::queue_store`",
     ),
     entry(
         "delivery/no_store",
@@ -212,14 +214,6 @@ pub const ENTRIES: &[Entry] = &[
          without a key may arrive twice, so ask the receiver first",
     ),
     entry(
-        "delivery/unconfirmed",
-        "The message was transmitted, but its signature expired before a confirmation came. The \
-         destination may run an older release that cannot detect a duplicate, so it is not signed \
-         again.",
-        "upgrade the destination or bring it online; resend only if the receiver confirms that \
-         the message is missing",
-    ),
-    entry(
         "delivery/unknown_message",
         "The outbox has no record of this id. Final states are kept for 7 days.",
         "check the id, and that this home sent the message; an unknown id does not mean that the \
@@ -270,11 +264,6 @@ pub const ENTRIES: &[Entry] = &[
         "request/too_large",
         "The request exceeds the budget of the destination's receive queue.",
         "send less, or raise `queue.max_bytes` there",
-    ),
-    entry(
-        "request/unsupported",
-        "The destination runs a release older than 0.3.0. It did not get the request.",
-        "upgrade it, or use `{overlane} send`",
     ),
     entry(
         "send/reserved_namespace",

@@ -43,8 +43,7 @@ impl MessageId {
         }
     }
 
-    /// How a reply names this request. The top bit of the offset marks an error. Release 0.3.0 has no
-    /// call with such an id, so it discards the error instead of taking it for a result.
+    /// How a reply names this request. The top bit of the offset marks an error.
     pub(crate) const fn with_failure(self, failed: bool) -> Self {
         let offset = self.offset & (u64::MAX >> 1);
         Self::new(self.conversation, offset | ((failed as u64) << 63))

@@ -5,11 +5,10 @@
 //! one message in all histories of that home. A bundle carries its [`Lineage`]. The destination
 //! appends it only to the same history, and answers with a [`Proof`] of what it has.
 //!
-//! Both travel as the *annex* of a frame, which only a node with
-//! [`LINEAGE`](crate::features::LINEAGE) is sent.
+//! Both travel as the *annex* of a frame.
 //!
-//! Without its destination's card or answer, a sender cannot know that, and sends no terms. The destination
-//! keeps a [`fingerprint`] of each record of such a *first contact*, with the [`Tag`] of its term, and confirms it by those.
+//! Releases up to 0.11.0 began a conversation without terms. Such a *first contact* may still be stored, or held as mail.
+//! The destination keeps a [`fingerprint`] of each of its records, with the [`Tag`] of its term, and confirms it by those.
 
 use std::ops::Range;
 
@@ -17,7 +16,7 @@ use overlane_core::identity::CLOCK_SKEW_MS;
 
 use crate::Source;
 use crate::codec::{numbered, record};
-use crate::hint::Tag;
+use crate::held_mail::Tag;
 use crate::skip::Skip;
 use crate::wire::{POSITION_END, Record};
 
@@ -26,10 +25,6 @@ pub(crate) const UNKNOWN: u64 = 0;
 
 /// The term of messages that a release without terms accepted.
 pub(crate) const LEGACY: u64 = 1;
-
-/// The echo in an acknowledgement that answers no probe, if its sender accepts an annex. No nonce
-/// is this small, so older nodes ignore it.
-pub(crate) const ANNOUNCEMENT: u64 = 0;
 
 /// Terms in a bundle up to that of its first record.
 pub(crate) const LEADING_TERMS_MAX: usize = 6;
@@ -55,8 +50,7 @@ pub(crate) const EXTENTS_MAX: usize = 512;
 /// The records of a first contact have fingerprints up to this offset. Each costs a row.
 pub(crate) const FINGERPRINTS_MAX: u64 = 256;
 
-/// Marks a sum of fingerprints in [`Ack::rejected`](crate::wire::Ack::rejected). No offset is this
-/// large, so older nodes ignore it.
+/// Marks a sum of fingerprints in [`Ack::rejected`](crate::wire::Ack::rejected). No offset is this large.
 pub(crate) const CHECKSUM_BIT: u64 = 1 << 63;
 
 record! {

@@ -12,6 +12,9 @@ use crate::codec::Field;
 use crate::machine::ROWS_VERSION;
 use crate::rows::{Table, corrupt};
 
+/// The first version of the rows that may have hashed keys.
+const HASHED_VERSION: u64 = 4;
+
 /// Shorter than a DID, so a hashed key cannot be mistaken for one that is not.
 const HASH_BYTES: usize = 16;
 const _: () = assert!(HASH_BYTES < size_of::<Did>());
@@ -60,9 +63,9 @@ pub fn salt_row(salt: &[u8; 32]) -> Row {
 /// The row is corrupt, or names a later format version.
 pub fn hash_keys(salt: &[u8; 32], (key, value): Row) -> Result<Row, StoreError> {
     if Table::Version.owns(&key) {
-        // A release that would not find the hashed keys refuses this version.
+        // A release that would not find the hashed keys refuses this version. A higher one would skip the migration.
         return match u64::from_bytes(&value.into()).map_err(corrupt)? {
-            ..=ROWS_VERSION => Ok((key, ROWS_VERSION.to_bytes())),
+            version @ ..=ROWS_VERSION => Ok((key, version.max(HASHED_VERSION).to_bytes())),
             later => Err(corrupt(format_args!("it has format version {later}"))),
         };
     }

@@ -1,12 +1,10 @@
-//! The frames of the delivery namespace, and positions in transaction ids.
+//! The frames of the delivery namespace.
 
 use bytes::Bytes;
 use overlane_core::seal::SEALED_NAMESPACE;
 use overlane_core::wire::bounds::{DATA_MAX_BYTES, NAMESPACE_MAX_BYTES};
-use overlane_core::{Did, TransactionDigest, TxId};
 
 use crate::codec::{CborError, Field, Reader, Writer, numbered, record};
-use crate::features::{INTACT_MAX, Report};
 pub(crate) use crate::label::{label, split_label};
 use crate::lineage::{Lineage, PREREQUISITES_MAX, Prerequisite, Proof};
 use crate::{BODY_MAX_BYTES, DeliveryError, PART_BYTES, RECORD_OVERHEAD_BYTES};
@@ -14,11 +12,8 @@ use crate::{BODY_MAX_BYTES, DeliveryError, PART_BYTES, RECORD_OVERHEAD_BYTES};
 /// The version that every frame starts with.
 pub const VERSION: u64 = 1;
 
-/// Epochs and offsets are below this, so that both fit in a transaction id.
+/// Epochs and offsets are below this.
 pub const POSITION_END: u64 = 1 << 40;
-
-/// The top 47 bits of a transaction id that carries a position.
-const POSITION_TAG: u128 = 0xd74f_4c70_6f72 >> 1;
 
 record! {
     /// A message, or one part of a large message.
@@ -154,6 +149,8 @@ numbered! {
         Failed = 4,
         /// It does not accept this sender's messages: see [`Ack::rejected`].
         Refused = 5,
+/// It runs without a queue store.
+NoQueue = 6,
     }
 }
 
@@ -176,6 +173,17 @@ record! {
 }
 
 impl Ack {
+    /// The answer of a receiver that cannot look its conversations up, for the reason in `flow`.
+    pub fn unavailable(epoch: u64, flow: Flow) -> Self {
+        Self {
+            epoch,
+            next: 0,
+            flow,
+            rejected: None,
+            echo: None,
+        }
+    }
+
     /// The offset of a message that exceeds the receiver's whole budget.
     pub(crate) fn too_large(&self) -> Option<u64> {
         self.rejected.filter(|_| self.flow != Flow::Refused)
@@ -205,28 +213,8 @@ pub enum Frame {
     Probe(Probe),
 }
 
-/// The kind of a [`Report`].
-pub(crate) const REPORT: u64 = 40;
-
-/// The kind of a [`Withdrawal`].
-const WITHDRAWAL: u64 = 60;
-
-/// The kind of an [`Inventory`].
-const INVENTORY: u64 = 61;
-
-/// The kind of a [`Retraction`].
-const RETRACTION: u64 = 62;
-
-/// The kind of a [`Replacement`].
-const REPLACEMENT: u64 = 63;
-
 /// Encodes a frame of about `bytes` beside its header.
-pub(crate) fn encode(
-    kind: u64,
-    fields: &impl Field,
-    annex: Option<&impl Field>,
-    bytes: usize,
-) -> Bytes {
+fn encode(kind: u64, fields: &impl Field, annex: Option<&impl Field>, bytes: usize) -> Bytes {
     let mut writer = Writer::append(Vec::with_capacity(bytes + 128));
     writer.array(3 + usize::from(annex.is_some()));
     fields.write(writer.uint(VERSION).uint(kind));
@@ -275,9 +263,8 @@ impl Frame {
     pub fn decode(source: &Bytes) -> Result<Self, CborError> {
         match Parsed::decode(source)? {
             Parsed::Bundle(bundle, ..) => Ok(Self::Bundle(bundle)),
-            Parsed::Ack(ack, None, _) => Ok(Self::Ack(ack)),
+            Parsed::Ack(ack, _) => Ok(Self::Ack(ack)),
             Parsed::Probe(probe) => Ok(Self::Probe(probe)),
-            Parsed::Ack(..) => Err(Reader::invalid(1, "delivery frame version or kind")),
         }
     }
 
@@ -290,7 +277,7 @@ impl Frame {
 /// A frame with all that accompanies it.
 pub(crate) enum Parsed {
     Bundle(Bundle, Option<Lineage>, Vec<Prerequisite>),
-    Ack(Ack, Option<Report>, Option<Proof>),
+    Ack(Ack, Option<Proof>),
     Probe(Probe),
 }
 
@@ -321,11 +308,9 @@ impl Parsed {
                 Ok(Self::Bundle(bundle, lineage, prerequisites))
             }
             (3 | 4, VERSION, 1) => {
-                read(&mut reader, source).map(|(ack, proof)| Self::Ack(ack, None, proof))
+                read(&mut reader, source).map(|(ack, proof)| Self::Ack(ack, proof))
             }
             (3, VERSION, 2) => Field::read(&mut reader, source).map(Self::Probe),
-            (3 | 4, VERSION, REPORT) => read::<Report, _>(&mut reader, source)
-                .map(|(report, proof)| Self::Ack(report.ack, Some(report), proof)),
             _ => Err(Reader::invalid(1, "delivery frame version or kind")),
         }?;
         reader.finish()?;
@@ -335,7 +320,7 @@ impl Parsed {
         }
     }
 
-    fn is_valid(&self) -> bool {
+    pub(crate) fn is_valid(&self) -> bool {
         match self {
             Self::Bundle(Bundle { from, records, .. }, lineage, _) => {
                 records.first().is_some_and(|first| *from <= first.offset)
@@ -343,163 +328,8 @@ impl Parsed {
                     && records.iter().all(Record::is_valid)
                     && lineage.as_ref().is_none_or(Lineage::is_valid)
             }
-            Self::Ack(ack, report, proof) => {
-                report
-                    .as_ref()
-                    .is_none_or(|report| report.intact.len() <= INTACT_MAX)
-                    && proof.as_ref().is_none_or(|proof| proof.is_valid(ack.next))
-            }
+            Self::Ack(ack, proof) => proof.as_ref().is_none_or(|proof| proof.is_valid(ack.next)),
             Self::Probe(_) => true,
-        }
-    }
-}
-
-record! {
-    /// Asks this node's own mail store to delete mail that it holds for a destination. The transport
-    /// gets it as a control frame for that destination, does not transmit it, and answers with
-    /// [`Input::Withdrawn`](crate::Input::Withdrawn).
-    #[derive(Debug, Clone, PartialEq, Eq)]
-    #[non_exhaustive]
-    pub struct Withdrawal {
-        /// The mail to delete.
-        pub mails: Vec<TransactionDigest>,
-        /// The mail from whose deposit on the answer counts what was given out.
-        pub since: Option<TransactionDigest>,
-    }
-}
-
-impl Withdrawal {
-    pub(crate) fn encode(&self) -> Bytes {
-        encode(WITHDRAWAL, self, None::<&Proof>, 0)
-    }
-
-    /// `None` for any other frame.
-    pub fn decode(source: &Bytes) -> Option<Self> {
-        decode_local(WITHDRAWAL, source)
-    }
-}
-
-record! {
-    /// Asks servers which of a destination's mails they have. The transport gets it like a [`Withdrawal`], and
-    /// reports each answer as [`Input::Checked`](crate::Input::Checked).
-    #[derive(Debug, Clone, PartialEq, Eq)]
-    #[doc(hidden)]
-    #[non_exhaustive]
-    pub struct Inventory {
-        /// The servers to ask.
-        pub servers: Vec<Did>,
-        /// The mails, in order.
-        pub mails: Vec<TransactionDigest>,
-    }
-}
-
-impl Inventory {
-    pub(crate) fn encode(&self) -> Bytes {
-        encode(INVENTORY, self, None::<&Proof>, 0)
-    }
-
-    /// `None` for any other frame.
-    pub fn decode(source: &Bytes) -> Option<Self> {
-        decode_local(INVENTORY, source)
-    }
-}
-
-record! {
-    /// Asks servers to delete this node's mails for a destination. The transport gets it like a [`Withdrawal`], and
-    /// reports each answer as [`Input::Retracted`](crate::Input::Retracted).
-    #[derive(Debug, Clone, PartialEq, Eq)]
-    #[doc(hidden)]
-    #[non_exhaustive]
-    pub struct Retraction {
-        /// The servers to ask.
-        pub servers: Vec<Did>,
-        /// The mails.
-        pub mails: Vec<TransactionDigest>,
-    }
-}
-
-impl Retraction {
-    pub(crate) fn encode(&self) -> Bytes {
-        encode(RETRACTION, self, None::<&Proof>, 0)
-    }
-
-    /// `None` for any other frame.
-    pub fn decode(source: &Bytes) -> Option<Self> {
-        decode_local(RETRACTION, source)
-    }
-}
-
-record! {
-    /// Says that the next mail, which has the same token, replaces a copy at its server. The transport gets it like a
-    /// [`Withdrawal`], and does not answer.
-    #[derive(Debug, Clone, PartialEq, Eq)]
-    #[doc(hidden)]
-    #[non_exhaustive]
-    pub struct Replacement {
-        /// The replaced mail.
-        pub mail: TransactionDigest,
-    }
-}
-
-impl Replacement {
-    pub(crate) fn encode(&self) -> Bytes {
-        encode(REPLACEMENT, self, None::<&Proof>, 0)
-    }
-
-    /// `None` for any other frame.
-    pub fn decode(source: &Bytes) -> Option<Self> {
-        decode_local(REPLACEMENT, source)
-    }
-}
-
-/// Parses a frame that the queues address to their own transport.
-fn decode_local<T: Field>(kind: u64, source: &Bytes) -> Option<T> {
-    let mut reader = Reader::new(source);
-    reader.expect_array(3).ok()?;
-    let head = (reader.uint().ok()?, reader.uint().ok()?);
-    (head == (VERSION, kind)).then(|| T::read(&mut reader, source).ok())?
-}
-
-/// The position of a message that travels as a single transaction. It is carried in the signed
-/// transaction id, which nodes without a receive queue ignore.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Position {
-    /// The conversation's epoch.
-    pub epoch: u64,
-    /// The message's first offset.
-    pub offset: u64,
-    /// Whether no earlier message is pending.
-    pub oldest: bool,
-}
-
-impl Position {
-    /// 47 bits of tag, the flag, and 40 bits each of epoch and offset.
-    pub fn to_tx_id(self) -> TxId {
-        let head = POSITION_TAG << 1 | u128::from(self.oldest);
-        TxId((head << 80 | u128::from(self.epoch) << 40 | u128::from(self.offset)).to_be_bytes())
-    }
-
-    /// The position in a transaction id, if it has one.
-    pub fn of(tx_id: TxId) -> Option<Self> {
-        let bits = u128::from_be_bytes(tx_id.0);
-        (bits >> 81 == POSITION_TAG).then_some(Self {
-            epoch: (bits >> 40) as u64 % POSITION_END,
-            offset: bits as u64 % POSITION_END,
-            oldest: bits >> 80 & 1 == 1,
-        })
-    }
-}
-
-impl Bundle {
-    /// The bundle that a single transaction with a position stands for.
-    pub(crate) fn of_single(position: Position, arrival: &crate::Arrival) -> Self {
-        let (namespace, body) = (arrival.namespace.clone(), arrival.body.clone());
-        Self {
-            epoch: position.epoch,
-            from: if position.oldest { 0 } else { position.offset },
-            acked: 0,
-            delayed: false,
-            records: Record::split(position.offset, namespace, body).collect(),
         }
     }
 }

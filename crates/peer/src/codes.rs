@@ -111,11 +111,6 @@ pub const ENTRIES: &[Entry] = &[
         "send it as an ordinary message",
     ),
     entry(
-        "live/unsupported",
-        "The destination runs a release without live messages, so it gets none.",
-        "upgrade the destination to 0.11.0 or later, or send ordinary messages",
-    ),
-    entry(
         "live/wildcard",
         "A listener for live messages has exactly one namespace.",
         "name the whole namespace, and start a listener for each",

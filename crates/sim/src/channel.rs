@@ -358,8 +358,6 @@ impl World<'_> {
         if let Some(far) = far.filter(|_| is_by_url) {
             self.note_dialled_link(node, far, at.1 == 0);
         }
-        self.gate_of(node)
-            .note_version(peer, far.is_some_and(has_queues));
         let dialled = is_by_url && at.1 == 0 && !self.blackout.is_sought(far);
         let quotas = far.and_then(|far| self.quotas_of(far));
         let account = far.and_then(|far| Some(self.nodes.get(far)?.key()));

@@ -299,7 +299,6 @@ impl World<'_> {
             format!("node {node} dispatched {sequence} of {stream}")
         });
         self.check(&Observation::Dispatched { node, signed });
-        self.single_dispatched(node, signed.digest);
         self.note_access_dispatched(node, signed);
     }
 

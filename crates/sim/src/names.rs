@@ -254,7 +254,7 @@ named! {
         UnboundedQueue = "unbounded-queue",
         /// One sender's full share blocks all other senders.
         FullBlocksAll = "full-blocks-all",
-        /// The result of signing never reaches the outbox.
+        /// The result of a send never reaches the outbox.
         LostResult = "lost-result",
         /// Messages get half of their time to live.
         EarlyExpiry = "early-expiry",
@@ -268,12 +268,10 @@ named! {
         OldCredit = "old-credit",
         /// Nodes erase a daily key within seconds of replacing it.
         EarlyErasure = "early-erasure",
-        /// An acknowledgement confirms a position instead of content, as version 0.3.0 did.
-        PositionalAcks = "positional-acks",
         /// Posts are read in the order of their arrival, as in version 0.4.0.
         ArrivalOrder = "arrival-order",
-        /// In a fleet, a destination stores the copy without headers, as version 0.4.0 did.
-        StrippedCopy = "stripped-copy",
+        /// In a fleet, headers do not reach the outbox.
+        DroppedHeaders = "dropped-headers",
         /// In a fleet, a request gets the reply to the one before it.
         StaleReply = "stale-reply",
         /// In a fleet, the collector sends each command twice.

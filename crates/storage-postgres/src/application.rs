@@ -13,7 +13,7 @@ use std::time::Duration;
 use overlane_core::Did;
 use overlane_core::store::StoreError;
 use overlane_delivery::{
-    BATCH_MAX_BYTES, HEADERS_DROPPED, MessageId, NewMessage, QueuedMessage, SendState, SendStatus,
+    BATCH_MAX_BYTES, MessageId, NewMessage, QueuedMessage, SendState, SendStatus,
 };
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use tokio_postgres::types::FromSql;
@@ -284,9 +284,7 @@ impl Outcome {
                 SendState::Queued
             },
             id: Some(status.id),
-            problem: (status.problem)
-                .or(status.headers_dropped.then_some(HEADERS_DROPPED))
-                .filter(|_| is_final),
+            problem: status.problem.filter(|_| is_final),
         }
     }
 }

@@ -325,7 +325,7 @@ class AsyncLive:
     async def send(self, to: str, body: Body) -> None:
         """Sends up to 16 KiB, and never waits for the destination. Concurrent calls keep their order.
 
-        Raises for bad input, or if the destination is known to be older (`live/unsupported`) or to refuse
+        Raises for bad input, or if the destination is known to refuse
         (`live/refused`).
         """
         data = encode(body)
@@ -337,7 +337,7 @@ class AsyncLive:
     async def reach(self, to: str) -> str:
         """Returns the destination's DID once it has answered.
 
-        Raises `live/offline`, `live/unsupported` or `live/refused`.
+        Raises `live/offline` or `live/refused`.
         """
         api = self._session().api
         # The route has no `wait`, but the call's time limit must allow for it.

@@ -58,7 +58,6 @@ class Recipient:
     state: SendState
     to_name: str | None = None
     problem: str | None = None
-    headers_dropped: bool = False
     to_published_name: str | None = None
     server_until_ms: int | None = None
     """As in `SendStatus`."""
@@ -75,7 +74,6 @@ class SendStatus:
     """Whether an earlier call had queued this idempotency key."""
     problem: str | None = None
     """An error code that says why the message waits or was rejected."""
-    headers_dropped: bool = False
     recipients: list[Recipient] = field(default_factory=list)
     """Of a message to many, whose own `state` is pending while any is, and `delivered` only if all are."""
     left_out: list[str] = field(default_factory=list)
@@ -97,7 +95,6 @@ class Batch:
     """How many of the duplicates had ended without a confirmed delivery."""
     state: SendState | None = None
     """The last message's state."""
-    headers_dropped: bool = False
 
 
 @dataclass(slots=True)

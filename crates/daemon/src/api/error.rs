@@ -400,7 +400,6 @@ impl ApiError {
             (Self::Delivery(DeliveryError::Forbidden { .. }), _) => StatusCode::FORBIDDEN,
             (Self::Live(LiveError::TooLarge { .. }), _) => StatusCode::PAYLOAD_TOO_LARGE,
             (Self::Live(LiveError::Refused { .. }), _) => StatusCode::FORBIDDEN,
-            (Self::Live(LiveError::Unsupported { .. }), _) => StatusCode::FAILED_DEPENDENCY,
             (Self::NoToken, _) => StatusCode::UNAUTHORIZED,
             (Self::HostNotAllowed | Self::OriginNotAllowed, _) => StatusCode::FORBIDDEN,
             (

@@ -157,7 +157,7 @@ pub(super) struct SendLiveParams {
 
 /// Sends the request body, of at most 16 KiB, as a live message. It is never stored, and the call never waits.
 ///
-/// A message that cannot leave is dropped and counted. The call fails with `live/unsupported` or `live/refused` if that
+/// A message that cannot leave is dropped and counted. The call fails with `live/refused` if that
 /// is known. With `reach` it finds that out, and can also fail with `live/offline`.
 #[utoipa::path(post, path = "/v1/live", params(SendLiveParams),
     request_body(content = String, content_type = "application/octet-stream"),

@@ -8,7 +8,7 @@ mod node;
 
 use bytes::Bytes;
 use overlane_core::Did;
-use overlane_delivery::wire::{Frame, Inventory, Replacement, Retraction, Withdrawal};
+use overlane_delivery::wire::Frame;
 use overlane_delivery::{MessageId, QueueLimits};
 
 libfuzzer_sys::fuzz_target!(|input: &[u8]| {
@@ -23,10 +23,6 @@ libfuzzer_sys::fuzz_target!(|input: &[u8]| {
                 true => assert!(bytes[1..].starts_with(&frame.encode()[1..])),
                 false => assert_eq!(frame.encode(), bytes),
             }
-        }
-        // A transport keeps these kinds to itself, so none may be a frame for the destination.
-        if Inventory::decode(&bytes).is_some() || Withdrawal::decode(&bytes).is_some() || Retraction::decode(&bytes).is_some() || Replacement::decode(&bytes).is_some() {
-            assert!(Frame::decode(&bytes).is_err());
         }
         node.arrive(node::arrival(Did([1; 20]), bytes));
     }

@@ -41,7 +41,7 @@ impl Conversation {
     pub(super) fn compare_histories(&mut self, cx: &mut Context) {
         let is_idle = self.progress().messages == 0 && !self.progress().closed;
         let may_differ = !self.terms.compared || cx.peers.has_witness();
-        if is_idle && self.terms.are_sent() && may_differ && !self.is_restored() {
+        if is_idle && may_differ && !self.is_restored() {
             self.probe(cx);
             self.tx.reset(&self.head.progress);
         }
@@ -282,7 +282,7 @@ impl Conversation {
         if self.progress().messages > 0 {
             self.change_epoch(cx, term);
             self.forget_deposits();
-            self.copies.condemn(&(0..u64::MAX), true);
+            self.copies.condemn(&(0..u64::MAX));
             self.tx.reset(&self.head.progress);
             self.stall = Default::default();
         }

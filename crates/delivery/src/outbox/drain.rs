@@ -123,7 +123,7 @@ impl Conversation {
     /// The offset of the first pending record that no other node holds.
     fn first_unshared(&self, cx: &mut Context) -> Stored<Option<u64>> {
         let mut from = self.progress().low.max(self.tx.expected);
-        for deposit in self.deposits_to(u64::MAX) {
+        for deposit in self.all_deposits() {
             if deposit.holds.iter().all(|hold| hold.by == cx.own) {
                 continue;
             }

@@ -58,13 +58,12 @@ pub(crate) fn repair(
         }
         trim_older_pages(rows, id, &mut head, lost_keys)?;
         repair_conversation(rows, id, &mut head, &clock, &mut census, missing)?;
-        rows.delete(Table::Stranger.key(&id));
         messages += before.saturating_sub(head.progress.messages);
         rows.put(Table::Outgoing.key(&id), &head);
         known.insert(id);
     }
     // Only the head and the anchor name the destination.
-    for table in [Table::OutboxPage, Table::Signed, Table::Expired] {
+    for table in [Table::OutboxPage, Table::Expired] {
         let keys = rows.keys(table)?.into_iter();
         let orphans = keys.filter(|key| position(key).is_none_or(|it| !known.contains(&it.0)));
         orphans.for_each(|key| rows.delete(key));
@@ -205,8 +204,6 @@ fn repair_conversation(
         progress.ended_to = progress.ended_to.max(last + 1);
         let until = clock.after(TTL_MAX_MS + REMEMBERED_MS);
         rows.put_until(Table::Ended.at(&id, last), &ended, until);
-        run.iter()
-            .for_each(|offset| rows.delete(Table::Signed.at(&id, *offset)));
     }
     Ok(())
 }

@@ -318,7 +318,7 @@ impl ReceiveQueue {
                 .map(|first| first + 1)
         };
         let until_ms = demand.lease_ms.map(|lease_ms| cx.after(lease_ms));
-        let isolates = (demand.wait || self.always_isolates) && !filter.at_most_once;
+        let isolates = !filter.at_most_once;
         let selection = Selection::of(filter);
         let mut holding = holdings.get(&demand.consumer).copied().unwrap_or_default();
         let (mut stopped_at, mut postponed) = (None, None);

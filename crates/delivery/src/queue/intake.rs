@@ -23,7 +23,6 @@ use super::pages::{Pages, delete_parts, is_large};
 use super::refusals::Refusals;
 use crate::apps::UNDECLARED;
 use crate::codec::record;
-use crate::features::{LINEAGE, NONCE_SHIFT};
 use crate::id::{ConversationId, conversation_id};
 use crate::lineage::{Extent, Fate, Lineage, reply_tag};
 use crate::machine::{Context, UNTRACKED};
@@ -34,7 +33,7 @@ use crate::{
     Action, Arrival, CONVERSATION_IDLE_MS, CONVERSATIONS_MAX, EPOCHS_MAX, Hint, MailInfo,
     MessageId, PART_BYTES, Route,
 };
-use answers::Cause;
+use answers::{Cause, send_answer};
 pub use deferred::MailRequest;
 use deferred::{DeferredMail, Obstacle};
 use passed::{NewRuns, Passed};
@@ -148,8 +147,8 @@ pub(super) struct Intake {
     pub(super) deferred: DeferredMail,
     /// Conversations that a bundle has extended in this round.
     extended: OrderedSet<Key>,
-    /// Single transactions that were stored beyond their sender's share and hold it back.
-    held: OrderedMap<Did, Vec<u64>>,
+    /// The senders whose single transactions have filled their share.
+    held: OrderedSet<Did>,
     sweep_at_ms: u64,
     /// Senders that had more acknowledged than this restored store knows; at most [`CONVERSATIONS_MAX`].
     pub(super) restore_gaps: OrderedSet<Did>,
@@ -206,7 +205,7 @@ impl Intake {
         self.blocked
             .keys()
             .map(|key| &key.0)
-            .chain(self.held.keys())
+            .chain(&self.held)
             .copied()
             .collect()
     }
@@ -254,23 +253,15 @@ impl Intake {
                 .histories
                 .admits(cx, incoming.position(), bundle, lineage);
         }
-        // A newer sender that knows no better gives a tag, or probes before it sends a live bundle.
-        let is_older = arrival.source.mail.is_none()
-            && arrival.namespace == DELIVERY_NAMESPACE
-            && !hint.has_tag();
-        let is_contact = is_first_contact(bundle) && key.0 != cx.own;
-        if is_older && !self.histories.admits_plain(key, bundle) {
-            self.histories.mute(key);
-        }
         match self.conversations.get(&key) {
-            Some(incoming) if is_contact => {
+            Some(incoming) if is_first_contact(bundle) => {
                 let agrees =
                     self.histories
                         .admits_contact(cx, incoming.position(), bundle, hint)?;
                 // A single transaction that passed for a duplicate would get a receipt.
                 let is_doubtful = arrival.namespace != DELIVERY_NAMESPACE
                     && self.histories.has_other_tag(cx, key, bundle, hint)?;
-                Ok((agrees && !is_doubtful) || is_older)
+                Ok(agrees && !is_doubtful)
             }
             _ => Ok(self.histories.admits_plain(key, bundle)),
         }
@@ -330,11 +321,7 @@ impl ReceiveQueue {
         cx.counters.duplicates += u64::from(!new);
         self.confirm(cx, arrival, new && source.mail.is_some());
         if !self.pages.room(cx, source.from)?.take(1) {
-            let held = self.intake.held.entry(source.from).or_default();
-            if self.singles.allowance.is_none() {
-                held.push(arrival.ticket);
-                return Ok(());
-            }
+            self.intake.held.insert(source.from);
         }
         cx.act(Action::Release(arrival.ticket));
         Ok(())
@@ -377,11 +364,6 @@ impl ReceiveQueue {
         probe: Probe,
     ) -> Stored {
         self.prepare(cx, (arrival.source.from, probe.epoch), arrival.via)?;
-        if (probe.nonce >> NONCE_SHIFT) & LINEAGE == 0 {
-            self.intake
-                .histories
-                .mute((arrival.source.from, probe.epoch));
-        }
         self.intake.owed.insert(
             (arrival.source.from, probe.epoch),
             (arrival.via, Some(probe.nonce)),
@@ -712,8 +694,7 @@ impl ReceiveQueue {
         let mut lacks_room = false;
         for answer in self.intake.answers(cx, key, via, cause)? {
             lacks_room |= matches!(answer.0.flow, Flow::Full | Flow::TooManyConversations);
-            self.intact
-                .send(cx, key.0, UNTRACKED, answer, Route::Control);
+            send_answer(cx, key.0, UNTRACKED, answer, Route::Control);
         }
         Ok(lacks_room)
     }
@@ -721,7 +702,7 @@ impl ReceiveQueue {
     /// The senders that wait for room in an application, or in the undeclared namespaces.
     pub(crate) fn blocked_in(&self, app: u64) -> Vec<Did> {
         let blocked = self.intake.blocked.iter().filter(|(_, it)| it.0 == app);
-        let held = self.intake.held.keys().filter(|_| app == UNDECLARED);
+        let held = self.intake.held.iter().filter(|_| app == UNDECLARED);
         let senders: OrderedSet<_> = blocked.map(|(key, _)| &key.0).chain(held).collect();
         senders.into_iter().copied().collect()
     }
@@ -764,13 +745,9 @@ impl ReceiveQueue {
                 intake.blocked.insert(key, (app, bytes));
             }
         }
-        for (from, tickets) in take(&mut intake.held) {
-            if self.pages.room(cx, from)?.take(1) {
-                tickets
-                    .into_iter()
-                    .for_each(|ticket| cx.act(Action::Release(ticket)));
-            } else {
-                intake.held.insert(from, tickets);
+        for from in take(&mut intake.held) {
+            if !self.pages.room(cx, from)?.take(1) {
+                intake.held.insert(from);
             }
         }
         Ok(())
@@ -789,7 +766,7 @@ impl ReceiveQueue {
             }
             for answer in self.intake.answers(cx, due.key, due.key.0, Cause::Mail)? {
                 let token = self.mailed_acks.track(cx, &due);
-                self.intact.send(cx, due.key.0, token, answer, due.route);
+                send_answer(cx, due.key.0, token, answer, due.route);
             }
         }
         self.mailed_acks.answer_waiting(cx);

@@ -39,7 +39,6 @@ pub use activity::{Activity, ConsumerActivity, RunningJob};
 use consume::Consumers;
 pub(crate) use consume::Demand;
 pub use erase::erase_acknowledged;
-use extended::Intact;
 use holds::Holds;
 use intake::Intake;
 pub use intake::MailRequest;
@@ -65,15 +64,12 @@ pub(crate) struct ReceiveQueue {
     pub(crate) mailed_acks: MailedAcks,
     pages: Pages,
     intake: Intake,
-    intact: Intact,
     pub(crate) requests: Requests,
     consumers: Consumers,
     retries: Retries,
     holds: Holds,
     grace: resume::Grace,
     pub(crate) trials: Trials,
-    /// Whether a request that does not wait also gets suspects singly.
-    pub(crate) always_isolates: bool,
     pub(crate) singles: Singles,
     high_water_bytes: u64,
     /// When the senders that wait for room are looked at again.
@@ -88,7 +84,6 @@ impl ReceiveQueue {
         Ok(Self {
             mailed_acks: MailedAcks::open(cx)?,
             pages: Pages::open(cx, restored)?,
-            intact: Intact::open(cx, &intake)?,
             intake,
             requests: Requests::open(cx, restored)?,
             consumers: Consumers::default(),
@@ -96,7 +91,6 @@ impl ReceiveQueue {
             holds: Holds::open(cx)?,
             grace: resume::Grace::default(),
             trials: Trials::open(cx, restored)?,
-            always_isolates: false,
             singles: Singles::default(),
             high_water_bytes: 0,
             // A count may have been interrupted.
@@ -115,7 +109,7 @@ impl ReceiveQueue {
         (self.pages.totals.messages, self.pages.totals.mails)
     }
 
-    /// Whether this node has sent from an outbox, and so deduplicates too.
+    /// Whether it has a conversation with a node.
     pub(crate) fn knows(&self, node: Did) -> bool {
         self.intake.epochs(node) > 0
     }

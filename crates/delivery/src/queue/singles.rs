@@ -78,9 +78,7 @@ impl Allowance {
 
 #[derive(Default)]
 pub(crate) struct Singles {
-    /// `None` if the transport does not check an allowance. In that case, the queue applies
-    /// backpressure to a sender over its share by keeping the dispatch slots of its arrivals.
-    pub(crate) allowance: Option<Allowance>,
+    pub(crate) allowance: Allowance,
     /// Admitted transactions that the disk has no room for. Each holds its dispatch slot.
     waiting: VecDeque<Arrival>,
     overdraft_bytes: u64,
@@ -127,17 +125,15 @@ impl ReceiveQueue {
 
     pub(super) fn update_allowance(&mut self, cx: &mut Context) {
         let is_waiting = self.singles.is_waiting();
-        if let Some(allowance) = &mut self.singles.allowance {
-            let free_bytes = if is_waiting { 0 } else { self.pages.free(cx) };
-            let least = (free_bytes / 16, Did([0; 20]));
-            let senders = self.pages.usage.large.range(least..);
-            *allowance = Allowance {
-                apps: None,
-                free_bytes,
-                budget_bytes: cx.limits.queue_bytes,
-                held_bytes: senders.map(|&(held, from)| (from, held)).collect(),
-                mail_requests: Vec::new(),
-            };
-        }
+        let free_bytes = if is_waiting { 0 } else { self.pages.free(cx) };
+        let least = (free_bytes / 16, Did([0; 20]));
+        let senders = self.pages.usage.large.range(least..);
+        self.singles.allowance = Allowance {
+            apps: None,
+            free_bytes,
+            budget_bytes: cx.limits.queue_bytes,
+            held_bytes: senders.map(|&(held, from)| (from, held)).collect(),
+            mail_requests: Vec::new(),
+        };
     }
 }

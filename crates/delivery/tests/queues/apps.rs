@@ -345,30 +345,6 @@ fn a_filter_with_a_star_selects_a_namespace_and_those_below_it() {
 }
 
 #[test]
-fn applications_take_turns_at_a_destination_without_a_queue() {
-    let mut pair = Pair::strangers();
-    (pair.old_node, pair.faults) = (Some(Vec::new()), 30);
-    add(&mut pair.a, &["logs", "billing"]);
-    for namespace in ["logs", "billing"] {
-        for number in 0..20 {
-            send(&mut pair, namespace, format!("{namespace} {number}"));
-        }
-    }
-    pair.run(300);
-    assert_eq!(pair.a.stats().outbox.messages, 0);
-    let bodies = pair.old_node.unwrap();
-    let mut next = [0, 0];
-    for body in &bodies {
-        let (namespace, number) = str::from_utf8(body).unwrap().split_once(' ').unwrap();
-        let own = &mut next[usize::from(namespace == "logs")];
-        assert_eq!(number, own.to_string());
-        *own += 1;
-        assert!(u32::abs_diff(next[0], next[1]) <= 3, "{next:?}");
-    }
-    assert_eq!(next, [20, 20]);
-}
-
-#[test]
 fn a_restored_sender_keeps_its_applications_and_their_order() {
     let mut pair = Pair::acquainted();
     add(&mut pair.a, &["billing"]);

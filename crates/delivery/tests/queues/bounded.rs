@@ -174,7 +174,6 @@ fn law_a_full_sender_of_singles_blocks_no_other() {
     let mut sent = 0;
     for _ in 0..2 {
         node.restart();
-        node.queues.use_allowance();
         node.flush();
         let before = sent;
         while fits(&node, A) {
@@ -193,7 +192,6 @@ fn law_a_full_sender_of_singles_blocks_no_other() {
 fn admitted_singles_wait_for_disk_space_and_spare_the_reserve() {
     let mut node = Node::new(B, QueueLimits::default());
     let store = Metered::under(&mut node);
-    node.queues.use_allowance();
     store.room.store(0, Relaxed);
     (0..5).for_each(|number| node.arrive(single(A, number, "text", "x".repeat(200_000))));
     assert_eq!((released(&node), node.drain().len()), (2, 2));

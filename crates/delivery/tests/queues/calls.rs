@@ -143,18 +143,10 @@ fn law_the_reply_and_the_ack_commit_together() {
 #[test]
 fn each_failure_has_its_own_error_and_leaves_nothing_behind() {
     type Prepare = fn(&mut Pair);
-    let cases: [(Prepare, _); 5] = [
+    let cases: [(Prepare, _); 3] = [
         (|it| it.link(false), "request/offline"),
         (|_| {}, "request/no_consumer"),
         (|it| it.b.refuses = true, REFUSED),
-        (|it| it.b.unreadable = Some(0), "request/unsupported"),
-        (
-            |it| {
-                *it = Pair::strangers();
-                it.old_node = Some(Vec::new());
-            },
-            "request/unsupported",
-        ),
     ];
     for (prepare, code) in cases {
         let mut pair = Pair::acquainted();
@@ -163,7 +155,6 @@ fn each_failure_has_its_own_error_and_leaves_nothing_behind() {
         pair.run(4);
         assert_eq!(result(&mut pair.a, call), Err(code));
         assert!(pair.mails.values().all(Vec::is_empty), "{code}");
-        assert_eq!(pair.old_node.iter().flatten().count(), 0);
         assert_empty(&mut pair);
     }
 }
@@ -353,7 +344,7 @@ fn a_reverted_caller_gets_only_its_own_reply() {
 
 #[test]
 fn a_reply_that_overtakes_its_acknowledgement_counts() {
-    let mut pair = Pair::introduced();
+    let mut pair = Pair::strangers();
     let call = call(&mut pair, "job");
     for action in std::mem::take(&mut pair.a.actions) {
         pair.act(A, action);
@@ -367,7 +358,7 @@ fn a_reply_that_overtakes_its_acknowledgement_counts() {
 
 #[test]
 fn a_request_waits_for_a_linked_destination_that_is_silent() {
-    let mut pair = Pair::introduced();
+    let mut pair = Pair::strangers();
     pair.link(true);
     pair.rate = Some(0);
     let [short, long] =
@@ -383,7 +374,7 @@ fn a_request_waits_for_a_linked_destination_that_is_silent() {
 
 /// Starts a call through a relay to a destination that stays silent for 20 seconds.
 fn silent_behind_a_relay() -> (Pair, RequestId) {
-    let mut pair = Pair::introduced();
+    let mut pair = Pair::strangers();
     pair.a
         .input(Input::Linked("09".repeat(20).parse().unwrap()));
     pair.rate = Some(0);
@@ -418,7 +409,7 @@ fn a_relayed_request_fails_at_the_relays_report_or_after_a_long_silence() {
 #[test]
 fn an_error_says_whether_the_handler_may_have_run() {
     for leaves in [false, true] {
-        let mut pair = Pair::introduced();
+        let mut pair = Pair::strangers();
         (pair.linked, pair.holder, pair.rate) = (leaves, A, Some(0));
         let mut message = NewMessage::new("job");
         (message.ttl_ms, message.reports_unsent) = (5_000, true);
@@ -432,20 +423,6 @@ fn an_error_says_whether_the_handler_may_have_run() {
             ("request/offline", leaves)
         );
     }
-}
-
-#[test]
-fn a_slow_destination_of_a_known_release_is_not_called_old() {
-    let mut pair = Pair::strangers();
-    pair.a.queues.know_releases(|_| true);
-    // It answers pings, but its queue is silent.
-    pair.old_node = Some(Vec::new());
-    let call = call_to(&mut pair.a, B, "x", 60_000);
-    pair.run(20);
-    assert!(!pair.a.responses.contains_key(&call));
-    pair.old_node = None;
-    pair.run(10);
-    assert_eq!(result(&mut pair.a, call), Err("request/no_consumer"));
 }
 
 fn error_of(pair: &mut Pair, call: RequestId) -> RequestError {
@@ -484,7 +461,7 @@ fn a_request_that_ends_during_the_first_dial_does_not_blame_its_destination() {
         // Callers no longer wait for the dial, but it is still running.
         (false, true, "request/timed_out", "delivery/linking"),
     ] {
-        let mut pair = Pair::introduced();
+        let mut pair = Pair::strangers();
         (pair.linked, pair.holder) = (false, A);
         pair.a.input(Input::Dials(Dials {
             is_opening,

@@ -57,7 +57,7 @@ fn an_unacked_message_is_redelivered() {
 fn a_message_that_keeps_crashing_is_set_aside_and_holds_its_successors() {
     let (mut node, all) = three();
     for _ in 0..FAILURES_MAX {
-        assert_eq!(node.lease(1, &all, 9).len(), 3);
+        assert_eq!(texts(&node.lease(1, &all, 9))[0], "a");
         node.submit(Request::Close(ConsumerId(1)));
         node.pass(60_000);
     }
@@ -138,7 +138,7 @@ fn a_filter_finds_its_message_behind_a_long_backlog() {
 }
 
 #[test]
-fn an_over_budget_single_applies_backpressure() {
+fn an_over_budget_single_is_stored_and_closes_the_allowance() {
     let mut node = Node::new(B, QueueLimits::default());
     node.limits.queue_bytes = 50_000;
     node.restart();
@@ -150,13 +150,18 @@ fn an_over_budget_single_applies_backpressure() {
     node.arrive(mail.clone());
     assert!(matches!(
         node.actions[..],
-        [Action::Stored {
-            ticket: 7,
-            mail: true
-        }]
+        [
+            Action::Stored {
+                ticket: 7,
+                mail: true
+            },
+            Action::Release(7)
+        ]
     ));
+    let fits = |node: &Node| node.queues.allowance().fits(A, 1, (0, 0));
+    assert!(!fits(&node));
     assert_eq!(node.drain()[0].body, mail.body);
-    assert!(matches!(node.actions.last(), Some(Action::Release(7))));
+    assert!(fits(&node));
     // Fetched again after a crash, it is not queued twice.
     node.restart();
     node.arrive(mail);

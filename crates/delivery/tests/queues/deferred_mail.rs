@@ -12,7 +12,7 @@ const HOUR_MS: u64 = 3_600_000;
 
 /// One mail for each body. The first lives for an hour, the second for two, and so on.
 fn mailed(bodies: &[&str]) -> (Pair, Vec<Arrival>) {
-    let mut pair = Pair::introduced();
+    let mut pair = Pair::strangers();
     pair.link(false);
     for (hours, body) in (1..).zip(bodies) {
         let mut message = NewMessage::new(body.as_bytes().to_vec());

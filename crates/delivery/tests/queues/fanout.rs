@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 
-use bytes::Bytes;
 use overlane_core::{Coded, Did};
 use overlane_delivery::*;
 
@@ -86,6 +85,7 @@ impl Star {
                 self.mails += usize::from(route == Route::Mail);
                 let Some(node) = self.leaves.get_mut(&to) else {
                     let failed = Outcome::Failed("send/unreachable");
+                    self.hub.input(Input::NotTransmitted(to, token));
                     return self.hub.input(Input::Result(to, token, failed));
                 };
                 node.arrive(arrival(A, frame));
@@ -98,10 +98,6 @@ impl Star {
             // A ping to a linked leaf is dropped, as when the transport has too many.
             Action::Ping(to) if !self.leaves.contains_key(&to) => {
                 self.hub.input(Input::Unreachable(to));
-            }
-            Action::Sign { to, token, .. } => {
-                let failed = Outcome::Failed("seal/no_key");
-                self.hub.input(Input::Result(to, token, failed));
             }
             _ => {}
         }
@@ -248,12 +244,9 @@ fn a_thousand_strangers_start_in_turns() {
 
 #[test]
 fn law_a_fanout_keeps_its_place_among_other_messages() {
-    for (older, linked) in [(false, true), (true, true), (false, false)] {
-        let mut pair = match older {
-            true => Pair::strangers(),
-            false => Pair::acquainted(),
-        };
-        (pair.old_node, pair.linked) = (older.then(Vec::new), linked);
+    for linked in [true, false] {
+        let mut pair = Pair::acquainted();
+        pair.linked = linked;
         let many =
             |body: Vec<u8>| Request::SendMany(Audience::new("b", [B, B]), NewMessage::new(body));
         let one = |body: &'static str| Request::Send(B, vec![NewMessage::new(body)]);
@@ -276,8 +269,7 @@ fn law_a_fanout_keeps_its_place_among_other_messages() {
             pair.link(true);
             pair.run(10);
         }
-        let stored = pair.b.drain().into_iter().map(|it| it.body).collect();
-        let bodies: Vec<Bytes> = pair.old_node.take().unwrap_or(stored);
+        let bodies = Vec::from_iter(pair.b.drain().into_iter().map(|message| message.body));
         assert!(bodies == [&b"1"[..], b"2", b"3", &large(), b"5"]);
         assert_eq!(pair.a.stats().outbox.bytes, 0);
     }
@@ -380,7 +372,7 @@ fn an_application_reaches_and_pays_for_only_its_own_fanouts() {
     let foreign = ask(&mut hub, of("logs", cancel()));
     assert_eq!(foreign, Err(DeliveryError::Unknown(id)));
     let cancelled = ask(&mut hub, of("shop", cancel())).unwrap();
-    assert_eq!(cancelled.state(), SendState::Cancelled);
+    assert_eq!(cancelled.state(), SendState::CancelledUnconfirmed);
     assert_eq!(hub.stats().apps[1].outbox.bytes, 0);
 }
 

@@ -1,6 +1,5 @@
-//! The first messages to a destination, with and without its card.
+//! The first messages to a destination.
 
-use overlane_core::seal::CARD_TTL_MAX_MS;
 use overlane_delivery::*;
 
 use crate::node::texts;
@@ -22,43 +21,25 @@ fn mail(pair: &mut Pair, body: &'static str) -> MessageId {
 }
 
 #[test]
-fn a_card_gives_the_first_mail_its_headers_and_only_the_features_that_it_names() {
-    for (ttl_ms, has_terms) in [(CARD_TTL_MS, true), (CARD_TTL_MAX_MS, false)] {
-        let mut pair = Pair::strangers();
-        pair.linked = false;
-        let id = send_with_header(&mut pair);
-        pair.a.input(Input::Features(B, card_features(ttl_ms)));
-        pair.run(2);
-        assert!(!pair.a.status(id).headers_in_doubt);
-        assert_eq!(pair.mails[&B].len(), 1);
-        assert_eq!(wire::Frame::has_annex(&pair.mails[&B][0].body), has_terms);
-        pair.fetch(B);
-        assert_eq!(pair.b.drain()[0].header("unit").as_deref(), Some("C"));
-    }
-}
-
-#[test]
 fn a_stalled_destination_gets_the_headers_of_its_first_message() {
-    for mut pair in [Pair::introduced(), Pair::strangers()] {
-        pair.a.input(Input::Linked(HOLDER));
-        pair.rate = Some(0);
-        let id = send_with_header(&mut pair);
-        for _ in 0..80 {
-            pair.a
-                .actions
-                .retain(|action| !matches!(action, Action::Ping(_)));
-            pair.step();
-        }
-        pair.rate = Some(1 << 20);
-        pair.run(5);
-        assert_eq!(pair.b.drain()[0].header("unit").as_deref(), Some("C"));
-        assert!(!pair.a.status(id).headers_dropped);
+    let mut pair = Pair::strangers();
+    pair.a.input(Input::Linked(HOLDER));
+    pair.rate = Some(0);
+    send_with_header(&mut pair);
+    for _ in 0..80 {
+        pair.a
+            .actions
+            .retain(|action| !matches!(action, Action::Ping(_)));
+        pair.step();
     }
+    pair.rate = Some(1 << 20);
+    pair.run(5);
+    assert_eq!(pair.b.drain()[0].header("unit").as_deref(), Some("C"));
 }
 
 #[test]
 fn a_live_header_is_acknowledged_by_a_frame_that_fits_a_link() {
-    let mut pair = Pair::introduced();
+    let mut pair = Pair::strangers();
     send_with_header(&mut pair);
     for action in std::mem::take(&mut pair.a.actions) {
         pair.act(A, action);
@@ -71,85 +52,79 @@ fn a_live_header_is_acknowledged_by_a_frame_that_fits_a_link() {
 
 #[test]
 fn held_mail_arrives_behind_a_cancelled_message() {
-    for mut pair in [Pair::introduced(), Pair::strangers()] {
-        mail(&mut pair, "first");
-        pair.holds = false;
-        let file = pair.send([vec![0; 200_000]])[0];
-        pair.run(1);
-        pair.a.ask(Request::Cancel(file)).unwrap();
-        pair.holds = true;
-        mail(&mut pair, "second");
-        pair.fetch(B);
-        assert_eq!(texts(&pair.b.drain()), ["first", "second"]);
-    }
+    let mut pair = Pair::strangers();
+    mail(&mut pair, "first");
+    pair.holds = false;
+    let file = pair.send([vec![0; 200_000]])[0];
+    pair.run(1);
+    pair.a.ask(Request::Cancel(file)).unwrap();
+    pair.holds = true;
+    mail(&mut pair, "second");
+    pair.fetch(B);
+    assert_eq!(texts(&pair.b.drain()), ["first", "second"]);
 }
 
 #[test]
 fn an_equal_reading_of_a_lost_history_confirms_nothing() {
-    for begin in [Pair::introduced, Pair::strangers] {
-        for (live, restarts) in [(false, false), (true, false), (false, true), (true, true)] {
-            let mut pair = begin();
-            mail(&mut pair, "selftest");
-            let image = pair.a.backup();
-            mail(&mut pair, "1");
-            pair.fetch(B);
-            assert_eq!(pair.b.drain().len(), 2);
-            pair.run(2);
-            pair.a.revert(image);
-            let id = mail(&mut pair, "1");
-            if restarts {
-                pair.a.restart();
-            }
-            pair.fetch(A);
-            pair.linked = live;
-            settle(&mut pair);
-            let outcome = (pair.a.status(id).state, pair.b.drain().len());
-            assert_eq!(outcome, (SendState::Delivered, 1), "{live} {restarts}");
+    for (live, restarts) in [(false, false), (true, false), (false, true), (true, true)] {
+        let mut pair = Pair::strangers();
+        mail(&mut pair, "selftest");
+        let image = pair.a.backup();
+        mail(&mut pair, "1");
+        pair.fetch(B);
+        assert_eq!(pair.b.drain().len(), 2);
+        pair.run(2);
+        pair.a.revert(image);
+        let id = mail(&mut pair, "1");
+        if restarts {
+            pair.a.restart();
         }
+        pair.fetch(A);
+        pair.linked = live;
+        settle(&mut pair);
+        let outcome = (pair.a.status(id).state, pair.b.drain().len());
+        assert_eq!(outcome, (SendState::Delivered, 1), "{live} {restarts}");
     }
 }
 
 #[test]
 fn an_image_with_its_first_mail_pending_delivers_by_mail() {
-    for mut pair in [Pair::introduced(), Pair::strangers()] {
-        mail(&mut pair, "selftest");
-        let image = pair.a.backup();
-        pair.fetch(B);
-        pair.link(true);
-        pair.run(1);
-        pair.send(["live"]);
-        pair.run(1);
-        assert_eq!(pair.b.drain().len(), 2);
-        for reading in ["one", "two"] {
-            pair.a.revert(image.clone());
-            pair.show_card();
-            mail(&mut pair, reading);
-        }
-        pair.fetch(B);
-        assert_eq!(texts(&pair.b.drain()), ["one", "two"]);
-        assert_eq!(pair.b.stats().counters.unplaced_mails, 0);
+    let mut pair = Pair::strangers();
+    mail(&mut pair, "selftest");
+    let image = pair.a.backup();
+    pair.fetch(B);
+    pair.link(true);
+    pair.run(1);
+    pair.send(["live"]);
+    pair.run(1);
+    assert_eq!(pair.b.drain().len(), 2);
+    for reading in ["one", "two"] {
+        pair.a.revert(image.clone());
+        mail(&mut pair, reading);
     }
+    pair.fetch(B);
+    assert_eq!(texts(&pair.b.drain()), ["one", "two"]);
+    assert_eq!(pair.b.stats().counters.unplaced_mails, 0);
 }
 
 #[test]
 fn discarded_mail_is_reported_until_its_messages_arrive() {
-    for mut pair in [Pair::introduced(), Pair::strangers()] {
-        mail(&mut pair, "evicted");
-        mail(&mut pair, "discarded");
-        pair.mails.get_mut(&B).unwrap().remove(0);
-        pair.fetch(B);
-        assert_eq!(pair.b.stats().unplaced_mail_senders, [A]);
-        settle(&mut pair);
-        assert_eq!(pair.b.drain().len(), 2);
-        let stats = pair.b.stats();
-        assert_eq!(
-            (
-                stats.unplaced_mail_senders.len(),
-                stats.counters.unplaced_mails
-            ),
-            (0, 1)
-        );
-    }
+    let mut pair = Pair::strangers();
+    mail(&mut pair, "evicted");
+    mail(&mut pair, "discarded");
+    pair.mails.get_mut(&B).unwrap().remove(0);
+    pair.fetch(B);
+    assert_eq!(pair.b.stats().unplaced_mail_senders, [A]);
+    settle(&mut pair);
+    assert_eq!(pair.b.drain().len(), 2);
+    let stats = pair.b.stats();
+    assert_eq!(
+        (
+            stats.unplaced_mail_senders.len(),
+            stats.counters.unplaced_mails
+        ),
+        (0, 1)
+    );
 }
 
 #[test]
@@ -168,61 +143,18 @@ fn mail_that_is_deposited_again_with_other_holders_keeps_its_headers() {
 }
 
 #[test]
-fn a_copy_without_headers_is_not_stored_when_its_twin_is_lost() {
-    // The large one can wait only in bundles.
-    for bytes in [2, 40_000] {
-        let mut pair = Pair::strangers();
-        pair.linked = false;
-        pair.a.input(Input::Linked(HOLDER));
-        let mut message = NewMessage::new(vec![1; bytes]);
-        message.headers = [("unit".to_owned(), "C".to_owned())].into();
-        let id = pair.a.statuses(Request::Send(B, vec![message])).unwrap()[0].id;
-        pair.run(2);
-        let mut mails = pair.mails.remove(&B).unwrap();
-        mails.retain(|mail| {
-            pair.b
-                .hints
-                .get(&mail.ticket)
-                .is_some_and(|hint| hint.is_stripped())
-        });
-        assert_eq!(mails.len(), 1);
-        pair.b.arrive(mails.remove(0));
-        assert_eq!(pair.b.stats().unplaced_mail_senders, [A]);
-        settle(&mut pair);
-        assert_eq!(pair.b.drain()[0].header("unit").as_deref(), Some("C"));
-        assert_states(&mut pair, &[id], SendState::Delivered);
-        assert!(!pair.a.status(id).headers_dropped);
-    }
-}
-
-#[test]
 fn a_short_wake_without_a_link_starts_no_deposit() {
-    for mut pair in [Pair::introduced(), Pair::strangers()] {
-        (pair.linked, pair.holds, pair.holder) = (false, false, A);
-        let id = pair.send(["reading"])[0];
-        pair.step();
-        pair.run(1);
-        for _ in 0..3 {
-            pair.a.restart();
-            pair.a.pass(100);
-        }
-        pair.a.ask(Request::Cancel(id)).unwrap();
-        assert_states(&mut pair, &[id], SendState::Cancelled);
-    }
-}
-
-#[test]
-fn a_transaction_that_was_signed_by_a_fast_clock_waits_for_its_date() {
     let mut pair = Pair::strangers();
-    (pair.linked, pair.holds, pair.old_node) = (false, false, Some(Vec::new()));
-    let ids = pair.send(["dated ahead"]);
+    (pair.linked, pair.holds, pair.holder) = (false, false, A);
+    let id = pair.send(["reading"])[0];
+    pair.step();
     pair.run(1);
-    pair.a.now.wall_ms -= 400_000;
-    pair.link(true);
-    pair.run(390);
-    assert_eq!(pair.old_node, Some(Vec::new()));
-    pair.run(60);
-    assert_states(&mut pair, &ids, SendState::Delivered);
+    for _ in 0..3 {
+        pair.a.restart();
+        pair.a.pass(100);
+    }
+    pair.a.ask(Request::Cancel(id)).unwrap();
+    assert_states(&mut pair, &[id], SendState::Cancelled);
 }
 
 #[test]
@@ -250,12 +182,10 @@ fn a_skipped_epoch_of_which_nothing_arrived_confirms_nothing() {
     let backup = pair.a.backup();
     pair.a.restore(backup.clone());
     pair.a.ask(Request::Cancel(id)).unwrap();
-    pair.show_card();
     pair.link(true);
     pair.send(["later"]);
     pair.run(3);
     pair.a.restore(backup);
-    pair.show_card();
     settle(&mut pair);
     assert_eq!(texts(&pair.b.drain()), ["later"]);
     assert_states(&mut pair, &[id], SendState::Unconfirmed);
@@ -264,15 +194,8 @@ fn a_skipped_epoch_of_which_nothing_arrived_confirms_nothing() {
 #[test]
 fn the_loss_of_a_first_message_is_reported_although_the_second_was_cancelled() {
     let mut pair = Pair::strangers();
-    let (empty, ids) = (
-        pair.b.backup(),
-        pair.send(["confirmed by a receipt", "cancelled"]),
-    );
+    let (empty, ids) = (pair.b.backup(), pair.send(["confirmed", "cancelled"]));
     pair.a.ask(Request::Cancel(ids[1])).unwrap();
-    pair.step();
-    pair.b.arrive(pair.signed[0].clone());
-    pair.a
-        .input(Input::Confirmed(B, pair.signed[0].source.carrier));
     pair.run(1);
     pair.b.revert(empty);
     pair.send(["later"]);
@@ -284,7 +207,7 @@ fn the_loss_of_a_first_message_is_reported_although_the_second_was_cancelled() {
 fn the_first_message_of_an_application_ends_no_fetched_mail_of_other_namespaces() {
     let mut pair = Pair::strangers();
     let id = mail(&mut pair, "fetched");
-    let digest = pair.signed[0].source.carrier.digest;
+    let digest = pair.mails[&B][0].source.carrier.digest;
     pair.fetch(B);
     pair.a.input(Input::MailEnded {
         to: B,
@@ -347,23 +270,6 @@ fn mail_runs_in_one_bundle(pair: &mut Pair, runs: usize) -> Vec<MessageId> {
 }
 
 #[test]
-fn an_inexact_tag_of_a_lost_history_confirms_nothing() {
-    let mut pair = Pair::strangers();
-    mail(&mut pair, "selftest");
-    let image = pair.a.backup();
-    mail_runs_in_one_bundle(&mut pair, 2);
-    pair.fetch(B);
-    assert_eq!(pair.b.drain().len(), 3);
-    pair.a.revert(image);
-    let ids = [mail(&mut pair, "21"), mail(&mut pair, "21")];
-    pair.a.restart();
-    settle(&mut pair);
-    assert_states(&mut pair, &ids[..1], SendState::Unconfirmed);
-    assert_states(&mut pair, &ids[1..], SendState::Delivered);
-    assert_eq!(pair.b.drain().len(), 1);
-}
-
-#[test]
 fn one_exchange_confirms_a_bundle_of_several_runs_whatever_the_clocks_say() {
     let mut pair = Pair::strangers();
     let ids = mail_runs_in_one_bundle(&mut pair, 3);
@@ -391,40 +297,4 @@ fn one_exchange_confirms_the_mail_around_a_cancelled_message_that_arrived() {
     pair.run(1);
     pair.fetch(A);
     assert_states(&mut pair, &[first, last], SendState::Delivered);
-}
-
-#[test]
-fn a_later_tag_of_a_lost_history_moves_a_message_from_the_offset_that_it_skipped() {
-    // Only a message of the same run shows that the first one is new too.
-    for is_one_run in [true, false] {
-        for body in ["lost history", "second"] {
-            let mut pair = Pair::strangers();
-            mail(&mut pair, "selftest");
-            let image = pair.a.backup();
-            pair.holds = false;
-            let cancelled = pair.send(["cancelled"])[0];
-            pair.a.ask(Request::Cancel(cancelled)).unwrap();
-            pair.holds = true;
-            mail(&mut pair, "lost history");
-            pair.fetch(B);
-            assert_eq!(texts(&pair.b.drain()), ["selftest", "lost history"]);
-            pair.a.revert(image);
-            let first = mail(&mut pair, "first");
-            assert_eq!(first, cancelled);
-            if !is_one_run {
-                pair.a.restart();
-            }
-            let second = mail(&mut pair, body);
-            pair.a.restart();
-            settle(&mut pair);
-            assert_states(&mut pair, &[second], SendState::Delivered);
-            if is_one_run {
-                assert_states(&mut pair, &[first], SendState::Delivered);
-                assert_eq!(texts(&pair.b.drain()), ["first", body]);
-            } else {
-                assert_states(&mut pair, &[first], SendState::Unconfirmed);
-                assert_eq!(texts(&pair.b.drain()), [body]);
-            }
-        }
-    }
 }

@@ -37,9 +37,7 @@ fn play(pair: &mut Pair, part: &str, steps: &[Step], start: Start) -> Vec<(Strin
     let mut kept = Vec::new();
     for (index, &step) in steps.iter().enumerate() {
         pair.a.restart();
-        if start == Start::Card {
-            pair.show_card();
-        }
+        if start == Start::Card {}
         (pair.linked, pair.holds) = (step == Step::Live, step == Step::Mailed);
         let mut message = NewMessage::new("1");
         message.namespace = format!("{part}{index}");

@@ -9,7 +9,7 @@ const HOUR_MS: u64 = 3_600_000;
 
 /// The sender writes `first`, and a note 16 hours later. Holders keep each mail for a day.
 fn written(first: Vec<u8>, ttl_ms: u64) -> (Pair, [MessageId; 2]) {
-    let mut pair = Pair::introduced();
+    let mut pair = Pair::strangers();
     pair.link(false);
     let mut message = NewMessage::new(first);
     message.ttl_ms = ttl_ms;

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use overlane_core::Did;
-use overlane_delivery::wire::{Ack, Bundle, Flow, Frame, Position, Probe, Record};
+use overlane_delivery::wire::{Ack, Bundle, Flow, Frame, Probe, Record};
 use overlane_delivery::*;
 
 use crate::node::{Node, arrival, texts};
@@ -43,7 +43,7 @@ pub(crate) fn last_ack(node: &Node) -> Ack {
 }
 
 #[test]
-fn golden_frames_and_positions() {
+fn golden_frames() {
     assert_eq!(
         hex::encode(bundle(A, 7, 0, &[(0, "hi")]).body),
         "83010085070000f481850000024474657874426869"
@@ -60,20 +60,13 @@ fn golden_frames_and_positions() {
         hex::encode(Frame::Probe(Probe { epoch: 7, nonce: 9 }).encode()),
         "830102820709"
     );
-    let tx_id = Position {
-        epoch: 7,
-        offset: 2,
-        oldest: true,
-    }
-    .to_tx_id();
-    assert_eq!(tx_id.to_string(), "d74f4c706f7300000000070000000002");
 }
 
 #[test]
 fn overlapping_bundles_add_each_offset_once() {
     let mut node = Node::new(B, QueueLimits::default());
     node.arrive(bundle(A, 1, 0, &[(0, "a"), (1, "b")]));
-    node.arrive(bundle(A, 1, 1, &[(1, "other"), (2, "c")]));
+    node.arrive(bundle(A, 1, 1, &[(1, "b"), (2, "c")]));
     node.actions.clear();
     node.arrive(bundle(A, 1, 4, &[(4, "early")]));
     assert_eq!((last_ack(&node).next, last_ack(&node).flow), (3, Flow::Gap));
@@ -152,9 +145,8 @@ fn endless_epochs_are_refused_until_the_old_ones_are_idle() {
 #[test]
 fn forged_and_stale_acknowledgements_deliver_nothing() {
     let mut pair = Pair::acquainted();
-    let epoch = Position::of(pair.signed[0].tx_id).unwrap().epoch;
     let id = pair.send(["pending"])[0];
-    pair.a.actions.clear();
+    let epoch = pair.take_epoch();
     for (from, epoch, next) in [
         (HOLDER, epoch, 2),
         (B, epoch + 1, 2),

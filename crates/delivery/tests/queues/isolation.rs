@@ -3,14 +3,14 @@
 use overlane_delivery::*;
 
 use crate::node::texts;
-use crate::pair::{A, B, DAY_MS, Pair};
+use crate::pair::{B, DAY_MS, Pair};
 
 #[test]
 fn a_send_as_a_conversation_empties_is_transmitted() {
     let mut pair = Pair::strangers();
     let id = pair.send(["cancelled"])[0];
-    let Some(Action::Sign { token, .. }) = pair.a.actions.pop() else {
-        panic!("the first message to a stranger is signed")
+    let Some(Action::Send { token, .. }) = pair.a.actions.pop() else {
+        panic!("the message is not sent")
     };
     let (queues, now) = (&mut pair.a.queues, pair.a.now);
     queues.request(RequestId(u64::MAX), Request::Cancel(id), now);
@@ -49,41 +49,4 @@ fn a_late_delivery_survives_an_old_cancellation() {
     pair.run(60);
     pair.a.pass(REMEMBERED_MS - DAY_MS);
     assert_eq!(pair.a.status(ids[0]).state, SendState::Delivered);
-}
-
-/// Sends two messages to a node without a queue. The first is signed while the clock is `ahead_ms`
-/// ahead, and every offer of it fails with `code`.
-fn assert_the_second_message_passes(code: &'static str, ahead_ms: u64) {
-    let mut pair = Pair::strangers();
-    pair.old_node = Some(Vec::new());
-    pair.a.now.wall_ms += ahead_ms;
-    let ids = pair.send(["first", "second"]);
-    pair.step();
-    pair.a.now.wall_ms -= ahead_ms;
-    for _ in 0..600 {
-        pair.a.pass(100);
-        for action in std::mem::take(&mut pair.a.actions) {
-            let input = match action {
-                Action::Offer { token, signed, .. } if signed == "0" => {
-                    Some(Input::Result(B, token, Outcome::Failed(code)))
-                }
-                action => pair.act(A, action),
-            };
-            if let Some(input) = input {
-                pair.a.input(input);
-            }
-        }
-    }
-    assert_eq!(pair.a.status(ids[0]).state, SendState::Queued);
-    assert_eq!(pair.a.status(ids[1]).state, SendState::Delivered);
-}
-
-#[test]
-fn mail_fetched_without_a_receipt_blocks_nothing() {
-    assert_the_second_message_passes("inbox/removed", 0);
-}
-
-#[test]
-fn a_signature_from_the_future_does_not_block_later_messages() {
-    assert_the_second_message_passes("send/unreachable", DAY_MS);
 }

@@ -43,6 +43,7 @@ mod shared_pages;
 mod states;
 mod subscriptions;
 mod summaries;
+mod upgrades;
 mod volumes;
 mod wakes;
 mod withdrawals;

@@ -86,29 +86,9 @@ pub(crate) fn arrival(from: Did, body: Bytes) -> Arrival {
     }
 }
 
-/// The plain acknowledgement in a report, or any other frame as release 0.2.0 would send it.
-fn without_report(frame: &Bytes) -> Bytes {
-    let Some(fields) = frame[1..].strip_prefix(b"\x01\x18\x28\x83") else {
-        return match wire::Frame::decode(frame) {
-            Ok(wire::Frame::Ack(ack)) => wire::Frame::Ack(wire::Ack {
-                echo: ack.echo.filter(|nonce| *nonce != 0),
-                ..ack
-            })
-            .encode(),
-            Ok(other) => other.encode(),
-            Err(_) => frame.clone(),
-        };
-    };
-    let ack = |end| Bytes::from([&b"\x83\x01\x01"[..], &fields[..end]].concat());
-    let mut acks = (0..fields.len()).map(ack);
-    acks.find(|it| wire::Frame::decode(it).is_ok()).unwrap()
-}
-
 pub(crate) struct Node {
     /// Whether it refuses every sender.
     pub(crate) refuses: bool,
-    /// Set if it acts as release 0.2.0: how many frames it could not have read.
-    pub(crate) unreadable: Option<u64>,
     pub(crate) did: Did,
     pub(crate) store: Memory,
     pub(crate) limits: QueueLimits,
@@ -119,7 +99,7 @@ pub(crate) struct Node {
     /// Whether its next runs read their confirmations before anything expires.
     pub(crate) awaits_confirmations: bool,
     pub(crate) responses: BTreeMap<RequestId, Result<Response, DeliveryError>>,
-    /// What the lifetimes of the transactions for it would say, by ticket.
+    /// What the lifetimes of recorded mails say, by ticket.
     pub(crate) hints: BTreeMap<u64, Hint>,
     count: u64,
 }
@@ -148,7 +128,6 @@ impl Node {
             hints: BTreeMap::new(),
             count: 0,
             refuses: false,
-            unreadable: None,
         }
     }
 
@@ -199,12 +178,7 @@ impl Node {
             .extend(self.queues.allowance().take_mail_requests());
         while let Some(output) = self.queues.poll_output() {
             match output {
-                Output::Action(mut action) => {
-                    if let (Action::Send { frame, .. }, Some(_)) = (&mut action, self.unreadable) {
-                        *frame = without_report(frame);
-                    }
-                    self.actions.push(action);
-                }
+                Output::Action(action) => self.actions.push(action),
                 Output::Response(id, response) => {
                     assert!(self.responses.insert(id, response).is_none())
                 }
@@ -235,24 +209,12 @@ impl Node {
     }
 
     pub(crate) fn arrive(&mut self, arrival: Arrival) {
-        if let Some(count) = &mut self.unreadable
-            && let Ok(wire::Frame::Bundle(bundle)) = wire::Frame::decode(&arrival.body)
-            && (wire::Frame::has_annex(&arrival.body)
-                || bundle.records.iter().any(|it| it.namespace.contains(&0xfe)))
-        {
-            *count += 1;
-            return;
-        }
         let is_message = arrival.namespace != DELIVERY_NAMESPACE
             || matches!(
                 wire::Frame::decode(&arrival.body),
                 Ok(wire::Frame::Bundle(_))
             );
-        let hint = self
-            .hints
-            .get(&arrival.ticket)
-            .filter(|_| self.unreadable.is_none());
-        match hint {
+        match self.hints.get(&arrival.ticket) {
             _ if self.refuses && is_message => self.input(Input::Refused(Box::new(arrival))),
             Some(&hint) => self.input(Input::Hinted(Box::new(arrival), hint)),
             None => self.input(Input::Arrival(Box::new(arrival))),

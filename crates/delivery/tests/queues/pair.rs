@@ -1,6 +1,6 @@
 //! A sender and a receiver, with a network and a mail holder between them.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::mem::take;
 
 use bytes::Bytes;
@@ -32,16 +32,10 @@ pub(crate) struct Pair {
     pub(crate) line: VecDeque<(usize, Arrival)>,
     /// Percent of live frames that are lost, and as many that are also delivered late.
     pub(crate) faults: u64,
-    /// What `b` admitted, if it is a node without a receive queue.
-    pub(crate) old_node: Option<Vec<Bytes>>,
     pub(crate) mails: BTreeMap<Did, Vec<Arrival>>,
-    pub(crate) signed: Vec<Arrival>,
     pub(crate) random: Seeded,
     /// Transactions so far.
     pub(crate) sequence: u64,
-    admitted: BTreeSet<u64>,
-    /// The transactions that can get a receipt.
-    stored: BTreeSet<u64>,
     late: Vec<(Did, Arrival)>,
 }
 
@@ -57,42 +51,17 @@ impl Pair {
             fetched: false,
             rate: None,
             line: VecDeque::new(),
-            stored: BTreeSet::new(),
             faults: 0,
-            old_node: None,
             mails: BTreeMap::new(),
-            signed: Vec::new(),
             random: Seeded::new(0),
             sequence: 0,
-            admitted: BTreeSet::new(),
             late: Vec::new(),
         }
     }
 
-    /// Two strangers, of which the sender has the other's card.
-    pub(crate) fn introduced() -> Self {
-        let mut pair = Self::strangers();
-        pair.show_card();
-        pair
-    }
-
-    pub(crate) fn show_card(&mut self) {
-        self.a.input(Input::Features(B, card_features(CARD_TTL_MS)));
-    }
-
     /// Two nodes that have exchanged a message.
     pub(crate) fn acquainted() -> Self {
-        Self::acquaint(Self::strangers())
-    }
-
-    /// The same with a destination that acts as release 0.2.0.
-    pub(crate) fn acquainted_with_older() -> Self {
         let mut pair = Self::strangers();
-        pair.b.unreadable = Some(0);
-        Self::acquaint(pair)
-    }
-
-    fn acquaint(mut pair: Self) -> Self {
         pair.send(["hello"]);
         pair.run(1);
         assert_eq!(pair.b.drain().len(), 1);
@@ -110,6 +79,20 @@ impl Pair {
             .iter()
             .map(|it| it.id)
             .collect()
+    }
+
+    /// Drops the sender's actions, and returns the epoch of the bundle among them.
+    pub(crate) fn take_epoch(&mut self) -> u64 {
+        let epoch = take(&mut self.a.actions)
+            .into_iter()
+            .find_map(|action| match action {
+                Action::Send { frame, .. } => match wire::Frame::decode(&frame) {
+                    Ok(wire::Frame::Bundle(bundle)) => Some(bundle.epoch),
+                    _ => None,
+                },
+                _ => None,
+            });
+        epoch.unwrap()
     }
 
     pub(crate) fn node(&mut self, did: Did) -> &mut Node {
@@ -170,30 +153,17 @@ impl Pair {
     }
 
     pub(crate) fn act(&mut self, from: Did, action: Action) -> Option<Input> {
-        if let Action::Send {
-            to,
-            token,
-            ref frame,
-            ..
-        } = action
-            && let Some(withdrawal) = wire::Withdrawal::decode(frame)
-        {
+        if let Action::Withdraw(to, token, withdrawal) = action {
             let mails = self.mails.entry(to).or_default();
             mails.retain(|mail| !withdrawal.mails.contains(&mail.source.carrier.digest));
             let shared = self.fetched;
             return Some(Input::Withdrawn { to, token, shared });
         }
-        if let Action::Send { to, token, .. } | Action::Offer { to, token, .. } = action
+        if let Action::Send { to, token, .. } = action
             && from == self.holder
             && !self.linked
         {
             self.node(from).input(Input::NotTransmitted(to, token));
-        }
-        if let Action::Send { to, token, .. } | Action::Sign { to, token, .. } = action
-            && let Some(hint) = Hint::of_token(token)
-        {
-            let ticket = self.sequence + 1;
-            self.node(to).hints.insert(ticket, hint);
         }
         Some(match action {
             Action::Send {
@@ -211,67 +181,17 @@ impl Pair {
                 };
                 Input::Result(to, token, outcome)
             }
-            Action::Sign {
-                to,
-                token,
-                position,
-                namespace,
-                body,
-            } => {
-                let arrival = Arrival {
-                    tx_id: position.to_tx_id(),
-                    namespace,
-                    ..self.transaction(from, body)
-                };
-                let outcome =
-                    Outcome::Signed(arrival.source.carrier, self.signed.len().to_string().into());
-                self.signed.push(arrival);
-                Input::Result(to, token, outcome)
-            }
-            Action::Offer { to, token, signed } => {
-                let arrival =
-                    self.signed[str::from_utf8(&signed).unwrap().parse::<usize>().unwrap()].clone();
-                Input::Result(to, token, self.offer(to, arrival))
-            }
-            Action::AskReceipt(to, carrier) if self.linked => {
-                let stored = |it: &Action| matches!(it, Action::Stored { ticket, .. } if *ticket == carrier.sequence);
-                let is_stored = self.stored.contains(&carrier.sequence)
-                    || self.node(to).actions.iter().any(stored);
-                return is_stored.then_some(Input::Confirmed(to, carrier));
-            }
-            Action::Stored { ticket, .. } => {
-                self.stored.insert(ticket);
-                return None;
-            }
             Action::Ping(to) if self.linked => Input::Online(to),
             Action::Ping(to) => Input::Unreachable(to),
             _ => return None,
         })
     }
 
-    fn offer(&mut self, to: Did, arrival: Arrival) -> Outcome {
-        match &mut self.old_node {
-            _ if !self.linked => return self.hold(to, arrival),
-            Some(bodies) => {
-                bodies.extend(
-                    self.admitted
-                        .insert(arrival.source.carrier.sequence)
-                        .then_some(arrival.body),
-                );
-                if self.random.below(100) >= self.faults {
-                    return Outcome::Delivered;
-                }
-            }
-            None => drop(self.carry(to, arrival)),
-        }
-        Outcome::Failed("inbox/not_held")
-    }
-
     fn carry(&mut self, to: Did, arrival: Arrival) -> Outcome {
         let outcome = Outcome::Sent(arrival.source.carrier);
         if self.rate.is_some() && to == B {
             self.line.push_back((arrival.body.len() + 300, arrival));
-        } else if self.old_node.is_none() {
+        } else {
             if self.random.below(100) < self.faults {
                 self.late.push((to, arrival.clone()));
             }

@@ -6,9 +6,6 @@ use overlane_storage_native::disk::Seeded;
 use crate::node::texts;
 use crate::pair::{A, B, HOLDER, Pair};
 
-/// The features of release 0.10.0. A sender that knows only those applies acknowledgements as that release does.
-const OLDER_FEATURES: u64 = 15;
-
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Letter {
     Note,
@@ -113,10 +110,7 @@ fn law_refused_mail_blocks_nothing_and_one_fetch_tells_its_sender() {
     for seed in 0..40 {
         let mut random = Seeded::new(seed);
         let letters = draw(&mut random);
-        let mut pair = strict(Pair::introduced());
-        if seed % 2 == 0 {
-            pair.a.input(Input::Features(B, OLDER_FEATURES));
-        }
+        let mut pair = strict(Pair::strangers());
         let ids = mail(&mut pair, &letters, seed % 3 == 0);
         for mail in pair.mails.remove(&B).unwrap() {
             pair.b.arrive(mail);
@@ -141,7 +135,7 @@ fn law_a_sender_that_misses_mailed_refusals_learns_them_on_a_lossy_line() {
     for seed in 0..40 {
         let mut random = Seeded::new(seed);
         let letters = draw(&mut random);
-        let mut pair = strict(Pair::introduced());
+        let mut pair = strict(Pair::strangers());
         let ids = mail(&mut pair, &letters, seed % 2 == 0);
         pair.fetch(B);
         assert_notes_arrived(&mut pair, &letters);
@@ -159,10 +153,9 @@ fn law_a_sender_that_misses_mailed_refusals_learns_them_on_a_lossy_line() {
 }
 
 #[test]
-fn law_an_older_sender_that_misses_a_refusal_confirms_nothing_falsely() {
+fn law_a_sender_that_misses_a_refusal_confirms_nothing_falsely() {
     let letters = [Invoice, Note];
-    let mut pair = strict(Pair::introduced());
-    pair.a.input(Input::Features(B, OLDER_FEATURES));
+    let mut pair = strict(Pair::strangers());
     let ids = mail(&mut pair, &letters, false);
     pair.fetch(B);
     assert_notes_arrived(&mut pair, &letters);
@@ -213,7 +206,7 @@ fn law_a_refusal_in_a_first_contact_blocks_nothing() {
 fn law_mail_from_an_unblocked_account_passes_its_refused_mail() {
     // The account is unblocked between two messages, or within a large one.
     for first in [vec![7], vec![7; 3 * PART_BYTES]] {
-        let mut pair = strict(Pair::introduced());
+        let mut pair = strict(Pair::strangers());
         let refused = pair.send([first])[0];
         pair.run(5);
         let later = pair.send(["later"])[0];
@@ -232,7 +225,7 @@ fn law_mail_from_an_unblocked_account_passes_its_refused_mail() {
 
 #[test]
 fn law_the_refusal_of_a_blocked_account_survives_a_stop() {
-    let mut pair = strict(Pair::introduced());
+    let mut pair = strict(Pair::strangers());
     let ids = mail(&mut pair, &[Note], false);
     pair.b.refuses = true;
     pair.fetch(B);
@@ -245,7 +238,7 @@ fn law_the_refusal_of_a_blocked_account_survives_a_stop() {
 #[test]
 fn law_a_message_that_was_passed_never_arrives() {
     let letters = [Invoice, Photo, Note];
-    let mut pair = strict(Pair::introduced());
+    let mut pair = strict(Pair::strangers());
     let ids = mail(&mut pair, &letters, true);
     let mails = pair.mails[&B].clone();
     pair.fetch(B);
@@ -263,7 +256,7 @@ fn law_a_message_that_was_passed_never_arrives() {
 /// Mails this many invoices, each with a note behind it, and lets the sender read the answers.
 fn alternate(count: usize) -> (Pair, Vec<Letter>, Vec<MessageId>) {
     let letters = [Invoice, Note].repeat(count);
-    let mut pair = strict(Pair::introduced());
+    let mut pair = strict(Pair::strangers());
     pair.b.limits.queue_bytes = 1 << 20;
     pair.b.restart();
     let ids = mail(&mut pair, &letters, true);
@@ -304,7 +297,7 @@ fn more_refusals_than_are_tracked_block_nothing_and_confirm_nothing_falsely() {
 #[test]
 fn law_mail_waits_a_bounded_time_behind_mail_that_was_not_read() {
     for (is_final, is_replaced) in [(true, false), (false, false), (true, true)] {
-        let mut pair = strict(Pair::introduced());
+        let mut pair = strict(Pair::strangers());
         let ids = mail(&mut pair, &[Note, Note], false);
         let mut later = pair.mails.remove(&B).unwrap().remove(1);
         pair.b.input(Input::MailUnread { from: A, is_final });

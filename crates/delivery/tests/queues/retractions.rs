@@ -3,21 +3,15 @@
 use std::mem::take;
 
 use overlane_core::TransactionDigest;
-use overlane_delivery::wire::{Inventory, Replacement, Retraction};
 use overlane_delivery::*;
 use overlane_storage_native::disk::Seeded;
 
 use crate::node::{Node, arrival, carrier};
 use crate::pair::{A, B, DAY_MS, HOLDER};
 
-/// The features of releases 0.9.0 and 0.10.0.
-const OLDER_FEATURES: u64 = 15;
-
 /// A sender and its server. The destination is offline.
 struct Team {
     ann: Node,
-    /// The features of the server and of the destination.
-    features: [u64; 2],
     room: usize,
     /// In the order of their sequences.
     copies: Vec<Arrival>,
@@ -29,10 +23,9 @@ struct Team {
 }
 
 impl Team {
-    fn new(room: usize, features: [u64; 2]) -> Self {
+    fn new(room: usize) -> Self {
         let mut team = Self {
             ann: Node::new(A, QueueLimits::default()),
-            features,
             room,
             copies: Vec::new(),
             sequence: 0,
@@ -45,8 +38,6 @@ impl Team {
     }
 
     fn link(&mut self) {
-        self.ann.input(Input::Features(HOLDER, self.features[0]));
-        self.ann.input(Input::Features(B, self.features[1]));
         self.ann.input(Input::Linked(HOLDER));
         self.ann.input(Input::Servers {
             servers: vec![HOLDER],
@@ -99,7 +90,6 @@ impl Team {
     }
 
     fn delete(&mut self, digest: TransactionDigest) {
-        assert_ne!(self.features[0], OLDER_FEATURES);
         if let Some(index) = self.position(digest) {
             self.copies.remove(index);
             let (to, taken) = (B, false);
@@ -108,42 +98,40 @@ impl Team {
     }
 
     fn serve(&mut self, action: Action) {
-        let Action::Send {
-            to,
-            token,
-            frame,
-            route,
-        } = action
-        else {
-            return;
-        };
         let server = HOLDER;
-        if let Some(retraction) = Retraction::decode(&frame) {
-            retraction
-                .mails
-                .into_iter()
-                .for_each(|mail| self.delete(mail));
-            self.retractions += 1;
-            self.answers.push(Input::Retracted { to, token, server });
-        } else if let Some(replacement) = Replacement::decode(&frame) {
-            self.replacement = Some((token, replacement.mail));
-        } else if let Some(inventory) = Inventory::decode(&frame) {
-            let has_room = self.copies.len() < self.room;
-            let missing = inventory
-                .mails
-                .into_iter()
-                .find(|mail| self.position(*mail).is_none());
-            let stock = missing.map_or(Stock::Complete, |first| Stock::Lacks { first, has_room });
-            self.answers.push(Input::Checked {
-                to,
+        match action {
+            Action::Retract {
+                to, token, mails, ..
+            } => {
+                mails.into_iter().for_each(|mail| self.delete(mail));
+                self.retractions += 1;
+                self.answers.push(Input::Retracted { to, token, server });
+            }
+            Action::Replace(token, mail) => self.replacement = Some((token, mail)),
+            Action::Check {
+                to, token, mails, ..
+            } => {
+                let has_room = self.copies.len() < self.room;
+                let missing = mails
+                    .into_iter()
+                    .find(|mail| self.position(*mail).is_none());
+                let stock =
+                    missing.map_or(Stock::Complete, |first| Stock::Lacks { first, has_room });
+                self.answers.push(Input::Checked {
+                    to,
+                    token,
+                    server,
+                    stock,
+                });
+            }
+            Action::Send {
                 token,
-                server,
-                stock,
-            });
-        } else if route == Route::Mail {
-            self.keep(token, arrival(A, frame));
-        } else {
-            self.answers.push(Input::Unreachable(to));
+                frame,
+                route: Route::Mail,
+                ..
+            } => self.keep(token, arrival(A, frame)),
+            Action::Send { to, .. } => self.answers.push(Input::Unreachable(to)),
+            _ => {}
         }
     }
 
@@ -179,8 +167,8 @@ impl Team {
         self.answers.push(Input::Result(B, token, outcome));
     }
 
-    /// The marks of the messages that the destination would get now. Unless it `defers`, it drops early mail.
-    fn fetched(&self, defers: bool) -> Vec<u8> {
+    /// The marks of the messages that the destination would get now.
+    fn fetched(&self) -> Vec<u8> {
         let mut ben = Node::new(B, QueueLimits::default());
         let mut due = self.copies.clone();
         while !due.is_empty() {
@@ -189,7 +177,7 @@ impl Team {
                 ben.arrive(mail);
             }
             for request in take(&mut ben.mail_requests) {
-                if let (MailRequest::Fetch(digest), true) = (request, defers) {
+                if let MailRequest::Fetch(digest) = request {
                     due.push(self.copies[self.position(digest).unwrap()].clone());
                 }
             }
@@ -198,40 +186,34 @@ impl Team {
     }
 }
 
-fn current() -> u64 {
-    card_features(CARD_TTL_MS)
-}
-
 #[test]
 fn law_cancelled_and_expired_mail_takes_no_room_from_new_mail() {
     for expires in [false, true] {
-        for destination in [current(), OLDER_FEATURES] {
-            for (before, after) in [(false, false), (true, false), (false, true), (true, true)] {
-                // The server is full once these are deposited.
-                let room = 6 + usize::from(before) + 2 * usize::from(after);
-                let mut team = Team::new(room, [current(), destination]);
-                let mut expected = Vec::new();
-                if before {
-                    team.promise(1, 0);
-                    expected.push(1);
-                }
-                let wrong = team.send(2, 6 * PART_BYTES, if expires { 60_000 } else { DAY_MS });
-                team.run(100);
-                if after {
-                    team.promise(3, 0);
-                    team.promise(4, 0);
-                    expected.extend([3, 4]);
-                }
-                assert_eq!(team.copies.len(), room);
-                if expires {
-                    team.run(600);
-                } else {
-                    team.cancel(wrong);
-                }
-                team.promise(5, 5);
-                expected.push(5);
-                assert_eq!(team.fetched(destination == current()), expected);
+        for (before, after) in [(false, false), (true, false), (false, true), (true, true)] {
+            // The server is full once these are deposited.
+            let room = 6 + usize::from(before) + 2 * usize::from(after);
+            let mut team = Team::new(room);
+            let mut expected = Vec::new();
+            if before {
+                team.promise(1, 0);
+                expected.push(1);
             }
+            let wrong = team.send(2, 6 * PART_BYTES, if expires { 60_000 } else { DAY_MS });
+            team.run(100);
+            if after {
+                team.promise(3, 0);
+                team.promise(4, 0);
+                expected.extend([3, 4]);
+            }
+            assert_eq!(team.copies.len(), room);
+            if expires {
+                team.run(600);
+            } else {
+                team.cancel(wrong);
+            }
+            team.promise(5, 5);
+            expected.push(5);
+            assert_eq!(team.fetched(), expected);
         }
     }
 }
@@ -239,7 +221,7 @@ fn law_cancelled_and_expired_mail_takes_no_room_from_new_mail() {
 #[test]
 fn law_a_retraction_survives_a_restart_and_a_stop_waits_for_it() {
     for has_successor in [false, true] {
-        let mut team = Team::new(8, [current(); 2]);
+        let mut team = Team::new(8);
         let wrong = team.promise(1, 4);
         let later = has_successor.then(|| team.promise(2, 0));
         team.restart();
@@ -254,27 +236,14 @@ fn law_a_retraction_survives_a_restart_and_a_stop_waits_for_it() {
         }
         assert_eq!(team.ann.queues.drain_state(), OutboxDrain::default());
         assert_eq!(team.copies.len(), usize::from(has_successor));
-        assert_eq!(team.fetched(true), Vec::from_iter(later.map(|_| 2)));
+        assert_eq!(team.fetched(), Vec::from_iter(later.map(|_| 2)));
     }
-}
-
-#[test]
-fn law_an_older_server_keeps_its_copies_and_delays_no_stop() {
-    let mut team = Team::new(8, [OLDER_FEATURES, current()]);
-    let wrong = team.promise(1, 2);
-    team.promise(2, 0);
-    let copies = team.copies.len();
-    team.cancel(wrong);
-    team.run(100);
-    assert_eq!((team.copies.len(), team.retractions), (copies, 0));
-    assert_eq!(team.ann.queues.drain_state(), OutboxDrain::default());
-    assert_eq!(team.fetched(false), [1, 2]);
 }
 
 #[test]
 fn law_mail_is_promised_behind_a_message_that_has_partly_arrived() {
     for restarts in [false, true] {
-        let mut team = Team::new(8, [current(); 2]);
+        let mut team = Team::new(8);
         team.promise(1, 4);
         let mut ben = Node::new(B, QueueLimits::default());
         team.copies.drain(..2).for_each(|mail| ben.arrive(mail));
@@ -303,7 +272,7 @@ fn law_mail_is_promised_behind_a_message_that_has_partly_arrived() {
 
 #[test]
 fn law_a_restored_sender_retracts_nothing() {
-    let mut team = Team::new(8, [current(); 2]);
+    let mut team = Team::new(8);
     let wrong = team.promise(1, 0);
     let backup = team.ann.backup();
     team.promise(2, 0);
@@ -311,7 +280,7 @@ fn law_a_restored_sender_retracts_nothing() {
     team.cancel(wrong);
     team.link();
     team.run(100);
-    assert_eq!(team.fetched(true), [1, 2]);
+    assert_eq!(team.fetched(), [1, 2]);
 }
 
 /// The sender may vanish after any step. Small messages share bundles.
@@ -319,12 +288,7 @@ fn law_a_restored_sender_retracts_nothing() {
 fn law_no_retraction_blocks_a_promised_message() {
     for seed in 0..30 {
         let mut random = Seeded::new(seed);
-        let destination = if seed % 2 == 0 {
-            current()
-        } else {
-            OLDER_FEATURES
-        };
-        let mut team = Team::new(6 + random.below(30) as usize, [current(), destination]);
+        let mut team = Team::new(6 + random.below(30) as usize);
         let (mut pending, mut promised) = (Vec::new(), Vec::new());
         let restarts = seed % 3 == 0;
         for mark in 0..40 {
@@ -355,7 +319,7 @@ fn law_no_retraction_blocks_a_promised_message() {
                     }
                 }
                 if before < team.sequence + team.retractions as u64 {
-                    let fetched = team.fetched(true);
+                    let fetched = team.fetched();
                     assert!(fetched.is_sorted_by(|one, next| one < next), "seed {seed}");
                     let lacks = promised.iter().find(|mark| !fetched.contains(mark));
                     assert_eq!(lacks, None, "seed {seed}");
@@ -377,7 +341,7 @@ fn law_mail_keeps_its_order_and_promise_when_an_application_is_added_or_removed(
     let add = || AppRequest::Add(App::new("billing"), [1; 32]);
     for seed in 0..24 {
         let mut random = Seeded::new(seed);
-        let mut team = Team::new(4_096, [current(); 2]);
+        let mut team = Team::new(4_096);
         let mut change = add();
         if seed % 3 == 0 {
             team.ann.ask(Request::App(change)).unwrap();
@@ -411,7 +375,7 @@ fn law_mail_keeps_its_order_and_promise_when_an_application_is_added_or_removed(
                     }
                 }
                 team.copies.reverse();
-                let fetched = team.fetched(true);
+                let fetched = team.fetched();
                 team.copies.reverse();
                 let has_all = promised.iter().all(|mark| fetched.contains(mark));
                 assert!(
@@ -432,20 +396,4 @@ fn law_mail_keeps_its_order_and_promise_when_an_application_is_added_or_removed(
             assert!(team.is_promised(id), "seed {seed}: message {mark}");
         }
     }
-}
-
-#[test]
-fn law_an_older_destination_gets_no_mail_with_a_prerequisite() {
-    let mut team = Team::new(8, [current(), OLDER_FEATURES]);
-    let send = |team: &mut Team| {
-        let message = NewMessage::new(vec![1]).namespace("billing");
-        let id = team.ann.statuses(Request::Send(B, vec![message])).unwrap()[0].id;
-        team.run(100);
-        team.is_promised(id)
-    };
-    assert!(send(&mut team));
-    let add = AppRequest::Add(App::new("billing"), [1; 32]);
-    team.ann.ask(Request::App(add)).unwrap();
-    assert!(!send(&mut team));
-    assert_eq!(team.copies.len(), 1);
 }

@@ -20,9 +20,7 @@ fn arrived(has_card: bool, bytes: usize) -> (Pair, MessageId) {
     pair.linked = false;
     pair.a.awaits_confirmations = true;
     pair.a.restart();
-    if has_card {
-        pair.show_card();
-    }
+    if has_card {}
     pair.a.input(Input::Linked(HOLDER));
     let id = mail(&mut pair, bytes);
     pair.fetch(B);

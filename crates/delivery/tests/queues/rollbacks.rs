@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use overlane_delivery::*;
 use overlane_storage_native::disk::Seeded;
 
-use crate::node::{Contents, carrier, texts};
+use crate::node::{Contents, texts};
 use crate::pair::{A, B, DAY_MS, Pair};
 
 fn numbered(prefix: &str, count: usize) -> Vec<String> {
@@ -140,33 +140,6 @@ fn a_sender_corrects_the_state_of_a_message_that_a_lost_history_sent() {
 }
 
 #[test]
-fn a_first_contact_and_its_retransmission_in_one_commit_arrive_once() {
-    let mut pair = Pair::strangers();
-    (pair.linked, pair.holds) = (false, false);
-    let ids = pair.send(["once"]);
-    pair.run(1);
-    // A slow line holds the bundle that follows the answer to the first probe.
-    pair.rate = Some(0);
-    pair.link(true);
-    pair.step();
-    for (_, probe) in std::mem::take(&mut pair.line) {
-        pair.b.arrive(probe);
-    }
-    pair.step();
-    pair.step();
-    let (single, bundle) = (pair.signed[0].clone(), pair.line.pop_back().unwrap().1);
-    assert!(wire::Frame::has_annex(&bundle.body));
-    pair.b
-        .queues
-        .handle(Input::Arrival(Box::new(single)), pair.b.now);
-    pair.b.arrive(bundle);
-    pair.rate = None;
-    pair.run(3);
-    assert_eq!(texts(&pair.b.drain()), ["once"]);
-    assert_states(&mut pair, &ids, SendState::Delivered);
-}
-
-#[test]
 fn a_rejection_in_a_lost_history_rejects_no_other_message() {
     let mut pair = Pair::acquainted();
     pair.b.limits.queue_bytes = 64 << 10;
@@ -236,31 +209,6 @@ fn both_ends_report_a_reverted_destination() {
     assert_eq!(texts(&pair.b.drain()), ["new"]);
     assert_eq!(pair.b.stats().restore_gap_senders, [A]);
     assert_eq!(pair.a.stats().rolled_back_peers, [B]);
-}
-
-#[test]
-fn an_older_destination_loses_nothing_to_a_reverted_sender() {
-    // After many starts, the sender has no new epochs left for such a node.
-    for starts in [1, 100] {
-        let mut pair = Pair::strangers();
-        pair.b.unreadable = Some(0);
-        for _ in 0..starts {
-            pair.a.restart();
-            pair.send(["hello"]);
-            pair.run(1);
-        }
-        let image = pair.a.backup();
-        pair.send(numbered("old", 20));
-        pair.run(1);
-        assert_eq!(pair.b.drain().len(), starts + 20);
-        pair.a.revert(image);
-        let ids = pair.send(numbered("new", 30));
-        pair.run(2);
-        assert_eq!(texts(&pair.b.drain()), numbered("new", 30));
-        assert_states(&mut pair, &ids, SendState::Delivered);
-        assert!(pair.b.stats().conversations < 20);
-        assert_eq!(pair.b.unreadable, Some(0));
-    }
 }
 
 #[test]
@@ -479,20 +427,6 @@ fn a_destination_reports_losing_the_end_of_a_large_message() {
     pair.send(["later"]);
     pair.run(5);
     assert_eq!(texts(&pair.b.drain()), ["later"]);
-    assert_eq!(pair.b.stats().restore_gap_senders, [A]);
-}
-
-#[test]
-fn a_destination_reports_losing_a_message_that_a_receipt_confirmed() {
-    let mut pair = Pair::strangers();
-    let (image, ids) = (pair.b.backup(), pair.send(["first"]));
-    pair.step();
-    pair.a.input(Input::Confirmed(B, carrier(1)));
-    pair.run(1);
-    assert_states(&mut pair, &ids, SendState::Delivered);
-    pair.b.revert(image);
-    pair.send(["later"]);
-    pair.run(5);
     assert_eq!(pair.b.stats().restore_gap_senders, [A]);
 }
 
@@ -739,7 +673,6 @@ fn what_a_destination_lost_of_an_earlier_epoch_is_reported_and_does_not_follow_l
         let (copy, destination) = (pair.a.backup(), pair.b.backup());
         pair.run(1);
         pair.a.restore(pair.a.backup());
-        pair.show_card();
         if is_acknowledged_first {
             pair.send(["lost too"]);
             pair.run(1);
@@ -758,7 +691,6 @@ fn what_a_destination_lost_of_an_earlier_epoch_is_reported_and_does_not_follow_l
 #[test]
 fn a_new_message_arrives_at_an_offset_that_both_ends_have_forgotten() {
     let mut pair = Pair::acquainted();
-    pair.show_card();
     let (sender, destination) = (pair.a.backup(), pair.b.backup());
     pair.send(numbered("lost with the tail", 5));
     pair.run(1);
@@ -787,7 +719,6 @@ fn what_a_destination_lost_before_a_conflict_is_reported_and_does_not_follow_lat
         let id = pair.send(["later"])[0];
         let moved = after_move(&mut pair, id);
         pair.a.revert(moved);
-        pair.show_card();
         if is_acknowledged_first {
             pair.run(2);
             pair.send(["later"]);

@@ -5,7 +5,7 @@ use overlane_core::Coded;
 use overlane_delivery::*;
 use overlane_storage_native::disk::Seeded;
 
-use crate::node::texts;
+use crate::node::{arrival, texts};
 use crate::pair::{A, B, DAY_MS, HOLDER, Pair};
 
 fn body(random: &mut Seeded) -> Bytes {
@@ -156,20 +156,6 @@ fn lost_mail_is_deposited_again() {
     pair.run(1);
     pair.fetch(B);
     assert_eq!(texts(&pair.b.drain()), ["mail"]);
-}
-
-#[test]
-fn a_node_without_a_queue_gets_each_message_once_in_order() {
-    let mut pair = Pair::strangers();
-    (pair.old_node, pair.faults) = (Some(Vec::new()), 30);
-    let bodies: Vec<_> = (0..30).map(|_| body(&mut pair.random)).collect();
-    pair.send(bodies.clone());
-    for _ in 0..40 {
-        pair.run(7);
-        pair.a.restart();
-    }
-    assert_eq!(pair.a.stats().outbox.messages, 0);
-    assert!(pair.old_node == Some(bodies));
 }
 
 #[test]
@@ -392,19 +378,21 @@ fn a_file_name_that_is_a_path_is_neither_sent_nor_accepted() {
 }
 
 #[test]
-fn a_node_without_a_queue_gets_a_file_as_a_body() {
+fn a_node_without_a_queue_refuses_until_it_has_one() {
     let mut pair = Pair::strangers();
-    pair.old_node = Some(Vec::new());
-    let send = |pair: &mut Pair| {
-        let sent = pair.a.statuses(Request::Send(B, vec![file("a.txt", 5)]));
-        pair.run(10);
-        pair.a.status(sent.unwrap()[0].id).state
-    };
-    assert_eq!(send(&mut pair), SendState::Delivered);
-    assert_eq!(pair.old_node, Some(vec![Bytes::from(vec![7; 5])]));
-    pair.linked = false;
-    assert_eq!(send(&mut pair), SendState::Held);
-    assert!(pair.signed.iter().all(|it| it.namespace == "text"));
+    let id = pair.send(["kept"])[0];
+    let mut request = NewMessage::new("job");
+    request.ttl_ms = 60_000;
+    let call = pair.a.submit(Request::Call(B, request));
+    let refusal = wire::Ack::unavailable(pair.take_epoch(), wire::Flow::NoQueue);
+    pair.a
+        .arrive(arrival(B, wire::Frame::Ack(refusal).encode()));
+    pair.a.pass(100);
+    assert_eq!(pair.a.status(id).problem, Some("delivery/no_queue"));
+    let error = pair.a.responses.remove(&call).unwrap().unwrap_err();
+    assert_eq!(error.code(), "delivery/no_queue");
+    pair.run(5);
+    assert_eq!(texts(&pair.b.drain()), ["kept"]);
 }
 
 #[test]
@@ -455,52 +443,4 @@ fn a_large_bundle_on_a_link_is_probed_later_and_still_repaired() {
         pair.run(2);
         assert_eq!(pair.b.drain().len(), 1);
     }
-}
-
-#[test]
-fn a_first_message_that_a_linked_node_refuses_goes_as_a_bundle() {
-    let mut pair = Pair::strangers();
-    pair.link(true);
-    pair.run(1);
-    let id = pair.send(["hello"])[0];
-    // A refused offer has no result until the transport gives up.
-    pair.step();
-    let is_offer = |it: &mut Action| matches!(it, Action::Offer { .. });
-    assert_eq!(pair.a.actions.extract_if(.., is_offer).count(), 1);
-    pair.run(2);
-    assert_eq!(pair.a.status(id).state, SendState::Queued);
-    pair.run(2);
-    assert_eq!(pair.a.status(id).state, SendState::Delivered);
-    assert_eq!(pair.b.drain().len(), 1);
-}
-
-#[test]
-fn several_messages_that_an_old_node_never_confirms_do_not_stop_later_ones() {
-    let mut pair = Pair::strangers();
-    (pair.old_node, pair.faults) = (Some(Vec::new()), 100);
-    let bodies = ["one", "two", "three", "four"];
-    pair.send(bodies);
-    pair.run(120);
-    assert_eq!(pair.old_node.unwrap(), bodies);
-}
-
-#[test]
-fn a_first_message_that_a_relayed_node_refuses_goes_as_a_bundle() {
-    let mut pair = Pair::strangers();
-    pair.linked = true;
-    let id = pair.send(["hello"])[0];
-    pair.step();
-    // A restored node answers the ping, but its fence refuses the offer and the first probe.
-    pair.a.input(Input::Online(B));
-    let refused = std::mem::take(&mut pair.a.actions);
-    assert!(
-        refused
-            .iter()
-            .any(|action| matches!(action, Action::Offer { .. }))
-    );
-    pair.run(2);
-    assert_eq!(pair.a.status(id).state, SendState::Queued);
-    pair.run(2);
-    assert_eq!(pair.a.status(id).state, SendState::Delivered);
-    assert_eq!(pair.b.drain().len(), 1);
 }

@@ -1,6 +1,6 @@
 //! An outbox whose server answers only when the test says so.
 
-use overlane_delivery::wire::{Frame, Inventory};
+use overlane_delivery::wire::Frame;
 use overlane_delivery::*;
 
 use crate::node::carrier;
@@ -10,7 +10,7 @@ use crate::pair::{B, DAY_MS, HOLDER, Pair};
 type Upload = (u64, u64);
 
 fn team(room: u64) -> Pair {
-    let mut pair = Pair::introduced();
+    let mut pair = Pair::strangers();
     pair.a.input(Input::Linked(HOLDER));
     pair.a.input(Input::Servers {
         servers: vec![HOLDER],
@@ -75,7 +75,7 @@ fn relink(pair: &mut Pair) -> Option<u64> {
         room: 4_096,
     });
     pair.a.actions.iter().find_map(|action| match action {
-        Action::Send { token, frame, .. } => Inventory::decode(frame).map(|_| *token),
+        Action::Check { token, .. } => Some(*token),
         _ => None,
     })
 }
@@ -122,7 +122,6 @@ fn law_each_link_deposits_what_the_server_lacks() {
     };
     for (stock, repeated, may_leave) in [
         (Stock::Complete, 0, true),
-        (Stock::Unknown, 0, true),
         (lacks(true), 3, true),
         (lacks(false), 0, false),
     ] {

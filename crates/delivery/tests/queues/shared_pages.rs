@@ -147,12 +147,10 @@ fn a_senders_share_survives_a_restart() {
     let mut limits = QueueLimits::default();
     limits.queue_bytes = 50_000;
     let mut node = Node::new(B, limits);
-    node.queues.use_allowance();
     arrive_together(&mut node, 1..161);
     let before = node.queues.allowance();
     assert!(!before.is_within(origin(1), 100) && before.is_within(B, 100));
     node.restart();
-    node.queues.use_allowance();
     node.flush();
     assert_eq!(node.queues.allowance(), before);
 }

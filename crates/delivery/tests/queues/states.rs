@@ -1,6 +1,5 @@
 //! Reported states after a restore, and nodes that are seldom online.
 
-use bytes::Bytes;
 use overlane_delivery::*;
 use overlane_storage_native::disk::Seeded;
 
@@ -110,95 +109,6 @@ fn cancelled_mail_of_a_first_contact_stays_ordered_after_a_restore() {
     assert_eq!(pair.mails[&B].len(), 1);
     pair.fetch(B);
     assert_eq!(texts(&pair.b.drain()), ["newer"]);
-}
-
-#[test]
-fn an_older_node_gets_every_message_after_a_restore() {
-    let mut pair = Pair::strangers();
-    (pair.old_node, pair.linked) = (Some(Vec::new()), false);
-    let large = "x".repeat(50_000);
-    pair.send([large.clone(), "second".to_owned()]);
-    pair.run(5);
-    pair.a.restore(pair.a.backup());
-    pair.send(["new"]);
-    pair.link(true);
-    pair.run(10);
-    let bodies = [large.into(), "second".into(), "new".into()];
-    assert!(pair.old_node.as_deref() == Some::<&[Bytes]>(&bodies));
-    assert_eq!(pair.a.stats().outbox.messages, 0);
-}
-
-#[test]
-fn a_missing_receipt_delays_a_restored_senders_new_messages_briefly() {
-    let mut pair = Pair::strangers();
-    (pair.old_node, pair.linked) = (Some(Vec::new()), false);
-    pair.send(["lost"]);
-    pair.run(2);
-    pair.mails.clear();
-    pair.a.pass(2 * DAY_MS);
-    pair.a.restore(pair.a.backup());
-    let later = pair.send(["later"])[0];
-    pair.run(30);
-    pair.link(true);
-    pair.run(9);
-    assert_eq!(pair.a.status(later).state, SendState::Delivered);
-}
-
-#[test]
-fn fetched_mail_awaits_its_confirmation_although_new_messages_wait() {
-    for (restarts, answers) in [(false, true), (false, false), (true, false)] {
-        let mut pair = Pair::strangers();
-        pair.linked = false;
-        let first = pair.send(["first"])[0];
-        pair.a.restore(pair.a.backup());
-        let later = pair.send(["later"])[0];
-        pair.run(30);
-        let digest = pair.mails[&B][0].source.carrier.digest;
-        pair.fetch(B);
-        pair.a.input(Input::MailEnded {
-            to: B,
-            digest,
-            taken: true,
-        });
-        for _ in 0..5 {
-            if restarts {
-                pair.a.restart();
-            }
-            pair.run(5);
-            pair.linked = answers;
-        }
-        let expected = match answers {
-            true => [SendState::Delivered; 2],
-            false => [SendState::Unconfirmed, SendState::Held],
-        };
-        assert_eq!([first, later].map(|id| pair.a.status(id).state), expected);
-    }
-}
-
-#[test]
-fn an_expired_signature_blocks_no_older_node() {
-    for restore in [false, true] {
-        let mut pair = Pair::strangers();
-        (pair.old_node, pair.linked) = (Some(Vec::new()), false);
-        let lost = pair.send(["lost"])[0];
-        pair.run(2);
-        pair.mails.clear();
-        pair.a.pass(2 * DAY_MS);
-        match restore {
-            true => pair.a.restore(pair.a.backup()),
-            false => pair.a.restart(),
-        }
-        let later = pair.send(["later"])[0];
-        pair.run(5);
-        if !restore {
-            assert_eq!(pair.a.status(later).state, SendState::Held);
-            continue;
-        }
-        pair.link(true);
-        pair.run(30);
-        assert_eq!(pair.a.status(later).state, SendState::Delivered);
-        assert_eq!(pair.a.status(lost).state, SendState::Unconfirmed);
-    }
 }
 
 #[test]

@@ -82,7 +82,7 @@ fn a_failed_mail_store_does_not_delay_a_cancellation() {
     let id = pair.send(["command"])[0];
     pair.run(2);
     pair.a.submit(Request::Cancel(id));
-    let Some(Action::Send { token, .. }) = pair.a.actions.pop() else {
+    let Some(Action::Withdraw(_, token, _)) = pair.a.actions.pop() else {
         panic!("no withdrawal")
     };
     pair.a.input(Input::Result(

@@ -69,7 +69,6 @@ fn law_only_the_culprit_of_a_crash_is_parked() {
             let batch = if waits {
                 take(&mut node)
             } else {
-                node.queues.always_isolate_suspects();
                 node.lease(1, &Filter::default(), 9)
             };
             if texts(&batch).contains(&"poison") {

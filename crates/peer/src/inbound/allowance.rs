@@ -10,7 +10,7 @@ use overlane_core::ring::WhyUnreachable;
 use overlane_core::transaction::Payload;
 use overlane_core::{Class, Coded};
 use overlane_delivery::Allowance;
-use overlane_delivery::wire::Position;
+use overlane_delivery::Position;
 
 use crate::inbound::reorder::InboundLane;
 use crate::inbound::slot_bytes;

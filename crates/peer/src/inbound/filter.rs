@@ -10,8 +10,8 @@ use overlane_core::identity::Verified;
 use overlane_core::replay::DELIVERY_NAMESPACE;
 use overlane_core::transaction::{Message, Payload};
 use overlane_core::{Coded, Did};
-use overlane_delivery::Input;
-use overlane_delivery::wire::{Frame, Position};
+use overlane_delivery::wire::Frame;
+use overlane_delivery::{Input, Position};
 
 use super::reorder::InboundLane;
 use crate::counters::count;

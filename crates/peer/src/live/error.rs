@@ -17,12 +17,6 @@ pub enum LiveError {
         /// Its size.
         bytes: usize,
     },
-    /// The destination runs a release without live messages.
-    #[error("{to} runs a release without live messages: upgrade it, or send ordinary messages")]
-    Unsupported {
-        /// The destination.
-        to: Did,
-    },
     /// The destination does not accept this node's messages, or it is no member of the private overlay.
     #[error("{to} does not accept messages from this node, or is no member of its overlay")]
     Refused {
@@ -58,10 +52,7 @@ pub enum LiveError {
 impl LiveError {
     /// Whether the destination has answered, so that further messages are known to be useless.
     pub(super) fn is_answer(&self) -> bool {
-        matches!(
-            self,
-            Self::Unsupported { .. } | Self::Refused { .. } | Self::Full
-        )
+        matches!(self, Self::Refused { .. } | Self::Full)
     }
 }
 
@@ -69,7 +60,6 @@ impl Coded for LiveError {
     fn code(&self) -> &'static str {
         match self {
             Self::TooLarge { .. } => "live/too_large",
-            Self::Unsupported { .. } => "live/unsupported",
             Self::Refused { .. } => "live/refused",
             Self::Offline { .. } => "live/offline",
             Self::Full => "live/full",
@@ -81,9 +71,7 @@ impl Coded for LiveError {
 
     fn fault(&self) -> Fault {
         match self {
-            Self::TooLarge { .. } | Self::Unsupported { .. } | Self::Wildcard | Self::Closed => {
-                Fault::Usage
-            }
+            Self::TooLarge { .. } | Self::Wildcard | Self::Closed => Fault::Usage,
             Self::Refused { .. } | Self::Full => Fault::RefusedByBound,
             Self::Offline { .. } => Fault::Unreachable,
             Self::Invalid(error) => error.fault(),

@@ -118,11 +118,6 @@ impl Peer {
         self.live.seed = Some(seed);
     }
 
-    /// Declines live sessions, as releases before 0.11.0 do.
-    pub fn disable_live(&mut self) {
-        self.live.seed = None;
-    }
-
     /// A broken variant for the simulator: a frame is taken whatever its number.
     pub fn forget_live_order(&mut self) {
         self.live.receiver.takes_repeats = true;

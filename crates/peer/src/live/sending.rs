@@ -240,16 +240,15 @@ fn take_answer(
                     Err(refusal) => offline(to, &refusal),
                 }
             }
-            _ => LiveError::Unsupported { to },
+            _ => offline(to, &SessionRefusal::Handshake),
         },
-        Ok(_) => LiveError::Unsupported { to },
+        Ok(_) => offline(to, &SessionRefusal::Handshake),
         Err(RingError::Declined { code, .. }) => match code.as_str() {
             "live/refused" => LiveError::Refused { to },
             "live/full" => LiveError::Full,
             "e2e/no_key" | "e2e/paced" => return flow.postpone(now_ms + TRY_AGAIN_MS),
             "e2e/handshake" => offline(to, &SessionRefusal::Handshake),
-            // Each older release has its own code for a request that it does not know.
-            _ => LiveError::Unsupported { to },
+            code => offline(to, &code),
         },
         // A retransmission of the same Open may still be answered.
         Err(error @ RingError::NoAnswer { .. }) if !flow.is_latest(request) => {

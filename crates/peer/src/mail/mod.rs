@@ -145,8 +145,6 @@ pub(crate) struct MailState {
     counters: MailCounters,
     /// The senders of lost mail from which nothing has been admitted since.
     lost_from: OrderedSet<Did>,
-    /// Whether holders are told to delete the mail that this node rejects.
-    discards_rejected: bool,
     next_tick_ms: u64,
     ticks: u64,
 }

@@ -446,7 +446,9 @@ impl MailContext<'_> {
                 let origin = mail.item().origin();
                 self.announce_position(mail.item());
                 // The node's own probes stay in custody for the caller that left them.
-                if self.queues().attached && origin != self.did() {
+                if (self.queues().attached || self.is_delivery_frame(mail.item()))
+                    && origin != self.did()
+                {
                     self.state().counters.fetched += 1;
                     return self.enqueue_mail(mail, &hold);
                 }

@@ -1,15 +1,18 @@
 //! Mail and notices of senders that this node does not accept, and mail that it cannot use.
 
+use overlane_core::identity::Verified;
 use overlane_core::mail::Mail;
+use overlane_core::replay::DELIVERY_NAMESPACE;
 use overlane_core::seal::SealError;
-use overlane_core::transaction::Data;
+use overlane_core::transaction::{Data, Payload};
 use overlane_core::{Coded, Did, TransactionDigest};
 use overlane_delivery::{Input, REFUSED};
 use overlane_relay::inbox::{Discard, Frame, Outcome, OutcomeKind};
 
-use super::{Job, MailContext, MailEvent, MailState, Said};
+use super::{MailContext, MailEvent, MailState, Said};
+use crate::Event;
 use crate::counters::count;
-use crate::{Event, Peer};
+use crate::services::namespace_of;
 
 /// The number of senders of lost mail that are remembered. The mail of others is only counted.
 const LOST_SENDERS_MAX: usize = 1_024;
@@ -21,23 +24,18 @@ impl MailState {
     }
 }
 
-impl Peer {
-    /// Makes the holders delete mail that this node rejects for good, and reports it to its sender as evicted.
-    /// Otherwise that mail stays in the inbox until it expires.
-    pub fn discard_rejected_mail(&mut self) {
-        self.services.mail.discards_rejected = true;
-    }
-}
-
 impl MailContext<'_> {
-    /// Rejects a fetched mail for good.
+    /// Whether a mail comes from an outbox, and so is no message for the application.
+    pub(super) fn is_delivery_frame(&self, payload: &Verified<Payload>) -> bool {
+        let opened = self.open_now(payload);
+        opened.is_some_and(|data| namespace_of(&data.message()) == Some(DELIVERY_NAMESPACE))
+    }
+
+    /// Rejects a fetched mail for good: its holders delete it, and its sender learns that it was evicted.
     pub(super) fn reject_mail(&mut self, origin: Did, digest: TransactionDigest) {
-        if !self.view().discards_rejected {
-            return self.submit_mail_job(Job::Lost(digest), false);
-        }
         self.submit_own_frame(Discard::of(digest).to_bytes());
         self.sign_removals_soon();
-        // The holders report it too, but the sender would wait for one that is offline or too old.
+        // The holders report it too, but the sender would wait for one that is offline .
         let outcome = Outcome {
             digest,
             destination: self.did(),
@@ -52,7 +50,7 @@ impl MailContext<'_> {
         }
     }
 
-    /// Tells a sender that waits for a confirmation that none will come. Older releases ignore it.
+    /// Tells a sender that waits for a confirmation that none will come.
     pub(crate) fn notify_refused(&mut self, sender: Did, digest: TransactionDigest) {
         self.send_mail_message(sender, &Said::Refused(digest, REFUSED.to_owned()));
     }

@@ -22,7 +22,7 @@ use overlane_core::identity::{AccountKey, Delegation, Verified};
 use overlane_core::seal::{ContextKey, SealContext, SealError, SealingKey, SealingSecret, open};
 use overlane_core::transaction::{Data, Message, Payload};
 use overlane_core::{Class, Coded, Did, Entropy};
-use overlane_delivery::wire::Position;
+use overlane_delivery::Position;
 
 use crate::inbound::dispatch::Charge;
 use crate::inbound::reorder::InboundLane;

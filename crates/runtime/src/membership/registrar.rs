@@ -657,7 +657,6 @@ impl Admission for Registrar {
     }
 
     fn accepted(&self, peer: Did, version: Option<String>) {
-        self.gate().note_version(peer, version.is_some());
         if self.gate().current().is_some() {
             self.sightings().handshake(peer, version);
             lock(&self.0.refused_nodes).forget(peer);

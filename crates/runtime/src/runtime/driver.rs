@@ -367,11 +367,10 @@ impl Driver {
     /// Mail is sealed to its recipient's key, which only a contact or a published name may have.
     fn learn_contact_keys(&mut self, actions: &[Action], now: Now) {
         for action in actions {
-            if let Action::Sign { to, .. }
-            | Action::Ping(to)
+            if let Action::Ping(to)
             | Action::Send {
                 to,
-                route: Route::Mail | Route::LiveOrMail,
+                route: Route::Live | Route::Receiptable | Route::Mail | Route::LiveOrMail,
                 ..
             } = *action
                 && self.host.account_key(to).is_none()

@@ -145,8 +145,6 @@ pub(crate) struct MailChecker {
     reported: BTreeSet<TransactionDigest>,
     /// Mail that its recipient has rejected for good. Its holders must delete it.
     rejected: BTreeSet<TransactionDigest>,
-    /// Single transactions of outboxes, whose messages the delivery checkers follow.
-    pub(crate) retransmitted: BTreeSet<TransactionDigest>,
     /// Mail that an application deliberately leaves untaken.
     alone: BTreeSet<TransactionDigest>,
     /// Mail whose hold time was in the future when it was first stored.
@@ -205,10 +203,7 @@ impl MailChecker {
 
     /// Records that a live copy may be admitted without reaching the receive queue.
     pub(crate) fn interrupted(&mut self, digest: TransactionDigest) {
-        match self.retransmitted.contains(&digest) {
-            true => self.gone.insert(digest),
-            false => self.interrupted.insert(digest),
-        };
+        self.interrupted.insert(digest);
     }
 
     /// Records a recipient's report of a lost mail, and returns whether that report was due.

@@ -189,7 +189,7 @@ impl World<'_> {
             let count = self.between(1, 4);
             let batch = (0..count).map(|_| Sent {
                 keyed: true,
-                ..Sent::new(from, to, true, self.between(bytes_max / 10, bytes_max))
+                ..Sent::new(from, to, self.between(bytes_max / 10, bytes_max))
             });
             let batch = batch.collect();
             if self.worker(from).is_some() && !self.are_strangers(from, to) {

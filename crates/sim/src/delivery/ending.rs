@@ -251,19 +251,19 @@ impl World<'_> {
             Stage::Flood => {
                 self.enlarge_disks();
                 let bytes = self.delivery.budgets.queue_bytes / 10;
-                self.send_batch(vec![Sent::new(FLOODER, RECEIVER, true, bytes); 12]);
+                self.send_batch(vec![Sent::new(FLOODER, RECEIVER, bytes); 12]);
             }
             Stage::Bypass => {
-                self.send_batch(vec![Sent::new(BYSTANDER, RECEIVER, true, 100)]);
-                self.send_batch(vec![Sent::new(RECEIVER, FLOODER, true, 100)]);
+                self.send_batch(vec![Sent::new(BYSTANDER, RECEIVER, 100)]);
+                self.send_batch(vec![Sent::new(RECEIVER, FLOODER, 100)]);
             }
             Stage::Rest => {
-                // No conversation may be stuck, including those with nodes without queues.
+                // No conversation may be stuck.
                 let sent = self.delivery.checks.sent.values();
                 let pairs: std::collections::BTreeSet<_> =
-                    sent.map(|it| (it.from, it.to, it.queued)).collect();
-                for (from, to, queued) in pairs {
-                    self.send_batch(vec![Sent::new(from, to, queued, 100)]);
+                    sent.map(|it| (it.from, it.to)).collect();
+                for (from, to) in pairs {
+                    self.send_batch(vec![Sent::new(from, to, 100)]);
                 }
             }
             Stage::Audit => {
@@ -306,7 +306,7 @@ impl World<'_> {
         self.enlarge_disks();
         let bytes = self.slow_down(from, to) * CRAWL_MS / 1_000;
         let bytes = bytes.min(self.delivery.budgets.queue_bytes * 2 / 5);
-        self.send_batch(vec![Sent::new(from, to, true, bytes)]);
+        self.send_batch(vec![Sent::new(from, to, bytes)]);
         Some(Crawl {
             from,
             to,
@@ -365,12 +365,11 @@ impl World<'_> {
         ))
     }
 
-    /// A node without queues may be unable to confirm what it admitted before a restart.
     fn backlog(&self) -> Option<String> {
         let unanswered = self.delivery.unanswered.keys().next();
         let unanswered = unanswered.map(|(node, _)| format!("node {node} has not answered a send"));
         unanswered
-            .or_else(|| self.pending(|it| it.queued))
+            .or_else(|| self.pending(|_| true))
             .or_else(|| self.delivery.control.missing_command())
     }
 

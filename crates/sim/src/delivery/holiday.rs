@@ -248,7 +248,7 @@ impl World<'_> {
             promises: [(self.delivery.checks.next_serial(), None)].into(),
             ..Holiday::default()
         };
-        self.send_batch(vec![Sent::new(sender, recipient, true, 100)])
+        self.send_batch(vec![Sent::new(sender, recipient, 100)])
     }
 
     fn write_to_colleague(&mut self) {
@@ -278,7 +278,7 @@ impl World<'_> {
             batch.push(Sent {
                 ttl_ms: Some(ttl_ms),
                 alone: self.permille(500),
-                ..Sent::new(sender, recipient, true, bytes)
+                ..Sent::new(sender, recipient, bytes)
             });
             let serial = self.delivery.checks.next_serial() + index;
             self.delivery.holiday.promises.insert(serial, None);
@@ -326,7 +326,7 @@ impl World<'_> {
             self.delivery.holiday.promises.insert(serial, None);
             batch.push(Sent {
                 alone: true,
-                ..Sent::new(server, recipient, true, 100)
+                ..Sent::new(server, recipient, 100)
             });
         }
         self.send_batch(batch)

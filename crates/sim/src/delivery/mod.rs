@@ -210,12 +210,8 @@ pub(crate) struct Workload {
     /// The request without a definite answer, by sender and destination. With only one at a time,
     /// the order of serials is the order of acceptance.
     unanswered: BTreeMap<(usize, usize), Vec<Serial>>,
-    /// The messages that were signed as single transactions.
-    singles: BTreeMap<TransactionDigest, Serial>,
-    /// When a node last transmitted to a node with queues.
+    /// When a node last transmitted.
     transmitted_ms: u64,
-    /// The feature bits that a broken variant has taken out of probes.
-    hidden_features: u64,
     ending: ending::Ending,
     /// When the last effect of a fault ends.
     faults_end_ms: u64,

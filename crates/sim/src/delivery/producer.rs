@@ -83,11 +83,10 @@ impl World<'_> {
         let to = (node + 1 + self.any_of(self.nodes.len() - 1)) % self.nodes.len();
         let reports = self.leaf(node).is_some() && self.permille(600);
         let to = if reports { super::COLLECTOR } else { to };
-        if self.are_strangers(node, to) || self.is_shut_out(node, to) {
+        if !has_queues(to) || self.are_strangers(node, to) || self.is_shut_out(node, to) {
             return;
         }
-        let queued = has_queues(to);
-        let count = if queued && self.permille(300) {
+        let count = if self.permille(300) {
             self.between(2, 12)
         } else {
             1
@@ -96,10 +95,10 @@ impl World<'_> {
         let budget = self.delivery.budgets.queue_bytes;
         let batch = (0..count).map(|_| {
             let bytes = match self.rng.below(200) {
-                0 if queued => budget + 1,
-                1 if queued => PART_BYTES as u64,
-                2..8 if queued => self.between(PART_BYTES as u64, 70_000),
-                8..24 if queued => self.between(2_000, 20_000),
+                0 => budget + 1,
+                1 => PART_BYTES as u64,
+                2..8 => self.between(PART_BYTES as u64, 70_000),
+                8..24 => self.between(2_000, 20_000),
                 _ => self.between(1, 300),
             };
             // Whether a message near the budget fits depends on its overhead.
@@ -112,7 +111,7 @@ impl World<'_> {
                 keyed,
                 alone: self.permille(150),
                 ttl_ms: self.permille(120).then(|| 1 << self.rng.below(16)),
-                ..Sent::new(node, to, queued, bytes)
+                ..Sent::new(node, to, bytes)
             }
         });
         let batch = batch.collect();
@@ -183,15 +182,9 @@ impl World<'_> {
         self.submit(&serials, Purpose::Send(pair.1))
     }
 
-    /// In a fleet, every other message to a node with queues has a header.
+    /// In a fleet, every other message has a header.
     pub(super) fn headers_of(&self, serial: Serial) -> Headers {
-        let is_queued = self
-            .delivery
-            .checks
-            .sent
-            .get(&serial)
-            .is_some_and(|sent| sent.queued);
-        let has_header = self.delivery.config.fleet && is_queued && serial.is_multiple_of(2);
+        let has_header = self.delivery.config.fleet && serial.is_multiple_of(2);
         Headers::from_iter(has_header.then(|| ("serial".to_owned(), serial.to_string())))
     }
 
@@ -207,7 +200,9 @@ impl World<'_> {
             let keyed = sent.keyed && !self.delivery.is_broken(BrokenDelivery::DroppedKey);
             message.key = keyed.then(|| serial.to_string());
             message.alone = sent.alone;
-            message.headers = self.headers_of(serial);
+            if !self.delivery.is_broken(BrokenDelivery::DroppedHeaders) {
+                message.headers = self.headers_of(serial);
+            }
             message.ttl_ms = match (sent.ttl_ms, self.delivery.config.broken) {
                 (None, _) | (_, Some(BrokenDelivery::NoExpiry)) => message.ttl_ms,
                 (Some(ttl_ms), Some(BrokenDelivery::EarlyExpiry)) => ttl_ms.div_ceil(2),
@@ -240,6 +235,13 @@ impl World<'_> {
                 &format!("to node {to}: message {serial} is accepted as {id}"),
             );
             self.observe(&Observed::Accepted(serial, id));
+            if self.delivery.is_broken(BrokenDelivery::HolderConfirms) {
+                self.request(
+                    node,
+                    Request::Status(id, Until::Settled),
+                    Purpose::Status(serial, id),
+                );
+            }
             self.request(
                 node,
                 Request::Status(id, Until::Final),
@@ -278,6 +280,9 @@ impl World<'_> {
     pub(super) fn status_reported(&mut self, node: usize, serial: Serial, state: SendState) {
         let lies = self.delivery.is_broken(BrokenDelivery::FalseRefusal);
         let state = match state {
+            SendState::Held if self.delivery.is_broken(BrokenDelivery::HolderConfirms) => {
+                SendState::Delivered
+            }
             SendState::CancelledUnconfirmed if lies => SendState::Cancelled,
             SendState::ExpiredUnconfirmed if lies => SendState::Expired,
             state => state,

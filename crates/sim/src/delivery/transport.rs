@@ -3,24 +3,19 @@
 use bytes::Bytes;
 use overlane_core::replay::DELIVERY_NAMESPACE;
 use overlane_core::{Did, StreamKey, TransactionDigest};
-use overlane_delivery::wire::{Frame, Replacement, Retraction, Withdrawal};
+use overlane_delivery::wire::Frame;
 use overlane_delivery::{Action, Arrival, Carrier, Input, MessageId, Outcome, Route};
 use overlane_host::Report;
 
 use super::worker::Work;
-use crate::check::queues::{Observed, serials_in};
+use crate::check::queues::Observed;
 use crate::check::{Observation, Signed};
 use crate::node::{NETWORK, has_queues};
 use crate::world::World;
 use crate::{APPLICATIONS_NAMESPACE, BrokenDelivery};
 
-/// The bits of a probe's nonce that announce its sender's features.
-const FEATURE_BITS: u64 = u64::MAX << 48;
-
-/// Also true for a report, which is the acknowledgement of kind 40.
 fn is_acknowledgement(frame: &Bytes) -> bool {
-    matches!(**frame, [0x83 | 0x84, 1, 0x18, 40, ..])
-        || matches!(Frame::decode(frame), Ok(Frame::Ack(_)))
+    matches!(Frame::decode(frame), Ok(Frame::Ack(_)))
 }
 
 /// A frame without its bodies, for the trace.
@@ -71,18 +66,7 @@ impl World<'_> {
     /// Applies the broken variants of the transport. `None` if the input is lost.
     fn tamper(&mut self, node: usize, input: &mut Input) -> Option<()> {
         match (self.delivery.config.broken, input) {
-            // These variants break what a sender does without its destination's card.
-            (
-                Some(BrokenDelivery::HolderConfirms | BrokenDelivery::PositionalAcks),
-                Input::Features(..),
-            ) => return None,
-            (
-                Some(BrokenDelivery::HolderConfirms),
-                Input::Result(_, _, outcome @ Outcome::Held(..)),
-            ) => {
-                *outcome = Outcome::Delivered;
-            }
-            (Some(BrokenDelivery::LostResult), Input::Result(_, _, Outcome::Signed(..))) => {
+            (Some(BrokenDelivery::LostResult), Input::Result(_, _, Outcome::Sent(_))) => {
                 return None;
             }
             (Some(BrokenDelivery::SecondEpoch), Input::Arrival(arrival)) => {
@@ -92,12 +76,6 @@ impl World<'_> {
                     copy.body = Frame::Bundle(bundle).encode();
                     self.give_work(node, Work::Input(Input::Arrival(copy)));
                 }
-            }
-            (Some(BrokenDelivery::StrippedCopy), Input::Hinted(arrival, hint))
-                if hint.is_stripped() =>
-            {
-                self.feed_queues(node, Input::Arrival(arrival.clone()));
-                return None;
             }
             (Some(BrokenDelivery::FullBlocksAll), Input::Arrival(arrival)) => {
                 let blocked = &self.worker(node)?.stats.blocked_senders;
@@ -158,7 +136,6 @@ impl World<'_> {
 
     fn watch_result(&mut self, node: usize, to: Did, token: u64, outcome: &Outcome) {
         let name = match outcome {
-            Outcome::Signed(..) => "signed",
             Outcome::Held(..) => "held",
             Outcome::Delivered => "delivered",
             Outcome::Failed(code) => code,
@@ -168,54 +145,13 @@ impl World<'_> {
             node,
             &format!("to node {} ({token}): {name}", self.number_of(to)),
         );
-        let serial = self.worker(node).and_then(|worker| {
+        if let Some(worker) = self.worker(node) {
             worker.awaited.remove(&token);
-            worker.signing.remove(&token)
-        });
-        if let Outcome::Signed(_, frame) = outcome
-            && let Some(signed) = crate::drive::signed(frame)
-        {
-            // The outbox stores it and repeats the same bytes, whichever workload the message belongs to.
-            self.check(&Observation::Presigned(signed));
-            self.check(&Observation::OfferedAgain(signed.digest));
-            let Some(serial) = serial else { return };
-            self.delivery.singles.insert(signed.digest, serial);
-            self.mails.insert(signed.digest, signed);
-            if let Some(mails) = &mut self.checks.mail {
-                mails.retransmitted.insert(signed.digest);
-            }
         }
-    }
-
-    /// Rewrites an outgoing frame so that its recipient takes this node for one without terms.
-    fn strip_terms(&mut self, encoded: &mut Bytes) {
-        let Ok(mut frame) = Frame::decode(encoded) else {
-            return;
-        };
-        let hidden = &mut self.delivery.hidden_features;
-        match &mut frame {
-            Frame::Probe(probe) => {
-                *hidden = probe.nonce & FEATURE_BITS;
-                probe.nonce &= !FEATURE_BITS;
-            }
-            Frame::Ack(ack) => {
-                ack.echo = ack
-                    .echo
-                    .filter(|&echo| echo != 0)
-                    .map(|echo| echo | *hidden)
-            }
-            Frame::Bundle(_) => {}
-        }
-        *encoded = frame.encode();
     }
 
     /// Lets the peer sign a bundle while its commit is in progress.
-    pub(super) fn prepare(&mut self, node: usize, mut bundle: Action, commit_fails: bool) {
-        if let Action::Send { frame, .. } = &mut bundle
-            && self.delivery.is_broken(BrokenDelivery::PositionalAcks)
-        {
-            self.strip_terms(frame);
-        }
+    pub(super) fn prepare(&mut self, node: usize, bundle: Action, commit_fails: bool) {
         let now = self.now_at(node);
         if let Some(running) = self.running(node) {
             running.host.prepare_queue_action(bundle, now);
@@ -227,24 +163,15 @@ impl World<'_> {
     }
 
     /// Gives an action of the queues to their peer.
-    pub(super) fn perform(&mut self, node: usize, mut action: Action) {
-        if let Action::Send { frame, .. } = &mut action {
-            if self.delivery.is_broken(BrokenDelivery::PositionalAcks) {
-                self.strip_terms(frame);
-            }
-            if let Some(withdrawal) = Withdrawal::decode(frame)
-                && let Some(checker) = &mut self.checks.mail
-                && let Some(sender) = self.nodes.get(node)
-            {
-                checker.withdrawn(sender.did, &withdrawal.mails);
-            }
-            if let Some(checker) = &mut self.checks.mail {
-                checker.retracted(
-                    Retraction::decode(frame)
-                        .into_iter()
-                        .flat_map(|retraction| retraction.mails),
-                );
-                checker.retracted(Replacement::decode(frame).map(|replacement| replacement.mail));
+    pub(super) fn perform(&mut self, node: usize, action: Action) {
+        if let Some((checker, sender)) = self.checks.mail.as_mut().zip(self.nodes.get(node)) {
+            match &action {
+                Action::Withdraw(_, _, withdrawal) => {
+                    checker.withdrawn(sender.did, &withdrawal.mails)
+                }
+                Action::Retract { mails, .. } => checker.retracted(mails.iter().copied()),
+                Action::Replace(_, mail) => checker.retracted([*mail]),
+                _ => {}
             }
         }
         let now_ms = self.now_ms;
@@ -265,46 +192,20 @@ impl World<'_> {
                     format!("{route:?} {}", describe(frame)),
                 ))
             }
-            Action::Sign {
-                to,
-                token,
-                body,
-                position,
-                ..
-            } => {
-                worker
-                    .signing
-                    .extend(serials_in(body).map(|serial| (*token, serial)));
-                Some((
-                    *to,
-                    Some(*token),
-                    format!("sign offset {}", position.offset),
-                ))
-            }
-            Action::Offer { to, token, .. } => Some((*to, Some(*token), "offer".to_owned())),
+            Action::Withdraw(to, ..) => Some((*to, None, "withdraw".to_owned())),
+            Action::Check { to, .. } => Some((*to, None, "check copies".to_owned())),
+            Action::Retract { to, .. } => Some((*to, None, "retract copies".to_owned())),
             Action::Ping(to) => Some((*to, None, "ping".to_owned())),
-            Action::AskReceipt(to, _) => Some((*to, None, "ask for a receipt".to_owned())),
             _ => None,
         };
         if let Some((to, token, text)) = transmission {
             worker.awaited.extend(token.map(|token| (token, now_ms)));
             let (to, token) = (self.number_of(to), token.unwrap_or_default());
             self.note_delivery(node, &format!("to node {to} ({token}): {text}"));
-            if has_queues(to) {
-                self.delivery.transmitted_ms = now_ms;
-            }
+            self.delivery.transmitted_ms = now_ms;
         }
         self.report_store(node, Report::Queues(action));
         self.dirty_nodes.insert(node);
-    }
-
-    /// A transaction reached the application, which matters here if its node has no queues.
-    pub(crate) fn single_dispatched(&mut self, node: usize, digest: TransactionDigest) {
-        if let Some(&serial) = self.delivery.singles.get(&digest)
-            && !has_queues(node)
-        {
-            self.observe(&Observed::Dispatched(serial));
-        }
     }
 
     /// A node reported delivery of a transaction that did not come from its outbox.

@@ -195,7 +195,7 @@ impl World<'_> {
         let first = self.delivery.checks.next_serial();
         let count = self.between(1, 3);
         let mut batch: Vec<_> = (0..count)
-            .map(|_| Sent::new(sender, receiver, true, self.between(1, 2_000)))
+            .map(|_| Sent::new(sender, receiver, self.between(1, 2_000)))
             .collect();
         let turns = &mut self.delivery.turns;
         turns.messages = first..first + count;
@@ -203,7 +203,7 @@ impl World<'_> {
             turns.expiring = Some(first + count);
             batch.push(Sent {
                 ttl_ms: Some(BREAK_MS / 2),
-                ..Sent::new(sender, receiver, true, 100)
+                ..Sent::new(sender, receiver, 100)
             });
         }
         self.send_batch(batch);

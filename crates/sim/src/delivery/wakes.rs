@@ -69,7 +69,7 @@ impl World<'_> {
         let has_reading = left <= READINGS_FROM && left.is_multiple_of(READING_EVERY);
         if has_reading {
             let serial = self.delivery.checks.next_serial();
-            let lasting = Sent::new(device, collector, true, 100);
+            let lasting = Sent::new(device, collector, 100);
             let perishable = Sent {
                 ttl_ms: Some(DAY_MS),
                 ..lasting.clone()

@@ -67,11 +67,8 @@ impl World<'_> {
         if self.phase == Phase::Faults || self.now_ms < self.delivery.faults_end_ms {
             return BTreeSet::new();
         }
-        // A node without queues may be unable to confirm what it admitted before a restart.
-        let healed_ms = self.healed_ms.unwrap_or(u64::MAX);
         let pending = self.delivery.checks.sent.values();
-        let pending =
-            pending.filter(|it| it.is_pending() && (it.queued || it.accepted_ms >= healed_ms));
+        let pending = pending.filter(|it| it.is_pending());
         let mut flows: BTreeSet<_> = pending.map(|it| (it.from, it.to)).collect();
         flows.retain(|&(from, to)| {
             let routed = self.phase == Phase::Healed || self.link_between(from, to).is_some();

@@ -71,8 +71,6 @@ pub(crate) struct Worker {
     overdue_rounds: u32,
     /// When each action that still needs a result began, by token.
     pub(super) awaited: BTreeMap<u64, u64>,
-    /// The messages that are being signed, by token.
-    pub(super) signing: BTreeMap<u64, Serial>,
     /// The batch that each consumer is processing.
     pub(super) batches: BTreeMap<u64, Vec<overlane_delivery::LeaseToken>>,
     /// The latest statistics.
@@ -149,7 +147,6 @@ impl World<'_> {
             wake_ms: None,
             overdue_rounds: 0,
             awaited: BTreeMap::new(),
-            signing: BTreeMap::new(),
             batches: BTreeMap::new(),
             stats: QueueStats::default(),
         });

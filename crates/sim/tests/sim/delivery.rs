@@ -110,12 +110,11 @@ fn each_broken_variant_is_caught_by_its_checker() {
             BrokenDelivery::EarlyErasure => "a sealed message opens",
             // These need conditions.
             BrokenDelivery::UnmarkedRestore
-            | BrokenDelivery::PositionalAcks
             | BrokenDelivery::ArrivalOrder
             | BrokenDelivery::BlindDisk
             | BrokenDelivery::OldCredit => continue,
             // These need a fleet.
-            BrokenDelivery::StrippedCopy
+            BrokenDelivery::DroppedHeaders
             | BrokenDelivery::StaleReply
             | BrokenDelivery::DoubledCommand => continue,
             _ => panic!("{broken} has no test"),
@@ -206,26 +205,16 @@ fn sim_an_outbox_unaware_of_a_restore_is_caught() {
 
 #[test]
 #[ignore = "slow"]
-fn sim_an_acknowledgement_of_a_position_is_caught() {
-    // A sender guards an idle conversation by itself, so its copy must have a backlog.
-    let sim = |seed, broken| {
-        let config = SimConfig {
-            nodes: 3,
-            faults: "churn".parse().unwrap(),
-            ..config(seed)
-        };
-        let conditions = "rollbacks,clones,lost-tails".parse().unwrap();
-        let deliveries = deliveries(RATE, broken).with_conditions(&conditions);
-        Sim::new(config)
-            .unwrap()
-            .with_deliveries(deliveries)
-            .unwrap()
+fn sim_copies_of_homes_confirm_nothing_falsely() {
+    let config = SimConfig {
+        nodes: 3,
+        faults: "churn".parse().unwrap(),
+        ..config(1)
     };
-    let broken = BrokenDelivery::PositionalAcks;
-    let seed = catch(broken.name(), 1, &["delivered is stored"], |seed| {
-        sim(seed, Some(broken))
-    });
-    assert_eq!(sim(seed, None).run(|_| ()).first, [], "seed {seed}");
+    let conditions = "rollbacks,clones,lost-tails".parse().unwrap();
+    let deliveries = deliveries(RATE, None).with_conditions(&conditions);
+    let sim = Sim::new(config).unwrap().with_deliveries(deliveries);
+    assert_eq!(sim.unwrap().run(|_| ()).first, []);
 }
 
 #[test]
@@ -290,7 +279,7 @@ fn sim_a_fleet_gets_its_replies_and_commands_through_rollbacks() {
 #[ignore = "slow"]
 fn sim_each_broken_fleet_is_caught_by_its_checker() {
     for (broken, pinned, invariant) in [
-        (BrokenDelivery::StrippedCopy, 11, "headers arrive"),
+        (BrokenDelivery::DroppedHeaders, 11, "headers arrive"),
         (
             BrokenDelivery::StaleReply,
             1,

@@ -261,8 +261,6 @@ pub(super) fn send_status(status: SendStatus) -> JsValue {
         "problem": status.problem,
         "heldBy": holds,
         "serverUntilMs": status.server_until_ms.map(number),
-        "headersDropped": status.headers_dropped.then_some(true),
-        "headersInDoubt": status.headers_in_doubt.then_some(true),
         "arrived": status.arrived.then_some(true),
     };
     let Some(info) = status.info else {

@@ -94,7 +94,6 @@ impl Links {
             }
             Ok::<_, Denied>(answer)
         })?;
-        self.note_version(peer, sdp);
         self.0.registrar.gate.note_same_protocol(peer);
         Ok(answer)
     }
@@ -104,13 +103,7 @@ impl Links {
         self.update(|it| it.handle_answer(peer, extract(sdp).as_ref()))?;
         self.0.registrar.gate.note_same_protocol(peer);
         self.0.registrar.gate.clear_own_refusal();
-        self.note_version(peer, sdp);
         Ok(())
-    }
-
-    fn note_version(&self, peer: Did, sdp: &str) {
-        let gate = &self.0.registrar.gate;
-        gate.note_version(peer, release(sdp).is_some());
     }
 
     /// A dialled node has refused this one, so pending messages can name that cause.

@@ -105,7 +105,6 @@ pub(super) async fn send_batch(
         unconfirmed: statuses.iter().filter(ended_unconfirmed).count() as u64,
         ids: ids::of_statuses(&statuses),
         state: Some(summary.state.name().to_owned()),
-        headers_dropped: summary.headers_dropped,
         statuses: match params.statuses {
             Some(true) => statuses
                 .into_iter()

@@ -133,7 +133,6 @@ impl Daemon {
             only_here: matches!(&it.held_by[..], [hold] if hold.by == self.node.did()),
             server_until_ms: it.server_until_ms,
             server: it.server.map(|server| server.to_string()),
-            headers_dropped: it.headers_dropped,
         });
         let exclusion = if status.state().is_final() {
             None
@@ -158,8 +157,6 @@ impl Daemon {
             pending: None,
             receipt: None,
             retried_as: None,
-            headers_dropped: status.recipients.iter().any(|it| it.headers_dropped),
-            headers_in_doubt: status.recipients.iter().any(|it| it.headers_in_doubt),
             arrived: false,
             local: false,
             recipients: recipients.collect(),

@@ -58,12 +58,6 @@ pub struct MessageStatus {
     /// The id of the new message that this one was sent again as.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retried_as: Option<String>,
-    /// Whether the destination gets the body without its headers, as one older than 0.3.0 does.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub headers_dropped: bool,
-    /// Whether that is still unknown, because the destination has not answered.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub headers_in_doubt: bool,
     /// Whether the destination has confirmed a `cancelled_unconfirmed` or `expired_unconfirmed` message afterwards.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub arrived: bool,
@@ -106,9 +100,6 @@ pub struct RecipientStatus {
     /// The DID of that server, which must be online when the destination returns.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub server: Option<String>,
-    /// Whether it gets the body without the headers, as a node older than 0.3.0 does.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub headers_dropped: bool,
 }
 
 impl MessageStatus {
@@ -182,9 +173,6 @@ pub struct BatchAccepted {
     pub ids: Vec<String>,
     /// Pending while any message is, `delivered` if all are, and otherwise the state of the first that failed.
     pub state: Option<String>,
-    /// Whether the destination is known to get the message with that state without its headers.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub headers_dropped: bool,
     /// With `statuses=true`, what a single send of each message would have returned without waiting.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub statuses: Vec<MessageStatus>,

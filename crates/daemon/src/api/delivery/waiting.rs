@@ -203,8 +203,6 @@ impl Daemon {
                 fanout: info.fanout.map(id_text),
             }),
             receipt: None,
-            headers_dropped: status.headers_dropped,
-            headers_in_doubt: status.headers_in_doubt,
             arrived: status.arrived,
             local: status.to == self.node.did(),
             retried_as: status.retried_as.map(|id| id.to_string()),

@@ -1,7 +1,8 @@
-//! Identifies the records of a first contact, which come without a lineage, by their fingerprints and tags.
+//! Identifies the records of a [first contact](crate::lineage) by their fingerprints and tags. They come without a
+//! lineage, in [mail that an earlier release has left](crate::held_mail), or are in the stored history already.
 
 use super::{Histories, History, Key};
-use crate::hint::{Hint, Tag};
+use crate::held_mail::{Hint, Tag};
 use crate::lineage::{CHECKSUM_BIT, Extent, FINGERPRINTS_MAX, Fate, Proof, UNKNOWN, fingerprint};
 use crate::machine::Context;
 use crate::rows::Stored;
@@ -117,7 +118,7 @@ impl Histories {
         Ok(false)
     }
 
-    /// Confirms a first contact below offset `end` to a sender that may be unable to read a proof. It must be sealed.
+    /// Confirms a first contact below offset `end` to a sender that has sent no lineage yet. It must be sealed.
     pub(crate) fn checksum(&self, cx: &mut Context, key: Key, end: u64) -> Stored<Option<u64>> {
         let Some(history) = self.all.get(&key).filter(|history| history.base.is_none()) else {
             return Ok(None);
@@ -132,7 +133,7 @@ impl Histories {
         Ok(Some(checksum | CHECKSUM_BIT))
     }
 
-    /// The annex that goes with the checksum. `None` unless the sender gives tags, and so can read it.
+    /// The annex that goes with the checksum. `None` unless the mail had tags.
     pub(crate) fn tags(&self, cx: &mut Context, key: Key, end: u64) -> Stored<Option<Proof>> {
         let (mut proof, mut offset) = (Proof::default(), 0);
         while let Some(history) = self.all.get(&key)

@@ -1,8 +1,8 @@
 //! Builds a conversation's acknowledgements, with one step for each run of messages that it has
 //! [passed](super::passed).
 //!
-//! A step is the acknowledgement that would have been sent if the conversation had stopped at that run, so every
-//! release understands it. The proof of each further acknowledgement starts after the run before it. A sender applies
+//! A step is the acknowledgement that would have been sent if the conversation had stopped at that run.
+//! The proof of each further acknowledgement starts after the run before it. A sender applies
 //! no proof that starts above its lowest pending offset, so a lost step leaves the later ones without effect.
 //!
 //! Invariant: no acknowledgement confirms an offset beyond a run to a sender that still has that run pending.
@@ -13,10 +13,11 @@ use overlane_core::Did;
 
 use super::passed::Run;
 use super::{Intake, Key};
-use crate::lineage::{ANNOUNCEMENT, EXTENTS_MAX, Fate, Proof};
+use crate::lineage::{EXTENTS_MAX, Fate, Proof};
 use crate::machine::Context;
 use crate::rows::Stored;
-use crate::wire::{Ack, Flow};
+use crate::wire::{Ack, Flow, Frame};
+use crate::{Action, Route};
 
 /// The most steps that are sent together: half of an inbox on the ring. The sender's next bundle brings the others.
 const STEPS_MAX: usize = 32;
@@ -177,7 +178,7 @@ impl Intake {
             next: next.min(offsets.end),
             flow,
             rejected: incoming.and_then(|incoming| incoming.rejected.filter(|_| is_current)),
-            echo: Some(ANNOUNCEMENT),
+            echo: None,
         };
         let mut proof = match incoming {
             Some(incoming) => self.histories.proof(cx, incoming.position(), offsets)?,
@@ -196,6 +197,22 @@ impl Intake {
         }
         Ok((ack, proof))
     }
+}
+
+pub(super) fn send_answer(
+    cx: &mut Context,
+    to: Did,
+    token: u64,
+    (ack, proof): Answer,
+    route: Route,
+) {
+    let frame = Frame::Ack(ack).encode_with(proof.as_ref());
+    cx.act(Action::Send {
+        to,
+        token,
+        frame,
+        route,
+    });
 }
 
 fn refuse(ack: &mut Ack, last: u64) {

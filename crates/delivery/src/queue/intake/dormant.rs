@@ -160,7 +160,6 @@ impl ReceiveQueue {
         cx.rows
             .delete(Table::Incoming.key(&conversation_id(key.0, cx.own, key.1)));
         self.mailed_acks.forget(cx, key);
-        self.intact.forget(cx, key);
         self.intake.passed.unload(key);
         self.intake.gaps.remove(&key);
         self.intake.blocked.remove(&key);

@@ -27,7 +27,6 @@ struct Team {
     /// The first one owns the overlay, and has the setting `copies`.
     servers: Vec<usize>,
     copies: u64,
-    older: Option<usize>,
     /// Leaves are metered, and dial only the first server that is up.
     leaves: Vec<usize>,
     down: Vec<usize>,
@@ -48,7 +47,6 @@ impl Team {
             laptops: ring[..laptops].to_vec(),
             servers: ring[laptops..][..servers].to_vec(),
             copies: COPIES_MAX,
-            older: None,
             leaves: Vec::new(),
             down: Vec::new(),
             mesh,
@@ -120,15 +118,11 @@ impl Team {
         );
         mesh.start(node, true);
         mesh.peer(node).ask_policy(policies.clone());
-        mesh.peer(node).discard_rejected_mail();
         let keeper = mesh.nodes[node].mail.keeper();
         keeper.ask_policy(policies);
         if node == self.servers[0] {
             keeper.inboxes().set_copies_max(self.copies);
             keeper.inboxes().set_lifetime_ms(MAIL_LIFE_MAX_MS);
-        }
-        if self.older == Some(node) {
-            mesh.peer(node).disable_mail_copies();
         }
         match is_leaf {
             true => mesh.join_leaf(node),
@@ -414,26 +408,6 @@ fn a_copy_goes_when_it_expires_or_is_rejected() {
         team.mesh.pass(wait_ms);
         team.run(20_000);
         assert_eq!(team.copies_at(0), copies);
-    }
-}
-
-#[test]
-#[ignore = "slow"]
-fn the_ring_alone_holds_the_mail_if_any_party_is_older() {
-    for party in 0..3 {
-        let mut team = Team::new(3, 1, |team| {
-            team.older = Some([team.ann, team.servers[0], BEN][party])
-        });
-        team.send(&[notes(1), file(70)].concat());
-        assert_eq!(
-            (
-                team.copies_at(0),
-                team.mesh.held(team.laptops[0], BEN) as u64
-            ),
-            (0, INBOX_MAILS)
-        );
-        team.stop(&[team.ann]);
-        assert_eq!(team.morning(), notes(1));
     }
 }
 

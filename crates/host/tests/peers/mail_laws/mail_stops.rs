@@ -33,7 +33,6 @@ fn after_a_lossy_crash() -> Mesh {
 
 fn recipient_returns(mesh: &mut Mesh, via: usize) {
     comes_back(mesh, RECIPIENT, via);
-    mesh.peer(RECIPIENT).discard_rejected_mail();
     mesh.run_for(MINUTE_MS);
 }
 

@@ -254,26 +254,6 @@ fn law_a_burst_keeps_its_newest_and_displaces_no_other_namespace() {
     port.listen("", None).unwrap();
 }
 
-#[test]
-fn law_an_older_destination_gets_nothing_and_its_sender_learns_why() {
-    let mut stream = Stream::relayed(7);
-    stream.mesh.peer(MIDDLE).disable_live();
-    stream.mesh.peer(RECEIVER).disable_live();
-    stream.run(1);
-    assert_eq!(stream.send().unwrap_err().code(), "live/unsupported");
-    assert_eq!(stream.reach().unwrap_err().code(), "live/unsupported");
-    let now = stream.mesh.now(SENDER);
-    assert_eq!(stream.mesh.peer(SENDER).live().obstacles(now).len(), 1);
-    assert_eq!(stream.counts(SENDER).refused, 2);
-    assert_eq!(stream.counts(SENDER).sent, 0);
-
-    // After its upgrade, sending alone finds out.
-    stream.restart(RECEIVER);
-    let mut stream = Stream::new(stream.mesh, SENDER);
-    stream.run(50);
-    assert_eq!(stream.read.last().unwrap().0, stream.sent - 1);
-}
-
 struct Switch {
     is_closed: Arc<AtomicBool>,
     /// Whether it refuses senders, or else messages.

@@ -152,8 +152,5 @@ pub(super) fn recipient_row(recipient: &RecipientStatus) -> String {
     if recipient.only_here {
         row += "  only this node has a copy";
     }
-    if recipient.headers_dropped {
-        row += "  headers dropped";
-    }
     row
 }

@@ -3,7 +3,7 @@
 use std::io::IsTerminal;
 
 use axum::body::Bytes;
-use overlane_daemon::api::delivery::{BatchAccepted, MessageStatus, OutboxList};
+use overlane_daemon::api::delivery::{BatchAccepted, OutboxList};
 use overlane_daemon::api::{Call, Client, ClientError, Connection, counted};
 use overlane_node::delivery::{BATCH_MAX, BATCH_MAX_BYTES};
 use overlane_node::home::Home;
@@ -23,8 +23,6 @@ struct Totals {
     duplicates: u64,
     unconfirmed: u64,
     last_id: Option<String>,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    headers_dropped: bool,
 }
 
 struct Sender<'a> {
@@ -85,25 +83,7 @@ impl Sender<'_> {
         // An empty batch checks the node and the destination before any input is consumed.
         self.submit(Bytes::new(), 1).await.map_err(failed)?;
         import.run(self, InputLines::of(std::io::stdin())).await?;
-        self.report_headers().await;
         Ok(())
-    }
-
-    /// Waits for the first attempt of the last line, which shows whether headers are dropped. The
-    /// lines are accepted, so an error here is not a failed send.
-    async fn report_headers(&mut self) {
-        let last_id = self.totals.last_id.as_ref();
-        let Some(id) = last_id.filter(|_| !self.args.header.is_empty()) else {
-            return;
-        };
-        let call = Call::get(format!("/v1/outbox/{id}?until=settled"));
-        let call = call.duration("wait", self.args.wait);
-        if let Ok(status) = self.connection.send::<MessageStatus>(call).await {
-            self.totals.headers_dropped = status.headers_dropped;
-            if let Some(fate) = super::outbox::fate_of_headers(&status) {
-                notice(fate);
-            }
-        }
     }
 }
 

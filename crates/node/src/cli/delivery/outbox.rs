@@ -21,6 +21,8 @@ use crate::cli::watchdog::ask_within;
 
 const NO_ANSWER: &str = "delivery/no_answer";
 
+const NO_QUEUE: &str = "delivery/no_queue";
+
 const STOPPED: &str = "this node has stopped";
 
 /// The advice for mail that only the ring's holders have. They may all be laptops.
@@ -194,7 +196,6 @@ pub(super) fn summary(status: &MessageStatus) -> String {
             .iter()
             .map(|id| format!("; retried as {id}")),
     );
-    line.extend(fate_of_headers(status).map(|it| format!("; {it}")));
     if status.duplicate {
         line += "; this --id was sent before, so no new message was created";
     }
@@ -256,7 +257,9 @@ fn reason(status: &MessageStatus) -> Option<String> {
         "held" | "queued" if is_excluded(status) => {
             format!("{}: {code}; it stays in the outbox", problem(code))
         }
-        "held" if code == NO_ANSWER || code.starts_with("delivery/receiver_") => {
+        "held"
+            if code == NO_ANSWER || code == NO_QUEUE || code.starts_with("delivery/receiver_") =>
+        {
             format!(
                 "{}; it stays in the outbox: keep this node running",
                 problem(code)
@@ -337,7 +340,9 @@ pub(super) fn problem(code: &str) -> &str {
         "delivery/receiver_conversations" => "the destination has too many senders",
         "delivery/receiver_failed" => "the destination's store has failed",
         "delivery/retransmitting" => "it is being retransmitted",
-        "delivery/unconfirmed" => "the destination has not confirmed an earlier attempt",
+        NO_QUEUE => {
+            "the destination has no receive queue: its program must open the node on a home"
+        }
         "seal/no_key" => "no node knows the destination's key: check the DID, or use its did:key",
         "api/broken" | "api/not_running" | "node/closed" => STOPPED,
         "overlay/removed" => {
@@ -426,15 +431,4 @@ fn details(status: &MessageStatus) -> Text {
         text.line(recipient_row(recipient));
     }
     text
-}
-
-/// What the sender must know about a message's headers, if anything.
-pub(super) fn fate_of_headers(status: &MessageStatus) -> Option<&'static str> {
-    match (status.headers_dropped, status.headers_in_doubt) {
-        (true, _) => Some(
-            "headers dropped: the destination is older than 0.3.0, or got only the mail without them",
-        ),
-        (_, true) => Some("its headers are dropped if the destination is older than 0.3.0"),
-        _ => None,
-    }
 }

@@ -16,7 +16,7 @@ fn headers_reach_json_a_command_and_a_raw_response() {
     let headers = "--header content-type=text/plain --header Note=a=é&b";
     for _ in 0..3 {
         let sent = object(&pair.here, &format!("send {to} hi --wait 90 {headers}"));
-        assert!(sent["state"] == "delivered" && sent["headers_dropped"].is_null());
+        assert_eq!(sent["state"], "delivered");
     }
     let expected = json!({"content-type": "text/plain", "Note": "a=é&b"});
     assert_eq!(object(&pair.there, "recv --count 1")["headers"], expected);

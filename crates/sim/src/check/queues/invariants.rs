@@ -58,7 +58,7 @@ impl Invariant for Durable {
                         // `early_expiry` judges the time.
                         sent.ttl_ms.is_some() || sent.outlived || sent.undated_ms > 0
                     }
-                    SendState::Unconfirmed => sent.restores > 0 || !sent.queued,
+                    SendState::Unconfirmed => sent.restores > 0,
                     _ => true,
                 };
                 match sent.ended {
@@ -98,7 +98,7 @@ impl Invariant for Stored {
                 self.confirmed.retain(|id| !undone.confirmed.contains(id));
                 true
             }
-            Observed::State(serial, SendState::Delivered) if sent?.1.queued => {
+            Observed::State(serial, SendState::Delivered) => {
                 if !self.on_disk.contains(&serial) {
                     return Some("delivered, but not on the destination's disk".into());
                 }
@@ -141,7 +141,6 @@ struct Ordered {
     /// The messages that their destination has forgotten.
     erased: BTreeSet<Serial>,
     acked: BTreeSet<MessageId>,
-    dispatched: BTreeMap<Serial, u32>,
 }
 
 impl Invariant for Ordered {
@@ -175,12 +174,6 @@ impl Invariant for Ordered {
                     self.arrived.entry(*flow).or_default().remove(position);
                 }
                 None
-            }
-            Observed::Dispatched(serial) => {
-                // A restored sender signs it anew, and a node without queues cannot recognise that.
-                let count = self.dispatched.entry(serial).or_default();
-                *count += 1;
-                (*count > 1 + sent?.1.restores).then(|| "it arrived twice".into())
             }
             Observed::Leased(_, message) if self.acked.contains(&message.id) => Some(format!(
                 "{} came back after its acknowledgement",
@@ -329,9 +322,7 @@ impl Invariant for Final {
             | Observed::State(_, SendState::Cancelled | SendState::Expired | SendState::Rejected) => {
                 self.refused.insert(serial) && self.arrived.contains(&serial)
             }
-            Observed::Leased(..) | Observed::Dispatched(_) => {
-                self.arrived.insert(serial) && self.refused.contains(&serial)
-            }
+            Observed::Leased(..) => self.arrived.insert(serial) && self.refused.contains(&serial),
             _ => false,
         };
         both.then(|| "it arrived, but was reported as not sent".into())

@@ -1,7 +1,7 @@
 //! What the delivery checkers see: requests, responses, and the bytes on each node's disk.
 //!
 //! A message is identified by its body. A restore or rollback takes back only what happened at that node since its
-//! backup. A destination without queues need confirm only what is sent after the healing.
+//! backup.
 
 mod invariants;
 mod reports;
@@ -62,8 +62,6 @@ pub(crate) fn never_arrives(state: SendState) -> bool {
 pub(crate) struct Sent {
     pub(crate) from: usize,
     pub(crate) to: usize,
-    /// Whether the destination has a receive queue.
-    pub(crate) queued: bool,
     pub(crate) bytes: u64,
     pub(crate) keyed: bool,
     pub(crate) alone: bool,
@@ -109,11 +107,10 @@ pub(crate) struct Sent {
 }
 
 impl Sent {
-    pub(crate) fn new(from: usize, to: usize, queued: bool, bytes: u64) -> Self {
+    pub(crate) fn new(from: usize, to: usize, bytes: u64) -> Self {
         Self {
             from,
             to,
-            queued,
             bytes: bytes.next_multiple_of(TRAILER_BYTES),
             ..Self::default()
         }
@@ -156,8 +153,6 @@ pub(crate) enum Observed<'a> {
     BatchEnded,
     /// That was the last batch of one commit. Its batches reach their consumers at the same instant.
     CommitEnded,
-    /// The application of a node without queues got a message.
-    Dispatched(Serial),
     /// A consumer gives a message back without counting the attempt.
     Unread(MessageId),
     /// A consumer sends its acknowledgement.
@@ -205,8 +200,7 @@ impl Observed<'_> {
             | Self::Unknown(serial)
             | Self::Repeated(serial, _)
             | Self::KeyReused(serial, _)
-            | Self::OnDisk(_, serial)
-            | Self::Dispatched(serial) => Some(serial),
+            | Self::OnDisk(_, serial) => Some(serial),
             Self::Leased(_, message) => serials_in(&message.body).next(),
             _ => None,
         }
@@ -278,7 +272,7 @@ impl QueueChecks {
                 retryable: sent.retryable,
                 request,
                 submitted_ms,
-                ..Sent::new(sent.from, sent.to, sent.queued, sent.bytes)
+                ..Sent::new(sent.from, sent.to, sent.bytes)
             };
         }
     }

@@ -83,10 +83,7 @@ impl QueueChecks {
     ) -> Option<String> {
         let (reports, mut ids) = (&self.reports, BTreeMap::new());
         let delivered = |ended| ended == Some(SendState::Delivered);
-        let mut sent = self
-            .sent
-            .iter()
-            .filter(|(_, sent)| sent.queued && delivered(sent.ended));
+        let mut sent = self.sent.iter().filter(|(_, sent)| delivered(sent.ended));
         for (serial, sent) in self.sent.iter().filter(|(_, sent)| sent.stored) {
             ids.extend(sent.id_in_other_copy.map(|id| (id, serial)));
         }
