@@ -101,7 +101,9 @@ export interface WebNode {
   groupProgress(group: string): Promise<{ settled: boolean; removed: boolean }>;
   storedPosts(group: string, from: number): Promise<{ posts: Omit<Post, "text">[] }>;
   unsentPosts(group: string): Promise<Omit<UnsentPost, "text">[]>;
-  refusedPosts(group: string): Promise<RefusedPost[]>;
+  refusedPosts(group: string): Promise<Omit<RefusedPost, "text">[]>;
+  retryPosts(group: string, posts: string[]): Promise<{ id: string }[]>;
+  discardPosts(group: string, posts: string[]): Promise<void>;
   leaveGroup(group: string): Promise<void>;
   fetch(ticket: string, signal?: AbortSignal): Promise<WebFetch>;
 }

@@ -85,11 +85,29 @@ export class Group extends GroupReader {
   }
 
   /**
-   * Lists this node's posts of the last 90 days that were refused or lost, each with an error code.
+   * Lists this node's posts that were refused or lost, each with an error code. They stay until `retry` or `discard`.
    * @returns {Promise<RefusedPost[]>}
    */
-  refused() {
-    return call(() => this.#node.refusedPosts(this.id));
+  async refused() {
+    return (await call(() => this.#node.refusedPosts(this.id))).map(withText);
+  }
+
+  /**
+   * Posts the bodies of these refused posts again, in the order in which they were written, and resolves to their new ids.
+   * @param {string[]} ids
+   * @returns {Promise<string[]>}
+   */
+  async retry(ids) {
+    return (await call(() => this.#node.retryPosts(this.id, ids))).map(({ id }) => id);
+  }
+
+  /**
+   * Deletes these refused posts.
+   * @param {string[]} ids
+   * @returns {Promise<void>}
+   */
+  async discard(ids) {
+    await call(() => this.#node.discardPosts(this.id, ids));
   }
 
   /** Leaves the group and deletes the local copy. */

@@ -291,9 +291,8 @@ export interface Post {
 /** One of this node's posts that no host has accepted yet. */
 export interface UnsentPost extends Pick<Post, "id" | "writtenMs" | "body" | "text"> {}
 
-/** A post of this node's that was refused or lost. */
-export interface RefusedPost {
-  id: string;
+/** A post of this node's that was refused or lost. It has no `body` if this node had evicted it. */
+export interface RefusedPost extends Pick<Post, "id" | "body" | "text"> {
   /** An error code that says why. */
   code: string;
   refusedMs: number;

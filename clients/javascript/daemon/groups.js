@@ -256,7 +256,8 @@ export class Group extends GroupReader {
     refuseUnknown("setRetention", unknown);
     const fields = { keep_ms: keepMs, keep_posts: posts, keep_max_bytes: maxBytes, keep_latest: keepLatest, reset };
     const report = await this.#call("retention", fields);
-    return { keepMs: report.keep_ms, keepPosts: report.keep_posts, keepMaxBytes: report.keep_max_bytes, keepLatest: report.keep_latest };
+    const { keep_posts: keepPosts, keep_max_bytes: keepMaxBytes } = report;
+    return { keepMs: report.keep_ms ?? Infinity, keepPosts, keepMaxBytes, keepLatest: report.keep_latest };
   }
 
   /**
@@ -280,12 +281,41 @@ export class Group extends GroupReader {
   }
 
   /**
-   * Lists this node's posts of the last 90 days that were refused or lost, each with an error code.
+   * Lists this node's posts that were refused or lost, each with an error code. They stay until `retry` or `discard`.
    * @returns {Promise<RefusedPost[]>}
    */
   async refused() {
-    const { posts } = await this.#call("refused");
-    return posts.map((/** @type {any} */ { id, code, refused_ms: refusedMs }) => ({ id, code, refusedMs }));
+    /** @type {RefusedPost[]} */
+    const posts = [];
+    /** @type {string | undefined} */
+    let after;
+    do {
+      const page = await this.#call("refused", { after });
+      for (const { id, code, refused_ms: refusedMs, body: hex } of page.posts) {
+        const body = hex == null ? undefined : new Uint8Array(Buffer.from(hex, "hex"));
+        posts.push(withText(present({ id, code, refusedMs, body })));
+      }
+      after = page.next ?? undefined;
+    } while (after);
+    return posts;
+  }
+
+  /**
+   * Posts the bodies of these refused posts again, in the order in which they were written, and resolves to their new ids.
+   * @param {string[]} ids
+   * @returns {Promise<string[]>}
+   */
+  async retry(ids) {
+    return (await this.#call("retry", { posts: ids })).posts;
+  }
+
+  /**
+   * Deletes these refused posts.
+   * @param {string[]} ids
+   * @returns {Promise<void>}
+   */
+  async discard(ids) {
+    await this.#call("discard", { posts: ids });
   }
 
   /**

@@ -108,8 +108,9 @@ export interface GroupInfo extends Tab.GroupInfo {
   noRoom?: true;
 }
 
-/** How much of a group this node keeps. It evicts the oldest posts beyond any limit. */
+/** How much of a group this node keeps. It evicts the oldest posts beyond any limit, but a host refuses posts at the default sizes. */
 export interface Retention {
+  /** `Infinity` if posts do not expire. */
   keepMs: number;
   keepPosts: number;
   keepMaxBytes: number;

@@ -29,7 +29,8 @@ def test_a_cursor_resumes_and_counts_what_it_missed(tmp_path: Path) -> None:
         group.post_batch(map(str, range(300)))
         page = group.read_after(end.cursor, limit=256)
         assert page.missed >= 44 and texts(page) == [str(number) for number in range(page.missed, 300)]
-        assert not group.set_retention(reset=True).keep_latest
+        usual = group.set_retention(reset=True)
+        assert (usual.keep_ms, usual.keep_latest) == (None, False)
         with pytest.raises(OverlaneError, match="not a group cursor"):
             group.read_after("00")
 

@@ -192,7 +192,7 @@ impl<S: LogStore> Groups<S> {
             if listed.contains_key(&id) || has_compared_all && self.logs.is_only_at(&log, &host, id)
             {
                 self.logs.put_row(key(AUDIT_ROWS, &log, &id.0), None);
-                self.logs.put_row(key(REFUSED_ROWS, &log, &id.0), None);
+                self.forget_refused(&log, &id);
                 // Its answers are outdated, and the next round must read the list after these deletions.
                 let audit = &mut self.groups.get_mut(&log)?.audit;
                 (audit.running, audit.attempts, audit.has_questions) = (None, 0, true);
@@ -387,8 +387,10 @@ impl<S: LogStore> Groups<S> {
             .into_iter()
             .flat_map(|sync| sync.doubts.asked.chunks(AUDIT_POSTS_MAX));
         if let Some(reported) = asked.find(|posts| request_about(posts) == request) {
-            for id in reported.iter().filter(|id| !denied.contains(&id.0)) {
-                self.logs.put_row(key(REFUSED_ROWS, &log, &id.0), None);
+            let mut found = reported.to_vec();
+            found.retain(|id| !denied.contains(&id.0));
+            for id in found {
+                self.forget_refused(&log, &id);
             }
             return Some(());
         }

@@ -49,7 +49,10 @@ impl<S: LogStore> Groups<S> {
                 tracing::info!(%group, %old, %new, "signed a post again that a wrong clock had dated");
                 self.sync_soon(&post.log, now);
             }
-            None => self.refuse_post(post.log, post.id, TOO_OLD, now),
+            None => {
+                self.keep_refused(&post.log, &post.id, post.envelope.clone());
+                self.refuse_post(post.log, post.id, TOO_OLD, now);
+            }
         }
     }
 

@@ -146,6 +146,11 @@ pub const ENTRIES: &[Entry] = &[
         "ask the group's owner to run `group invite`, and try again while a host is online",
     ),
     entry(
+        "group/not_kept",
+        "The post is not on record as refused. Or it cannot be retried, because this node had evicted it.",
+        "`{overlane} group refused GROUP` lists the posts, and shows the bodies that this node has",
+    ),
+    entry(
         "group/not_known",
         "This node has not joined the group, or has left it.",
         "join it with `{overlane} group join TICKET`; after leaving, that needs a new invitation",

@@ -58,6 +58,20 @@ pub enum Ask {
         /// The body of each post.
         bodies: Vec<Vec<u8>>,
     },
+    /// Post the bodies of refused posts again, under new ids.
+    Retry {
+        /// The group.
+        group: GroupId,
+        /// The refused posts.
+        posts: Vec<EnvelopeId>,
+    },
+    /// Delete the records of refused posts, with their bodies.
+    Discard {
+        /// The group.
+        group: GroupId,
+        /// The refused posts.
+        posts: Vec<EnvelopeId>,
+    },
     /// Read stored posts.
     Read {
         /// The group.
@@ -112,6 +126,8 @@ pub enum Reply {
     Planned(PlanView),
     /// The groups.
     Groups(Vec<GroupView>),
+    /// The refused posts were deleted.
+    Discarded,
     /// The group was left.
     Left,
     /// The totals and counters.

@@ -81,6 +81,12 @@ pub enum GroupsError {
         /// The account.
         account: Did,
     },
+    /// The post is not on record as refused, or its body is gone.
+    #[error("{post} is not among the group's refused posts, or this node no longer has its body")]
+    NotKept {
+        /// The post.
+        post: overlane_relay::log::EnvelopeId,
+    },
     /// The owner cannot leave before the others.
     #[error(
         "the owner cannot leave before the other members: remove them first ({members} remaining)"
@@ -235,6 +241,7 @@ impl Coded for GroupsError {
             Self::InAlready { .. } => "group/in_already",
             Self::MemberKeyUnknown { .. } => "group/member_key_unknown",
             Self::NotIn { .. } => "group/not_in",
+            Self::NotKept { .. } => "group/not_kept",
             Self::OwnerStays { .. } => "group/owner_stays",
             Self::TooManyPosts { .. } => "group/too_many_posts",
             Self::PostsWaiting => "group/posts_waiting",

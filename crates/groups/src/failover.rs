@@ -269,12 +269,17 @@ impl<S: LogStore> Groups<S> {
             if self.check(removed).is_err() {
                 return;
             }
-            match envelope.filter(|_| refused.why == TOO_OLD) {
-                Some(envelope) => {
+            match envelope {
+                Some(envelope) if refused.why == TOO_OLD => {
                     let post = Misdated::new(log, entry.id, entry.stored_ms, envelope);
                     self.redate_or_refuse(&post, now);
                 }
-                None => self.refuse_post(log, refused.id, &refused.why, now),
+                envelope => {
+                    if let Some(envelope) = envelope {
+                        self.keep_refused(&log, &refused.id, envelope);
+                    }
+                    self.refuse_post(log, refused.id, &refused.why, now);
+                }
             }
         }
         let retries = report.refused_by_peer.iter().any(|it| is_passing(&it.why));

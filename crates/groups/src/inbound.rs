@@ -56,14 +56,14 @@ impl<S: LogStore> Groups<S> {
             Ok(WireMessage::Progress {
                 log,
                 end,
-                latest_ms,
+                keeps_latest,
                 authors,
             }) => {
-                self.handle_latest_kept(from, log, latest_ms);
+                self.handle_latest_kept(from, log, keeps_latest);
                 self.handle_progress(from, log, end, authors);
             }
-            Ok(WireMessage::KeepsLatest(log, latest_ms)) => {
-                self.handle_latest_kept(from, log, latest_ms)
+            Ok(WireMessage::KeepsLatest(log, keeps_latest)) => {
+                self.handle_latest_kept(from, log, keeps_latest)
             }
             Ok(WireMessage::Audit {
                 log,

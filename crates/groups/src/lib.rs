@@ -202,7 +202,7 @@ pub use order::{
 pub use overlane_relay::log::group::GROUPS_MAX;
 pub use partial::FetchFrom;
 pub use quiet::{QUIET_SYNC_MS, REMINDERS_MAX};
-pub use refused::{REFUSED_KEPT_MS, REFUSED_MAX, RefusedPost};
+pub use refused::{REFUSED_MAX, RefusedPost};
 pub use repair::repair;
 #[doc(hidden)]
 pub use restored::{compares_rosters, grants_access, mark_restored};
@@ -478,7 +478,7 @@ impl<S: LogStore> Groups<S> {
         self.host_gone_ms = host_gone_ms.clamp(GONE_MIN_MS, GONE_MAX_MS);
     }
 
-    /// Sets the retention of every group's log. The default is [`Retention::GROUP`].
+    /// Sets the retention of every group's log. The default is [`Retention::GROUP_DEFAULT`].
     pub fn set_retention(&mut self, retention: Retention) {
         self.logs.rules().set_retention(retention);
     }

@@ -72,7 +72,8 @@ impl<S: LogStore> Groups<S> {
     /// The store is unreadable or corrupt.
     pub fn open(mut store: S, own: Own, now: Now) -> Result<Self, OpenError> {
         let (did, network) = (own.signer.did(), own.signer.network());
-        let mut rules = GroupRules::new(network, Retention::GROUP);
+        let mut rules = GroupRules::new(network, Retention::GROUP_DEFAULT);
+        rules.set_own(did);
         rules.recover_hosts();
         rules.rank_by(super::order::rank);
         let groups = read(&mut store, did, network, own.secret.as_ref(), &mut rules)?;
@@ -143,7 +144,7 @@ impl<S: LogStore> Groups<S> {
             let read = of_key(&key).zip(super::rows::read_ms(&value));
             let ((log, _), latest_ms) = read.ok_or_else(|| corrupt(&key))?;
             if let Some(group) = this.groups.get_mut(&log) {
-                group.host_latest_ms = latest_ms;
+                group.host_keeps_latest = latest_ms == u64::MAX;
             }
         }
         for (key, value) in rows(this.logs.store(), AUDIT_START_ROWS)? {

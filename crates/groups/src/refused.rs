@@ -1,22 +1,22 @@
 //! This node's own posts that were refused or lost.
 //!
 //! Invariant: a post that is removed without a host's acknowledgement is recorded in the
-//! transaction that removes it, so its author can find out even if nobody was watching.
+//! transaction that removes it, so its author can find out even if nobody was watching. A refused post
+//! is kept with its record until it is retried or discarded. Time alone deletes neither.
 
-use overlane_core::group::GroupId;
+use overlane_core::group::{GroupId, StoredPost};
+use overlane_core::ordered::OrderedMap;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
 use overlane_relay::log::{Entry, EnvelopeId, Event, LogId, LogStore, LogsError};
 
 use super::audit::LOST;
-use super::rows::{REFUSED_ROWS, key, of_key};
-use super::{Effect, GroupEvent, Groups, GroupsError, POSTS_WAITING_MAX};
+use super::order::rank;
+use super::rows::{DROPPED_ROWS, REFUSED_POST_ROWS, REFUSED_ROWS, key, of_key};
+use super::{Effect, GroupEvent, Groups, GroupsError, POSTS_PER_ASK, POSTS_WAITING_MAX, Posted};
 use crate::Now;
 
 /// Refused posts of one group that stay on record. The oldest are dropped at the next maintenance.
 pub const REFUSED_MAX: usize = POSTS_WAITING_MAX;
-
-/// How long a refused post stays on record, in milliseconds.
-pub const REFUSED_KEPT_MS: u64 = 90 * 24 * 3_600 * 1_000;
 
 /// The code for a post that this node evicted before any host had confirmed it.
 const UNCONFIRMED: &str = "group/evicted_unconfirmed";
@@ -33,6 +33,22 @@ pub struct RefusedPost {
     pub refused_ms: u64,
     /// The error code.
     pub code: String,
+    /// The body; `None` if this node had evicted the post, or no longer has the key.
+    pub body: Option<Vec<u8>>,
+}
+
+impl RefusedPost {
+    /// The body, if this node has it and it is UTF-8.
+    pub fn text(&self) -> Option<&str> {
+        str::from_utf8(self.body.as_deref()?).ok()
+    }
+}
+
+/// The body of a refused post.
+struct Kept {
+    /// Its place in the order in which this node wrote its posts.
+    position: u64,
+    body: Vec<u8>,
 }
 
 impl<S: LogStore> Groups<S> {
@@ -45,9 +61,114 @@ impl<S: LogStore> Groups<S> {
         if !self.groups.contains_key(&log) {
             return Err(GroupsError::NotKnown { group });
         }
-        self.read_refused(&log)
+        let mut posts = Vec::new();
+        for mut post in self.read_refused(&log)? {
+            let kept = self.open_refused(&log, &post.id)?;
+            let position = kept.as_ref().map(|kept| kept.position);
+            post.body = kept.map(|kept| kept.body);
+            posts.push((position, post));
+        }
+        posts.sort_by_key(|(position, post)| (post.refused_ms, *position));
+        Ok(posts.into_iter().map(|(_, post)| post).collect())
     }
 
+    /// Posts the bodies of refused posts again, in the order in which they were written. Each record ends in the
+    /// transaction of its new post.
+    pub(super) fn retry_refused(
+        &mut self,
+        group: GroupId,
+        posts: &[EnvelopeId],
+        now: Now,
+    ) -> Result<Vec<Posted>, GroupsError> {
+        let log = LogId::group(group);
+        let left = self.refused_besides(group, posts, now)?;
+        let mut retried = OrderedMap::new();
+        for &post in posts {
+            let kept = self.open_refused(&log, &post)?;
+            let Kept { position, body } = kept.ok_or(GroupsError::NotKept { post })?;
+            retried.insert((position, post), body);
+        }
+        let mut ids = Vec::from_iter(retried.keys().map(|(_, id)| *id)).into_iter();
+        let bodies = Vec::from_iter(retried.into_values());
+        let mut posted = Vec::new();
+        for bodies in bodies.chunks(POSTS_PER_ASK) {
+            posted.extend(self.post(group, bodies, &[], now, |groups, _| {
+                if let Some(id) = ids.next() {
+                    groups.forget_refused(&log, &id);
+                }
+            })?);
+        }
+        if left == 0 {
+            self.logs.put_row(key(DROPPED_ROWS, &log, &[]), None);
+        }
+        Ok(posted)
+    }
+
+    /// Deletes the records of refused posts, with their bodies.
+    pub(super) fn discard_refused(
+        &mut self,
+        group: GroupId,
+        posts: &[EnvelopeId],
+        now: Now,
+    ) -> Result<(), GroupsError> {
+        let log = LogId::group(group);
+        if self.refused_besides(group, posts, now)? == 0 {
+            self.logs.put_row(key(DROPPED_ROWS, &log, &[]), None);
+        }
+        posts.iter().for_each(|id| self.forget_refused(&log, id));
+        Ok(())
+    }
+
+    /// Checks that these posts are on record, and counts the other records.
+    fn refused_besides(
+        &mut self,
+        group: GroupId,
+        posts: &[EnvelopeId],
+        now: Now,
+    ) -> Result<usize, GroupsError> {
+        let log = LogId::group(group);
+        if !self.groups.contains_key(&log) {
+            return Err(GroupsError::NotKnown { group });
+        }
+        // An earlier request of this round may have retried the same posts.
+        self.commit(now);
+        self.check_open()?;
+        let recorded = self.read_refused(&log)?;
+        let is_recorded = |id: &EnvelopeId| recorded.iter().any(|post| post.id == *id);
+        if let Some(&post) = posts.iter().find(|id| !is_recorded(id)) {
+            return Err(GroupsError::NotKept { post });
+        }
+        let others = recorded.iter().filter(|post| !posts.contains(&post.id));
+        Ok(others.count())
+    }
+
+    fn row_of(&mut self, key: &[u8]) -> Result<Option<Vec<u8>>, GroupsError> {
+        let rows = self.logs.store().rows(key);
+        let row = self.check(rows.map_err(LogsError::Store))?.pop();
+        Ok(row.map(|(_, value)| value))
+    }
+
+    fn open_refused(&mut self, log: &LogId, id: &EnvelopeId) -> Result<Option<Kept>, GroupsError> {
+        let envelope = self.row_of(&key(REFUSED_POST_ROWS, log, &id.0))?;
+        Ok(envelope.and_then(|envelope| {
+            let post = StoredPost::read(&envelope).ok()?;
+            let key = self.groups.get(log)?.keyring.key(post.epoch())?;
+            Some(Kept {
+                position: rank(&envelope).map_or(0, |rank| rank.position),
+                body: post.open(self.did, key).ok()?,
+            })
+        }))
+    }
+
+    /// How many bodies of refused posts were dropped at the limit.
+    pub(super) fn dropped_refusals(&mut self, log: &LogId) -> Result<u64, GroupsError> {
+        let row = self.row_of(&key(DROPPED_ROWS, log, &[]))?;
+        let dropped = row.map_or(Ok(DroppedRow(0)), |row| from_slice(&row));
+        let dropped = self.check(dropped.map_err(|_| LogsError::Corrupt { log: *log }))?;
+        Ok(dropped.0)
+    }
+
+    /// The records, without the bodies.
     pub(super) fn read_refused(&mut self, log: &LogId) -> Result<Vec<RefusedPost>, GroupsError> {
         let rows = self.logs.store().rows(&key(REFUSED_ROWS, log, &[]));
         let read = |(key, value): &(Vec<u8>, Vec<u8>)| {
@@ -57,6 +178,7 @@ impl<S: LogStore> Groups<S> {
                 id,
                 refused_ms,
                 code,
+                body: None,
             })
         };
         let posts = rows.map_err(LogsError::Store).and_then(|rows| {
@@ -83,9 +205,20 @@ impl<S: LogStore> Groups<S> {
             .filter(concerns)
             .cloned()
             .collect();
+        // The store has the refused posts in its outboxes until that transaction.
+        let mut outboxes: OrderedMap<LogId, OrderedMap<EnvelopeId, Vec<u8>>> = OrderedMap::new();
         for event in staged {
             match event {
-                Event::PostRefused { log, id, code } => self.record_refusal(log, id, &code, now),
+                Event::PostRefused { log, id, code } => {
+                    let outbox = outboxes.entry(log).or_insert_with(|| {
+                        let waiting = self.logs.waiting_envelopes(&log);
+                        self.check(waiting).into_iter().flatten().collect()
+                    });
+                    if let Some(envelope) = outbox.remove(&id) {
+                        self.keep_refused(&log, &id, envelope);
+                    }
+                    self.record_refusal(log, id, &code, now);
+                }
                 Event::LetGo { log, entry, .. }
                     if self.is_unconfirmed(&log, entry.seq) && !self.came_back(&log, &entry) =>
                 {
@@ -152,14 +285,58 @@ impl<S: LogStore> Groups<S> {
             .put_row(key(REFUSED_ROWS, &log, &id.0), Some(to_vec(&row)));
     }
 
-    /// Drops the records of a group beyond the newest `most`, and those from before `since_ms`.
-    pub(super) fn prune_refused(&mut self, log: &LogId, most: usize, since_ms: u64) {
-        let posts = self.read_refused(log).unwrap_or_default();
-        for (newer, post) in posts.iter().rev().enumerate() {
-            if newer >= most || post.refused_ms < since_ms {
-                self.logs.put_row(key(REFUSED_ROWS, log, &post.id.0), None);
-            }
+    /// Keeps a refused post, so that its author can read and retry it.
+    pub(super) fn keep_refused(&mut self, log: &LogId, id: &EnvelopeId, envelope: Vec<u8>) {
+        self.logs
+            .put_row(key(REFUSED_POST_ROWS, log, &id.0), Some(envelope));
+    }
+
+    pub(super) fn forget_refused(&mut self, log: &LogId, id: &EnvelopeId) {
+        for kind in [REFUSED_ROWS, REFUSED_POST_ROWS] {
+            self.logs.put_row(key(kind, log, &id.0), None);
         }
+    }
+
+    pub(super) fn forget_all_refused(&mut self, log: &LogId) {
+        for post in self.read_refused(log).unwrap_or_default() {
+            self.forget_refused(log, &post.id);
+        }
+        self.logs.put_row(key(DROPPED_ROWS, log, &[]), None);
+    }
+
+    /// Drops the records beyond the newest [`REFUSED_MAX`], and counts the bodies that go with them.
+    pub(super) fn prune_refused(&mut self, log: &LogId) -> Result<(), GroupsError> {
+        let mut dropped = 0;
+        for post in self.read_refused(log)?.iter().rev().skip(REFUSED_MAX) {
+            let envelope = self.row_of(&key(REFUSED_POST_ROWS, log, &post.id.0))?;
+            dropped += u64::from(envelope.is_some());
+            self.forget_refused(log, &post.id);
+        }
+        if dropped > 0 {
+            let row = DroppedRow(self.dropped_refusals(log)?.saturating_add(dropped));
+            self.logs
+                .put_row(key(DROPPED_ROWS, log, &[]), Some(to_vec(&row)));
+        }
+        Ok(())
+    }
+}
+
+struct DroppedRow(u64);
+
+impl Encode for DroppedRow {
+    fn encode(&self, writer: &mut Writer) {
+        writer.array(2).uint(ROW_VERSION).uint(self.0);
+    }
+}
+
+impl<'a> Decode<'a> for DroppedRow {
+    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
+        let at = reader.at();
+        reader.expect_array(2)?;
+        if reader.uint()? != ROW_VERSION {
+            return Err(Reader::invalid(at, "dropped posts version"));
+        }
+        reader.uint().map(Self)
     }
 }
 

@@ -58,6 +58,11 @@ impl<S: LogStore> Groups<S> {
             Ask::Post { group, bodies } => {
                 Reply::Posted(self.post(group, &bodies, &[], now, |_, _| {})?)
             }
+            Ask::Retry { group, posts } => Reply::Posted(self.retry_refused(group, &posts, now)?),
+            Ask::Discard { group, posts } => {
+                self.discard_refused(group, &posts, now)?;
+                Reply::Discarded
+            }
             Ask::Read {
                 group,
                 from,
@@ -217,6 +222,10 @@ impl<S: LogStore> Groups<S> {
         let key = known.key().cloned().ok_or(GroupError::NoKey { epoch })?;
         let hosts = known.is_host(&author);
         self.check_room(bodies)?;
+        let has_used_quota = self.logs.has_used_quota(&log, &author);
+        if self.check(has_used_quota)? {
+            return Err(Refusal::AtLimit { author }.into());
+        }
         // Earlier posts that are still waiting must be numbered first.
         while self.groups.get(&log).is_some_and(|it| it.numbers_waiting) {
             self.commit(now);

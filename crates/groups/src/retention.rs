@@ -3,7 +3,7 @@
 use overlane_core::Did;
 use overlane_core::group::GroupId;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, to_vec};
-use overlane_relay::log::{LogId, LogStore, LogsError, Retention, Rules};
+use overlane_relay::log::{LogId, LogStore, Rules};
 
 use super::rows::{HOST_LATEST_ROWS, RETENTION_ROWS, key, ms_row};
 use super::wire::WireMessage;
@@ -79,7 +79,7 @@ impl<S: LogStore> Groups<S> {
             self.logs
                 .put_row(key(RETENTION_ROWS, &log, &[]), Some(to_vec(&retention)));
             self.maintain_ms = now.steady_ms;
-            // Members learn with their next greeting how long the last posts are kept.
+            // Members learn with their next greeting whether the last posts are spared.
             let own = self.did;
             self.notify_followers(log, &own, now);
         }
@@ -100,54 +100,42 @@ impl<S: LogStore> Groups<S> {
         settings.bytes = retention.keep_max_bytes;
     }
 
-    /// How long this node keeps each member's last post, in milliseconds.
-    pub(super) fn latest_kept_ms(&mut self, log: &LogId) -> u64 {
-        let age_ms = self.logs.rules().retention(log).age_ms;
-        let Some(group) = self.groups.get(log) else {
-            return age_ms;
-        };
-        let has_own_age = group.retention.keep_ms.is_some() || age_ms != Retention::GROUP.age_ms;
-        match group.host_latest_ms {
-            _ if group.retention.keep_latest => u64::MAX,
-            _ if group.retention.expire_latest || group.is_host(&self.did) => age_ms,
-            host_ms if host_ms == u64::MAX || !has_own_age => host_ms.max(age_ms),
-            _ => age_ms,
-        }
+    /// Whether this node spares each member's last post from expiry.
+    pub(super) fn keeps_latest(&self, log: &LogId) -> bool {
+        self.groups.get(log).is_some_and(|group| {
+            let follows_host = !group.retention.expire_latest && !group.is_host(&self.did);
+            group.retention.keep_latest || follows_host && group.host_keeps_latest
+        })
     }
 
-    /// Tells a member that greets this host how long it keeps the last posts, if the group has a setting for that.
+    /// Tells a member that greets this host whether it spares the last posts, if the group has a setting for that.
     pub(super) fn announce_latest_kept(&mut self, to: Did, log: LogId) {
-        let latest_ms = self.latest_kept_ms(&log);
         let group = self.groups.get(&log).filter(|group| !group.is_host(&to));
-        if group.is_some_and(|group| {
-            latest_ms > Retention::GROUP.age_ms || group.retention.expire_latest
-        }) {
-            self.send(to, &WireMessage::KeepsLatest(log, latest_ms));
+        if let Some(retention) = group.map(|group| group.retention)
+            && (retention.keep_latest || retention.expire_latest)
+        {
+            self.send(to, &WireMessage::KeepsLatest(log, retention.keep_latest));
         }
     }
 
-    pub(super) fn handle_latest_kept(&mut self, from: Did, log: LogId, latest_ms: u64) {
+    pub(super) fn handle_latest_kept(&mut self, from: Did, log: LogId, keeps_latest: bool) {
         if let Some(sync) = self.sync(&log, &from) {
-            sync.latest_ms = Some(if latest_ms > Retention::GROUP.age_ms {
-                latest_ms
-            } else {
-                0
-            });
+            sync.keeps_latest = Some(keeps_latest);
         }
     }
 
     /// Stores what a member's primary host has said with its answer to a greeting.
     pub(super) fn inherit_latest_kept(&mut self, log: LogId, host: Did) {
-        if let Some(latest_ms) = self
+        if let Some(keeps_latest) = self
             .sync(&log, &host)
-            .and_then(|sync| sync.latest_ms.take())
+            .and_then(|sync| sync.keeps_latest.take())
             && let Some(group) = self.groups.get_mut(&log)
-            && group.host_latest_ms != latest_ms
+            && group.host_keeps_latest != keeps_latest
             && !group.is_host(&self.did)
         {
-            group.host_latest_ms = latest_ms;
-            self.logs
-                .put_row(key(HOST_LATEST_ROWS, &log, &[]), Some(ms_row(latest_ms)));
+            group.host_keeps_latest = keeps_latest;
+            let row = keeps_latest.then(|| ms_row(u64::MAX));
+            self.logs.put_row(key(HOST_LATEST_ROWS, &log, &[]), row);
         }
     }
 
@@ -158,7 +146,7 @@ impl<S: LogStore> Groups<S> {
         let by_size = bytes
             .saturating_sub(limits.bytes)
             .div_ceil((bytes / posts.max(1)).max(1));
-        let (mut expired, spared) = (0, self.spared(log, now)?);
+        let (mut expired, spared) = (0, self.spared(log));
         let before_ms = self
             .logs
             .age_now_ms(now.wall_ms)
@@ -174,32 +162,14 @@ impl<S: LogStore> Groups<S> {
     }
 
     /// Where the log stores the last posts that are kept beyond its age limit.
-    fn spared(&mut self, log: &LogId, now: Now) -> Result<Vec<u64>, GroupsError> {
-        let kept_ms = self.latest_kept_ms(log);
-        let group = self
-            .groups
-            .get(log)
-            .filter(|_| kept_ms > self.logs.rules().retention(log).age_ms);
-        let latest = group.map(|group| group.latest_seqs()).unwrap_or_default();
-        if kept_ms == u64::MAX {
-            return Ok(latest);
-        }
-        let (now_ms, mut spared) = (self.logs.age_now_ms(now.wall_ms), Vec::new());
-        for seq in latest {
-            let entry = self.logs.store().entry(log, seq).map_err(LogsError::Store);
-            if self
-                .check(entry)?
-                .is_some_and(|entry| now_ms.saturating_sub(entry.stored_ms) <= kept_ms)
-            {
-                spared.push(seq);
-            }
-        }
-        Ok(spared)
+    fn spared(&self, log: &LogId) -> Vec<u64> {
+        let group = self.groups.get(log).filter(|_| self.keeps_latest(log));
+        group.map(|group| group.latest_seqs()).unwrap_or_default()
     }
 
     /// Evicts a batch of a log's posts by age. Returns whether there may be more.
     pub(super) fn expire(&mut self, log: &LogId, now: Now) -> Result<bool, GroupsError> {
-        let spared = self.spared(log, now)?;
+        let spared = self.spared(log);
         // A post without a number yet may turn out to be its author's last.
         if !spared.is_empty()
             && self

@@ -13,10 +13,7 @@ use super::rows::{
 };
 use super::state::Group;
 use super::wire::WireMessage;
-use super::{
-    Effect, GroupEvent, Groups, GroupsError, MAINTAIN_MS, REFUSED_KEPT_MS, REFUSED_MAX,
-    TRIM_AGAIN_MS, TRIM_PARTS_MAX,
-};
+use super::{Effect, GroupEvent, Groups, GroupsError, MAINTAIN_MS, TRIM_AGAIN_MS, TRIM_PARTS_MAX};
 use crate::Now;
 
 /// The number of posts that one call deletes from the log of a group that was left.
@@ -185,7 +182,7 @@ impl<S: LogStore> Groups<S> {
             return;
         };
         self.logs.rules().forget(&log);
-        self.prune_refused(&log, 0, 0);
+        self.forget_all_refused(&log);
         self.logs.put_row(key(GROUP_ROWS, &log, &[]), None);
         self.logs.put_row(key(COMPLETE_ROWS, &log, &[]), None);
         self.logs.put_row(key(HOME_ROWS, &log, &[]), None);
@@ -278,9 +275,7 @@ impl<S: LogStore> Groups<S> {
                 return;
             }
             self.give_up_waiting(log, now);
-            let settled_ms = self.logs.settled_ms(now.wall_ms);
-            let since_ms = settled_ms.saturating_sub(REFUSED_KEPT_MS);
-            self.prune_refused(&log, REFUSED_MAX, since_ms);
+            let _ = self.prune_refused(&log);
             self.ask_for_keys(log, None);
             self.send_reminders(log, now);
             self.notify_removed_hosts(log);

@@ -27,12 +27,14 @@
 //! | `ad`, log, epoch | `1`, then a second key of the epoch, sealed to this account |
 //! | `b0`, log | `[2, …]`: the part of the log that this member fetches |
 //! | `b1`, log | `[1, …]`: this node's retention for the group |
-//! | `b2`, log | `1`, then for how many milliseconds a member's host keeps the last posts |
+//! | `b2`, log | `1`, then `u64::MAX` if a member's host spares the last posts, and any other number if not |
 //! | `b3`, log, post | `1`: an own post that was evicted, and that the hosts have yet to be asked about |
 //! | `b4` | `[1, restored_ms, [log, …]]`: the last restore, and the groups that it covered |
 //! | `b5`, log | `[1, [[from, to], …]]`: the latest jumps of the reading numbers |
 //! | `b6`, log | `1`, then the Unix time in milliseconds from which own posts are audited |
 //! | `b7`, log | `[1, …]`: the posts and roster changes that no other host has confirmed |
+//! | `b8`, log, post | a refused post of this node's, as it was signed |
+//! | `b9`, log | `[1, posts]`: how many of those were dropped at the limit |
 
 use overlane_core::Did;
 use overlane_core::group::GROUP_HOSTS_MAX;
@@ -70,6 +72,8 @@ pub(super) const RESTORED_ROW: u8 = 0xb4;
 pub(super) const JUMP_ROWS: u8 = 0xb5;
 pub(super) const AUDIT_START_ROWS: u8 = 0xb6;
 pub(super) const UNSHARED_ROWS: u8 = 0xb7;
+pub(super) const REFUSED_POST_ROWS: u8 = 0xb8;
+pub(super) const DROPPED_ROWS: u8 = 0xb9;
 
 /// One group.
 #[derive(Debug, Clone, PartialEq, Eq)]

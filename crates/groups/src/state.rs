@@ -63,8 +63,8 @@ pub(super) struct Group {
     pub(super) order: Order,
     pub(super) part: Part,
     pub(super) retention: GroupRetention,
-    /// How long a member's host keeps each member's last post, or zero if that is no longer than by default.
-    pub(super) host_latest_ms: u64,
+    /// Whether a member's host spares each member's last post from expiry.
+    pub(super) host_keeps_latest: bool,
     pub(super) unconfirmed: Option<Unconfirmed>,
     /// Whether this node was told that the roster no longer lists it. It is stored in a row.
     pub(super) is_removed: bool,
@@ -107,8 +107,8 @@ pub(super) struct HostSync {
     pub(super) progress: ProgressSync,
     pub(super) returns: Returns,
     pub(super) doubts: Doubts,
-    /// How long the host says that it keeps the last posts, until its greeting is handled.
-    pub(super) latest_ms: Option<u64>,
+    /// Whether the host says that it spares the last posts, until its greeting is handled.
+    pub(super) keeps_latest: Option<bool>,
     /// Whether the last sync ended because the disk has no room for posts.
     pub(super) lacks_room: bool,
     /// The number and bytes of the posts that the host reported.
@@ -184,7 +184,7 @@ impl Group {
             order: Order::default(),
             part: Part::default(),
             retention: GroupRetention::default(),
-            host_latest_ms: 0,
+            host_keeps_latest: false,
             unconfirmed: None,
             is_removed: false,
         }

@@ -27,6 +27,10 @@ pub struct GroupStatus {
     pub unsent_since_ms: Option<u64>,
     /// This node's posts that are on record as refused.
     pub refused: usize,
+    /// The refused posts whose bodies were dropped to make room for later ones.
+    pub refused_dropped: u64,
+    /// Whether the group is at its default size limit here, or this node's unsent posts wait because it is at its host.
+    pub at_limit: bool,
     /// Whether the owner has removed this node. Its posts then fail.
     pub removed: bool,
     /// Stored posts that cannot be read until an earlier post of their author arrives.
@@ -35,7 +39,7 @@ pub struct GroupStatus {
     pub held_since_ms: Option<u64>,
     /// The latest gaps that were skipped, oldest first.
     pub gaps: Vec<Gap>,
-    /// The accounts that have posted, with release 0.5.0 or later.
+    /// The accounts that have written posts with a place in their order.
     pub authors: Vec<Did>,
     /// Since when a reader has been waiting for the key of a post, in Unix milliseconds.
     pub key_awaited_since_ms: Option<u64>,
@@ -105,8 +109,11 @@ impl<S: LogStore> Groups<S> {
 
     fn status(&mut self, log: &LogId, now: Now) -> Result<GroupStatus, GroupsError> {
         let group = GroupId(log.0);
-        let (excess, keeps_latest) = (self.excess(log, now)?, self.latest_kept_ms(log) == u64::MAX);
-        let (unsent, refused) = (self.unsent(log)?, self.refused_posts(group)?.len());
+        let (excess, keeps_latest) = (self.excess(log, now)?, self.keeps_latest(log));
+        let (unsent, refused) = (self.unsent(log)?, self.read_refused(log)?.len());
+        let refused_dropped = self.dropped_refusals(log)?;
+        let at_limit = self.logs.is_at_limit(log);
+        let at_limit = self.check(at_limit)?;
         let known = self.groups.get(log);
         let known = known.ok_or(GroupsError::NotKnown { group })?;
         let (held, waited_ms) = known.order.held(self.logs.stamp_ms(now.wall_ms));
@@ -118,6 +125,8 @@ impl<S: LogStore> Groups<S> {
             unsent_since_ms: Some(known.order.unsent_since_ms)
                 .filter(|since_ms| unsent > 0 && *since_ms > 0),
             refused,
+            refused_dropped,
+            at_limit: at_limit && (unsent > 0 || known.is_host(&self.did)),
             removed: known.is_removed || known.roster.is_some() && !is_listed,
             held,
             held_since_ms: waited_ms.map(|waited_ms| now.wall_ms.saturating_sub(waited_ms)),

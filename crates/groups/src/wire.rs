@@ -134,21 +134,21 @@ pub enum WireMessage<'a> {
     Located(LogId, Located),
     /// `[62, log]`: how far have you numbered each author's posts?
     AskProgress(LogId),
-    /// `[63, log, end, latest_ms, authors]`: the reply.
+    /// `[63, log, end, keeps_latest, authors]`: the reply.
     Progress {
         /// The group's log.
         log: LogId,
         /// The number in the log below which the posts are included.
         end: u64,
         /// As in [`KeepsLatest`](Self::KeepsLatest).
-        latest_ms: u64,
+        keeps_latest: bool,
         /// Each author's streams.
         authors: Vec<AuthorProgress>,
     },
     /// `[64, log, wanted, starts]`: like [`Locate`](Self::Locate), with each author's last post before the range.
     LocateAfter(LogId, Wanted, Vec<AuthorStart>),
-    /// `[65, log, latest_ms]`: I keep each member's last post for this long.
-    KeepsLatest(LogId, u64),
+    /// `[65, log, keeps_latest]`: whether I spare each member's last post from expiry.
+    KeepsLatest(LogId, bool),
     /// `[66, log, request, posts]`: which of my posts have you never had?
     Audit {
         /// The group's log.
@@ -259,14 +259,14 @@ impl Encode for WireMessage<'_> {
             Self::Progress {
                 log,
                 end,
-                latest_ms,
+                keeps_latest,
                 authors,
             } => writer
                 .array(5)
                 .uint(63)
                 .value(&log.0)
                 .uint(*end)
-                .uint(*latest_ms)
+                .boolean(*keeps_latest)
                 .list(authors),
             Self::LocateAfter(log, wanted, starts) => writer
                 .array(4)
@@ -274,9 +274,11 @@ impl Encode for WireMessage<'_> {
                 .value(&log.0)
                 .value(wanted)
                 .list(starts),
-            Self::KeepsLatest(log, latest_ms) => {
-                writer.array(3).uint(65).value(&log.0).uint(*latest_ms)
-            }
+            Self::KeepsLatest(log, keeps_latest) => writer
+                .array(3)
+                .uint(65)
+                .value(&log.0)
+                .boolean(*keeps_latest),
             Self::Audit {
                 log,
                 request,
@@ -377,7 +379,7 @@ impl<'a> Decode<'a> for WireMessage<'a> {
             (63, 5) => Self::Progress {
                 log: log(reader)?,
                 end: reader.uint()?,
-                latest_ms: reader.uint()?,
+                keeps_latest: reader.boolean()?,
                 authors: reader.list(PROGRESS_AUTHORS_MAX)?,
             },
             (64, 4) => Self::LocateAfter(
@@ -385,7 +387,7 @@ impl<'a> Decode<'a> for WireMessage<'a> {
                 reader.value()?,
                 reader.list(PROGRESS_AUTHORS_MAX)?,
             ),
-            (65, 3) => Self::KeepsLatest(log(reader)?, reader.uint()?),
+            (65, 3) => Self::KeepsLatest(log(reader)?, reader.boolean()?),
             (66, 4) => Self::Audit {
                 log: log(reader)?,
                 request: reader.uint()?,

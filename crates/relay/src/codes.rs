@@ -39,6 +39,13 @@ pub const ENTRIES: &[Entry] = &[
         "no action needed; posts by former members expire over time",
     ),
     entry(
+        "log/at_limit",
+        "A group has reached its host's default size limit, and this author has used its share. The host deletes \
+         nothing unasked, so the author's posts wait on its own node. The host's own posts fail.",
+        "on the host, set a limit with `{overlane} group retention GROUP --posts NUMBER` or `--max-bytes SIZE`, or set \
+         `groups.keep_posts` or `groups.keep_max_bytes`; it then evicts the oldest posts beyond that limit",
+    ),
+    entry(
         "log/below_floor",
         "The post is older than what the log has evicted, so the log cannot tell whether it held the post before.",
         "if `{overlane} group refused GROUP` lists the post, post it again",
@@ -136,9 +143,9 @@ pub const ENTRIES: &[Entry] = &[
     ),
     entry(
         "log/too_old",
-        "A log entry is older than the retention period or is dated in the future.",
-        "check the clocks of both nodes with `date -u`; for groups, `groups.keep_ms` sets the \
-         retention period",
+        "A log entry has expired, has waited for a host for more than 31 days, or is dated in the future.",
+        "check the clocks of both nodes with `date -u`; post a group's refused posts again with \
+         `{overlane} group retry GROUP --all`",
     ),
     entry(
         "log/unread",

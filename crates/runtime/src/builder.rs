@@ -215,7 +215,7 @@ impl NodeBuilder {
     }
 
     /// Sets how much of each group's log the node keeps, as a host or a member. The default is
-    /// [`Retention::GROUP`].
+    /// [`Retention::GROUP_DEFAULT`], with which a host deletes no post. Build other limits on [`Retention::GROUP`].
     pub fn group_retention(mut self, retention: Retention) -> Self {
         self.group_settings.retention = retention;
         self

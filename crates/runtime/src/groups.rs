@@ -386,11 +386,16 @@ impl Group {
             self.status().await?.retention,
             self.node.parts().groups.retention,
         );
+        let has_own_size = own.keep_posts.or(own.keep_max_bytes).is_some();
         Ok(Retention {
             entries: own.keep_posts.unwrap_or(node.entries),
             bytes: own.keep_max_bytes.unwrap_or(node.bytes),
             age_ms: own.keep_ms.unwrap_or(node.age_ms),
-            full: node.full,
+            full: if has_own_size {
+                Full::Oldest
+            } else {
+                node.full
+            },
         })
     }
 
@@ -453,13 +458,36 @@ impl Group {
         self.asked(Ask::Leave { group }).await.map(drop)
     }
 
-    /// This node's posts that were refused or lost in the last 90 days, oldest first.
+    /// This node's posts that were refused or lost, oldest first. They stay until they are [retried](Self::retry) or
+    /// [discarded](Self::discard).
     ///
     /// # Errors
     /// [`GroupsError`]
     pub async fn refused(&self) -> Result<Vec<RefusedPost>, GroupsError> {
         let refused = |reply| GroupQuery::Refused(self.id, reply);
         self.node.parts().groups.query(refused).await
+    }
+
+    /// Posts the bodies of these [`refused`](Self::refused) posts again, in the order in which they were written, and
+    /// takes them off that list. They get new ids and today's date.
+    ///
+    /// # Errors
+    /// [`GroupsError::NotKept`] if one is not on the list or has no body, and those of [`post`](Self::post).
+    pub async fn retry(&self, posts: Vec<EnvelopeId>) -> Result<Vec<Posted>, GroupsError> {
+        let group = self.id;
+        match self.asked(Ask::Retry { group, posts }).await? {
+            Reply::Posted(posted) => Ok(posted),
+            _ => Err(GroupsError::Closed),
+        }
+    }
+
+    /// Deletes these [`refused`](Self::refused) posts.
+    ///
+    /// # Errors
+    /// [`GroupsError::NotKept`] if one is not on the list.
+    pub async fn discard(&self, posts: Vec<EnvelopeId>) -> Result<(), GroupsError> {
+        let group = self.id;
+        self.asked(Ask::Discard { group, posts }).await.map(drop)
     }
 
     /// Whether the handle of an application may use the group.

@@ -169,10 +169,15 @@ export default [
       });
       await tab.join(daemon.url);
       const [refusal] = await until("the post is refused", () => tab.run(async (node) => {
-        const refused = await (await node.group("team")).refused();
+        const refused = (await (await node.group("team")).refused()).map(({ id, code, refusedMs }) => ({ id, code, refusedMs }));
         return refused.length > 0 ? refused : undefined;
       }));
       assert.deepEqual([refusal.id, refusal.code, typeof refusal.refusedMs], [late, "log/too_old", "number"]);
+      const retried = await tab.run(async (node) => {
+        const group = await node.group("team"), [post] = await group.refused();
+        return [post.text(), (await group.retry([post.id])).length, await group.refused()];
+      });
+      assert.deepEqual(retried, ["stale", 1, []]);
 
       const refused = await tab.run((node) => node.send("self", "", /** @type {object} */ ({ id: "k" })).then(() => "sent", String));
       assert.match(refused, /send\(\) has no option "id"/);

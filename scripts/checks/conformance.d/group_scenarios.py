@@ -36,6 +36,8 @@ def members_post_and_read(stage: Stage) -> None:
     page += owner.call("group.read", start=page[0]["seq"] + 1)
     assert [(post["id"], post["author"]) for post in page] == [(id, stage.node.did) for id in [first, *later]]
     assert owner.call("group.read", start=page[-1]["seq"] + 1) == [] == member.call("group.refused")
+    assert member.call("group.retry", []) == []
+    assert member.fails("group.discard", [first]).startswith("group/not_kept")
     assert member.fails("group.post", bytes(70_000)).startswith("group/")
     assert member.fails("group.post_batch", [bytes(120)] * 1023 + [bytes(121)]).startswith("api/too_large")
 

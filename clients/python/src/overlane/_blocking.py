@@ -247,6 +247,8 @@ class Group:
     set_retention = _blocking_handle(AsyncGroup.set_retention)
     unsent = _blocking_handle(AsyncGroup.unsent)
     refused = _blocking_handle(AsyncGroup.refused)
+    retry = _blocking_handle(AsyncGroup.retry)
+    discard = _blocking_handle(AsyncGroup.discard)
     leave = _blocking_handle(AsyncGroup.leave)
 
 

@@ -49,7 +49,8 @@ class GroupInfo:
 class Retention:
     """The limits by which this node evicts a group's posts."""
 
-    keep_ms: int
+    keep_ms: int | None
+    """None if posts do not expire."""
     keep_posts: int
     keep_max_bytes: int
     keep_latest: bool
@@ -118,6 +119,13 @@ class RefusedPost:
     """The error code."""
     refused_ms: int
     """The Unix time of the refusal."""
+    body: bytes | None
+    """None if this node had evicted the post, which then cannot be retried."""
+
+    @property
+    def text(self) -> str:
+        """The body, decoded as UTF-8; empty if there is none."""
+        return (self.body or b"").decode()
 
 
 @dataclass(slots=True)
@@ -319,8 +327,25 @@ class AsyncGroup:
             request["after"] = page["next"]
 
     async def refused(self) -> list[RefusedPost]:
-        """Lists this node's posts of the last 90 days that were refused or lost."""
-        return [parse(RefusedPost, post) for post in (await self._call("refused"))["posts"]]
+        """Lists this node's posts that were refused or lost. They stay until `retry` or `discard`."""
+        posts: list[RefusedPost] = []
+        after = None
+        while True:
+            page = await self._call("refused", {"after": after})
+            for post in page["posts"]:
+                body = None if post["body"] is None else bytes.fromhex(post["body"])
+                posts.append(RefusedPost(post["id"], post["code"], post["refused_ms"], body))
+            after = page["next"]
+            if after is None:
+                return posts
+
+    async def retry(self, ids: Iterable[str]) -> list[str]:
+        """Posts the bodies of these refused posts again, in the order of their writing. Returns their new ids."""
+        return list((await self._call("retry", {"posts": list(ids)}))["posts"])
+
+    async def discard(self, ids: Iterable[str]) -> None:
+        """Deletes these refused posts."""
+        await self._call("discard", {"posts": list(ids)})
 
     async def subscribe(self, name: str, *, start: Start = "beginning") -> "AsyncSubscription":
         """Feeds the posts into the receive queue, in the namespace `name`, also while no program consumes them.

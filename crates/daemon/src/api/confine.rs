@@ -72,6 +72,8 @@ const IN_GROUPS: &[(&str, &str)] = &[
     ("POST", FOLLOW),
     ("POST", "/v1/groups/unsent"),
     ("POST", "/v1/groups/refused"),
+    ("POST", "/v1/groups/retry"),
+    ("POST", "/v1/groups/discard"),
     ("POST", "/v1/groups/subscribe"),
     ("GET", "/v1/groups/subscriptions"),
     ("POST", "/v1/groups/unsubscribe"),

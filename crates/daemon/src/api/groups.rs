@@ -4,6 +4,7 @@ pub(super) mod invite;
 pub(super) mod join;
 pub(super) mod posts;
 pub(super) mod problems;
+pub(super) mod refused;
 pub(super) mod retention;
 pub(super) mod subscriptions;
 pub(super) mod unsent;
@@ -29,26 +30,6 @@ use super::object::Object;
 use super::state::Shared;
 use super::streams::{line, lines};
 use super::types::Refusal;
-
-/// This node's posts to a group that were refused or lost.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
-pub struct RefusedPostsReport {
-    /// Those of the last 90 days, oldest first.
-    pub posts: Vec<RefusedPostReport>,
-}
-
-/// A post that was refused or lost.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[non_exhaustive]
-pub struct RefusedPostReport {
-    /// The ID that posting it returned.
-    pub id: String,
-    /// When it was refused, in Unix milliseconds.
-    pub refused_ms: u64,
-    /// The error code.
-    pub code: String,
-}
 
 /// This node's view of one group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -429,25 +410,6 @@ pub(super) async fn plan(
         bytes: plan.bytes,
         exact: plan.exact,
     }))
-}
-
-/// Lists this node's posts that were refused or lost.
-#[utoipa::path(post, path = "/v1/groups/refused", request_body = GroupRequest,
-    responses((status = 200, description = "success", body = RefusedPostsReport), Refused))]
-pub(super) async fn refused(
-    State(daemon): Shared,
-    asked: JsonRequest<GroupRequest>,
-) -> Answer<RefusedPostsReport> {
-    let Json(Object(GroupRequest { group, .. })) = asked?;
-    let group = named(&daemon.node, &group).await?;
-    let posts = group.refused().await?.into_iter();
-    let posts = posts.map(|post| RefusedPostReport {
-        id: post.id.to_string(),
-        refused_ms: post.refused_ms,
-        code: post.code,
-    });
-    let posts = posts.collect();
-    Ok(Json(RefusedPostsReport { posts }))
 }
 
 /// Leaves a group and deletes its local posts.

@@ -66,7 +66,8 @@
 //! | `POST /v1/groups/plan` with [`GroupRequest`] | [`PlanReport`] |
 //! | `GET /v1/groups/invitations` | [`InvitedGroupsReport`] |
 //! | `POST /v1/groups/unsent` with [`UnsentPostsRequest`] | [`UnsentPostsReport`] |
-//! | `POST /v1/groups/refused` with [`GroupRequest`] | [`RefusedPostsReport`] |
+//! | `POST /v1/groups/refused` with [`RefusedPostsRequest`] | [`RefusedPostsReport`] |
+//! | `POST /v1/groups/retry`, `POST /v1/groups/discard` with [`SettlePostsRequest`] | [`SettledPostsReport`] |
 //! | `POST /v1/groups/leave` with [`GroupRequest`] | [`LeftReport`] |
 //! | `GET /v1/inbox`, `POST /v1/inbox/fetch` | [`InboxReport`] |
 //! | `POST /v1/inbox/probe` | [`ProbeReport`] |
@@ -171,13 +172,17 @@ pub use groups::invite::{GroupInvitationReport, GroupInvitationRequest, LeftOutR
 pub use groups::join::{InvitedGroupReport, InvitedGroupsReport};
 pub use groups::posts::PostsAccepted;
 pub use groups::problems::{GroupProblem, GroupProblemKind, GroupWarning};
+pub use groups::refused::{
+    RefusedPostReport, RefusedPostsReport, RefusedPostsRequest, SettlePostsRequest,
+    SettledPostsReport,
+};
 pub use groups::retention::{RetentionReport, RetentionRequest};
 pub use groups::subscriptions::{SubscriptionReport, SubscriptionsReport};
 pub use groups::unsent::{UnsentPostReport, UnsentPostsReport, UnsentPostsRequest};
 pub use groups::{
     CourseReport, CreateGroupRequest, FollowLine, GroupReport, GroupRequest, JoinGroupRequest,
     LeftReport, PageReport, PlanReport, PostReport, PostRequest, PostedPost, PostedReport,
-    ReadGroupRequest, RefusedPostReport, RefusedPostsReport, RemoveGroupRequest, SyncedReport,
+    ReadGroupRequest, RemoveGroupRequest, SyncedReport,
 };
 pub use inbox::{
     EndedReport, HeldInboxReport, HeldReport, HolderReport, InboxReport, ProbeReport, ProbedReport,

@@ -311,7 +311,7 @@ impl<S: LogStore> Groups<S> {
             log,
             end: group.order.scanned,
             authors: authors.collect(),
-            latest_ms: self.latest_kept_ms(&log),
+            keeps_latest: self.keeps_latest(&log),
         };
         self.send(from, &progress);
     }

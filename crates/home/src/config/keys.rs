@@ -695,7 +695,7 @@ pub const KEYS: &[KeySpec] = &[
         name: "groups.keep_ms",
         kind: Kind::Number(KEEP_MIN_MS, KEEP_MAX_MS),
         unit: "milliseconds",
-        what: "How long this node keeps a group post after receiving it.",
+        what: "How long this node keeps a group post after receiving it. Unless it is set, posts do not expire.",
     },
     KeySpec {
         key: Key::GroupsKeepPosts,
@@ -703,7 +703,9 @@ pub const KEYS: &[KeySpec] = &[
         kind: Kind::Number(KEEP_POSTS_MIN, Retention::GROUP.entries),
         unit: "posts",
         what: "The maximum number of posts that this node keeps per group. Beyond it, the oldest \
-             posts of authors who exceed their share are evicted.",
+             posts of authors who exceed their share are evicted. Unless it is set, the limit is \
+             1048576. If `groups.keep_max_bytes` is not set either, a host evicts nothing there, and \
+             refuses those authors' new posts instead.",
     },
     KeySpec {
         key: Key::GroupsKeepBytes,
@@ -711,7 +713,9 @@ pub const KEYS: &[KeySpec] = &[
         kind: Kind::Number(BYTES_MIN, BYTES_MAX),
         unit: "bytes",
         what: "The maximum size of the posts that this node keeps per group. Beyond it, the oldest \
-             posts of authors who exceed their share are evicted.",
+             posts of authors who exceed their share are evicted. Unless it is set, the limit is \
+             4 GiB. If `groups.keep_posts` is not set either, a host evicts nothing there, and \
+             refuses those authors' new posts instead.",
     },
     KeySpec {
         key: Key::GroupsConfined,

@@ -158,22 +158,27 @@ pub struct Config {
 pub struct GroupsConfig {
     /// How long a group's host may be unresponsive before failover, in milliseconds.
     pub host_gone_ms: u64,
-    /// How long a post is kept after it is received, in milliseconds.
-    pub keep_ms: u64,
+    /// How long a post is kept after it is received, in milliseconds; `None` for ever.
+    pub keep_ms: Option<u64>,
     /// The maximum number of posts per group.
-    pub keep_posts: u64,
+    pub keep_posts: Option<u64>,
     /// The maximum size of a group's posts, in bytes.
-    pub keep_max_bytes: u64,
+    pub keep_max_bytes: Option<u64>,
 }
 
 impl GroupsConfig {
     /// The retention policy for these settings.
     pub fn retention(&self) -> Retention {
+        // Setting a size asks for eviction, even if it equals the default.
+        let base = match self.keep_posts.or(self.keep_max_bytes) {
+            Some(_) => Retention::GROUP,
+            None => Retention::GROUP_DEFAULT,
+        };
         Retention {
-            entries: self.keep_posts,
-            bytes: self.keep_max_bytes,
-            age_ms: self.keep_ms,
-            ..Retention::GROUP
+            entries: self.keep_posts.unwrap_or(base.entries),
+            bytes: self.keep_max_bytes.unwrap_or(base.bytes),
+            age_ms: self.keep_ms.unwrap_or(base.age_ms),
+            full: base.full,
         }
     }
 }
@@ -182,9 +187,9 @@ impl Default for GroupsConfig {
     fn default() -> Self {
         Self {
             host_gone_ms: GONE_MS,
-            keep_ms: Retention::GROUP.age_ms,
-            keep_posts: Retention::GROUP.entries,
-            keep_max_bytes: Retention::GROUP.bytes,
+            keep_ms: None,
+            keep_posts: None,
+            keep_max_bytes: None,
         }
     }
 }

@@ -85,9 +85,9 @@ fn the_written_file_reads_back() {
         inbox_mails: 256,
         groups: GroupsConfig {
             host_gone_ms: 5_000,
-            keep_ms: 86_400_000,
-            keep_posts: 1_000,
-            keep_max_bytes: 1 << 20,
+            keep_ms: Some(86_400_000),
+            keep_posts: Some(1_000),
+            keep_max_bytes: Some(1 << 20),
         },
         ice_servers: vec![
             IceServer::new("stun:a", None, None).expect("a server"),
@@ -248,7 +248,7 @@ fn values_are_read_as_people_write_them() {
     assert_eq!(config.metrics.unwrap().to_string(), "127.0.0.1:9464");
     assert_eq!(config.peers, ["http://a:1"]);
     assert_eq!(config.store.name(), "files");
-    assert_eq!(config.groups.keep_ms, 30 * 86_400_000);
+    assert_eq!(config.groups.keep_ms, Some(30 * 86_400_000));
     assert_eq!(config.groups.host_gone_ms, 45_000);
     assert_eq!((config.limits.links_max, config.inbox_mails), (12, 20));
     assert_eq!(config.inbox_lifetime_ms, 7_200_000);
@@ -554,4 +554,12 @@ fn public_metrics_do_not_open_the_api() {
         )
     };
     assert!(with("metrics").is_ok() && with("api.listen").is_err());
+}
+
+#[test]
+fn only_a_size_limit_that_is_set_makes_a_host_evict() {
+    let mut groups = GroupsConfig::default();
+    assert_eq!(groups.retention(), Retention::GROUP_DEFAULT);
+    groups.keep_posts = Some(Retention::GROUP.entries);
+    assert_eq!(groups.retention(), Retention::GROUP);
 }

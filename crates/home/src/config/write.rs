@@ -61,6 +61,7 @@ impl Config {
             let text = match (value, spec.kind) {
                 (Some(value), _) => value.to_string(),
                 (None, Kind::Text(_, example)) => Value::from(example).to_string(),
+                (None, Kind::Number(_, most)) => most.to_string(),
                 (None, _) => String::new(),
             };
             let text = text.trim();

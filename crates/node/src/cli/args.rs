@@ -29,7 +29,7 @@ pub(super) use contacts::Contact;
 use delivery::RECV_HELP;
 pub(super) use delivery::{Nack, Outbox, Queue, Recv, Selection};
 pub(super) use groups::{
-    GroupInvite, GroupJoin, GroupLimits, GroupLog, Groups, LogStart, Post, Subscribe,
+    GroupInvite, GroupJoin, GroupLimits, GroupLog, GroupRefusals, Groups, LogStart, Post, Subscribe,
 };
 pub(super) use keys::{Init, Key, Lock};
 pub(super) use members::{Invite, Member};

@@ -6,6 +6,7 @@ mod invite;
 mod join;
 mod log;
 mod post;
+mod refused;
 mod retention;
 mod subscriptions;
 
@@ -14,8 +15,7 @@ use std::io::IsTerminal;
 use overlane_core::{Fault, NetworkId};
 use overlane_daemon::api::{
     CreateGroupRequest, GroupRemovalReport, GroupReport, GroupRequest, GroupsReport, LeftReport,
-    PlanReport, RefusedPostsReport, RemoveGroupRequest, StatusReport, SyncedReport, counted,
-    instant,
+    PlanReport, RemoveGroupRequest, StatusReport, SyncedReport, counted, instant,
 };
 use overlane_node::groups::{GroupId, GroupTicket};
 use overlane_node::home::Home;
@@ -87,7 +87,7 @@ fn run(home: &Home, asked: Groups, output: &Output) -> Result<Done, Failure> {
                             format_args!("{missing} missing from {author}, skipped {when}"),
                         );
                     }
-                    let posts = refused(home, &group.group).map_or(0, |it| it.posts.len());
+                    let posts = refused::fetch(home, &group.group).map_or(0, |it| it.posts.len());
                     if posts > 0 {
                         let (overlane, name) = (&output.overlane, shell_word(&group.name));
                         let posts = counted(posts, "post");
@@ -136,29 +136,9 @@ fn run(home: &Home, asked: Groups, output: &Output) -> Result<Done, Failure> {
             let plan: PlanReport = request::post(home, "/v1/groups/plan", &asked)?;
             output.answer(&plan, plan_in_words)?;
         }
-        Groups::Refused { group } => {
-            let report = refused(home, &group)?;
-            output.answer(&report, |report| {
-                let mut text = Text::default();
-                for post in &report.posts {
-                    let when = instant(post.refused_ms);
-                    text.line(format_args!("{when}  {}  {}", post.id, post.code));
-                }
-                text.line(match report.posts.is_empty() {
-                    true => "no refused posts".to_owned(),
-                    false => format!(
-                        "for a reason and a remedy: {} explain CODE",
-                        output.overlane
-                    ),
-                });
-                text
-            })?;
-            return Ok(if report.posts.is_empty() {
-                Done::Yes
-            } else {
-                Done::No
-            });
-        }
+        Groups::Refused { group } => return refused::list(home, &group, output),
+        Groups::Retry(args) => return refused::retry(home, args, output),
+        Groups::Discard(args) => return refused::discard(home, args, output),
         Groups::Leave { group, yes } => return leave(home, group, yes, output),
     }
     Ok(Done::Yes)
@@ -225,14 +205,6 @@ fn warn_of_future(since_ms: u64) {
     }
 }
 
-fn refused(home: &Home, group: &str) -> Result<RefusedPostsReport, Failure> {
-    let asked = GroupRequest {
-        group: group.to_owned(),
-        host: None,
-    };
-    request::post(home, "/v1/groups/refused", &asked)
-}
-
 /// Prints a group's current ticket. It names no invitee, so it serves every member.
 fn ticket(home: &Home, group: &str, output: &Output) -> Result<Done, Failure> {
     let Some(known) = find(listed(home)?, group) else {
@@ -282,7 +254,9 @@ fn leave(home: &Home, group: String, yes: bool, output: &Output) -> Result<Done,
         .map(|known| subscriptions::of_group(home, known))
         .unwrap_or_default();
     let loss = |known: &GroupReport| {
-        loses(known).or_else(|| subscriptions::unread_loss(&leftovers, known))
+        loses(known)
+            .or_else(|| refused_loss(home, known))
+            .or_else(|| subscriptions::unread_loss(&leftovers, known))
     };
     if let Some((loses, known)) = known.as_ref().and_then(loss).zip(known)
         && !yes
@@ -340,6 +314,16 @@ fn loses(group: &GroupReport) -> Option<String> {
         )),
         _ => None,
     }
+}
+
+/// Describes the refused posts that only this node has.
+fn refused_loss(home: &Home, group: &GroupReport) -> Option<String> {
+    let posts = refused::fetch(home, &group.group).ok()?.posts;
+    let kept = posts.iter().filter(|post| post.body.is_some()).count();
+    (kept > 0).then(|| {
+        let posts = counted(kept, "refused post");
+        format!("you have {posts} to {}; leaving deletes them", group.name)
+    })
 }
 
 fn agrees(name: &str, loses: &str) -> Result<bool, Failure> {

@@ -414,4 +414,12 @@ fn cli_group_a_post_that_no_host_accepted_is_listed_by_its_id() {
     assert_eq!(posts[0]["id"], first["last_id"]);
     assert_eq!(posts[0]["code"], "group/evicted_unconfirmed");
     assert!(run_text(&ben, &["group", "list"]).contains("group refused team"));
+    // It was evicted, so only its record is left.
+    ben.overlane(["group", "retry", "team", text(&first["last_id"]), "--json"])
+        .is_refused(2, "group/not_kept");
+    let retried = run_json(&ben, &["group", "retry", "team", "--all"]);
+    assert_eq!(retried["posts"].as_array().map(Vec::len), Some(0));
+    let discarded = run_json(&ben, &["group", "discard", "team", "--all"]);
+    assert_eq!(discarded["posts"][0], first["last_id"]);
+    assert_eq!(ben.overlane(["group", "refused", "team"]).code, 0);
 }

@@ -231,7 +231,9 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             };
             let leaves = match retention.full {
                 Full::Oldest if self.is_broken(Mutant::OldestOfAnyone) => self.oldest(log)?,
-                Full::Oldest => self.oldest_of_share(log, author, &retention, &mut pages)?,
+                Full::Oldest | Full::Refuse => {
+                    self.oldest_of_share(log, author, &retention, &mut pages)?
+                }
                 // The authors in such a log have been promised that their envelopes stay.
                 Full::Fair if self.rules.separate_bytes(log).is_some() => None,
                 Full::Fair => self.meta(log)?.victim(slot, author),

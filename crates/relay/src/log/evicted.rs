@@ -43,6 +43,9 @@ const ROW_VERSION: u64 = 1;
 /// envelopes.
 const INHERITED_SAMPLE: usize = 64;
 
+/// The default age limit by which such a log has evicted.
+const INHERITED_AGE_MS: u64 = 90 * 24 * 3_600 * 1_000;
+
 /// The part of a log's eviction state that stays in memory.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Evictions {
@@ -417,7 +420,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         let first = first.map_err(LogsError::Store)?;
         let ageing = |now_ms: u64| {
             let stored_ms = first.first().map_or(now_ms, |it| it.stored_ms);
-            now_ms.saturating_sub(stored_ms) > retention.age_ms / 2
+            now_ms.saturating_sub(stored_ms) > retention.age_ms.min(INHERITED_AGE_MS) / 2
         };
         if !full && !now_ms.is_none_or(ageing) {
             return Ok(());

@@ -16,9 +16,9 @@ use super::logs::{Closing, Logs, Result};
 use super::meta::Numbering;
 use super::outbox::{Misdated, Posting};
 use super::output::{Event, Failure, LogsError, NumberSource, Peer, Planned, QueuedFrame};
-use super::refusal::{NOT_ITS_AUTHOR, Refusal, is_numbered_anew, is_passing};
+use super::refusal::{AT_LIMIT, NOT_ITS_AUTHOR, Refusal, is_numbered_anew, is_passing};
 use super::room::NO_ROOM;
-use super::rules::Rules;
+use super::rules::{Access, Rules};
 use super::store::LogStore;
 use super::tail::{Listing, Tail};
 use overlane_core::{Coded, Did};
@@ -289,6 +289,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         seq: u64,
         now_ms: u64,
     ) -> Result<(), S> {
+        self.meta(&log)?.is_at_hosts_limit = false;
         self.note_at_peer((log, from), Item { seq, id });
         let mut unnumbered = None;
         if self.meta(&log)?.numbering == Numbering::Of(from)
@@ -344,6 +345,9 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         code: &str,
         now_ms: u64,
     ) -> Result<(), S> {
+        if code == AT_LIMIT && self.rules.access(&log, &from) == Access::Holder {
+            self.meta(&log)?.is_at_hosts_limit = true;
+        }
         if let frame::Refused::Envelope(id) = what
             && self.meta(&log)?.numbering == Numbering::Of(from)
         {

@@ -1,10 +1,10 @@
 //! The rules for group logs: members add their own signed posts, and hosts forward members' posts.
 
-use super::bounds::POST_WORK_BYTES;
+use super::bounds::{EXCHANGE_ITEMS_MAX, POST_WORK_BYTES};
 use super::id::{LogId, address};
 use super::late::Rank;
 use super::refusal::Refusal;
-use super::retention::Retention;
+use super::retention::{Full, Quota, Retention};
 use super::rules::{Access, Judged, Rules};
 use overlane_core::group::{GroupError, GroupId, PostFacts, PostVerifier, Roster, ValidPost};
 use overlane_core::identity::{CLOCK_SKEW_MS, Verified};
@@ -23,11 +23,18 @@ pub const POST_AGE_MAX_MS: u64 = 31 * 24 * 3_600 * 1_000;
 /// ahead, when it arrives again, or when the host acknowledges this node's own.
 const VALID_KEPT: usize = 4_096;
 
+/// A host evicts only beyond this many times its quota. Another host with limits of its own can bring it there.
+const QUOTA_HEADROOM: u64 = 2;
+
+const _: () = assert!(QUOTA_HEADROOM * Retention::GROUP_DEFAULT.entries <= EXCHANGE_ITEMS_MAX);
+
 /// The groups that this node hosts or follows, with their current rosters.
 #[derive(Debug)]
 pub struct GroupRules {
     network: NetworkId,
     retention: Retention,
+    /// This node's account, which decides which groups it hosts.
+    own: Option<Did>,
     rosters: OrderedMap<LogId, Verified<Roster>>,
     remembers_evictions: bool,
     rank: fn(&[u8]) -> Option<Rank>,
@@ -62,6 +69,7 @@ impl GroupRules {
         Self {
             network,
             retention,
+            own: None,
             rosters: OrderedMap::new(),
             remembers_evictions: true,
             rank: |_| None,
@@ -129,6 +137,11 @@ impl GroupRules {
     /// posts arrive or as they expire.
     pub fn set_retention(&mut self, retention: Retention) {
         self.retention = retention;
+    }
+
+    /// Names this node's account. [`Full::Refuse`] applies to the groups whose rosters list it as a host.
+    pub fn set_own(&mut self, own: Did) {
+        self.own = Some(own);
     }
 
     /// The settings of one group's log, which last until it is forgotten.
@@ -215,12 +228,28 @@ impl Rules for GroupRules {
 
     fn retention(&self, log: &LogId) -> Retention {
         let own = self.settings.get(log).copied().unwrap_or_default();
+        let headroom = self.quota(log).map_or(1, |_| QUOTA_HEADROOM);
+        let Retention { entries, bytes, .. } = self.retention;
         Retention {
-            entries: own.entries.unwrap_or(self.retention.entries),
-            bytes: own.bytes.unwrap_or(self.retention.bytes),
+            entries: own.entries.unwrap_or(entries.saturating_mul(headroom)),
+            bytes: own.bytes.unwrap_or(bytes.saturating_mul(headroom)),
             age_ms: own.age_ms.unwrap_or(self.retention.age_ms),
             full: self.retention.full,
         }
+    }
+
+    fn quota(&self, log: &LogId) -> Option<Quota> {
+        let settings = self.settings.get(log).copied().unwrap_or_default();
+        let roster = self.rosters.get(log)?.subject();
+        let applies = self.retention.full == Full::Refuse
+            && settings.entries.is_none()
+            && settings.bytes.is_none()
+            && roster.hosts().contains(&self.own?);
+        applies.then(|| Quota {
+            entries: self.retention.entries,
+            bytes: self.retention.bytes,
+            shares: roster.members().len() as u64,
+        })
     }
 
     fn wanted_from(&self, log: &LogId) -> u64 {

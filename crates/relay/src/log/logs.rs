@@ -475,6 +475,14 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         {
             return Err(refusal.into());
         }
+        // What another holder has accepted is part of the log already.
+        if access == Access::Member
+            && self.has_used_quota(&log, &judged.author)?
+            && !self.has_seen(&log, &judged.id)?
+        {
+            let author = judged.author;
+            return Err(Refusal::AtLimit { author }.into());
+        }
         let seq = self.accept(log, judged, envelope, NumberSource::Next, slot, now_ms)?;
         self.refund_valid(&peer.account, SEND_WORK_BYTES);
         let ack = QueuedFrame::Ack(log, judged.id, seq);

@@ -5,7 +5,7 @@ use super::evicted::Evictions;
 use super::id::LogId;
 use super::late::{AuthorRanks, RANK_ROWS};
 use super::refusal::Refusal;
-use super::retention::{Full, Retention};
+use super::retention::{Full, Quota, Retention};
 use super::store::Entry;
 use overlane_core::Did;
 use overlane_core::ordered::{OrderedMap, OrderedSet};
@@ -50,6 +50,8 @@ pub(super) struct LogMeta {
     pub(super) few: Option<OrderedMap<u64, Entry>>,
     pub(super) evictions: Evictions,
     pub(super) ranks: OrderedMap<Did, AuthorRanks>,
+    /// Whether a host has refused an envelope for its quota, and has acknowledged none since. It is not stored.
+    pub(super) is_at_hosts_limit: bool,
 }
 
 impl LogMeta {
@@ -65,6 +67,7 @@ impl LogMeta {
             few: None,
             evictions: Evictions::default(),
             ranks: OrderedMap::new(),
+            is_at_hosts_limit: false,
         }
     }
 
@@ -286,6 +289,12 @@ pub(super) fn key(kind: u8, log: &LogId, rest: &[u8]) -> Vec<u8> {
 }
 
 impl Share {
+    /// Whether it takes up one of this many equal parts of a quota.
+    pub(super) fn fills(&self, quota: &Quota, parts: u64) -> bool {
+        self.entries.saturating_mul(parts) >= quota.entries
+            || self.bytes.saturating_mul(parts) >= quota.bytes
+    }
+
     fn join(&mut self, other: &Self) {
         self.entries = self.entries.saturating_add(other.entries);
         self.bytes = self.bytes.saturating_add(other.bytes);

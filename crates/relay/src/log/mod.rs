@@ -76,8 +76,8 @@ pub use mutant::Mutant;
 pub use outbox::Misdated;
 pub use output::{Counters, Event, LogsError, Peer, Planned, Transmit};
 pub use recount::recount;
-pub use refusal::{NOT_ITS_AUTHOR, Refusal, TOO_OLD, is_numbered_anew, is_passing};
-pub use retention::{Full, Retention};
+pub use refusal::{AT_LIMIT, NOT_ITS_AUTHOR, Refusal, TOO_OLD, is_numbered_anew, is_passing};
+pub use retention::{Full, Quota, Retention};
 pub use room::NO_ROOM;
 pub use rules::{Access, Allowance, Judged, Rules};
 #[doc(hidden)]

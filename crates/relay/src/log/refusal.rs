@@ -1,6 +1,6 @@
 //! The reasons for which a log refuses a request.
 
-use super::bounds::{EXCHANGE_ITEMS_MAX, NUMBER_MAX, PEERS_MAX, SHARELESS_MAX};
+use super::bounds::{EXCHANGE_ITEMS_MAX, NO_ROOM_RETRY_MS, NUMBER_MAX, PEERS_MAX, SHARELESS_MAX};
 use super::id::{EnvelopeId, LogId};
 use overlane_core::wire::cbor::CborError;
 use overlane_core::{Coded, Did, Fault};
@@ -49,6 +49,15 @@ pub enum Refusal {
     ShareFull {
         /// The log.
         log: LogId,
+        /// The author.
+        author: Did,
+    },
+    /// The log has reached its quota, and the author has used its share.
+    #[error(
+        "the group has reached its host's default size limit, and {author} has used its share: set \
+         `groups.keep_posts` or `groups.keep_max_bytes` on the host, which then evicts the oldest posts beyond that limit"
+    )]
+    AtLimit {
         /// The author.
         author: Did,
     },
@@ -139,6 +148,7 @@ impl Refusal {
         match self {
             Self::Exhausted { retry_ms, .. } => *retry_ms,
             Self::Unread { .. } | Self::Busy => 100,
+            Self::AtLimit { .. } => NO_ROOM_RETRY_MS,
             Self::PeersFull | Self::ExchangesFull => 60_000,
             Self::ShareFull { .. } | Self::SlotFull { .. } => 3_600_000,
             _ => 0,
@@ -149,6 +159,9 @@ impl Refusal {
 /// The code for an envelope whose date is too far from the holder's clock, in either direction.
 pub const TOO_OLD: &str = "log/too_old";
 
+/// The code for an envelope beyond its author's share of a quota. It waits with its author until the quota is lifted.
+pub const AT_LIMIT: &str = "log/at_limit";
+
 /// The code for another author's envelope that a member sent. A sync also reports with it those that it did not send.
 pub const NOT_ITS_AUTHOR: &str = "log/not_its_author";
 
@@ -156,7 +169,12 @@ pub const NOT_ITS_AUTHOR: &str = "log/not_its_author";
 pub fn is_passing(code: &str) -> bool {
     matches!(
         code,
-        "log/exhausted" | "log/unread" | "log/busy" | "log/peers_full" | "log/exchanges_full"
+        "log/exhausted"
+            | "log/unread"
+            | "log/busy"
+            | "log/peers_full"
+            | "log/exchanges_full"
+            | AT_LIMIT
     )
 }
 
@@ -175,6 +193,7 @@ impl Coded for Refusal {
             Self::NotItsAuthor { .. } => NOT_ITS_AUTHOR,
             Self::TooOld { .. } => TOO_OLD,
             Self::ShareFull { .. } => "log/share_full",
+            Self::AtLimit { .. } => AT_LIMIT,
             Self::SlotFull { .. } => "log/slot_full",
             Self::NumberTaken { .. } => "log/number_taken",
             Self::NumberTooHigh { .. } => "log/number_too_high",

@@ -1,11 +1,13 @@
-//! Keeps group logs out of the disk space that messages need.
+//! Keeps group logs out of the disk space that messages need, and within their quotas.
 //!
 //! Invariant: a log takes no new envelope from a peer unless the store keeps a spare share of its volume free. Nothing
 //! is evicted to make that room.
 
+use overlane_core::Did;
+
 use super::bounds::{NO_ROOM_RETRY_MS, SPARE_MAX_BYTES, SPARE_MIN_BYTES};
 use super::id::LogId;
-use super::logs::Logs;
+use super::logs::{Closing, Logs};
 use super::meta::is_few;
 use super::refusal::Refusal;
 use super::rules::Rules;
@@ -48,6 +50,30 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             of: "disk space",
             retry_ms: NO_ROOM_RETRY_MS,
         })
+    }
+
+    /// Whether a log has reached its quota, or the host that it is sent to has refused this node's envelopes for its own.
+    ///
+    /// # Errors
+    /// The store fails.
+    pub fn is_at_limit(&mut self, log: &LogId) -> Closing<bool, S> {
+        let quota = self.rules.quota(log);
+        let meta = self.meta(log)?;
+        let is_full = quota.is_some_and(|quota| meta.whole.fills(&quota, 1));
+        Ok(is_full || meta.is_at_hosts_limit)
+    }
+
+    /// Whether a log has reached its quota, and this author has used its share of it.
+    ///
+    /// # Errors
+    /// The store fails.
+    pub fn has_used_quota(&mut self, log: &LogId, author: &Did) -> Closing<bool, S> {
+        let Some(quota) = self.rules.quota(log) else {
+            return Ok(false);
+        };
+        let meta = self.meta(log)?;
+        let used = meta.authors.get(author).copied().unwrap_or_default();
+        Ok(meta.whole.fills(&quota, 1) && used.fills(&quota, quota.shares))
     }
 
     /// The room that the next transaction has left. The store is asked until that transaction takes some, because other

@@ -4,7 +4,7 @@ use super::bounds::{PUSH_BYTES_PER_MINUTE, WORK_BYTES_PER_MINUTE};
 use super::id::{EnvelopeId, LogId, address};
 use super::late::Rank;
 use super::refusal::Refusal;
-use super::retention::Retention;
+use super::retention::{Quota, Retention};
 use overlane_core::Did;
 
 /// A peer's permissions on a log.
@@ -54,6 +54,11 @@ pub trait Rules {
 
     /// The log's retention limits and eviction policy.
     fn retention(&self, log: &LogId) -> Retention;
+
+    /// The quota for the envelopes that members and this node add. It must lie below the retention limits.
+    fn quota(&self, _log: &LogId) -> Option<Quota> {
+        None
+    }
 
     /// Whether an author has its own share of the log. All other authors share a single one.
     fn has_share(&self, _log: &LogId, _author: &Did) -> bool {

@@ -98,7 +98,7 @@ impl Default for GroupSettings {
     fn default() -> Self {
         Self {
             host_gone: Duration::from_millis(GONE_MS),
-            retention: Retention::GROUP,
+            retention: Retention::GROUP_DEFAULT,
             restored_ms: None,
         }
     }

@@ -148,6 +148,9 @@ pub(super) const fn of_ask(ask: &Ask) -> Use {
         Ask::Read { .. } => Use::Drawn("read"),
         Ask::Sync { .. } => Use::Drawn("sync"),
         Ask::Leave { .. } => Use::Drawn("leave"),
+        Ask::Retry { .. } | Ask::Discard { .. } => Use::Excluded(
+            "it concerns one node's records, and a retry is an ordinary post to the others",
+        ),
         Ask::Plan { .. } | Ask::List | Ask::Numbers => READ_ONLY,
     }
 }

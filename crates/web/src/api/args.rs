@@ -143,6 +143,13 @@ impl Arg {
         })
     }
 
+    pub(super) fn post(&self) -> Result<overlane_relay::log::EnvelopeId> {
+        let mut id = [0; 32];
+        hex::decode_to_slice(self.text()?, &mut id)
+            .map_err(|_| self.expected("post ids of 64 hexadecimal digits"))?;
+        Ok(overlane_relay::log::EnvelopeId(id))
+    }
+
     pub(super) fn group(&self) -> Result<GroupId> {
         let mut id = [0; 32];
         hex::decode_to_slice(self.text()?, &mut id).map_err(|_| {

@@ -6,7 +6,7 @@ use overlane_peer::Now;
 use overlane_peer::groups::{
     Ask, FetchFrom, GroupCursor, GroupTicket, Groups, GroupsError, PAGE_MAX, Reply,
 };
-use overlane_relay::log::LogImage;
+use overlane_relay::log::{EnvelopeId, LogImage};
 use wasm_bindgen::prelude::*;
 
 use super::args::Arg;
@@ -51,6 +51,13 @@ fn fetch_from(options: &Arg) -> Result<FetchFrom> {
         .flatten()
         .next()
         .unwrap_or(FetchFrom::Retained))
+}
+
+fn refused_posts(group: JsValue, posts: JsValue) -> Result<(GroupId, Vec<EnvelopeId>)> {
+    Ok((
+        Arg("group", group).group()?,
+        Arg("posts", posts).list(Arg::post)?,
+    ))
 }
 
 impl WebNode {
@@ -194,6 +201,20 @@ impl WebNode {
                 values::refused_post,
             ))
         })
+    }
+
+    /// Posts the bodies of refused posts again.
+    #[wasm_bindgen(js_name = retryPosts)]
+    pub fn retry_posts(&self, group: JsValue, posts: JsValue) -> Promise {
+        let ask = refused_posts(group, posts);
+        self.ask_groups(ask.map(|(group, posts)| Ask::Retry { group, posts }))
+    }
+
+    /// Deletes refused posts.
+    #[wasm_bindgen(js_name = discardPosts)]
+    pub fn discard_posts(&self, group: JsValue, posts: JsValue) -> Promise {
+        let ask = refused_posts(group, posts);
+        self.ask_groups(ask.map(|(group, posts)| Ask::Discard { group, posts }))
     }
 
     /// Reads the page after a cursor.

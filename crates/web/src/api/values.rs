@@ -393,5 +393,10 @@ pub(super) fn unsent_post(post: UnsentPost) -> JsValue {
 }
 
 pub(super) fn refused_post(post: RefusedPost) -> JsValue {
-    object! {"id": text(post.id), "code": post.code, "refusedMs": number(post.refused_ms)}
+    object! {
+        "id": text(post.id),
+        "code": post.code,
+        "refusedMs": number(post.refused_ms),
+        "body": post.body.as_deref().map(bytes),
+    }
 }

@@ -2,7 +2,7 @@
 
 use super::words::{HOSTS_REMOVED, how_to_leave, shell_word, to_do};
 use super::{Facts, Finding, Nature, Running, Step};
-use crate::api::groups::problems::{UNSHARED, UNSHARED_REMOVAL};
+use crate::api::groups::problems::{AT_LIMIT, UNSHARED, UNSHARED_REMOVAL};
 use crate::api::{GroupProblem, GroupProblemKind};
 
 const TRIED: &str = "check each group's posts and subscriptions";
@@ -22,6 +22,10 @@ pub(super) fn steps(facts: &Facts, running: &Running) -> Vec<Step> {
             UNSHARED => (
                 "the members of the other hosts lack them until one confirms them",
                 Nature::Routine,
+            ),
+            AT_LIMIT => (
+                "the host deletes nothing, and takes no posts from authors who have used their share",
+                Nature::Fault,
             ),
             _ => ("it holds up no post", Nature::Routine),
         };
@@ -80,7 +84,7 @@ fn step(problem: &GroupProblem, overlane: &str) -> Option<Step> {
             Some(how_to_leave(&problem.name, overlane)),
         ),
         GroupProblemKind::HostsGone => (
-            "no post arrives or leaves; unsent posts wait on this node for 31 days",
+            "no post arrives or leaves; unsent posts stay on this node, and need a retry after 31 days",
             Some(format!("bring one of the hosts in `{overlane} group list` online; if all are gone for good, create a new group")),
         ),
         GroupProblemKind::Unsent => (
@@ -89,7 +93,7 @@ fn step(problem: &GroupProblem, overlane: &str) -> Option<Step> {
         ),
         GroupProblemKind::Refused => (
             "the group may lack them; a post leaves the list if it reaches a host after all",
-            Some(format!("`{overlane} group refused {name}` gives each a code, and `{overlane} explain CODE` its remedy")),
+            Some(format!("`{overlane} group refused {name}` gives each a code, and `{overlane} explain CODE` its remedy; `{overlane} group retry {name} --all` posts them again, and `{overlane} group discard {name} --all` deletes them")),
         ),
         GroupProblemKind::Held => (
             "readers wait for an earlier post of the same author, and skip it if it does not arrive",

@@ -25,6 +25,7 @@ const KEY_IN_TRANSIT_MS: u64 = 180_000;
 const GAP_REPORTED_MS: u64 = 7 * 24 * 3_600 * 1_000;
 
 const AUDIT_UNANSWERED: &str = "group/audit_unanswered";
+pub(in crate::api) const AT_LIMIT: &str = "log/at_limit";
 pub(in crate::api) const UNSHARED: &str = "group/unshared";
 pub(in crate::api) const UNSHARED_REMOVAL: &str = "group/unshared_removal";
 
@@ -128,7 +129,10 @@ pub(in crate::api) async fn survey(node: &Node, patience: Option<Duration>) -> S
     let audits = statuses.iter().filter_map(unanswered_audit);
     Survey {
         problems: find(node, &views, &statuses, &subscriptions),
-        warnings: unshared.chain(audits).collect(),
+        warnings: unshared
+            .chain(audits)
+            .chain(statuses.iter().filter_map(at_limit))
+            .collect(),
         subscriptions: subscriptions
             .into_iter()
             .map(|status| report(status, &views))
@@ -156,6 +160,17 @@ fn stuck_handover(status: &GroupStatus, contacts: &ContactList) -> Option<GroupW
         code: code.to_owned(),
         message: format!(
             "group {}: no other host has confirmed {pending}",
+            status.name
+        ),
+    })
+}
+
+fn at_limit(status: &GroupStatus) -> Option<GroupWarning> {
+    status.at_limit.then(|| GroupWarning {
+        group: status.group.to_string(),
+        code: AT_LIMIT.to_owned(),
+        message: format!(
+            "group {}: its host is at the default size limit, and needs `groups.keep_posts` or `groups.keep_max_bytes`",
             status.name
         ),
     })
@@ -280,7 +295,13 @@ fn of_posting(view: &GroupView, status: &GroupStatus) -> Vec<GroupProblem> {
         problems.push(problem(view, GroupProblemKind::Unsent, &unsent));
     }
     if status.refused > 0 {
-        let found = counted(status.refused, "refused post");
+        let mut found = counted(status.refused, "refused post");
+        if status.refused_dropped > 0 {
+            found += &format!(
+                ", and {} more that were dropped for lack of room",
+                status.refused_dropped
+            );
+        }
         problems.push(problem(view, GroupProblemKind::Refused, &found));
     }
     problems

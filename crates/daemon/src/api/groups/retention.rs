@@ -1,7 +1,7 @@
 //! Shows and sets the limits by which this node evicts one group's posts.
 
 use axum::extract::State;
-use overlane_runtime::groups::GroupRetention;
+use overlane_runtime::groups::{Full, GroupRetention};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -40,14 +40,18 @@ pub struct RetentionRequest {
 pub struct RetentionReport {
     /// The group's network-wide id.
     pub group: String,
-    /// How long a post is kept after its arrival, in milliseconds.
-    pub keep_ms: u64,
+    /// How long a post is kept after its arrival, in milliseconds; null if posts do not expire.
+    pub keep_ms: Option<u64>,
     /// The most posts.
     pub keep_posts: u64,
     /// Their greatest total size in bytes.
     pub keep_max_bytes: u64,
     /// Whether each member's last post is spared from expiry.
     pub keep_latest: bool,
+    /// Whether this host evicts nothing at the two size limits, because nobody has set one. It then refuses the posts of
+    /// authors who have used their share.
+    #[serde(default)]
+    pub refuses: bool,
     /// The names of the limits that follow the node's configuration.
     pub inherited: Vec<String>,
     /// Whether `keep_latest` follows the member's host.
@@ -110,7 +114,8 @@ pub(in crate::api) async fn retention(
     let (limits, status) = (group.limits().await?, group.status().await?);
     Ok(Json(RetentionReport {
         group: group.id().to_string(),
-        keep_ms: limits.age_ms,
+        keep_ms: Some(limits.age_ms).filter(|age_ms| *age_ms != u64::MAX),
+        refuses: limits.full == Full::Refuse && group.view().await?.host,
         keep_posts: limits.entries,
         keep_max_bytes: limits.bytes,
         keep_latest: status.keeps_latest,

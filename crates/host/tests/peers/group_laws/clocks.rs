@@ -2,9 +2,10 @@
 
 use overlane_core::group::GroupId;
 use overlane_peer::groups::{EVERY_MS, MAINTAIN_MS};
-use overlane_relay::log::{LogId, PROBATION_MS, Retention};
+use overlane_relay::log::{LogId, PROBATION_MS};
 
 use crate::group_laws::fixture::Net;
+use crate::group_laws::latest::retain;
 use crate::group_laws::scenes::expect;
 use crate::mesh::START_MS;
 
@@ -75,13 +76,21 @@ fn law_group_a_post_that_a_wrong_clock_dated_arrives_once() {
 }
 
 #[test]
-fn group_posts_age_while_their_nodes_are_off() {
-    let (mut net, group) = pair();
-    (0..2).for_each(|node| net.crash(node));
-    net.now_ms += Retention::GROUP.age_ms;
-    (0..2).for_each(|node| net.start(node));
-    net.post(1, group, &["new"]);
-    assert_all_have(&mut net, group, &["old", "new"]);
-    net.run_for(PROBATION_MS + 2 * MAINTAIN_MS);
-    assert_all_have(&mut net, group, &["new"]);
+fn group_posts_age_while_their_nodes_are_off_only_if_a_limit_is_set() {
+    const AGE_MS: u64 = 100 * 86_400_000;
+    for (keep_ms, kept) in [(Some(AGE_MS), &["new"][..]), (None, &["old", "new"])] {
+        let (mut net, group) = pair();
+        for node in 0..2 {
+            retain(&mut net, node, group, |retention| {
+                retention.keep_ms = keep_ms
+            });
+        }
+        (0..2).for_each(|node| net.crash(node));
+        net.now_ms += AGE_MS;
+        (0..2).for_each(|node| net.start(node));
+        net.post(1, group, &["new"]);
+        assert_all_have(&mut net, group, &["old", "new"]);
+        net.run_for(PROBATION_MS + 2 * MAINTAIN_MS);
+        assert_all_have(&mut net, group, kept);
+    }
 }

@@ -3,13 +3,15 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
+use overlane_core::Coded;
 use overlane_core::group::GroupId;
-use overlane_peer::groups::{Ask, EVERY_MS, GroupEvent, REFUSED_KEPT_MS, Reply};
+use overlane_peer::groups::{Ask, EVERY_MS, GroupEvent, REFUSED_MAX, Reply};
 use overlane_recon::End;
 use overlane_relay::log::group::POST_AGE_MAX_MS;
-use overlane_relay::log::{LogId, Numbering, Retention};
+use overlane_relay::log::{LogId, LogStore, Numbering, Retention};
 
 use crate::group_laws::fixture::Net;
+use crate::group_laws::parts::status;
 
 const KEPT: Retention = Retention {
     entries: 256,
@@ -247,11 +249,67 @@ fn law_group_unsent_post_stays_on_record() {
         let refused = net.groups(1).refused_posts(group).unwrap();
         let refused: Vec<_> = refused.iter().map(|it| (it.id, it.code.as_str())).collect();
         assert_eq!(refused, [(posted[0].id, code)]);
-        net.now_ms += REFUSED_KEPT_MS;
+        net.now_ms += 4 * POST_AGE_MAX_MS;
         net.run_for(2 * EVERY_MS);
+        let first = net.groups(1).refused_posts(group).unwrap().remove(0);
+        assert_eq!(first.id, posted[0].id);
+        let is_kept = code == "log/too_old";
+        assert_eq!(first.text(), is_kept.then_some("0"));
+        let posts = vec![first.id];
+        if !is_kept {
+            let retry = Ask::Retry {
+                group,
+                posts: posts.clone(),
+            };
+            assert_eq!(net.asked(1, retry).unwrap_err().code(), "group/not_kept");
+        }
+        net.asked(1, Ask::Discard { group, posts }).unwrap();
         let later = net.groups(1).refused_posts(group).unwrap();
-        assert!(later.iter().all(|it| it.id != posted[0].id));
+        assert!(later.iter().all(|post| post.id != first.id));
     }
+}
+
+#[test]
+fn law_group_refused_posts_are_retried_once_and_in_their_order() {
+    for (mut net, group) in [pair(false, [KEPT; 2]), gone_over(KEPT)] {
+        net.unlink(0, 1);
+        post(&mut net, 1, group, 0..20);
+        net.now_ms += POST_AGE_MAX_MS;
+        net.run_for(2 * EVERY_MS);
+        net.link(0, 1);
+        net.run_for(2 * EVERY_MS);
+        restart(&mut net, 1, KEPT);
+        assert_eq!(net.held(0, group), 0, "nothing is sent again unasked");
+
+        let refused = net.groups(1).refused_posts(group).unwrap();
+        let posts: Vec<_> = refused.iter().rev().map(|post| post.id).collect();
+        let retry = Ask::Retry { group, posts };
+        let [first, second] = [retry.clone(), retry].map(|ask| net.ask_groups(1, ask));
+        net.run_for(2 * EVERY_MS);
+        let answers = &net.nodes[1].groups.answers;
+        assert!(answers[&first].is_ok() && answers[&second].is_err());
+        let written: Vec<_> = (0..20).map(|number: u64| number.to_string()).collect();
+        assert_eq!(net.bodies(0, group), written);
+        assert_eq!(net.groups(1).refused_posts(group).unwrap(), []);
+        assert_eq!(net.copied(1).rows(&[0xb8]).unwrap(), []);
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn law_group_refused_posts_are_bounded_and_the_dropped_ones_counted() {
+    let (mut net, group) = pair(false, [KEPT; 2]);
+    net.unlink(0, 1);
+    let half = REFUSED_MAX as u64 / 2;
+    for numbers in [0..3, 3..3 + half, 3 + half..3 + 2 * half] {
+        post(&mut net, 1, group, numbers);
+        net.now_ms += POST_AGE_MAX_MS;
+        net.run_for(3 * EVERY_MS);
+    }
+    let status = status(&mut net, 1, group);
+    assert_eq!((status.refused, status.refused_dropped), (REFUSED_MAX, 3));
+    let refused = net.groups(1).refused_posts(group).unwrap();
+    assert_eq!(refused[0].text(), Some("3"));
 }
 
 #[test]

@@ -1,9 +1,12 @@
-//! Groups on a disk that is nearly full.
+//! Groups on a disk that is nearly full, and at their default size limit.
 
+use overlane_core::Coded;
 use overlane_peer::groups::{Ask, EVERY_MS, GroupsError};
+use overlane_relay::log::Retention;
 use overlane_relay::log::bounds::{NO_ROOM_RETRY_MS, SPARE_MIN_BYTES};
 
-use super::parts::{ANN, BEN, list, post, read, status};
+use super::latest::retain;
+use super::parts::{ANN, BEN, CEM, list, post, read, status};
 use crate::group_laws::fixture::Net;
 
 fn set_room(net: &mut Net, node: usize, room: Option<u64>) {
@@ -99,4 +102,45 @@ fn law_a_host_without_room_makes_members_wait() {
     set_room(&mut net, ANN, None);
     net.run_for(NO_ROOM_RETRY_MS + 1_000);
     assert_eq!(read(&mut net, ANN, group), list(0..10));
+}
+
+#[test]
+fn law_a_host_at_the_default_limit_deletes_nothing_and_refuses_only_a_used_share() {
+    let mut net = Net::linked(3, 5);
+    let group = net.team();
+    for node in [ANN, CEM] {
+        net.groups(node).set_retention(Retention {
+            entries: 12,
+            ..Retention::GROUP_DEFAULT
+        });
+    }
+    post(&mut net, BEN, group, 0..15);
+    post(&mut net, CEM, group, 20..23);
+    post(&mut net, ANN, group, 30..34);
+    net.run_for(3 * EVERY_MS);
+    let kept = [list(0..12), list(20..23), list(30..34)].concat();
+    assert_eq!(read(&mut net, ANN, group), kept);
+    assert_eq!(net.held(CEM, group), 12, "a member's copy evicts");
+    let bodies = vec![b"34".to_vec()];
+    let refused = net.asked(ANN, Ask::Post { group, bodies }).unwrap_err();
+    assert_eq!(refused.code(), "log/at_limit");
+    assert!(refused.to_string().contains("groups.keep_posts"));
+    let statuses = [ANN, BEN, CEM].map(|node| status(&mut net, node, group));
+    assert_eq!(
+        statuses.map(|status| (status.at_limit, status.unsent, status.refused)),
+        [(true, 0, 0), (true, 3, 0), (false, 0, 0)]
+    );
+
+    // With a limit that is set, the waiting posts arrive, and the host evicts.
+    retain(&mut net, ANN, group, |retention| {
+        retention.keep_posts = Some(20)
+    });
+    net.run_for(2 * NO_ROOM_RETRY_MS);
+    let kept = [list(2..12), list(20..23), list(30..34), list(12..15)].concat();
+    assert_eq!(read(&mut net, ANN, group), kept);
+    assert!(
+        [ANN, BEN]
+            .iter()
+            .all(|node| !status(&mut net, *node, group).at_limit)
+    );
 }

@@ -131,12 +131,18 @@ pub(in crate::cli) enum Groups {
     /// List your posts that were refused or lost; exit code 1 if there are any
     ///
     /// A post is refused if it waited more than 31 days for a host, or if newer posts have displaced it.
-    /// It stays on this list for 90 days, or until a sync finds it at a host.
+    /// It stays on this list until you retry or discard it, or a sync finds it at a host.
     #[command(after_help = "Example: overlane group refused team")]
     Refused {
         /// The group's local name or ID
         group: String,
     },
+    /// Post refused posts again, with new IDs and today's date
+    #[command(after_help = "Example: overlane group retry team --all")]
+    Retry(GroupRefusals),
+    /// Delete refused posts
+    #[command(after_help = "Example: overlane group discard team --all")]
+    Discard(GroupRefusals),
     /// Leave a group and delete its local data
     ///
     /// Asks for confirmation if you own the group, have posts that no host has stored, or have a
@@ -174,6 +180,18 @@ pub(in crate::cli) struct GroupInvite {
     /// Let it host the group without being a member; it stores posts but cannot read them
     #[arg(long, conflicts_with = "host")]
     pub(in crate::cli) host_only: bool,
+}
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct GroupRefusals {
+    /// The group's local name or ID
+    pub(in crate::cli) group: String,
+    /// The IDs that `overlane group refused` prints
+    #[arg(value_name = "POST", required_unless_present = "all")]
+    pub(in crate::cli) posts: Vec<String>,
+    /// Every refused post; a retry leaves out those whose body is gone
+    #[arg(long, conflicts_with = "posts")]
+    pub(in crate::cli) all: bool,
 }
 
 #[derive(Debug, Args)]

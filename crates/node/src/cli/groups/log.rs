@@ -349,7 +349,12 @@ fn stored_line(post: &PostReport) -> String {
 }
 
 /// A terminal gets no `epoch`, which tells a person nothing.
-fn body_text(text: Option<&str>, hex: Option<&str>, hidden: bool, epoch: Option<u64>) -> String {
+pub(super) fn body_text(
+    text: Option<&str>,
+    hex: Option<&str>,
+    hidden: bool,
+    epoch: Option<u64>,
+) -> String {
     match (text, hex) {
         (Some(text), _) => text.to_owned(),
         (None, Some(hex)) => format!("0x{hex}"),

@@ -33,7 +33,7 @@ pub(super) fn retention(home: &Home, args: GroupLimits, output: &Output) -> Resu
     output.answer(&report, |report| {
         let mut text = Text::new(format_args!("the limits of {} on this node", asked.group));
         for (label, key, value) in [
-            ("age", "keep_ms", span(report.keep_ms)),
+            ("age", "keep_ms", report.keep_ms.map_or_else(|| "no limit".to_owned(), span)),
             ("posts", "keep_posts", report.keep_posts.to_string()),
             ("size", "keep_max_bytes", size(report.keep_max_bytes)),
         ] {
@@ -41,6 +41,9 @@ pub(super) fn retention(home: &Home, args: GroupLimits, output: &Output) -> Resu
                 true => text.field(label, format_args!("{value}, from groups.{key}")),
                 false => text.field(label, value),
             };
+        }
+        if report.refuses {
+            text.field("when full", "refuses authors who have used their share; set --posts or --max-bytes to evict instead");
         }
         if report.keep_latest {
             let source = if report.latest_from_host {
