@@ -468,7 +468,7 @@ pub const ENTRIES: &[Entry] = &[
     ),
     entry(
         "payload/misplaced_run",
-        "A transaction from a signed run was to be forwarded or held as mail. Older nodes could not read it.",
+        "A transaction from a signed run was to be forwarded or held as mail. Tabs could not read it.",
         "resend the bytes of the sender's receipt, which have single signatures, and not a copy that a node received",
     ),
     entry(

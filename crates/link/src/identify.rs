@@ -1,6 +1,6 @@
 //! Asks which node answers at a URL, without opening a link.
 //!
-//! The request is an empty offer, because every release names itself in its refusal. That name is not signed. It shows
+//! The request is an empty offer, because a node of any protocol names itself in its refusal. That name is not signed. It shows
 //! that a node's own claim to a URL is right, and a later dial authenticates the node.
 
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! Notices steps of the wall clock, and resumes the work that a wrong clock held up.
 //!
 //! Nodes whose clocks disagree refuse each other's messages but stay linked, so both ends back off. After a step the node
-//! treats every link as new, and sends a notice that makes the other end do the same. Older releases drop the notice.
+//! treats every link as new, and sends a notice that makes the other end do the same.
 
 use overlane_core::Did;
 use overlane_core::identity::CLOCK_SLACK_MS;

@@ -161,7 +161,7 @@ impl<'n, 'm> SendBuilder<'n, Single<'m>> {
     }
 
     /// Lets the transaction share one signature with the others that wait for its link, which makes a stream of them
-    /// much cheaper at both ends. It never waits for others, and an older node still gets single signatures.
+    /// much cheaper at both ends. It never waits for others, and a tab still gets single signatures.
     ///
     /// [`Receipt::signed`] may then be empty, so the transaction cannot be resent. [`sign`](Self::sign) and
     /// [`or_hold`](Self::or_hold) need those bytes, and ignore this option.

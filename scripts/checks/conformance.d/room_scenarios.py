@@ -10,14 +10,12 @@ from stage import HERE, Process, Stage, unique_address, until
 ROOM: list[Scenario] = []
 scenario = ROOM.append
 THROUGH_DAEMON = ["Python", "asyncio", "Node.js"]
-# The programs of guests that are built with release 0.7.0, by name.
-OLD_GUESTS: dict[str, str] = {}
 
 
 class Room:
     def __init__(self, stage: Stage) -> None:
         self.stage, self.site = stage, stage.site
-        self.embedded = ["Rust", *OLD_GUESTS]
+        self.embedded = ["Rust"]
         self.names = self.embedded + THROUGH_DAEMON
         self.guests: dict[str, Process] = {}
         self._asked = dict.fromkeys(self.names, 0)
@@ -30,8 +28,7 @@ class Room:
         self.run("join")
 
     def _start(self, client: str, role: str, **variables: str) -> Process:
-        commands = {name: [program] for name, program in OLD_GUESTS.items()}
-        commands |= {"Rust": [self.site.rust_worker, role], "Node.js": ["node", str(HERE / "node-room.mjs")]}
+        commands = {"Rust": [self.site.rust_worker, role], "Node.js": ["node", str(HERE / "node-room.mjs")]}
         command = commands.get(client, [sys.executable, str(HERE / "python_room.py"), client])
         return self.stage._spawn(command, env=self.stage.variables | variables, stdin=subprocess.PIPE, bufsize=0)
 
@@ -86,9 +83,7 @@ def room_calls_revokes_and_releases(stage: Stage) -> None:
     room = Room(stage)
     room.chat()
     room.ask("echo", room.names)
-    room.expect("ok", ["Rust", *THROUGH_DAEMON])
-    # JavaScript cannot tell 20.0 from 20, and release 0.7.0 takes no integer for a float.
-    room.expect("refs/bad_result .*integer `20`" if stage.site.client == "Node.js" else "ok", list(OLD_GUESTS))
+    room.expect("ok", room.names)
     room.run("constructor", "refs/unknown_method")
     room.run("leave")
     room.expect_freed(room.names)

@@ -12,7 +12,7 @@ from pathlib import Path
 from group_scenarios import GROUPS_AND_FILES
 from line import delayed_line
 from lock_scenarios import LOCK, LOCK_THROUGH_DAEMON
-from room_scenarios import OLD_GUESTS, ROOM
+from room_scenarios import ROOM
 from scenarios import DAEMON_LIBRARIES, EVERY_CLIENT, IN_A_TAB, Scenario
 from short_scenarios import INTERFACES, SHORT_PROGRAMS, ShortScenario
 from stage import Site, Stage
@@ -82,10 +82,7 @@ def main() -> int:
     parser.add_argument("--client", action="append", choices=[*CLIENTS, "command", "HTTP", "tab"])
     parser.add_argument("--isolated", action="store_true", help="the suite has a network namespace of its own")
     parser.add_argument("--rust-worker", type=os.path.abspath)
-    parser.add_argument("--old-guest", type=os.path.abspath)
     options = parser.parse_intermixed_args()
-    if options.old_guest:
-        OLD_GUESTS["old-Rust"] = options.old_guest
     clients = options.client or [*CLIENTS, "command", "HTTP"]
     parts = [part.replace(" ", "_") for part in options.scenario] or [""]
     rust_worker = options.rust_worker or str(Path(options.program).parent / "examples/conformance_worker")

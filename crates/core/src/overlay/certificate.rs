@@ -45,7 +45,7 @@ pub struct CertificateSubject {
     pub ticket: Option<InvitationId>,
     /// The account's name at the signer.
     pub name: Option<String>,
-    /// Releases before 0.7.0 can read the certificate only if there are none.
+    /// A certificate without any is encoded as version 1.
     pub changes: ContactChanges,
 }
 

@@ -164,7 +164,7 @@ impl Proof {
             .transcript(&Signed(subject, self.delegation.digest(), self.life))
     }
 
-    /// Whether it shares its signature with other proofs. Releases before 0.5.0 cannot read such a proof.
+    /// Whether it shares its signature with other proofs. A tab cannot read such a proof.
     pub fn is_in_run(&self) -> bool {
         !matches!(self.signature, ProofSignature::Single(_))
     }

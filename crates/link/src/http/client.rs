@@ -162,7 +162,7 @@ impl Client {
         let url = &to.url;
         let probe = lock(&to.probe).take();
         within(url, deadline, async {
-            // An older node or a reverse proxy may have closed the connection.
+            // A reverse proxy may have closed the connection.
             if let Some(probe) = probe
                 && let Ok(reply) = probe
                     .follow_with(call.request(url, url.path(call.route))?)

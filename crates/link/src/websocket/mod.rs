@@ -94,7 +94,7 @@ async fn connect(
         return match reply.read().await {
             Ok(Posted::Refused(refusal)) => Ok(Err(refusal)),
             _ => Err(Failure::unreachable(format!(
-                "{LINK_PATH} returned {status}: the node is too old for WebSocket links, or a proxy blocks them"
+                "{LINK_PATH} returned {status}: a proxy may block WebSocket links"
             ))),
         };
     }

@@ -1,4 +1,4 @@
-//! A guest in the room scenarios. This file also builds alone, as an example of release 0.7.0.
+//! A guest in the room scenarios.
 
 use std::collections::BTreeMap;
 use std::env::var;

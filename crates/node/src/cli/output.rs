@@ -80,7 +80,7 @@ impl<T: Serialize> Report for T {
 }
 
 impl Output {
-    /// Whether a person reads the results. Only then may their layout differ from that of earlier releases.
+    /// Whether a person reads the results. Otherwise their layout is stable, for scripts.
     pub(super) fn is_terminal(&self) -> bool {
         !self.json && io::stdout().is_terminal()
     }

@@ -4,7 +4,6 @@ mod offer;
 mod owner;
 mod target;
 
-use std::borrow::Cow;
 use std::io::{self, IsTerminal, Write};
 use std::path::Path;
 use std::time::Duration;
@@ -209,7 +208,7 @@ impl Transfer<'_> {
             if at != position {
                 return Err(interrupted());
             }
-            write(&bytes)?;
+            write(bytes)?;
             position += bytes.len() as u64;
             progress.advance(bytes.len());
         }
@@ -245,17 +244,12 @@ enum Line {
 }
 
 /// The next block and its offset, or `None` after the last.
-async fn next_part(lines: &mut Lines) -> Result<Option<(u64, Cow<'_, [u8]>)>, Failure> {
-    let (at, bytes) = match next(lines).await? {
-        Line::Raw(RawPart { at, length, .. }) => {
-            let bytes = lines.next_bytes(length).await;
-            let bytes = bytes.map_err(|error| Failure::of_daemon(&error))?;
-            (at, bytes.map(Cow::Borrowed))
-        }
-        // A daemon of version 0.1.0 ignores `raw`.
-        Line::Other(FetchLine::Part { at, bytes }) => (at, hex::decode(bytes).ok().map(Cow::Owned)),
-        Line::Other(_) => return Ok(None),
+async fn next_part(lines: &mut Lines) -> Result<Option<(u64, &[u8])>, Failure> {
+    let Line::Raw(RawPart { at, length, .. }) = next(lines).await? else {
+        return Ok(None);
     };
+    let bytes = lines.next_bytes(length).await;
+    let bytes = bytes.map_err(|error| Failure::of_daemon(&error))?;
     Ok(Some((at, bytes.ok_or_else(interrupted)?)))
 }
 

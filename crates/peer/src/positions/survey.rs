@@ -10,7 +10,7 @@ const ROUND_MS: u64 = 5_000;
 /// Queries per round, so that a node with thousands of correspondents congests no relay.
 const ROUND_QUERIES: usize = 32;
 
-/// A node that is offline or too old never answers.
+/// A node that is offline never answers.
 const TRIES_MAX: u32 = 6;
 
 #[derive(Debug)]

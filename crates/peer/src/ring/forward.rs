@@ -42,7 +42,7 @@ impl RingState {
         if relay.destination == self.own && relay.hop_budget <= 1 {
             return Err(Refusal::WrongDestination { destination });
         }
-        // A later hop may run an older release, which would close its link to the node that forwarded this.
+        // A later hop may be a tab, which would close its link to the node that forwarded this.
         if payload.transaction().proof().is_in_run() {
             return Err(VerifyError::MISPLACED_RUN.into());
         }

@@ -1,6 +1,6 @@
 //! The saved form of a [`Membership`]: a CBOR array, followed by its BLAKE3 hash.
 //!
-//! The lowest version that can hold the value is written, so that an older release can still open it.
+//! Version 5 is written. The earlier versions are read, because homes have stored them.
 
 use overlane_core::overlay::{Charter, MEMBERS_MAX, OverlayId, Pass, PassSubject, SignedRoster};
 use overlane_core::wire::cbor::{CborError, Reader, Writer};
@@ -27,21 +27,8 @@ impl Membership {
     pub fn to_bytes(&self) -> Vec<u8> {
         let vouched = self.vouched.iter();
         let vouched = vouched.map(|(&account, &since_ms)| PassSubject { account, since_ms });
-        let has_shared = self.invitations().iter().any(|it| it.is_shared);
-        let confines = self.invitations().iter().any(|issued| issued.is_confining);
-        let is_restored = self
-            .invitations()
-            .iter()
-            .any(|issued| issued.sole_ms.is_some());
-        let head = match self.charter().is_empty() && !has_shared {
-            _ if !self.names.is_empty() => HEAD_5,
-            _ if is_restored || self.certificate.is_some() => HEAD_4,
-            _ if confines || self.is_confined => HEAD_3,
-            true => HEAD_1,
-            false => HEAD_2,
-        };
         let (mut writer, overlay) = (Writer::new(), self.overlay());
-        writer.array(head.0).uint(head.1);
+        writer.array(HEAD_5.0).uint(HEAD_5.1);
         writer.value(&overlay.network).value(&overlay.owner);
         writer.value(&self.account).value(&self.pass);
         writer.value(&self.claim);
@@ -49,19 +36,10 @@ impl Membership {
         writer
             .list(&Vec::from_iter(vouched))
             .list(self.invitations());
-        if head != HEAD_1 {
-            writer.value(self.charter());
-            writer.list(&Vec::from_iter(self.amendments().cloned()));
-        }
-        if head >= HEAD_3 {
-            writer.boolean(self.is_confined);
-        }
-        if head >= HEAD_4 {
-            writer.value(&self.certificate);
-        }
-        if head >= HEAD_5 {
-            self.names.encode(&mut writer);
-        }
+        writer.value(self.charter());
+        writer.list(&Vec::from_iter(self.amendments().cloned()));
+        writer.boolean(self.is_confined).value(&self.certificate);
+        self.names.encode(&mut writer);
         let mut bytes = writer.into_bytes();
         bytes.extend(*blake3::hash(&bytes).as_bytes());
         bytes

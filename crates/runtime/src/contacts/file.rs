@@ -1,7 +1,7 @@
 //! `contacts.json`, which is replaced atomically on every change.
 //!
 //! A file that cannot be loaded is an error and never an empty list, which would lift every block.
-//! Version 1 is written while there are no tags, so that an older release can still open it.
+//! Version 1, which has no tags, is still read, because homes have stored it.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -27,7 +27,6 @@ const VERSION: u32 = 2;
 struct Stored<T> {
     version: u32,
     contacts: T,
-    /// Releases without this field ignore it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     guests: BTreeMap<String, String>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -38,7 +37,7 @@ struct Stored<T> {
     claims: Claims,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     changes: Changes,
-    /// By DID. An older release drops it when it saves, and the origins are then unknown again.
+    /// By DID.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     origins: BTreeMap<String, Origin>,
 }
@@ -119,12 +118,8 @@ pub(super) fn write(home: &HomeDir, list: &ContactList) -> Result<(), HomeError>
         blocked: contact.blocked,
         tags: contact.tags.iter().cloned().collect(),
     });
-    let has_tags = !list.enrolments.is_empty() || list.iter().any(|it| !it.tags.is_empty());
     let stored = Stored {
-        version: match has_tags {
-            true => VERSION,
-            false => VERSION_WITHOUT_TAGS,
-        },
+        version: VERSION,
         contacts: entries.collect::<Vec<_>>(),
         guests: list.guests.clone(),
         enrolments: list.enrolments.clone(),
@@ -164,7 +159,6 @@ mod tests {
         write(&HomeDir::at(dir.path()), &list).unwrap();
         assert_eq!(read(&path).unwrap(), list);
         let text = || std::fs::read_to_string(&path).unwrap();
-        assert!(text().contains("\"version\": 1") && !text().contains("tags"));
         list.tag(Did([1; 20]).into(), &["ops".to_owned()]).unwrap();
         write(&HomeDir::at(dir.path()), &list).unwrap();
         assert_eq!(read(&path).unwrap(), list);

@@ -56,7 +56,7 @@ impl Node {
         if self.has_link_to(owner).await {
             return Ok(());
         }
-        // Dialling continues after relays answer: a link is faster, and older releases need one.
+        // Dialling continues after relays answer: a link is faster.
         let (node, url) = (self.clone(), url.map(str::to_owned));
         let dialling = tokio::spawn(async move { node.dial_owner(owner, url.as_deref()).await });
         let direct = async {

@@ -1,11 +1,10 @@
 //! Requests the parts of a file.
 //!
 //! On a direct link, one call asks for a range of parts, which arrive as blocks. Each part is a call of
-//! its own if the owner is reached through relays, does not know ranges, or its blocks were lost.
+//! its own if the owner is reached through relays or its blocks were lost.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -40,7 +39,6 @@ pub(super) fn parts(
         owner,
         file,
         size,
-        refuses_ranges: AtomicBool::new(false),
     };
     let requests = Requests {
         remote: Arc::new(remote),
@@ -102,15 +100,11 @@ struct Remote {
     owner: Did,
     file: Ref,
     size: u64,
-    refuses_ranges: AtomicBool,
 }
 
 impl Remote {
     /// The round trip of the direct link, if ranges can be requested on it.
     fn round_trip_for_ranges(&self) -> Option<Duration> {
-        if self.refuses_ranges.load(Ordering::Relaxed) {
-            return None;
-        }
         let mut links = self.node.parts().links.status().into_iter();
         let link = links.find(|link| link.peer == self.owner && !link.leaving)?;
         link.session.round_trip_ms.map(Duration::from_millis)
@@ -150,10 +144,7 @@ impl Remote {
             answer = answer => match answer {
                 Ok(_) => Ok(expected.complete.try_recv().ok()),
                 // If the file is unavailable, the call for a part says so.
-                Err(CallError::Refused(_)) => {
-                    self.refuses_ranges.store(true, Ordering::Relaxed);
-                    Ok(None)
-                }
+                Err(CallError::Refused(_)) => Ok(None),
                 Err(error) => Err(error.into()),
             },
         }

@@ -7,7 +7,7 @@ use crate::api::counted;
 /// A job of this age suggests that its handler hangs.
 const JOB_WARNING_MS: u64 = 15 * 60_000;
 
-/// `None` if there is nothing to report, or the daemon is too old to tell.
+/// `None` if there is nothing to report.
 pub(super) fn check(facts: &Facts, running: &Running) -> Option<Step> {
     let (report, overlane) = (running.consumers.as_ref()?, &facts.overlane);
     let leased = facts.queues().map_or(0, |queues| queues.leased);

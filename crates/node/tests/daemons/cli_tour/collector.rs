@@ -1,17 +1,9 @@
 //! Replaces a fleet's collector with the runbook's own commands. Every reading must arrive once and in order.
-//!
-//! With `DEVICE_PROGRAM`, the devices run that program, such as an earlier release.
 
 use super::{Block, blocks, read_page, run};
 
 /// `late` joins after the backup. Readings 1 to 5 reach the old collector, and 6 to 20 wait for the new one.
 const BEFORE: &str = r#"
-overlane() {
-  local home=${OVERLANE_HOME:-} program=overlane
-  [ "$1" != --home ] || home=$2
-  case $home in early | late | shelf) program=${DEVICE_PROGRAM:-overlane} ;; esac
-  command "$program" "$@"
-}
 retry() { for _ in $(seq 600); do "$@" >/dev/null 2>&1 && return; sleep 0.2; done; "$@"; }
 shows() { local output; output=$(overlane --home "${@:2}") && grep "$1" <<<"$output"; }
 measure() { for home in early late; do seq -f "$home %g" $1 $2 | overlane --home $home send collector --lines; done; }

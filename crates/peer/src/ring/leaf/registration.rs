@@ -26,7 +26,7 @@ const ROUNDS_ALONE: Backoff = Backoff::new(RENEW_MS, 60_000);
 /// Rounds without a change after which the gateway is asked to maintain the registrations.
 const STABLE_ROUNDS: u32 = 3;
 
-/// The backoff between such requests, which keep failing if a registrar is of an older release.
+/// The backoff between such requests, while a registrar keeps declining.
 const MAINTAIN_RETRY: Backoff = Backoff::new(RENEW_MS, 3_600_000);
 
 /// The backoff between attempts to open a standby link.

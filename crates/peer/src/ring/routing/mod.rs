@@ -248,10 +248,10 @@ impl<C: Context> Router<'_, C> {
             RoutingMessage::FormerHolder if is_accepted => self.cx.hand_off_again(now),
             _ if link != self.links().to(to) => {}
             RoutingMessage::IsServer if is_accepted => self.found_server(to, now),
-            // An older node learns a role only from a new link.
+            // A node that has not accepted the change learns the role from a new link.
             RoutingMessage::Moved { .. } if !is_accepted => self.close_link_to(to, now),
             RoutingMessage::Release { is_refusal } => {
-                // An older node cannot say whether it needs the link, but one that dialled by URL may.
+                // A node that declines or times out has not said whether it needs the link, but one that dialled by URL may.
                 let is_needed = reply.is_some() || self.view().routing.servers.is_caller(to);
                 self.release_answered(to, is_refusal || is_accepted || !is_needed, now);
             }

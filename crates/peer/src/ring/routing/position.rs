@@ -278,7 +278,7 @@ impl<C: Context> Router<'_, C> {
         self.cx.emit(Effect::Connect { peer });
     }
 
-    /// Tells a node that this one has no position. Every release understands that message.
+    /// Tells a node that this one has no position.
     pub(in crate::ring) fn send_leave(&mut self, to: Did, via: Option<Did>, now: Now) {
         let leave = RingMessage::Leave {
             predecessor: None,

@@ -147,7 +147,7 @@ impl RingState {
                 .filter(|known| known.missing_since_ms.is_none());
             let introduced = by_address.chain(by_url.map(|known| known.spare.clone()));
             let linked = spares.contacts.iter().filter_map(|(&did, contact)| {
-                // An older node makes no claim, and its session description has its port.
+                // Until a node has made its claim, its session description has its port.
                 let port = contact
                     .address
                     .filter(|_| servers.may_listen(did))
