@@ -27,7 +27,7 @@ async fn error_code(path: impl AsRef<Path>) -> &'static str {
 #[tokio::test]
 #[ignore = "slow"]
 async fn a_reopened_node_keeps_replay_state_and_shares() {
-    let (here, there) = (Place::new(), Place::new());
+    let (here, there) = (Place::with_node(), Place::with_node());
     let (sender, receiver) = (open(&here).await, open(&there).await);
     let did = sender
         .connect(receiver.url().expect("a URL"))
@@ -222,7 +222,12 @@ async fn commands_reach_a_node_that_serves_the_api() {
 
 async fn serve(place: &Place) -> Node {
     let builder = NodeBuilder::open(place.home()).await.expect("opened");
-    builder.serve_api().spawn().await.expect("started")
+    builder
+        .open_network(true)
+        .serve_api()
+        .spawn()
+        .await
+        .expect("started")
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

@@ -8,8 +8,8 @@ use overlane_node::delivery::{SendState, Until};
 async fn linked_nodes_acknowledge_without_transactions() {
     const MESSAGES: u64 = 40;
     let homes = crate::support::temp_dir().unwrap();
-    let from = Node::open(homes.path().join("from")).await.unwrap();
-    let to = Node::open(homes.path().join("to")).await.unwrap();
+    let from = crate::support::open_node(homes.path().join("from")).await;
+    let to = crate::support::open_node(homes.path().join("to")).await;
     from.connect(to.url().unwrap()).await.unwrap();
     for _ in 0..MESSAGES {
         let id = from.message(to.did(), "hello").await.unwrap().id();

@@ -31,6 +31,12 @@ pub(crate) fn builder(number: u8, store: &MemoryStore) -> NodeBuilder {
         .store(Box::new(store.clone()))
 }
 
+/// Starts the node of a home in an open network.
+pub(crate) async fn open_node(home: impl AsRef<std::path::Path>) -> Node {
+    let builder = NodeBuilder::open(home).await.expect("a home");
+    builder.open_network(true).spawn().await.expect("a node")
+}
+
 pub(crate) fn message(class: Class, body: &[u8]) -> Message<'_> {
     match class {
         Class::Control => Message::Control(body),

@@ -218,6 +218,8 @@ impl NodeBuilder {
     /// cannot own or join a private overlay, because a restart would forget removals.
     pub fn membership_store(mut self, store: impl MembershipStore) -> Self {
         self.overlay.store = Some(Box::new(store));
+        // What a home knows about its default team says nothing about another store.
+        self.overlay.choice.is_founder = false;
         self
     }
 }

@@ -1,17 +1,22 @@
 //! Contacts through the library, on paths that the command line does not have.
 
+use overlane_node::NodeBuilder;
 use overlane_node::contacts::Accept;
 use overlane_node::refs::{Answer, Call, CallError};
-use overlane_node::{Node, NodeBuilder};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn removing_a_contact_ends_its_calls() {
     let dir = tempfile::tempdir().expect("a folder");
-    let ann = Node::open(dir.path().join("ann")).await.expect("ann");
+    let ann = overlane_node::testing::node().await.expect("ann");
     let bob = NodeBuilder::open(dir.path().join("bob"))
         .await
         .expect("a home");
-    let bob = bob.accept(Accept::Contacts).spawn().await.expect("bob");
+    let bob = bob
+        .open_network(true)
+        .accept(Accept::Contacts)
+        .spawn()
+        .await
+        .expect("bob");
     ann.connect(bob.url().expect("a URL"))
         .await
         .expect("a link");

@@ -24,7 +24,9 @@ async fn a_shutdown_lets_running_handlers_acknowledge_and_answer() -> Result<()>
         .spawn()
         .await?;
     let client = testing::node().await?;
-    let to = client.join_ticket(&server.own_ticket()?).await?;
+    let to = client
+        .join_ticket(&server.invite(Default::default()).await?.to_string())
+        .await?;
     for _ in 0..4 {
         client.message(to, "job").await?;
     }

@@ -168,6 +168,7 @@ async fn a_restarted_leaf_finds_the_owner_of_its_stored_call() {
         NodeBuilder::open(folder.path().join("leaf"))
             .await
             .unwrap()
+            .open_network(true)
             .leaf(true)
             .no_listen()
             .spawn()
@@ -176,7 +177,7 @@ async fn a_restarted_leaf_finds_the_owner_of_its_stored_call() {
     };
     let (other, server) = (
         testing::node().await.unwrap(),
-        Node::open(folder.path().join("server")).await.unwrap(),
+        crate::support::open_node(folder.path().join("server")).await,
     );
     let leaf = start_leaf().await;
     leaf.connect(other.url().unwrap()).await.unwrap();
@@ -188,7 +189,7 @@ async fn a_restarted_leaf_finds_the_owner_of_its_stored_call() {
     let leaf = start_leaf().await;
     leaf.connect(other.url().unwrap()).await.unwrap();
     let (server, rung) = (
-        Node::open(folder.path().join("server")).await.unwrap(),
+        crate::support::open_node(folder.path().join("server")).await,
         Arc::new(Notify::new()),
     );
     let bell = Object::new(rung.clone()).method("ring", async |rung, ()| {
