@@ -461,7 +461,7 @@ pub(super) const FAMILIES: &[Family] = &[
     gauge(
         "queue_parked_messages",
         &[],
-        "Messages that are parked after repeated failures",
+        "Messages that are parked",
         |sample| of_delivery(sample, |it| one(it.parked as f64)),
     ),
     gauge(
