@@ -170,7 +170,8 @@ def _parse_post(post: dict[str, Any]) -> Post:
 
 def _parse_invitation(report: Any) -> Invitation:
     left_out = {entry["account"]: entry["message"] for entry in report.get("left_out", [])}
-    return Invitation(report["ticket"], report.get("invited", []), report.get("already", []), left_out, report["former"])
+    invited, already = report.get("invited", []), report.get("already", [])
+    return Invitation(report["ticket"], invited, already, left_out, report["former"])
 
 
 async def request_join(
