@@ -62,7 +62,7 @@ export interface SendOptions {
   ttlMs?: number | undefined;
   /** Sign the message on its own, so that `receipt` can prove its delivery. */
   receipt?: boolean | undefined;
-  /** Sealed with the body; 1 KiB in all. A destination older than 0.3.0 gets only the body. */
+  /** Sealed with the body; 1 KiB in all. */
   headers?: Record<string, string> | undefined;
 }
 
