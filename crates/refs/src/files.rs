@@ -1,4 +1,6 @@
 //! File sharing: the notes stored with references to files, and the calls that a file answers.
+//!
+//! The notes that any release stored are still read.
 
 use std::path::PathBuf;
 

@@ -6,6 +6,7 @@
 //! dates are dropped, and each raises its author's floor: envelopes of that author dated before the floor are refused.
 //! So the state is bounded, and an envelope that never arrived is refused only if the log has evicted a later one by the
 //! same author and thousands of later ones in all. Beyond [`FLOORS_MAX`] authors, the lowest floor applies to everyone.
+//! A stored log from before there were tombstones gets a floor instead.
 //!
 //! | key | value |
 //! |---|---|

@@ -112,7 +112,7 @@ fn step(problem: &GroupProblem, overlane: &str) -> Option<Step> {
             remedy.map(|remedy| for_subscription(&remedy, &name, overlane)),
         ),
         GroupProblemKind::SubscriptionMissed => (
-            "retention overtook it, or this node lacks their keys or hides their authors",
+            "retention overtook it, they precede an invitation without `--history`, or this node lacks their keys or hides their authors",
             Some(format!("`{overlane} group log {}` shows the posts that remain; to clear this warning, let its consumers finish while nobody posts, then `{overlane} group unsubscribe {name}` and `{overlane} group subscribe {0} {name} --from now`", problem.group)),
         ),
         GroupProblemKind::SubscriptionBehind => (
