@@ -177,6 +177,11 @@ impl Grant {
 pub struct AppRules(Arc<Vec<(App, TokenHash)>>);
 
 impl AppRules {
+    /// The hashes of the applications' tokens.
+    pub fn tokens(&self) -> impl Iterator<Item = TokenHash> {
+        self.0.iter().map(|(_, token)| *token)
+    }
+
     /// Whether another node may send in a namespace.
     pub fn allows(&self, from: Did, namespace: &str) -> bool {
         let mut apps = self.0.iter().map(|(app, _)| app);

@@ -45,6 +45,7 @@ mod receipts;
 mod recovery;
 #[doc(hidden)]
 pub mod restore;
+mod reverts;
 mod ring;
 mod ring_api;
 mod ring_glue;

@@ -1,4 +1,4 @@
-//! The messages and rows with which peers keep each other's revocations.
+//! The messages and rows with which peers keep each other's revocations and marks.
 
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
 
@@ -7,12 +7,19 @@ pub const REVOCATIONS_MAX: usize = 256;
 
 const VERSION: u8 = 1;
 
-/// Stands for a revoked reference. Only its owner can compute or recognise it.
+/// Stands for a revoked reference or grant. Only its owner can compute or recognise it.
 pub(crate) type Tag = [u8; 16];
 
 /// The revocations of one owner, oldest first: `[1, [tag, …]]`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Tags(pub(crate) Vec<Tag>);
+
+/// A time at which a node admitted a single transaction, authenticated by that node: `[1, at_ms, tag]`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Mark {
+    pub(crate) at_ms: u64,
+    pub(crate) tag: Tag,
+}
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Notice {
@@ -24,6 +31,31 @@ pub(crate) enum Notice {
     },
     /// `[1, serial]`: that report is on disk.
     Ack(u64),
+    /// `[2, mark]`: keep this mark of mine.
+    Mark(Mark),
+    /// `[3, mark]`: this is the latest that I have of yours.
+    Returned(Mark),
+}
+
+impl Encode for Mark {
+    fn encode(&self, writer: &mut Writer) {
+        let writer = writer.array(3).value(&VERSION);
+        writer.uint(self.at_ms).value(&self.tag);
+    }
+}
+
+impl<'a> Decode<'a> for Mark {
+    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
+        let at = reader.at();
+        reader.expect_array(3)?;
+        match reader.u8()? {
+            VERSION => Ok(Self {
+                at_ms: reader.uint()?,
+                tag: reader.value()?,
+            }),
+            _ => Err(Reader::invalid(at, "mark: version")),
+        }
+    }
 }
 
 impl Encode for Tags {
@@ -57,6 +89,8 @@ impl Encode for Notice {
                 .value(senders)
                 .value(receivers),
             Self::Ack(serial) => writer.array(2).uint(1).uint(*serial),
+            Self::Mark(mark) => writer.array(2).uint(2).value(mark),
+            Self::Returned(mark) => writer.array(2).uint(3).value(mark),
         };
     }
 }
@@ -72,6 +106,8 @@ impl<'a> Decode<'a> for Notice {
                 receivers: reader.value()?,
             }),
             (1, 2) => reader.uint().map(Self::Ack),
+            (2, 2) => reader.value().map(Self::Mark),
+            (3, 2) => reader.value().map(Self::Returned),
             _ => Err(Reader::invalid(at, "revocation notice")),
         }
     }

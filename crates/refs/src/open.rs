@@ -89,6 +89,8 @@ impl References {
             remotes: Remotes::default(),
             routes: super::routes::Routes::default(),
             witnesses: super::witnesses::Witnesses::default(),
+            grants: Default::default(),
+            marks: Default::default(),
             strays: 0,
             numbers: Numbers::default(),
             kept: OrderedMap::new(),
@@ -148,6 +150,13 @@ impl References {
             }
             Key::Revocations(owner) => {
                 self.witnesses.tags.insert(owner, from_slice(value)?);
+            }
+            Key::History => self.marks.history = from_slice(value)?,
+            Key::Mark(owner) => {
+                self.marks.held.insert(owner, from_slice(value)?);
+            }
+            Key::Grants(kind) => {
+                self.grants.stored.insert(kind, from_slice(value)?);
             }
             Key::Repeat(id) => {
                 self.repeats.rows.insert(id, from_slice(value)?);

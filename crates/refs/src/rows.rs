@@ -5,7 +5,7 @@ use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_
 use overlane_relay::refs::table::{Change, LinkId, Local, LocalObject, LocalPromise, Source};
 use overlane_relay::refs::wire::{Body, Epoch, Reason, Seq};
 
-use super::NOTE_MAX_BYTES;
+use super::{GrantKind, NOTE_MAX_BYTES};
 
 /// The key prefix of these rows: the CBOR head of a pair, then `"node"`. The tables' keys have a
 /// number there.
@@ -53,6 +53,9 @@ pub(super) enum Key {
     Repeat(CallId),
     FatalCalls,
     Address(LinkId),
+    History,
+    Mark(Did),
+    Grants(GrantKind),
 }
 
 /// The node's counters and its bootstrap object.
@@ -130,6 +133,10 @@ impl Encode for Key {
             Self::Revocations(owner) => writer.array(2).uint(4).value(owner),
             Self::FatalCalls => writer.array(1).uint(6),
             Self::Address(link) => writer.array(2).uint(7).value(link),
+            Self::History => writer.array(1).uint(8),
+            Self::Mark(owner) => writer.array(2).uint(9).value(owner),
+            Self::Grants(GrantKind::Invitation) => writer.array(1).uint(10),
+            Self::Grants(GrantKind::Token) => writer.array(1).uint(11),
             Self::Call(call) | Self::Repeat(call) => writer
                 .array(5)
                 .uint(if matches!(self, Self::Call(_)) { 3 } else { 5 })
@@ -154,6 +161,10 @@ impl<'a> Decode<'a> for Key {
             (5, 5) => CallId::read(reader).map(Self::Repeat),
             (6, 1) => Ok(Self::FatalCalls),
             (7, 2) => reader.value().map(Self::Address),
+            (8, 1) => Ok(Self::History),
+            (9, 2) => reader.value().map(Self::Mark),
+            (10, 1) => Ok(Self::Grants(GrantKind::Invitation)),
+            (11, 1) => Ok(Self::Grants(GrantKind::Token)),
             _ => Err(Reader::invalid(at, "key of a peer row")),
         }
     }

@@ -1,7 +1,8 @@
 //! Keeps revocations at other nodes, so that they survive a rollback of the owner's home.
 //!
 //! An owner reports a tag for each reference whose tickets it has ended to some linked peers, its **witnesses**. A
-//! witness reports the tags back on every new link, and the owner revokes the references that they stand for.
+//! witness reports the tags back on every new link, and the owner revokes the references that they stand for. The module
+//! `grants` adds the tags of invitations and applications' tokens.
 //!
 //! Invariant: a peer can only repeat a revocation. A tag is a keyed hash of a ticket's digest, under a key that derives
 //! from the owner's account, so not even a holder of the ticket can compute it.
@@ -71,12 +72,16 @@ impl Witnesses {
 
     /// Every backup in which a reference has a ticket has its first one.
     fn tag(&self, row: &KeptRow) -> Option<Tag> {
-        let ticket = row.tickets.first()?;
-        let key = self.secret.as_ref()?.derive_key(TAG_CONTEXT);
-        blake3::keyed_hash(&key, ticket)
-            .as_bytes()
-            .first_chunk()
-            .copied()
+        Some(self.tagger(TAG_CONTEXT)?(row.tickets.first()?))
+    }
+
+    /// The function that computes the tags of one context. `None` until the account's secret is known.
+    pub(super) fn tagger(&self, context: &'static str) -> Option<impl Fn(&[u8]) -> Tag + use<>> {
+        let key = self.secret.as_ref()?.derive_key(context);
+        Some(move |subject: &[u8]| {
+            let hash = blake3::keyed_hash(&key, subject);
+            hash.as_bytes().first_chunk().copied().unwrap_or_default()
+        })
     }
 
     fn has(&self, owner: &Did, tag: &Tag) -> bool {
@@ -119,7 +124,7 @@ impl References {
                 senders,
                 receivers,
             }) => {
-                self.revoke_again(&receivers, now_ms);
+                self.revoke_again(&receivers, now);
                 self.store_tags(from, &senders.0);
                 self.send_notice(from, &Notice::Ack(serial));
             }
@@ -129,6 +134,8 @@ impl References {
                     self.report_revocations(from, now_ms);
                 }
             }
+            Some(Notice::Mark(mark)) => self.keep_mark(from, mark),
+            Some(Notice::Returned(mark)) => self.check_mark(mark, now),
             None => self.counters.stale += 1,
         }
         self.hold(Effect::Taken);
@@ -138,7 +145,12 @@ impl References {
     pub(super) fn note_revocation(&mut self, token: Token, now_ms: u64) {
         let row = self.kept.get(&token);
         let tag = row.and_then(|row| self.witnesses.tag(row));
-        if !self.store_tags(self.did, tag.as_slice()) {
+        self.note_revocations(tag.as_slice(), now_ms);
+    }
+
+    /// Stores revocations of this node, and reports them to its witnesses.
+    pub(super) fn note_revocations(&mut self, tags: &[Tag], now_ms: u64) {
+        if !self.store_tags(self.did, tags) {
             return;
         }
         self.witnesses.serial += 1;
@@ -199,7 +211,8 @@ impl References {
         self.send_notice(peer, &report);
     }
 
-    fn revoke_again(&mut self, reported: &Tags, now_ms: u64) {
+    fn revoke_again(&mut self, reported: &Tags, now: Now) {
+        let now_ms = self.at(now);
         let tags = reported.0.iter();
         let unknown: OrderedSet<_> = tags
             .filter(|tag| !self.witnesses.has(&self.did, tag))
@@ -211,7 +224,12 @@ impl References {
             let tag = self.witnesses.tag(self.kept.get(&token)?)?;
             unknown.contains(&tag).then_some((token, object))
         });
-        for (token, object) in revived.collect::<Vec<_>>() {
+        let revived: Vec<_> = revived.collect();
+        let has_revived_grants = self.grants.note_revoked(&unknown);
+        if has_revived_grants || !revived.is_empty() {
+            self.note_revert(now.wall_ms);
+        }
+        for (token, object) in revived {
             let why = (Reason::FIRST_FREE, REVOKED_EARLIER);
             if self.revoke(object, Hardness::Soft, why, now_ms).is_ok() {
                 tracing::warn!(
@@ -256,7 +274,7 @@ impl References {
         true
     }
 
-    fn send_notice(&mut self, peer: Did, notice: &Notice) {
+    pub(super) fn send_notice(&mut self, peer: Did, notice: &Notice) {
         let namespace = Namespace::new(REVOCATIONS_NAMESPACE).unwrap_or_default();
         let body = &to_vec(notice);
         if let Ok(data) = Data::parse(to_vec(&Message::Application { namespace, body }))

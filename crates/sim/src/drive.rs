@@ -416,7 +416,7 @@ impl World<'_> {
                         wrong_clock: self.clock_explains_refusal(node, &refusal),
                         store_failed: state.is_some_and(|it| it.store_failed),
                         restarted: state.is_some_and(|it| it.incarnation > 1),
-                        restored: state.is_some_and(|it| it.restored),
+                        restored: state.is_some_and(|state| state.has_lost_history()),
                         gave_up: usize::try_from(gave_up).unwrap_or(usize::MAX),
                     };
                     self.checks.check(self.now_ms, &seen);

@@ -411,7 +411,11 @@ impl World<'_> {
                 digest,
                 code: code @ "replay/fenced",
                 ..
-            } if self.nodes.get(node).is_some_and(|it| it.restored) => {
+            } if self
+                .nodes
+                .get(node)
+                .is_some_and(|state| state.has_lost_history()) =>
+            {
                 *self.counts.mail.lost.entry(code).or_default() += 1;
                 if let Some(mails) = &mut self.checks.mail {
                     mails.asked(digest);

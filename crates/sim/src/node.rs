@@ -88,6 +88,8 @@ pub(super) struct SimNode {
     pub(super) store_failed: bool,
     /// It was restored from a backup, so its replay store has a fence.
     pub(super) restored: bool,
+    /// Its reference store went back in time, so its peers may make it set the fence.
+    pub(super) reverted: bool,
     pub(super) next_number: u64,
     /// When it was last idle.
     pub(super) settled_ms: u64,
@@ -240,9 +242,15 @@ impl SimNode {
             recent: BTreeMap::new(),
             store_failed: false,
             restored: false,
+            reverted: false,
             next_number: 0,
             settled_ms: 0,
         })
+    }
+
+    /// Whether it has a reason for a fence.
+    pub(super) fn has_lost_history(&self) -> bool {
+        self.restored || self.reverted
     }
 
     /// Starts the process.

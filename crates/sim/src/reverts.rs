@@ -86,6 +86,7 @@ impl World<'_> {
         });
         let state = self.nodes.get_mut(node)?;
         state.refs_disk.revert(&copy.image);
+        state.reverted = true;
         state.offered = copy.offered;
         self.checks.references.revert(node, copy.revoked);
         Some(())

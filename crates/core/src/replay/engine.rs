@@ -227,6 +227,7 @@ impl<T: Candidate> Engine<T> {
                 is_standalone: false,
                 evicts_senders: false,
                 clock_readings: OrderedMap::new(),
+                link_fence_ms: 0,
                 open: Touched::default(),
             },
             authority: Authority::Absent,
@@ -321,6 +322,18 @@ impl<T: Candidate> Engine<T> {
     /// The fence, which refuses transactions that the store may have admitted in lost history.
     pub const fn fence(&self) -> &Fence {
         &self.state.tables.fence
+    }
+
+    /// Fences every transaction from a link that can have been admitted up to `lost_ms`, but no mail. The engine does
+    /// not store this fence, so the caller sets it again after a start.
+    pub fn fence_links(&mut self, lost_ms: u64) {
+        let until_ms = lost_ms.saturating_add(crate::identity::CLOCK_SKEW_MS);
+        self.state.link_fence_ms = self.state.link_fence_ms.max(until_ms);
+    }
+
+    /// The last issue time that [`fence_links`](Self::fence_links) has fenced; zero if it was never called.
+    pub const fn link_fence_ms(&self) -> u64 {
+        self.state.link_fence_ms
     }
 
     /// Whether [`handle_clock_reading`](Self::handle_clock_reading) would have an effect.

@@ -97,6 +97,25 @@ impl Queues {
         Ok(app.into_iter().collect())
     }
 
+    /// Gives the application with this token a random hash, for which nobody has a token.
+    pub(super) fn revoke_token(&mut self, token: crate::TokenHash) -> crate::rows::Stored {
+        let mut declared = self.cx.apps.declared.iter();
+        let Some(app) = declared.find(|declared| declared.token == token) else {
+            return Ok(());
+        };
+        let name = app.app.name.clone();
+        tracing::warn!(
+            app = name,
+            "this home has gone back in time; revoked a replaced token again, so the application needs `app new-token`"
+        );
+        let mut unknown = [0; 32];
+        self.cx.random.fill(&mut unknown);
+        match self.serve_app(AppRequest::SetToken(name, unknown)) {
+            Err(DeliveryError::StoreFailed(error)) => Err(error),
+            _ => Ok(()),
+        }
+    }
+
     fn check_grant(&mut self, grant: &Grant) -> Result<(), DeliveryError> {
         grant.check_token(&self.cx.apps.named_mut(&grant.app)?.token)
     }

@@ -233,8 +233,9 @@ fn cli_replay_reports_a_lost_kind_file_as_damage() {
 #[ignore = "slow"]
 fn cli_replay_clear_says_what_it_costs_and_keeps_what_it_moves() {
     for kind in ["journal", "files"] {
-        let mut pair = stopped_receiver(kind, &["application", "storage"]);
-        let name = name_of(&pair.there, "application");
+        // On a new link, the node's own protocols would begin the application stream again.
+        let mut pair = stopped_receiver(kind, &["e2e", "storage"]);
+        let name = name_of(&pair.there, "e2e");
         let asked = pair.there.overlane(["replay", "clear", &name, "--json"]);
         assert_eq!(asked.code, 1, "{asked:?}");
         let asked = asked.json();
@@ -245,11 +246,7 @@ fn cli_replay_clear_says_what_it_costs_and_keeps_what_it_moves() {
                 .is_some_and(|cost| cost.contains("signed before now")),
             "{asked}"
         );
-        assert_eq!(
-            name_of(&pair.there, "application"),
-            name,
-            "nothing was changed"
-        );
+        assert_eq!(name_of(&pair.there, "e2e"), name, "nothing was changed");
 
         let done = pair
             .there
@@ -265,7 +262,7 @@ fn cli_replay_clear_says_what_it_costs_and_keeps_what_it_moves() {
 
         pair.receiver = pair.there.daemon();
         pair.link();
-        pair.transact(&["hello again", "--no-hold"]);
+        pair.transact(&["hello again", "--class", "e2e", "--no-hold"]);
         assert_eq!(
             pair.take()["verdict"],
             "First",

@@ -40,7 +40,12 @@ impl Peer {
             self.live.set_apps(apps);
         }
         self.resume_senders(&allowance);
+        let known = self.inbound.allowance.as_ref().and_then(Allowance::apps);
+        let has_new_apps = known != allowance.apps();
         self.inbound.allowance = Some(allowance);
+        if has_new_apps {
+            self.share_tokens_with_references();
+        }
         for lane in std::mem::take(&mut self.inbound.undecided) {
             self.pump_lane(lane, now);
         }

@@ -74,7 +74,8 @@ impl RingState {
 impl<C: Context> Router<'_, C> {
     /// Whether a transaction that is signed now by a slow clock could be fenced.
     fn fence_is_near(&self, now: Now) -> bool {
-        let latest_ms = self.cx.engine().fence().latest_ms();
+        let engine = self.cx.engine();
+        let latest_ms = engine.fence().latest_ms().max(engine.link_fence_ms());
         latest_ms > 0 && now.wall_ms <= latest_ms.saturating_add(CLOCK_SKEW_MS)
     }
 

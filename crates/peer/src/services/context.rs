@@ -221,6 +221,11 @@ impl<'a, S: Service> Context<'a, S> {
         id
     }
 
+    /// See [`Peer::follow_witnesses`].
+    pub(crate) fn follow_witnesses(&mut self) {
+        self.peer.follow_witnesses();
+    }
+
     /// Whether this node is in a ring and can open sealed messages.
     pub(crate) fn can_use_relays(&self) -> bool {
         self.peer.can_use_relays()

@@ -80,6 +80,9 @@ impl Peer {
         {
             references.set_account_secret(secret);
         }
+        self.share_invitations_with_references();
+        self.share_tokens_with_references();
+        self.follow_witnesses();
     }
 
     pub(crate) fn share_policy_with_references(&mut self) {
@@ -89,6 +92,7 @@ impl Peer {
             self.policies.gate().note_shared(has_shared);
             self.services.references.has_shared = has_shared;
         }
+        self.share_invitations_with_references();
     }
 
     /// The references, if there is a reference store.
@@ -274,7 +278,8 @@ impl Service for ReferenceService {
         cx.state().slots.push_back(inbound.lane);
         if let Some(references) = &mut cx.state().machine {
             if is_notice {
-                return references.handle_notice(from, message.body(), now);
+                references.handle_notice(from, message.body(), now);
+                return cx.follow_witnesses();
             }
             references.handle_message(from, payload.sequence(), message.body(), now);
             if sealed {

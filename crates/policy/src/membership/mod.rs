@@ -254,6 +254,13 @@ impl Membership {
         &self.invitations.0
     }
 
+    /// The public keys of this node's invitations that are not revoked, closed or used up.
+    pub fn unspent_invitations(&self) -> impl Iterator<Item = [u8; 32]> {
+        let all = self.invitations().iter();
+        let unspent = all.filter(|issued| issued.has_uses() && !issued.is_closed());
+        unspent.map(|issued| issued.key)
+    }
+
     /// Whether this node decides who belongs, and has other members or has issued an invitation.
     pub fn grants_access(&self) -> bool {
         let is_other_member = |account| account != self.account && self.check(account).is_ok();

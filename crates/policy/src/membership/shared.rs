@@ -37,7 +37,7 @@ impl IssuedInvitation {
         self.is_restored() && self.has_uses() && (is_sole || since_ms == self.issued_ms)
     }
 
-    fn has_uses(&self) -> bool {
+    pub(super) fn has_uses(&self) -> bool {
         self.admitted.len() < self.uses as usize
     }
 
@@ -79,6 +79,21 @@ impl Membership {
             issued.sole_ms.get_or_insert(from_ms..issued.expires_ms);
             issued.expires_ms = CLOSED_MS;
         }
+    }
+
+    /// Ends an invitation that a rollback has revived. A shared one is only closed, so that it still names and tags
+    /// the members that it has admitted since the copy.
+    ///
+    /// # Errors
+    /// This node has no such invitation.
+    pub fn end_revived(&mut self, id: InvitationId) -> Result<(), MembershipError> {
+        let issued = self.invitations.find(id)?;
+        if issued.is_shared {
+            issued.expires_ms = CLOSED_MS;
+        } else {
+            self.invitations.0.retain(|issued| issued.id() != id);
+        }
+        Ok(())
     }
 
     /// Gives an open, expired or closed invitation a new expiry, and optionally a new total of uses. Accounts that were

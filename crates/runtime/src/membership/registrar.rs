@@ -190,6 +190,17 @@ impl Registrar {
         self.0.publishes_names.load(Ordering::SeqCst)
     }
 
+    /// Revokes an invitation that a witness reports as revoked or used up.
+    pub(crate) fn revoke_again(&self, id: InvitationId) {
+        if self
+            .0
+            .apply(|membership, _| membership.end_revived(id))
+            .is_ok()
+        {
+            tracing::warn!(%id, "this home has gone back in time; revoked an invitation again");
+        }
+    }
+
     /// Merges a neighbour's page of names.
     pub(crate) fn receive_names(&self, page: SignedNames) {
         let _ = self.0.apply(|membership, _| {

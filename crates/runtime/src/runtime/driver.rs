@@ -285,6 +285,9 @@ impl Driver {
         while let Some(url) = self.host.poll_redial() {
             self.roles.request_redial(url);
         }
+        while let Some(id) = self.host.poll_revived_invitation() {
+            self.registrar.revoke_again(id);
+        }
         self.mark_saver.update(self.host.shared_mark());
     }
 

@@ -266,7 +266,10 @@ impl State {
     /// Refuses a transaction that may have been admitted in history that the store has lost.
     fn check_fence(&self, item: &impl Candidate, introducer: Introducer) -> Result<(), Refusal> {
         let (stream, issued_ms) = (item.stream(), item.issued_ms());
-        let until_ms = self.tables.fence.until_ms(&stream);
+        let mut until_ms = self.tables.fence.until_ms(&stream);
+        if introducer != Introducer::Inbox {
+            until_ms = until_ms.max(self.link_fence_ms);
+        }
         if until_ms == 0 || issued_ms > until_ms {
             return Ok(());
         }

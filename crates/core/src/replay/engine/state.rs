@@ -34,6 +34,8 @@ pub(super) struct State {
     pub(super) evicts_senders: bool,
     /// For each origin that answered a challenge, the issue time of its answer.
     pub(super) clock_readings: OrderedMap<Did, u64>,
+    /// Transactions from links are fenced up to this issue time; zero without such a fence.
+    pub(super) link_fence_ms: u64,
     pub(super) open: Touched,
 }
 

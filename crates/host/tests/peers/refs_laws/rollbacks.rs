@@ -2,13 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use overlane_core::Did;
 use overlane_core::wire::cbor::Writer;
+use overlane_core::{Class, Did};
+use overlane_peer::SendId;
 use overlane_peer::refs::{
-    Ask, REVOCATIONS_MAX, REVOCATIONS_NAMESPACE, WITNESSED_MAX, WITNESSES_MAX, ticket_digest,
+    Ask, GrantKind, REVOCATIONS_MAX, REVOCATIONS_NAMESPACE, WITNESSED_MAX, WITNESSES_MAX,
+    ticket_digest,
 };
 use overlane_relay::refs::table::Local;
 use overlane_relay::refs::wire::{Hardness, Reason};
+use overlane_storage_native::testkit::MemoryStore;
 
 use crate::refs_laws::SECRET;
 use crate::refs_laws::fixture::{Net, broken, did, object};
@@ -102,6 +105,85 @@ fn law_a_witness_makes_a_reverted_owner_revoke_again() {
             [SECRET, DROPPED, KEPT].map(|secret| broken(&net.redeem(1, 0, secret)).is_some());
         assert_eq!(refused, [true, true, false]);
     }
+}
+
+#[test]
+fn law_a_reverted_node_learns_it_once_and_admits_no_repeat() {
+    let mut net = Net::new(2, 0);
+    let snapshot = net.nodes[0].refs.rows.clone();
+    // The marks travel in another class, so only the fence can refuse a repeat in this one.
+    let single = net.send(1, did(0), Class::Storage, b"once");
+    net.run_for(1_000);
+    // Both ends have stored the mark, so a restart proves nothing.
+    for node in [1, 0] {
+        net.crash(node, false);
+        net.run_for(1_000);
+    }
+    assert_eq!(net.references(0).reverted_ms(), None);
+
+    net.nodes[0].refs.rows = snapshot;
+    net.nodes[0].store = MemoryStore::new();
+    net.crash(0, false);
+    net.run_for(1_000);
+    let reverted_ms = net.references(0).reverted_ms();
+    assert!(reverted_ms.is_some());
+    net.crash(0, false);
+    net.run_for(1_000);
+    assert_eq!(net.references(0).reverted_ms(), reverted_ms);
+
+    let signed = net.nodes[1].sent[&single].clone().unwrap().signed;
+    let now = net.now(1);
+    net.peer(1).offer_again(SendId(1_000), &signed, None, now);
+    net.drain(1);
+    net.send(1, did(0), Class::Application, b"new");
+    net.run_for(1_000);
+    let taken = Vec::from_iter(net.nodes[0].taken.iter().map(|taken| &taken.body[..]));
+    assert_eq!(taken, [&b"once"[..], b"new"]);
+    assert_eq!(net.peer(0).counters().refused["replay/fenced"], 1);
+}
+
+#[test]
+fn law_a_peer_cannot_invent_a_mark() {
+    let mut net = Net::new(2, 0);
+    let mut returned = Writer::new();
+    returned.array(2).uint(3).array(3).uint(1);
+    returned.uint(net.now_ms).value(&[7_u8; 16]);
+    net.send_in(1, did(0), REVOCATIONS_NAMESPACE, returned.as_bytes());
+    net.run_for(1_000);
+    assert_eq!(net.references(0).counters().stale, 0, "it was decoded");
+    assert_eq!(net.references(0).reverted_ms(), None);
+}
+
+#[test]
+fn law_a_witness_returns_only_the_grants_that_have_ended() {
+    const KIND: GrantKind = GrantKind::Invitation;
+    let set_grants = |net: &mut Net, grants: &[[u8; 32]]| {
+        let now = net.now(0);
+        net.peer(0).update_references(now, |references| {
+            references.set_grants(KIND, grants.iter().copied());
+        });
+        net.drain(0);
+        net.run_for(1_000);
+    };
+    let revived = |net: &mut Net| net.peer(0).references_mut().unwrap().poll_revived(KIND);
+    let (mut net, ended, kept) = (Net::new(2, 0), [1; 32], [2; 32]);
+    set_grants(&mut net, &[ended, kept]);
+    let snapshot = net.nodes[0].refs.rows.clone();
+    set_grants(&mut net, &[kept]);
+
+    net.nodes[0].refs.rows = snapshot;
+    // The first run ends before it has revoked the grant again.
+    for _ in 0..2 {
+        net.crash(0, false);
+        set_grants(&mut net, &[ended, kept]);
+        assert_eq!([revived(&mut net), revived(&mut net)], [Some(ended), None]);
+    }
+    set_grants(&mut net, &[kept]);
+    let reverted_ms = net.references(0).reverted_ms();
+    net.crash(0, false);
+    set_grants(&mut net, &[kept]);
+    assert_eq!(revived(&mut net), None);
+    assert_eq!(net.references(0).reverted_ms(), reverted_ms);
 }
 
 #[test]

@@ -25,6 +25,7 @@ pub(super) struct Actor {
     pub(super) name: &'static str,
     pub(super) account: Account,
     pub(super) home: Home,
+    has_references: bool,
     running: Option<Running>,
 }
 
@@ -47,6 +48,15 @@ impl Actor {
         Ok(actor)
     }
 
+    /// Like [`start`](Self::start), but without a reference store. Such a node sends no notices to its witnesses, so its
+    /// streams carry only the transactions of the story.
+    pub(super) async fn start_quiet(name: &'static str, folder: &Path) -> Result<Self, Failure> {
+        let mut actor = Self::new(name, folder)?;
+        actor.has_references = false;
+        actor.restart().await?;
+        Ok(actor)
+    }
+
     /// Creates a stopped node in its own folder.
     pub(super) fn new(name: &'static str, folder: &Path) -> Result<Self, Failure> {
         let account = new_account()?;
@@ -60,6 +70,7 @@ impl Actor {
             name,
             account,
             home,
+            has_references: true,
             running: None,
         })
     }
@@ -67,14 +78,16 @@ impl Actor {
     /// Starts the node from its stored state.
     pub(super) async fn restart(&mut self) -> Result<(), Failure> {
         let store = self.home.open_store(Config::default().store)?;
-        let node = Node::builder()
+        let mut node = Node::builder()
             .network(NETWORK)
             .open_network(true)
             .account(self.account.clone())
             .store(store)
             .embedded_logs_store(self.home.open_groups()?)
-            .refs_store(self.home.open_references()?)
             .queue_store(self.home.open_queues()?);
+        if self.has_references {
+            node = node.refs_store(self.home.open_references()?);
+        }
         let node = node.spawn().await?;
         let events = node.events();
         self.running = Some(Running { node, events });

@@ -80,9 +80,9 @@ struct Signed {
 
 impl Story {
     async fn begin(folder: &std::path::Path, narrator: &mut Narrator<'_>) -> Result<Self, Failure> {
-        let alice = Actor::start("alice", folder).await?;
-        let bob = Actor::start("bob", folder).await?;
-        let carol = Actor::start("carol", folder).await?;
+        let alice = Actor::start_quiet("alice", folder).await?;
+        let bob = Actor::start_quiet("bob", folder).await?;
+        let carol = Actor::start_quiet("carol", folder).await?;
         narrator.say("\nReplayed and forged messages are refused\n")?;
         narrator.say("started three nodes, each with its own account and store:")?;
         for actor in [&alice, &bob, &carol] {

@@ -6,8 +6,10 @@ use std::sync::{Arc, Mutex};
 use overlane_node::home::Home;
 use overlane_node::membership::{InviteOptions, Membership, MembershipError, MembershipStore};
 use overlane_node::{Node, NodeBuilder};
+use overlane_runtime::internal::Internals;
 use serde_json::{Value, json};
 
+use crate::interrupted::copy;
 use crate::private_overlay::{Host, until};
 
 /// The findings of `doctor` about restored access, one a line.
@@ -137,6 +139,59 @@ fn law_a_restored_owner_serves_nobody_until_it_is_confirmed() {
         output(&ann, "group log team").contains("secret")
     });
     assert_eq!(output(&owner, "recv --timeout 1"), "");
+}
+
+#[test]
+#[ignore = "slow"]
+fn law_a_reverted_owner_revives_no_ticket_and_no_token() {
+    let mut owner = Host::running(&["--private"]);
+    let ann = Host::member_of(&owner);
+    let [revoked, used, kept] = [(); 3].map(|()| owner.invite(&[]));
+    let shared = owner.invite(&["--uses", "9", "--shared"]);
+    let token = |added: Value| added["token"].as_str().expect("a token").to_owned();
+    let [replaced, untouched] = ["old", "same"].map(|app| token(owner.ok(&["app", "add", app])));
+    owner.stop();
+    let snapshot = owner.place.dir.path().join("snapshot");
+    copy(&owner.place.home(), &snapshot);
+
+    owner.ok(&["app", "new-token", "old"]);
+    owner.start(&[]);
+    owner.ok(&["member", "revoke", &revoked]);
+    owner.ok(&["member", "revoke", &shared]);
+    Host::running(&[]).ok(&["join", &used]);
+    // The reports to the witness precede this message on their link.
+    owner.tells(&ann, "one");
+    owner.tells(&ann, "two");
+    owner.stop();
+
+    // It starts from the same image every time.
+    for _ in 0..2 {
+        copy(&snapshot, &owner.place.home());
+        owner.start(&[]);
+        until("only one invitation is left", || {
+            let invitations = owner.ok(&["member", "list"])["invitations"].take();
+            let invitations = invitations.as_array().expect("invitations").iter();
+            invitations.filter(|it| it["state"] == "open").count() == 1
+        });
+        owner.tells(&ann, "it works unattended");
+        owner.stop();
+    }
+    owner.start(&[]);
+    for ticket in [&revoked, &used, &shared] {
+        let guest = Host::running(&[]);
+        guest.cannot_join(ticket, "overlay/invitation_revoked");
+    }
+    Host::running(&[]).ok(&["join", &kept]);
+    owner.stop();
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    runtime.block_on(async {
+        let node = Node::open(owner.place.home()).await.expect("a node");
+        for (token, works) in [(replaced, false), (untouched, true)] {
+            let app = node.app_of_token(&token).await.expect("an answer");
+            assert_eq!(app.is_some(), works);
+        }
+        node.shutdown().await;
+    });
 }
 
 #[test]

@@ -71,6 +71,28 @@ fn assert_noticed(kind: &str, harm: impl FnOnce(&Place)) -> Pair {
 
 #[test]
 #[ignore = "slow"]
+fn cli_a_reverted_home_sets_the_fence_and_still_gets_its_mail() {
+    let mut pair = Pair::linked();
+    assert_eq!(pair.receiver.running.terminate(), Some(0));
+    let snapshot = pair.there.dir.path().join("snapshot");
+    copy(&pair.there.home(), &snapshot);
+    pair.receiver = pair.there.daemon();
+    pair.link();
+    pair.transact(&["once", "--keep", "kept"]);
+    assert_eq!(pair.take()["text"], "once");
+    assert_eq!(pair.receiver.running.terminate(), Some(0));
+    pair.transact(&["waiting mail", "--wait", "0"]);
+
+    copy(&snapshot, &pair.there.home());
+    pair.receiver = pair.there.daemon();
+    pair.link();
+    assert_eq!(pair.take()["text"], "waiting mail");
+    assert_eq!(pair.receiver.running.terminate(), Some(0));
+    assert_safe(&mut pair);
+}
+
+#[test]
+#[ignore = "slow"]
 fn cli_a_deleted_replay_store_is_noticed() {
     for kind in ["journal", "files"] {
         let old = |place: &Place| place.dir.path().join("old");
