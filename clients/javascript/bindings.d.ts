@@ -63,6 +63,8 @@ export interface WebNode {
   cancelAll(to: string): Promise<{ messages: number; unconfirmed: number }>;
   retry(id: string): Promise<SendStatus>;
   retryAll(to: string, options: { unconfirmed?: boolean }): Promise<{ messages: number; unconfirmed: number }>;
+  discard(id: string): Promise<{ messages: number; unconfirmed: number }>;
+  discardAll(to: string): Promise<{ messages: number; unconfirmed: number }>;
   outbox(options: { to?: string; failed?: boolean; after?: string; limit?: number }): Promise<SendStatus[]>;
   receipt(id: string, signal?: AbortSignal): Promise<Bytes>;
   receive(

@@ -229,6 +229,22 @@ export class OverlaneNode {
   }
 
   /**
+   * Deletes the kept body of an expired or unconfirmed message. `messages` counts the deleted bodies.
+   * @param {string} id
+   */
+  discard(id) {
+    return call(() => this.#node.discard(id));
+  }
+
+  /**
+   * Deletes all kept bodies for a destination. Pending messages stay.
+   * @param {string} to
+   */
+  discardAll(to) {
+    return call(() => this.#node.discardAll(to));
+  }
+
+  /**
    * Lists pending messages or, with `failed`, those that ended undelivered. `after` takes the last id of a page.
    * @param {{ to?: string, failed?: boolean, after?: string, limit?: number }} [options]
    */

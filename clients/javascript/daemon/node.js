@@ -355,6 +355,24 @@ export class OverlaneNode {
   }
 
   /**
+   * Deletes the kept body of an expired or unconfirmed message. `messages` counts the deleted bodies.
+   * @param {string} id
+   * @returns {Promise<{ messages: number, unconfirmed: number }>}
+   */
+  discard(id) {
+    return this.#api.call("POST", `${outboxPath(id)}/discard`);
+  }
+
+  /**
+   * Deletes all kept bodies for a destination. Pending messages stay.
+   * @param {string} to
+   * @returns {Promise<{ messages: number, unconfirmed: number }>}
+   */
+  discardAll(to) {
+    return this.#api.call("POST", "/v1/outbox/discard", { query: { to } });
+  }
+
+  /**
    * Lists pending messages or, with `failed`, those that ended undelivered. `after` takes the last id of a page.
    * @param {{ to?: string, failed?: boolean, after?: string, limit?: number }} [options]
    * @returns {Promise<SendStatus[]>}

@@ -217,6 +217,7 @@ def test_the_command_line_s_options(node: Node) -> None:
     assert (node.inspect(sent.id), node.retry(found)) == (None, 0)
     pending = node.send("ab" * 20, "never")
     assert [status.id for status in node.outbox(to=pending.to)] == [pending.id]
+    assert node.discard(pending.id) == node.discard_all(pending.to) == Tally(0, 0)
     assert node.resend_all(pending.to) == Tally(0, 0) and node.cancel_all(pending.to).messages == 1
     with node.consume(lambda request: node.reply_error(request, "no"), namespace="options"), fails("request/failed"):
         node.request("self", "", namespace="options", timeout=60)

@@ -122,30 +122,68 @@ impl<T: Field> Field for Vec<T> {
 
 /// Declares a struct that is encoded as the array of its fields. Changing the fields changes a
 /// stored or wire format.
+///
+/// The optional fields in a second block came later. The array ends before them while all are `None`.
 macro_rules! record {
     ($(#[$meta:meta])* $vis:vis struct $name:ident {
         $($(#[$field_meta:meta])* $field_vis:vis $field:ident: $type:ty,)*
-    }) => {
+    } $(later {
+        $($(#[$later_meta:meta])* $later_vis:vis $later:ident: $later_type:ty,)*
+    })?) => {
         $(#[$meta])* $vis struct $name {
             $($(#[$field_meta])* $field_vis $field: $type,)*
+            $($($(#[$later_meta])* $later_vis $later: $later_type,)*)?
+        }
+
+        impl $name {
+            const FIRST_FIELDS: usize = [$(stringify!($field)),*].len();
+            const ALL_FIELDS: usize = [$(stringify!($field),)* $($(stringify!($later),)*)?].len();
+
+            fn encoded_fields(&self) -> usize {
+                $($(if self.$later.is_some() {
+                    return Self::ALL_FIELDS;
+                })*)?
+                Self::FIRST_FIELDS
+            }
         }
 
         impl $crate::codec::Field for $name {
             fn size_hint(&self) -> usize {
                 1 $(+ $crate::codec::Field::size_hint(&self.$field))*
+                    $($(+ $crate::codec::Field::size_hint(&self.$later))*)?
             }
 
             fn write(&self, writer: &mut $crate::codec::Writer) {
-                writer.array([$(stringify!($field)),*].len());
+                let fields = self.encoded_fields();
+                writer.array(fields);
                 $($crate::codec::Field::write(&self.$field, writer);)*
+                $(if fields == Self::ALL_FIELDS {
+                    $($crate::codec::Field::write(&self.$later, writer);)*
+                })?
             }
 
             fn read(
                 reader: &mut $crate::codec::Reader<'_>,
                 source: &bytes::Bytes,
             ) -> Result<Self, $crate::codec::CborError> {
-                reader.expect_array([$(stringify!($field)),*].len())?;
-                Ok(Self { $($field: $crate::codec::Field::read(reader, source)?,)* })
+                let at = reader.at();
+                let fields = reader.array()?;
+                let invalid = || $crate::codec::Reader::invalid(at, stringify!($name));
+                if ![Self::FIRST_FIELDS, Self::ALL_FIELDS].contains(&fields) {
+                    return Err(invalid());
+                }
+                let value = Self {
+                    $($field: $crate::codec::Field::read(reader, source)?,)*
+                    $($($later: if fields == Self::ALL_FIELDS {
+                        $crate::codec::Field::read(reader, source)?
+                    } else {
+                        None
+                    },)*)?
+                };
+                if value.encoded_fields() != fields {
+                    return Err(invalid());
+                }
+                Ok(value)
             }
         }
     };

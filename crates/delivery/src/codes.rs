@@ -97,6 +97,13 @@ pub const ENTRIES: &[Entry] = &[
         "raise `--timeout`, or keep the node running between requests",
     ),
     entry(
+        "delivery/lost",
+        "The message was delivered, but the destination's home has since gone back to a time before \
+         it. A consumer may have processed it first.",
+        "send it again with the same idempotency key; it then arrives under its first id, so a \
+         consumer that has processed it can skip it",
+    ),
+    entry(
         "delivery/no_answer",
         "The destination has a link to this node but has not acknowledged the message yet. The line \
          is slow, or the destination is busy or paused. The message stays in the outbox.",
@@ -132,7 +139,8 @@ pub const ENTRIES: &[Entry] = &[
     entry(
         "delivery/not_retryable",
         "The outbox has no body to send again. It keeps those of expired and unconfirmed messages \
-         for 7 days, unless pending messages or the disk need the room.",
+         until they are discarded, or pending messages or the disk need the room. With a time to live \
+         other than the default, it keeps them for 7 days.",
         "`{overlane} outbox show ID` shows the state; if the message did not arrive, send it again",
     ),
     entry(

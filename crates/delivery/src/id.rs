@@ -1,4 +1,7 @@
 //! Message ids.
+//!
+//! Invariant: a new message never gets a used id. A home that goes back in time reuses offsets, so an id also depends on
+//! the [term](crate::lineage) of the run that accepted the message.
 
 use std::fmt;
 use std::str::FromStr;
@@ -6,6 +9,7 @@ use std::str::FromStr;
 use overlane_core::{Did, TransactionDigest};
 
 use crate::codec::record;
+use crate::lineage::LEGACY;
 use crate::{DeliveryError, LeaseToken};
 
 /// Names a conversation. It is a hash over both ends, so no sender can use another's ids.
@@ -23,6 +27,44 @@ pub(crate) fn conversation_id(origin: Did, destination: Did, epoch: u64) -> Conv
         .first_chunk()
         .copied()
         .unwrap_or_default()
+}
+
+/// The bytes that all ids of a conversation begin with. Other conversations rarely share them.
+pub(crate) fn prefix_of(conversation: &ConversationId) -> &[u8; 4] {
+    conversation.first_chunk().unwrap_or(&[0; 4])
+}
+
+/// The first part of the ids of one run's messages, given the [name](crate::lineage::name) of its term.
+pub(crate) fn run_id(conversation: ConversationId, term_name: u64) -> ConversationId {
+    if term_name <= LEGACY {
+        return conversation;
+    }
+    let mut hasher = blake3::Hasher::new_derive_key("overlane run id");
+    let hash = hasher
+        .update(&conversation)
+        .update(&term_name.to_be_bytes())
+        .finalize();
+    let [a, b, c, d] = *prefix_of(&conversation);
+    let [e, f, g, h, i, j, k, l, ..] = *hash.as_bytes();
+    [a, b, c, d, e, f, g, h, i, j, k, l]
+}
+
+record! {
+    /// What a destination derives a message's id from.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+    pub(crate) struct Origin {
+        pub(crate) epoch: u64,
+        /// As for [`run_id`].
+        pub(crate) term_name: u64,
+        pub(crate) offset: u64,
+    }
+}
+
+impl Origin {
+    pub(crate) fn id(self, from: Did, to: Did) -> MessageId {
+        let conversation = conversation_id(from, to, self.epoch);
+        MessageId::new(run_id(conversation, self.term_name), self.offset)
+    }
 }
 
 record! {
@@ -49,7 +91,7 @@ impl MessageId {
         Self::new(self.conversation, offset | ((failed as u64) << 63))
     }
 
-    /// Whether both messages are in one conversation, and so arrive in the order of their ids.
+    /// Whether both messages are of one run and conversation, and so arrive in the order of their ids.
     pub fn shares_order(self, other: Self) -> bool {
         self.conversation == other.conversation
     }

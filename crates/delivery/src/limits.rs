@@ -16,7 +16,8 @@ pub const TTL_DEFAULT_MS: u64 = 7 * DAY_MS;
 pub const TTL_MAX_MS: u64 = 30 * DAY_MS;
 
 /// How long idempotency keys and final states are remembered, at least. A key is also kept while
-/// its message is pending. An expired body is kept this long if there is room.
+/// its message is pending. An expired body is kept this long if there is room, unless it had the default time to live:
+/// that one stays until it is retried or discarded.
 pub const REMEMBERED_MS: u64 = 7 * DAY_MS;
 
 /// The longest idempotency key.

@@ -14,11 +14,12 @@ use std::ops::Range;
 
 use overlane_core::identity::CLOCK_SKEW_MS;
 
-use crate::Source;
 use crate::codec::{numbered, record};
 use crate::held_mail::Tag;
+use crate::id::{ConversationId, run_id};
 use crate::skip::Skip;
 use crate::wire::{POSITION_END, Record};
+use crate::{MessageId, Source};
 
 /// Stands for the term of offsets that came without one.
 pub(crate) const UNKNOWN: u64 = 0;
@@ -42,7 +43,7 @@ pub(crate) const SKIPS_MAX: usize = 4;
 pub(crate) const ENTRY_BYTES: usize = 19;
 
 /// The largest lineage of a bundle with one page. Further pages pay for their entries.
-pub(crate) const LINEAGE_BYTES: usize = 58 + (LEADING_TERMS_MAX + 1 + 2 * SKIPS_MAX) * ENTRY_BYTES;
+pub(crate) const LINEAGE_BYTES: usize = 67 + (LEADING_TERMS_MAX + 1 + 2 * SKIPS_MAX) * ENTRY_BYTES;
 
 /// Extents in one proof, which fits in a mail.
 pub(crate) const EXTENTS_MAX: usize = 512;
@@ -77,6 +78,9 @@ record! {
         /// What the destination must skip in other epochs before it takes the bundle, each with
         /// the offset that it has acknowledged there.
         pub(crate) skips: Vec<(Skip, u64)>,
+    } later {
+        /// The offset from which ids depend on terms. The messages before it were stored with their ids.
+        pub(crate) named_from: Option<u64>,
     }
 }
 
@@ -119,6 +123,16 @@ impl Lineage {
     pub(crate) fn term_at(&self, offset: u64) -> (u64, u64) {
         let (term, end) = entry_at(&self.terms, offset);
         (term.unwrap_or(UNKNOWN), end)
+    }
+
+    /// The id of the message at an offset of a conversation.
+    pub(crate) fn id_at(&self, conversation: ConversationId, offset: u64) -> MessageId {
+        let term = if self.named_from.is_some_and(|from| from <= offset) {
+            self.term_at(offset).0
+        } else {
+            UNKNOWN
+        };
+        MessageId::new(run_id(conversation, name(term)), offset)
     }
 
     /// Whether a message's time to live has passed, however the clocks differ within their bound.
@@ -282,12 +296,6 @@ pub(crate) fn name(term: u64) -> u64 {
 /// accept them. Without the term, nobody can test a guess of the body against it.
 pub(crate) fn digest(term: u64, body: &[u8]) -> Option<u64> {
     (term > LEGACY).then(|| derive(1, term, body))
-}
-
-/// How a reply names the term of its request, given the term's [`name`]. It takes the place of a file name, which
-/// older callers ignore.
-pub(crate) fn reply_tag(name: u64) -> Option<String> {
-    (name > LEGACY).then(|| format!("{name:x}"))
 }
 
 /// Identifies a record that came without a term.

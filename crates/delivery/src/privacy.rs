@@ -21,7 +21,7 @@ const _: () = assert!(HASH_BYTES < size_of::<Did>());
 
 /// The tables that hold no part of a message and no secret. The depths of the queues can be read
 /// from these alone.
-const BOOKKEEPING: [Table; 20] = [
+const BOOKKEEPING: [Table; 21] = [
     Table::Version,
     Table::Restored,
     Table::Outgoing,
@@ -32,6 +32,7 @@ const BOOKKEEPING: [Table; 20] = [
     Table::Clock,
     Table::Undated,
     Table::ExpiredBytes,
+    Table::Evicted,
     Table::App,
     Table::LastApp,
     Table::AppTotals,

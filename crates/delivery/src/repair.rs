@@ -165,7 +165,7 @@ impl QueueRepair {
         let may_lack_subscriptions = Subscriptions::repair(&mut rows, lost, lost_keys)?;
         // A key counts only while its fan-out exists.
         let may_lack_fanouts =
-            lost_in(Table::Fanout, &[], lost) && rows.first_key(Table::Key)?.is_some();
+            lost_in(Table::Fanout, &[], lost) && rows.first_key(Table::Key, &[])?.is_some();
         rows.commit()?;
         let losses = QueueLosses {
             received: received.lost,

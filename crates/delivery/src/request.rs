@@ -75,6 +75,10 @@ pub enum Request {
         /// Also retry messages that may have arrived, and so may arrive twice.
         unconfirmed: bool,
     },
+    /// Delete the kept body of an expired or unconfirmed message, or those of a `SendMany`. Answered with `Tally`.
+    Discard(MessageId),
+    /// Delete all kept bodies for a destination, and end the warnings about its messages. Answered with `Tally`.
+    DiscardAll(Did),
     /// List sent messages by id. Answered with `Statuses`.
     ListOutbox {
         /// Only those to this destination.
@@ -193,7 +197,7 @@ pub enum Request {
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[non_exhaustive]
 pub struct Tally {
-    /// Messages that it cancelled or retried.
+    /// Messages that it cancelled, retried or discarded.
     pub messages: u64,
     /// Messages that may have arrived. A retry leaves them out unless it is asked not to.
     pub unconfirmed: u64,

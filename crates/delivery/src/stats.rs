@@ -103,6 +103,19 @@ pub struct FailingMessage {
     pub stuck: bool,
 }
 
+/// Delivered messages that one destination has lost, and that were not sent again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize))]
+#[non_exhaustive]
+pub struct LossStats {
+    /// The destination.
+    pub to: Did,
+    /// Their number.
+    pub messages: u64,
+    /// The first that was found lost.
+    pub first: crate::MessageId,
+}
+
 /// The state of the outbox and the receive queue.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
@@ -113,6 +126,10 @@ pub struct QueueStats {
     /// Bytes of expired and unconfirmed messages that can be retried. They are evicted when pending
     /// messages need the room.
     pub expired_bytes: u64,
+    /// Such messages with the default time to live that were evicted, by destination. Discarding its messages resets a count.
+    pub evicted: Vec<(Did, u64)>,
+    /// The losses that were found since the node started.
+    pub lost: Vec<LossStats>,
     /// Destinations with pending messages, oldest first.
     pub destinations: Vec<DestinationStats>,
     /// The receive queue, leased and parked messages included.

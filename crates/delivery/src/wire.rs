@@ -169,6 +169,9 @@ record! {
         pub rejected: Option<u64>,
         /// The nonce of the probe that this answers.
         pub echo: Option<u64>,
+    } later {
+        /// The start and end of offsets that the receiver had acknowledged, and has lost since.
+        pub lost: Option<(u64, u64)>,
     }
 }
 
@@ -181,6 +184,7 @@ impl Ack {
             flow,
             rejected: None,
             echo: None,
+            lost: None,
         }
     }
 
@@ -198,6 +202,8 @@ record! {
         pub epoch: u64,
         /// Returned in [`Ack::echo`].
         pub nonce: u64,
+        /// As in [`Bundle::acked`]. Zero if the receiver may have evicted the conversation.
+        pub acked: u64,
     }
 }
 

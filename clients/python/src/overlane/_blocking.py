@@ -191,6 +191,8 @@ class Node:
     resend = _blocking(AsyncNode.resend)
     outbox = _blocking(AsyncNode.outbox)
     cancel_all = _blocking(AsyncNode.cancel_all)
+    discard = _blocking(AsyncNode.discard)
+    discard_all = _blocking(AsyncNode.discard_all)
     resend_all = _blocking(AsyncNode.resend_all)
     request = _blocking(AsyncNode.request)
     receive = _blocking(AsyncNode.receive)

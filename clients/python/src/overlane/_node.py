@@ -218,6 +218,14 @@ class AsyncNode:
         """Sends the expired messages to a peer again, in order. Those that may have arrived need `unconfirmed`."""
         return parse(Tally, await self._api.call("POST", "/v1/outbox/retry", {"to": to, "unconfirmed": unconfirmed}))
 
+    async def discard(self, id: str) -> Tally:
+        """Deletes the kept body of an expired or unconfirmed message."""
+        return parse(Tally, await self._api.call("POST", f"{_outbox_path(id)}/discard"))
+
+    async def discard_all(self, to: str) -> Tally:
+        """Deletes all kept bodies for a peer. Pending messages stay."""
+        return parse(Tally, await self._api.call("POST", "/v1/outbox/discard", {"to": to}))
+
     async def request(
         self,
         to: str,

@@ -204,7 +204,7 @@ class QueuedMessage:
 
 @dataclass(slots=True)
 class Tally:
-    """The result of `cancel_all` and `resend_all`."""
+    """The result of `cancel_all`, `resend_all`, `discard` and `discard_all`."""
 
     messages: int
     unconfirmed: int

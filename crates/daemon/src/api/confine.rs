@@ -57,6 +57,8 @@ const MESSAGING: &[(&str, &str)] = &[
     ("GET", "/v1/outbox/{id}"),
     ("DELETE", "/v1/outbox/{id}"),
     ("POST", "/v1/outbox/{id}/retry"),
+    ("POST", "/v1/outbox/discard"),
+    ("POST", "/v1/outbox/{id}/discard"),
     ("POST", "/v1/request"),
     ("POST", "/v1/reply"),
     ("POST", "/v1/live"),

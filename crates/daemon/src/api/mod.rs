@@ -203,7 +203,7 @@ pub use overlay::{
 };
 pub use queue_status::{
     AppDepthReport, AppReport, BacklogReport, DeliveryReport, DepthReport, FailingReport,
-    SkipReport,
+    LossReport, SkipReport,
 };
 pub use reference_peers::{ReferencePeerReport, ReferencePeersReport, ReleasePeerRequest};
 pub use references::{

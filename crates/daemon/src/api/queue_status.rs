@@ -59,11 +59,29 @@ pub struct DeliveryReport {
     /// Bytes of expired and unconfirmed messages that can be retried.
     #[serde(default)]
     pub expired_bytes: u64,
+    /// How many such messages were evicted for lack of room, by destination. Discarding its messages resets a count.
+    #[serde(default)]
+    pub evicted: BTreeMap<String, u64>,
+    /// The delivered messages that were found lost since the node started, and not sent again.
+    #[serde(default)]
+    pub lost: Vec<LossReport>,
     /// Senders that have given up messages in the last 7 days that the node has run, latest first.
     #[serde(default)]
     pub skipped: Vec<SkipReport>,
     /// Event counts since the node started.
     pub counters: BTreeMap<String, u64>,
+}
+
+/// Delivered messages that one destination has lost, because its home went back in time.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct LossReport {
+    /// The destination's DID.
+    pub to: String,
+    /// Their number.
+    pub messages: u64,
+    /// The id of the first that was found lost.
+    pub first: String,
 }
 
 /// A failed message that later ones of its sender and namespace wait behind.
@@ -286,6 +304,16 @@ impl From<QueueStats> for DeliveryReport {
             apps: stats.apps.iter().map(AppReport::from).collect(),
             disk_full: stats.disk_full,
             expired_bytes: stats.expired_bytes,
+            evicted: stats
+                .evicted
+                .iter()
+                .map(|(to, messages)| (to.to_string(), *messages))
+                .collect(),
+            lost: Vec::from_iter(stats.lost.iter().map(|loss| LossReport {
+                to: loss.to.to_string(),
+                messages: loss.messages,
+                first: loss.first.to_string(),
+            })),
             skipped: Vec::from_iter(stats.skipped.iter().map(|skip| SkipReport {
                 from: skip.from.to_string(),
                 messages: skip.messages,

@@ -210,6 +210,16 @@ impl Queues {
                     return Ok(Some(Response::Messages(Vec::new())));
                 }
             }
+            &mut Request::Discard(message) => {
+                let own = self.outbox.app_of(message);
+                if own.or(self.outbox.app_of_fanout(&mut self.cx, message)?) != app {
+                    return Err(DeliveryError::Unknown(message));
+                }
+            }
+            &mut Request::DiscardAll(to) => {
+                self.outbox.begin_bulk(id, to, app, Operation::Discard);
+                return Ok(None);
+            }
             &mut Request::CancelAll(to) => {
                 self.outbox.begin_bulk(id, to, app, Operation::Cancel);
                 return Ok(None);

@@ -33,7 +33,15 @@ impl Queues {
             return self.outputs.push_back(Output::Response(id, response));
         }
         self.unanswered.insert(id);
-        let served = self.serve(id, request).transpose();
+        let served = match self.outbox.locate(&mut self.cx, &mut request) {
+            Ok(()) => self.serve(id, request).transpose(),
+            // A staged response would have its id taken for a position.
+            Err(error @ DeliveryError::Unknown(_)) => {
+                self.unanswered.remove(&id);
+                return self.outputs.push_back(Output::Response(id, Err(error)));
+            }
+            Err(error) => Some(Err(error)),
+        };
         if let Some(Err(error)) = served.map(|response| self.stage(id, response)) {
             self.fail(error);
         }
@@ -138,6 +146,11 @@ impl Queues {
             Request::Retry(message) => Some(one(outbox.retry(cx, message)?)),
             Request::RetryAll { to, unconfirmed } => {
                 outbox.begin_bulk(id, to, None, Operation::Retry(unconfirmed));
+                None
+            }
+            Request::Discard(message) => Some(Response::Tally(outbox.discard(cx, message)?)),
+            Request::DiscardAll(to) => {
+                outbox.begin_bulk(id, to, None, Operation::Discard);
                 None
             }
             Request::SendPiped(position, to, messages) => {

@@ -1,11 +1,11 @@
-//! Cancels, retries or moves everything for one destination, a few pages in each commit.
+//! Cancels, retries, discards or moves everything for one destination, a few pages in each commit.
 
 use std::collections::VecDeque;
 
 use overlane_core::Did;
 
-use super::Outbox;
-use super::expired::{ExpiredPage, unretried};
+use super::expired::{self, ExpiredPage, unretried};
+use super::{Outbox, eviction};
 use crate::id::ConversationId;
 use crate::machine::Context;
 use crate::rows::{Stored, Table};
@@ -19,6 +19,7 @@ pub(crate) enum Operation {
     Cancel,
     /// With `true`, also messages that may have arrived.
     Retry(bool),
+    Discard,
     Move {
         to: Did,
         unconfirmed: bool,
@@ -66,7 +67,9 @@ impl Outbox {
     /// Whether the pending messages to a destination are being cancelled or moved.
     pub(super) fn is_cancelling(&self, to: Did) -> bool {
         let mut all = self.bulk.iter();
-        all.any(|bulk| bulk.to == to && !matches!(bulk.operation, Operation::Retry(_)))
+        all.any(|bulk| {
+            bulk.to == to && matches!(bulk.operation, Operation::Cancel | Operation::Move { .. })
+        })
     }
 
     pub(super) fn advance_bulk(&mut self, cx: &mut Context) -> Stored {
@@ -88,6 +91,7 @@ impl Outbox {
                     self.move_page(cx, &mut bulk, (id, end), to, unconfirmed)
                 }
                 Operation::Cancel => self.cancel_page(cx, &mut bulk, id, end),
+                Operation::Discard => discard_page(cx, &mut bulk, id, end),
                 Operation::Retry(all) => self.retry_page(cx, &mut bulk, (id, end), all),
             };
             match stepped {
@@ -165,4 +169,24 @@ impl Outbox {
         bulk.tally.unconfirmed += if certain { 0 } else { count };
         Ok(Some(last + 1))
     }
+}
+
+/// Like [`cancel_page`](Outbox::cancel_page).
+fn discard_page(
+    cx: &mut Context,
+    bulk: &mut Bulk,
+    id: ConversationId,
+    end: u64,
+) -> Result<Option<u64>, DeliveryError> {
+    let row = cx
+        .rows
+        .seek::<ExpiredPage>(Table::Expired, &id, bulk.from)?;
+    let Some((last, row)) = row.filter(|_| bulk.from < end) else {
+        eviction::forget(cx, id);
+        cx.peers.losses.remove(&bulk.to);
+        return Ok(None);
+    };
+    bulk.tally.messages += unretried(cx, id, &row)?.len() as u64;
+    expired::evict(cx, &Table::Expired.at(&id, last))?;
+    Ok(Some(last + 1))
 }

@@ -10,12 +10,12 @@ use overlane_core::identity::CLOCK_SKEW_MS;
 
 use super::conversation::{Conversation, Ended};
 use super::{expired, shared};
+use crate::SendState;
 use crate::lineage::{CHECKSUM_BIT, Extent, Fate, Proof, UNKNOWN, digest, name};
 use crate::machine::Context;
 use crate::rows::{Stored, Table};
 use crate::verdict::{Evidence, Identity, SenderView, Verdict, judge};
 use crate::wire::Ack;
-use crate::{MessageId, SendState};
 
 /// What is left of an acknowledgement once its proof is applied.
 #[derive(PartialEq, Eq)]
@@ -33,18 +33,6 @@ impl Conversation {
     pub(super) fn is_restored(&self) -> bool {
         // A backup has both ends of a node's conversation with itself.
         self.progress().sent == u64::MAX && !self.local
-    }
-
-    /// Probes the destination of an idle conversation that this run has not compared with it. By mail,
-    /// finding a rollback would cost the next message a further exchange. A home that is known to have gone back
-    /// compares on every link, because the destination may have come back with its other history.
-    pub(super) fn compare_histories(&mut self, cx: &mut Context) {
-        let is_idle = self.progress().messages == 0 && !self.progress().closed;
-        let may_differ = !self.terms.compared || cx.peers.has_witness();
-        if is_idle && may_differ && !self.is_restored() {
-            self.probe(cx);
-            self.tx.reset(&self.head.progress);
-        }
     }
 
     /// Ends the messages that an acknowledgement decides.
@@ -173,7 +161,7 @@ impl Conversation {
                 if !named {
                     break;
                 }
-                let id = MessageId::new(self.id, offset);
+                let id = self.id_at(cx, offset)?;
                 tracing::warn!(%id, %state, "a message has arrived all the same, because this home has forgotten sending it");
                 expired::mark_unconfirmed(cx, self.id, offset)?;
                 cx.rows

@@ -6,6 +6,7 @@
 use bytes::Bytes;
 use overlane_core::Did;
 
+use super::conversation::Conversation;
 use super::{Outbox, expired, shared};
 use crate::codec::{CborError, Field, Reader, Writer, record};
 use crate::machine::Context;
@@ -100,13 +101,31 @@ impl Outbox {
                     .and_then(|renewal| renewal.state)
                     .filter(|_| id == keyed.id)
                 {
-                    Some(state) => (status.state, status.problem) = (state, None),
+                    Some(state) => (status.state, status.problem) = state.reported(),
                     None => return Err(DeliveryError::Unknown(id)),
                 }
                 Ok(status)
             }
             status => status,
         }
+    }
+
+    /// Whether later messages to a conversation's destination are overdue, or are remembered as failed.
+    pub(super) fn has_unfinished_after(
+        &self,
+        cx: &Context,
+        own: &Conversation,
+        offset: u64,
+    ) -> bool {
+        let mut later = self.to(own.head.to).filter(|other| {
+            other.head.generation >= own.head.generation || other.scope.app != own.scope.app
+        });
+        later.any(|other| {
+            let progress = other.progress();
+            let from = if other.id == own.id { offset } else { 0 };
+            progress.ended_to > progress.known_from.max(from)
+                || (progress.messages > 0 && cx.clock.since_ms(progress.since) > OVERDUE_MS)
+        })
     }
 
     /// A key's timer has fired. Returns whether the key needs another.
@@ -132,16 +151,9 @@ impl Outbox {
                     .state(cx, id.offset)?
                     .filter(|state| state.is_final())
                     .or(state);
-                let mut later = self.to(own.head.to).filter(|other| {
-                    other.head.generation >= own.head.generation || other.scope.app != own.scope.app
-                });
-                let unfinished = later.any(|other| {
-                    let progress = other.progress();
-                    let from = if other.id == own.id { id.offset } else { 0 };
-                    progress.ended_to > progress.known_from.max(from)
-                        || (progress.messages > 0 && cx.clock.since_ms(progress.since) > OVERDUE_MS)
-                });
-                own.progress().low <= id.offset || (unfinished && count < RENEWALS_MAX)
+                own.progress().low <= id.offset
+                    || expired::is_kept(cx, id)?
+                    || (self.has_unfinished_after(cx, own, id.offset) && count < RENEWALS_MAX)
             }
             None => shared::find(cx, id.conversation)?.is_some(),
         };

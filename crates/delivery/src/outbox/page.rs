@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use super::shared::BodyId;
+use crate::TTL_DEFAULT_MS;
 use crate::codec::{CborError, Field, Reader, Writer};
 use crate::wire::{Record, parts};
 
@@ -23,6 +24,11 @@ impl Page {
         self.records
             .first()
             .is_some_and(|record| record.offset < offset)
+    }
+
+    /// Whether its messages stay after their expiry, because their sender has set no other time to live.
+    pub(super) fn is_kept(&self) -> bool {
+        self.expires.saturating_sub(self.accepted) == TTL_DEFAULT_MS
     }
 
     /// The size of the body that it shares, if any.

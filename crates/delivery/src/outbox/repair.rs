@@ -7,6 +7,7 @@ use overlane_core::replay::Now;
 use super::anchor;
 use super::conversation::{Ended, Head};
 use super::expired::ExpiredPage;
+use super::names::stored_id;
 use super::order::Scope;
 use super::page::Page;
 use super::shared::Census;
@@ -14,7 +15,7 @@ use crate::clock::Clock;
 use crate::id::{ConversationId, conversation_id};
 use crate::repair::{MayHaveLost, Missing, lost_in};
 use crate::rows::{Rows, Stored, Table, position};
-use crate::{MessageId, REMEMBERED_MS, SendState, TTL_MAX_MS};
+use crate::{REMEMBERED_MS, SendState, TTL_MAX_MS};
 
 /// Returns how many pending messages are lost, if that is known.
 pub(crate) fn repair(
@@ -195,8 +196,12 @@ fn repair_conversation(
     let unaccounted: Vec<u64> = unaccounted.into_iter().collect();
     for run in unaccounted.chunk_by(|one, next| one + 1 == *next) {
         let last = run.last().copied().unwrap_or_default();
-        let first = MessageId::new(id, run.first().copied().unwrap_or(last));
-        missing.push(Missing::Outgoing(head.to, first, MessageId::new(id, last)));
+        let first = stored_id(rows, id, run.first().copied().unwrap_or(last))?;
+        missing.push(Missing::Outgoing(
+            head.to,
+            first,
+            stored_id(rows, id, last)?,
+        ));
         let ended = Ended {
             state: SendState::Unconfirmed,
             offsets: run.to_vec(),

@@ -39,12 +39,8 @@ impl Resends {
 }
 
 /// Whether an expired page outlasts its timer, because it is still to be sent.
-pub(super) fn is_awaited(cx: &mut Context, key: &[u8]) -> Stored<bool> {
-    Ok(cx.limits.resends_expired
-        && cx
-            .rows
-            .get::<ExpiredPage>(key)?
-            .is_some_and(|row| row.state == SendState::Expired))
+pub(super) fn is_awaited(cx: &Context, row: &ExpiredPage) -> bool {
+    cx.limits.resends_expired && row.state == SendState::Expired
 }
 
 impl Outbox {

@@ -3,12 +3,13 @@
 use overlane_core::Did;
 
 use super::ReceiveQueue;
+use crate::id::conversation_id;
 use crate::label::Role;
 use crate::lineage::Lineage;
 use crate::machine::Context;
 use crate::rows::Stored;
 use crate::wire::{Bundle, Record};
-use crate::{Arrival, Hint};
+use crate::{Arrival, Hint, MessageId};
 
 /// A sender and its epoch.
 type Key = (Did, u64);
@@ -44,8 +45,13 @@ impl ReceiveQueue {
         self.store_bundle(cx, arrival, bundle, lineage, hint)?;
         let end = self.intake.next(key);
         new.retain(|it| it.offset < end && !self.intake.has_passed(key, it.offset));
-        for record in &new {
-            self.requests.add(cx, key, record);
+        for record in new.iter().filter(|record| record.role() == Role::Request) {
+            let conversation = conversation_id(key.0, cx.own, key.1);
+            let id = match lineage {
+                Some(lineage) => lineage.id_at(conversation, record.start()),
+                None => MessageId::new(conversation, record.start()),
+            };
+            self.requests.add(cx, key, id, record);
         }
         new.retain(|it| matches!(it.role(), Role::Reply(..)));
         Ok(new)

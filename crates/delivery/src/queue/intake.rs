@@ -4,6 +4,7 @@ mod answers;
 mod deferred;
 pub(crate) mod dormant;
 mod mail;
+mod naming;
 mod passed;
 mod records;
 mod unplaced;
@@ -24,7 +25,7 @@ use super::refusals::Refusals;
 use crate::apps::UNDECLARED;
 use crate::codec::record;
 use crate::id::{ConversationId, conversation_id};
-use crate::lineage::{Extent, Fate, Lineage, reply_tag};
+use crate::lineage::{Extent, Fate, Lineage};
 use crate::machine::{Context, UNTRACKED};
 use crate::rows::{Stored, Table};
 use crate::skip::Skip;
@@ -36,6 +37,7 @@ use crate::{
 use answers::{Cause, send_answer};
 pub use deferred::MailRequest;
 use deferred::{DeferredMail, Obstacle};
+use naming::has_queued;
 use passed::{NewRuns, Passed};
 use records::{Denied, Share, take_records};
 pub(crate) use unread::note_unread;
@@ -69,6 +71,11 @@ record! {
         partial: Option<Record>,
         /// The stamp of its latest bundle.
         active: u64,
+    } later {
+        /// The id of the incomplete message. One that was stored without it has the id of its offset.
+        partial_id: Option<MessageId>,
+        /// See [`Ack::lost`](crate::wire::Ack::lost). It is kept until its sender has had an acknowledgement beyond it.
+        lost: Option<(u64, u64)>,
     }
 }
 
@@ -88,8 +95,32 @@ impl Incoming {
         ((self.from, self.epoch), (self.next, self.skipped_to))
     }
 
+    /// The id of its incomplete message, which names the rows of the parts.
+    fn partial_id(&self, cx: &Context) -> MessageId {
+        self.partial_id
+            .unwrap_or_else(|| MessageId::new(self.id(cx), self.complete_to()))
+    }
+
+    /// The offset below which every message is complete or was skipped.
+    fn complete_to(&self) -> u64 {
+        self.partial
+            .as_ref()
+            .map_or(self.next, |first| first.offset)
+    }
+
+    /// The lost offsets that a sender must be told of, given what it has had acknowledged.
+    fn loss(&self, acked: u64) -> Option<(u64, u64)> {
+        let unreported = self.lost.filter(|&(_, end)| acked <= end);
+        if acked <= self.next {
+            return unreported;
+        }
+        let first = unreported.map_or(u64::MAX, |(first, _)| first);
+        Some((first.min(self.complete_to()), acked))
+    }
+
     /// Adds its sender to `restore_gaps` if that has had more acknowledged than this store knows.
-    fn report_loss(&self, cx: &mut Context, acked: u64, restore_gaps: &mut OrderedSet<Did>) {
+    fn report_loss(&mut self, cx: &mut Context, acked: u64, restore_gaps: &mut OrderedSet<Did>) {
+        self.lost = self.loss(acked);
         if acked > self.next {
             cx.counters.restore_gaps += 1;
             if restore_gaps.len() < CONVERSATIONS_MAX {
@@ -109,15 +140,22 @@ impl Incoming {
 
     /// Expects an incomplete message again from its start. The caller deletes its parts.
     pub(super) fn forget_partial(&mut self) {
-        self.next = self.partial.take().map_or(self.next, |first| first.offset);
+        self.next = self.complete_to();
+        self.partial = None;
+        self.partial_id = None;
     }
 
     fn drop_partial(&mut self, cx: &mut Context, pages: &mut Pages) -> Stored {
-        let Some(first) = self.partial.take() else {
+        let Some(first) = self.partial.clone() else {
             return Ok(());
         };
-        delete_parts(cx, self.id(cx), first.offset..self.next);
-        self.next = first.offset;
+        let id = self.partial_id(cx);
+        delete_parts(
+            cx,
+            id.conversation,
+            id.offset..id.offset + (self.next - first.offset),
+        );
+        self.forget_partial();
         self.promise_room(cx);
         pages.move_partial(cx, self.from, &first, Move::Back)?;
         pages.charge(cx, self.from, 0, first.message_cost())
@@ -136,8 +174,8 @@ pub(super) struct Intake {
     blocked: OrderedMap<Key, (u64, u64)>,
     /// Conversations whose latest bundle came out of order.
     gaps: OrderedSet<Key>,
-    /// This round's acknowledgements, each with its introducer and the nonce to echo.
-    owed: OrderedMap<Key, (Did, Option<u64>)>,
+    /// This round's acknowledgements, each with its introducer and the probe that it answers.
+    owed: OrderedMap<Key, (Did, Option<Probe>)>,
     refusals: Refusals,
     passed: Passed,
     /// Whether the gap before the current mail may be [`unread`] mail, which its sender has not ended.
@@ -234,6 +272,8 @@ impl Intake {
                 rejected: None,
                 partial: None,
                 active: cx.clock.now(),
+                partial_id: None,
+                lost: None,
             });
         }
     }
@@ -347,16 +387,6 @@ impl ReceiveQueue {
             .push((arrival.source.from, arrival.source.carrier.digest));
     }
 
-    /// The [`reply_tag`] for a request in the queue.
-    pub(crate) fn tag_for(
-        &self,
-        cx: &mut Context,
-        from: Did,
-        id: MessageId,
-    ) -> Stored<Option<String>> {
-        self.intake.histories.term_of(cx, from, id).map(reply_tag)
-    }
-
     pub(crate) fn handle_probe(
         &mut self,
         cx: &mut Context,
@@ -366,7 +396,7 @@ impl ReceiveQueue {
         self.prepare(cx, (arrival.source.from, probe.epoch), arrival.via)?;
         self.intake.owed.insert(
             (arrival.source.from, probe.epoch),
-            (arrival.via, Some(probe.nonce)),
+            (arrival.via, Some(probe)),
         );
         Ok(())
     }
@@ -426,10 +456,12 @@ impl ReceiveQueue {
             self.send_answers(cx, key, via, Cause::Refusal(last))?;
         }
         let intake = &mut self.intake;
-        let inherited = match lineage.filter(|_| admitted) {
+        let mut inherited = match lineage.filter(|_| admitted) {
             Some(lineage) => intake.histories.inherited(cx, from, &bundle, lineage)?,
             None => OrderedMap::new(),
         };
+        let naming = intake.name(cx, &mut self.pages, key, (&bundle, lineage))?;
+        inherited.extend(naming.duplicates.iter().map(|&offset| (offset, epoch)));
         let is_obsolete = |record: &Record| {
             inherited.contains_key(&record.start())
                 || lineage.is_some_and(|lineage| lineage.has_expired(record, &arrival.source))
@@ -540,7 +572,7 @@ impl ReceiveQueue {
             cx,
             &mut self.pages,
             incoming,
-            bundle.records,
+            (bundle.records, naming),
             has_siblings,
             is_dropped,
         )?;
@@ -581,7 +613,7 @@ impl ReceiveQueue {
             self.confirm(
                 cx,
                 arrival,
-                source.mail.is_some() && !taken.messages.is_empty(),
+                source.mail.is_some() && !taken.messages.pages.is_empty(),
             );
         }
         if let Some(Denied { last, more }) = taken.denied {
@@ -590,7 +622,10 @@ impl ReceiveQueue {
             self.note_refusal(cx, key, last, source.mail.is_some());
             self.send_refusal(cx, arrival, key, last)?;
         }
-        self.pages.append(cx, id, source, taken.messages)
+        for (run, records) in taken.messages.pages {
+            self.pages.append(cx, run, source.clone(), records)?;
+        }
+        Ok(())
     }
 
     /// Records the runs that a conversation has reached. Applications count the messages that they have `denied`.
@@ -642,6 +677,13 @@ impl ReceiveQueue {
         }
         let incoming = self.intake.conversations.get_mut(&key);
         if let Some(incoming) = incoming.filter(|it| it.next < skip.to) {
+            if acked > incoming.next {
+                // No bundle of this epoch follows, whose answer would report the loss.
+                self.intake.owed.entry(key).or_insert((arrival.via, None));
+                if arrival.source.mail.is_some() {
+                    self.mailed_acks.owe(cx, key, false);
+                }
+            }
             incoming.report_loss(cx, acked, &mut self.intake.restore_gaps);
             incoming.drop_partial(cx, &mut self.pages)?;
             self.intake
@@ -756,9 +798,9 @@ impl ReceiveQueue {
     /// Sends the acknowledgements that are due. They leave after the commit.
     pub(super) fn acknowledge(&mut self, cx: &mut Context) -> Stored {
         let mut refused = false;
-        for (key, (via, echo)) in take(&mut self.intake.owed) {
+        for (key, (via, probe)) in take(&mut self.intake.owed) {
             refused |=
-                self.send_answers(cx, key, via, echo.map_or(Cause::Progress, Cause::Probe))?;
+                self.send_answers(cx, key, via, probe.map_or(Cause::Progress, Cause::Probe))?;
         }
         for due in self.mailed_acks.take_due(cx) {
             if due.retries > 0 {
@@ -792,12 +834,7 @@ impl ReceiveQueue {
                     .put(Table::Incoming.key(&incoming.id(cx)), &incoming);
             }
             // Unread messages keep their conversation: a new one could reuse their ids.
-            if idle_ms > CONVERSATION_IDLE_MS
-                && cx
-                    .rows
-                    .seek::<u64>(Table::Index, &incoming.id(cx), 0)?
-                    .is_none()
-            {
+            if idle_ms > CONVERSATION_IDLE_MS && !has_queued(cx, incoming.id(cx))? {
                 self.intake.passed.settle(cx, key, u64::MAX);
                 self.unload(cx, key)?;
             } else {

@@ -110,15 +110,19 @@ impl Requests {
     }
 
     /// Notes a stored record, if it completes a request.
-    pub(super) fn add(&mut self, cx: &mut Context, key: (Did, u64), record: &Record) {
+    pub(super) fn add(
+        &mut self,
+        cx: &mut Context,
+        key: (Did, u64),
+        id: MessageId,
+        record: &Record,
+    ) {
         let Some((_, deadline)) = dated(record) else {
             return;
         };
         let usual_ms = self.lags.get(&key).map_or(0, |it| it.usual_ms);
         let late_ms = u64::try_from(lag_ms(cx, deadline) - usual_ms).unwrap_or(0);
         let left_ms = deadline.left_ms.min(REQUEST_TIMEOUT_MAX_MS);
-        let conversation = crate::id::conversation_id(key.0, cx.own, key.1);
-        let id = MessageId::new(conversation, record.start());
         let waiting = Waiting {
             id,
             from: key.0,

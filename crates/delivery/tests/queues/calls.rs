@@ -330,7 +330,7 @@ fn a_reverted_caller_gets_only_its_own_reply() {
         if both {
             pair.b.revert(destination);
             requests = deliver(&mut pair);
-            assert_eq!(requests[0].id, request.id);
+            assert_ne!(requests[0].id, request.id);
         }
         for action in late {
             pair.act(B, action);
@@ -354,6 +354,27 @@ fn a_reply_that_overtakes_its_acknowledgement_counts() {
     reply(&mut pair.b, &request, "done").unwrap();
     pair.run(2);
     assert_eq!(result(&mut pair.a, call).unwrap(), "done");
+}
+
+#[test]
+fn a_reply_counts_although_its_request_is_never_acknowledged() {
+    for timeout_ms in [500, 60_000] {
+        let mut pair = Pair::strangers();
+        let call = call_to(&mut pair.a, B, "job", timeout_ms);
+        for action in std::mem::take(&mut pair.a.actions) {
+            pair.act(A, action);
+        }
+        pair.b.actions.clear();
+        let request = take(&mut pair.b).remove(0);
+        reply(&mut pair.b, &request, "done").unwrap();
+        for action in std::mem::take(&mut pair.b.actions) {
+            pair.act(B, action);
+        }
+        pair.link(false);
+        pair.run(2);
+        assert_eq!(result(&mut pair.a, call).unwrap(), "done");
+        assert_eq!(pair.a.stats().outbox.messages, 0);
+    }
 }
 
 #[test]

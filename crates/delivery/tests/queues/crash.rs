@@ -32,7 +32,12 @@ fn contents(disk: &Disk) -> (usize, u64, String) {
     });
     node.arrive(arrival(
         A,
-        Frame::Probe(Probe { epoch: 1, nonce: 0 }).encode(),
+        Frame::Probe(Probe {
+            epoch: 1,
+            nonce: 0,
+            acked: 0,
+        })
+        .encode(),
     ));
     (
         pending.unwrap().len(),

@@ -54,11 +54,19 @@ fn golden_frames() {
         flow: Flow::Open,
         rejected: None,
         echo: None,
+        lost: None,
     };
     assert_eq!(hex::encode(Frame::Ack(ack).encode()), "83010185070100f6f6");
     assert_eq!(
-        hex::encode(Frame::Probe(Probe { epoch: 7, nonce: 9 }).encode()),
-        "830102820709"
+        hex::encode(
+            Frame::Probe(Probe {
+                epoch: 7,
+                nonce: 9,
+                acked: 0
+            })
+            .encode()
+        ),
+        "83010283070900"
     );
 }
 
@@ -160,6 +168,7 @@ fn forged_and_stale_acknowledgements_deliver_nothing() {
             flow: Flow::Open,
             rejected: None,
             echo: None,
+            lost: None,
         };
         pair.a.arrive(arrival(from, Frame::Ack(ack).encode()));
         assert_eq!(pair.a.status(id).state, SendState::Queued);

@@ -110,7 +110,7 @@ fn law_a_key_arrives_once_through_expiry_and_retry() {
 }
 
 #[test]
-fn expired_bodies_are_evicted_for_pending_ones_and_after_a_week() {
+fn bodies_with_a_chosen_lifetime_are_evicted_for_pending_ones_and_after_a_week() {
     let mut pair = offline();
     pair.a.limits.outbox_bytes = 200_000;
     pair.a.restart();
@@ -122,6 +122,9 @@ fn expired_bodies_are_evicted_for_pending_ones_and_after_a_week() {
     let refused = pair.a.ask(Request::Retry(ids[0])).unwrap_err();
     assert_eq!(refused.code(), "delivery/not_retryable");
     pair.a.ask(Request::Retry(ids[3])).unwrap();
+    // The pending messages have the default lifetime, and would be kept.
+    pair.a.ask(Request::CancelAll(B)).unwrap();
+    assert!(pair.a.stats().expired_bytes > 0);
     pair.a.pass(REMEMBERED_MS);
     pair.a.pass(REMEMBERED_MS);
     assert_eq!(pair.a.stats().expired_bytes, 0);

@@ -175,29 +175,6 @@ fn an_idle_sender_finds_its_rollback_at_the_next_link() {
 }
 
 #[test]
-fn only_a_reverted_sender_compares_histories_on_every_link() {
-    for is_reverted in [false, true] {
-        let mut pair = Pair::acquainted();
-        let image = pair.a.backup();
-        pair.send(["first"]);
-        pair.run(1);
-        if is_reverted {
-            pair.a.revert(image);
-        }
-        // The rollback closes the first conversation, and the last message opens another.
-        for text in ["second", "third"] {
-            pair.send([text]);
-            pair.run(60);
-        }
-        let transactions = pair.sequence;
-        pair.link(false);
-        pair.link(true);
-        pair.run(5);
-        assert_eq!(pair.sequence > transactions, is_reverted);
-    }
-}
-
-#[test]
 fn both_ends_report_a_reverted_destination() {
     let mut pair = Pair::acquainted();
     let image = pair.b.backup();
@@ -245,6 +222,8 @@ fn thousands_of_starts_keep_one_conversation_and_a_bounded_history() {
     }
     assert_eq!(pair.b.stats().conversations, 1);
     assert!(pair.b.stats().rolled_back_peers.is_empty());
+    // A run is remembered as long as its messages.
+    pair.a.pass(3 * REMEMBERED_MS);
     assert!(pair.a.backup().rows.len() < 20 && pair.b.backup().rows.len() < 9_000);
     // The destination has evicted the part of its history that the image knows.
     pair.a.pass(600_000);

@@ -93,6 +93,8 @@ fn check_faults(seeds: std::ops::Range<u64>) {
             "seed {seed}"
         );
         pair.a.pass(TTL_MAX_MS + REMEMBERED_MS);
+        // The rows of a run outlast its messages.
+        pair.a.pass(2 * REMEMBERED_MS);
         assert!(
             pair.a.stored_bytes() < 200 && pair.b.stored_bytes() < PART_BYTES,
             "seed {seed}: rows leak"

@@ -208,7 +208,20 @@ impl Outbox {
         self.0.ask(Request::RetryAll { to, unconfirmed }).await
     }
 
-    /// Pending messages in order of their ids, starting after `after`.
+    /// Deletes the kept body of an expired or unconfirmed message, or those of a send to many. Counts the deleted ones.
+    ///
+    /// # Errors
+    /// The message is unknown.
+    pub async fn discard(&self, id: MessageId) -> Result<Tally, DeliveryError> {
+        self.0.ask(Request::Discard(id)).await
+    }
+
+    /// Deletes all kept bodies for a destination, and ends the warnings about its messages. Pending ones stay.
+    pub async fn discard_all(&self, to: Did) -> Result<Tally, DeliveryError> {
+        self.0.ask(Request::DiscardAll(to)).await
+    }
+
+    /// Pending messages in the order of their acceptance for each destination, starting after `after`.
     pub async fn pending(
         &self,
         to: Option<Did>,
@@ -225,7 +238,7 @@ impl Outbox {
             .await
     }
 
-    /// Messages that ended without a confirmed delivery in the last 7 days.
+    /// Messages that ended without a confirmed delivery in the last 7 days, and older ones whose bodies are kept.
     pub async fn failed(
         &self,
         to: Option<Did>,

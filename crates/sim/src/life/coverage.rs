@@ -125,6 +125,9 @@ pub(super) const fn of_request(request: &Request) -> Use {
         | Request::Abandon(..) => {
             Use::Excluded("it concerns one node's leases and waits, which no other node can see")
         }
+        Request::Discard(..) | Request::DiscardAll(..) => {
+            Use::Excluded("it deletes only what has ended, which no other node can see")
+        }
         Request::MailAcks => Use::Excluded("no user calls it, and every simulated stop does"),
         Request::As(..) => Use::Excluded("it only limits another request to one application"),
         Request::Subscription(..) => Use::Excluded("its feeder is a task of the runtime"),

@@ -157,6 +157,21 @@ impl WebNode {
         self.request(request(), JsValue::UNDEFINED)
     }
 
+    /// Deletes the kept body of an expired or unconfirmed message.
+    pub fn discard(&self, id: JsValue) -> Promise {
+        let request = Arg("id", id).parsed().map(Request::Discard);
+        self.request(request, JsValue::UNDEFINED)
+    }
+
+    /// Deletes all kept bodies for a destination.
+    #[wasm_bindgen(js_name = discardAll)]
+    pub fn discard_all(&self, to: JsValue) -> Promise {
+        let request = Arg("to", to)
+            .peer()
+            .map(|to| Draft::to(to, Request::DiscardAll));
+        self.request(request, JsValue::UNDEFINED)
+    }
+
     /// Lists pending messages, or those that ended without delivery.
     pub fn outbox(&self, options: JsValue) -> Promise {
         let options = Arg("options", options);

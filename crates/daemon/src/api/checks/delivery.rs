@@ -58,6 +58,7 @@ pub(super) fn steps(facts: &Facts) -> Vec<Step> {
     let mut steps = vec![outbox(report, facts)];
     steps.extend(problems(&report.destinations, facts));
     steps.extend(expired(report, facts));
+    steps.extend(lost(report, overlane));
     steps.push(queue(report, overlane));
     steps.extend(disk_full(report, overlane));
     steps.extend(daily_keys(report));
@@ -185,12 +186,53 @@ fn stall_warning(backlogs: &[&BacklogReport]) -> Option<String> {
 }
 
 fn expired(report: &DeliveryReport, facts: &Facts) -> Option<Step> {
-    (report.expired_bytes > 0).then(|| {
+    let mut found = Vec::new();
+    let mut next = Vec::new();
+    if report.expired_bytes > 0 {
         let bytes = counted(report.expired_bytes, "byte");
-        let found = format!("{bytes} of sent messages expired or stayed unconfirmed");
-        let meaning = "they may not have arrived; their bodies are kept for up to 7 days";
-        let step = Step::good("expired", "look for expired messages", found);
-        step.but(Finding::Warning, meaning, retry_commands(facts))
+        found.push(format!(
+            "{bytes} of sent messages expired or stayed unconfirmed"
+        ));
+        next.push(retry_commands(facts));
+    }
+    for (to, messages) in &report.evicted {
+        let messages = counted(messages, "expired message");
+        found.push(format!("a lack of room has evicted {messages} to {to}"));
+    }
+    if found.is_empty() {
+        return None;
+    }
+    let to = report
+        .evicted
+        .keys()
+        .next()
+        .map_or_else(|| "PEER".to_owned(), |to| facts.argument(to));
+    next.push(format!(
+        "`{} outbox discard --to {to}` gives up on them, and ends this warning",
+        facts.overlane
+    ));
+    let meaning = "they may not have arrived; unless they had a time to live of their own, their bodies stay until \
+                   you retry or discard them, or pending messages or the disk need the room";
+    let step = Step::good("expired", "look for expired messages", list(found, "; "));
+    Some(
+        step.but(Finding::Warning, meaning, next.join("; "))
+            .of_nature(Nature::Past),
+    )
+}
+
+fn lost(report: &DeliveryReport, overlane: &str) -> Option<Step> {
+    let losses = report.lost.iter().map(|loss| {
+        let messages = counted(loss.messages, "delivered message");
+        format!("{} has lost {messages}, from {} on", loss.to, loss.first)
+    });
+    let step = Step::good("lost", "look for lost deliveries", list(losses, "; "));
+    let meaning = "its home was restored or reverted, so they are now unconfirmed; it may have processed them before";
+    let next = format!(
+        "`{overlane} outbox list --failed`, then send them again with the same --id; they arrive under their \
+         first ids, so a consumer can skip those that it has processed"
+    );
+    (!report.lost.is_empty()).then(|| {
+        step.but(Finding::Warning, meaning, next)
             .of_nature(Nature::Past)
     })
 }
@@ -201,7 +243,8 @@ fn retry_commands(facts: &Facts) -> String {
     for message in &facts.failed_sends {
         let to = message.to.as_str();
         match message.state.as_str() {
-            _ if message.retried_as.is_some() => {}
+            // A lost message has no body here.
+            _ if message.retried_as.is_some() || message.problem.is_some() => {}
             "expired" => _ = flags.entry(to).or_insert(""),
             "expired_unconfirmed" | "unconfirmed" => _ = flags.insert(to, " --unconfirmed"),
             _ => {}
@@ -384,8 +427,11 @@ fn rollbacks(report: &DeliveryReport, overlane: &str) -> impl Iterator<Item = St
         "it was reverted or copied; its new messages are delivered all the same",
         format!("see `{overlane} outbox list --failed`, and give each device a home of its own"),
     );
+    // The warning about lost messages names the others.
+    let mut peers = report.rolled_back_peers.clone();
+    peers.retain(|peer| report.lost.iter().all(|loss| loss.to != *peer));
     let others = warning(
-        &report.rolled_back_peers,
+        &peers,
         "messages were forgotten by",
         "their home was restored, reverted or copied; new messages are delivered all the same",
         "check that no two devices share that home, and what it had not yet sent or processed"
@@ -422,7 +468,9 @@ fn restore_gaps(report: &DeliveryReport) -> Option<Step> {
     let step = Step::good("restore", "look for gaps left by a restore", found);
     let meaning = "messages delivered after the backup are missing, and senders have deleted them \
                    (a rollback or a repair has the same effect)";
-    let next = "ask the senders for any that were not processed".to_owned();
+    let next =
+        "their senders list them with `outbox list --failed`; ask for any that were not processed"
+            .to_owned();
     Some(
         step.but(Finding::Warning, meaning, next)
             .of_nature(Nature::Past),

@@ -46,6 +46,8 @@ pub(super) fn routes() -> OpenApiRouter<Arc<Daemon>> {
         .routes(routes!(backlog::read_backlog))
         .routes(routes!(backlog::move_backlog))
         .routes(routes!(outbox::retry_message))
+        .routes(routes!(outbox::discard_all))
+        .routes(routes!(outbox::discard_message))
         .routes(routes!(outbox::show_message, outbox::cancel_message))
         .routes(routes!(consumers::open_consumer))
         .routes(routes!(consumers::stop_consumer))

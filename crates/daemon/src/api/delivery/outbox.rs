@@ -190,17 +190,17 @@ pub(super) fn tally(tally: Tally) -> Answer<OutboxTally> {
 #[derive(Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
-pub(super) struct CancelParams {
+pub(super) struct DestinationParams {
     /// The destination.
     to: String,
 }
 
 /// Cancels every pending message to one destination.
-#[utoipa::path(delete, path = "/v1/outbox", params(CancelParams),
+#[utoipa::path(delete, path = "/v1/outbox", params(DestinationParams),
     responses((status = 200, description = "how many were cancelled", body = OutboxTally), Refused))]
 pub(super) async fn cancel_all(
     State(daemon): Shared,
-    params: Params<CancelParams>,
+    params: Params<DestinationParams>,
 ) -> Answer<OutboxTally> {
     let to = daemon.resolve(&params?.0.to).await?;
     tally(daemon.node.outbox().cancel_all(to).await?)
@@ -239,4 +239,23 @@ pub(super) async fn retry_all(
     let Query(RetryParams { to, unconfirmed }) = params?;
     let (outbox, to) = (daemon.node.outbox(), daemon.resolve(&to).await?);
     tally(outbox.retry_all(to, unconfirmed == Some(true)).await?)
+}
+
+/// Deletes the kept body of an expired or unconfirmed message.
+#[utoipa::path(post, path = "/v1/outbox/{id}/discard",
+    params(("id" = String, Path, description = "The message id.")),
+    responses((status = 200, description = "how many were discarded", body = OutboxTally), Refused))]
+pub(super) async fn discard_message(State(daemon): Shared, id: IdInPath) -> Answer<OutboxTally> {
+    tally(daemon.node.outbox().discard(id?.parse()?).await?)
+}
+
+/// Deletes the kept bodies of all expired and unconfirmed messages to one destination.
+#[utoipa::path(post, path = "/v1/outbox/discard", params(DestinationParams),
+    responses((status = 200, description = "how many were discarded", body = OutboxTally), Refused))]
+pub(super) async fn discard_all(
+    State(daemon): Shared,
+    params: Params<DestinationParams>,
+) -> Answer<OutboxTally> {
+    let to = daemon.resolve(&params?.0.to).await?;
+    tally(daemon.node.outbox().discard_all(to).await?)
 }

@@ -16,7 +16,7 @@ use super::{Intake, Key};
 use crate::lineage::{EXTENTS_MAX, Fate, Proof};
 use crate::machine::Context;
 use crate::rows::Stored;
-use crate::wire::{Ack, Flow, Frame};
+use crate::wire::{Ack, Flow, Frame, Probe};
 use crate::{Action, Route};
 
 /// The most steps that are sent together: half of an inbox on the ring. The sender's next bundle brings the others.
@@ -29,8 +29,7 @@ pub(super) type Answer = (Ack, Option<Proof>);
 pub(super) enum Cause {
     /// Bundles have arrived, or room has appeared. This is frequent, so only the first step is sent.
     Progress,
-    /// A probe with this nonce.
-    Probe(u64),
+    Probe(Probe),
     /// A live bundle is refused up to this offset.
     Refusal(u64),
     /// Mail has arrived. The answers are sealed.
@@ -73,8 +72,12 @@ impl Intake {
                 answers.push(answer);
             }
         }
-        if let (Cause::Probe(nonce), Some((last, _))) = (cause, answers.last_mut()) {
-            last.echo = Some(nonce);
+        if let (Cause::Probe(probe), Some((last, _))) = (cause, answers.last_mut()) {
+            last.echo = Some(probe.nonce);
+            last.lost = match self.conversations.get(&key) {
+                Some(incoming) => incoming.loss(probe.acked),
+                None => (probe.acked > 0).then_some((0, probe.acked)),
+            };
         }
         answers.extend(standing);
         Ok(answers)
@@ -179,6 +182,7 @@ impl Intake {
             flow,
             rejected: incoming.and_then(|incoming| incoming.rejected.filter(|_| is_current)),
             echo: None,
+            lost: incoming.and_then(|incoming| incoming.lost),
         };
         let mut proof = match incoming {
             Some(incoming) => self.histories.proof(cx, incoming.position(), offsets)?,

@@ -7,6 +7,7 @@
 
 use overlane_core::Did;
 
+use super::naming::has_queued;
 use super::{Incoming, Key, ReceiveQueue};
 use crate::codec::{Field, record};
 use crate::id::conversation_id;
@@ -56,9 +57,7 @@ pub(crate) fn expire(cx: &mut Context, row: &[u8]) -> Stored<bool> {
     };
     let id = dormant.incoming.id(cx);
     // A new conversation could reuse the ids of unread messages.
-    if cx.clock.until_ms(dormant.expires) > 0
-        || cx.rows.seek::<u64>(Table::Index, &id, 0)?.is_some()
-    {
+    if cx.clock.until_ms(dormant.expires) > 0 || has_queued(cx, id)? {
         return Ok(false);
     }
     cx.rows.delete(Table::Passed.key(&id));

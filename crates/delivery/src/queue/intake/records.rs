@@ -5,6 +5,7 @@ use std::mem::take;
 use overlane_core::Did;
 use overlane_core::ordered::{Entry, OrderedMap};
 
+use super::naming::{Named, Naming, has_queued};
 use super::passed::is_too_large;
 use super::{Incoming, without_body};
 use crate::id::ConversationId;
@@ -18,7 +19,7 @@ use crate::wire::Record;
 /// What a bundle added to its conversation.
 pub(super) struct Appended {
     /// The messages that are now complete.
-    pub(super) messages: Vec<Record>,
+    pub(super) messages: Named,
     /// Whether every record of the bundle is stored.
     pub(super) all: bool,
     /// The application that the next message waits for room in, and for how many bytes.
@@ -63,7 +64,7 @@ impl Share {
         let Room { own, free } = &mut self.room;
         let fits = self.contested
             && (free.checked_sub(bytes)).is_some_and(|left| *own + bytes <= left.saturating_mul(2))
-            && cx.rows.seek::<u64>(Table::Index, &id, 0)?.is_none();
+            && !has_queued(cx, id)?;
         if fits {
             (*own, *free) = (*own + bytes, *free - bytes);
         }
@@ -75,12 +76,12 @@ pub(super) fn take_records(
     cx: &mut Context,
     pages: &mut Pages,
     incoming: &mut Incoming,
-    records: Vec<Record>,
+    (records, mut naming): (Vec<Record>, Naming<'_>),
     has_siblings: bool,
     is_dropped: impl Fn(&Record) -> bool,
 ) -> Stored<Appended> {
     let (id, from, mut charged) = (incoming.id(cx), incoming.from, 0);
-    let (mut messages, mut needed, mut missing) = (Vec::new(), None, records.len());
+    let (mut messages, mut needed, mut missing) = (Named::default(), None, records.len());
     let (mut shares, mut denied, mut records) = (OrderedMap::new(), None, records.into_iter());
     let mut rejected_bytes = None;
     while let Some(record) = records.next() {
@@ -132,6 +133,7 @@ pub(super) fn take_records(
             charged += cost;
             incoming.partial = is_large(&record).then(|| without_body(&record));
             if incoming.partial.is_some() {
+                incoming.partial_id = Some(naming.id_at(record.offset));
                 pages.charge(cx, from, take(&mut charged), 0)?;
                 pages.move_partial(cx, from, &record, Move::ToApp)?;
             }
@@ -153,15 +155,25 @@ pub(super) fn take_records(
         incoming.next += 1;
         missing -= 1;
         if is_large(&record) {
-            cx.rows
-                .put(Table::Part.at(&id, record.offset), &record.body);
-            messages.extend(incoming.partial.take_if(|_| record.is_last()));
+            let first = incoming.partial_id(cx);
+            cx.rows.put(
+                Table::Part.at(&first.conversation, first.offset + u64::from(record.part)),
+                &record.body,
+            );
+            if let Some(complete) = incoming.partial.take_if(|_| record.is_last()) {
+                incoming.partial_id = None;
+                let is_repeat =
+                    first.offset != complete.offset || naming.is_repeat(complete.offset);
+                messages.push(first, complete, is_repeat);
+            }
         } else {
-            messages.push(record);
+            let is_repeat = naming.is_repeat(record.offset);
+            messages.push(naming.id_at(record.offset), record, is_repeat);
         }
     }
     pages.charge(cx, from, charged, 0)?;
-    for complete in messages.iter().filter(|it| is_large(it)) {
+    let all = messages.pages.iter().flat_map(|(_, records)| records);
+    for complete in all.filter(|record| is_large(record)) {
         // Its page is charged for it from now on.
         pages.move_partial(cx, from, complete, Move::Back)?;
     }

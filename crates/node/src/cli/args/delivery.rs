@@ -139,7 +139,7 @@ pub(in crate::cli) enum Outbox {
     /// List the messages that are not delivered yet
     #[command(after_help = "Example: overlane outbox list --json")]
     List {
-        /// List those that ended without a confirmed delivery in the last 7 days instead
+        /// List those that ended without a confirmed delivery instead: those of the last 7 days, and all that can be retried
         #[arg(long)]
         failed: bool,
         /// Only messages to this node
@@ -212,6 +212,19 @@ Exit code 1 if --to left out messages that may have arrived.")]
         /// With --to, also those that may have arrived, and so may arrive twice
         #[arg(long)]
         unconfirmed: bool,
+    },
+    /// Delete the kept bodies of expired or unconfirmed messages, and end the warning about them
+    #[command(after_help = "Example: overlane outbox discard ID
+         overlane outbox discard --to ben
+
+Exit code 1 if ID has no kept body. To stop a pending message, use `overlane outbox cancel`.")]
+    Discard {
+        /// An id from `overlane outbox list --failed`
+        #[arg(required_unless_present = "to")]
+        id: Option<String>,
+        /// Every such message to this node
+        #[arg(long, value_name = "PEER", conflicts_with = "id")]
+        to: Option<String>,
     },
 }
 

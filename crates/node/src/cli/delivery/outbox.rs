@@ -1,4 +1,4 @@
-//! `outbox list | show | read | cancel | retry | move`.
+//! `outbox list | show | read | cancel | retry | discard | move`.
 
 use std::io::IsTerminal;
 use std::time::Duration;
@@ -9,7 +9,9 @@ use overlane_daemon::api::delivery::{
     BacklogEntry, BacklogPage, MessageStatus, OutboxList, OutboxTally,
 };
 use overlane_daemon::api::{Call, Client, Connection, counted, instant};
-use overlane_node::delivery::{BACKLOG_FULL, BEHIND_SHARED, MessageId, REFUSED, SHARED_TOO_LARGE};
+use overlane_node::delivery::{
+    BACKLOG_FULL, BEHIND_SHARED, LOST, MessageId, REFUSED, SHARED_TOO_LARGE,
+};
 use overlane_node::home::Home;
 
 use super::fanout::{counts, recipient_row};
@@ -104,6 +106,19 @@ pub(in crate::cli) fn outbox(home: &Home, args: &Outbox, output: &Output) -> Res
                 let call = call.optional("to", to.as_ref());
                 let tally = tally(&mut connection, call, "retrying", output).await?;
                 return report_resent("retried", &tally, *unconfirmed, output);
+            }
+            Outbox::Discard { id, to } => {
+                let call = match id {
+                    Some(id) => Call::post(format!("{}/discard", path(id)?)),
+                    None => Call::post("/v1/outbox/discard").optional("to", to.as_ref()),
+                };
+                let tally = tally(&mut connection, call, "discarding", output).await?;
+                output.answer(&tally, |tally| {
+                    format!("discarded {}", counted(tally.messages, "message"))
+                })?;
+                if id.is_some() && tally.messages == 0 {
+                    return Ok(Done::No);
+                }
             }
             Outbox::Read { to } => read(&mut connection, to, output).await?,
             Outbox::Move {
@@ -289,6 +304,9 @@ fn reason(status: &MessageStatus) -> Option<String> {
         "cancelled_unconfirmed" | "expired_unconfirmed" => {
             "it was sent or stored as mail, so it may have arrived or may still arrive".to_owned()
         }
+        "unconfirmed" if code == LOST => {
+            format!("{}: send it again with the same --id", problem(code))
+        }
         "unconfirmed" => "this node cannot tell whether it arrived".to_owned(),
         "rejected" if status.problem.as_deref() == Some(REFUSED) => {
             format!(
@@ -330,6 +348,7 @@ pub(super) fn problem(code: &str) -> &str {
         SHARED_TOO_LARGE => {
             "the destination is offline, and no server has room for a copy for each recipient"
         }
+        LOST => "it was delivered, but the destination has lost it in a restore or a revert",
         LEAF_FULL => {
             "the gateway is at its limit of leaves, and refuses this node or the destination"
         }

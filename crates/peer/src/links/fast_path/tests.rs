@@ -33,6 +33,7 @@ const ACK: Ack = Ack {
     flow: Flow::Open,
     rejected: None,
     echo: None,
+    lost: None,
 };
 
 fn account(number: u8) -> Account {
@@ -189,7 +190,12 @@ fn law_a_link_frames_credit_waits_for_the_frames_ahead_of_it() {
 
 #[test]
 fn a_malformed_link_frame_or_an_oversized_block_cuts_the_link() {
-    let probe = Frame::Probe(Probe { epoch: 1, nonce: 2 }).encode();
+    let probe = Frame::Probe(Probe {
+        epoch: 1,
+        nonce: 2,
+        acked: 0,
+    })
+    .encode();
     for frames in [
         vec![b"OvPy\x82\x09\x40".to_vec()],
         vec![LinkFrame::Ack(&probe).to_frame()],
@@ -203,7 +209,11 @@ fn a_malformed_link_frame_or_an_oversized_block_cuts_the_link() {
 
 #[test]
 fn only_acknowledgements_of_the_delivery_frames_are_link_frames() {
-    let probe = Frame::Probe(Probe { epoch: 1, nonce: 2 });
+    let probe = Frame::Probe(Probe {
+        epoch: 1,
+        nonce: 2,
+        acked: 0,
+    });
     for (announced, frame, expected) in [
         (true, Frame::Ack(ACK), true),
         (false, Frame::Ack(ACK), false),

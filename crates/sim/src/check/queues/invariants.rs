@@ -12,7 +12,7 @@ pub(super) fn all(budget: u64) -> [(&'static str, Box<dyn Invariant>); 7] {
         ("delivered is stored", Box::<Stored>::default()),
         ("once, in order", Box::<Ordered>::default()),
         ("reading does not destroy", Box::<Redelivered>::default()),
-        ("a retry is safe", Box::new(Idempotent)),
+        ("a retry is safe", Box::<Idempotent>::default()),
         ("a refusal is final", Box::<Final>::default()),
         (
             FULL_MEANS_WAIT,
@@ -29,12 +29,14 @@ pub(super) fn all(budget: u64) -> [(&'static str, Box<dyn Invariant>); 7] {
 struct Durable {
     on_disk: BTreeSet<Serial>,
     ids: BTreeSet<MessageId>,
+    /// The messages that their destination has forgotten.
+    erased: BTreeSet<Serial>,
 }
 
 impl Invariant for Durable {
     fn check(&mut self, observed: &Observed<'_>, sent: Option<(Serial, &Sent)>) -> Option<String> {
-        if let Observed::Unnamed(id) = observed {
-            self.ids.remove(id);
+        if let Observed::Restored(_, undone) = observed {
+            self.erased.extend(&undone.gained);
         }
         let (serial, sent) = sent?;
         match *observed {
@@ -51,6 +53,11 @@ impl Invariant for Durable {
             Observed::Unknown(_) if !sent.outlived && !sent.forgotten => {
                 Some("the outbox has forgotten it".into())
             }
+            // Its sender has learned of the loss, and may have repeated it.
+            Observed::State(
+                _,
+                SendState::Unconfirmed | SendState::Queued | SendState::Held | SendState::Delivered,
+            ) if self.erased.contains(&serial) => None,
             Observed::State(_, state) => {
                 let justified = match state {
                     SendState::Cancelled | SendState::CancelledUnconfirmed => sent.cancelled,
@@ -192,6 +199,10 @@ impl Invariant for Ordered {
                     return (id != message.id && !self.erased.contains(&serial))
                         .then(|| format!("queued as {id} and as {}", message.id));
                 }
+                if sent.keyed && self.erased.contains(&serial) {
+                    // The repeat of a lost message follows the later ones.
+                    return None;
+                }
                 let arrived = self.arrived.entry((sent.from, node)).or_default();
                 let last_of_request = if sent.may_be_replaced {
                     Serial::MAX
@@ -271,14 +282,21 @@ impl Invariant for Redelivered {
 }
 
 /// The same key gives the first result for the same body, and an error for another.
-#[derive(Debug)]
-struct Idempotent;
+#[derive(Debug, Default)]
+struct Idempotent {
+    /// The messages that their destination has forgotten. A repeat sends them again.
+    erased: BTreeSet<Serial>,
+}
 
 impl Invariant for Idempotent {
     fn check(&mut self, observed: &Observed<'_>, sent: Option<(Serial, &Sent)>) -> Option<String> {
+        if let Observed::Restored(_, undone) = observed {
+            self.erased.extend(&undone.gained);
+        }
+        let is_erased = self.erased.contains(&sent?.0);
         let id = sent?.1.id?;
         match *observed {
-            Observed::Repeated(_, Ok(Response::Statuses(statuses))) if matches!(statuses.as_slice(), [it] if it.id == id && it.duplicate) => {
+            Observed::Repeated(_, Ok(Response::Statuses(statuses))) if matches!(statuses.as_slice(), [it] if it.id == id && (it.duplicate || is_erased)) => {
                 None
             }
             Observed::KeyReused(_, Err(DeliveryError::KeyReused { .. })) => None,

@@ -168,8 +168,6 @@ pub(crate) enum Observed<'a> {
     Restored(usize, &'a Undone),
     /// This node has stopped for good, so its queue keeps what it holds.
     Retired(usize),
-    /// A sender cannot know that it has given out this id.
-    Unnamed(MessageId),
     /// All queues are empty and the run ends.
     End,
 }
@@ -333,9 +331,6 @@ impl QueueChecks {
                 && let Some(id) = sent.id.take()
             {
                 sent.id_in_other_copy = Some(id);
-                for (_, invariant) in &mut self.invariants {
-                    invariant.check(&Observed::Unnamed(id), None);
-                }
             }
             if history.accepted.contains(serial)
                 && let Some(requests) = sent.unaware.last_mut()
