@@ -1,5 +1,6 @@
 //! Takes a home back in time without telling its node: a snapshot, a copy or a lost log tail.
 
+use overlane_peer::membership::Membership;
 use overlane_storage_native::disk::Image;
 
 use super::conditions::Change;
@@ -27,7 +28,63 @@ pub(super) struct Snapshot {
     history: Undone,
 }
 
+/// The whole home of a node that was stopped.
+#[derive(Debug)]
+pub(crate) struct HomeCopy {
+    taken_ms: u64,
+    replay: Image,
+    daily_keys: Option<SavedKeys>,
+    queues: Rows,
+    mail: Image,
+    groups: Image,
+    /// The number of events that the checker of groups had recorded.
+    group_events: u64,
+    membership: Membership,
+}
+
 impl World<'_> {
+    /// Copies the home of a stopped member.
+    pub(crate) fn copy_home(&mut self, node: usize) -> Option<HomeCopy> {
+        self.begin_undo_log(node);
+        let queues = self.disk_of(node).lock().rows();
+        let state = self.nodes.get(node)?;
+        Some(HomeCopy {
+            taken_ms: self.now_ms,
+            replay: state.store.image(),
+            daily_keys: state.key_file.saved.clone(),
+            queues,
+            mail: state.mail.image(),
+            groups: state.group_disk.image(),
+            group_events: self.group_checker.events(),
+            membership: self.membership(node)?,
+        })
+    }
+
+    /// Replaces the home of a stopped member, as `overlane restore` does or else without telling the node.
+    pub(crate) fn put_back(&mut self, node: usize, copy: HomeCopy, is_restore: bool) -> Option<()> {
+        let gate = self.gate_of(node);
+        gate.set_suspended(is_restore && copy.membership.grants_access());
+        gate.publish(copy.membership);
+        let state = self.nodes.get_mut(node)?;
+        let did = state.did;
+        state.mail.revert(&copy.mail);
+        state.group_disk.revert(&copy.groups);
+        self.group_checker.revert(did, copy.group_events, false);
+        self.disk_of(node).lock().replace(copy.queues);
+        self.undo_queues(node);
+        // A backup has no daily keys.
+        self.replace_key_file(node, copy.daily_keys.filter(|_| !is_restore));
+        if is_restore {
+            self.finish_restore(node, &copy.replay, self.config.has_groups(), || ());
+        } else {
+            self.nodes.get_mut(node)?.store.swap(&copy.replay);
+            self.checks.sequences.forget(did);
+            let to_ms = copy.taken_ms;
+            self.check(&Observation::Reverted { node, to_ms });
+        }
+        Some(())
+    }
+
     /// Whether a backup or a snapshot of the node waits to be used.
     pub(super) fn has_copy(&self, node: usize) -> bool {
         self.delivery.backups.contains_key(&node) || self.delivery.snapshots.contains_key(&node)

@@ -23,8 +23,9 @@ pub(super) const JOB: &str = "a periodic job empties its outbox";
 pub(super) const BOUNDED: &str = "nobody waits for an absent peer";
 pub(super) const REMOVED: &str = "a removed member reads nothing new";
 pub(super) const LIVE: &str = "live messages are fresh, and never repeated";
+pub(super) const BACK_IN_TIME: &str = "a home may go back in time";
 
-const PROMISES: [&str; 17] = [
+const PROMISES: [&str; 18] = [
     DURABLE,
     STORED,
     ORDERED,
@@ -42,6 +43,7 @@ const PROMISES: [&str; 17] = [
     BOUNDED,
     REMOVED,
     LIVE,
+    BACK_IN_TIME,
 ];
 
 /// Every name that [`of_request`] and [`of_ask`] give to a drawn call.

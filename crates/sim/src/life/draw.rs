@@ -139,6 +139,7 @@ pub(super) fn steps(seed: u64) -> Vec<Step> {
         draw.step(verb);
     }
     draw.ending(&verbs);
+    draw.go_back();
     draw.steps
 }
 
@@ -470,6 +471,25 @@ impl Draw {
             self.step(Verb::Send);
         }
         self.add(Verb::Start, server, [0; 2]);
+    }
+
+    /// In some lives, a laptop of the pair goes back in time before one of the steps.
+    fn go_back(&mut self) {
+        if !self.permille(300) {
+            return;
+        }
+        let verb = self.any(&[Verb::Restore, Verb::Revert]);
+        let ends = [self.sender, self.recipient];
+        let laptop = self.any(&ends).filter(|who| !who.is_server());
+        let position = 1 + self.rng.below(self.steps.len() as u64) as usize;
+        self.add(
+            verb.unwrap_or(Verb::Revert),
+            laptop.unwrap_or(self.sender),
+            [0; 2],
+        );
+        if let Some(later) = self.steps.get_mut(position..) {
+            later.rotate_right(1);
+        }
     }
 
     /// Nothing heals. The lines stay as they are, and the two laptops never meet again: first the recipient is alone

@@ -126,7 +126,7 @@ pub(super) struct Letters {
     pub(super) unacknowledged: BTreeMap<(Who, MessageId), u32>,
     /// The recipients and the senders that they block now.
     pub(super) blocks: BTreeSet<(Who, Who)>,
-    /// The pairs, in both orders, of which one has ever blocked the other.
+    /// The pairs, in both orders, of which one has ever blocked the other, or was restored.
     pub(super) estranged: BTreeSet<(Who, Who)>,
     /// The mails that requests and replies may have left for each machine.
     pub(super) stray_mails: BTreeMap<Who, u64>,
@@ -327,6 +327,7 @@ impl Run<'_, '_> {
             self.world.true_ms() + 1_000 + letter.ttl_ms / 1_000 >= letter.expires_ms();
         let has_reason = match status.state {
             SendState::Delivered => true,
+            SendState::Unconfirmed => self.machine(letter.to).is_restored,
             SendState::Cancelled | SendState::CancelledUnconfirmed => letter.is_cancelled,
             SendState::Expired | SendState::ExpiredUnconfirmed => is_overdue,
             SendState::Rejected => {

@@ -18,7 +18,7 @@ const STOP_MS: u64 = 9_000;
 pub(super) const MOMENT_MS: u64 = 600;
 
 /// After this time, the nodes have noticed that one has vanished or that a line has returned.
-const CALM_MS: u64 = 2 * LINK_DEAD_WITHIN_MS;
+pub(super) const CALM_MS: u64 = 2 * LINK_DEAD_WITHIN_MS;
 
 /// The time for which the team runs before its first step, so that every member has met every server.
 const FOUNDING_MS: u64 = 6_000;
@@ -38,6 +38,8 @@ pub(super) struct Machine {
     /// When it last ran without an answering server, in true time.
     pub(super) troubled_ms: u64,
     pub(super) refuses_invoices: bool,
+    /// It was restored, and so has a fence and lacks its earlier daily keys.
+    pub(super) is_restored: bool,
     /// The messages that its last stop has named.
     pub(super) left_messages: u64,
     /// Whether that stop has named anything.

@@ -11,11 +11,12 @@
 //! | `stage`, `run` | The hooks in the simulator, and the calls of one run |
 //! | `machines` | Lines, starts and stops |
 //! | `letters` | What users were told about their messages |
-//! | `sending`, `receiving`, `progress`, `group`, `team`, `live` | The other steps, each with its checks |
+//! | `sending`, `receiving`, `progress`, `group`, `team`, `live`, `history` | The other steps, each with its checks |
 
 mod coverage;
 mod draw;
 mod group;
+mod history;
 mod letters;
 mod live;
 mod machines;

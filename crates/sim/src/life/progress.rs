@@ -141,6 +141,7 @@ impl Run<'_, '_> {
             });
             letter.to == to
                 && is_held
+                && !self.machine(to).is_restored
                 && !letter.is_seen()
                 && !letter.is_refusable
                 && self.is_fresh(letter)

@@ -109,6 +109,8 @@ impl<'w, 't> Run<'w, 't> {
             Verb::PowerCut => self.crash(who, World::cut_power),
             Verb::Wait => self.pass(amount * 1_000),
             Verb::Sleep => self.sleep(amount * HOUR_MS)?,
+            Verb::Restore => self.go_back(who, other, true)?,
+            Verb::Revert => self.go_back(who, other, false)?,
             Verb::Send | Verb::Queue | Verb::SendBriefly | Verb::Invoice => {
                 self.as_program(who, |run| run.send(step))?
             }

@@ -96,6 +96,8 @@ verbs! {
     PowerCut = "A loses power";
     Wait = "N seconds pass", 3_600;
     Sleep = "all sleep for N hours", 30 * 24;
+    Restore = "A is restored after an exchange with B";
+    Revert = "A is reverted after an exchange with B";
 
     Send = "A sends B N bytes", BYTES;
     Queue = "A queues N bytes for B", BYTES;

@@ -32,6 +32,21 @@ fn sim_a_repeating_relay_doubles_no_live_message_across_kills() {
     );
 }
 
+#[test]
+#[ignore = "slow"]
+fn sim_a_home_goes_back_in_time_without_a_command() {
+    // Ann is an administrator, so a restore suspends her access.
+    for step in [
+        "ben is reverted after an exchange with server",
+        "ben is reverted after an exchange with ann",
+        "ben is restored after an exchange with server",
+        "ann is restored after an exchange with server",
+    ] {
+        let steps = format!("{MEETING}; {step}; ann sends ben 100 bytes; ben stays online");
+        assert_keeps("a home may go back in time", &steps);
+    }
+}
+
 /// Each of these lives has once broken its promise.
 const REGRESSIONS: &[(&str, &str)] = &[
     (
