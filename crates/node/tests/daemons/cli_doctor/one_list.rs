@@ -116,8 +116,13 @@ fn the_rules_exempt_the_bounds_that_refuse_nothing() {
     let (_, report) = get(&place, "/v1/bounds");
     let harmless = report["harmless"].as_array().expect("a list").iter();
     let harmless = BTreeSet::from_iter(harmless.filter_map(Value::as_str));
+    assert!(harmless.contains("links.max"), "{harmless:?}");
+    let metrics = place.overlane(["metrics"]).out;
+    for bound in harmless {
+        let series = format!("overlane_bound_refuses{{bound=\"{bound}\"}} 0");
+        assert!(metrics.contains(&series), "{series}: {metrics}");
+    }
     let rules = crate::support::workspace().join("ops/alerts.yml");
     let rules = fs::read_to_string(rules).expect("the rules");
-    let exemption = format!("bound!~\"{}\"", Vec::from_iter(harmless).join("|"));
-    assert!(rules.contains(&exemption), "{exemption}");
+    assert!(rules.contains("unless overlane_bound_refuses == 0"));
 }
