@@ -203,8 +203,18 @@ impl ReceiveQueue {
             (true, _) => false,
             // Only crashes park a message of such a consumer, and nobody has chosen to skip it.
             (_, true) => never_skips && !terms.parks,
-            // A crash may be the fault of any message in its batch, so only an answer begins a hold.
-            _ => (is_ordered && terms.ending == Ending::Answer) || self.holds.contains(number),
+            _ if self.holds.contains(number) => true,
+            // A crash may be the fault of any message in its batch, so only an answer begins a hold. If a whole batch
+            // fails, its first message holds the others, which can then come as one batch again.
+            _ => {
+                let head = |lane| self.holds.head(&lane);
+                is_ordered
+                    && terms.ending == Ending::Answer
+                    && page
+                        .lane(number)
+                        .and_then(head)
+                        .is_none_or(|head| number < head)
+            }
         };
         if let Some(lane) = holds_lane.then(|| page.lane(number)).flatten() {
             let hold = Hold {

@@ -87,6 +87,18 @@ fn law_an_ordered_consumer_never_skips_a_failing_message() {
 }
 
 #[test]
+fn a_failed_batch_comes_whole_once_its_first_message_succeeds() {
+    let mut node = node_with(&["a", "b", "c"].map(|body| (A, "text", body)));
+    let leased = node.lease(1, &Filter::default(), 9);
+    assert!(node.nack(&leased, after(0)));
+    for batch in [&["a"][..], &["b", "c"]] {
+        let leased = node.lease(1, &Filter::default(), 9);
+        assert_eq!(texts(&leased), batch);
+        node.settle(&leased, Disposition::Ack);
+    }
+}
+
+#[test]
 fn an_unordered_consumer_parks_a_message_at_its_fifth_failure() {
     let mut node = node_with(&[(A, "text", "poison"), (A, "text", "later")]);
     for _ in 0..FAILURES_MAX {
@@ -226,7 +238,7 @@ fn law_a_lease_takes_the_oldest_messages_that_no_retry_holds() {
         node.restart();
         // When each message is available; `None` while it is leased, and after its acknowledgement.
         let (mut due, mut held) = (vec![Some(0); 60], Vec::<QueuedMessage>::new());
-        // Whether each was last leased by an ordered consumer, and whether such a consumer has failed on it.
+        // Whether each was last leased by an ordered consumer, and whether its failure there holds its lane.
         let (mut ordered, mut failed) = ([false; 60], [false; 60]);
         for _ in 0..400 {
             node.pass(below(3) as u64);
@@ -241,7 +253,8 @@ fn law_a_lease_takes_the_oldest_messages_that_no_retry_holds() {
                     let delay_ms = below(30) as u64;
                     assert!(node.nack(&message, after(delay_ms)));
                     due[at] = Some(now + delay_ms);
-                    failed[at] |= ordered[at];
+                    let is_first = !(0..at).any(|it| lane_of[it] == lane_of[at] && failed[it]);
+                    failed[at] |= ordered[at] && is_first;
                 }
                 continue;
             }

@@ -93,11 +93,7 @@ fn a_nack_delays_its_lane_unless_the_consumer_opts_out() {
         listed.contains("retry in ") && listed.contains("reason: \"down\""),
         "{listed}"
     );
-    assert!(
-        run(&pair.there, "doctor")
-            .out
-            .contains("1 message will be retried")
-    );
+    assert!(run(&pair.there, "doctor").out.contains("has failed 1 time"));
     let idle = run(&pair.there, "recv --timeout 0");
     assert!(
         idle.out.is_empty() && idle.err.contains("next retry"),
