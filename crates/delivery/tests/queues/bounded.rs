@@ -154,10 +154,15 @@ fn returned_messages_come_first_and_in_order() {
     for index in [3, 0, 1] {
         node.settle(&leased[index..=index], Disposition::Fail);
     }
-    assert_eq!(texts(&node.lease(1, &all, 1)), ["0"]);
-    let peeked = node.messages(Request::Peek(text.clone(), 9));
-    assert_eq!(texts(&peeked), ["1", "3", "5"]);
-    assert_eq!(texts(&node.lease(2, &text, 9)), ["1", "3", "5"]);
+    // Each failed message holds the later ones until it is acknowledged.
+    for expected in ["0", "1", "3"] {
+        let again = node.lease(1, &all, 9);
+        assert_eq!(texts(&again), [expected]);
+        assert!(node.lease(2, &text, 9).is_empty(), "behind {expected}");
+        node.settle(&again, Disposition::Ack);
+    }
+    assert_eq!(texts(&node.messages(Request::Peek(text.clone(), 9))), ["5"]);
+    assert_eq!(texts(&node.lease(2, &text, 9)), ["5"]);
     assert!(node.lease(1, &all, 9).is_empty());
 }
 

@@ -72,8 +72,10 @@ fn a_message_that_keeps_crashing_is_set_aside_and_holds_its_successors() {
     });
     assert_eq!((parked.len(), node.stats().parked), (1, 1));
     node.settle(&parked, Disposition::Retry);
-    assert_eq!(texts(&node.drain()), ["a"]);
-    assert_eq!(texts(&node.drain()), ["b", "c"]);
+    // The successors were leased with it, so they are suspects too.
+    for expected in ["a", "b", "c"] {
+        assert_eq!(texts(&node.drain()), [expected]);
+    }
     assert!(node.stats().failing.is_empty());
 }
 

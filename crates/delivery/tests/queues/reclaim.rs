@@ -44,11 +44,9 @@ fn law_acknowledged_messages_free_their_room() {
         assert_eq!(pair.b.stats().queue.bytes, bytes);
         assert_eq!(pair.b.settle(&done, Disposition::Ack), done.len());
         pair.b.settle(&kept, Disposition::Retry);
-        let again = pair
-            .b
-            .drain()
-            .into_iter()
-            .map(|message| (message.id, message.body));
+        // A message that has failed comes alone.
+        let again: Vec<_> = stays.iter().flat_map(|_| pair.b.drain()).collect();
+        let again = again.into_iter().map(|message| (message.id, message.body));
         assert!(
             again.eq(stays
                 .iter()
