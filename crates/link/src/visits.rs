@@ -2,8 +2,7 @@
 
 use overlane_core::Did;
 use overlane_core::overlay::Credential;
-use overlane_policy::PolicyRefusal;
-use overlane_policy::membership::{Denied, Gate, Visit};
+use overlane_policy::membership::{Gate, Visit};
 use overlane_signal::credential::extract;
 use overlane_signal::visit;
 
@@ -36,16 +35,26 @@ impl Links {
         peer: Did,
         sdp: &str,
     ) -> Result<(Option<Credential>, bool), LinkError> {
-        let may_host = || visit::is_marked(sdp) && self.gate().is_some_and(Gate::hosts_visits);
-        let (credential, is_visit) = match self.admit_offer(peer, sdp).await {
-            // This node is open, but the other one is not, and would refuse a full link.
-            Ok(None) => (None, may_host() && extract(sdp).is_some()),
-            Ok(credential) => (credential, false),
-            Err(error) if is_stranger(&error) && may_host() => (None, true),
-            Err(error) => return Err(error),
+        if visit::is_marked(sdp) && self.hosts_visit(extract(sdp)) {
+            self.note_handshake(peer, Some(Visit::Hosted));
+            return Ok((None, true));
+        }
+        let credential = self.admit_offer(peer, sdp).await?;
+        self.note_handshake(peer, None);
+        Ok((credential, false))
+    }
+
+    /// Whether a node that shows `credential` gets the visit that it asks for, instead of a full link or a refusal.
+    fn hosts_visit(&self, credential: Option<Credential>) -> bool {
+        let Some(gate) = self.gate().filter(|gate| gate.hosts_visits()) else {
+            return false;
         };
-        self.note_handshake(peer, is_visit.then_some(Visit::Hosted));
-        Ok((credential, is_visit))
+        match credential {
+            // A node that names this one as its owner is invited, or is a member that a restore has forgotten.
+            Some(credential) => credential.owner != self.did(),
+            // Two open nodes get a full link.
+            None => gate.current().is_some(),
+        }
     }
 
     /// Judges the verified answer `sdp`. `visited` is the node that the offer asked to visit.
@@ -62,9 +71,8 @@ impl Links {
                 found: peer,
             });
         }
-        match self.admit_answer(peer, sdp).await {
-            Err(error) if visited.is_some() && is_stranger(&error) => {}
-            judged => judged?,
+        if visited.is_none() {
+            self.admit_answer(peer, sdp).await?;
         }
         self.note_handshake(peer, visited.map(|_| Visit::Made));
         Ok(())
@@ -75,14 +83,4 @@ impl Links {
             gate.note_handshake(peer, visit);
         }
     }
-}
-
-/// Whether a handshake was refused only because the two nodes share no overlay.
-fn is_stranger(error: &LinkError) -> bool {
-    matches!(
-        error,
-        LinkError::Policy(PolicyRefusal::Overlay(
-            Denied::NotMember(_) | Denied::OtherOverlay(_)
-        ))
-    )
 }

@@ -41,6 +41,7 @@ pub(super) fn init(home: &Home, init: &Init, output: &Output) -> Result<Done, Fa
         network: init.network.map_or(default.network, NetworkId),
         listen: init.listen.unwrap_or(default.listen),
         store: init.store.unwrap_or(default.store),
+        open: !is_private && (init.open || config::config(home).is_ok_and(|config| config.open)),
         ..default
     };
     let lock = match init.lock.given()? {
@@ -101,7 +102,7 @@ pub(super) fn init(home: &Home, init: &Init, output: &Output) -> Result<Done, Fa
     Ok(Done::Yes)
 }
 
-/// A home that is created open, by a flag or by the environment, stays so.
+/// A home that is created open, by a flag or by the environment, stays so, also if it had a `config.toml` before.
 pub(super) fn save_open(home: &Home, has_flag: bool) -> Result<(), Failure> {
     if has_flag || config::config(home)?.open {
         home.set_config("open", "true")?;

@@ -113,8 +113,8 @@ impl Joined {
         // The addresses lead to one node, so they are one peer.
         let url = peers::named(&ticket.node.urls.join(","))?;
         let saved = home.read_membership().ok().flatten();
-        let was_member =
-            ticket.invitation.is_some() && saved.is_some_and(|saved| saved.is_admitted());
+        let was_member = ticket.invitation.is_some()
+            && saved.is_some_and(|saved| saved.is_admitted() && !saved.is_alone());
         let answer = match &ticket.invitation {
             Some(invitation) => accept(home, invitation)
                 .map_err(|failure| members::explain_refused_join(failure, home, output))?,

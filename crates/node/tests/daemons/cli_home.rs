@@ -65,7 +65,9 @@ fn cli_init_explains_every_key_of_the_configuration() {
     }
     assert_eq!(
         keys,
-        ["network", "listen", "store", "peers", "log", "require"]
+        [
+            "network", "listen", "store", "peers", "open", "log", "require"
+        ]
     );
 }
 

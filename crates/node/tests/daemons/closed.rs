@@ -167,7 +167,7 @@ fn an_imported_or_restored_account_founds_no_team() {
     let first = home(&[]);
     let key = first.dir.path().join("exported.key");
     let key = key.to_str().expect("a path");
-    run_text(&first, &["key", "export", key]);
+    run_text(&first, &["key", "export", "--open", key]);
     let imported = Place::by_default();
     run_text(&imported, &["key", "import", key]);
     run_text(&imported, &["config", "set", "listen", "127.0.0.1:0"]);
@@ -217,7 +217,8 @@ fn law_a_lone_founders_ticket_opens_only_its_file() {
         let (holder, _holder) = running(flags);
         assert!(fetched(&holder, &shared) == bytes, "{flags:?}");
         let sent = holder.overlane(["send", daemon.did(), "job", "--wait", "1", "--json"]);
-        assert_eq!(sent.json()["state"], "queued", "{sent:?}");
+        assert_ne!(sent.json()["state"], "delivered", "{sent:?}");
+        assert!(!sent.out.contains("\"here\":false"), "{sent:?}");
         assert_ne!(holder.overlane(["peer", "ping", daemon.did()]).code, 0);
         assert!(refusal(&holder, daemon.url()).contains("overlay/"));
         assert!(!holder.home().join("neighbours").exists());
@@ -228,16 +229,19 @@ fn law_a_lone_founders_ticket_opens_only_its_file() {
     let (ben, _ben) = running(&[]);
     let (cem, _cem) = running(&[]);
     assert!(fetched(&ben, &shared) == bytes && fetched(&cem, &shared) == bytes);
-    run_text(&ben, &["join", &ticket(&ann, &["invite"])]);
+    let joined = run_json(&ben, &["join", &ticket(&ann, &["invite"])]);
+    assert_eq!(joined["was_member"], false, "{joined}");
     run_text(&ben, &["send", daemon.did(), "joined", "--wait", "60"]);
     assert_eq!(waiting(&ann), ["joined"]);
     eventually(|| run_json(&cem, &["status"])["links"][0].is_null());
     let (late, _late) = running(&[]);
-    let refused = late.overlane(["fetch", &shared, "-o", "fetched.bin", "--json"]);
-    assert!(
-        refused.code != 0 && refused.out.contains("overlay/"),
-        "{refused:?}"
-    );
+    for holder in [&late, &cem] {
+        let refused = holder.overlane(["fetch", &shared, "-o", "again.bin", "--json"]);
+        assert!(
+            refused.code != 0 && refused.out.contains("overlay/"),
+            "{refused:?}"
+        );
+    }
 }
 
 #[test]

@@ -16,7 +16,8 @@ use tokio::sync::{mpsc, oneshot};
 use crate::support::Place;
 
 async fn open(place: &Place) -> Node {
-    Node::open(place.home()).await.expect("the home opens")
+    let builder = NodeBuilder::open(place.home()).await.expect("a home");
+    builder.open_network(true).spawn().await.expect("a node")
 }
 
 async fn link(from: &Node, to: &Node) {

@@ -504,7 +504,7 @@ async fn an_embedded_node_owns_joins_and_removes() {
     let guest = Node::open(dir.path().join("guest")).await.expect("a node");
     let url = owner.url().expect("it listens");
     let refusal = async || guest.connect(url).await.expect_err("refused").to_string();
-    assert!(refusal().await.contains("overlay/not_member"));
+    assert!(refusal().await.contains("overlay/other_overlay"));
 
     let invitation = owner
         .invite(InviteOptions::default())

@@ -264,10 +264,7 @@ impl Registrar {
     }
 
     pub(super) fn refused_nodes(&self) -> Vec<RefusedNode> {
-        let mut refused = lock(&self.0.refused_nodes).all();
-        // A visitor is refused as a member before it is accepted for its ticket.
-        refused.retain(|node| self.gate().visit(node.did).is_none());
-        refused
+        lock(&self.0.refused_nodes).all()
     }
 
     /// The code with which this node has lately refused the handshake of `peer`.

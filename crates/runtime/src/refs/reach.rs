@@ -86,12 +86,18 @@ impl Node {
         }
     }
 
-    /// Dials `owner` whenever it is not linked. Returns when the node shuts down.
-    pub(crate) async fn keep_dialling(&self, owner: Did, mut url: Option<&str>) {
+    /// Dials `owner` whenever it is not linked. Returns `None` when the node shuts down, or the refusal of an owner
+    /// outside this node's overlay, which no other path leads to.
+    pub(crate) async fn keep_dialling(
+        &self,
+        owner: Did,
+        mut url: Option<&str>,
+    ) -> Option<RedeemError> {
         while self.unlinked(owner).await {
             match self.dial_owner(owner, url).await {
                 Ok(()) => continue,
                 Err(RedeemError::OtherNode { .. }) => url = None,
+                Err(error) if self.is_refused_visit(owner, &error) => return Some(error),
                 Err(_) => {}
             }
             for _ in 0..CHECKS_PER_UPGRADE {
@@ -102,6 +108,18 @@ impl Node {
                 sleep(RELAYED_CHECK).await;
             }
         }
+        None
+    }
+
+    /// Whether `owner` has stopped serving strangers, as a founder does with its first member.
+    fn is_refused_visit(&self, owner: Did, error: &RedeemError) -> bool {
+        let RedeemError::Node(NodeError::Link(LinkError::RefusedByPeer { code, .. })) = error
+        else {
+            return false;
+        };
+        let gate = self.parts().registrar.gate();
+        let is_stranger = gate.visit(owner).is_some() || gate.check(owner).is_err();
+        is_stranger && ["overlay/not_member", "overlay/other_overlay"].contains(&code.as_str())
     }
 
     /// Dials the ticket's address, then signals through the ring. The address's error is the one

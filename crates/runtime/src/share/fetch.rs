@@ -125,7 +125,7 @@ impl Fetch {
         let file = (self.from, self.file);
         let parts = parts(self.node.clone(), file, at, self.about.size);
         let linked = stay_linked(self.node.clone(), self.from, self.url.clone());
-        // The second stream only redials. It yields only a removal, and ends with the first.
+        // The second stream only redials. It yields only a removal or a refusal, and ends with the first.
         stream::select(
             parts.map(Some).chain(stream::once(async { None })),
             stream::once(linked),
@@ -186,7 +186,7 @@ async fn redeem(
     Ok((file, token, about))
 }
 
-/// Dials a node whenever it is not linked, until either is removed.
+/// Dials a node whenever it is not linked, until either is removed, or it refuses a visit.
 async fn stay_linked(
     node: Node,
     peer: Did,
@@ -202,6 +202,6 @@ async fn stay_linked(
     };
     tokio::select! {
         error = removed => Some(Err(error)),
-        () = node.keep_dialling(peer, url.as_deref()) => std::future::pending().await,
+        Some(refusal) = node.keep_dialling(peer, url.as_deref()) => Some(Err(refusal.into())),
     }
 }

@@ -242,7 +242,11 @@ impl Steps<'_> {
             return Err(MembershipError::Closed.into());
         }
         let key_lock = identity::configured_lock(&configured)?;
-        let mut config = Config::default();
+        let is_private = is_invited || self.args.private || self.args.team;
+        let mut config = Config {
+            open: !is_private && (self.args.open || configured.open),
+            ..Config::default()
+        };
         let mut inviter_ports = Vec::new();
         if let Some(NodeTicket { node, .. }) = self.ticket {
             config.network = node.network;
@@ -260,7 +264,7 @@ impl Steps<'_> {
         };
         let account = identity::new_account()?;
         self.home.init_founder(&account, &config, &key_lock)?;
-        if is_invited || self.args.private || self.args.team {
+        if is_private {
             return Ok(());
         }
         identity::save_open(self.home, self.args.open)
