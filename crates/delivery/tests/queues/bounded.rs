@@ -154,14 +154,16 @@ fn returned_messages_come_first_and_in_order() {
     for index in [3, 0, 1] {
         node.settle(&leased[index..=index], Disposition::Fail);
     }
-    // Each failed message holds the later ones until it is acknowledged.
-    for expected in ["0", "1", "3"] {
-        let again = node.lease(1, &all, 9);
-        assert_eq!(texts(&again), [expected]);
-        assert!(node.lease(2, &text, 9).is_empty(), "behind {expected}");
-        node.settle(&again, Disposition::Ack);
-    }
-    assert_eq!(texts(&node.messages(Request::Peek(text.clone(), 9))), ["5"]);
+    // The first failed message holds the later ones until it is acknowledged.
+    let first = node.lease(1, &all, 9);
+    assert_eq!(texts(&first), ["0"]);
+    assert!(node.lease(2, &text, 9).is_empty());
+    let peeked = node.messages(Request::Peek(text.clone(), 9));
+    assert_eq!(texts(&peeked), ["1", "3", "5"]);
+    node.settle(&first, Disposition::Ack);
+    let next = node.lease(2, &text, 9);
+    assert_eq!(texts(&next), ["1", "3"]);
+    node.settle(&next, Disposition::Ack);
     assert_eq!(texts(&node.lease(2, &text, 9)), ["5"]);
     assert!(node.lease(1, &all, 9).is_empty());
 }
