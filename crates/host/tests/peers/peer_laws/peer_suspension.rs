@@ -13,8 +13,11 @@ const SUSPENDED: usize = 0;
 const OTHER: usize = 1;
 
 fn bodies(mesh: &Mesh, index: usize) -> BTreeSet<&[u8]> {
-    let taken = mesh.nodes[index].taken.iter();
-    taken.map(|taken| taken.body.as_slice()).collect()
+    let node = &mesh.nodes[index];
+    let taken = node.taken.iter().map(|taken| &taken.body);
+    // A message that has waited in its outbox counts as mail.
+    let waited = node.mail.queued.iter().map(|(_, body)| body);
+    taken.chain(waited).map(Vec::as_slice).collect()
 }
 
 #[test]
