@@ -169,7 +169,7 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: Sent messages expired or stayed unconfirmed, and may not have arrived.
-          what_to_do: "`overlane outbox list --failed` lists them. Within 7 days, `overlane outbox retry` sends them again."
+          what_to_do: "`overlane outbox list --failed` lists them. `overlane outbox retry` sends them again, and `overlane outbox discard` deletes them."
       - alert: OverlaneServerFull
         expr: >-
           increase(overlane_mail{number="copies_declined"}[1h]) > 0

@@ -24,6 +24,44 @@ fn cli_expired_messages_are_retried_once_whichever_end_advises_it() {
 
 #[test]
 #[ignore = "slow"]
+fn cli_discarding_expired_messages_ends_their_warning() {
+    let hub = User::hub();
+    let ann = hub.colleague("ann");
+    hub.ok("stop");
+    let ids = [(); 2].map(|()| ann.field("send hub late --ttl 2s --wait 0", "/id"));
+    ann.sees("outbox list --failed", &ids[1]);
+    let discard = format!("outbox discard {}", ids[0]);
+    assert_eq!(ann.json(&discard)["messages"], 1);
+    assert_eq!(ann.run(&discard).code, 1);
+    ann.refused(
+        &format!("outbox retry {}", ids[0]),
+        "delivery/not_retryable",
+    );
+    let said = ann.paste(&ann.prescribed("outbox discard").replace("PEER", "hub"));
+    assert!(said.contains("discarded 1 message"), "{said}");
+    ann.is_rid_of("outbox discard");
+}
+
+#[test]
+#[ignore = "slow"]
+fn cli_a_message_that_a_restore_has_lost_is_repeated_under_its_id() {
+    let hub = User::hub();
+    let ann = hub.colleague("ann");
+    ann.gets(&hub, &[]);
+    ann.ok("backup copy");
+    let pay = "send ann pay --id order-7 --wait 60";
+    let id = hub.field(pay, "/id");
+    ann.restore();
+    hub.sees("doctor", &format!("lost 1 delivered message, from {id}"));
+    let lost = hub.json(&format!("outbox show {id}"));
+    assert!(lost["state"] == "unconfirmed" && lost["problem"] == "delivery/lost");
+    assert_eq!(hub.field(pay, "/state"), "delivered");
+    assert_eq!(ann.field("recv --count 1 --timeout 60", "/id"), id);
+    hub.is_rid_of("lost 1 delivered message");
+}
+
+#[test]
+#[ignore = "slow"]
 fn cli_delayed_and_parked_messages_are_retried_or_deleted() {
     let ann = User::started("");
     ann.ok("config set queue.max_failures 2");
