@@ -15,8 +15,11 @@ pub(super) const CLOSED: &str = "closed-1.marker";
 /// Shows that the account was generated in this home, and has been in no overlay but its default team.
 const FOUNDER: &str = "founder-1.marker";
 
-/// The start of every generated `config.toml`.
-const GENERATED: &str = "# Overlane node configuration";
+/// How the generated `config.toml` of any release starts.
+const GENERATED: [&str; 2] = [
+    "# Overlane node configuration",
+    "# What this node is to do.",
+];
 
 impl HomeDir {
     /// Whether the node founds a team unless it is open. An imported or restored account founds none: it may have
@@ -59,7 +62,9 @@ impl HomeDir {
             return false;
         }
         // A key that was copied into an empty directory makes no old home. Later files describe `open`.
-        let is_old = |text: String| text.starts_with(GENERATED) && !text.contains("\n# open = ");
+        let is_old = |text: String| {
+            GENERATED.iter().any(|start| text.starts_with(start)) && !text.contains("\n# open = ")
+        };
         self.has_run() || std::fs::read_to_string(self.config_path()).is_ok_and(is_old)
     }
 
@@ -115,6 +120,7 @@ mod tests {
         for (is_marked, has_run, file, is_open) in [
             (false, true, "", true),
             (false, false, old_file, true),
+            (false, false, "# What this node is to do.\n", true),
             (false, true, "open = false\n", false),
             (false, true, owner.as_str(), false),
             (false, false, "", false),
