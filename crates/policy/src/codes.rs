@@ -93,7 +93,7 @@ pub const ENTRIES: &[Entry] = &[
     entry(
         "overlay/other_overlay",
         "The two nodes belong to different private overlays. Each new node founds its own.",
-        "stop dialling that node with `{overlane} peer drop URL`, or join its overlay with a ticket from its owner's `overlane invite`",
+        "stop dialling that node with `{overlane} peer drop URL`; or its overlay's owner runs `overlane invite`, and this node runs `{overlane} join TICKET`",
     ),
     entry(
         "overlay/other_recovery_key",

@@ -339,7 +339,7 @@ fn cli_private_a_member_does_not_link_out_to_a_non_member() {
         "overlay/not_private",
     );
 
-    // Joining closes the links of the open network, and leaving makes the node open again.
+    // Joining closes the links of the open network, and after leaving, the environment opens the node again.
     let mut ann = Host::running(&[]);
     ann.ok(&["join", &open.invite(&[])]);
     ann.ok(&["join", &owner.invite(&[])]);
@@ -435,7 +435,7 @@ fn cli_private_a_home_never_falls_back_to_open() {
     let home = Home::at(owner.place.home());
     let key = format!("owner = \"{}\"\n", owner.did);
     let config = || fs::read_to_string(home.config_path()).expect("a configuration");
-    assert!(config().contains(&key), "older releases reject this key");
+    assert!(config().contains(&key));
 
     owner.stop();
     fs::write(home.config_path(), config().replace(&key, "")).expect("written");

@@ -233,7 +233,10 @@ fn links(status: &StatusReport, overlane: &str) -> Step {
     if links == 0 {
         let meaning = "the node cannot send or receive; sent messages wait in the outbox";
         let next = match status.peers.as_slice() {
-            [] => format!("{overlane} peer add URL, or {overlane} join TICKET"),
+            [] if status.open => format!("{overlane} peer add URL, or {overlane} join TICKET"),
+            [] => format!(
+                "{overlane} join TICKET, or {overlane} invite; to dial a member, {overlane} peer add URL"
+            ),
             _ => format!("{overlane} peer list"),
         };
         // All of a server's members may be asleep. A configured peer without a link has its own step.

@@ -44,12 +44,14 @@ fn cli_a_lone_owner_and_a_member_move_to_another_team() {
     let ann = User::started("--team --name ann");
     ann.ok("send self kept");
     ann.ticket("nobody");
-    for (name, cause) in [("ben", "this node owns"), ("cem", "already belongs")] {
+    for (name, is_member) in [("ben", false), ("cem", true)] {
         let owner = User::started(&format!("--team --name {name}"));
         let start = format!("start {}", owner.ticket("ann"));
-        let said = ann.refused(&start, cause);
-        ann.follow(&said, "stop");
-        ann.follow(&said, "member leave");
+        if is_member {
+            let said = ann.refused(&start, "already belongs");
+            ann.follow(&said, "stop");
+            ann.follow(&said, "member leave");
+        }
         ann.ok(&start);
         ann.restart();
         ann.ok(&format!("send {name} hello"));
@@ -106,7 +108,7 @@ fn cli_an_owner_that_may_have_forgotten_members_checks_before_it_leaves() {
 #[test]
 #[ignore = "slow"]
 fn cli_a_running_node_takes_new_settings_as_advised() {
-    let ann = User::started("");
+    let ann = User::started("--open");
     ann.ok("send self kept");
     let address = reserved_address();
     let said = ann.ok(&format!("start --listen {address}"));
@@ -140,7 +142,7 @@ fn cli_a_taken_port_is_replaced_for_good() {
 
 #[test]
 #[ignore = "slow"]
-fn cli_a_second_home_serves_another_network_or_a_private_overlay() {
+fn cli_a_second_home_serves_another_network() {
     let far = User::new();
     far.ok("init --network 9");
     let far = far.start("");
@@ -149,9 +151,23 @@ fn cli_a_second_home_serves_another_network_or_a_private_overlay() {
     let second = User::new();
     second.paste(&hint(&said, "--home DIR init").replace("DIR", "home"));
     far.gets(&second.start(&far.ticket("")), &[]);
-    let third = User::new();
-    third.paste(&hint(&ann.said("member list"), "--home DIR init").replace("DIR", "home"));
-    assert_eq!(third.field("member list", "/role"), "owner");
+}
+
+#[test]
+#[ignore = "slow"]
+fn cli_a_node_is_opened_and_founds_a_team_again_as_advised() {
+    let (hub, ann) = (User::started("--open"), User::started(""));
+    let join = format!("join {}", hub.ticket(""));
+    let said = ann.refused(&join, "overlay/closed");
+    ann.follow(&said, "stop");
+    ann.follow(&said, "start --open");
+    ann.ok(&join);
+    hub.gets(&ann, &[]);
+
+    let said = ann.refused("member list", "overlay/not_private");
+    ann.follow(&said, "stop");
+    ann.follow(&said, "start --team");
+    assert_eq!(ann.field("member list", "/role"), "owner");
 }
 
 #[test]

@@ -171,7 +171,7 @@ fn cli_a_contested_name_is_confirmed() {
 #[ignore = "slow"]
 fn cli_a_lone_node_gains_peers_and_drops_one_that_is_gone() {
     let [ann, ben, other] =
-        ["ann", "ben", "ben"].map(|name| User::started(&format!("--name {name}")));
+        ["ann", "ben", "ben"].map(|name| User::started(&format!("--open --name {name}")));
     ann.ok(&format!("send {} waiting --wait 0", ben.did()));
     ann.paste(&ann.prescribed("join").replace("TICKET", &ben.ticket("")));
     ben.gets(&ann, &["waiting"]);
@@ -209,12 +209,17 @@ fn cli_a_peer_of_another_overlay_is_dropped_and_a_stranger_is_invited() {
     other.paste(&other.prescribed("peer drop").replace("URL", &url));
     other.is_rid_of("overlay/other_overlay");
 
-    let ann = User::started("");
+    let ann = User::started("--open");
     ann.run(&format!("peer add {url}"));
     let said = ann.sees("doctor", "overlay/not_member");
     let invited = hub.paste_from_afar(&hint(&said, "invite"));
     ann.paste_from_afar(&hint(&said, "join").replace("TICKET", invited.lines().next().unwrap()));
     hub.gets(&ann, &[]);
+
+    let ben = User::started("");
+    ben.run(&format!("peer add {url}"));
+    ben.paste(&ben.prescribed("join").replace("TICKET", &hub.ticket("")));
+    hub.gets(&ben, &[]);
 }
 
 #[test]

@@ -9,8 +9,8 @@ use crate::advice::User;
 #[ignore = "needs PostgreSQL: run scripts/postgres test"]
 fn cli_a_home_moves_into_a_database_and_outlives_its_loss() {
     let [first, second] = [(); 2].map(|()| TestDatabase::create());
-    let hub = User::started("--name hub");
-    let ann = User::started(&hub.ticket(""));
+    let hub = User::started("--open --name hub");
+    let ann = User::started(&format!("--open {}", hub.ticket("")));
     ann.ok("send hub kept --wait 60");
     hub.ok("stop");
     configure(&hub.0, &first.url());
