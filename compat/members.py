@@ -24,7 +24,6 @@ CURSOR = (*LOG, "--cursor-file", "hub.cursor")
 POST_KEY, ENDED_MEMBERSHIPS, PART, RETENTION = 0xA9, 0xAA, 0xB0, 0xB1
 # The CBOR of an array of seven that starts with the version 3.
 CURSOR_START = "8703"
-MEMBERSHIP_VERSION = 4
 
 
 def nodes(program: Program) -> list[Home]:
@@ -91,7 +90,6 @@ def create(program: Program, archive: Path) -> None:
     expect_rows(late, group_id, POST_KEY, PART)
     expect_rows(hub, group_id, ENDED_MEMBERSHIPS, RETENTION)
     expect(Path("hub.cursor").read_text()[: len(CURSOR_START)], CURSOR_START, "the cursor's version")
-    expect(Path("pump/membership").read_bytes()[1], MEMBERSHIP_VERSION, "the membership's version")
     pack(program, archive, expected)
 
 

@@ -39,7 +39,7 @@ def create_unfinished(restoring: Home, recovering: Home) -> None:
     restoring("backup", "backup")
     shutil.rmtree(restoring.name)
     interrupt(restoring, "restore", "backup")
-    expect(pending(restoring), ["fence-1.pending", "marks-1.pending", "restore-1.pending"], "the restore")
+    expect(pending(restoring), ["restore-1.pending"], "the restore")
     interrupt(recovering, "replay", "recover", "--whole-home")
     expect(pending(recovering), ["fence-1.pending", "marks-1.pending"], "the recovery")
 

@@ -23,7 +23,6 @@ PORTS = {"bank": 14451, "client": 14452}
 DUMP = "postgres.sql"
 DATABASE = "overlane_compat"
 WORKER = "overlane_compat_worker"
-FAILURES_TO_PARK = 5
 HEADERS = {"trace": "7"}
 
 # The server runs on the real clock, so its timestamps move forward by the age of the dump.
@@ -125,8 +124,8 @@ def fill(program: Program, database: Database, archive: Path) -> None:
     client("send", bank.key, "not for SQL")
     wait_for("the orders", lambda: database.backlog() == 5)
     expect(database.take(1), ["acknowledged"], "orders")
-    for _ in range(2 * FAILURES_TO_PARK):
-        database.call("SELECT overlane.fail(next_id, 'no such account') FROM overlane.backlog()")
+    for _ in range(2):
+        database.call("SELECT overlane.park(next_id, 'no such account') FROM overlane.backlog()")
 
     tickets = {"delivered": database.send(client.did, "delivered")}
     database.await_state(tickets["delivered"], "delivered")

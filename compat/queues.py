@@ -88,7 +88,7 @@ def fill_receive_queue(owner: Home, member: Home) -> Json:
     send(owner, member, "acknowledged", until="delivered")
     member.drain(1)
     parked = send(owner, member, "parked", until="delivered")
-    member.text("recv", "--exec", "false", "--count", "1", exits=(1,))
+    member("queue", "park", parked["id"])
     waiting = [send(owner, member, text, until="delivered") for text in ("leased", "waiting", "large")]
     waiting.append(send(owner, member, "labelled", "--namespace", "logs", until="delivered") | {"namespace": "logs"})
     member("recv", "--no-ack", "--count", "1", "--lease", "1h")

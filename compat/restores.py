@@ -1,10 +1,10 @@
 """Writes the homes around a restored hub with a released program, and checks that a later one carries on.
 
-hub       was restored, which its operator has yet to confirm; saves changes beside a read-only configuration
+hub       was restored; saves changes beside a read-only configuration
 pump      has evicted own posts that the hub has lost, and has yet to audit them
 valve     has a certificate with a later name and a withdrawn tag, and has not met the restored hub
 
-Each group store also has the row of its clock.
+Each group store also has the row of its clock. Up to 0.11.0, a restore suspended nothing, and was left unconfirmed.
 """
 
 import shutil
@@ -57,6 +57,7 @@ def create(program: Program, archive: Path) -> None:
         home.stop()
     shutil.rmtree(hub.name)
     hub("restore", "hub-backup")
+    hub("restore", "--confirm")
     shutil.rmtree("hub-backup")
     Path("hub/config.toml").chmod(0o400)
     hub("config", "set", "inbox.mails", "128")
@@ -64,7 +65,7 @@ def create(program: Program, archive: Path) -> None:
     pump.reach(hub)
     pump("group", "post", "team", "after the restore")
     wait_for("the kept posts", lambda: pump("group", "sync", "team") and group(hub)["posts"] >= KEPT_POSTS)
-    expected = {"posts": group(hub)["posts"]}
+    expected = {"posts": group(hub)["posts"], "is_confirmed": True}
     for home in (pump, hub):
         home.stop()
     expect_rows(pump, group_id, AWAITS_AUDIT)
@@ -89,7 +90,8 @@ def verify(program: Program, archive: Path) -> None:
     sync(pump)
     lost = WRITTEN_POSTS + 1 - expected["posts"]
     wait_for("the audit", lambda: len(pump("group", "refused", "team", exits=(0, 1))["posts"]) == lost)
-    hub("restore", "--confirm")
+    if "is_confirmed" not in expected:
+        hub("restore", "--confirm")
     for home in (valve, pump, hub):
         home.stop()
         home.lines("store", "verify")

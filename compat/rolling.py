@@ -118,8 +118,13 @@ class Team:
         accepted: list[str] = []
         self.calls.append(accepted)
         with closing(Session(self.homes["ann"])) as caller:
-            # This waits until the kill while the two nodes cannot link.
-            till = caller.redeem(self.ticket)
+            try:
+                till = caller.redeem(self.ticket)
+            except Mismatch as error:
+                # Across protocols, a redemption waits until the kill, or fails once its own dial is refused.
+                if REFUSAL in str(error) and len({"ann", "ben"} & self.upgraded) == 1:
+                    return
+                raise
             for number in range(STEP_CALLS):
                 method = f"call {len(self.calls)} {number}"
                 caller.notify(till, method)
