@@ -14,7 +14,6 @@ use overlane_core::overlay::{
 };
 use overlane_peer::driver::link::credential::extract;
 use overlane_peer::driver::link::error::LinkError;
-use overlane_peer::driver::link::protocol::release;
 use overlane_peer::membership::{Denied, Gate, Membership, MembershipError, TicketDial};
 use overlane_peer::policy::PolicyRefusal;
 
