@@ -73,6 +73,7 @@ fn in_sources() -> BTreeSet<String> {
         ("daemon/src/api/bridge/error.rs", "usage("),
         ("daemon/src/api/mode.rs", "error: \""),
         ("delivery/src/error.rs", "const "),
+        ("delivery/src/message.rs", "const "),
     ] {
         let source = fs::read_to_string(workspace().join("crates").join(file)).expect("text");
         for line in source.lines().filter(|line| line.contains(marker)) {

@@ -202,9 +202,10 @@ fn expired(report: &DeliveryReport, facts: &Facts) -> Option<Step> {
     if found.is_empty() {
         return None;
     }
-    let to = report
-        .evicted
-        .keys()
+    let failed = facts.failed_sends.iter();
+    let kept = failed.filter(|it| it.retried_as.is_none() && it.state.starts_with("expired"));
+    let mut destinations = report.evicted.keys().chain(kept.map(|it| &it.to));
+    let to = destinations
         .next()
         .map_or_else(|| "PEER".to_owned(), |to| facts.argument(to));
     next.push(format!(
