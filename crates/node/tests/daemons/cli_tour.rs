@@ -282,6 +282,11 @@ fn run(blocks: &[Block]) {
     );
     let script = format!("trap '{CLEAN_UP}' EXIT\n{}", here(&script));
     let mut bash = Command::new("bash");
+    // A broken example of a release can wait for a message for ever, and would hide the later ones.
+    if std::env::var_os("MANUAL").is_some() {
+        bash = Command::new("timeout");
+        bash.args(["120", "bash"]);
+    }
     bash.args(["-eu", "-o", "pipefail", "-c", &script]);
     for (name, _) in std::env::vars_os() {
         if name.to_string_lossy().starts_with("OVERLANE_") {
