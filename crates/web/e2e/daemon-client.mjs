@@ -352,7 +352,7 @@ test("a refused batch is sent singly, unless it may have arrived", async () => {
     const results = await Promise.all([..."abcd"].map((body) => sends.post("/v1/messages", { body }).catch(() => "!")));
     return [calls.join(), results.join("")];
   };
-  assert.deepEqual(await attempt(new OverlaneError("api/bad_request", "usage", "unknown query parameter `statuses`")), ["batch,a,b,c,d", "abcd"]);
+  assert.deepEqual(await attempt(new OverlaneError("api/bad_request", "usage", "one message is invalid")), ["batch,batch,a,b,batch,c,d", "abcd"]);
   assert.deepEqual(await attempt(new OverlaneError("api/broken", "unreachable", "")), ["batch", "!!!!"]);
 });
 

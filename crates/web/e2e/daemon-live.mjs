@@ -40,6 +40,8 @@ export async function testLive(context, root, daemon) {
   context.after(() => Promise.all([ann.close(), ben.close(), signalDaemon("SIGKILL")]));
   await ann.join(await ben.invite());
   await ben.addContact("ann", ann.did);
+  // Until then, an unknown name may yet be published.
+  await ann.ready();
 
   await context.test("every listener gets the body and its sender", async () => {
     const listeners = [ben.live("pose").listen(), ben.live("pose").listen()];
