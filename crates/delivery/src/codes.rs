@@ -245,7 +245,7 @@ pub const ENTRIES: &[Entry] = &[
     ),
     entry(
         "request/no_consumer",
-        "The destination is online, but no program receives this namespace. It deleted the request.",
+        "The destination is online, but no program answers requests in this namespace. It deleted the request.",
         "check the namespace, and run `{overlane} recv --exec CMD --reply` there",
     ),
     entry(

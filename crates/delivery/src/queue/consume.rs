@@ -18,6 +18,7 @@ use super::marks::Mark;
 use super::pages::{Page, Totals, add_reason, is_large};
 use super::retries::Lane;
 use super::suspects::{Selection, TURN_CHECK_MS};
+use crate::label::Extension;
 use crate::machine::Context;
 use crate::rows::Stored;
 use crate::wire::{Record, split_label};
@@ -153,6 +154,7 @@ pub(super) fn select<'p>(
             !(mark.acked || filter.at_most_once && mark.shown)
                 && (!is_shared || selects_source(page.source_of(record)))
                 && filter.selects_namespace(split_label(&record.namespace).0)
+                && !(filter.except_requests && Extension::of(&record.namespace).request.is_some())
         })
 }
 

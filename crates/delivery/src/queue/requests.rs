@@ -234,7 +234,8 @@ impl ReceiveQueue {
             });
         }
         if due {
-            let filters: OrderedSet<_> = requests.consumers.values().map(|it| &it.0).collect();
+            let filters = requests.consumers.values().map(|it| &it.0);
+            let filters: OrderedSet<_> = filters.filter(|by| !by.except_requests).collect();
             for (id, arrived_ms) in &requests.untaken {
                 if let Some(it) = requests.waiting.get(id)
                     && arrived_ms + CONSUMER_WAIT_MS <= now_ms

@@ -30,6 +30,8 @@ pub(super) struct ConsumerParams {
     namespace: Option<String>,
     /// Go on with a sender's later messages while one waits for a retry.
     unordered: Option<bool>,
+    /// Whether it takes requests. The default is true; a consumer that never replies sets it to false.
+    requests: Option<bool>,
     /// Let each lease last this long instead, also after this connection closes.
     #[param(value_type = Option<String>)]
     lease: Option<Period>,
@@ -61,6 +63,7 @@ pub(super) async fn open_consumer(
     let heartbeat = heartbeat_interval(params.heartbeat)?;
     let mut filter = filter(&daemon, params.from.as_deref(), params.namespace).await?;
     filter.unordered = params.unordered == Some(true);
+    filter.except_requests = params.requests == Some(false);
     let mut receiver = daemon.node.receiver().filter(filter);
     if let Some(lease) = params.lease {
         receiver = receiver.lease(lease_time(lease)?);

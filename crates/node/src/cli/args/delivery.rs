@@ -83,7 +83,7 @@ pub(in crate::cli) struct Recv {
     /// A failed message is retried with backoff, and its sender's later ones in that namespace wait for it.
     #[arg(long, value_name = "CMD", conflicts_with_all = ["no_ack", "lease", "prefetch", "save"], value_parser = shell_command)]
     pub(in crate::cli) exec: Option<String>,
-    /// Answer each request with the command's standard output
+    /// Also take requests, and answer each with the command's standard output
     #[arg(long, requires = "exec")]
     pub(in crate::cli) reply: bool,
     /// If the command exits with this code, the request fails at once, with its output as the reason

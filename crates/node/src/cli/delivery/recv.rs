@@ -52,9 +52,12 @@ pub(in crate::cli) fn recv(home: &Home, args: &Recv, output: &Output) -> Result<
     let stop = stop.map_err(no_runtime)?;
     let done = ask_within(args.timeout, async {
         let lease = args.no_ack.then(|| args.lease.unwrap_or(LEASE_DEFAULT));
+        // With `--no-ack`, the reader can reply through the API.
+        let can_reply = args.reply || args.no_ack;
         let params = |call| {
             let call = args.selection.apply(call).duration("lease", lease);
             call.optional("unordered", args.unordered.then_some(true))
+                .optional("requests", (!can_reply).then_some(false))
                 .optional("name", args.name.as_ref())
         };
         let mut consumer = Consumer::open(&client, params).await?;

@@ -109,6 +109,23 @@ fn a_script_can_tell_whether_the_handler_may_have_run() {
 }
 
 #[test]
+fn a_reader_that_cannot_reply_leaves_requests_alone() {
+    let place = Place::with_node();
+    let _daemon = place.daemon();
+    std::thread::scope(|scope| {
+        let reader = scope.spawn(|| out(&place, "recv --count 1 --timeout 90s"));
+        eventually(|| object(&place, "queue list")["total_consumers"] == 1);
+        run(&place, "request self early --timeout 60s --json").is_refused(3, "request/no_consumer");
+        let _worker = place.start(["recv", "--reply", "--count", "1", "--exec", "tr a-z A-Z"]);
+        eventually(|| object(&place, "queue list")["total_consumers"] == 2);
+        assert_eq!(out(&place, "request self ping --timeout 60s"), "PING");
+        eventually(|| object(&place, "queue list")["total_consumers"] == 1);
+        out(&place, "send self note");
+        assert_eq!(reader.join().expect("the reader ends"), "note\n");
+    });
+}
+
+#[test]
 fn a_request_that_expires_behind_a_busy_worker_never_runs() {
     let place = Place::with_node();
     let _daemon = place.daemon();
