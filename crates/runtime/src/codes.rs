@@ -119,6 +119,11 @@ pub const ENTRIES: &[Entry] = &[
         "run `{overlane} config set overlay.names true` and restart the node; `contact add` gives a local name",
     ),
     entry(
+        "contact/not_joined",
+        "The ticket's node is in another network. Adding a contact does not move this node there, so messages to it would wait in vain.",
+        "run `{overlane} join TICKET` first; to save only the name, give the DID, or add --no-join",
+    ),
+    entry(
         "contact/only_published",
         "Access is granted only to a contact or an address, because the owner chooses published names.",
         "make it a contact with `{overlane} contact add NAME NAME`, or give its DID",

@@ -74,7 +74,7 @@ pub(super) struct AddContactRequest {
     name: String,
     /// Any peer identifier, or a ticket from `invite`, `share` or `group invite`.
     peer: String,
-    /// Whether to stay linked to the address in an invitation ticket. The default is true.
+    /// Whether to stay linked to the address in a ticket from `invite`, which must be of this node's network. The default is true.
     join: Option<bool>,
 }
 
@@ -142,11 +142,16 @@ impl ContactEdit<'_> {
         network: NetworkId,
     ) -> Result<ContactChanged, ApiError> {
         let adds = matches!(self, Self::Add { .. });
+        let is_private = Invitation::is_invitation(peer.trim());
         let (peer, urls) = match ticket_owner(peer, network).filter(|_| adds).transpose()? {
             Some((did, urls)) => (Identifier::from(did), urls),
             None => (self.resolve(peer, &contacts.list(), known)?, Vec::new()),
         };
-        let joins = matches!(self, Self::Add { join: true, .. }) && !urls.is_empty();
+        let wants_link = matches!(self, Self::Add { join: true, .. });
+        let joins = wants_link && !urls.is_empty();
+        if joins || (wants_link && is_private) {
+            contacts.list().require_joined(peer.did, is_private)?;
+        }
         // The addresses lead to one node, so they are one peer.
         let url = joins.then(|| peer_url(&urls.join(","))).transpose();
         let peer_url = url.map_err(|cause| ApiError::BadPeerUrl { cause })?;

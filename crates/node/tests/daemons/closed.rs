@@ -97,6 +97,24 @@ fn law_a_default_node_takes_messages_only_from_those_it_has_invited() {
 }
 
 #[test]
+fn a_contact_from_a_ticket_needs_a_join_first() {
+    let (ben, _ben) = running(&[]);
+    let (hub, _hub) = running(&["--open"]);
+    let (invitation, open) = (ticket(&ben, &["invite"]), ticket(&hub, &["invite"]));
+    let (ann, _ann) = running(&[]);
+    for (place, ticket) in [(&ann, &invitation), (&ann, &open), (&hub, &invitation)] {
+        place
+            .overlane(["contact", "add", "other", ticket.as_str(), "--json"])
+            .is_refused(2, "contact/not_joined");
+    }
+    run_text(&ann, &["contact", "add", "hub", &open, "--no-join"]);
+    run_text(&ann, &["join", &invitation]);
+    run_text(&ann, &["contact", "add", "ben", &invitation]);
+    run_text(&ann, &["send", "ben", "hello", "--wait", "60"]);
+    assert_eq!(waiting(&ben), ["hello"]);
+}
+
+#[test]
 fn an_open_network_needs_the_setting_and_says_so() {
     let (hub, _hub) = running(&["--open"]);
     assert!(is_open(&hub) && !has_team_settings(&hub));

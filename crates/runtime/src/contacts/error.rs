@@ -88,6 +88,9 @@ pub enum ContactError {
     /// This node publishes no names.
     #[error("this node does not publish names")]
     NamesOff,
+    /// The ticket's node is in a network that this node has not joined.
+    #[error("this node has not joined the ticket's network, so it cannot reach that contact")]
+    NotJoined,
     /// The account is this node's own.
     #[error("this identifier is the node's own, so it cannot be added or blocked")]
     Own,
@@ -130,6 +133,7 @@ impl Coded for ContactError {
             Self::OnlyPublished { .. } => "contact/only_published",
             Self::Unpublishable { .. } => "contact/unpublishable",
             Self::NamesOff => "contact/names_off",
+            Self::NotJoined => "contact/not_joined",
             Self::Own => "contact/own",
             Self::Blocked { .. } => "contact/blocked",
             Self::Full => "contact/full",

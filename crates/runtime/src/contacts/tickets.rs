@@ -53,6 +53,18 @@ impl Contacts {
 }
 
 impl ContactList {
+    /// Checks that this node is in the network of a ticket's node. `is_private` says that the ticket is an invitation.
+    ///
+    /// # Errors
+    /// [`ContactError::NotJoined`]
+    pub fn require_joined(&self, issuer: Did, is_private: bool) -> Result<(), ContactError> {
+        let is_joined = self.membership().map_or(!is_private, |team| {
+            // Until its first link, a newcomer has no roster, and takes the issuer for the owner.
+            team.owner() == issuer || team.roster().entries().any(|(did, _)| did == issuer)
+        });
+        is_joined.then_some(()).ok_or(ContactError::NotJoined)
+    }
+
     /// The name that this node's tickets give it: the published one, or else the configured one unless a member has that.
     pub fn name_for_tickets(&self) -> Option<String> {
         let configured = self

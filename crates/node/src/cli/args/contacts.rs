@@ -6,8 +6,8 @@ use clap::Subcommand;
 pub(in crate::cli) enum Contact {
     /// Give an account a name, or rename it
     ///
-    /// The name then works wherever a DID does. With a ticket from `overlane invite`, this node also
-    /// stays linked to the ticket's address, as after `overlane join`.
+    /// The name then works wherever a DID does. A team's ticket from `overlane invite` needs
+    /// `overlane join` first. Between open nodes, this node also stays linked to the ticket's address.
     #[command(after_help = "Example: overlane contact add bob TICKET")]
     Add {
         /// 1 to 32 letters, digits or the characters - _ . @
