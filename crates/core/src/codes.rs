@@ -595,7 +595,7 @@ pub const ENTRIES: &[Entry] = &[
         "The sequence number is below the replay window of 32, so the transaction is a duplicate, \
          arrived too late, or comes from a home that went back in time.",
         "the sender's outbox retransmits a missing message, and a sender that is behind skips \
-         ahead; if the refusals continue, upgrade both nodes to 0.4.0 or later",
+         ahead; if the refusals continue, check that only one node runs with that key",
     ),
     entry(
         "replay/storage_unavailable",

@@ -54,7 +54,7 @@ impl Live {
     ///
     /// # Errors
     /// The body, the namespace or the destination is invalid. Or the destination has answered an earlier message by
-    /// refusing this node, or by showing that it runs an older release. Sending again finds out when that has changed.
+    /// refusing this node. Sending again finds out when that has changed.
     pub fn send<'a>(
         &self,
         to: impl Into<Destination<'a>>,
@@ -80,7 +80,7 @@ impl Live {
     /// message. A short program calls it before its first send.
     ///
     /// # Errors
-    /// The destination is unknown or offline, refuses this node, or runs an older release.
+    /// The destination is unknown or offline, or refuses this node.
     pub async fn reach<'a>(&self, to: impl Into<Destination<'a>>) -> Result<Did, LiveError> {
         let parts = self.node.parts();
         parts.live.check(&self.namespace, 0, self.node.grant())?;
@@ -128,7 +128,7 @@ impl Live {
         }
     }
 
-    /// The destinations of the last minute that refuse live messages, or run an older release.
+    /// The destinations of the last minute that refuse live messages.
     #[doc(hidden)]
     pub fn obstacles(&self) -> Vec<(Did, LiveError)> {
         let parts = self.node.parts();

@@ -63,14 +63,13 @@ impl<'n> SendBuilder<'n> {
     }
 
     /// Sets the name to save the body under, such as `photo.jpg`: one path component of at most
-    /// 255 bytes. Version 0.1.0 receives the body without it.
+    /// 255 bytes.
     pub fn file_name(mut self, name: impl Into<String>) -> Self {
         self.what.file_name = Some(name.into());
         self
     }
 
-    /// Sets a header, which is sealed with the body. A destination older than 0.3.0 gets only the
-    /// body, and the message's status says so.
+    /// Sets a header, which is sealed with the body.
     pub fn header(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
         self.what.headers.insert(name.into(), value.into());
         self

@@ -170,8 +170,9 @@ pub(super) enum Command {
     /// Share a file or folder and print its ticket
     ///
     /// The node serves it from its current path, also after a restart, until you run
-    /// `overlane ref revoke`. Anyone with the ticket can fetch it. Only the ticket goes to standard
-    /// output. Symbolic links inside a folder are skipped. A node that cannot read the path, such as
+    /// `overlane ref revoke`. Anyone with the ticket can fetch it, but in a team with others only a member can.
+    /// Only the ticket goes to standard output. Symbolic links inside a folder are skipped.
+    /// A node that cannot read the path, such as
     /// the system service, gets a copy, as it does with --copy.
     #[command(
         after_help = "Example: overlane share notes.txt\n         TICKET=$(overlane share --copy photos)"

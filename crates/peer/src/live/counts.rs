@@ -12,7 +12,7 @@ pub struct LiveCounts {
     pub offline: u64,
     /// Dropped here, because the line was too slow.
     pub congested: u64,
-    /// Dropped here, because the destination refuses them or runs an older release.
+    /// Dropped here, because the destination refuses them.
     pub refused: u64,
     /// Sent, but reported by the destination as lost in transit or dropped there.
     pub undelivered: u64,

@@ -76,7 +76,7 @@ pub(in crate::cli) struct Send {
     pub(in crate::cli) namespace: String,
     /// A header such as content-type or traceparent, sealed with the body; can be repeated
     ///
-    /// All headers together may have 1 KiB. A recipient older than 0.3.0 gets only the body.
+    /// All headers together may have 1 KiB.
     #[arg(long, value_name = "NAME=VALUE")]
     pub(in crate::cli) header: Vec<String>,
     /// Wait this long for the first delivery attempt; a bare number is seconds
