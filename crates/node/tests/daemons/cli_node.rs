@@ -509,16 +509,14 @@ fn cli_a_torn_record_refuses_its_own_stream_and_is_kept() {
     assert_eq!(fs::read(&record).expect("still there"), torn);
 }
 
-/// The file of the receiver's one application stream. The ring and mail may have opened others.
+/// The file of the receiver's one incoming application stream. The ring and mail may have opened others.
 fn the_record_in(place: &Place) -> PathBuf {
     let listed = place.overlane(["replay", "list", "--json"]).out;
     let path = |line: &str| {
         let line: Value = serde_json::from_str(line).expect("an object");
         let path = place.home().join("replay").join(line["record"].as_str()?);
-        line["stream"]
-            .as_str()?
-            .ends_with("/application")
-            .then_some(path)
+        let is_application = line["stream"].as_str()?.ends_with("/application");
+        (is_application && line["table"] == "receiver").then_some(path)
     };
     let records: Vec<PathBuf> = listed.lines().filter_map(path).collect();
     assert_eq!(records.len(), 1, "{records:?}");

@@ -251,7 +251,7 @@ fn cli_recv_warns_when_it_adds_a_line_feed_to_a_file() {
     for (content, warns) in [("%PDF", true), ("text\n", false)] {
         fs::write(place.dir.path().join("report"), content).unwrap();
         out(&place, &["send", "self", "--file", "report"]);
-        let received = place.overlane(["recv", "--count", "1"]);
+        let received = place.overlane(["recv", "--timeout", "0"]);
         assert_eq!(
             received.err.contains("a line feed was added"),
             warns,
