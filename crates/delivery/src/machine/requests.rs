@@ -107,7 +107,8 @@ impl Queues {
             }
             Request::SendMany(audience, message) => {
                 self.round_bytes += message.body.len() + audience.recipients.len() * INPUT_BYTES;
-                self.sends.push((id, Submission::Many(audience, message)));
+                self.sends
+                    .push((id, Submission::Many(audience, Box::new(message))));
                 None
             }
             Request::Fanout(fanout, crate::FanoutAction::Cancel)

@@ -14,15 +14,6 @@ enum Step {
 
 const STEPS: [Step; 4] = [Step::Live, Step::Mailed, Step::Unsent, Step::Cancelled];
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Start {
-    Card,
-    /// Messages leave as single transactions.
-    Stranger,
-    /// They also leave in bundles without a lineage.
-    StrangerWithHeaders,
-}
-
 /// All sequences of at most this many steps.
 fn sequences(length: usize) -> Vec<Vec<Step>> {
     let mut all = vec![Vec::new()];
@@ -33,15 +24,19 @@ fn sequences(length: usize) -> Vec<Vec<Step>> {
 }
 
 /// Sends one message for each step, each in a run of its own. Returns the namespaces and ids of those that stay.
-fn play(pair: &mut Pair, part: &str, steps: &[Step], start: Start) -> Vec<(String, MessageId)> {
+fn play(
+    pair: &mut Pair,
+    part: &str,
+    steps: &[Step],
+    has_headers: bool,
+) -> Vec<(String, MessageId)> {
     let mut kept = Vec::new();
     for (index, &step) in steps.iter().enumerate() {
         pair.a.restart();
-        if start == Start::Card {}
         (pair.linked, pair.holds) = (step == Step::Live, step == Step::Mailed);
         let mut message = NewMessage::new("1");
         message.namespace = format!("{part}{index}");
-        if start == Start::StrangerWithHeaders {
+        if has_headers {
             message.headers = [("unit".to_owned(), "C".to_owned())].into();
         }
         let id = pair
@@ -59,25 +54,19 @@ fn play(pair: &mut Pair, part: &str, steps: &[Step], start: Start) -> Vec<(Strin
     kept
 }
 
-fn check(start: Start, shared: &[Step], lost: &[Step], new: &[Step]) {
-    let history = format!("{start:?} {shared:?} {lost:?} {new:?}");
+fn check(has_headers: bool, shared: &[Step], lost: &[Step], new: &[Step]) {
+    let history = format!("{has_headers} {shared:?} {lost:?} {new:?}");
     let mut pair = Pair::strangers();
-    let mut kept = play(&mut pair, "shared", shared, start);
+    let mut kept = play(&mut pair, "shared", shared, has_headers);
     let image = pair.a.backup();
-    play(&mut pair, "lost", lost, start);
+    play(&mut pair, "lost", lost, has_headers);
     pair.a.revert(image);
-    kept.extend(play(&mut pair, "new", new, start));
-    if start == Start::Card && new.last() == Some(&Step::Mailed) {
+    kept.extend(play(&mut pair, "new", new, has_headers));
+    if new.last() == Some(&Step::Mailed) {
         assert_eq!(pair.b.stats().unplaced_mail_senders, [], "{history}");
     }
     pair.link(true);
     pair.run(3);
-    if start != Start::Card && lost.contains(&Step::Cancelled) {
-        // An offset that was skipped without a term may be that of a message that must not be sent.
-        kept.retain(|(name, id)| {
-            name != "new0" || pair.a.status(*id).state != SendState::Unconfirmed
-        });
-    }
     let received = pair.b.drain();
     let received = received
         .iter()
@@ -92,11 +81,11 @@ fn check(start: Start, shared: &[Step], lost: &[Step], new: &[Step]) {
     }
 }
 
-fn check_all(start: Start, first_steps: &[Step]) {
+fn check_all(has_headers: bool, first_steps: &[Step]) {
     for &shared in first_steps {
         for lost in sequences(2) {
             for new in sequences(2) {
-                check(start, &[shared], &lost, &new);
+                check(has_headers, &[shared], &lost, &new);
             }
         }
     }
@@ -105,21 +94,20 @@ fn check_all(start: Start, first_steps: &[Step]) {
 #[test]
 #[ignore = "slow"]
 fn every_small_history_delivers_once_and_in_order() {
-    check_all(Start::Card, &STEPS);
+    check_all(false, &STEPS);
 }
 
 #[test]
 #[ignore = "slow"]
-fn every_small_history_without_a_card_delivers_once_and_in_order() {
-    check_all(Start::Stranger, &[Step::Mailed, Step::Unsent]);
-    check_all(Start::StrangerWithHeaders, &[Step::Mailed]);
+fn every_small_history_with_headers_delivers_once_and_in_order() {
+    check_all(true, &[Step::Mailed]);
 }
 
 #[test]
 fn every_history_of_single_steps_delivers_once_and_in_order() {
     for lost in STEPS {
         for new in STEPS {
-            check(Start::Card, &[Step::Live], &[lost], &[new]);
+            check(false, &[Step::Live], &[lost], &[new]);
         }
     }
 }

@@ -15,12 +15,11 @@ fn mail(pair: &mut Pair, bytes: usize) -> MessageId {
 }
 
 /// The confirmation of the returned message waits with the holder.
-fn arrived(has_card: bool, bytes: usize) -> (Pair, MessageId) {
+fn arrived(bytes: usize) -> (Pair, MessageId) {
     let mut pair = Pair::strangers();
     pair.linked = false;
     pair.a.awaits_confirmations = true;
     pair.a.restart();
-    if has_card {}
     pair.a.input(Input::Linked(HOLDER));
     let id = mail(&mut pair, bytes);
     pair.fetch(B);
@@ -48,23 +47,21 @@ fn law_waiting_confirmations_are_read_before_anything_expires() {
         |pair| pair.a.pass(DAY_MS),
     ];
     for (number, absence) in absences.into_iter().enumerate() {
-        for has_card in [true, false] {
-            let (mut pair, id) = arrived(has_card, 5);
-            absence(&mut pair);
-            pair.run(2);
-            pair.a.input(Input::Linked(HOLDER));
-            pair.run(20);
-            assert!(
-                !pair.mails.contains_key(&B),
-                "an overdue message is not sent"
-            );
-            pair.fetch(A);
-            assert_eq!(
-                pair.a.status(id).state,
-                SendState::Delivered,
-                "absence {number}"
-            );
-        }
+        let (mut pair, id) = arrived(5);
+        absence(&mut pair);
+        pair.run(2);
+        pair.a.input(Input::Linked(HOLDER));
+        pair.run(20);
+        assert!(
+            !pair.mails.contains_key(&B),
+            "an overdue message is not sent"
+        );
+        pair.fetch(A);
+        assert_eq!(
+            pair.a.status(id).state,
+            SendState::Delivered,
+            "absence {number}"
+        );
     }
 }
 
@@ -74,7 +71,7 @@ fn a_destination_is_asked_if_its_confirmation_has_expired() {
         (true, SendState::Delivered),
         (false, SendState::ExpiredUnconfirmed),
     ] {
-        let (mut pair, id) = arrived(true, 5);
+        let (mut pair, id) = arrived(5);
         switch_off(&mut pair, 14 * DAY_MS);
         pair.a.input(Input::Linked(HOLDER));
         pair.run(9);
@@ -88,7 +85,7 @@ fn a_destination_is_asked_if_its_confirmation_has_expired() {
 #[test]
 fn law_the_wait_ends_without_a_link_or_an_answer() {
     for (has_link, seconds) in [(false, 11), (true, 61)] {
-        let (mut pair, id) = arrived(true, 5);
+        let (mut pair, id) = arrived(5);
         switch_off(&mut pair, 2 * TTL_MS);
         if has_link {
             pair.a.input(Input::Linked(HOLDER));
@@ -100,11 +97,11 @@ fn law_the_wait_ends_without_a_link_or_an_answer() {
 
 #[test]
 fn law_a_late_confirmation_shows_only_for_whole_messages() {
-    for (has_card, bytes) in [(true, 5), (true, 2 * PART_BYTES), (false, 5)] {
+    for (gets_a_part, bytes) in [(true, 5), (true, 2 * PART_BYTES), (false, 5)] {
         for cancels in [false, true] {
-            let (mut pair, whole) = arrived(has_card, bytes);
+            let (mut pair, whole) = arrived(bytes);
             let cut_short = mail(&mut pair, 2 * PART_BYTES);
-            if has_card {
+            if gets_a_part {
                 pair.mails.get_mut(&B).unwrap().truncate(1);
                 pair.fetch(B);
                 pair.run(2);
@@ -123,15 +120,15 @@ fn law_a_late_confirmation_shows_only_for_whole_messages() {
             pair.a.restart();
             assert_eq!(pair.a.status(whole).state, state);
             let arrived = [whole, cut_short].map(|id| pair.a.status(id).arrived);
-            assert_eq!(arrived, [true, false], "{has_card} {bytes} {cancels}");
+            assert_eq!(arrived, [true, false], "{gets_a_part} {bytes} {cancels}");
         }
     }
 }
 
 #[test]
 fn law_a_retry_skips_what_a_late_confirmation_covers() {
-    for (has_card, bytes) in [(true, 5), (true, 3 * PART_BYTES), (false, 5)] {
-        let (mut pair, id) = arrived(has_card, bytes);
+    for bytes in [5, 3 * PART_BYTES] {
+        let (mut pair, id) = arrived(bytes);
         let unfetched = mail(&mut pair, 9);
         switch_off(&mut pair, 2 * TTL_MS);
         pair.run(11);
