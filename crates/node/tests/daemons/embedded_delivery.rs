@@ -284,6 +284,7 @@ async fn confirmation_follows_the_commit(result: Result<(), StoreError>) {
     let (gate, mut commits) = mpsc::unbounded_channel();
     let bob = NodeBuilder::open(places[1].home()).await.expect("a home");
     let bob = bob
+        .open_network(true)
         .queue_store(Gated(store, gate))
         .spawn()
         .await

@@ -22,7 +22,7 @@ async fn assert_delivers(from: &Node, to: &Node) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn law_a_full_sender_of_singles_waits_and_blocks_nothing() {
-    let places = [Place::new(), Place::new(), Place::new()];
+    let places = [(); 3].map(|()| Place::with_node());
     let mut limits = QueueLimits::default();
     limits.queue_bytes = BUDGET_BYTES;
     let builder = NodeBuilder::open(places[0].home()).await.expect("a home");
