@@ -156,7 +156,7 @@ fn cli_a_name_works_wherever_a_did_does_and_appears_in_output() {
         object(&bob, "recv --from ann --count 1")["from_name"],
         "ann"
     );
-    assert_eq!(object(&bob, "watch --count 1")["origin_name"], "ann");
+    assert_eq!(object(&bob, "recv --count 1")["from_name"], "ann");
     assert_eq!(
         object(&ann, "outbox list --to bob")["messages"],
         Value::Array(Vec::new())
