@@ -29,7 +29,10 @@ fn cli_discarding_expired_messages_ends_their_warning() {
     let ann = hub.colleague("ann");
     hub.ok("stop");
     let ids = [(); 2].map(|()| ann.field("send hub late --ttl 2s --wait 0", "/id"));
-    ann.sees("outbox list --failed", &ids[1]);
+    // The first one may end last, because its mail must be withdrawn.
+    for id in &ids {
+        ann.sees("outbox list --failed", id);
+    }
     let discard = format!("outbox discard {}", ids[0]);
     assert_eq!(ann.json(&discard)["messages"], 1);
     assert_eq!(ann.run(&discard).code, 1);
