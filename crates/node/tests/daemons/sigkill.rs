@@ -43,6 +43,8 @@ struct Life {
     judged: watch::Receiver<u64>,
     /// Messages taken from it.
     taken: watch::Receiver<u64>,
+    /// Messages that it has handed over again, because a kill came before their acknowledgement.
+    repeated: watch::Receiver<u64>,
     tasks: [JoinHandle<()>; 2],
 }
 
@@ -67,14 +69,18 @@ impl Life {
             }
         });
         let (taken_out, taken) = watch::channel(0);
+        let (repeated_out, repeated) = watch::channel(0);
         let seen = Arc::clone(seen);
         let takes = tokio::spawn(async move {
             while let Ok(leased) = take_one(&client).await {
-                // A kill before the acknowledgement repeats a message without a second admission.
-                let first = leased.filter(|message| message.attempt == 1);
-                let Some(message) = first.and_then(|message| message.transaction) else {
+                let Some(leased) = leased else {
                     continue;
                 };
+                if leased.attempt > 1 {
+                    repeated_out.send_modify(|repeated| *repeated += 1);
+                    continue;
+                }
+                let message = leased.transaction.expect("its transaction");
                 let mut seen = seen.lock().expect("seen");
                 if !seen.digests.insert(message.digest.clone()) {
                     seen.twice.push(message.digest);
@@ -86,6 +92,7 @@ impl Life {
             daemon,
             judged,
             taken,
+            repeated,
             tasks: [events, takes],
         }
     }
@@ -283,8 +290,9 @@ async fn crash_of_a_daemon_by_sigkill_dispatches_nothing_twice() {
         MESSAGES
     );
     assert_eq!(replay(&after, &["fork"]), 0);
-    assert_eq!(after.counters["dispatched"], admitted(&after) + inherited);
-    assert_eq!(after.counters["dispatched"], *life.taken.borrow());
+    let dispatched = after.counters["dispatched"] - *life.repeated.borrow();
+    assert_eq!(dispatched, admitted(&after) + inherited);
+    assert_eq!(dispatched, *life.taken.borrow());
     let sending_status: StatusReport = client(&here).get("/v1/status").await.expect("a status");
     // The count includes the node's own mail protocol messages.
     assert!(sending_status.counters["sent"] >= MESSAGES);
