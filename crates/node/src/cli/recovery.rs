@@ -8,6 +8,7 @@ use overlane_daemon::api::{OverlayReport, counted};
 use overlane_node::home::Home;
 use overlane_node::membership::{MembershipError, RecoveryKey};
 use serde_json::{Value, json};
+use zeroize::Zeroizing;
 
 use super::members::{report, warn_of_deleted_mail};
 use super::output::{Done, Failure, Output, Text, notice};
@@ -73,7 +74,10 @@ pub(super) fn recover(home: &Home, file: &Path, output: &Output) -> Result<Done,
 }
 
 fn read(file: &Path) -> Result<RecoveryKey, Failure> {
-    let key = files::read_text(file, KEY_MAX_BYTES)?.parse::<RecoveryKey>();
+    let bytes = Zeroizing::new(files::read_limited(file, 2 * KEY_MAX_BYTES + 1)?);
+    // A binary file, such as an exported account key, gets the error of any other wrong key.
+    let text = Zeroizing::new(overlane_os::text::decode(&bytes).unwrap_or_default().into_owned());
+    let key = text.parse::<RecoveryKey>();
     Ok(key.map_err(MembershipError::from)?)
 }
 

@@ -311,8 +311,8 @@ fn a_damaged_or_newer_file_is_refused() {
         assert!(Membership::from_bytes(&bytes[..at]).is_err());
     }
     let mut newer = bytes[..bytes.len() - 32].to_vec();
-    assert_eq!(newer[..2], [0x89, 1]);
-    newer[1] = 2;
+    assert_eq!(newer[..2], [0x8f, 5]);
+    newer[1] = 6;
     newer.extend(*blake3::hash(&newer).as_bytes());
     let error = Membership::from_bytes(&newer).unwrap_err().to_string();
     assert!(error.contains("upgrade"), "{error}");
