@@ -365,11 +365,16 @@ impl<S: LogStore> Groups<S> {
         if end == End::Settled && is_member && !is_asking {
             self.ask_next_earlier(log, with, now);
         }
+        // The last posts of this sync may not be committed yet.
+        self.note_locked_arrivals(now);
+        let group = self.groups.get(&log);
+        let is_searching = group.is_some_and(|group| group.keyring.search.awaits(&with));
         let Some(sync) = self.sync(&log, &with) else {
             return;
         };
         // A reader that goes on after this sync would find posts whose keys arrive a moment later.
-        let awaits_keys = end == End::Settled && is_member && sync.asking.is_running();
+        let awaits_keys =
+            end == End::Settled && is_member && (sync.asking.is_running() || is_searching);
         let earlier = sync.withheld.take();
         let mut requests = Vec::new();
         let mut answer = report.clone();
@@ -438,8 +443,16 @@ impl<S: LogStore> Groups<S> {
     /// Reports the settled syncs whose wait for keys has ended.
     pub(super) fn report_withheld_syncs(&mut self, now: Now) {
         let mut answers = Vec::new();
-        for (host, sync) in self.groups.values_mut().flat_map(|group| &mut group.syncs) {
-            let has_keys = !sync.asking.is_running();
+        let syncs = self.groups.values_mut().flat_map(|group| {
+            let search = &group.keyring.search;
+            let syncs = group
+                .syncs
+                .iter_mut()
+                .filter(|(_, sync)| sync.withheld.is_some());
+            syncs.map(move |(host, sync)| (host, sync, search.awaits(host)))
+        });
+        for (host, sync, is_searching) in syncs {
+            let has_keys = !sync.asking.is_running() && !is_searching;
             let is_due = |withheld: &mut Withheld| has_keys || withheld.due_ms <= now.steady_ms;
             if let Some(withheld) = sync.withheld.take_if(is_due) {
                 sync.settled_ms = Some(withheld.settled_ms);

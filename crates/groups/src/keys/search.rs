@@ -163,6 +163,13 @@ impl KeySearch {
         Some(now.wall_ms.saturating_sub(waited_ms))
     }
 
+    /// Whether this host is about to be asked for a key that it may have, or has yet to answer.
+    pub(crate) fn awaits(&self, host: &Did) -> bool {
+        let is_open = |attempt: &Attempt| attempt.tries == 0 || self.has_asked(host);
+        let mut wanted = self.wanted.values();
+        wanted.any(|attempt| !attempt.denials.host && is_open(attempt))
+    }
+
     pub(super) fn has_asked(&self, node: &Did) -> bool {
         self.unanswered.contains_key(node)
     }

@@ -76,7 +76,11 @@ pub(super) fn recover(home: &Home, file: &Path, output: &Output) -> Result<Done,
 fn read(file: &Path) -> Result<RecoveryKey, Failure> {
     let bytes = Zeroizing::new(files::read_limited(file, 2 * KEY_MAX_BYTES + 1)?);
     // A binary file, such as an exported account key, gets the error of any other wrong key.
-    let text = Zeroizing::new(overlane_os::text::decode(&bytes).unwrap_or_default().into_owned());
+    let text = Zeroizing::new(
+        overlane_os::text::decode(&bytes)
+            .unwrap_or_default()
+            .into_owned(),
+    );
     let key = text.parse::<RecoveryKey>();
     Ok(key.map_err(MembershipError::from)?)
 }
