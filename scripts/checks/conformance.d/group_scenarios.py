@@ -128,7 +128,7 @@ def subscription_starts_later(stage: Stage) -> None:
 @scenario
 def daemon_of_another_protocol_is_named(stage: Stage) -> None:
     headers = {"Overlane-Protocol": "2"}
-    with mock_server(lambda _: (200, {"did": "", "groups": []}, headers)) as (url, _):
+    with mock_server(lambda _: (200, {"did": "", "open": False, "groups": []}, headers)) as (url, _):
         caller = stage.caller(stage.site, url=url, token="none")
         assert caller.call("node.groups") == []
         headers["Overlane-Protocol"] = "3"

@@ -43,7 +43,7 @@ class Room extends RemoteObject {
     return new Seat(name, listener);
   }
 
-  echo(/** @type {unknown} */ values) {
+  echo(/** @type {unknown[]} */ ...values) {
     return values;
   }
 
@@ -68,7 +68,7 @@ async function visit(/** @type {string} */ name) {
   const commands = {
     join: async () => (seat = await room.join(name, new Listener())),
     say: () => Promise.all(Array.from({ length: 10 }, (_, number) => seat.say(String(number)))),
-    echo: async () => assert.deepEqual(await room.echo(VALUES), VALUES),
+    echo: async () => assert.deepEqual(await room.echo(...VALUES), VALUES),
     leave: () => objects.release(seat),
     remove: () => room.remove(seat),
   };

@@ -52,8 +52,8 @@ class Room(overlane.Object):
     def join(self, name: str, listener: Any) -> Seat:
         return Seat(name, listener)
 
-    def echo(self, values: object) -> object:
-        return values
+    def echo(self, a: object, b: object, c: object, d: object, e: object, f: object, g: object) -> object:
+        return [a, b, c, d, e, f, g]
 
     def remove(self, seat: Seat) -> object:
         return self.objects.revoke(seat, "removed by the host")
@@ -82,7 +82,7 @@ async def visit(room: Any) -> None:
                     await finish(seat.say.notify(str(number)))
                 await finish(seat.say("9"))
             elif command == "echo":
-                assert await finish(room.echo(VALUES)) == VALUES
+                assert await finish(room.echo(*VALUES)) == VALUES
             elif command == "leave":
                 seat = None
             else:

@@ -341,11 +341,6 @@ impl Links {
         }
     }
 
-    /// Waits until the node receives this text.
-    fn takes(&mut self, text: &str) {
-        while self.line()["text"] != text {}
-    }
-
     fn line(&mut self) -> Value {
         let line = self.watch.line();
         let peer = line["peer"].as_str().unwrap_or_default().to_owned();
@@ -405,7 +400,10 @@ fn cli_a_ring_survives_and_rejoins_its_bootstrap() {
             .0
             .overlane(["transaction", &did, &text, "--no-hold"]);
         assert_eq!(sent.code, 0, "{sent:?}");
-        three[to].2.takes(&text);
+        let taken = three[to]
+            .0
+            .overlane(["recv", "--count", "1", "--timeout", "90"]);
+        assert_eq!(taken.out, text + "\n");
     }
 
     let where_it_was = url.trim_start_matches("http://");

@@ -5,7 +5,7 @@ ALTER TABLE overlane_node.sql_namespaces ALTER failures_max DROP NOT NULL;
 
 -- Returns the message's key once this transaction may change it, or NULLs if it no longer waits.
 CREATE FUNCTION overlane_node.sql_reserve(message text) RETURNS overlane_node.sql_messages
-LANGUAGE plpgsql AS $$
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp AS $$
 DECLARE
     ranges bigint[] := format('{%s}', current_setting('overlane.received', true));
     reserved overlane_node.sql_messages;

@@ -30,7 +30,11 @@ fn sql_applications_are_isolated() {
         );
     }
     let logs: Vec<_> = (1..=100).map(|number| format!("{number:<1000}")).collect();
-    assert!(recv(&peer.place, 100) == logs);
+    let received = ok(
+        &peer.place,
+        "recv --namespace logs.* --count 100 --timeout 90s",
+    );
+    assert!(received.out.lines().eq(&logs));
 
     peer.send(&service, "tele.eu", "reading\n");
     peer.send(&service, "telex", "other\n");
