@@ -40,8 +40,6 @@ export async function testLive(context, root, daemon) {
   context.after(() => Promise.all([ann.close(), ben.close(), signalDaemon("SIGKILL")]));
   await ann.join(await ben.invite());
   await ben.addContact("ann", ann.did);
-  // Until then, an unknown name may yet be published.
-  await ann.ready();
 
   await context.test("every listener gets the body and its sender", async () => {
     const listeners = [ben.live("pose").listen(), ben.live("pose").listen()];
@@ -61,7 +59,9 @@ export async function testLive(context, root, daemon) {
   await context.test("bad input is refused", async () => {
     await assert.rejects(ann.live("pose").send(ben.did, "x".repeat(LIVE_BODY_MAX_BYTES + 1)), { code: "live/too_large" });
     await assert.rejects(ann.live("pose").send(ben.did, /** @type {any} */ ({ x: 1 })), /JSON.stringify/);
-    await assert.rejects(ann.live("pose").send("nobody", "x"), { fault: "usage" });
+    // So soon after a join, a member drops a send to an unknown name, because that name may yet be published.
+    await assert.rejects(ann.live("pose").reach("nobody"), { fault: "usage" });
+    await assert.rejects(ben.live("pose").send("nobody", "x"), { fault: "usage" });
     const listener = ann.live("x".repeat(65)).listen();
     await assert.rejects(listener.ready, { name: "OverlaneError" });
     await assert.rejects(listener.next(), { name: "OverlaneError" });
