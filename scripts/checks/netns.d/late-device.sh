@@ -26,7 +26,7 @@ gets() {
 new hub 127.0.0.1:22000
 on_day 0 hub
 ask hub group create config >/dev/null
-ask hub group retention config --keep-latest >/dev/null
+ask hub group retention config --keep-latest --keep 90d >/dev/null
 for seconds in 60 30 10; do ask hub group post config "interval=$seconds" >/dev/null; done
 for node in first second; do
   enrol 0 $node
