@@ -463,16 +463,18 @@ fn cli_replay_floor_lowers_a_future_floor() {
         pair.link();
         let mut watch = pair.watch();
         eventually(|| {
-            pair.transact(&["early", "--class", "application", "--no-hold"]);
+            let sent = pair.transact(&["early", "--class", "application", "--no-hold"]);
             let mut lines = std::iter::repeat_with(|| watch.line());
-            let outcome = lines.find(|it| it["event"] == "admitted" || it["event"] == "refused");
+            let outcome =
+                lines.find(|it| it["digest"] == sent["digest"] || it["event"] == "refused");
             let outcome = outcome.expect("a line");
             let is_admitted = outcome["event"] == "admitted";
             assert!(is_admitted || outcome["error"] == "replay/clock_suspect");
             is_admitted
         });
         watch.kill();
-        pair.take();
+        let early = pair.there.overlane(["recv", "--timeout", "5s"]);
+        assert!(early.out.contains("early"), "{early:?}");
         assert_eq!(pair.receiver.running.terminate(), Some(0));
 
         let (code, reset) = floor(&pair, &["--reset"]);
