@@ -239,7 +239,7 @@ def test_a_publisher_gets_handles_at_any_depth(site: Site) -> None:
 def test_an_annotation_may_name_a_later_class(site: Site) -> None:
     module: dict[str, Any] = {"Object": Object}
     exec("class Room(Object):\n  def join(self, guest: Guest) -> Seat: return guest", module)
-    assert site.guest.objects.redeem(site.owner.objects.publish("later", module["Room"]())).join(1, 2) == [1, 2]
+    assert site.guest.objects.redeem(site.owner.objects.publish("later", module["Room"]())).join([1, 2]) == [1, 2]
 
 
 def test_a_publisher_holds_what_it_gets_through_its_own_ticket(site: Site) -> None:
