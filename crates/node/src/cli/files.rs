@@ -42,8 +42,10 @@ pub(super) fn read_limited(path: &Path, max_bytes: usize) -> Result<Vec<u8>, Fai
 pub(super) fn read_text(path: &Path, max_bytes: usize) -> Result<Zeroizing<String>, Failure> {
     // UTF-16 takes twice the bytes. An even length does not cut a longer input inside a code unit.
     let bytes = Zeroizing::new(read_limited(path, 2 * max_bytes + 3)?);
-    let text =
-        overlane_os::text::decode(&bytes).map_err(|cause| unreadable(path, &cause.into()))?;
+    let text = overlane_os::text::decode(&bytes).map_err(|cause| {
+        unreadable(path, &cause.into())
+            .with_remedy("check that it is the right input, and convert it to UTF-8")
+    })?;
     Ok(Zeroizing::new(text.into_owned()))
 }
 

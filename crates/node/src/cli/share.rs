@@ -42,7 +42,7 @@ pub(super) fn share(home: &Home, share: &Share, output: &Output) -> Result<Done,
         let files = content.files.map(|files| counted(files, "file") + ", ");
         let (files, bytes) = (files.unwrap_or_default(), size(shared.file.size));
         notice(format_args!(
-            "Shared {name} ({files}{bytes}) as reference {number}. Anyone with the ticket can fetch it, but in a team only members can."
+            "Shared {name} ({files}{bytes}) as reference {number}. Anyone with the ticket can fetch it, unless this node is in a team with others; then only members can."
         ));
         if share.copy {
             notice(
