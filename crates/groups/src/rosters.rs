@@ -275,7 +275,9 @@ impl<S: LogStore> Groups<S> {
                 return;
             }
             self.give_up_waiting(log, now);
-            let _ = self.prune_refused(&log);
+            if self.prune_refused(&log).is_err() {
+                return;
+            }
             self.ask_for_keys(log, None);
             self.send_reminders(log, now);
             self.notify_removed_hosts(log);
