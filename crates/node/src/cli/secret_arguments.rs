@@ -50,5 +50,6 @@ pub(super) fn hide() {
             command.arg(word);
         }
     }
+    // This returns only on failure. The command then still works, as it would with any other secret argument.
     let _ = command.exec();
 }

@@ -75,7 +75,7 @@ impl Gate {
             .is_none_or(|membership| matches!(membership.check(owner), Err(Denied::NotMember(_))))
     }
 
-    /// Whether this node's tickets for files and objects work for whoever holds them.
+    /// Whether this node's tickets for files and objects work for any holder.
     pub fn serves_strangers(&self) -> bool {
         self.current()
             .is_none_or(|membership| membership.is_alone())
