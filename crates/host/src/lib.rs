@@ -9,10 +9,11 @@
 //!    calls [`Host::build`].
 //! 2. Give the host one input:
 //!    - from a link: [`link_up`](Host::link_up), [`receive`](Host::receive), [`link_down`](Host::link_down),
-//!      or [`Peer::handle_lane_room`]. Take none unless [`wants_frames`](Host::wants_frames);
+//!      or [`handle_lane_room`](Host::handle_lane_room). Take none unless [`wants_frames`](Host::wants_frames);
 //!    - a finished job or store write: [`handle_job`](Host::handle_job), [`handle_report`](Host::handle_report);
-//!    - the time: [`Peer::handle_timeout`] at [`Peer::poll_timeout`], and [`Peer::handle_clock`] every second;
-//!    - a request of the application, such as [`Peer::send`].
+//!    - the time: [`handle_timeout`](Host::handle_timeout) at [`poll_timeout`](Host::poll_timeout), and
+//!      [`handle_clock`](Host::handle_clock) every second;
+//!    - a request of the application, such as [`Peer::send`], through [`peer_mut`](Host::peer_mut).
 //! 3. Carry out every [`poll_output`](Host::poll_output), in order. Inputs may be given meanwhile.
 //! 4. Repeat step 3 while [`read_frame`](Host::read_frame) or `advance` returns `true`, then go to step 2. The module
 //!    `lifecycle` explains the latter.
@@ -34,7 +35,6 @@ mod services;
 pub mod setup;
 
 use std::collections::VecDeque;
-use std::ops::{Deref, DerefMut};
 
 use bytes::Bytes;
 use overlane_core::identity::AccountKey;
@@ -47,7 +47,7 @@ pub use crypto::{Cost, Job, JobResult};
 pub use output::{LinkCommand, Notice, Output};
 pub use services::{Report, StoreInput, feed_groups};
 
-/// A peer with its routing. It dereferences to the [`Peer`] for requests and status.
+/// A peer with its routing. Requests and status are the peer's own: see [`peer`](Self::peer).
 #[derive(Debug)]
 pub struct Host {
     peer: Peer,
@@ -87,6 +87,36 @@ impl Host {
             verifying_max: VERIFY_OUTSTANDING_MAX,
             lifecycle: lifecycle::Lifecycle::default(),
         }
+    }
+
+    /// The peer, for its status.
+    pub fn peer(&self) -> &Peer {
+        &self.peer
+    }
+
+    /// The peer, for requests. Links, frames, jobs and store reports go through the host, which keeps count of them.
+    pub fn peer_mut(&mut self) -> &mut Peer {
+        &mut self.peer
+    }
+
+    /// When [`handle_timeout`](Self::handle_timeout) is due, on the monotonic clock.
+    pub fn poll_timeout(&self) -> Option<u64> {
+        self.peer.poll_timeout()
+    }
+
+    /// Fires the timers that are due.
+    pub fn handle_timeout(&mut self, now: Now) {
+        self.peer.handle_timeout(now);
+    }
+
+    /// Compares the two clocks. Returns whether the wall clock has stepped.
+    pub fn handle_clock(&mut self, now: Now) -> bool {
+        self.peer.handle_clock(now)
+    }
+
+    /// A lane that was full has room again.
+    pub fn handle_lane_room(&mut self, link: LinkId, class: Class, now: Now) {
+        self.peer.handle_lane_room(link, class, now);
     }
 
     /// A link has opened.
@@ -159,19 +189,5 @@ impl Host {
     /// Whether nothing is on its way to a verifier, a store, a lane or a caller.
     pub fn is_idle(&self) -> bool {
         self.verifying == 0 && self.peer.is_settled()
-    }
-}
-
-impl Deref for Host {
-    type Target = Peer;
-
-    fn deref(&self) -> &Peer {
-        &self.peer
-    }
-}
-
-impl DerefMut for Host {
-    fn deref_mut(&mut self) -> &mut Peer {
-        &mut self.peer
     }
 }

@@ -64,8 +64,10 @@ impl Internals for Node {
     }
 
     async fn learn(&self, account: AccountKey) -> Result<(), NodeError> {
-        self.command(Command::host(move |host, now| host.learn(&account, now)))
-            .await?;
+        self.command(Command::host(move |host, now| {
+            host.peer_mut().learn(&account, now)
+        }))
+        .await?;
         // The driver handles commands in order, so once this one is answered, later sends find the key.
         Node::seen(self, |_| ()).await
     }

@@ -60,7 +60,9 @@ impl Mailbox {
     /// # Errors
     /// [`NodeError::Closed`].
     pub async fn fetch(&self) -> Result<(), NodeError> {
-        self.0.command(Command::host(|it, now| it.fetch(now))).await
+        self.0
+            .command(Command::host(|host, now| host.peer_mut().fetch(now)))
+            .await
     }
 
     /// Decrypts a mail with this node's key.
@@ -110,7 +112,8 @@ impl Mailbox {
         let mut left: Vec<(Did, TransactionDigest, Option<Duration>)> = Vec::new();
         for (&holder, (digest, payload)) in status.holders.iter().zip(items) {
             left.push((holder, digest, None));
-            let leave = Command::host(move |it, now| it.leave_mail(holder, payload, now));
+            let leave =
+                Command::host(move |host, now| host.peer_mut().leave_mail(holder, payload, now));
             self.0.command(leave).await.map_err(closed)?;
         }
         let mut every = interval(PROBE_EVERY);

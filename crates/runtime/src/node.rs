@@ -217,7 +217,7 @@ impl Node {
             let opened = self
                 .parts()
                 .waits
-                .until(move |host| host.has_reference_link(peer));
+                .until(move |host| host.peer().has_reference_link(peer));
             return match timeout(UP_WITHIN, opened).await {
                 Ok(()) => Ok(peer),
                 Err(_) => Err(NodeError::Link(LinkError::Unknown(link))),
@@ -364,7 +364,7 @@ impl Node {
     ) -> Result<T, NodeError> {
         self.parts()
             .waits
-            .on_host(move |host, _| look(host))
+            .on_host(move |host, _| look(host.peer()))
             .await
             .ok_or_else(|| crate::home::loss::closed(self))
     }

@@ -67,7 +67,7 @@ impl Servers<'_> {
         let claim = spares.claim(self.0.inspect().interfaces());
         self.0
             .command(Command::host(|host, now| {
-                host.spares_mut().set_claim(claim, now)
+                host.peer_mut().spares_mut().set_claim(claim, now)
             }))
             .await
     }

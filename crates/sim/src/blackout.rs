@@ -93,7 +93,7 @@ impl World<'_> {
             let ring = node
                 .running
                 .as_ref()
-                .and_then(|running| running.host.ring());
+                .and_then(|running| running.host.peer().ring());
             let searches = self.blackout.searches.entry(node.number).or_default();
             for did in ring
                 .map(|ring| ring.needs())
@@ -119,7 +119,7 @@ impl World<'_> {
         {
             running.next_ask += 1;
             let id = AskId(running.next_ask);
-            running.host.ask(id, Ask::Ping(did), now);
+            running.host.peer_mut().ask(id, Ask::Ping(did), now);
             self.blackout.pings.insert((number, id), neighbour);
             self.dirty_nodes.insert(number);
         }

@@ -373,8 +373,8 @@ impl World<'_> {
             };
             running.host.link_up(&new, now);
             if has_queues(node) && far.is_some_and(has_queues) {
-                running.host.handle_fast_path(id);
-                running.host.handle_signed_runs(id, false);
+                running.host.peer_mut().handle_fast_path(id);
+                running.host.peer_mut().handle_signed_runs(id, false);
             }
             self.dirty_nodes.insert(node);
         }
@@ -418,7 +418,7 @@ impl World<'_> {
             running.registry.remove(end.id);
             running.links.remove(&end.id);
             if let (true, Some(far)) = (end.notified, far_did) {
-                running.host.unpin(far);
+                running.host.peer_mut().unpin(far);
                 running.host.link_down(end.id, far, &words, now);
                 self.dirty_nodes.insert(node);
             }

@@ -103,6 +103,7 @@ impl World<'_> {
         };
         self.process_of(incarnation)?
             .host
+            .peer_mut()
             .handle_daily_keys_saved(result, now);
         if !fails {
             self.nodes.get_mut(incarnation.node)?.key_file.saved = Some(keys);
@@ -185,7 +186,7 @@ impl World<'_> {
         if self.delivery.config.broken == Some(BrokenDelivery::EarlyErasure)
             && let Some(running) = self.running(node)
         {
-            running.host.count_suspend(DAILY_KEY_KEPT_MS / 2);
+            running.host.peer_mut().count_suspend(DAILY_KEY_KEPT_MS / 2);
         }
     }
 }

@@ -199,6 +199,7 @@ impl World<'_> {
             if let Some(running) = self.running(node) {
                 running
                     .host
+                    .peer_mut()
                     .handle_lane(link, class, LaneAnswer::Placed, now);
             }
             return;
@@ -246,7 +247,10 @@ impl World<'_> {
             self.dirty_ends.extend(at);
         }
         if let Some(running) = self.running(node) {
-            running.host.handle_lane(link, class, answer, now);
+            running
+                .host
+                .peer_mut()
+                .handle_lane(link, class, answer, now);
         }
     }
 
@@ -278,7 +282,7 @@ impl World<'_> {
                 waiting.len()
             });
             if early {
-                running.host.handle_dispatch_taken(place, now);
+                running.host.peer_mut().handle_dispatch_taken(place, now);
             }
             if held > DISPATCH_QUEUE_MAX {
                 let words = format!("node {node}: {held} {class} messages wait to be taken");
@@ -404,7 +408,7 @@ impl World<'_> {
                     && !self.is_caused_by_confinement(node, &refusal)
                 {
                     let state = self.nodes.get(node);
-                    let ring = state.and_then(|it| it.running.as_ref()?.host.ring());
+                    let ring = state.and_then(|it| it.running.as_ref()?.host.peer().ring());
                     let gave_up = ring.map_or(0, |ring| {
                         ring.counters().unanswered + ring.counters().late_answers
                     });
@@ -426,7 +430,7 @@ impl World<'_> {
                     .get(node)
                     .and_then(|state| state.running.as_ref());
                 if let (Refusal::QueueFull, Some(running)) = (&refusal, running) {
-                    self.checks.record_queue_full(&running.host);
+                    self.checks.record_queue_full(running.host.peer());
                 }
                 self.maybe_open_window(node, &refusal);
             }
@@ -539,7 +543,7 @@ impl World<'_> {
         if let Some(place) = waiting.and_then(std::collections::VecDeque::pop_front)
             && !early
         {
-            running.host.handle_dispatch_taken(place, now);
+            running.host.peer_mut().handle_dispatch_taken(place, now);
             self.dirty_nodes.insert(incarnation.node);
         }
     }
@@ -570,7 +574,7 @@ impl World<'_> {
         let now = self.now_at(node);
         if self
             .running(node)
-            .is_some_and(|it| it.host.has_clock_stepped(now))
+            .is_some_and(|it| it.host.peer().has_clock_stepped(now))
         {
             if let Some(state) = self.nodes.get_mut(node) {
                 state.rotate(self.now_ms, &mut self.rng);
@@ -593,7 +597,7 @@ impl World<'_> {
             let far = running.far.get(&link);
             let ago_ms = far.and_then(|&far| self.net.since_progress_ms(node, far, self.now_ms));
             if ago_ms.is_some_and(|it| it < BACKLOGGED_FOR_MS) {
-                running.host.handle_link_backlog(link, now);
+                running.host.peer_mut().handle_link_backlog(link, now);
             }
         }
     }

@@ -280,7 +280,7 @@ impl World<'_> {
             let logs = node.mail.heal() | node.group_disk.heal() | node.refs_disk.heal();
             let fired = node.store.heal() | logs;
             if let Some(running) = &mut node.running {
-                running.host.limit_streams(usize::MAX);
+                running.host.peer_mut().limit_streams(usize::MAX);
             }
             node.stalled_until_ms = 0;
             node.idle_until_ms = 0;
@@ -438,7 +438,7 @@ impl World<'_> {
             };
             let since_ms = self.now_ms.saturating_sub(node.settled_ms);
             if since_ms > settled_within_ms {
-                let (jobs, sends) = (running.jobs.len(), running.host.pending_sends());
+                let (jobs, sends) = (running.jobs.len(), running.host.peer().pending_sends());
                 return Err(format!(
                     "node {}: {sends} sends and {jobs} frames stand still",
                     node.number

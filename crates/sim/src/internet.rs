@@ -235,7 +235,7 @@ impl World<'_> {
             let running = self.running(from)?;
             running.next_ask += 1;
             let id = AskId(running.next_ask);
-            running.host.ask(id, Ask::Ping(did), now);
+            running.host.peer_mut().ask(id, Ask::Ping(did), now);
             self.sites.as_mut()?.pings.insert((from, id), to);
             self.dirty_nodes.insert(from);
         }

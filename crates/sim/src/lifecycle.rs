@@ -96,7 +96,7 @@ impl World<'_> {
         let Some(running) = self.start_process(number, stores, stored_queues) else {
             return self.record_violation("a node starts", format!("node {number} does not"));
         };
-        let unrestorable = running.host.engine().unrestorable().len();
+        let unrestorable = running.host.peer().engine().unrestorable().len();
         self.counts.starts += 1;
         let bytes = number.to_be_bytes();
         self.trace.note(now_ms, &[b"start", &bytes], || {

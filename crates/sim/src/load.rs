@@ -151,6 +151,7 @@ impl World<'_> {
         }
         running
             .host
+            .peer_mut()
             .send(id, Outgoing::new(to, data, TxId(tx_id)), now);
         self.dirty_nodes.insert(from);
     }
@@ -255,7 +256,7 @@ impl World<'_> {
             congested: 0,
         };
         running.asked.insert(id, asked);
-        running.host.offer_again(id, signed, None, now);
+        running.host.peer_mut().offer_again(id, signed, None, now);
         self.dirty_nodes.insert(carrier);
     }
 

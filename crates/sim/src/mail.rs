@@ -147,8 +147,8 @@ impl World<'_> {
         let tx_id = TxId(name.first_chunk().copied().unwrap_or_default());
         let outgoing = Outgoing::new(destination, data, tx_id).sealed(SealSeed::new(seed));
         // The sender has the recipient's contact, and therefore its key.
-        running.host.learn(&key, now);
-        running.host.send_or_hold(id, outgoing, now);
+        running.host.peer_mut().learn(&key, now);
+        running.host.peer_mut().send_or_hold(id, outgoing, now);
         self.counts.mail.sent += 1;
         self.dirty_nodes.insert(from);
     }
@@ -528,7 +528,7 @@ impl World<'_> {
         worker.next_take += 1;
         let id = TakeId(worker.next_take);
         worker.takes.insert(id, digest);
-        running.host.take_mail(id, Some(digest), now);
+        running.host.peer_mut().take_mail(id, Some(digest), now);
         if let Some(mails) = &mut self.checks.mail {
             mails.asked(digest);
         }

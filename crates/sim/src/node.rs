@@ -339,6 +339,7 @@ impl SimNode {
         running.signer = signer;
         running
             .host
+            .peer_mut()
             .rotate(Arc::clone(&running.signer))
             .then_some(())
     }
@@ -356,7 +357,7 @@ impl SimNode {
     /// The nodes that it is linked to now.
     pub(super) fn linked(&self) -> BTreeSet<Did> {
         let running = self.running.iter();
-        let links = running.flat_map(|running| running.host.links());
+        let links = running.flat_map(|running| running.host.peer().links());
         links.map(|(_, peer)| peer).collect()
     }
 }

@@ -308,7 +308,7 @@ impl World<'_> {
         if let Some(worker) = &mut running.refs {
             worker.held.retain(|held| held.local != local);
         }
-        running.host.let_go_of(local, 1, now);
+        running.host.peer_mut().let_go_of(local, 1, now);
         self.dirty_nodes.insert(node);
     }
 
@@ -359,7 +359,7 @@ impl World<'_> {
             return;
         };
         let id = worker.note(asked);
-        running.host.ask_references(id, ask, now);
+        running.host.peer_mut().ask_references(id, ask, now);
         self.dirty_nodes.insert(node);
     }
 
@@ -463,7 +463,15 @@ impl World<'_> {
 
     /// Describes a revoked object that its owner serves again, although a linked peer knows better.
     pub(super) fn revived_share(&self) -> Option<String> {
-        let references = |node: usize| self.nodes.get(node)?.running.as_ref()?.host.references();
+        let references = |node: usize| {
+            self.nodes
+                .get(node)?
+                .running
+                .as_ref()?
+                .host
+                .peer()
+                .references()
+        };
         let objects = self.nodes.iter().flat_map(|state| &state.offered);
         let mut revived = objects.filter(|object| self.checks.references.is_revived(object.number));
         revived.find_map(|object| {
@@ -665,7 +673,7 @@ impl World<'_> {
                     // Release the duplicate or dead handle.
                     let now = self.now_at(node);
                     if let Some(running) = self.running(node) {
-                        running.host.let_go_of(local, 1, now);
+                        running.host.peer_mut().let_go_of(local, 1, now);
                     }
                 }
             }

@@ -217,7 +217,10 @@ impl World<'_> {
     /// The report of the minute that has just ended.
     pub(super) fn minute(&self) -> Minute {
         let running = self.nodes.iter().filter_map(|node| node.running.as_ref());
-        let links = running.clone().map(|it| it.host.links().count()).sum();
+        let links = running
+            .clone()
+            .map(|it| it.host.peer().links().count())
+            .sum();
         Minute {
             seed: self.config.seed,
             minute: self.now_ms / 60_000,

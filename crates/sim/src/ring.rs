@@ -55,6 +55,7 @@ impl World<'_> {
         {
             running
                 .host
+                .peer_mut()
                 .join_ring_with(seed, now, |ring| ring.with_mutant(mutant));
         }
     }
@@ -117,7 +118,7 @@ impl World<'_> {
     /// Treats a node that has detached from the ring as a departure, and one that has returned as a join.
     fn note_detachment(&mut self, number: usize) -> Option<()> {
         let host = &self.running(number)?.host;
-        let (did, is_detached) = (host.did(), host.is_detached());
+        let (did, is_detached) = (host.peer().did(), host.peer().is_detached());
         if is_detached && self.ring_checker.detached.insert(number) {
             self.trace.note(self.now_ms, &[b"detached", &did.0], || {
                 format!("node {number} detaches from the ring")
@@ -137,8 +138,8 @@ impl World<'_> {
     pub(super) fn check_neighbours(&mut self, number: usize) {
         self.note_detachment(number);
         let node = self.nodes.get(number).and_then(|it| it.running.as_ref());
-        let node = node.filter(|running| !running.host.is_leaf());
-        let Some(ring) = node.and_then(|it| it.host.ring()) else {
+        let node = node.filter(|running| !running.host.peer().is_leaf());
+        let Some(ring) = node.and_then(|it| it.host.peer().ring()) else {
             return;
         };
         let changes = ring.counters().changes;
@@ -262,8 +263,8 @@ fn member(node: &SimNode) -> Option<Member> {
     let running = node
         .running
         .as_ref()
-        .filter(|running| !running.leaving && !running.host.is_leaf())?;
-    let members = running.host.ring()?.members();
+        .filter(|running| !running.leaving && !running.host.peer().is_leaf())?;
+    let members = running.host.peer().ring()?.members();
     Some(Member {
         did: node.did,
         successors: members.successors().to_vec(),

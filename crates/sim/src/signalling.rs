@@ -127,7 +127,10 @@ impl World<'_> {
         };
         running.dials.insert(ask, dial);
         let bytes = offer.to_bytes();
-        running.host.ask(ask, Ask::Offer(peer, bytes), now);
+        running
+            .host
+            .peer_mut()
+            .ask(ask, Ask::Offer(peer, bytes), now);
         self.dirty_nodes.insert(incarnation.node);
     }
 
@@ -165,7 +168,10 @@ impl World<'_> {
         };
         let now = self.now_at(incarnation.node);
         if let Some(running) = self.process_of(incarnation) {
-            running.host.handle_offer_answered(id, answer, now);
+            running
+                .host
+                .peer_mut()
+                .handle_offer_answered(id, answer, now);
             self.dirty_nodes.insert(incarnation.node);
         }
     }
@@ -227,7 +233,10 @@ impl World<'_> {
             });
         let now = self.now_at(node);
         if let Some(running) = self.running(node) {
-            running.host.handle_connect_failed(peer, code, now);
+            running
+                .host
+                .peer_mut()
+                .handle_connect_failed(peer, code, now);
             self.dirty_nodes.insert(node);
         }
     }

@@ -98,9 +98,10 @@ impl World<'_> {
         running.leaving = true;
         running
             .host
+            .peer_mut()
             .update_references(now, |references| references.close(now));
-        running.host.pause_intake();
-        running.host.leave_ring(now);
+        running.host.peer_mut().pause_intake();
+        running.host.peer_mut().leave_ring(now);
         self.dirty_nodes.insert(number);
         self.ring_lost_a_node();
         self.note_fault("leave", || format!("node {number} stops"));
@@ -114,7 +115,7 @@ impl World<'_> {
             return;
         };
         running.registry.shut_down();
-        running.host.finish_intake(now);
+        running.host.peer_mut().finish_intake(now);
         self.dirty_nodes.insert(incarnation.node);
         self.apply_registry(incarnation.node);
         self.after(100, Event::Stop(incarnation));
@@ -134,7 +135,7 @@ impl World<'_> {
             }
             return self.after(100, Event::Stop(incarnation));
         }
-        let unsaved_keys = running.host.unsaved_daily_keys();
+        let unsaved_keys = running.host.peer().unsaved_daily_keys();
         self.collect_rollback_reports(incarnation.node);
         self.counts.stops += 1;
         let now_ms = self.now_ms;

@@ -518,13 +518,16 @@ impl<'t> World<'t> {
             let waiting = [0, 1, 2, 3]
                 .map(|class: usize| running.waiting.get(class).map_or(0, |it| it.len()));
             // Members behind routers use their inviter's slots for leaves.
-            let leaves_max = self.sites.as_ref().map_or(0, |_| running.host.leaves_max());
+            let leaves_max = self
+                .sites
+                .as_ref()
+                .map_or(0, |_| running.host.peer().leaves_max());
             let (jobs, links) = (
                 running.jobs.len(),
                 running.links.len().saturating_sub(leaves_max),
             );
             if let Err(words) = check_node_bounds(
-                &running.host,
+                running.host.peer(),
                 running.queues.is_some(),
                 jobs,
                 waiting,
@@ -535,7 +538,7 @@ impl<'t> World<'t> {
             if let Some(Err(words)) = running.groups.as_ref().map(GroupWorker::check_bounds) {
                 found.push(format!("node {}: {words}", node.number));
             }
-            if running.host.engine().forks().next().is_some() {
+            if running.host.peer().engine().forks().next().is_some() {
                 let number = node.number;
                 self.checks
                     .check(self.now_ms, &Observation::Evidence { node: number });

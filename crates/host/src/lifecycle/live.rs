@@ -29,16 +29,17 @@ impl Wait for LiveWait {
         let to = self.to;
         if self.since_ms.is_none() {
             // A destination on a link of its own does not depend on the configured peers.
-            if to != host.did() && !host.has_usable_link(to) && !host.poll_ready(now) {
+            if to != host.peer().did() && !host.peer().has_usable_link(to) && !host.poll_ready(now)
+            {
                 return None;
             }
-            host.live().begin_reach(to, now);
-            host.handle_live(now);
+            host.peer().live().begin_reach(to, now);
+            host.peer_mut().handle_live(now);
             // The request leaves only with the outputs of the next turn.
             host.lifecycle.due_ms = Some(now.steady_ms);
         }
         let since_ms = *self.since_ms.get_or_insert(now.steady_ms);
-        host.live().reached(to, since_ms).or_else(|| {
+        host.peer().live().reached(to, since_ms).or_else(|| {
             let is_over = !host.in_turn(now, |turn| turn.is_before(since_ms + REACH_MS));
             is_over.then(|| {
                 let cause = format!("no answer within {REACH_MS} ms");

@@ -56,7 +56,11 @@ impl Wait for NameWait {
     type Output = ();
 
     fn poll(&mut self, host: &mut Host, now: Now) -> Option<()> {
-        let Some(membership) = host.membership().filter(|current| follows_names(current)) else {
+        let Some(membership) = host
+            .peer()
+            .membership()
+            .filter(|current| follows_names(current))
+        else {
             return Some(());
         };
         if self.until_ms.is_none() {

@@ -87,7 +87,7 @@ impl Destination<'_> {
         };
         if let Some(key) = peer.key {
             // Waiting here would let a later send overtake. A busy node looks the key up instead.
-            let learn = Command::host(move |host, now| host.learn(&key, now));
+            let learn = Command::host(move |host, now| host.peer_mut().learn(&key, now));
             let _ = node.parts().commands.try_send(learn);
         }
         Ok(peer.did)

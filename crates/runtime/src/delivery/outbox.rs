@@ -107,7 +107,9 @@ impl Outbox {
         let started = tokio::time::Instant::now();
         waits
             .until(move |host| {
-                host.has_usable_link(to) || host.did() == to || !host.readiness().dials.is_opening
+                host.peer().has_usable_link(to)
+                    || host.peer().did() == to
+                    || !host.readiness().dials.is_opening
             })
             .await;
         // With a backlog, the destination is already known to be offline.
@@ -116,7 +118,8 @@ impl Outbox {
             .await
             .is_ok_and(|backlog| backlog.is_empty())
         {
-            let linked = waits.until(move |host| host.did() == to || host.links().next().is_some());
+            let linked = waits
+                .until(move |host| host.peer().did() == to || host.peer().links().next().is_some());
             let _ = tokio::time::timeout_at(started + INCOMING_DIAL_WAIT, linked).await;
         }
     }

@@ -113,7 +113,7 @@ impl Administration {
     ) -> Result<(), NodeError> {
         let recipients = self
             .waits
-            .on_host(move |host, _| host.recipients_of_copies(account))
+            .on_host(move |host, _| host.peer().recipients_of_copies(account))
             .await;
         self.edit(change).await?;
         for recipient in recipients.into_iter().flatten() {

@@ -192,7 +192,7 @@ async fn known_keys(
 ) -> Option<BTreeMap<Did, Vec<u8>>> {
     let (reply, keys) = oneshot::channel();
     let read = Command::host(move |host, _| {
-        let key_of = |did| Some((did, host.account_key(did)?.to_protobuf().to_vec()));
+        let key_of = |did| Some((did, host.peer().account_key(did)?.to_protobuf().to_vec()));
         let _ = reply.send(accounts.into_iter().filter_map(key_of).collect());
     });
     driver.upgrade()?.send(read).await.ok()?;

@@ -339,7 +339,7 @@ impl Registrar {
             let Some(driver) = driver.upgrade() else {
                 return;
             };
-            let changed = Command::host(|it, now| it.handle_membership_changed(now));
+            let changed = Command::host(|host, now| host.peer_mut().handle_membership_changed(now));
             if driver.send(changed).await.is_err() {
                 return;
             }

@@ -95,7 +95,7 @@ impl Registrar {
                         };
                         let _ = driver
                             .send(Command::host(move |host, now| {
-                                host.send_certificate(did, certificate, now)
+                                host.peer_mut().send_certificate(did, certificate, now)
                             }))
                             .await;
                     }

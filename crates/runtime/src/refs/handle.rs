@@ -451,7 +451,12 @@ impl Shared {
     ) -> Result<T, ReferenceError> {
         let (reply, answer) = oneshot::channel();
         let command = Command::host(move |host, now| {
-            drop(reply.send(host.update_references(now, |references| update(references, now))));
+            drop(
+                reply.send(
+                    host.peer_mut()
+                        .update_references(now, |references| update(references, now)),
+                ),
+            );
         });
         let commands = self.commands.upgrade().ok_or(ReferenceError::Closed)?;
         commands

@@ -38,7 +38,7 @@ impl Node {
         if self.parts().registrar.gate().visit(owner).is_some() {
             let waits = &self.parts().waits;
             waits
-                .until(move |host| !host.has_reference_link(owner))
+                .until(move |host| !host.peer().has_reference_link(owner))
                 .await;
             return self.seen(|_| ()).await.is_ok();
         }

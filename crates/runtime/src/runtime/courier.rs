@@ -71,8 +71,9 @@ impl Signalling {
                 courier.links.count_refused(error.code());
             }
             let answer = answered.map_err(|error| error.code());
-            let answered =
-                Command::host(move |it, now| it.handle_offer_answered(offer, answer, now));
+            let answered = Command::host(move |host, now| {
+                host.peer_mut().handle_offer_answered(offer, answer, now)
+            });
             courier.tell(answered).await;
         });
     }
@@ -85,7 +86,8 @@ impl Signalling {
     }
 
     async fn failed(&self, peer: Did, code: &'static str) {
-        let failed = Command::host(move |it, now| it.handle_connect_failed(peer, code, now));
+        let failed =
+            Command::host(move |host, now| host.peer_mut().handle_connect_failed(peer, code, now));
         self.tell(failed).await;
     }
 

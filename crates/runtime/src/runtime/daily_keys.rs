@@ -54,7 +54,8 @@ impl KeySaver {
         let (file, commands) = (Arc::clone(&self.file), self.commands.clone());
         self.saving = Some(spawn_blocking(move || {
             let result = file.save(keys).map_err(|error| error.to_string());
-            let report = Command::host(|host, now| host.handle_daily_keys_saved(result, now));
+            let report =
+                Command::host(|host, now| host.peer_mut().handle_daily_keys_saved(result, now));
             // A shutdown waits for this thread, and no longer reads commands then.
             if let Some(commands) = commands.upgrade() {
                 tokio::spawn(async move { drop(commands.send(report).await) });

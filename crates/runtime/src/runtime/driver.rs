@@ -212,7 +212,7 @@ impl Driver {
             let waiting = self.host.queued_frames() + inbox.links.len() + inbox.posted.len();
             self.workers.begin_turn(waiting > INLINE_MAX);
             self.drain();
-            self.publisher.publish(&self.host);
+            self.publisher.publish(self.host.peer());
             match &mut closing {
                 Some(closing) => self.advance_closing(closing),
                 None => self.advance_lifecycle(),
@@ -285,7 +285,7 @@ impl Driver {
         while let Some(url) = self.host.poll_redial() {
             self.roles.request_redial(url);
         }
-        while let Some(id) = self.host.poll_revived_invitation() {
+        while let Some(id) = self.host.peer_mut().poll_revived_invitation() {
             self.registrar.revoke_again(id);
         }
         self.mark_saver.update(self.host.shared_mark());
@@ -331,7 +331,7 @@ impl Driver {
         };
         self.questions.clear();
         self.waiters.waiting.clear();
-        self.host.pause_intake();
+        self.host.peer_mut().pause_intake();
         Some(closing)
     }
 
@@ -348,7 +348,7 @@ impl Driver {
                 }
                 self.host.handle_report(report, now);
             }
-            Output::Announced(action) => self.host.prepare_queue_action(action, now),
+            Output::Announced(action) => self.host.peer_mut().prepare_queue_action(action, now),
             Output::OutboxDrain(state) => self.host.handle_outbox_drain(state),
             Output::GroupDrain(state) => self.host.handle_group_drain(state),
             Output::Outage(outage) => self.handle_outage(outage),
@@ -362,7 +362,9 @@ impl Driver {
                     self.host.handle_report(Report::Allowance(allowance), now);
                 }
                 self.learn_contact_keys(&output.actions, now);
-                self.host.handle_queue_actions(output.actions, now);
+                self.host
+                    .peer_mut()
+                    .handle_queue_actions(output.actions, now);
             }
         }
     }
@@ -376,17 +378,17 @@ impl Driver {
                 route: Route::Live | Route::Receiptable | Route::Mail | Route::LiveOrMail,
                 ..
             } = *action
-                && self.host.account_key(to).is_none()
+                && self.host.peer().account_key(to).is_none()
                 && let Some(key) = self.registrar.contacts().list().identify(to).key
             {
-                self.host.learn(&key, now);
+                self.host.peer_mut().learn(&key, now);
             }
         }
     }
 
     fn report_backlogs(&mut self, now: Now) {
         for (&link, _) in self.handles.iter().filter(|it| it.1.is_backlogged()) {
-            self.host.handle_link_backlog(link, now);
+            self.host.peer_mut().handle_link_backlog(link, now);
         }
     }
 
@@ -394,7 +396,7 @@ impl Driver {
         let now = self.clock.now();
         match input {
             HandleInput::Request(request) if takes_requests => {
-                self.refs.submit(&mut self.host, *request, now)
+                self.refs.submit(self.host.peer_mut(), *request, now)
             }
             HandleInput::Dropped {
                 local,
@@ -402,7 +404,7 @@ impl Driver {
                 generation,
             } if self.refs.is_current(generation) => {
                 self.refs.dropped(local);
-                self.host.let_go_of(local, handles, now);
+                self.host.peer_mut().let_go_of(local, handles, now);
             }
             HandleInput::Request(_) | HandleInput::Dropped { .. } => {}
         }
@@ -430,6 +432,7 @@ impl Driver {
         if let LinkEvent::Down { link, .. } = event
             && self
                 .host
+                .peer()
                 .releases()
                 .any(|(_, release)| release.link == link)
         {
@@ -448,7 +451,7 @@ impl Driver {
                 dialed_url,
             } => {
                 if let Some(handle) = self.links.handle(link) {
-                    if !self.host.is_visit(peer) {
+                    if !self.host.peer().is_visit(peer) {
                         self.note_origin(peer, &handle, dialed_url.as_deref(), now);
                     }
                     self.handles.insert(link, handle);
@@ -467,8 +470,10 @@ impl Driver {
                     return;
                 };
                 if handle.has_fast_path() {
-                    self.host.handle_fast_path(link);
-                    self.host.handle_signed_runs(link, handle.is_metered());
+                    self.host.peer_mut().handle_fast_path(link);
+                    self.host
+                        .peer_mut()
+                        .handle_signed_runs(link, handle.is_metered());
                 }
                 if handle.is_listening() {
                     self.note_neighbours();
@@ -495,18 +500,24 @@ impl Driver {
             .filter(|url| !url.is_local());
         let address = handle.listens_at().or_else(|| url.as_ref()?.address());
         if let Some(url) = url {
-            self.host.spares_mut().note_dialled(peer, url);
+            self.host.peer_mut().spares_mut().note_dialled(peer, url);
         }
-        self.host.spares_mut().note_address(peer, address);
+        self.host
+            .peer_mut()
+            .spares_mut()
+            .note_address(peer, address);
         if dialled_url.is_some() && address.is_none_or(|address| !address.ip().is_loopback()) {
             let is_translated = self.links.ice_servers().network().can_cross_nat();
             self.host
+                .peer_mut()
                 .spares_mut()
                 .set_own_hosts(local_addresses(), is_translated);
         }
         let dialled = dialled_url.map(|url| self.neighbours.origin_of(url));
         if let Some(origin) = dialled.or(handle.caller().map(LinkOrigin::Accepted)) {
-            self.host.note_link_origin(peer, origin, address, now);
+            self.host
+                .peer_mut()
+                .note_link_origin(peer, origin, address, now);
         }
     }
 
@@ -517,24 +528,24 @@ impl Driver {
                 let id = AskId(self.next_ask);
                 self.next_ask += 1;
                 self.questions.insert(id, reply);
-                self.host.ask(id, ask, now);
+                self.host.peer_mut().ask(id, ask, now);
             }
             Command::Dial(peer, reply) => self.courier.dial(peer, Some(reply)),
             Command::Host(call) => call(&mut self.host, now),
             Command::Wait(waiter) => self.waiters.waiting.push(waiter),
-            Command::Blocks(request) => self.refs.send_blocks(&mut self.host, request, now),
+            Command::Blocks(request) => self.refs.send_blocks(self.host.peer_mut(), request, now),
             Command::TakeMail(digest, reply) => {
                 let id = self.mail.note_take(reply);
-                self.host.take_mail(id, digest, now);
+                self.host.peer_mut().take_mail(id, digest, now);
             }
             Command::Receipt(of, reply) => {
-                if self.host.ask_receipt(of, now) {
+                if self.host.peer_mut().ask_receipt(of, now) {
                     self.receipts.insert(of, reply);
                 }
             }
             Command::NoReceipt(of) => {
                 self.receipts.remove(&of);
-                self.host.give_up_receipt(&of);
+                self.host.peer_mut().give_up_receipt(&of);
             }
             Command::Rotate(reply) => {
                 let renewed = self.identity.rotate();
@@ -557,38 +568,40 @@ impl Driver {
                 if let Some(progress) = progress {
                     self.progress.insert(id, progress);
                 }
-                self.host.send(id, outgoing, now);
+                self.host.peer_mut().send(id, outgoing, now);
             }
             Posted::SendOrHold(id, outgoing, awaited, arrived) => {
                 self.replies.insert(id, awaited);
                 self.mail.note_arrival(id, arrived);
-                self.host.send_or_hold(id, outgoing, now);
+                self.host.peer_mut().send_or_hold(id, outgoing, now);
             }
             Posted::Offer(id, signed, via, awaited) => {
                 self.replies.insert(id, awaited);
-                self.host.offer_again(id, &signed, via, now);
+                self.host.peer_mut().offer_again(id, &signed, via, now);
             }
             Posted::Sign(id, outgoing, awaited) => {
                 self.replies.insert(id, awaited);
-                self.host.sign_only(id, outgoing, now);
+                self.host.peer_mut().sign_only(id, outgoing, now);
             }
             Posted::OfferOrHold(id, signed, awaited, arrived) => {
                 self.replies.insert(id, awaited);
                 self.mail.note_arrival(id, arrived);
-                self.host.offer_or_hold(id, signed, now);
+                self.host.peer_mut().offer_or_hold(id, signed, now);
             }
-            Posted::Cancel(id) => self.host.cancel(id, now),
-            Posted::Live => self.host.handle_live(now),
+            Posted::Cancel(id) => self.host.peer_mut().cancel(id, now),
+            Posted::Live => self.host.peer_mut().handle_live(now),
             Posted::Dial(source, dial) => self.host.handle_dial(&source, dial, now),
         }
     }
 
     fn handle_taken(&mut self, place: overlane_peer::PlaceId) {
-        self.host.handle_dispatch_taken(place, self.clock.now());
+        self.host
+            .peer_mut()
+            .handle_dispatch_taken(place, self.clock.now());
     }
 
     fn sign_with(&mut self, signer: Arc<Signer>) -> Result<(), NodeError> {
-        if !self.host.rotate(signer) {
+        if !self.host.peer_mut().rotate(signer) {
             let cause = "it belongs to another account".to_owned();
             return Err(NodeError::Delegation { cause });
         }
@@ -601,7 +614,9 @@ impl Driver {
     fn note_neighbours(&self) {
         let links = self.links.status().into_iter();
         let listening: BTreeMap<Did, Neighbour> = links
-            .filter(|link| self.handles.contains_key(&link.link) && !self.host.is_visit(link.peer))
+            .filter(|link| {
+                self.handles.contains_key(&link.link) && !self.host.peer().is_visit(link.peer)
+            })
             .filter_map(|link| {
                 let (did, at) = (link.peer, link.listens_at?);
                 Some((did, Neighbour { did, at }))
@@ -610,7 +625,7 @@ impl Driver {
         if listening.is_empty() && self.saved_servers.is_empty() {
             return;
         }
-        let ring = self.host.ring();
+        let ring = self.host.peer().ring();
         let needed = ring.map(|ring| ring.needs()).unwrap_or_default();
         let needed = needed.iter().filter_map(|did| listening.get(did));
         let servers = self.saved_servers.iter().map(|server| {
@@ -661,19 +676,21 @@ impl Driver {
     }
 
     fn end_turn(&mut self) {
-        self.refs.end_turn(&mut self.host, &self.links);
+        self.refs.end_turn(self.host.peer_mut(), &self.links);
         while let Some(((link, class), frames)) = self.taken.pop_first() {
             if let Some(handle) = self.handles.get(&link) {
                 handle.taken(class, frames);
             }
         }
-        if self.saved_servers != self.host.known_servers() {
-            self.saved_servers = self.host.known_servers().to_vec();
+        if self.saved_servers != self.host.peer().known_servers() {
+            self.saved_servers = self.host.peer().known_servers().to_vec();
             self.note_neighbours();
         }
-        self.spares.update(self.host.spares_mut(), &self.links);
-        self.roles.update(&self.host, self.clock, &self.up);
-        self.store_watch.gathered(self.host.engine().gathered());
+        self.spares
+            .update(self.host.peer_mut().spares_mut(), &self.links);
+        self.roles.update(self.host.peer(), self.clock, &self.up);
+        self.store_watch
+            .gathered(self.host.peer().engine().gathered());
     }
 
     /// Counts a frame's credit, which is returned in one call per lane after the outputs are drained.
@@ -690,7 +707,9 @@ impl Driver {
                     Some(Err(LinkError::Lane { error, .. })) if error.is_full() => LaneAnswer::Full,
                     Some(Err(_)) | None => LaneAnswer::Gone,
                 };
-                self.host.handle_lane(link, class, answer, self.clock.now());
+                self.host
+                    .peer_mut()
+                    .handle_lane(link, class, answer, self.clock.now());
             }
             LinkCommand::Credit(link, class) => self.defer_credit(link, class),
             LinkCommand::Close(link) => {
@@ -725,7 +744,7 @@ impl Driver {
 
     fn store(&mut self, input: StoreInput) {
         if let StoreInput::Replay(_) = input {
-            let engine = self.host.engine();
+            let engine = self.host.peer().engine();
             let answers = engine.pending().saturating_sub(engine.gathered());
             self.store_watch.handed_over(answers);
         }
@@ -777,7 +796,7 @@ impl Driver {
                     });
                 }
             }
-            Event::LinkUp { link, peer } if self.host.is_leaf() => {
+            Event::LinkUp { link, peer } if self.host.peer().is_leaf() => {
                 self.roles.attaching.insert(link, peer);
             }
             Event::LinkUp { link, peer } => self.up.send_modify(|up| {

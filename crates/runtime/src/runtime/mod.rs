@@ -226,9 +226,9 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         .iter()
         .filter_map(|contact| contact.key.as_ref())
     {
-        host.learn(key, clock.now());
+        host.peer_mut().learn(key, clock.now());
     }
-    for (record, bad) in host.engine().unrestorable() {
+    for (record, bad) in host.peer().engine().unrestorable() {
         tracing::warn!(
             %record, %bad,
             "a replay record is damaged; its stream is blocked until the record is cleared"
@@ -274,7 +274,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     // A metered leaf would pay for every introduction.
     if !links.is_metered() {
         let (state, claim) = (
-            host.spares_mut(),
+            host.peer_mut().spares_mut(),
             spares.list.claim(links.ice_servers().network()),
         );
         if !claim.is_empty() {
@@ -328,8 +328,8 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     let (handles_out, handles) = mpsc::unbounded_channel();
     let refs = Shared::new(handles_out, commands.downgrade());
     let groups = stores.groups.clone();
-    let (publisher, watches) = WatchPublisher::new(&host);
-    let live = host.live().clone();
+    let (publisher, watches) = WatchPublisher::new(host.peer());
+    let live = host.peer().live().clone();
     let mut driver = Driver {
         host,
         publisher,
@@ -364,7 +364,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         mark_saver,
     };
     outages.into_iter().for_each(|it| driver.handle_outage(it));
-    driver.publisher.publish(&driver.host);
+    driver.publisher.publish(driver.host.peer());
     let store_times = driver.store_watch.times();
     let inbox = Inbox {
         commands: commands_in,

@@ -75,14 +75,16 @@ impl SpareList {
 
     pub(super) async fn note_configured(&self, did: Did) {
         self.command(Command::host(move |host, now| {
-            host.note_configured(did, now)
+            host.peer_mut().note_configured(did, now)
         }))
         .await;
     }
 
     pub(super) async fn forget(&self, did: Did) {
-        self.command(Command::host(move |host, now| host.note_dropped(did, now)))
-            .await;
+        self.command(Command::host(move |host, now| {
+            host.peer_mut().note_dropped(did, now)
+        }))
+        .await;
     }
 
     async fn command(&self, command: Command) {
@@ -105,7 +107,9 @@ impl SpareList {
             }
         }
         self.command(Command::host(move |host, now| {
-            host.spares_mut().handle_probed(did, &passed, now)
+            host.peer_mut()
+                .spares_mut()
+                .handle_probed(did, &passed, now)
         }))
         .await;
     }

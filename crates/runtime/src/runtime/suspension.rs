@@ -36,7 +36,7 @@ pub(super) async fn await_confirmation(dir: PathBuf, driver: WeakSender<Command>
             && let Some(driver) = driver.upgrade()
         {
             tracing::info!("the restore is confirmed; resuming");
-            let resume = Command::host(|host, now| host.resume_access(now));
+            let resume = Command::host(|host, now| host.peer_mut().resume_access(now));
             let _ = driver.send(resume).await;
             return;
         }

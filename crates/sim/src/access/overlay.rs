@@ -193,7 +193,10 @@ impl World<'_> {
         let verdict = checker.overlay_roster(node, &removed, self.now_ms);
         self.judge_access(verdict);
         let now = self.now_at(node);
-        self.running(node)?.host.handle_membership_changed(now);
+        self.running(node)?
+            .host
+            .peer_mut()
+            .handle_membership_changed(now);
         self.dirty_nodes.insert(node);
         Some(())
     }

@@ -76,12 +76,12 @@ impl World<'_> {
             .filter(|node| {
                 node.running
                     .as_ref()
-                    .is_some_and(|running| !running.host.is_leaf())
+                    .is_some_and(|running| !running.host.peer().is_leaf())
             })
             .map(|node| node.did)
             .collect();
         self.nodes.iter().filter_map(move |node| {
-            let status = node.running.as_ref()?.host.leaf_status()?;
+            let status = node.running.as_ref()?.host.peer().leaf_status()?;
             let before = ring.range(..node.did).next_back().or(ring.last())?;
             let after = ring.range(node.did..).next().or(ring.first())?;
             // A route reaches the later registrar by a hand-off, which needs a link between the two.

@@ -214,7 +214,7 @@ impl World<'_> {
         // Otherwise the program knows only the address, and the node looks the key up.
         if self.permille(700) {
             let now = self.now_at(from);
-            self.running(from)?.host.learn(&key, now);
+            self.running(from)?.host.peer_mut().learn(&key, now);
             self.dirty_nodes.insert(from);
         }
         self.request(from, Request::Send(did, messages), purpose);

@@ -154,9 +154,9 @@ impl World<'_> {
     pub(super) fn prepare(&mut self, node: usize, bundle: Action, commit_fails: bool) {
         let now = self.now_at(node);
         if let Some(running) = self.running(node) {
-            running.host.prepare_queue_action(bundle, now);
+            running.host.peer_mut().prepare_queue_action(bundle, now);
             if commit_fails {
-                running.host.discard_prepared(now);
+                running.host.peer_mut().discard_prepared(now);
             }
         }
         self.dirty_nodes.insert(node);

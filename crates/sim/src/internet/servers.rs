@@ -85,7 +85,7 @@ impl World<'_> {
             .as_ref()
             .filter(|sites| !sites.settings.has_plain_chord && !sites.settings.trusts_claims)?;
         let (now, mut claim) = (self.now_at(node), Claim::default());
-        if !host.is_leaf() && self.is_listening(node) {
+        if !host.peer().is_leaf() && self.is_listening(node) {
             // An inviter has given its URL to `invite --url`. That of any other node is guessed.
             let is_inviter = node == 0 || self.is_server(node) && !sites.has_one_inviter;
             claim.port = Some(PORT);
@@ -94,7 +94,7 @@ impl World<'_> {
                     .then(|| SocketAddr::from((self.public_host(node), PORT)).into()),
             );
         }
-        let spares = host.spares_mut();
+        let spares = host.peer_mut().spares_mut();
         spares.set_own_hosts(vec![private_host(node).into()], !self.is_server(node));
         spares.set_claim(claim, now);
         spares.start(
@@ -132,17 +132,27 @@ impl World<'_> {
             let url = SocketAddr::from((self.public_host(far), PORT)).into();
             self.running(node)?
                 .host
+                .peer_mut()
                 .spares_mut()
                 .note_dialled(peer, url);
         }
-        self.running(node)?
-            .host
-            .note_link_origin(peer, origin, Some((host, PORT).into()), now);
+        self.running(node)?.host.peer_mut().note_link_origin(
+            peer,
+            origin,
+            Some((host, PORT).into()),
+            now,
+        );
         Some(())
     }
 
     pub(super) fn run_probes(&mut self, node: usize) -> Option<()> {
-        while let Some(mut spare) = self.running(node)?.host.spares_mut().poll_probe() {
+        while let Some(mut spare) = self
+            .running(node)?
+            .host
+            .peer_mut()
+            .spares_mut()
+            .poll_probe()
+        {
             let (far, now) = (*self.by_did.get(&spare.did)?, self.now_at(node));
             let is_up =
                 self.running(far).is_some() && self.net.blocked(node, far, self.now_ms).is_none();
@@ -151,6 +161,7 @@ impl World<'_> {
                 .retain(|url| is_up && self.leads_to(node, url.address(), far));
             self.running(node)?
                 .host
+                .peer_mut()
                 .spares_mut()
                 .handle_probed(spare.did, &spare.urls, now);
             self.dirty_nodes.insert(node);
@@ -162,9 +173,10 @@ impl World<'_> {
     pub(super) fn save_servers(&mut self, node: usize) -> Option<()> {
         let state = self.nodes.get(node)?;
         let host = &state.running.as_ref()?.host;
-        let spares = host.spares().known().to_vec();
+        let spares = host.peer().spares().known().to_vec();
         let mut introduced = Vec::from_iter(
-            host.known_servers()
+            host.peer()
+                .known_servers()
                 .iter()
                 .map(|server| (server.did, Some(server.address))),
         );
@@ -194,9 +206,9 @@ impl World<'_> {
     pub(super) fn seek_server(&mut self, node: usize) -> Option<()> {
         let state = self.nodes.get(node)?;
         let host = &state.running.as_ref()?.host;
-        if host.seeks_server()
-            || !host.has_ring_link()
-            || host.spares().is_needed() && !host.spares().known().is_empty()
+        if host.peer().seeks_server()
+            || !host.peer().has_ring_link()
+            || host.peer().spares().is_needed() && !host.peer().spares().known().is_empty()
         {
             let saved = self
                 .sites

@@ -135,7 +135,7 @@ impl Run<'_, '_> {
             });
         }
         let (node, now) = (who.node(), self.world.now_at(who.node()));
-        self.world.running(node)?.host.resume_access(now);
+        self.world.running(node)?.host.peer_mut().resume_access(now);
         self.world.dirty_nodes.insert(node);
         self.world.settle();
         Some(())

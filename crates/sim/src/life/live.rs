@@ -78,7 +78,11 @@ impl World<'_> {
     /// Puts a frame on a link again, without the knowledge of the node's host.
     fn repeat_frame(&mut self, node: usize, to: Did, class: Class, frame: &[u8]) -> Option<()> {
         let running = self.running(node)?;
-        let (link, _) = running.host.links().find(|(_, remote)| *remote == to)?;
+        let (link, _) = running
+            .host
+            .peer()
+            .links()
+            .find(|(_, remote)| *remote == to)?;
         let at = *running.links.get(&link)?;
         self.end(at)?.session.send(class, frame.to_vec()).ok()?;
         self.dirty_ends.extend([at]);
@@ -157,7 +161,7 @@ impl Run<'_, '_> {
         let run_ms = self.machine(who).started_ms;
         self.read_live(who, false)?;
         if self.streams.listeners.get(&who).map(|old| old.run_ms) != Some(run_ms) {
-            let port = self.world.running(who.node())?.host.live();
+            let port = self.world.running(who.node())?.host.peer().live();
             let listener = Listener {
                 reader: port.listen(NAMESPACE, None).ok()?,
                 run_ms,
@@ -194,8 +198,11 @@ impl Run<'_, '_> {
             let now = self.world.now_at(from.node());
             let host = &mut self.world.running(from.node())?.host;
             // It fails once the destination has refused.
-            let _ = host.live().send(account, NAMESPACE, &body, None, now);
-            host.handle_live(now);
+            let _ = host
+                .peer()
+                .live()
+                .send(account, NAMESPACE, &body, None, now);
+            host.peer_mut().handle_live(now);
             self.world.dirty_nodes.insert(from.node());
             self.world.settle();
             self.pass(PERIOD_MS);

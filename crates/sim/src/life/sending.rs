@@ -34,7 +34,11 @@ impl Run<'_, '_> {
             self.world.nodes.get(to.node())?.key(),
             self.world.now_at(from.node()),
         );
-        self.world.running(from.node())?.host.learn(&key, now);
+        self.world
+            .running(from.node())?
+            .host
+            .peer_mut()
+            .learn(&key, now);
         self.letters.serials += 1;
         Some(Letter {
             from,

@@ -18,7 +18,7 @@ impl World<'_> {
     /// Looks at the node's peers after each change. A peer can leave and return between two commits.
     pub(crate) fn check_departures(&mut self, node: usize) -> Option<()> {
         let running = self.running(node)?;
-        let counters = running.host.references()?.counters();
+        let counters = running.host.peer().references()?.counters();
         let changes = counters.commits + counters.begins + counters.ends.values().sum::<u64>();
         if running.refs.as_mut()?.checked_changes.replace(changes) == Some(changes) {
             return None;
@@ -31,7 +31,7 @@ impl World<'_> {
     fn check_absences(&mut self, node: usize, limit_ms: u64) -> Option<()> {
         let (now, linked) = (self.now_at(node), self.nodes.get(node)?.linked());
         let running = self.running(node)?;
-        let (references, worker) = (running.host.references()?, running.refs.as_mut()?);
+        let (references, worker) = (running.host.peer().references()?, running.refs.as_mut()?);
         let mut ended = std::mem::take(&mut worker.present_ms);
         worker.present_ms = BTreeMap::from_iter(references.peers(now).map(|peer| {
             let earlier_ms = ended
@@ -64,15 +64,17 @@ impl World<'_> {
         self.dirty_nodes.insert(node);
         for _ in 0..self.between(1, 4) {
             let client = Did(*seed_of(&mut self.rng).first_chunk()?);
-            let is_refused = self
-                .running(node)?
-                .host
-                .update_references(now, |references| {
-                    for (sequence, message) in (1..).zip(redemption(Epoch(now.wall_ms), secret)) {
-                        references.handle_message(client, sequence, &message, now);
-                    }
-                    references.current_load(now).refuses_peers
-                })?;
+            let is_refused =
+                self.running(node)?
+                    .host
+                    .peer_mut()
+                    .update_references(now, |references| {
+                        for (sequence, message) in (1..).zip(redemption(Epoch(now.wall_ms), secret))
+                        {
+                            references.handle_message(client, sequence, &message, now);
+                        }
+                        references.current_load(now).refuses_peers
+                    })?;
             // There is room for all other nodes and one such client, which the next can always replace.
             if is_refused {
                 self.record_violation(
@@ -94,6 +96,7 @@ impl World<'_> {
         let id = running.refs.as_mut()?.note(Purpose::ReleasePeer);
         running
             .host
+            .peer_mut()
             .update_references(now, |references| references.release_peer(id, peer, now))
     }
 
@@ -102,6 +105,7 @@ impl World<'_> {
         let running = self.running(node)?;
         let peers: BTreeSet<_> = running
             .host
+            .peer()
             .references()?
             .fars()
             .map(|far| far.did)

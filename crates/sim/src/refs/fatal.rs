@@ -44,6 +44,7 @@ impl World<'_> {
         let now = self.now_at(node);
         self.running(node)?
             .host
+            .peer()
             .references()?
             .fatal_calls(now)
             .first()?

@@ -141,6 +141,7 @@ impl World<'_> {
                 let now = self.now_at(node);
                 self.running(node)?
                     .host
+                    .peer_mut()
                     .update_references(now, References::retransmit_eagerly);
                 self.dirty_nodes.insert(node);
             }

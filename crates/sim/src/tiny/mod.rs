@@ -145,7 +145,7 @@ impl World<'_> {
         let streams = self.limits_of(node).streams;
         let streams = streams.filter(|_| self.phase == Phase::Faults);
         if let Some((streams, running)) = streams.zip(self.running(node)) {
-            running.host.limit_streams(streams);
+            running.host.peer_mut().limit_streams(streams);
         }
     }
 

@@ -83,7 +83,7 @@ impl Links {
             Input::Down(link, reason) => {
                 let did = link.remote().did;
                 host.link_down(link.id(), did, &reason.to_string(), now);
-                if let Some(retry_ms) = host.leaf_retry_ms(did) {
+                if let Some(retry_ms) = host.peer().leaf_retry_ms(did) {
                     self.hold_off(did, retry_ms.saturating_sub(now.steady_ms));
                 }
             }
@@ -92,11 +92,15 @@ impl Links {
                 let id = AskId(ASK_ID_FIRST + asks.count);
                 asks.count += 1;
                 asks.replies.insert(id, reply);
-                host.ask(id, Ask::Offer(to, offer), now);
+                host.peer_mut().ask(id, Ask::Offer(to, offer), now);
             }
-            Input::Answered(offer, answer) => host.handle_offer_answered(offer, answer, now),
-            Input::ConnectFailed(did, code) => host.handle_connect_failed(did, code, now),
-            Input::MembershipChanged => host.handle_membership_changed(now),
+            Input::Answered(offer, answer) => {
+                host.peer_mut().handle_offer_answered(offer, answer, now)
+            }
+            Input::ConnectFailed(did, code) => {
+                host.peer_mut().handle_connect_failed(did, code, now)
+            }
+            Input::MembershipChanged => host.peer_mut().handle_membership_changed(now),
             Input::Barrier(fed) => {
                 let _ = fed.send(());
             }
@@ -108,7 +112,8 @@ impl Links {
         match command {
             LinkCommand::Send(link, class, frame) => {
                 let answer = self.link(link).map(|it| it.send(class, frame));
-                host.handle_lane(link, class, answer.unwrap_or(LaneAnswer::Gone), now);
+                host.peer_mut()
+                    .handle_lane(link, class, answer.unwrap_or(LaneAnswer::Gone), now);
             }
             LinkCommand::Credit(link, class) => {
                 if let Some(link) = self.link(link) {

@@ -136,7 +136,7 @@ impl Node {
         let give_up = move |driver: &mut Driver| {
             driver.receipts.retain(|it| !it.1.is_canceled());
             if driver.receipts.iter().all(|it| it.0 != of) {
-                driver.host.give_up_receipt(&of);
+                driver.host.peer_mut().give_up_receipt(&of);
             }
         };
         let _on_end = OnEnd(self, Some(give_up));
@@ -144,7 +144,7 @@ impl Node {
             let asked = self.ask(move |driver, reply| {
                 driver.receipts.push((of, reply));
                 // If too many are awaited, a later try asks.
-                let _ = driver.host.ask_receipt(of, now());
+                let _ = driver.host.peer_mut().ask_receipt(of, now());
             });
             if let Some(receipt) = timeout(RECEIPT_RETRY_MS, asked).await {
                 return Ok(to_vec(&**receipt?));

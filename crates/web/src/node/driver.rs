@@ -129,7 +129,7 @@ impl Driver {
 
     /// Whether no database write is pending.
     pub(super) fn is_durable(&self) -> bool {
-        self.stores.is_idle() && self.host.is_durable() && self.sealing.is_empty()
+        self.stores.is_idle() && self.host.peer().is_durable() && self.sealing.is_empty()
     }
 
     /// Lets the writer of rows end after the write in flight.
@@ -168,7 +168,7 @@ impl Driver {
     }
 
     fn sign_with(&mut self, signer: Arc<Signer>) {
-        if !Arc::ptr_eq(&signer, &self.signer) && self.host.rotate(Arc::clone(&signer)) {
+        if !Arc::ptr_eq(&signer, &self.signer) && self.host.peer_mut().rotate(Arc::clone(&signer)) {
             self.stores.sign_with(Arc::clone(&signer));
             self.signer = signer;
         }
@@ -281,7 +281,9 @@ impl Driver {
                 self.host.handle_group_drain(groups);
             }
             Output::Handover(handover) => handover.0(),
-            Output::Saved(DAILY_KEYS_SAVE) => self.host.handle_daily_keys_saved(Ok(()), now),
+            Output::Saved(DAILY_KEYS_SAVE) => {
+                self.host.peer_mut().handle_daily_keys_saved(Ok(()), now)
+            }
             Output::Saved(id) => {
                 let _ = self.saves.remove(&id).map(|reply| reply.send(()));
             }
@@ -319,7 +321,7 @@ impl Driver {
     fn notify(&mut self, node: &Node, notice: Notice, now: Now) {
         match notice {
             // Messages go to the receive queue.
-            Notice::Message(place, ..) => self.host.handle_dispatch_taken(place, now),
+            Notice::Message(place, ..) => self.host.peer_mut().handle_dispatch_taken(place, now),
             Notice::Answer(id, result) => match self.pings.remove(&id) {
                 Some(reply) => _ = reply.send(result.is_ok()),
                 None => node.links.handle_answer(id, result),

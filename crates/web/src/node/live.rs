@@ -42,7 +42,8 @@ impl Node {
 
     fn wake_live(&self) {
         if self.shared.live.take_wake() {
-            self.shared.post(|driver| driver.host.handle_live(now()));
+            self.shared
+                .post(|driver| driver.host.peer_mut().handle_live(now()));
         }
     }
 

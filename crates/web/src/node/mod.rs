@@ -220,7 +220,9 @@ impl Node {
     /// stopped.
     pub(crate) fn look<T>(&self, look: impl FnOnce(&Peer, u64) -> T) -> Option<T> {
         let driver = self.shared.driver.try_borrow().ok()?;
-        driver.as_ref().map(|it| look(&it.host, it.stores.unread()))
+        driver
+            .as_ref()
+            .map(|it| look(it.host.peer(), it.stores.unread()))
     }
 
     async fn answer<T>(&self, answer: oneshot::Receiver<T>) -> Result<T> {
@@ -254,8 +256,9 @@ impl Node {
             self.shared.post(|driver| driver.stores.push(Input::Close));
             let is_durable = |it: &Driver| it.is_durable().then_some(());
             timeout(CLOSE_STEP_MS.min(left_ms()), self.until(is_durable)).await;
-            self.shared.post(|driver| driver.host.leave_ring(now()));
-            let has_left = self.until(|it| it.host.has_left().then_some(()));
+            self.shared
+                .post(|driver| driver.host.peer_mut().leave_ring(now()));
+            let has_left = self.until(|it| it.host.peer().has_left().then_some(()));
             timeout(CLOSE_STEP_MS.min(left_ms()), has_left).await;
             timeout(left_ms(), self.links.shutdown()).await;
             self.links.cut_all("the node has closed");

@@ -109,7 +109,7 @@ impl Node {
         stores.quota.lock().free_bytes = options.free_bytes;
 
         let ((batches, batches_in), (changes, changes_in)) = (unbounded(), unbounded());
-        let live = host.live().clone();
+        let live = host.peer().live().clone();
         let driver = Driver::new((host, stores), Arc::clone(&signer), (batches, changes));
         let scheduler = Scheduler::new().map_err(|_| {
             Error::new(

@@ -59,15 +59,15 @@ pub(super) fn saved(image: &Image) -> Vec<SavedPeer> {
 
 impl Driver {
     fn is_linked(&self, peer: Did) -> bool {
-        self.host.links().any(|(_, linked)| linked == peer)
+        self.host.peer().links().any(|(_, linked)| linked == peer)
     }
 
     /// Whether `dialled` accepted this node as a leaf, with the code of a refusal. `None` until it has decided.
     fn acceptance(&self, dialled: Did) -> Option<Result<(), &'static str>> {
-        if self.host.is_attaching(dialled) {
+        if self.host.peer().is_attaching(dialled) {
             return None;
         }
-        let status = self.host.leaf_status()?;
+        let status = self.host.peer().leaf_status()?;
         match status.refused.iter().find(|it| it.0 == dialled) {
             Some((_, code)) => Some(Err(code)),
             None => self.is_linked(dialled).then_some(Ok(())),
@@ -179,7 +179,8 @@ impl Node {
 
     /// Notes a public key, so that the first message can be sealed while its node is offline.
     pub(super) fn learn(&self, key: AccountKey) {
-        self.shared.post(move |it| it.host.learn(&key, now()));
+        self.shared
+            .post(move |it| it.host.peer_mut().learn(&key, now()));
     }
 
     pub(crate) fn saved_peers(&self) -> Vec<SavedPeer> {
@@ -223,7 +224,7 @@ impl Node {
         let id = AskId(self.shared.next_id());
         self.ask(move |driver, reply| {
             driver.pings.insert(id, reply);
-            driver.host.ask(id, Ask::Ping(peer), now());
+            driver.host.peer_mut().ask(id, Ask::Ping(peer), now());
         })
         .await
     }

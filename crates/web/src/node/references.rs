@@ -22,7 +22,7 @@ impl Drop for Ref {
         let local = self.local;
         self.node
             .shared
-            .post(move |driver| driver.host.let_go_of(local, 1, now()));
+            .post(move |driver| driver.host.peer_mut().let_go_of(local, 1, now()));
     }
 }
 
@@ -51,7 +51,7 @@ impl Driver {
                 let response = response(node, outcome);
                 if let Some(reply) = calls.promised.remove(&promise) {
                     let _ = reply.send(Ok(response));
-                    self.host.let_go_of(promise.into(), 1, now);
+                    self.host.peer_mut().let_go_of(promise.into(), 1, now);
                 }
             }
             _ => {}
@@ -87,7 +87,7 @@ impl Node {
         let (id, node) = (AskId(self.shared.next_id()), self.clone());
         let answer = self.shared.ask(move |driver, reply| {
             driver.calls.asked.insert(id, reply);
-            driver.host.ask_references(id, ask, now());
+            driver.host.peer_mut().ask_references(id, ask, now());
         });
         async move { node.answer(answer).await? }
     }

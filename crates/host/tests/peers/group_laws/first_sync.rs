@@ -35,7 +35,7 @@ fn behind() -> (Net, GroupId) {
 
 fn needed_sync(net: &mut Net, group: GroupId) -> Option<FirstSync> {
     let view = net.groups(BEN).view_of(group).unwrap();
-    FirstSync::before_read(&view, net.peer(BEN).readiness())
+    FirstSync::before_read(&view, net.host(BEN).readiness())
 }
 
 /// Ben's own host, and the other one.

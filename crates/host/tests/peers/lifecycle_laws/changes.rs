@@ -11,7 +11,7 @@ fn law_a_removal_is_unshared_until_a_linked_node_has_received_it() {
     let member = follow(&mesh, SERVER, &owner);
     enforce(&mut mesh, SERVER, member);
     let gate = enforce(&mut mesh, LAPTOP, owner.clone());
-    assert_eq!(mesh.peer(LAPTOP).unshared_removals(), None);
+    assert_eq!(mesh.host(LAPTOP).unshared_removals(), None);
 
     mesh.run_for(1_000);
     let leaver = mesh.nodes[LEAVER].did;
@@ -22,16 +22,16 @@ fn law_a_removal_is_unshared_until_a_linked_node_has_received_it() {
     let now = mesh.now(LAPTOP);
     mesh.peer(LAPTOP).handle_membership_changed(now);
     mesh.drain(LAPTOP);
-    assert_eq!(mesh.peer(LAPTOP).unshared_removals(), Some(vec![leaver]));
+    assert_eq!(mesh.host(LAPTOP).unshared_removals(), Some(vec![leaver]));
 
     mesh.deaf.insert(SERVER);
     connect(&mut mesh);
     mesh.run_for(4_000);
-    assert_eq!(mesh.peer(LAPTOP).unshared_removals(), Some(vec![leaver]));
+    assert_eq!(mesh.host(LAPTOP).unshared_removals(), Some(vec![leaver]));
 
     mesh.deaf.clear();
     mesh.time(|mesh| {
-        mesh.peer(LAPTOP)
+        mesh.host(LAPTOP)
             .unshared_removals()
             .is_none()
             .then_some(())

@@ -30,7 +30,7 @@ const LEFT_OVER: OutboxDrain = OutboxDrain {
 
 fn begin(mesh: &mut Mesh, grace_ms: u64, outbox: OutboxDrain) {
     let now = mesh.now(LAPTOP);
-    let host = mesh.peer(LAPTOP);
+    let host = mesh.host(LAPTOP);
     host.begin_drain(grace_ms, 0, now);
     host.handle_outbox_drain(outbox);
     host.handle_group_drain(GroupDrain::default());
@@ -38,7 +38,7 @@ fn begin(mesh: &mut Mesh, grace_ms: u64, outbox: OutboxDrain) {
 }
 
 fn time_to_end(mesh: &mut Mesh) -> u64 {
-    mesh.time(|mesh| mesh.peer(LAPTOP).is_drained().then_some(()))
+    mesh.time(|mesh| mesh.host(LAPTOP).is_drained().then_some(()))
         .1
 }
 
@@ -73,7 +73,7 @@ fn long_linked() -> Mesh {
 
 fn has_unfinished_dial(mesh: &mut Mesh) -> bool {
     let now = mesh.now(LAPTOP);
-    mesh.peer(LAPTOP).has_unfinished_dial(now)
+    mesh.host(LAPTOP).has_unfinished_dial(now)
 }
 
 #[test]
@@ -85,7 +85,7 @@ fn law_a_node_with_nothing_to_hand_over_waits_for_nobody() {
         just_linked(),
         long_linked(),
     ] {
-        mesh.peer(LAPTOP).note_leftovers();
+        mesh.host(LAPTOP).note_leftovers();
         assert_eq!(time_to_drain(&mut mesh, IDLE), 0);
     }
 }
@@ -121,7 +121,7 @@ fn law_a_drain_that_never_finishes_leaves_a_second_to_close_within_nine() {
     ] {
         let began_ms = mesh.now(LAPTOP).steady_ms;
         assert_eq!(time_to_drain(&mut mesh, outbox), drain_ms, "{outbox:?}");
-        assert_eq!(mesh.peer(LAPTOP).stop_by_ms(), Some(began_ms + 9_000));
+        assert_eq!(mesh.host(LAPTOP).stop_by_ms(), Some(began_ms + 9_000));
     }
 }
 
@@ -147,18 +147,18 @@ fn law_after_leftovers_a_running_dial_gets_the_whole_drain() {
     let mut unanswered = dialling(2);
     assert_eq!(time_to_drain(&mut unanswered, LEFT_OVER), 8_000);
     assert!(has_unfinished_dial(&mut unanswered));
-    assert!(unanswered.peer(LAPTOP).answered_dials().is_empty());
+    assert!(unanswered.host(LAPTOP).answered_dials().is_empty());
 
     // The program has already waited for names, for as long as any caller does.
     for (has_leftovers, drain_ms) in [(false, 0), (true, 8_000)] {
         let mut mesh = answered();
         mesh.run_for(READY_MS);
         if has_leftovers {
-            mesh.peer(LAPTOP).note_leftovers();
+            mesh.host(LAPTOP).note_leftovers();
         }
         assert_eq!(time_to_drain(&mut mesh, MOVING), drain_ms);
         assert!(has_unfinished_dial(&mut mesh));
-        assert_eq!(mesh.peer(LAPTOP).answered_dials().len(), 1);
+        assert_eq!(mesh.host(LAPTOP).answered_dials().len(), 1);
     }
 }
 
@@ -170,8 +170,8 @@ fn law_a_late_link_is_used_until_everything_is_handed_over() {
     mesh.run_for(6_000);
     mesh.link(LAPTOP, SERVER);
     mesh.run_for(1_000);
-    assert!(!mesh.peer(LAPTOP).is_drained() && !has_unfinished_dial(&mut mesh));
-    mesh.peer(LAPTOP).handle_outbox_drain(IDLE);
+    assert!(!mesh.host(LAPTOP).is_drained() && !has_unfinished_dial(&mut mesh));
+    mesh.host(LAPTOP).handle_outbox_drain(IDLE);
     mesh.drain(LAPTOP);
     assert_eq!(time_to_end(&mut mesh), 0);
 }

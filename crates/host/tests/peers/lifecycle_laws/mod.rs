@@ -38,9 +38,9 @@ fn connect(mesh: &mut Mesh) {
 /// The time for which a caller on the laptop waits until it is ready.
 fn time_to_ready(mesh: &mut Mesh) -> u64 {
     let poll = |mesh: &mut Mesh| {
-        mesh.peer(LAPTOP).want_ready();
+        mesh.host(LAPTOP).want_ready();
         mesh.drain(LAPTOP);
-        mesh.peer(LAPTOP).readiness().is_ready.then_some(())
+        mesh.host(LAPTOP).readiness().is_ready.then_some(())
     };
     mesh.time(poll).1
 }

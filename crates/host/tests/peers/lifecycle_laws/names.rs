@@ -69,7 +69,7 @@ impl Team {
     fn time(&mut self, name: &str, has_other_meaning: bool) -> u64 {
         let mut wait = NameWait::new(name.to_owned(), has_other_meaning);
         let membership = self.gate.current().unwrap();
-        let readiness = self.mesh.peer(LAPTOP).readiness();
+        let readiness = self.mesh.host(LAPTOP).readiness();
         let is_needed = wait.is_needed(&membership, readiness, self.mesh.now_ms);
         assert!(!is_needed || NameWait::may_be_needed(&membership, readiness, self.mesh.now_ms));
         let ((), waited_ms) = self.mesh.time(|mesh| mesh.poll_wait(LAPTOP, &mut wait));

@@ -19,12 +19,12 @@ fn team() -> Mesh {
 fn law_a_node_without_a_source_or_with_a_refused_dial_waits_for_nobody() {
     let mut alone = Mesh::new(2, 1);
     assert_eq!(time_to_ready(&mut alone), 0);
-    assert!(!alone.peer(LAPTOP).readiness().is_offline);
+    assert!(!alone.host(LAPTOP).readiness().is_offline);
 
     let mut refused = dialling(2);
     refused.report_dial(LAPTOP, Dial::Failed);
     assert_eq!(time_to_ready(&mut refused), 0);
-    assert!(refused.peer(LAPTOP).readiness().is_offline);
+    assert!(refused.host(LAPTOP).readiness().is_offline);
 }
 
 #[test]
@@ -34,7 +34,7 @@ fn law_a_silent_source_delays_callers_once_for_each_outage() {
         // All callers share one clock.
         mesh.run_for(1_000);
         assert_eq!(time_to_ready(&mut mesh), ANSWER_MS - 1_000);
-        assert!(mesh.peer(LAPTOP).readiness().is_offline);
+        assert!(mesh.host(LAPTOP).readiness().is_offline);
         for _ in 0..3 {
             mesh.report_dial(LAPTOP, Dial::Failed);
             mesh.run_for(READY_MS);
@@ -43,9 +43,9 @@ fn law_a_silent_source_delays_callers_once_for_each_outage() {
         }
         connect(&mut mesh);
         assert_eq!(time_to_ready(&mut mesh), 0);
-        assert!(!mesh.peer(LAPTOP).readiness().is_offline);
+        assert!(!mesh.host(LAPTOP).readiness().is_offline);
         mesh.unlink(LAPTOP, SERVER);
-        assert_eq!(mesh.peer(LAPTOP).readiness().stale_ms, mesh.now_ms);
+        assert_eq!(mesh.host(LAPTOP).readiness().stale_ms, mesh.now_ms);
     }
 }
 
@@ -61,7 +61,7 @@ fn law_an_answered_dial_is_awaited_until_the_limit_from_its_start() {
 fn law_a_team_is_ready_with_the_roster_or_once_its_link_has_been_silent() {
     let mut mesh = team();
     connect(&mut mesh);
-    assert!(!mesh.peer(LAPTOP).readiness().is_ready);
+    assert!(!mesh.host(LAPTOP).readiness().is_ready);
     assert!(time_to_ready(&mut mesh) < ANSWER_MS);
 
     for (linked_ms, ready_ms) in [(0, ANSWER_MS), (READY_MS - 500, 500)] {
@@ -83,12 +83,12 @@ fn law_after_a_suspend_a_dead_link_is_dialled_again_and_a_live_one_is_kept() {
         mesh.deaf.extend(is_dead.then_some(SERVER));
         mesh.nodes[LAPTOP].ahead_ms = SUSPEND_MS + 1_000;
         mesh.drain(LAPTOP);
-        assert!(!mesh.peer(LAPTOP).readiness().is_ready);
+        assert!(!mesh.host(LAPTOP).readiness().is_ready);
         assert_eq!(
             time_to_ready(&mut mesh),
             if is_dead { ANSWER_MS } else { 0 }
         );
-        assert_eq!(mesh.peer(LAPTOP).poll_redial().is_some(), is_dead);
+        assert_eq!(mesh.host(LAPTOP).poll_redial().is_some(), is_dead);
     }
 }
 
@@ -101,7 +101,7 @@ fn law_a_suspend_during_a_wait_does_not_shorten_the_next_wait() {
         mesh.run_for(READY_MS - 500);
         mesh.deaf.insert(LAPTOP);
         mesh.link(LAPTOP, SERVER);
-        assert!(!mesh.peer(LAPTOP).readiness().is_ready);
+        assert!(!mesh.host(LAPTOP).readiness().is_ready);
 
         mesh.now_ms += both_clocks_ms;
         mesh.nodes[LAPTOP].ahead_ms = wall_clock_ms;

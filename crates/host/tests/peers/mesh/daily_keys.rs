@@ -42,7 +42,7 @@ impl Mesh {
         let node = &mut self.nodes[index];
         node.signer = signer_of(&node.account, number, NETWORK, wall_ms);
         if let Some(host) = &mut node.host {
-            assert!(host.rotate(Arc::clone(&node.signer)));
+            assert!(host.peer_mut().rotate(Arc::clone(&node.signer)));
         }
     }
 

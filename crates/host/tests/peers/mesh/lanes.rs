@@ -177,7 +177,7 @@ impl Mesh {
         let was_full = std::mem::take(&mut lane.refused);
         if !is_idle && !is_lost {
             lane.untaken += 1;
-            self.peer(to).receive(link, class, vec![frame.into()]);
+            self.host(to).receive(link, class, vec![frame.into()]);
             self.drain(to);
         } else if is_idle && class == Class::Control {
             self.told_idle.push((from, frame));

@@ -249,9 +249,9 @@ impl Mesh {
             let now = self.now(index);
             let node = &mut self.nodes[index];
             node.signer = signer(u8::try_from(index).unwrap(), NETWORK, now.wall_ms);
-            if let Some(peer) = &mut node.host {
-                assert!(!peer.handle_clock(before));
-                assert!(peer.rotate(Arc::clone(&node.signer)) && peer.handle_clock(now));
+            if let Some(host) = &mut node.host {
+                assert!(!host.handle_clock(before));
+                assert!(host.peer_mut().rotate(Arc::clone(&node.signer)) && host.handle_clock(now));
                 self.drain(index);
             }
         }
@@ -394,12 +394,16 @@ impl Mesh {
                 is_leaving: false,
             };
             let now = self.now(end);
-            self.peer(end).link_up(&new, now);
+            self.host(end).link_up(&new, now);
             self.drain(end);
         }
     }
 
-    pub(crate) fn peer(&mut self, index: usize) -> &mut Host {
+    pub(crate) fn peer(&mut self, index: usize) -> &mut overlane_peer::Peer {
+        self.host(index).peer_mut()
+    }
+
+    pub(crate) fn host(&mut self, index: usize) -> &mut Host {
         self.nodes[index].host.as_mut().expect("the node is up")
     }
 
@@ -467,7 +471,7 @@ impl Mesh {
     /// Tells a node that a lane has room, whether it has or not.
     pub(crate) fn wake_lane(&mut self, from: usize, link: LinkId, class: Class) {
         let now = self.now(from);
-        self.peer(from).handle_lane_room(link, class, now);
+        self.host(from).handle_lane_room(link, class, now);
         self.drain(from);
     }
 
@@ -510,8 +514,8 @@ impl Mesh {
 
     /// Returns a node's refusal counts by code.
     pub(crate) fn refusals(&self, index: usize) -> BTreeMap<&'static str, u64> {
-        let peer = self.nodes[index].host.as_ref().expect("the node is up");
-        peer.counters().refused.clone()
+        let host = self.nodes[index].host.as_ref().expect("the node is up");
+        host.peer().counters().refused.clone()
     }
 
     /// Returns the digests that the node's application took. Asserts that none was taken twice.

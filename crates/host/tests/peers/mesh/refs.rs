@@ -109,7 +109,7 @@ impl Mesh {
 
     pub(crate) fn references(&self, index: usize) -> &References {
         let host = self.nodes[index].host.as_ref().expect("the node is up");
-        host.references().expect("the node has references")
+        host.peer().references().expect("the node has references")
     }
 
     /// Submits a request. Its result appears in [`answer`](Self::answer).

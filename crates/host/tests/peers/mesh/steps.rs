@@ -145,7 +145,7 @@ impl Mesh {
         for index in 0..self.nodes.len() {
             let (now, groups_now) = (self.now(index), self.groups_now(index));
             if self.nodes[index].host.is_some() {
-                self.peer(index).handle_timeout(now);
+                self.host(index).handle_timeout(now);
                 self.drain(index);
             }
             if self.nodes[index].groups.machine.is_some() {
@@ -252,7 +252,7 @@ impl Mesh {
             job => job.run(),
         };
         let now = self.now(index);
-        self.peer(index).handle_job(result, now);
+        self.host(index).handle_job(result, now);
         self.drain(index);
     }
 
@@ -264,7 +264,7 @@ impl Mesh {
     /// Gives a host the report of one of its stores.
     pub(crate) fn report(&mut self, index: usize, report: Report) {
         let now = self.now(index);
-        self.peer(index).handle_report(report, now);
+        self.host(index).handle_report(report, now);
         self.drain(index);
     }
 

@@ -15,7 +15,7 @@ impl Mesh {
     pub(crate) fn report_dial(&mut self, index: usize, dial: Dial) {
         self.times_lifecycle = true;
         let now = self.now(index);
-        self.peer(index).handle_dial(SOURCE, dial, now);
+        self.host(index).handle_dial(SOURCE, dial, now);
         self.drain(index);
     }
 
@@ -23,7 +23,7 @@ impl Mesh {
     pub(crate) fn poll_wait<W: Wait>(&mut self, index: usize, wait: &mut W) -> Option<W::Output> {
         self.drain(index);
         let now = self.now(index);
-        wait.poll(self.peer(index), now)
+        wait.poll(self.host(index), now)
     }
 
     /// Runs the mesh until `poll` has a result. Also returns the time that this took.

@@ -37,7 +37,7 @@ impl Fleet {
             for (end, far) in [(COLLECTOR, leaf), (leaf, COLLECTOR)] {
                 let new = NewLink {
                     link: LinkId(leaf as u64),
-                    remote: fleet.hosts[far].did(),
+                    remote: fleet.hosts[far].peer().did(),
                     account: None,
                     witness_ms: None,
                     quota: None,
@@ -61,7 +61,8 @@ impl Fleet {
                 match output {
                     Output::Link(LinkCommand::Send(link, class, frame)) => {
                         frames.push((link, class, frame));
-                        host.handle_lane(link, class, LaneAnswer::Placed, now);
+                        host.peer_mut()
+                            .handle_lane(link, class, LaneAnswer::Placed, now);
                     }
                     Output::Job(job) => host.handle_job(job.run(), now),
                     Output::Store(StoreInput::Replay(batch)) => {
@@ -76,7 +77,9 @@ impl Fleet {
                 } else {
                     COLLECTOR
                 };
-                self.hosts[far].handle_frame(link, class, &frame, now);
+                self.hosts[far]
+                    .peer_mut()
+                    .handle_frame(link, class, &frame, now);
                 busy.push_back(far);
             }
         }
@@ -92,12 +95,13 @@ impl Fleet {
     }
 
     fn send(&mut self, from: usize, to: usize) {
-        let to = self.hosts[to].did();
+        let to = self.hosts[to].peer().did();
         let host = &mut self.hosts[from];
-        host.live()
+        host.peer()
+            .live()
             .send(to, "level", b"12.5", None, self.now)
             .unwrap();
-        host.handle_live(self.now);
+        host.peer_mut().handle_live(self.now);
     }
 }
 
@@ -143,7 +147,7 @@ fn parts(index: usize) -> Parts {
 #[ignore = "slow"]
 fn law_a_collector_exchanges_live_messages_with_all_of_its_leaves() {
     let mut fleet = Fleet::new();
-    let listen = |host: &Host| host.live().listen("level", None).unwrap();
+    let listen = |host: &Host| host.peer().live().listen("level", None).unwrap();
     let mut listeners = Vec::from_iter(fleet.hosts.iter().map(listen));
     for _ in 0..2 {
         for leaf in 1..=LEAVES {

@@ -8,14 +8,14 @@ impl Driver {
     /// Reads both clocks. After a step, the node signs and dials by the new date before it does anything else.
     pub(super) fn read_clock(&mut self) -> Now {
         let now = self.clock.now();
-        if self.host.has_clock_stepped(now) {
+        if self.host.peer().has_clock_stepped(now) {
             self.rotate_if_due();
             // Wakes the worker, which then records the step.
             let signer = GroupInput::Signer(self.identity.signer());
             self.stores.send_groups(signer);
             self.roles.clock_stepped();
             if let Some(saver) = &mut self.key_saver {
-                saver.count_suspends(&mut self.host, now);
+                saver.count_suspends(self.host.peer_mut(), now);
             }
         }
         self.host.handle_clock(now);

@@ -111,11 +111,11 @@ impl Driver {
     pub(super) fn advance_closing(&mut self, closing: &mut Closing) {
         if closing.ends(Stage::Confirming, self.has_confirmed()) {
             closing.enter(Stage::Leaving, LEAVE_MAX);
-            self.host.leave_ring(self.clock.now());
+            self.host.peer_mut().leave_ring(self.clock.now());
             self.drain();
         }
-        if closing.ends(Stage::Leaving, self.host.has_left()) {
-            if !self.host.has_left() {
+        if closing.ends(Stage::Leaving, self.host.peer().has_left()) {
+            if !self.host.peer().has_left() {
                 tracing::warn!("cannot notify a neighbour of the shutdown: its send queue is full");
             }
             closing.enter(Stage::Unlinking, PAUSE_MAX);
@@ -123,7 +123,7 @@ impl Driver {
         }
         if closing.ends(Stage::Unlinking, closing.links_down && self.has_confirmed()) {
             closing.stage = Stage::Finishing;
-            self.host.finish_intake(self.clock.now());
+            self.host.peer_mut().finish_intake(self.clock.now());
             self.drain();
         }
         if closing.links_down && closing.settled_by.is_none() {
@@ -133,7 +133,7 @@ impl Driver {
 
     /// A frame that is not verified yet may ask for a confirmation.
     fn has_confirmed(&self) -> bool {
-        self.host.verifying() == 0 && self.host.has_confirmed()
+        self.host.verifying() == 0 && self.host.peer().has_confirmed()
     }
 
     /// Whether the shutdown can finish: the host is idle, or everything is durable and only sends without a
@@ -142,10 +142,10 @@ impl Driver {
         if !closing.links_down || closing.stage != Stage::Finishing {
             return false;
         }
-        let durable = self.host.verifying() == 0 && self.host.is_durable();
+        let durable = self.host.verifying() == 0 && self.host.peer().is_durable();
         let given_up = durable && closing.waited() && !self.host.is_idle();
         if given_up {
-            let sends = self.host.pending_sends();
+            let sends = self.host.peer().pending_sends();
             tracing::info!(sends, "dropping queued messages that have no route");
         }
         given_up || self.host.is_idle()
@@ -161,7 +161,7 @@ impl Driver {
         self.mark_saver.close().await;
         // The stores hold the home's lock.
         if let Some(saver) = self.key_saver {
-            let unsaved = self.host.unsaved_daily_keys();
+            let unsaved = self.host.peer().unsaved_daily_keys();
             saver.close(unsaved).await;
         }
         self.stores.close().await;

@@ -12,14 +12,16 @@ impl Driver {
         match outage.store.known() {
             KnownStore::Replay => self
                 .host
+                .peer_mut()
                 .handle_store_scanned(Err(outage.failure.error()), now),
-            KnownStore::References => self.host.handle_references_failed(cause, now),
-            KnownStore::Mail => self.host.handle_mail_failed(cause, now),
+            KnownStore::References => self.host.peer_mut().handle_references_failed(cause, now),
+            KnownStore::Mail => self.host.peer_mut().handle_mail_failed(cause, now),
             KnownStore::Queues => self.queues_failed(cause),
             KnownStore::Groups => {
                 // Frees the dispatch slots of the messages that the failed machine held.
-                self.host.detach_keeper(Keeper::Groups, now);
+                self.host.peer_mut().detach_keeper(Keeper::Groups, now);
                 self.host
+                    .peer_mut()
                     .attach_keeper(Keeper::Groups, self.identity.nonce());
                 self.publisher.groups_failed = Some(cause);
             }
@@ -27,28 +29,31 @@ impl Driver {
     }
 
     pub(super) fn queues_failed(&mut self, cause: String) {
-        self.host.discard_prepared(self.clock.now());
-        self.host.handle_queues_failed(cause.clone());
+        self.host.peer_mut().discard_prepared(self.clock.now());
+        self.host.peer_mut().handle_queues_failed(cause.clone());
         self.publisher.queues_failed = Some(cause);
     }
 
     pub(super) fn handle_reopened(&mut self, opened: Opened) {
         let now = self.clock.now();
         match opened {
-            Opened::Records(scan) => self.host.handle_store_scanned(Ok(scan), now),
+            Opened::Records(scan) => self.host.peer_mut().handle_store_scanned(Ok(scan), now),
             Opened::References(references) => {
                 let (attach, seed) = (self.refs.reopen(&references), self.identity.nonce());
-                self.host.handle_references_reopened(*references, seed, now);
+                self.host
+                    .peer_mut()
+                    .handle_references_reopened(*references, seed, now);
                 for (id, ask) in attach {
-                    self.host.ask_references(id, ask, now);
+                    self.host.peer_mut().ask_references(id, ask, now);
                 }
             }
-            Opened::Mail(held) => self.host.handle_mail_reopened(held, now),
+            Opened::Mail(held) => self.host.peer_mut().handle_mail_reopened(held, now),
             Opened::Groups => self.publisher.groups_failed = None,
             Opened::Queues(stored, keys) => {
-                keys.iter().for_each(|key| self.host.learn(key, now));
+                keys.iter()
+                    .for_each(|key| self.host.peer_mut().learn(key, now));
                 self.publisher.queues_failed = None;
-                self.host.handle_queues_reopened(stored, now);
+                self.host.peer_mut().handle_queues_reopened(stored, now);
             }
         }
     }
