@@ -1,11 +1,13 @@
 //! What must hold of any bytes at all. The fuzz targets and the test suite run the same functions.
 
+use std::path::{Component, Path};
 use std::sync::{Arc, LazyLock};
 
 use overlane_core::group::{Post, PostVerifier, StoredPost};
 use overlane_core::identity::{AccountKey, Delegation, Verified, VerifyContext};
 use overlane_core::lane::bounds::{HELD_DEFAULT_MAX_BYTES, QUEUED_MAX};
 use overlane_core::lane::{ControlFrame, Session, SessionConfig, SessionEvent};
+use overlane_core::manifest::Manifest;
 use overlane_core::overlay::{
     Anchor, Certificate, CertificateSubject, Charter, Credential, Invitation, OverlayId,
     RecoveryKey, RosterMessage,
@@ -275,4 +277,18 @@ fn one_form<'a, T: Decode<'a> + Encode>(bytes: &'a [u8]) -> Option<T> {
     // A structure that miscounts its fields reads its own bytes, but they are not one item.
     assert!(from_slice::<Value>(bytes).is_ok());
     Some(value)
+}
+
+/// The input is either a canonical manifest whose paths all stay inside the folder, or rejected.
+pub(crate) fn manifest(bytes: &[u8]) {
+    let length = u32::try_from(bytes.len()).unwrap_or_default().to_be_bytes();
+    let head = [&length, bytes].concat();
+    if let Ok(manifest) = Manifest::from_head(&head) {
+        assert_eq!(manifest.to_head(), Ok(head));
+        for entry in manifest.entries() {
+            let path = String::from_utf8_lossy(&entry.path);
+            let mut components = Path::new(path.as_ref()).components();
+            assert!(components.all(|it| matches!(it, Component::Normal(_))));
+        }
+    }
 }

@@ -12,6 +12,7 @@ pub mod identity;
 pub mod ids;
 pub mod lane;
 pub mod mail;
+pub mod manifest;
 #[doc(hidden)]
 pub mod ordered;
 pub mod overlay;

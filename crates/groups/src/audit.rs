@@ -11,8 +11,8 @@
 use overlane_core::Did;
 use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
-use overlane_relay::log::group::POST_AGE_MAX_MS;
-use overlane_relay::log::{Access, EnvelopeId, LogId, LogStore, LogsError};
+use overlane_logs::group::POST_AGE_MAX_MS;
+use overlane_logs::{Access, EnvelopeId, LogId, LogStore, LogsError};
 
 use super::order::GAP_WAIT_MS;
 use super::rows::{AUDIT_ROWS, AUDIT_START_ROWS, REFUSED_ROWS, key, ms_row, of_key};

@@ -6,8 +6,8 @@
 use overlane_core::group::{GroupId, Post};
 use overlane_core::identity::{CLOCK_SKEW_MS, Life};
 use overlane_core::wire::cbor::from_slice;
-use overlane_relay::log::group::POST_AGE_MAX_MS;
-use overlane_relay::log::{LogStore, Misdated, TOO_OLD};
+use overlane_logs::group::POST_AGE_MAX_MS;
+use overlane_logs::{LogStore, Misdated, TOO_OLD};
 
 use super::Groups;
 use crate::Now;

@@ -8,8 +8,8 @@
 use std::collections::VecDeque;
 
 use overlane_core::Did;
-use overlane_relay::log::bounds::{IN_FLIGHT_FEW, TOMBSTONES_KEPT};
-use overlane_relay::log::{EnvelopeId, Frame, LogId, LogStore};
+use overlane_logs::bounds::{IN_FLIGHT_FEW, TOMBSTONES_KEPT};
+use overlane_logs::{EnvelopeId, Frame, LogId, LogStore};
 
 use super::state::Stage;
 use super::{GREETING_MS, Groups, Now, Posted};

@@ -6,7 +6,7 @@
 use overlane_core::Did;
 use overlane_core::group::GroupId;
 use overlane_core::ordered::OrderedMap;
-use overlane_relay::log::{Access, LogStore};
+use overlane_logs::{Access, LogStore};
 
 use super::wire::WireMessage;
 use super::{GroupTicket, Groups, GroupsError, LINES_MAX};

@@ -7,7 +7,7 @@
 use overlane_core::Did;
 use overlane_core::group::GroupId;
 use overlane_core::ordered::OrderedMap;
-use overlane_relay::log::{LogId, LogStore};
+use overlane_logs::{LogId, LogStore};
 
 use super::regreet::REGREET_MS;
 use super::state::{Group, HostSync, Stage};

@@ -4,8 +4,8 @@ use overlane_core::group::GroupId;
 use overlane_core::seal::SealingKey;
 use overlane_core::transaction::Data;
 use overlane_core::{Did, NetworkId};
+use overlane_logs::EnvelopeId;
 use overlane_recon::Report;
-use overlane_relay::log::EnvelopeId;
 
 use super::{GroupNumbers, GroupTicket, GroupsError};
 

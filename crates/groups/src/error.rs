@@ -2,7 +2,7 @@
 
 use overlane_core::group::{GroupError, GroupId};
 use overlane_core::{Coded, Did, Fault};
-use overlane_relay::log::Refusal;
+use overlane_logs::Refusal;
 
 use super::{ASKS_WAITING_MAX, GROUPS_MAX, NAME_MAX_BYTES, POSTS_PER_ASK, POSTS_WAITING_MAX};
 
@@ -85,7 +85,7 @@ pub enum GroupsError {
     #[error("{post} is not among the group's refused posts, or this node no longer has its body")]
     NotKept {
         /// The post.
-        post: overlane_relay::log::EnvelopeId,
+        post: overlane_logs::EnvelopeId,
     },
     /// The owner cannot leave before the others.
     #[error(

@@ -11,7 +11,7 @@ use overlane_core::Did;
 use overlane_core::group::{GroupError, GroupId, Roster, SignedHistory};
 use overlane_core::identity::{Verified, VerifyContext};
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
-use overlane_relay::log::{Access, LogId, LogStore};
+use overlane_logs::{Access, LogId, LogStore};
 
 use super::history::{History, Role};
 use super::rows::{HISTORY_ROWS, key};

@@ -19,11 +19,11 @@
 use overlane_core::Did;
 use overlane_core::group::GroupId;
 use overlane_core::ordered::OrderedMap;
-use overlane_recon::{End, Report};
-use overlane_relay::log::group::POST_AGE_MAX_MS;
-use overlane_relay::log::{
+use overlane_logs::group::POST_AGE_MAX_MS;
+use overlane_logs::{
     EVICTED, LogId, LogStore, LogsError, Misdated, Numbering, TOO_OLD, is_passing,
 };
+use overlane_recon::{End, Report};
 
 use super::rows::{COMPLETE_ROWS, HOME_ROWS, key};
 use super::state::{HostRequest, HostSync, Stage};

@@ -7,10 +7,10 @@
 use overlane_core::Did;
 use overlane_core::group::PostVerifier;
 use overlane_core::ordered::OrderedMap;
-use overlane_recon::{End, Report};
-use overlane_relay::log::{
+use overlane_logs::{
     Entry, Frame, LogId, LogStore, LogsError, NOT_ITS_AUTHOR, Refused, is_evicted, is_passing,
 };
+use overlane_recon::{End, Report};
 
 use super::wire::{FrameBytes, WireMessage};
 use super::{Groups, GroupsError, Now, PAUSE_MS};

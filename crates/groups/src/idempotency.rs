@@ -10,7 +10,7 @@
 use overlane_core::group::GroupId;
 use overlane_core::ordered::OrderedMap;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
-use overlane_relay::log::{EnvelopeId, LogId, LogStore, LogsError, Row};
+use overlane_logs::{EnvelopeId, LogId, LogStore, LogsError, Row};
 
 use super::rows::IDEMPOTENCY_ROWS;
 use super::{AskId, Effect, Groups, GroupsError, MAINTAIN_MS, Now, POSTS_PER_ASK, Posted, Reply};

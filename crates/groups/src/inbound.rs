@@ -2,7 +2,7 @@
 
 use overlane_core::Did;
 use overlane_core::wire::cbor::Reader;
-use overlane_relay::log::{Access, Event, LogId, LogStore, LogsError, Peer, Rules};
+use overlane_logs::{Access, Event, LogId, LogStore, LogsError, Peer, Rules};
 
 use super::keys::AskedPost;
 use super::state::Follower;

@@ -8,7 +8,7 @@ use overlane_core::Did;
 use overlane_core::group::GroupId;
 use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::seal::SealingKey;
-use overlane_relay::log::{LogId, LogStore};
+use overlane_logs::{LogId, LogStore};
 
 use super::history::Role;
 use super::owner::Occasion;

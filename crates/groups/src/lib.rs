@@ -2,7 +2,7 @@
 //!
 //! This crate is internal to Overlane, and this page is for its maintainers. Programs use `overlane-node`.
 //!
-//! [`Groups`] carries log frames (`overlane_relay::log`) between the members and hosts of groups,
+//! [`Groups`] carries log frames (`overlane_logs`) between the members and hosts of groups,
 //! in application transactions of its own namespace. It hosts the logs of groups whose rosters list
 //! this node as a host, and follows the others. It reads no clock and uses no randomness. Its store
 //! blocks on the disk, so it runs on its own thread next to the peer; tests drive it on virtual
@@ -40,7 +40,7 @@
 //! ```
 //! # use overlane_core::{NetworkId, identity::*, replay::Now, seal::SealingSecret};
 //! # use overlane_groups::{Ask, AskId, Effect, Groups, GroupsError, Own, Reply};
-//! # use overlane_relay::log::LogImage;
+//! # use overlane_logs::LogImage;
 //! fn run(groups: &mut Groups<LogImage>, ask: Ask, now: Now) -> Result<Reply, GroupsError> {
 //!     groups.ask(AskId(1), ask, now);
 //!     if groups.poll_timeout().is_some_and(|due_ms| due_ms <= now.steady_ms) {
@@ -93,7 +93,7 @@
 //!
 //! | Fields | Content | Module | After a restart |
 //! |---|---|---|---|
-//! | `logs` | The store, with the posts | `overlane_relay::log` | Loaded |
+//! | `logs` | The store, with the posts | `overlane_logs` | Loaded |
 //! | `group.roster`, `group.histories` | Members and hosts, and the roster's history | `rosters`, `exchange` | Loaded |
 //! | `group.keyring`, `group.members` | Epoch keys; at the owner, the members' sealing keys | `keys`, `owner` | Loaded |
 //! | `group.order` | The order in which readers get posts | `order` | Loaded |
@@ -165,9 +165,9 @@ use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::replay::Now;
 use overlane_core::seal::SealingSecret;
 use overlane_core::{Did, NetworkId};
+use overlane_logs::group::GroupRules;
+use overlane_logs::{EnvelopeId, Event, LogId, LogStore, Logs, LogsError, Peer, Retention};
 use overlane_recon::bounds::IDLE_MS;
-use overlane_relay::log::group::GroupRules;
-use overlane_relay::log::{EnvelopeId, Event, LogId, LogStore, Logs, LogsError, Peer, Retention};
 use zeroize::Zeroizing;
 
 pub use discovery::TicketSearch;
@@ -199,7 +199,7 @@ pub use order::{
     Backlog, BadGroupCursor, CURSOR_SPANS_MAX, CursorPage, GAP_WAIT_MAX_MS, GAP_WAIT_MS, Gap,
     GroupCursor,
 };
-pub use overlane_relay::log::group::GROUPS_MAX;
+pub use overlane_logs::group::GROUPS_MAX;
 pub use partial::FetchFrom;
 pub use quiet::{QUIET_SYNC_MS, REMINDERS_MAX};
 pub use refused::{REFUSED_MAX, RefusedPost};
@@ -293,17 +293,17 @@ pub const MAINTAIN_MS: u64 = 60_000;
 pub const TRIM_AGAIN_MS: u64 = 1_000;
 
 /// The maximum number of eviction batches per maintenance, over all groups. Each is a separate
-/// write of up to [`EVICTED_PER_CALL`](overlane_relay::log::bounds::EVICTED_PER_CALL) posts.
+/// write of up to [`EVICTED_PER_CALL`](overlane_logs::bounds::EVICTED_PER_CALL) posts.
 pub const TRIM_PARTS_MAX: usize = 4;
 
 const _: () = assert!(WORDS_MAX_BYTES > overlane_core::wire::bounds::DATA_MAX_BYTES);
-const _: () = assert!(SYNCS_MAX < overlane_relay::log::bounds::EXCHANGES_MAX);
-const _: () = assert!(overlane_relay::log::bounds::FULL_COMPARISON_MS < EVERY_MS);
-const _: () = assert!(overlane_relay::log::bounds::RETRY_AWAITED_MS > 2 * EVERY_MS);
+const _: () = assert!(SYNCS_MAX < overlane_logs::bounds::EXCHANGES_MAX);
+const _: () = assert!(overlane_logs::bounds::FULL_COMPARISON_MS < EVERY_MS);
+const _: () = assert!(overlane_logs::bounds::RETRY_AWAITED_MS > 2 * EVERY_MS);
 const _: () = assert!(FOLLOW_MS > 2 * EVERY_MS + IDLE_MS);
 const _: () = assert!(GONE_MS > 2 * GREETING_MS && GONE_MS < EVERY_MS);
 const _: () = assert!(GONE_MIN_MS <= GONE_MS && GONE_MS <= GONE_MAX_MS);
-const _: () = assert!(GONE_MAX_MS < overlane_relay::log::group::POST_AGE_MAX_MS);
+const _: () = assert!(GONE_MAX_MS < overlane_logs::group::POST_AGE_MAX_MS);
 
 /// The state of all of a node's groups.
 #[derive(Debug)]

@@ -9,8 +9,8 @@ use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::seal::{SealingKey, SealingSecret};
 use overlane_core::wire::cbor::from_slice;
 use overlane_core::{Coded, Did, Fault, NetworkId};
-use overlane_relay::log::group::GroupRules;
-use overlane_relay::log::{LogId, LogStore, Logs, LogsError, Numbering, Retention, Row};
+use overlane_logs::group::GroupRules;
+use overlane_logs::{LogId, LogStore, Logs, LogsError, Numbering, Retention, Row};
 use zeroize::Zeroizing;
 
 use super::keys::Keyring;

@@ -14,7 +14,7 @@ use overlane_core::group::{
 use overlane_core::identity::{AccountKey, Life, Verified, VerifyContext};
 use overlane_core::seal::SealingKey;
 use overlane_core::wire::cbor::to_vec;
-use overlane_relay::log::{LogId, LogStore};
+use overlane_logs::{LogId, LogStore};
 
 use super::exchange::Histories;
 use super::history::{History, Role, roles};

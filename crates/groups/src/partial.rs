@@ -10,9 +10,9 @@
 
 use overlane_core::Did;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, to_vec};
+use overlane_logs::bounds::FULL_COMPARISON_MS;
+use overlane_logs::{Bookmark, Located, LogId, LogStore, Numbering, Rules, Wanted};
 use overlane_recon::bounds::TOP;
-use overlane_relay::log::bounds::FULL_COMPARISON_MS;
-use overlane_relay::log::{Bookmark, Located, LogId, LogStore, Numbering, Rules, Wanted};
 
 use super::returns::Returns;
 use super::rows::{PART_ROWS, key};

@@ -2,13 +2,13 @@
 //!
 //! A plan runs the reconciliation's rounds with ids in place of posts. It transfers no post, and is
 //! exact as long as nothing else is posted. It stops at
-//! [`PLAN_ITEMS_MAX`](overlane_relay::log::bounds::PLAN_ITEMS_MAX) incoming posts, and estimates
+//! [`PLAN_ITEMS_MAX`](overlane_logs::bounds::PLAN_ITEMS_MAX) incoming posts, and estimates
 //! the rest from the number of posts that the host reports.
 
 use overlane_core::Did;
+use overlane_logs::bounds::{PLAN_ITEMS_MAX, RECON_MAX_BYTES};
+use overlane_logs::{LogId, LogStore, Numbering, Planned};
 use overlane_recon::{Bound, Differences, End, plan};
-use overlane_relay::log::bounds::{PLAN_ITEMS_MAX, RECON_MAX_BYTES};
-use overlane_relay::log::{LogId, LogStore, Numbering, Planned};
 
 use super::state::{HostRequest, Stage};
 use super::{Groups, PlanView, Reply};

@@ -13,7 +13,7 @@
 
 use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::{Backoff, Did};
-use overlane_relay::log::{LogId, LogStore};
+use overlane_logs::{LogId, LogStore};
 
 use super::history::roles;
 use super::state::{Group, Stage};

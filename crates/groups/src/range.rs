@@ -8,8 +8,8 @@
 
 use overlane_core::Did;
 use overlane_core::ordered::OrderedMap;
+use overlane_logs::{Access, Bookmark, EnvelopeId, Located, LogId, LogStore, Wanted};
 use overlane_recon::Report;
-use overlane_relay::log::{Access, Bookmark, EnvelopeId, Located, LogId, LogStore, Wanted};
 
 use super::state::Stage;
 use super::wire::WireMessage;

@@ -1,7 +1,7 @@
 //! Reads a group's stored posts, in the order that [`order`](super::order) has given them.
 
 use overlane_core::group::{GroupId, StoredPost};
-use overlane_relay::log::{Entry, LogId, LogStore, LogsError};
+use overlane_logs::{Entry, LogId, LogStore, LogsError};
 
 use super::order::Run;
 use super::state::Group;

@@ -7,7 +7,7 @@
 use overlane_core::group::{GroupId, StoredPost};
 use overlane_core::ordered::OrderedMap;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
-use overlane_relay::log::{Entry, EnvelopeId, Event, LogId, LogStore, LogsError};
+use overlane_logs::{Entry, EnvelopeId, Event, LogId, LogStore, LogsError};
 
 use super::audit::LOST;
 use super::order::rank;

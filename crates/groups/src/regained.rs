@@ -9,7 +9,7 @@
 
 use overlane_core::group::StoredPost;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
-use overlane_relay::log::{EnvelopeId, Event, Frame, LogId, LogStore, LogsError};
+use overlane_logs::{EnvelopeId, Event, Frame, LogId, LogStore, LogsError};
 
 use super::rows::{REFUSED_ROWS, REGAINED_ROWS, key};
 use super::{Groups, GroupsError, Now, POST_KEY_KEPT_MS};

@@ -4,7 +4,7 @@
 //! yet in the ring. The timeout is longer than a short run of either node.
 
 use overlane_core::Did;
-use overlane_relay::log::{LogId, LogStore};
+use overlane_logs::{LogId, LogStore};
 
 use super::state::{HostSync, Stage};
 use super::{Groups, GroupsError, Now};

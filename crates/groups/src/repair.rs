@@ -1,7 +1,7 @@
 //! Makes a group store consistent after it has lost rows.
 
 use overlane_core::group::GroupId;
-use overlane_relay::log::{Change, LogId, LogStore, Retention, recount};
+use overlane_logs::{Change, LogId, LogStore, Retention, recount};
 
 use super::rows::{COMPLETE_ROWS, GROUP_ROWS, LEFT_ROWS, key, of_key};
 

@@ -2,7 +2,7 @@
 
 use overlane_core::Did;
 use overlane_core::group::{GroupError, GroupId};
-use overlane_relay::log::{EnvelopeId, LogId, LogStore, LogsError, Numbering, Refusal};
+use overlane_logs::{EnvelopeId, LogId, LogStore, LogsError, Numbering, Refusal};
 
 use super::history::{History, Role};
 use super::owner::Occasion;
@@ -266,7 +266,7 @@ impl<S: LogStore> Groups<S> {
     }
 
     /// Stores a post. A log over its retention limit evicts one batch at a time
-    /// ([`EVICTED_PER_CALL`](overlane_relay::log::bounds::EVICTED_PER_CALL)), and this waits for at
+    /// ([`EVICTED_PER_CALL`](overlane_logs::bounds::EVICTED_PER_CALL)), and this waits for at
     /// most [`ROOM_PARTS_MAX`] batches.
     pub(super) fn post_with_room(
         &mut self,

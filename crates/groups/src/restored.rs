@@ -3,7 +3,7 @@
 //! Invariant: the mark lasts until the next restore replaces it, and covers only the groups that the store had then.
 
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
-use overlane_relay::log::{Change, LogId, LogStore};
+use overlane_logs::{Change, LogId, LogStore};
 
 use super::rows::{GROUP_ROWS, GroupRow, MEMBER_ROWS, RESTORED_ROW, of_key};
 use super::wire::WireMessage;

@@ -3,7 +3,7 @@
 use overlane_core::Did;
 use overlane_core::group::GroupId;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, to_vec};
-use overlane_relay::log::{LogId, LogStore, Rules};
+use overlane_logs::{LogId, LogStore, Rules};
 
 use super::rows::{HOST_LATEST_ROWS, RETENTION_ROWS, key, ms_row};
 use super::wire::WireMessage;

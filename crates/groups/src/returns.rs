@@ -8,11 +8,11 @@
 
 use overlane_core::Did;
 use overlane_core::ordered::OrderedMap;
-use overlane_recon::Report;
-use overlane_relay::log::bounds::SHARED_PUSH_IDS;
-use overlane_relay::log::{
+use overlane_logs::bounds::SHARED_PUSH_IDS;
+use overlane_logs::{
     Bookmark, Entry, EnvelopeId, LogId, LogStore, LogsError, is_evicted, is_passing,
 };
+use overlane_recon::Report;
 
 use super::Groups;
 

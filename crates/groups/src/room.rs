@@ -1,9 +1,9 @@
 //! Pauses the fetching of posts while the disk lacks room, and resumes it.
 
 use overlane_core::Did;
+use overlane_logs::{LogId, LogStore, LogsError, Numbering, Rules};
 use overlane_recon::Storage;
 use overlane_recon::bounds::TOP;
-use overlane_relay::log::{LogId, LogStore, LogsError, Numbering, Rules};
 
 use super::state::Stage;
 use super::{Groups, GroupsError, Now, PAUSE_MS};

@@ -4,7 +4,7 @@ use overlane_core::Did;
 use overlane_core::group::{GroupId, Roster};
 use overlane_core::identity::{CLOCK_SLACK_MS, Life, Verified};
 use overlane_core::wire::cbor::to_vec;
-use overlane_relay::log::{Access, EARLIEST_MS, LogId, LogStore, LogsError, Numbering};
+use overlane_logs::{Access, EARLIEST_MS, LogId, LogStore, LogsError, Numbering};
 
 use super::rows::{
     AUDIT_ROWS, AUDIT_START_ROWS, COMPLETE_ROWS, GROUP_ROWS, HISTORY_ROWS, HOME_ROWS,

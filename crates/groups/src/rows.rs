@@ -39,7 +39,7 @@
 use overlane_core::Did;
 use overlane_core::group::GROUP_HOSTS_MAX;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Kind, Reader, Writer};
-use overlane_relay::log::LogId;
+use overlane_logs::LogId;
 
 pub(super) const GROUP_ROWS: u8 = 0x90;
 pub(super) const KEY_ROWS: u8 = 0x91;

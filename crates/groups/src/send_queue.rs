@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use overlane_core::Did;
 use overlane_core::ordered::OrderedSet;
 use overlane_core::transaction::Data;
-use overlane_relay::log::{LogId, LogStore};
+use overlane_logs::{LogId, LogStore};
 
 use super::wire::{FRAME_HEAD_BYTES, FRAMES_BYTES, FRAMES_PER_MESSAGE, FrameBytes, WireMessage};
 use super::{Effect, Groups, IN_HAND_MAX, LINES_MAX, STRAYS_MAX, WORDS_MAX, WORDS_MAX_BYTES};
@@ -180,7 +180,7 @@ mod tests {
     use overlane_core::identity::{
         Account, DELEGATION_TTL_DEFAULT_MS, Delegatee, Delegation, Life, Signer, VerifyContext,
     };
-    use overlane_relay::log::testkit::MemoryLogs;
+    use overlane_logs::testkit::MemoryLogs;
     use zeroize::Zeroizing;
 
     use super::super::Own;

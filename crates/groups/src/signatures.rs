@@ -9,7 +9,7 @@ use std::sync::{Arc, mpsc};
 use overlane_core::Did;
 use overlane_core::group::{GroupId, GroupKey, ValidPost};
 use overlane_core::ordered::OrderedMap;
-use overlane_relay::log::LogStore;
+use overlane_logs::LogStore;
 
 use super::wire::FrameBytes;
 use super::{Groups, GroupsError};

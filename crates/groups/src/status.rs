@@ -2,7 +2,7 @@
 
 use overlane_core::Did;
 use overlane_core::group::{GroupError, GroupId, Roster};
-use overlane_relay::log::{LogId, LogStore, LogsError};
+use overlane_logs::{LogId, LogStore, LogsError};
 
 use super::rows::{REMOVED_ROWS, key};
 use super::wire::WireMessage;

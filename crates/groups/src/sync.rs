@@ -1,10 +1,10 @@
 //! Schedules and runs the syncs with each host.
 
 use overlane_core::{Coded as _, Did};
-use overlane_recon::{Bound, End, Report};
-use overlane_relay::log::{
+use overlane_logs::{
     LogId, LogStore, LogsError, NO_ROOM, Numbering, Refusal, is_numbered_anew, is_passing,
 };
+use overlane_recon::{Bound, End, Report};
 
 use super::regreet::Regreetings;
 use super::state::{Group, HostRequest, HostSync, Stage, Withheld};
@@ -21,7 +21,7 @@ const NEWS_PAUSE_MS: u64 = 100;
 const COMPARED_PER_MS: u64 = 1_500;
 
 /// The longest pause that a host can ask for when it refuses posts for now, in milliseconds.
-const RETRY_PAUSE_MAX_MS: u64 = overlane_relay::log::bounds::NO_ROOM_RETRY_MS;
+const RETRY_PAUSE_MAX_MS: u64 = overlane_logs::bounds::NO_ROOM_RETRY_MS;
 
 /// The wait for the answer to a greeting doubles after each late answer, at most this often.
 const GREETING_DOUBLINGS_MAX: u32 = 3;

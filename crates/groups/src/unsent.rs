@@ -1,7 +1,7 @@
 //! Lists this node's posts that no host has confirmed, so that their author can show them.
 
 use overlane_core::group::{GroupId, StoredPost};
-use overlane_relay::log::{EnvelopeId, LogId, LogStore, LogsError};
+use overlane_logs::{EnvelopeId, LogId, LogStore, LogsError};
 
 use super::{Groups, GroupsError, Now, PAGE_MAX};
 

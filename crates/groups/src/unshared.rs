@@ -16,8 +16,8 @@ use overlane_core::Did;
 use overlane_core::group::{GROUP_HOSTS_MAX, Roster};
 use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, to_vec};
+use overlane_logs::{Entry, Event, Frame, LogId, LogStore, LogsError, Peer, is_evicted};
 use overlane_recon::Report;
-use overlane_relay::log::{Entry, Event, Frame, LogId, LogStore, LogsError, Peer, is_evicted};
 
 use super::history::roles;
 use super::rows::{UNSHARED_ROWS, key};

@@ -1,7 +1,7 @@
 //! Views and counters of groups.
 
 use overlane_core::group::GroupId;
-use overlane_relay::log::{LogId, LogStore, Numbering};
+use overlane_logs::{LogId, LogStore, Numbering};
 
 use super::{CourseView, GroupView, Groups, GroupsError};
 
@@ -58,7 +58,7 @@ pub struct GroupNumbers {
     /// Counts since the start.
     pub counters: GroupCounters,
     /// The log store's event counts.
-    pub logs: overlane_relay::log::Counters,
+    pub logs: overlane_logs::Counters,
 }
 
 impl<S: LogStore> Groups<S> {

@@ -3,8 +3,8 @@
 use overlane_core::transaction::{Data, Message, Namespace};
 use overlane_core::wire::bounds::DATA_MAX_BYTES;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
-use overlane_relay::log::bounds::FRAME_MAX_BYTES;
-use overlane_relay::log::{Located, LogId, Wanted};
+use overlane_logs::bounds::FRAME_MAX_BYTES;
+use overlane_logs::{Located, LogId, Wanted};
 
 use super::audit::{AUDIT_POSTS_MAX, EvictedPost};
 use super::keys::{MaskedPostKey, POST_KEYS_MAX};

@@ -17,7 +17,7 @@ use overlane_core::identity::CLOCK_SKEW_MS;
 use overlane_core::store::{Change, RecordStore, Scan, StoreError};
 use overlane_core::{Coded, Fault};
 use overlane_delivery::{Changes, QueueStore};
-use overlane_relay::log::{Change as LogChange, Entry, EnvelopeId, LogId, LogStore};
+use overlane_logs::{Change as LogChange, Entry, EnvelopeId, LogId, LogStore};
 use overlane_relay::refs::store::{Row, Store};
 use overlane_relay::refs::table::Change as RowChange;
 use overlane_storage_native::StoreAdmin;

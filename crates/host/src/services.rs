@@ -3,11 +3,11 @@
 use overlane_core::replay::{Batch, BatchId};
 use overlane_core::store::StoreError;
 use overlane_delivery::{self as delivery, Action, Allowance};
+use overlane_logs::LogStore;
 use overlane_peer::groups::{self, Groups};
 use overlane_peer::inbox::{Told, Work};
 use overlane_peer::refs::{Commit, CommitId};
 use overlane_peer::{Heard, Keeper, Now};
-use overlane_relay::log::LogStore;
 
 use crate::Host;
 

@@ -7,8 +7,8 @@
 use overlane_core::Did;
 use overlane_core::replay::Fence;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
+use overlane_logs::{LogStore, LogsError};
 use overlane_relay::inbox::{Inboxes, InboxesError};
-use overlane_relay::log::{LogStore, LogsError};
 
 use crate::Keeper;
 

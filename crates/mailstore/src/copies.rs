@@ -12,9 +12,9 @@ use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::transaction::Payload;
 use overlane_core::wire::cbor::{Reader, Writer, from_slice, to_vec};
 use overlane_core::{Coded, Did, Fault, TransactionDigest};
+use overlane_logs::{LogId, LogStore, LogsError, Peer as LogPeer};
 use overlane_relay::inbox::bounds::{LISTING_MAX, SERVERS_MAX};
 use overlane_relay::inbox::{CopyFrame, Discard, Frame, Inboxes, InboxesError, Listing};
-use overlane_relay::log::{LogId, LogStore, LogsError, Peer as LogPeer};
 
 use crate::{CopyNote, Fatal, Keeper, RECONCILE_WAITING_MAX, Told, claims};
 

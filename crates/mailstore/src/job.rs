@@ -6,8 +6,8 @@ use std::sync::Arc;
 use overlane_core::identity::Signer;
 use overlane_core::mail::{HoldProof, Mail};
 use overlane_core::{Did, TransactionDigest};
+use overlane_logs::Peer as LogPeer;
 use overlane_relay::inbox::Outcome;
-use overlane_relay::log::Peer as LogPeer;
 
 use crate::{HeldElsewhere, STORE_FAILED, claims};
 

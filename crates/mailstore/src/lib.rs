@@ -28,14 +28,14 @@ use overlane_core::replay::Now;
 use overlane_core::transaction::Payload;
 use overlane_core::wire::cbor::from_slice;
 use overlane_core::{Coded, Did, Fault, NetworkId, TransactionDigest};
+use overlane_logs::{
+    Frame as LogFrame, LogId, LogStore, LogsError, Peer as LogPeer, Refusal, SEPARATE_SLOT,
+};
 use overlane_policy::membership::Removals;
 use overlane_policy::{Holding, Policies};
 use overlane_relay::inbox::{
     Bound, CopyFrame, Discard, Drain, DrainEvent, End, Event, Frame, InboxRefusal, Inboxes,
     InboxesError, Outcome,
-};
-use overlane_relay::log::{
-    Frame as LogFrame, LogId, LogStore, LogsError, Peer as LogPeer, Refusal, SEPARATE_SLOT,
 };
 
 pub use clock_readings::ClockReading;

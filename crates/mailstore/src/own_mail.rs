@@ -10,8 +10,8 @@
 use overlane_core::ordered::OrderedMap;
 use overlane_core::wire::cbor::{CborError, Reader, Writer};
 use overlane_core::{Did, TransactionDigest};
+use overlane_logs::{EnvelopeId, Frame as LogFrame, LogId, LogStore, LogsError};
 use overlane_relay::inbox::{Inboxes, InboxesError, Outcome, OutcomeKind};
-use overlane_relay::log::{EnvelopeId, Frame as LogFrame, LogId, LogStore, LogsError};
 
 use crate::{Fatal, Keeper, Told};
 

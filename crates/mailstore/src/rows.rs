@@ -2,8 +2,8 @@
 
 use overlane_core::TransactionDigest;
 use overlane_core::ordered::OrderedSet;
+use overlane_logs::{LogStore, LogsError};
 use overlane_relay::inbox::{Drain, Inboxes, InboxesError};
-use overlane_relay::log::{LogStore, LogsError};
 
 use crate::ledger::Ledger;
 

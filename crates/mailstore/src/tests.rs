@@ -3,9 +3,9 @@
 use overlane_core::mail::{MAIL_DATA_MAX_BYTES, MAIL_LIFE_DEFAULT_MS, Mail};
 use overlane_core::seal::SEALED_NAMESPACE;
 use overlane_core::transaction::PROOF_TTL_DEFAULT_MS;
+use overlane_logs::testkit::MemoryLogs;
 use overlane_policy::membership::Gate;
 use overlane_policy::{Decision, Policy};
-use overlane_relay::log::testkit::MemoryLogs;
 
 use super::*;
 use crate::testkit::{AT, NETWORK, NOW, account, mail, membership, sealed, signed, signer};

@@ -7,7 +7,7 @@
 use overlane_core::replay::Fence;
 use overlane_core::store::queue::QueueStore;
 use overlane_core::store::{RecordStore, StoreError};
-use overlane_relay::log::LogStore;
+use overlane_logs::LogStore;
 
 /// The stores of a stopped node. Mail and references need no mark, because their peers reveal a rollback.
 pub struct RestoredStores<'a, G> {

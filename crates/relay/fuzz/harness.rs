@@ -1,16 +1,8 @@
 //! Properties that must hold for any input. The fuzz targets and the test suite share these
 //! functions.
 
-use std::path::{Component, Path};
-
-use overlane_core::Did;
 use overlane_core::wire::cbor::{Value, Writer, from_slice};
 use overlane_relay::inbox;
-use overlane_relay::log::testkit::MemoryLogs;
-use overlane_relay::log::{
-    self, Access, Judged, LogId, LogStore, Logs, Peer, Refusal, Retention, Rules,
-};
-use overlane_relay::manifest::Manifest;
 use overlane_relay::refs::Limits;
 use overlane_relay::refs::table::{
     Answer, Event, LinkId, Local, LocalObject, LocalPromise, Step, Tables,
@@ -27,48 +19,6 @@ pub(crate) fn refs_frame(bytes: &[u8]) {
     }
 }
 
-/// The input is either a stored envelope row that the image saves identically, or rejected.
-fn log_row(bytes: &[u8]) {
-    let (log, seq) = (LogId([0; 32]), 1_u64);
-    let key = [&[1][..], &log.0, &seq.to_be_bytes()].concat();
-    let mut image = log::LogImage::default();
-    if image.restore(&key, bytes.to_vec()).is_ok()
-        && let (Ok(Some(entry)), Ok(Some(envelope))) =
-            (image.entry(&log, seq), image.envelope(&log, seq))
-    {
-        let mut again = log::LogImage::default();
-        let Ok(()) = again.commit(vec![log::Change::Append {
-            log,
-            entry,
-            envelope,
-        }]);
-        assert_eq!(again.take_unsaved(), [(key, Some(bytes.to_vec()))]);
-    }
-}
-
-/// The input is either a canonical manifest whose paths all stay inside the folder, or rejected.
-pub(crate) fn manifest(bytes: &[u8]) {
-    let length = u32::try_from(bytes.len()).unwrap_or_default().to_be_bytes();
-    let head = [&length, bytes].concat();
-    if let Ok(manifest) = Manifest::from_head(&head) {
-        assert_eq!(manifest.to_head(), Ok(head));
-        for entry in manifest.entries() {
-            let path = String::from_utf8_lossy(&entry.path);
-            let mut components = Path::new(path.as_ref()).components();
-            assert!(components.all(|it| matches!(it, Component::Normal(_))));
-        }
-    }
-}
-
-/// The input is either a canonical log frame, or rejected.
-pub(crate) fn log_frame(bytes: &[u8]) {
-    log_row(bytes);
-    if let Ok(frame) = log::Frame::from_bytes(bytes) {
-        assert_eq!(frame.to_bytes(), bytes);
-        assert!(from_slice::<Value>(bytes).is_ok());
-    }
-}
-
 /// The input is either a canonical inbox frame, or rejected.
 pub(crate) fn inbox_frame(bytes: &[u8]) {
     if let Ok(discard) = inbox::Discard::from_bytes(bytes) {
@@ -80,81 +30,6 @@ pub(crate) fn inbox_frame(bytes: &[u8]) {
     if let Ok(frame) = inbox::Frame::from_bytes(bytes) {
         assert_eq!(frame.to_bytes(), bytes);
         assert!(from_slice::<Value>(bytes).is_ok());
-    }
-}
-
-/// Treats the input as frames from several peers. The logs must not panic, become inconsistent or
-/// send an invalid frame. Each step is a sender byte, a length byte and a frame.
-pub(crate) fn log_host(mut bytes: &[u8]) {
-    let Ok(mut logs) = Logs::open(MemoryLogs::default(), AnyLog) else {
-        return;
-    };
-    let mut now_ms = 0;
-    while let Some(step) = take(&mut bytes, 1).first().copied() {
-        let length = usize::from(take(&mut bytes, 1).first().copied().unwrap_or_default());
-        let frame = take(&mut bytes, length);
-        now_ms += 1_000;
-        let account = Did([step & 0x0f; 20]);
-        if step >= 0x80 {
-            let log = LogId([7; 32]);
-            let followed = logs.follow(log, Did([9; 20]));
-            assert!(followed.is_ok() && logs.start_sync(log, Did([9; 20]), now_ms).is_ok());
-        }
-        // Ignore the error for a malformed frame. The store itself never fails here.
-        let _ = logs.handle_frame(Peer { account, slot: 0 }, frame, now_ms);
-        assert!(logs.flush(now_ms).is_ok());
-        while let Ok(Some(transmit)) = logs.poll_transmit() {
-            assert!(log::Frame::from_bytes(&transmit.frame).is_ok());
-        }
-    }
-    for log in [LogId([7; 32]), LogId([0; 32])] {
-        let kept = logs
-            .store()
-            .entries(&log, 0, usize::MAX)
-            .unwrap_or_default();
-        let size = logs.size(&log).ok();
-        let held: u64 = kept.iter().map(|it| u64::from(it.bytes)).sum();
-        assert_eq!(size, Some((kept.len() as u64, held)));
-        for entry in kept {
-            assert_eq!(logs.store().seq_of(&log, &entry.id), Ok(Some(entry.seq)));
-        }
-    }
-}
-
-/// Permissive rules: access depends on the peer's first byte, and an envelope starts with its
-/// author's DID.
-struct AnyLog;
-
-impl Rules for AnyLog {
-    fn access(&self, _: &LogId, peer: &Did) -> Access {
-        match peer.0.first() {
-            Some(0) => Access::None,
-            Some(1..=7) => Access::Member,
-            _ => Access::Holder,
-        }
-    }
-
-    fn retention(&self, _: &LogId) -> Retention {
-        Retention {
-            entries: 8,
-            ..Retention::GROUP
-        }
-    }
-
-    fn judge(
-        &mut self,
-        log: &LogId,
-        envelope: &[u8],
-        from: &Did,
-        _: u64,
-    ) -> Result<Judged, Refusal> {
-        let (log, peer) = (*log, *from);
-        let author = envelope.first_chunk().copied().map(Did);
-        Ok(Judged {
-            id: log::address(envelope),
-            author: author.ok_or(Refusal::NotHere { log, peer })?,
-            expires_ms: u64::MAX,
-        })
     }
 }
 

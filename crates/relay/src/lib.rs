@@ -3,8 +3,7 @@
 #[doc(hidden)]
 pub mod codes;
 pub mod inbox;
-pub mod log;
-pub mod manifest;
-#[doc(hidden)]
-pub mod mutants;
 pub mod refs;
+
+pub use overlane_core::manifest;
+pub use overlane_logs as log;

@@ -15,8 +15,8 @@ use overlane_link::count::Held;
 use overlane_link::ice::{IceServer, IceServerError, IceServers};
 use overlane_link::ports::Ports;
 use overlane_link::transport::Connector;
+use overlane_logs::{LogStore, Retention};
 use overlane_peer::policy::{Policies, Policy};
-use overlane_relay::log::{LogStore, Retention};
 use overlane_relay::refs::store::Store;
 
 use crate::Limits;

@@ -27,8 +27,8 @@ use tokio::time::{Duration, Instant, timeout};
 
 pub use invitation::GroupInvitation;
 pub use overlane_core::group::{GROUP_HOSTS_MAX, GROUP_MEMBERS_MAX, GroupId, POST_BODY_MAX_BYTES};
+pub use overlane_logs::{EnvelopeId, Full, Retention};
 pub use overlane_recon::{End, Report};
-pub use overlane_relay::log::{EnvelopeId, Full, Retention};
 
 pub use overlane_peer::groups::{
     ASKS_WAITING_MAX, BadGroupTicket, CourseView, GROUPS_MAX, GroupCounters, GroupEvent,

@@ -2,9 +2,9 @@
 
 use overlane_core::group::{GroupId, Post};
 use overlane_core::wire::cbor::from_slice;
+use overlane_logs::group::GroupRules;
+use overlane_logs::{Frame, LogId, address};
 use overlane_peer::groups::WireMessage;
-use overlane_relay::log::group::GroupRules;
-use overlane_relay::log::{Frame, LogId, address};
 
 use super::check::Read;
 use super::node::NETWORK;

@@ -6,8 +6,8 @@ use overlane_core::group::GroupId;
 use overlane_core::identity::CLOCK_SKEW_MS;
 use overlane_core::seal::SealingKey;
 use overlane_core::{Coded, Did};
+use overlane_logs::EnvelopeId;
 use overlane_peer::groups::{Ask, GroupEvent, GroupTicket, GroupsError, PAGE_MAX, PostView, Reply};
-use overlane_relay::log::EnvelopeId;
 
 use super::check::Read;
 use super::groups::{GroupRequest, SimGroup};

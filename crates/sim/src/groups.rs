@@ -9,9 +9,9 @@ use overlane_core::identity::Signer;
 use overlane_core::transaction::Data;
 use overlane_host::setup::GroupParts;
 use overlane_host::{Report, feed_groups};
+use overlane_logs::{EnvelopeId, Frame, LogId, Turn};
 use overlane_peer::groups::{Ask, AskId, Effect, GroupTicket, Groups, Own, WireMessage};
 use overlane_peer::{Heard, Now};
-use overlane_relay::log::{EnvelopeId, Frame, LogId, Turn};
 use overlane_storage_native::LogsStore;
 
 use super::check::{Read, check_group_bounds, check_round_bound};

@@ -5,9 +5,9 @@ use overlane_core::identity::{Verified, VerifyContext};
 use overlane_core::mail::{MAIL_LIFE_DEFAULT_MS, Mail};
 use overlane_core::transaction::Payload;
 use overlane_host::Report;
+use overlane_logs::{Frame as LogFrame, LogId, Refused, Turn};
 use overlane_peer::inbox::{Job, Said, Told};
 use overlane_relay::inbox::Frame;
-use overlane_relay::log::{Frame as LogFrame, LogId, Refused, Turn};
 
 use super::names::Act;
 use super::node::NETWORK;

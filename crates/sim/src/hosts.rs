@@ -8,11 +8,11 @@ use overlane_core::Did;
 use overlane_core::group::{GroupId, GroupKey, Post};
 use overlane_core::transaction::{Data, Message, Namespace};
 use overlane_core::wire::cbor::{Writer, to_vec};
+use overlane_logs::bounds::NUMBER_MAX;
+use overlane_logs::{Frame, LogId, Refused, Turn, address};
 use overlane_peer::Heard;
 use overlane_peer::groups::{FrameBytes, GROUPS_NAMESPACE, WireMessage};
 use overlane_recon::Id;
-use overlane_relay::log::bounds::NUMBER_MAX;
-use overlane_relay::log::{Frame, LogId, Refused, Turn, address};
 
 use super::names::Act;
 use super::node::seed_of;

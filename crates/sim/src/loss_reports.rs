@@ -4,8 +4,8 @@
 //! member first runs `group sync`, as the report advises.
 
 use overlane_core::group::GroupId;
+use overlane_logs::LogId;
 use overlane_peer::groups::Ask;
-use overlane_relay::log::LogId;
 
 use crate::groups::GroupRequest;
 use crate::world::World;
@@ -52,7 +52,7 @@ impl World<'_> {
 
 #[cfg(test)]
 mod tests {
-    use overlane_relay::log::{Change, LogStore};
+    use overlane_logs::{Change, LogStore};
 
     use super::*;
     use crate::{Faults, Sim, SimConfig};

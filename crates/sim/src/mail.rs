@@ -4,13 +4,13 @@
 use overlane_core::replay::Refusal;
 use overlane_core::{Class, Coded, Did, TransactionDigest, TxId};
 use overlane_host::Report;
+use overlane_logs::{Frame as LogFrame, LogId, SEPARATE_SLOT};
 use overlane_peer::driver::GATHERED_MAX;
 use overlane_peer::inbox::{
     Arrived, Effect, InboxError, Job, Keeper, MailEvent, TakeId, Told, Work,
 };
 use overlane_peer::{Delivery, Outgoing, Receipt, SealSeed, SendId};
 use overlane_relay::inbox::OutcomeKind;
-use overlane_relay::log::{Frame as LogFrame, LogId, SEPARATE_SLOT};
 use overlane_storage_native::LogsStore;
 
 use super::check::{Inspection, Observation, Signed, Start, StoreSnapshot};

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;
 
 use overlane_core::{Did, TransactionDigest};
+use overlane_logs::{LogId, LogStore as _, SEPARATE_SLOT};
 use overlane_peer::SendId;
 use overlane_peer::inbox::{Job, Keeper, TakeId, Told, Work};
-use overlane_relay::log::{LogId, LogStore as _, SEPARATE_SLOT};
 use overlane_storage_native::disk::{Disk, Image, Seeded};
 use overlane_storage_native::{LogsStore, RefsStore};
 

@@ -9,7 +9,7 @@ use overlane_core::transaction::{
     Draft, Message, Namespace, PROOF_TTL_DEFAULT_MS, Payload, RelayFields, Transaction,
 };
 use overlane_core::{Did, NetworkId, TxId};
-use overlane_relay::log::Peer;
+use overlane_logs::Peer;
 use zeroize::Zeroizing;
 
 pub(crate) const NETWORK: NetworkId = NetworkId(7);

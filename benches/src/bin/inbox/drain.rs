@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use overlane_core::Did;
+use overlane_logs::Transmit;
 use overlane_relay::inbox::{Drain, DrainEvent, Inboxes};
-use overlane_relay::log::Transmit;
 use overlane_storage_native::LogsStore;
 
 use crate::Args;

@@ -6,9 +6,9 @@ use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use overlane_logs::bounds::{PUSH_IDS, RECON_MAX_BYTES};
+use overlane_logs::{Change, Entry, Frame, LogStore, Space, Turn};
 use overlane_recon::{End, Initiator, Item, ItemSet, Limits, Patience, Request};
-use overlane_relay::log::bounds::{PUSH_IDS, RECON_MAX_BYTES};
-use overlane_relay::log::{Change, Entry, Frame, LogStore, Space, Turn};
 use overlane_storage_native::LogsStore;
 
 use crate::Args;

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Instant;
 
 use anyhow::Result;
-use overlane_relay::log::Logs;
+use overlane_logs::Logs;
 use overlane_storage_native::LogsStore;
 
 use crate::rules::{Open, peer};

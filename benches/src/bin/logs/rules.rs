@@ -2,7 +2,7 @@
 //! log and its store but no signatures.
 
 use overlane_core::Did;
-use overlane_relay::log::{Access, EnvelopeId, Judged, LogId, Peer, Refusal, Retention, Rules};
+use overlane_logs::{Access, EnvelopeId, Judged, LogId, Peer, Refusal, Retention, Rules};
 
 pub(crate) const LOG: LogId = LogId([7; 32]);
 

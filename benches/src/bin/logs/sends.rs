@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use overlane_relay::log::{Frame, Logs};
+use overlane_logs::{Frame, Logs};
 use overlane_storage_native::LogsStore;
 
 use crate::Args;

@@ -9,10 +9,11 @@ use std::path::Path;
 
 type Harness = fn(&[u8]);
 
-const HARNESSES: [(&str, Harness); 6] = [
+const HARNESSES: [(&str, Harness); 7] = [
     ("cbor", harness::cbor),
     ("direct", harness::direct),
     ("link", harness::link),
+    ("manifest", harness::manifest),
     ("payload", harness::payload),
     ("run", harness::run),
     ("tunnel", harness::tunnel),

@@ -1,7 +1,7 @@
 use overlane_core::NetworkId;
 use overlane_core::identity::{Account, Delegatee, Delegation, Life, Signer, VerifyContext};
 use overlane_core::seal::SealingSecret;
-use overlane_relay::log::testkit::MemoryLogs;
+use overlane_logs::testkit::MemoryLogs;
 
 use super::*;
 use crate::{Ask, Own};

@@ -25,7 +25,7 @@ use overlane_core::identity::Verified;
 use overlane_core::ordered::OrderedMap;
 use overlane_core::seal::SealingSecret;
 use overlane_core::wire::cbor::from_slice;
-use overlane_relay::log::{LogId, LogStore};
+use overlane_logs::{LogId, LogStore};
 
 pub use past_rosters::{EARLIER_MAX, EARLIER_MAX_BYTES};
 pub(crate) use periods::PERIODS_SENT_MAX;

@@ -19,7 +19,7 @@ use overlane_core::group::{GroupError, GroupId, Roster};
 use overlane_core::identity::{Verified, VerifyContext};
 use overlane_core::ordered::OrderedMap;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
-use overlane_relay::log::{Access, LogId, LogStore, LogsError};
+use overlane_logs::{Access, LogId, LogStore, LogsError};
 
 use super::search::NO_EPOCH;
 use crate::rows::{EARLIER_ROWS, FLOOR_ROWS, key};

@@ -9,7 +9,7 @@
 
 use overlane_core::Did;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, to_vec};
-use overlane_relay::log::{LogId, LogStore};
+use overlane_logs::{LogId, LogStore};
 
 use crate::history::{HISTORY_ACCOUNTS_MAX, History, Role};
 use crate::rows::{PERIOD_ROWS, key};

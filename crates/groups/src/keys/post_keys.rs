@@ -11,8 +11,8 @@ use overlane_core::group::{GroupId, GroupKey, POST_MAX_BYTES, Post, StoredPost};
 use overlane_core::identity::CLOCK_SLACK_MS;
 use overlane_core::seal::SealingKey;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice};
+use overlane_logs::{Access, Entry, EnvelopeId, LogId, LogStore, LogsError, address};
 use overlane_recon::Id;
-use overlane_relay::log::{Access, Entry, EnvelopeId, LogId, LogStore, LogsError, address};
 use zeroize::Zeroizing;
 
 use super::shared_keys::{SECRET_EPOCH, mask};

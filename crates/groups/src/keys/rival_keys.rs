@@ -6,7 +6,7 @@
 use overlane_core::Did;
 use overlane_core::group::{GroupId, GroupKey};
 use overlane_core::seal::SealingSecret;
-use overlane_relay::log::{LogId, LogStore};
+use overlane_logs::{LogId, LogStore};
 
 use crate::Groups;
 use crate::rows::{RIVAL_KEY_ROWS, key};

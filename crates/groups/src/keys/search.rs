@@ -20,7 +20,7 @@ use std::sync::Arc;
 use overlane_core::group::{GroupId, StoredPost};
 use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::{Backoff, Did};
-use overlane_relay::log::{Entry, EnvelopeId, LogId, LogStore};
+use overlane_logs::{Entry, EnvelopeId, LogId, LogStore};
 
 use super::past_rosters::{RETRY_MISSED, ask_earlier};
 use super::post_keys::{POST_KEYS_MAX, POST_KEYS_MAX_BYTES};

@@ -16,7 +16,7 @@ use overlane_core::identity::{Life, Verified, VerifyContext};
 use overlane_core::ordered::OrderedSet;
 use overlane_core::wire::bounds::DATA_MAX_BYTES;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
-use overlane_relay::log::{LogId, LogStore};
+use overlane_logs::{LogId, LogStore};
 use zeroize::Zeroizing;
 
 use crate::Now;

@@ -9,7 +9,7 @@ use overlane_core::Did;
 use overlane_core::group::{GroupError, GroupId, HistorySubject, SignedHistory};
 use overlane_core::identity::{Verified, VerifyContext};
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
-use overlane_relay::log::{LogId, LogStore};
+use overlane_logs::{LogId, LogStore};
 
 use super::periods::{PERIODS_SENT_MAX, Period};
 use crate::Groups;

@@ -1,6 +1,6 @@
 //! What a reader knows of one author's order.
 
-use overlane_relay::log::Rank;
+use overlane_logs::Rank;
 
 use super::mark::{Place, Stream};
 

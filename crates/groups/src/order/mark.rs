@@ -16,7 +16,7 @@
 //! the random bytes alone, and not on stored state.
 
 use overlane_core::group::StoredPost;
-use overlane_relay::log::Rank;
+use overlane_logs::Rank;
 
 const FIRST_TAG: [u8; 4] = [0x9f, 0x4c, 0xb7, 0x10];
 const LATER_TAG: [u8; 4] = [0x9f, 0x4c, 0xb7, 0x11];

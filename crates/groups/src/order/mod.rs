@@ -35,7 +35,7 @@ mod writing;
 use overlane_core::Did;
 use overlane_core::group::GroupId;
 use overlane_core::ordered::{OrderedMap, OrderedSet};
-use overlane_relay::log::{EnvelopeId, LogId, LogStore, Numbering};
+use overlane_logs::{EnvelopeId, LogId, LogStore, Numbering};
 
 use super::state::Stage;
 use super::{EVERY_MS, Effect, GroupEvent, Groups, GroupsError, Now};

@@ -6,7 +6,7 @@
 use overlane_core::Did;
 use overlane_core::group::StoredPost;
 use overlane_core::ordered::OrderedMap;
-use overlane_relay::log::{Entry, EnvelopeId, LogId, LogStore, LogsError};
+use overlane_logs::{Entry, EnvelopeId, LogId, LogStore, LogsError};
 
 use super::mark::{Mark, Place};
 use super::rows::{HeldPost, RowChange, held_prefix, jumps_row, runs_row};

@@ -8,8 +8,8 @@
 
 use overlane_core::Did;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
-use overlane_relay::log::bounds::NUMBER_MAX;
-use overlane_relay::log::{Access, LogId, LogStore, Rank};
+use overlane_logs::bounds::NUMBER_MAX;
+use overlane_logs::{Access, LogId, LogStore, Rank};
 
 use super::author::STREAMS_MAX;
 use super::mark::Place;
@@ -186,7 +186,7 @@ impl<S: LogStore> Groups<S> {
     }
 
     pub(crate) fn keeps_starts(&self) -> bool {
-        !(overlane_relay::mutants::COMPILED && self.forgets_starts)
+        !(overlane_logs::mutants::COMPILED && self.forgets_starts)
     }
 
     /// Each author's last post that this node knows of, whether or not it has had it. Current members come first.

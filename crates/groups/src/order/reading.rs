@@ -3,8 +3,8 @@
 //! Invariant: from its first use on, a cursor counts every post that is evicted before it is read.
 
 use overlane_core::group::GroupId;
+use overlane_logs::{LogId, LogStore, LogsError};
 use overlane_recon::Storage;
-use overlane_relay::log::{LogId, LogStore, LogsError};
 
 use super::cursor::UNRESOLVED;
 use super::numbers::{JUMP_MIN, missed_between};

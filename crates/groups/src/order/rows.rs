@@ -2,7 +2,7 @@
 
 use overlane_core::Did;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
-use overlane_relay::log::{LogId, LogStore, LogsError, Row};
+use overlane_logs::{LogId, LogStore, LogsError, Row};
 
 use super::author::{Author, Latest, STREAMS_MAX};
 use super::mark::{Mark, Marker, Place};

@@ -9,7 +9,7 @@
 use overlane_core::Did;
 use overlane_core::group::GROUP_MEMBERS_MAX;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
-use overlane_relay::log::Rank;
+use overlane_logs::Rank;
 
 use super::Order;
 use super::mark::Mark;

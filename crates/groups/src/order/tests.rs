@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use overlane_core::wire::cbor::Writer;
-use overlane_relay::log::testkit::MemoryLogs;
-use overlane_relay::log::{Change, Entry, address};
+use overlane_logs::testkit::MemoryLogs;
+use overlane_logs::{Change, Entry, address};
 
 use super::mark::Mark;
 use super::*;

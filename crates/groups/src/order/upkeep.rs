@@ -1,6 +1,6 @@
 //! Ends waits, deletes the state of evicted posts, and handles stores that were reverted or repaired.
 
-use overlane_relay::log::{Change, LogId, LogStore, LogsError};
+use overlane_logs::{Change, LogId, LogStore, LogsError};
 
 use super::pass::Passed;
 use super::rows::{KINDS, runs_after, runs_row};

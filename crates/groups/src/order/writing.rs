@@ -1,6 +1,6 @@
 //! The author's side of the order: marks new posts, and reports their numbers.
 
-use overlane_relay::log::{EnvelopeId, LogId, LogStore, LogsError, Numbering};
+use overlane_logs::{EnvelopeId, LogId, LogStore, LogsError, Numbering};
 
 use super::mark::{Mark, Marker, Place};
 use super::pass::{Arrival, Passed};

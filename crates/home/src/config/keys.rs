@@ -11,10 +11,10 @@ use overlane_core::lane::chunks::LINK_CHUNKS_MAX_BYTES;
 use overlane_core::mail::MAIL_LIFE_MAX_MS;
 use overlane_core::ring::bounds::CONNECTIONS_MAX;
 use overlane_link::ice::ICE_SERVERS_MAX;
+use overlane_logs::Retention;
 use overlane_peer::driver::LEAVES_MAX;
 use overlane_peer::groups::{GONE_MAX_MS, GONE_MIN_MS};
 use overlane_relay::inbox::bounds::{COPIES_MAX, INBOX_MAILS_MAX};
-use overlane_relay::log::Retention;
 
 use super::ALLOWED_MAX;
 

@@ -32,10 +32,10 @@ use overlane_link::http::NodeUrl;
 use overlane_link::ice::{IceServer, facing_the_network};
 use overlane_link::network::Host;
 use overlane_link::ports::Ports;
+use overlane_logs::Retention;
 use overlane_peer::groups::GONE_MS;
 use overlane_peer::{Limits, Quotas, Relaying};
 use overlane_relay::inbox::bounds::INBOX_MAILS;
-use overlane_relay::log::Retention;
 use overlane_storage_native::StoreKind;
 
 use super::files::{OTHERS, PRIVATE};

@@ -13,8 +13,8 @@ use crate::mesh::Mesh;
 use overlane_core::Class;
 use overlane_core::identity::Account;
 use overlane_core::seal::SealingKey;
+use overlane_logs::LogId;
 use overlane_peer::groups::{Ask, GROUPS_NAMESPACE, GroupView, Reply};
-use overlane_relay::log::LogId;
 use zeroize::Zeroizing;
 
 fn asked(mesh: &mut Mesh, at: usize, ask: Ask) -> Reply {

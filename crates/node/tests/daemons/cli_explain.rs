@@ -33,12 +33,10 @@ fn explained() -> BTreeSet<String> {
 /// Every code that the sources give an error: in a `fn code`, or to the constructor of an error.
 fn in_sources() -> BTreeSet<String> {
     let mut codes = BTreeSet::new();
-    // From `relay`, only the modules that the node uses.
-    for used in ["refs", "log", "inbox"] {
-        collect(&workspace().join("crates/relay/src").join(used), &mut codes);
-    }
     for krate in [
         "core",
+        "logs",
+        "relay",
         "storage-native",
         "storage-postgres",
         "delivery",
@@ -95,8 +93,8 @@ fn in_sources() -> BTreeSet<String> {
         "daemon/src/api/groups/problems.rs",
         "groups/src/audit.rs",
         "groups/src/refused.rs",
-        "relay/src/log/evicted.rs",
-        "relay/src/log/refusal.rs",
+        "logs/src/evicted.rs",
+        "logs/src/refusal.rs",
     ] {
         let source = fs::read_to_string(workspace().join("crates").join(file)).expect("text");
         for line in source.lines().filter(|line| line.contains("const ")) {

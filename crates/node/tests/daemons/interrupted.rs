@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use overlane_core::Coded;
 use overlane_delivery::{QueueLimits, QueueStore};
-use overlane_relay::log::LogStore;
+use overlane_logs::LogStore;
 use overlane_runtime::home::{self, Home, Loss, StoreName};
 
 use crate::support::{Place, run_json, run_text, skip};

@@ -7,8 +7,8 @@ use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::ring::{RequestId, RingAnswer, RingError, is_between};
 use overlane_core::{Coded, Did, Fault};
 use overlane_delivery::Input;
+use overlane_logs::Peer as LogPeer;
 use overlane_relay::inbox::bounds::{CHAIN, INBOXES_MAX};
-use overlane_relay::log::Peer as LogPeer;
 
 use super::handoff::{HEIRS_SOUGHT_MAX, HEIRS_WAITING_MAX};
 use super::sender::SENDING_MAX;

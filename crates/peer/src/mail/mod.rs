@@ -36,9 +36,9 @@ use overlane_core::replay::Now;
 use overlane_core::transaction::Payload;
 use overlane_core::wire::cbor::{from_slice, to_vec};
 use overlane_core::{Coded, Did, TransactionDigest};
+use overlane_logs::Peer as LogPeer;
 use overlane_mailstore::{ClockReading, Recall, STORE_FAILED, claims};
 use overlane_relay::inbox::CopyFrame;
-use overlane_relay::log::Peer as LogPeer;
 
 use crate::counters::count;
 use crate::inbound::reorder::InboundLane;

@@ -1,8 +1,8 @@
 //! Limits on held mail, and on the records kept about it.
 
-use crate::log::{Full, Retention};
 use overlane_core::mail::{HELD_MAIL_MAX_BYTES, MAIL_LIFE_MAX_MS};
 use overlane_core::replay::CUSTODY_CAPACITY;
+use overlane_logs::{Full, Retention};
 
 /// The default limit on mails per inbox. It equals the capacity of the recipient's custody.
 pub const INBOX_MAILS: u64 = 64;

@@ -10,7 +10,7 @@ use overlane_core::{Did, TransactionDigest};
 use std::collections::VecDeque;
 
 use super::bounds::DISCARDS_KEPT;
-use crate::log::Transmit;
+use overlane_logs::Transmit;
 
 /// The frame's kind, which follows those of [`Frame`](super::Frame), and its version.
 const KIND: u64 = 6;

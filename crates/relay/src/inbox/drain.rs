@@ -23,13 +23,13 @@ use super::bounds::{
 };
 use super::discard::Discards;
 use super::frame::Frame;
-use crate::log::{EnvelopeId, LogId, Space, Transmit, Turn, mail_id};
 use overlane_core::identity::{Life, Signer, VerifyContext};
 use overlane_core::mail::{
     HeldMail, MAIL_LIFE_MAX_MS, Mail, MailError, REMOVAL_DIGESTS_MAX, Removal, RemovalSubject,
 };
 use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::{Coded, Did, TransactionDigest};
+use overlane_logs::{EnvelopeId, LogId, Space, Transmit, Turn, mail_id};
 use overlane_recon::{Initiator, Item, ItemSet, Limits, Patience, Report, Request};
 use std::collections::VecDeque;
 
@@ -154,7 +154,7 @@ impl Drain {
 
     /// Processes a holder's frame for the inbox's log.
     pub fn handle_log_frame(&mut self, from: Did, bytes: &[u8], now_ms: u64) {
-        use crate::log::Frame as LogFrame;
+        use overlane_logs::Frame as LogFrame;
         let Ok(frame) = LogFrame::from_bytes(bytes) else {
             return;
         };
@@ -414,7 +414,7 @@ impl Drain {
                 Request::Recon(payload) => {
                     let (log, space, turn) = (self.log, Space::Shared, Turn::Ask);
                     let payload = payload.as_slice();
-                    let frame = crate::log::Frame::Recon {
+                    let frame = overlane_logs::Frame::Recon {
                         log,
                         space,
                         turn,
@@ -446,7 +446,7 @@ impl Drain {
 
 fn item(id: EnvelopeId) -> Item {
     Item {
-        seq: crate::log::shared_place(&id),
+        seq: overlane_logs::shared_place(&id),
         id,
     }
 }

@@ -11,10 +11,6 @@ use super::discard::Discard;
 use super::frame::Frame;
 use super::outcome::{Outcome, OutcomeKind};
 use super::rules::{InboxRefusal, InboxRules, MayHold, claimed_name, judged};
-use crate::log::{
-    Access, Entry, EnvelopeId, Event as LogEvent, Frame as LogFrame, LogId, LogStore, Logs,
-    LogsError, Mutant, Peer, Refusal, Rules, Transmit,
-};
 use overlane_core::identity::{Signer, Verified, VerifyContext};
 use overlane_core::mail::{
     HeldMail, HoldProof, MAIL_LIFE_DEFAULT_MS, MAIL_LIFE_MAX_MS, Mail, Removal,
@@ -23,6 +19,10 @@ use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::transaction::Payload;
 use overlane_core::wire::cbor::{from_slice, to_vec};
 use overlane_core::{Coded, Did, Fault, NetworkId, TransactionDigest};
+use overlane_logs::{
+    Access, Entry, EnvelopeId, Event as LogEvent, Frame as LogFrame, LogId, LogStore, Logs,
+    LogsError, Mutant, Peer, Refusal, Rules, Transmit,
+};
 use overlane_recon::End;
 use std::collections::VecDeque;
 
@@ -367,7 +367,7 @@ impl<S: LogStore> Inboxes<S> {
             return Err(InboxRefusal::NotFresh { last_ms, now_ms }.into());
         }
         let (digest, origin) = (payload.digest(), payload.origin());
-        let id = crate::log::mail_id(digest);
+        let id = overlane_logs::mail_id(digest);
         if self.logs.rules().removal_of(&log, &id).is_some() {
             return Err(InboxRefusal::Removed { digest }.into());
         }
@@ -570,7 +570,7 @@ impl<S: LogStore> Inboxes<S> {
     }
 
     fn stage_receipt(&mut self, origin: Did, log: LogId, hold: HoldProof) {
-        let id = crate::log::mail_id(hold.digest());
+        let id = overlane_logs::mail_id(hold.digest());
         self.receipts.push((self.staged.len(), log, id));
         let frame = match self.logs.rules().is_copies(&log) {
             true => CopyFrame::Kept(Box::new(hold)).to_bytes(),
@@ -629,7 +629,7 @@ impl<S: LogStore> Inboxes<S> {
         now_ms: u64,
     ) -> Result<(), S> {
         for digest in digests {
-            let id = crate::log::mail_id(*digest);
+            let id = overlane_logs::mail_id(*digest);
             if let Some(entry) = self.logs.entry_of(&log, &id)? {
                 self.logs.remove(&log, &id)?;
                 self.keep_outcome(

@@ -1,6 +1,6 @@
 //! Inboxes: mail that this node holds for offline accounts, and mail that others hold for it.
 //!
-//! An account's inbox is a [log](crate::log) replicated on its **chain** of holders: the first
+//! An account's inbox is a [log](overlane_logs) replicated on its **chain** of holders: the first
 //! three nodes after the account on the ring. A mail's ID is its transaction digest, so it is the
 //! same at every holder, whichever hold proof it has. Holders reconcile in the shared sequence
 //! space.

@@ -3,7 +3,7 @@
 use overlane_core::mail::HeldMail;
 
 use super::holder::OWNER_ROWS;
-use crate::log::{Change, Full, LogId, LogStore, recount};
+use overlane_logs::{Change, Full, LogId, LogStore, recount};
 
 /// Restores each inbox's owner and totals from its mail. `logs` lists the inboxes that have mail.
 ///

@@ -4,11 +4,11 @@ use super::bounds::{
     ALL_BYTES, CHAIN, COPIES_FULL_RECIPIENTS, DISCARDS_KEPT, INBOX_MAILS, INBOX_MAILS_MAX,
     INBOXES_MAX, REMOVALS_KEPT, SLOT_BYTES, retention,
 };
-use crate::log::{Access, EnvelopeId, Judged, LogId, Refusal, Retention, Rules};
 use overlane_core::identity::{Verified, VerifyContext};
 use overlane_core::mail::{HeldMail, Mail, MailError, Removal};
 use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::{Coded, Did, Fault, NetworkId, TransactionDigest};
+use overlane_logs::{Access, EnvelopeId, Judged, LogId, Refusal, Retention, Rules};
 use std::collections::VecDeque;
 use std::fmt;
 
@@ -345,15 +345,15 @@ impl Rules for InboxRules {
 /// The ID that a mail claims, before any validation.
 pub(super) fn claimed_name(envelope: &[u8]) -> EnvelopeId {
     match HeldMail::from_bytes(envelope) {
-        Ok(mail) => crate::log::mail_id(mail.hold().digest()),
-        Err(_) => crate::log::address(envelope),
+        Ok(mail) => overlane_logs::mail_id(mail.hold().digest()),
+        Err(_) => overlane_logs::address(envelope),
     }
 }
 
 /// A mail's log metadata.
 pub(super) fn judged(mail: &Mail) -> Judged {
     Judged {
-        id: crate::log::mail_id(mail.digest()),
+        id: overlane_logs::mail_id(mail.digest()),
         author: mail.origin(),
         expires_ms: mail.hold_proof().until_ms(),
     }

@@ -4,9 +4,9 @@
 use crate::support::*;
 use overlane_core::TransactionDigest;
 use overlane_core::mail::MAIL_LIFE_DEFAULT_MS;
+use overlane_logs::Mutant;
 use overlane_relay::inbox::bounds::TAKEN_KEPT;
 use overlane_relay::inbox::{Drain, DrainEvent, Event};
-use overlane_relay::log::Mutant;
 
 #[test]
 fn mail_is_replicated_drained_and_removed() {
@@ -220,8 +220,8 @@ fn mail_of_a_holder_that_lies_is_refused_and_nothing_else() {
     let early = Mail::hold(mail(20, 8, T0_MS), &signer(2), T0_MS + 3_600_000, 1_000_000).unwrap();
     world.now_ms = T0_MS + 800_000;
     for lie in [late, early] {
-        let frame = overlane_relay::log::Frame::Send {
-            log: overlane_relay::log::LogId::inbox(&did(OWNER)),
+        let frame = overlane_logs::Frame::Send {
+            log: overlane_logs::LogId::inbox(&did(OWNER)),
             envelope: &lie.to_held().to_bytes(),
         };
         let now_ms = world.now_ms;

@@ -2,11 +2,11 @@
 
 use crate::support::*;
 use overlane_core::wire::cbor::Writer;
+use overlane_logs::bounds::{PEER_IDLE_MS, PEERS_MAX};
+use overlane_logs::{Frame, LogId, Peer, Space, Turn};
 use overlane_recon::{Bound, End, Report};
 use overlane_relay::inbox::bounds::{DRAIN_IDLE_MS, DRAIN_PUSHES_MAX, DRAIN_ROUNDS_MAX};
 use overlane_relay::inbox::{Drain, DrainEvent};
-use overlane_relay::log::bounds::{PEER_IDLE_MS, PEERS_MAX};
-use overlane_relay::log::{Frame, LogId, Peer, Space, Turn};
 
 const LIAR: u8 = 9;
 const MAILS: u64 = 12;
@@ -134,7 +134,7 @@ fn mail_a_repeating_holder_counts_as_silent() {
     world.deposit(1, mail(20, 1, T0_MS), 20);
     let held = world.at(1).logs().store().clone();
     let envelope = {
-        use overlane_relay::log::LogStore;
+        use overlane_logs::LogStore;
         let mut held = held;
         let seq = held.entries(&log(), 0, 1).unwrap()[0].seq;
         held.envelope(&log(), seq).unwrap().unwrap()

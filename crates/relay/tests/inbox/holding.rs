@@ -4,9 +4,9 @@ use crate::support::*;
 use overlane_core::identity::Verified;
 use overlane_core::mail::MAIL_LIFE_DEFAULT_MS;
 use overlane_core::transaction::PROOF_TTL_DEFAULT_MS;
+use overlane_logs::{Peer, Transmit};
 use overlane_relay::inbox::bounds::{INBOX_MAILS, REMOVALS_KEPT};
 use overlane_relay::inbox::{Frame, OutcomeKind};
-use overlane_relay::log::{Peer, Transmit};
 
 #[test]
 fn mail_receipts_are_durable_and_repeatable() {
@@ -205,7 +205,7 @@ fn mail_removals_remembered_for_an_inbox_are_bounded() {
         let now_ms = world.now_ms;
         world.at(1).flush(now_ms).unwrap();
     }
-    use overlane_relay::log::LogStore;
+    use overlane_logs::LogStore;
     let rows = world.at(1).logs().store().rows(&[0x81]).unwrap();
     assert_eq!(rows.len(), REMOVALS_KEPT);
 }

@@ -11,9 +11,9 @@ use overlane_core::transaction::{
     Draft, Message, Namespace, PROOF_TTL_DEFAULT_MS, Payload, RelayFields, Transaction,
 };
 use overlane_core::{Coded, Did, NetworkId, TransactionDigest, TxId};
+use overlane_logs::testkit::MemoryLogs;
+use overlane_logs::{LogId, LogStore, Peer, Transmit};
 use overlane_relay::inbox::{Drain, DrainEvent, Event, Frame, Inboxes};
-use overlane_relay::log::testkit::MemoryLogs;
-use overlane_relay::log::{LogId, LogStore, Peer, Transmit};
 use zeroize::Zeroizing;
 
 pub(crate) const NETWORK: NetworkId = NetworkId(7);

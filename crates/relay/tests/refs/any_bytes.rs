@@ -9,11 +9,8 @@ use crate::harness;
 
 type Harness = fn(&[u8]);
 
-const HARNESSES: [(&str, Harness); 6] = [
+const HARNESSES: [(&str, Harness); 3] = [
     ("inbox_frame", harness::inbox_frame),
-    ("log_frame", harness::log_frame),
-    ("log_host", harness::log_host),
-    ("manifest", harness::manifest),
     ("refs_frame", harness::refs_frame),
     ("refs_tables", harness::refs_tables),
 ];
@@ -47,9 +44,6 @@ fn golden_corpus_holds() {
 fn golden_corpus_of_frames_is_frames() {
     for bytes in corpus("refs_frame") {
         Frame::from_bytes(&bytes).unwrap();
-    }
-    for bytes in corpus("log_frame") {
-        overlane_relay::log::Frame::from_bytes(&bytes).unwrap();
     }
     for bytes in corpus("inbox_frame") {
         // The same target reads the frames about servers' copies.

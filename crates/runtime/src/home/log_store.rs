@@ -4,8 +4,8 @@ use std::convert::Infallible;
 use std::ops::Range;
 
 use overlane_core::store::StoreError;
+use overlane_logs::{Change, Entry, EnvelopeId, LogId, LogImage, LogStore};
 use overlane_recon::{Fingerprint, Record, Storage};
-use overlane_relay::log::{Change, Entry, EnvelopeId, LogId, LogImage, LogStore};
 use overlane_relay::refs::store::Row;
 use overlane_storage_native::LogsStore;
 #[cfg(feature = "postgres")]

@@ -8,6 +8,7 @@ use overlane_core::group::GroupId;
 use overlane_core::identity::Signer;
 use overlane_host::setup::{GroupParts, Setup};
 use overlane_host::{Report, feed_groups};
+use overlane_logs::{EnvelopeId, LogStore, Retention};
 use overlane_peer::groups::{
     ASKS_WAITING_MAX, Admissions, Ask, AskId, Backlog, CursorPage, Effect, FetchFrom, GONE_MS,
     GroupCursor, GroupDrain, GroupRetention, GroupStatus, GroupTicket, GroupView, Groups,
@@ -15,7 +16,6 @@ use overlane_peer::groups::{
 };
 use overlane_peer::membership::{Gate, Removals};
 use overlane_peer::{Heard, Now};
-use overlane_relay::log::{EnvelopeId, LogStore, Retention};
 use tokio::sync::{Semaphore, oneshot};
 
 use super::group_events::GroupEvents;

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use overlane_core::{Did, NetworkId};
 use overlane_host::Report;
 use overlane_host::setup::Setup;
+use overlane_logs::LogStore;
 use overlane_peer::driver::GATHERED_MAX;
 use overlane_peer::inbox::{Arrived, Effect, InboxError, Keeper, TakeId, Told, Work};
 use overlane_peer::policy::Policies;
 use overlane_peer::{Delivery, Now, SendId};
-use overlane_relay::log::LogStore;
 use tokio::sync::oneshot;
 
 use super::recovery::{Failure, refusing};

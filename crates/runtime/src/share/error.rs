@@ -3,8 +3,8 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use overlane_core::manifest::ManifestError;
 use overlane_core::{Coded, Fault};
-use overlane_relay::manifest::ManifestError;
 
 use crate::refs::{CallError, RedeemError, ReferenceError};
 

@@ -7,8 +7,8 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
+use overlane_core::manifest::{ENTRIES_MAX, Entry, EntryKind, Manifest, ManifestError};
 use overlane_home::HomeDir;
-use overlane_relay::manifest::{ENTRIES_MAX, Entry, EntryKind, Manifest, ManifestError};
 
 use super::stamp::Stamp;
 use super::{About, ShareError};

@@ -10,9 +10,9 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
+use overlane_core::manifest::{EntryKind, Manifest};
 use overlane_core::wire::cbor::{Reader, Writer};
 use overlane_home::files;
-use overlane_relay::manifest::{EntryKind, Manifest};
 use tokio::task::spawn_blocking;
 
 use super::folder::{FileHash, Listing};

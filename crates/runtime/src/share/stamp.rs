@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 use std::time::UNIX_EPOCH;
 
-use overlane_relay::manifest::ENTRIES_MAX;
+use overlane_core::manifest::ENTRIES_MAX;
 
 use super::ShareError;
 

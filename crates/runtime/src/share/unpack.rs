@@ -12,8 +12,8 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Write};
 use std::path::{Path, PathBuf};
 
+use overlane_core::manifest::{Entry, EntryKind, LENGTH_BYTES, MANIFEST_MAX_BYTES, Manifest};
 use overlane_os::{self as os, Dir, LockFile};
-use overlane_relay::manifest::{Entry, EntryKind, LENGTH_BYTES, MANIFEST_MAX_BYTES, Manifest};
 
 use super::download::{check_size, lock, mode_mask};
 use super::{About, ShareError};

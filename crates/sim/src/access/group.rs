@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use overlane_core::group::GroupId;
 use overlane_core::seal::SealingKey;
+use overlane_logs::LogId;
 use overlane_peer::groups::{Ask, GroupTicket, PAGE_MAX, Reply};
-use overlane_relay::log::LogId;
 
 use super::{FOUNDERS, HOST, NEWCOMERS, OWNER};
 use crate::Phase;

@@ -26,7 +26,7 @@ use overlane_core::Did;
 use overlane_core::group::Post;
 use overlane_core::identity::CLOCK_SKEW_MS;
 use overlane_core::wire::cbor::to_vec;
-use overlane_relay::log::EnvelopeId;
+use overlane_logs::EnvelopeId;
 
 /// Violated by a missing or duplicate post, or by an order that differs from the host's.
 const EVERY: &str = "every member has every post";

@@ -11,8 +11,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use overlane_core::Did;
+use overlane_logs::EnvelopeId;
 use overlane_peer::groups::{CursorPage, GroupCursor};
-use overlane_relay::log::EnvelopeId;
 
 pub(crate) const ONCE: &str = "readers see each post once";
 const ORDER: &str = "posts are read in their author's order";

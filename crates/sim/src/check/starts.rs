@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use overlane_logs::EnvelopeId;
 use overlane_peer::groups::{CursorPage, GroupCursor};
-use overlane_relay::log::EnvelopeId;
 
 use super::turnover::{DOUBT_MS, TurnoverChecker, Verdict};
 

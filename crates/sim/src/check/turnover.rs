@@ -10,8 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use overlane_core::Did;
+use overlane_logs::EnvelopeId;
 use overlane_peer::groups::{CursorPage, GroupCursor, PostView};
-use overlane_relay::log::EnvelopeId;
 
 use super::readers::ONCE;
 

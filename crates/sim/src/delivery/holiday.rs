@@ -15,8 +15,8 @@ use overlane_delivery::wire::Frame;
 use overlane_delivery::{
     Input, PART_BYTES, Request, SendState, SendStatus, Stock, TTL_DEFAULT_MS, Until,
 };
+use overlane_logs::{LogId, LogStore as _, SEPARATE_SLOT};
 use overlane_peer::inbox::{Job, Told, Work};
-use overlane_relay::log::{LogId, LogStore as _, SEPARATE_SLOT};
 use overlane_storage_native::disk::Image;
 
 use super::worker::Purpose;

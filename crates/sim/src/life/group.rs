@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use overlane_core::group::GroupId;
 use overlane_core::seal::SealingKey;
 use overlane_host::lifecycle::{FIRST_SYNC_MS, FirstSync, SyncStep};
+use overlane_logs::EnvelopeId;
 use overlane_peer::groups::{Ask, GroupView, PAGE_MAX, Reply};
-use overlane_relay::log::EnvelopeId;
 
 use super::coverage::{CURRENT, HANDED_OVER, REMOVED};
 use super::machines::{Left, MOMENT_MS};

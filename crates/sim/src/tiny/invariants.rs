@@ -8,8 +8,8 @@ use overlane_core::identity::CLOCK_SKEW_MS;
 use overlane_core::mail::HeldMail;
 use overlane_core::transaction::Data;
 use overlane_core::wire::cbor::from_slice;
+use overlane_logs::{EnvelopeId, Frame, LogId, LogStore, address};
 use overlane_peer::groups::{EVERY_MS, WireMessage};
-use overlane_relay::log::{EnvelopeId, Frame, LogId, LogStore, address};
 
 use crate::check::readers::ONCE;
 use crate::world::World;

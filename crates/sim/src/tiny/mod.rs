@@ -5,10 +5,10 @@
 mod invariants;
 
 use overlane_core::replay;
+use overlane_logs::Retention;
 use overlane_peer::refs;
 use overlane_peer::{Quota, Quotas, Refusal};
 use overlane_relay::inbox::bounds::INBOX_MAILS;
-use overlane_relay::log::Retention;
 use overlane_relay::refs::limits::Limits;
 use overlane_storage_native::disk::Seeded;
 

@@ -13,9 +13,9 @@ use std::ops::Range;
 use overlane_core::Did;
 use overlane_core::group::Roster;
 use overlane_core::wire::cbor::{from_slice, to_vec};
+use overlane_logs::group::GroupRules;
+use overlane_logs::{Access, EnvelopeId, LogId, Retention, Rules as _};
 use overlane_peer::groups::{FetchFrom, GroupEvent, GroupTicket, Groups, Reply, WireMessage};
-use overlane_relay::log::group::GroupRules;
-use overlane_relay::log::{Access, EnvelopeId, LogId, Retention, Rules as _};
 use overlane_storage_native::LogsStore;
 
 use crate::check::turnover::{ROOM, TurnoverChecker, Verdict};
@@ -113,7 +113,7 @@ impl Sim<'_> {
             turnover.broken,
             Some(BrokenTurnover::NumberedStarts | BrokenTurnover::ReusedKey)
         );
-        let fits = (overlane_relay::mutants::COMPILED || !needs_mutants)
+        let fits = (overlane_logs::mutants::COMPILED || !needs_mutants)
             && world.config.topology == Topology::Ring
             && world.nodes.len() >= TURNOVER_NODES_MIN
             && world.config.has_groups()

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use overlane_core::seal::SealingKey;
+use overlane_logs::Retention;
 use overlane_peer::groups::{Ask, GroupsError, POSTS_PER_ASK};
-use overlane_relay::log::Retention;
 use overlane_storage_native::disk::Image;
 
 use super::{HOST, MEMBERS, OWNER, Scenario};

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use overlane_logs::{LogStore as _, Retention};
 use overlane_peer::groups::{FetchFrom, GroupRetention, GroupTicket};
-use overlane_relay::log::{LogStore as _, Retention};
 
 use super::script::Action;
 use super::{HOST, MEMBERS, OWNER, Scenario};

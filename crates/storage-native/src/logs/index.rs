@@ -6,8 +6,8 @@
 use std::ops::Range;
 
 use overlane_core::store::StoreError;
+use overlane_logs::LogId;
 use overlane_recon::{Fingerprint, RECORD_BYTES, Record, Storage, fingerprint, record_seq};
-use overlane_relay::log::LogId;
 
 use super::directory::Directory;
 use super::order::{Order, TOP_RECORD, floor};

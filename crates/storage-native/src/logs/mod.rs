@@ -42,7 +42,7 @@ use std::sync::Arc;
 
 use overlane_core::store::StoreError;
 use overlane_core::wire::cbor::Reader;
-use overlane_relay::log::{Change, Entry, EnvelopeId, LogId, LogStore, Row};
+use overlane_logs::{Change, Entry, EnvelopeId, LogId, LogStore, Row};
 use redb::{ReadTransaction, ReadableTable as _, TableDefinition, WriteTransaction};
 
 use crate::database::{Bytes, Database, Form, ReadOnlyBytes};

@@ -1,8 +1,8 @@
 //! The two orders of a log's index: by this holder's numbers, and by envelope name, which is the
 //! same on every holder.
 
+use overlane_logs::{EnvelopeId, LogId, shared_place};
 use overlane_recon::{Item, RECORD_BYTES, Record, record_id, record_seq};
-use overlane_relay::log::{EnvelopeId, LogId, shared_place};
 use redb::TableDefinition;
 
 use crate::database::Bytes;

@@ -14,8 +14,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::OnceLock;
 
+use overlane_logs::{EnvelopeId, LogId};
 use overlane_recon::{Id, Record, record_id, record_seq};
-use overlane_relay::log::{EnvelopeId, LogId};
 use redb::{ReadTransaction, ReadableTable, TableDefinition, WriteTransaction};
 
 use super::order::{Order, record};

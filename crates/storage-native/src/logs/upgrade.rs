@@ -4,8 +4,8 @@
 //! cache holds put records into the wrong leaves, and nothing repaired them later. Some builds
 //! carried such leaves into format 2.
 
+use overlane_logs::LogId;
 use overlane_recon::Record;
-use overlane_relay::log::LogId;
 use redb::{ReadableTable as _, Table, WriteTransaction};
 
 use super::order::{LEAF_RECORDS, NAME_LEAF_RECORDS, Order, floor};
@@ -139,7 +139,7 @@ mod tests {
 
     use overlane_core::Did;
     use overlane_core::store::StoreError;
-    use overlane_relay::log::{Change, Entry, EnvelopeId, LogStore as _};
+    use overlane_logs::{Change, Entry, EnvelopeId, LogStore as _};
 
     use super::super::directory::Directory;
     use super::super::write::{write_envelopes, write_index, write_names};

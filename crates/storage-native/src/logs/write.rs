@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use overlane_core::store::StoreError;
 use overlane_core::wire::cbor::Writer;
+use overlane_logs::{Change, Entry, LogId};
 use overlane_recon::Record;
-use overlane_relay::log::{self, Change, LogId};
 use redb::{ReadableTable as _, WriteTransaction};
 
 use super::directory::Directory;
@@ -176,7 +176,7 @@ pub(super) fn write_envelopes(
     Ok((deleted, written))
 }
 
-fn value_of(entry: &log::Entry, envelope: &[u8]) -> Vec<u8> {
+fn value_of(entry: &Entry, envelope: &[u8]) -> Vec<u8> {
     let mut writer = Writer::append(Vec::with_capacity(envelope.len() + 96));
     writer.array(2).value(entry).bytes(envelope);
     writer.into_bytes()

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use overlane_core::Did;
 use overlane_core::store::StoreError;
-use overlane_relay::log::{Change, Entry, LogId, LogStore};
+use overlane_logs::{Change, Entry, LogId, LogStore};
 use overlane_storage_native::testkit::{CrashChoices, Disk, Image, Mutant};
 use overlane_storage_native::{LEAF_RECORDS, LogsStore};
 

@@ -4,8 +4,8 @@ use std::path::Path;
 
 use overlane_core::Did;
 use overlane_core::Seeded;
+use overlane_logs::{Change, Entry, EnvelopeId, LogId, LogStore, shared_place};
 use overlane_recon::{Item, ItemSet, Limits, Storage, advance, initiate, respond};
-use overlane_relay::log::{Change, Entry, EnvelopeId, LogId, LogStore, shared_place};
 use overlane_storage_native::testkit::Disk;
 use overlane_storage_native::{
     LARGE_LOG_ENVELOPES, LEAF_RECORDS, LogIndex, LogsStore, NAME_LEAF_RECORDS, RECENT_NAMES_MAX,

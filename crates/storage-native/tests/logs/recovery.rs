@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use overlane_core::store::StoreError;
 use overlane_core::{Coded as _, Did};
-use overlane_relay::log::{Change, Entry, LogId, LogStore};
+use overlane_logs::{Change, Entry, LogId, LogStore};
 use overlane_storage_native::LogsStore;
 use overlane_storage_native::repair::{DatabaseKind, Salvaged, salvage, verify};
 use overlane_storage_native::testkit::{Disk, Image, Seeded};

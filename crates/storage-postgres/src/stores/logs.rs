@@ -9,8 +9,8 @@ use std::ops::Range;
 
 use overlane_core::store::StoreError;
 use overlane_core::wire::cbor::{from_slice, to_vec};
+use overlane_logs::{Change, Entry, EnvelopeId, LogId, LogStore, Row, shared_place};
 use overlane_recon::{Fingerprint, Item, ItemSet, RECORD_BYTES, Record, Storage};
-use overlane_relay::log::{Change, Entry, EnvelopeId, LogId, LogStore, Row, shared_place};
 
 use super::table::{Table, checksum, damaged, verify};
 use crate::database::column;

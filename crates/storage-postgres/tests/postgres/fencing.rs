@@ -2,7 +2,7 @@
 
 use overlane_core::store::queue::QueueStore;
 use overlane_core::{Did, NetworkId};
-use overlane_relay::log::{Change, LogStore};
+use overlane_logs::{Change, LogStore};
 use overlane_relay::refs::store::Store;
 use overlane_relay::refs::table::Change as RowChange;
 use overlane_storage_postgres::testkit::{OWNER, TestDatabase};

@@ -143,11 +143,11 @@ impl Arg {
         })
     }
 
-    pub(super) fn post(&self) -> Result<overlane_relay::log::EnvelopeId> {
+    pub(super) fn post(&self) -> Result<overlane_logs::EnvelopeId> {
         let mut id = [0; 32];
         hex::decode_to_slice(self.text()?, &mut id)
             .map_err(|_| self.expected("post ids of 64 hexadecimal digits"))?;
-        Ok(overlane_relay::log::EnvelopeId(id))
+        Ok(overlane_logs::EnvelopeId(id))
     }
 
     pub(super) fn group(&self) -> Result<GroupId> {

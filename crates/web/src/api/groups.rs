@@ -2,11 +2,11 @@
 
 use js_sys::Promise;
 use overlane_core::group::GroupId;
+use overlane_logs::{EnvelopeId, LogImage};
 use overlane_peer::Now;
 use overlane_peer::groups::{
     Ask, FetchFrom, GroupCursor, GroupTicket, Groups, GroupsError, PAGE_MAX, Reply,
 };
-use overlane_relay::log::{EnvelopeId, LogImage};
 use wasm_bindgen::prelude::*;
 
 use super::args::Arg;

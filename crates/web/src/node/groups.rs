@@ -7,12 +7,12 @@ use futures_util::lock::Mutex;
 use overlane_core::Coded;
 use overlane_core::group::GroupId;
 use overlane_host::Report;
+use overlane_logs::LogImage;
 use overlane_peer::Now;
 use overlane_peer::groups::{
     Ask, AskId, CursorPage, Effect, FetchFrom, GroupCursor, GroupEvent, GroupTicket, GroupView,
     Groups, GroupsError, Page, PostView, Reply,
 };
-use overlane_relay::log::LogImage;
 
 use super::peers::REJOIN_MS;
 use super::{Driver, Event, Node};

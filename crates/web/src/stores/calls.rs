@@ -11,8 +11,8 @@ use overlane_core::ordered::OrderedMap;
 use overlane_core::store::StoreError;
 use overlane_core::wire::cbor::{from_slice, to_vec};
 use overlane_delivery::{REMEMBERED_MS, RequestId, Response};
+use overlane_logs::EnvelopeId;
 use overlane_peer::groups::{AskId, Effect, Posted, Reply};
-use overlane_relay::log::EnvelopeId;
 
 use super::Output;
 use super::image::{Journal, Table};

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use overlane_core::store::StoreError;
 use overlane_delivery::{Changes, QueueStore, Row};
-use overlane_relay::log::LogImage;
+use overlane_logs::LogImage;
 
 use super::quota::SharedQuota;
 

@@ -28,13 +28,13 @@ use overlane_delivery::{
 use overlane_host::parts::StoredQueues;
 use overlane_host::setup::{GroupParts, QueueParts, Setup};
 use overlane_host::{Report, StoreInput, feed_groups};
+use overlane_logs::{LogImage, Retention};
 use overlane_peer::groups::{self, Groups, Own, WireMessage};
 use overlane_peer::inbox::Keeper;
 use overlane_peer::membership::Removals;
 use overlane_peer::policy::Policies;
 use overlane_peer::refs::Commit;
 use overlane_peer::{Heard, Now};
-use overlane_relay::log::{LogImage, Retention};
 
 use crate::error::{Error, Result};
 use calls::Calls;

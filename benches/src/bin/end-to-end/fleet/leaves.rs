@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 use overlane_core::Did;
 use overlane_core::identity::Account;
 use overlane_core::store::{Change, RecordStore, Scan, StoreError};
-use overlane_relay::log::LogImage;
+use overlane_logs::LogImage;
 use overlane_runtime::Node;
 use overlane_runtime::delivery::{Changes, NewMessage, QueueStats, QueueStore, Row};
 use overlane_runtime::membership::{Invitation, Membership, MembershipError, MembershipStore};

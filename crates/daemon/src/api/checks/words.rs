@@ -24,6 +24,7 @@ pub const COMMAND: &str = "{overlane}";
 pub fn catalogue() -> impl Iterator<Item = &'static Entry> {
     let crates = [
         overlane_core::codes::ENTRIES,
+        overlane_logs::codes::ENTRIES,
         overlane_relay::codes::ENTRIES,
         overlane_runtime::codes::POSTGRES,
         overlane_peer::codes::ENTRIES,

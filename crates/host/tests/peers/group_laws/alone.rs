@@ -2,9 +2,9 @@
 
 use overlane_core::replay::Now;
 use overlane_core::seal::{SealingKey, SealingSecret};
+use overlane_logs::testkit::MemoryLogs;
+use overlane_logs::{EnvelopeId, Frame, LogStore};
 use overlane_peer::groups::{Ask, AskId, Effect, GroupTicket, Groups, Own, Reply};
-use overlane_relay::log::testkit::MemoryLogs;
-use overlane_relay::log::{EnvelopeId, Frame, LogStore};
 use zeroize::Zeroizing;
 
 use crate::mesh::{START_MS, account, yearly_signer};

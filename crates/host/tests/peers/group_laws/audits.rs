@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use overlane_core::group::GroupId;
 use overlane_core::wire::cbor::Writer;
+use overlane_logs::{EnvelopeId, LogStore, Retention};
 use overlane_peer::groups::{Ask, EVERY_MS, FetchFrom, Reply};
-use overlane_relay::log::{EnvelopeId, LogStore, Retention};
 
 use crate::group_laws::fixture::Net;
 use crate::group_laws::parts::{join_from, status};

@@ -3,14 +3,14 @@
 use overlane_core::group::GroupId;
 use overlane_core::wire::cbor::Writer;
 use overlane_core::{Coded, Did};
+use overlane_logs::bounds::EVICTED_PER_CALL;
+use overlane_logs::testkit::MemoryLogs;
+use overlane_logs::{LogId, Retention};
 use overlane_peer::groups::{
     ASKS_WAITING_MAX, Ask, AskId, EVERY_MS, GroupsError, IN_HAND_MAX, LINES_MAX, MAINTAIN_MS,
     NAME_MAX_BYTES, POSTS_PER_ASK, POSTS_WAITING_MAX, Reply, TRIM_AGAIN_MS, TRIM_PARTS_MAX,
     WORDS_MAX,
 };
-use overlane_relay::log::bounds::EVICTED_PER_CALL;
-use overlane_relay::log::testkit::MemoryLogs;
-use overlane_relay::log::{LogId, Retention};
 
 use crate::group_laws::alone;
 use crate::group_laws::fixture::{Net, sealing_key};

@@ -1,8 +1,8 @@
 //! Groups across steps of the wall clock.
 
 use overlane_core::group::GroupId;
+use overlane_logs::{LogId, PROBATION_MS};
 use overlane_peer::groups::{EVERY_MS, MAINTAIN_MS};
-use overlane_relay::log::{LogId, PROBATION_MS};
 
 use crate::group_laws::fixture::Net;
 use crate::group_laws::latest::retain;

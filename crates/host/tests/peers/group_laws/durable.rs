@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use overlane_core::Coded;
+use overlane_logs::testkit::MemoryLogs;
+use overlane_logs::{LogId, LogStore};
 use overlane_peer::groups::{Ask, EVERY_MS};
-use overlane_relay::log::testkit::MemoryLogs;
-use overlane_relay::log::{LogId, LogStore};
 use overlane_storage_native::LogsStore;
 use overlane_storage_native::testkit::{Disk, FaultKind, FaultPlan};
 

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use overlane_core::group::GroupId;
 use overlane_core::replay::Now;
 use overlane_core::seal::SealingKey;
+use overlane_logs::LogId;
+use overlane_logs::testkit::MemoryLogs;
 use overlane_peer::groups::{
     Ask, AskId, GroupCounters, GroupTicket, GroupView, GroupsError, PAGE_MAX, PostView, Reply,
 };
-use overlane_relay::log::LogId;
-use overlane_relay::log::testkit::MemoryLogs;
 
 use super::alone::frames_in;
 use crate::mesh::{Mesh, Schedule, account, yearly_signer};

@@ -1,8 +1,8 @@
 //! Members fail over to another host when theirs is gone.
 
+use overlane_logs::group::POST_AGE_MAX_MS;
+use overlane_logs::{Change, LogId, LogStore, Mutant};
 use overlane_peer::groups::{Ask, EVERY_MS, GONE_MAX_MS, GONE_MIN_MS, GONE_MS, GroupEvent, Reply};
-use overlane_relay::log::group::POST_AGE_MAX_MS;
-use overlane_relay::log::{Change, LogId, LogStore, Mutant};
 
 use crate::group_laws::fixture::Net;
 use crate::group_laws::scenes::{expect, two_hosts, view};

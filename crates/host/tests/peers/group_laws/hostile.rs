@@ -3,9 +3,9 @@
 use overlane_core::Coded;
 use overlane_core::group::GroupId;
 use overlane_core::wire::cbor::{Reader, Writer};
+use overlane_logs::bounds::NUMBER_MAX;
+use overlane_logs::{Frame, LogId, Mutant, Retention, Space, Turn};
 use overlane_peer::groups::{Ask, EVERY_MS, IN_HAND_MAX, Reply, STRAYS_MAX};
-use overlane_relay::log::bounds::NUMBER_MAX;
-use overlane_relay::log::{Frame, LogId, Mutant, Retention, Space, Turn};
 
 use crate::group_laws::alone::frames_in;
 use crate::group_laws::fixture::Net;
@@ -313,7 +313,7 @@ fn acknowledged_as(log: LogId, seq: u64, body: &[u8]) -> Vec<Vec<u8>> {
     let mut acks = Vec::new();
     for _ in 0..count {
         if let Ok(Frame::Send { envelope, .. }) = Frame::from_bytes(reader.bytes().unwrap()) {
-            let id = overlane_relay::log::address(envelope);
+            let id = overlane_logs::address(envelope);
             acks.push(Frame::SendAck { log, id, seq }.to_bytes());
         }
     }

@@ -2,11 +2,11 @@
 
 use overlane_core::group::{GroupId, GroupKey, Post, StoredPost};
 use overlane_core::wire::cbor::to_vec;
+use overlane_logs::testkit::MemoryLogs;
+use overlane_logs::{Change, EnvelopeId, LogId, LogStore, Peer, Retention};
 use overlane_peer::groups::{
     Ask, AskId, EVERY_MS, GAP_WAIT_MAX_MS, GAP_WAIT_MS, GroupEvent, PostKey, Reply, WireMessage,
 };
-use overlane_relay::log::testkit::MemoryLogs;
-use overlane_relay::log::{Change, EnvelopeId, LogId, LogStore, Peer, Retention};
 
 use crate::group_laws::fixture::{Net, sealing_key};
 use crate::group_laws::scenes::{say, two_hosts, view};

@@ -3,9 +3,9 @@
 use overlane_core::group::{GroupId, GroupKey};
 use overlane_core::seal::SealingSecret;
 use overlane_core::wire::cbor::Writer;
+use overlane_logs::testkit::MemoryLogs;
+use overlane_logs::{Change, LogId, LogStore};
 use overlane_peer::groups::{Ask, EARLIER_MAX, EVERY_MS, PostView, Reply, SHARED_KEYS_MAX};
-use overlane_relay::log::testkit::MemoryLogs;
-use overlane_relay::log::{Change, LogId, LogStore};
 use zeroize::Zeroizing;
 
 use crate::group_laws::fixture::{Net, sealing_key};

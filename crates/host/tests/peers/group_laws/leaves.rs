@@ -1,8 +1,8 @@
 //! A leaf does not poll a quiet group, and still learns of every change.
 
 use overlane_core::group::GroupId;
+use overlane_logs::Retention;
 use overlane_peer::groups::{Ask, EVERY_MS, FOLLOW_MS, FetchFrom, REMINDERS_MAX};
-use overlane_relay::log::Retention;
 
 use crate::group_laws::fixture::Net;
 use crate::group_laws::parts::{ANN, BEN, CEM, add_host, join_from, list, post, read, status};

@@ -1,8 +1,8 @@
 //! Membership changes: removal, leaving, roster renewal, and an owner restored from a backup.
 
 use overlane_core::group::{GroupId, ROSTER_TTL_MAX_MS};
+use overlane_logs::{LogId, LogStore, Mutant};
 use overlane_peer::groups::{Ask, EVERY_MS, GroupsError, LEAVING_MAX, LEAVING_MS, Reply};
-use overlane_relay::log::{LogId, LogStore, Mutant};
 
 use crate::group_laws::fixture::Net;
 use crate::group_laws::scenes::{expect, listed, view};

@@ -4,11 +4,11 @@ use std::ops::Range;
 
 use overlane_core::Coded;
 use overlane_core::group::GroupId;
+use overlane_logs::group::POST_AGE_MAX_MS;
+use overlane_logs::{Change, Frame, LogId, LogStore, Retention};
 use overlane_peer::groups::{
     Ask, EVERY_MS, GAP_WAIT_MS, GroupCursor, GroupStatus, MAINTAIN_MS, Reply,
 };
-use overlane_relay::log::group::POST_AGE_MAX_MS;
-use overlane_relay::log::{Change, Frame, LogId, LogStore, Retention};
 
 use crate::group_laws::fixture::Net;
 use crate::group_laws::scenes::{frames, say, two_hosts, view};

@@ -3,10 +3,10 @@
 use std::ops::Range;
 
 use overlane_core::group::GroupId;
+use overlane_logs::{LogId, Retention};
 use overlane_peer::groups::{
     Ask, AskId, EVERY_MS, FetchFrom, GONE_MS, GroupCursor, GroupStatus, Reply,
 };
-use overlane_relay::log::{LogId, Retention};
 
 use crate::group_laws::fixture::Net;
 

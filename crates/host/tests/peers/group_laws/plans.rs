@@ -1,7 +1,7 @@
 //! A plan predicts what a reconciliation would transfer.
 
+use overlane_logs::Mutant;
 use overlane_peer::groups::{Ask, EVERY_MS, Reply};
-use overlane_relay::log::Mutant;
 
 use crate::group_laws::fixture::Net;
 use crate::group_laws::scenes::{bytes, two_hosts, view};

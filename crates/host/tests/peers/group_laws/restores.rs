@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use overlane_core::Coded;
 use overlane_core::group::{GroupId, GroupKey};
 use overlane_core::seal::SealingSecret;
+use overlane_logs::testkit::MemoryLogs;
+use overlane_logs::{Change, LogId, LogStore};
 use overlane_peer::groups::{Ask, EVERY_MS, GroupView, GroupsError, Reply};
-use overlane_relay::log::testkit::MemoryLogs;
-use overlane_relay::log::{Change, LogId, LogStore};
 
 use crate::group_laws::fixture::{Net, sealing_key};
 use crate::group_laws::scenes::view;

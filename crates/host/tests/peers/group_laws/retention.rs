@@ -5,10 +5,10 @@ use std::ops::Range;
 
 use overlane_core::Coded;
 use overlane_core::group::GroupId;
+use overlane_logs::group::POST_AGE_MAX_MS;
+use overlane_logs::{LogId, LogStore, Numbering, Retention};
 use overlane_peer::groups::{Ask, EVERY_MS, GroupEvent, REFUSED_MAX, Reply};
 use overlane_recon::End;
-use overlane_relay::log::group::POST_AGE_MAX_MS;
-use overlane_relay::log::{LogId, LogStore, Numbering, Retention};
 
 use crate::group_laws::fixture::Net;
 use crate::group_laws::parts::status;

@@ -1,9 +1,9 @@
 //! Groups on a disk that is nearly full, and at their default size limit.
 
 use overlane_core::Coded;
+use overlane_logs::Retention;
+use overlane_logs::bounds::{NO_ROOM_RETRY_MS, SPARE_MIN_BYTES};
 use overlane_peer::groups::{Ask, EVERY_MS, GroupsError};
-use overlane_relay::log::Retention;
-use overlane_relay::log::bounds::{NO_ROOM_RETRY_MS, SPARE_MIN_BYTES};
 
 use super::latest::retain;
 use super::parts::{ANN, BEN, CEM, list, post, read, status};

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use overlane_core::group::GroupId;
 use overlane_core::wire::cbor::Writer;
+use overlane_logs::{Frame, LogId, Space, Turn};
 use overlane_peer::groups::{Ask, EVERY_MS, GroupTicket, GroupView, GroupsError, Reply};
 use overlane_recon::{ItemSet, Limits};
-use overlane_relay::log::{Frame, LogId, Space, Turn};
 
 use crate::group_laws::fixture::Net;
 use crate::mesh::NETWORK;

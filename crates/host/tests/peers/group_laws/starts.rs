@@ -1,8 +1,8 @@
 //! Starts that hold on every host: readers from `now` and `last`, returned posts, and counted losses.
 
 use overlane_core::group::GroupId;
+use overlane_logs::Retention;
 use overlane_peer::groups::{Ask, AskId, EVERY_MS, FetchFrom, GroupCursor, Reply};
-use overlane_relay::log::Retention;
 
 use super::fixture::Net;
 use super::latest::retain;

@@ -1,8 +1,8 @@
 //! A host remembers what no other host has, and every stop hands that over or names it.
 
 use overlane_core::group::GroupId;
+use overlane_logs::{Change, LogStore};
 use overlane_peer::groups::{Ask, EVERY_MS, GroupDrain, Reply, Unshared};
-use overlane_relay::log::{Change, LogStore};
 
 use super::fixture::Net;
 use super::latest::retain;

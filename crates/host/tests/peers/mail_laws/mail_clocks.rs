@@ -2,8 +2,8 @@
 
 use overlane_core::mail::MAIL_LIFE_DEFAULT_MS;
 use overlane_core::replay::RIPE_MS;
+use overlane_logs::PROBATION_MS;
 use overlane_relay::inbox::bounds::INBOX_MAILS;
-use overlane_relay::log::PROBATION_MS;
 
 use super::{MINUTE_MS, arrived, behind, bodies, cast, comes_back, letters, ring_of, taken};
 use crate::mesh::Mesh;

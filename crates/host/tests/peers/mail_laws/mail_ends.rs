@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 
 use overlane_core::TransactionDigest;
 use overlane_core::mail::MAIL_LIFE_DEFAULT_MS;
+use overlane_logs::PROBATION_MS;
 use overlane_peer::inbox::{MailEvent, SILENT_FOR_MS};
 use overlane_peer::{Event, SendId};
 use overlane_relay::inbox::OutcomeKind;
 use overlane_relay::inbox::bounds::INBOX_MAILS;
-use overlane_relay::log::PROBATION_MS;
 
 use super::{MINUTE_MS, arrived, behind, bodies, cast, comes_back, letters, ring_of, taken};
 use crate::mesh::Mesh;

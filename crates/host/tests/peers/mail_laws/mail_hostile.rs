@@ -6,10 +6,10 @@ use overlane_core::identity::Life;
 use overlane_core::mail::{HoldProof, HoldSubject, MAIL_LIFE_DEFAULT_MS};
 use overlane_core::wire::cbor::Writer;
 use overlane_core::{Class, Coded, Did, TransactionDigest};
+use overlane_logs::{Frame as LogFrame, LogId, Space, Turn};
 use overlane_peer::inbox::{DELIVERED_WITHIN_MS, Said};
 use overlane_relay::inbox::bounds::{DRAIN_ROUNDS_MAX, INBOX_MAILS};
 use overlane_relay::inbox::{Frame, Outcome, OutcomeKind};
-use overlane_relay::log::{Frame as LogFrame, LogId, Space, Turn};
 
 use super::{
     MINUTE_MS, arrived, behind, bodies, cast, comes_back, ends_told, letters, ring_of, taken,

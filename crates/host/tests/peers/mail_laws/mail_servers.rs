@@ -6,13 +6,13 @@ use overlane_core::mail::MAIL_LIFE_MAX_MS;
 use overlane_core::overlay::{OverlayId, Roster, Standing};
 use overlane_core::signal::Source;
 use overlane_delivery::{App, AppRequest, NewMessage, PART_BYTES, Request};
+use overlane_logs::{LogId, LogStore, Peer as LogPeer};
 use overlane_peer::driver::{LinkOrigin, RoutingOptions};
 use overlane_peer::inbox::{Job, Work};
 use overlane_peer::membership::{Gate, Membership};
 use overlane_peer::policy::Policies;
 use overlane_relay::inbox::CopyFrame;
 use overlane_relay::inbox::bounds::{COPIES_MAX, INBOX_MAILS};
-use overlane_relay::log::{LogId, LogStore, Peer as LogPeer};
 
 use super::{MINUTE_MS, arrived, behind, letters};
 use crate::mesh::{Mesh, NETWORK};

@@ -9,10 +9,10 @@ use overlane_core::identity::Signer;
 use overlane_core::replay::Now;
 use overlane_core::seal::SealingSecret;
 use overlane_host::{Report, feed_groups};
+use overlane_logs::testkit::MemoryLogs;
 use overlane_peer::Heard;
 use overlane_peer::driver::is_rotation_due;
 use overlane_peer::groups::{Ask, AskId, Effect, GroupEvent, Groups, GroupsError, Own, Reply};
-use overlane_relay::log::testkit::MemoryLogs;
 use zeroize::Zeroizing;
 
 use super::{Mesh, NETWORK, START_MS, account, signer, yearly_signer};

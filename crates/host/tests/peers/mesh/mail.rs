@@ -10,12 +10,12 @@ use overlane_core::seal::{SEALED_NAMESPACE, SealContext, SealingSecret, open, se
 use overlane_core::transaction::{Data, Message, Namespace, Payload};
 use overlane_core::{Coded, Did, TransactionDigest, TxId};
 use overlane_host::Report;
+use overlane_logs::testkit::MemoryLogs;
+use overlane_logs::{LogId, LogStore};
 use overlane_peer::inbox::{
     Arrived, Effect, InboxError, Job, Keeper, MailEvent, MailStatus, Said, TakeId, Told, Work,
 };
 use overlane_peer::{Event, Outgoing, SealSeed, SendId};
-use overlane_relay::log::testkit::MemoryLogs;
-use overlane_relay::log::{LogId, LogStore};
 use zeroize::Zeroizing;
 
 use super::broken::Broken;

@@ -4,8 +4,8 @@ use std::io::Write;
 use std::process::Stdio;
 
 use ciborium::Value as Cbor;
+use overlane_logs::{Change, LogStore};
 use overlane_node::groups::{POST_BODY_MAX_BYTES, POSTS_WAITING_MAX, SUBSCRIPTION_WINDOW};
-use overlane_relay::log::{Change, LogStore};
 use overlane_storage_native::LogsStore;
 use serde_json::{Value, json};
 

@@ -1,8 +1,8 @@
 //! `store migrate`.
 
 use overlane_core::{Did, NetworkId};
+use overlane_logs::{Change, Entry, LogId, LogStore, address};
 use overlane_node::home::Home;
-use overlane_relay::log::{Change, Entry, LogId, LogStore, address};
 use overlane_storage_postgres::testkit::TestDatabase;
 use overlane_storage_postgres::{Database, Owner, Purpose};
 

@@ -12,7 +12,7 @@ use overlane_core::{Did, TransactionDigest};
 use super::Drain;
 use crate::inbox::bounds::{COPIES_MAX, IN_HAND_MAX, INBOX_MAILS, LISTING_MAX};
 use crate::inbox::{Frame, Listing};
-use crate::log::{EnvelopeId, Transmit, mail_id};
+use overlane_logs::{EnvelopeId, Transmit, mail_id};
 
 /// While further copies are expected, a removal waits this long to become full. A server remembers few removals.
 const REMOVAL_WAIT_MS: u64 = 15_000;

@@ -13,7 +13,7 @@ use overlane_core::{Did, TransactionDigest};
 use super::{Inboxes, OWNER_ROWS, Result, row};
 use crate::inbox::bounds::{COPIES_MAX, INBOX_MAILS, LISTING_MAX};
 use crate::inbox::{CopyFrame, CopyTerms, Listed, Listing, OutcomeKind};
-use crate::log::{
+use overlane_logs::{
     Entry, EnvelopeId, LogId, LogStore, LogsError, Peer, Refusal, Rules, SEPARATE_SLOT, mail_id,
 };
 

@@ -12,7 +12,7 @@ use overlane_core::{Did, TransactionDigest};
 
 use super::{Inboxes, Result};
 use crate::inbox::{CopyFrame, OutcomeKind};
-use crate::log::{
+use overlane_logs::{
     Entry, EnvelopeId, LogId, LogStore, LogsError, Refusal, Rules, Transmit, mail_id,
 };
 

@@ -134,7 +134,7 @@ impl Tables {
     #[cfg(feature = "testkit")]
     #[must_use]
     pub fn broken_by(self, mutants: &[Mutant]) -> Self {
-        crate::mutants::check_request(!mutants.is_empty());
+        overlane_logs::mutants::check_request(!mutants.is_empty());
         Self {
             mutants: Mutants::of(mutants),
             ..self
@@ -143,7 +143,7 @@ impl Tables {
 
     #[cfg(feature = "testkit")]
     fn is(&self, mutant: mutant::Mutant) -> bool {
-        crate::mutants::COMPILED && self.mutants.contains(mutant)
+        overlane_logs::mutants::COMPILED && self.mutants.contains(mutant)
     }
 
     #[cfg(not(feature = "testkit"))]

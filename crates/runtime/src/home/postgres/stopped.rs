@@ -6,7 +6,7 @@ use std::sync::Arc;
 use overlane_core::store::StoreError;
 use overlane_delivery::{QueueLimits, QueueStats, QueueStore};
 use overlane_home::internal::{KnownStore, document_name, save_locally};
-use overlane_relay::log::LogStore;
+use overlane_logs::LogStore;
 use overlane_relay::refs::store::Store;
 use overlane_storage_native::StoreAdmin;
 use overlane_storage_postgres::{LogsKind, PostgresLogs, Purpose, Status};

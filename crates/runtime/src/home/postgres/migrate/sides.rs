@@ -9,7 +9,7 @@ use std::sync::Arc;
 use overlane_core::store::queue::{Changes, QueueStore, Row};
 use overlane_core::store::{Change, Effect, Found, RecordName, RecordStore, StoreError};
 use overlane_core::wire::cbor::{from_slice, to_vec};
-use overlane_relay::log::{Change as LogChange, Entry, LogId, LogStore};
+use overlane_logs::{Change as LogChange, Entry, LogId, LogStore};
 use overlane_relay::refs::store::Store;
 use overlane_relay::refs::table::Change as RefChange;
 use overlane_storage_native::LogsStore;
@@ -294,7 +294,7 @@ mod tests {
         let envelope = content.to_be_bytes().to_vec();
         let entry = Entry {
             seq,
-            id: overlane_relay::log::address(&envelope),
+            id: overlane_logs::address(&envelope),
             author: Did([1; 20]),
             slot: u32::MAX,
             stored_ms: u64::MAX,
