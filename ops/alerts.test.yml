@@ -55,8 +55,9 @@ tests:
       - { series: 'overlane_queue_blocked_senders{instance="a"}', values: '1x60' }
       - { series: 'overlane_queue_oldest_age_seconds{instance="a"}', values: '3601x60' }
       - { series: 'overlane_outbox_oldest_age_seconds{instance="a"}', values: '86401x60' }
+      - { series: 'overlane_outbox_waiting_age_seconds{instance="a",code="delivery/receiver_full"}', values: '86401x60' }
       - { series: 'overlane_delivery_events_total{instance="a",event="skipped"}', values: '0x30 20x30' }
-      - { series: 'overlane_offers_refused_total{instance="a",code="overlay/invitation_expired"}', values: '1+1x60' }
+      - { series: 'overlane_refused_nodes{instance="a",code="overlay/invitation_expired"}', values: '1x60' }
       - { series: 'overlane_ticket_warnings{instance="a",state="expiring"}', values: '1x60' }
       - { series: 'overlane_group_problems{instance="a",kind="no_room"}', values: '1x60' }
       - { series: 'overlane_group_problems{instance="a",kind="gap"}', values: '_x30 1x30' }
@@ -155,3 +156,51 @@ tests:
       - expr: 'count by (alertname, check) (ALERTS{alertstate="firing"})'
         eval_time: 180m
         exp_samples: [{ labels: '{alertname="OverlaneProblem",check="new"}', value: 1 }]
+  - name: a server that leaves service discovery rings, unless another has replaced it
+    interval: 1m
+    input_series:
+      - { series: 'up{job="alone",instance="gone"}', values: '1x30 stale' }
+      - { series: 'overlane_server{job="alone",instance="gone"}', values: '1x30 stale' }
+      - { series: 'up{job="pair",instance="replaced",always_on="true"}', values: '1x10 stale' }
+      - { series: 'up{job="pair",instance="second",always_on="true"}', values: '_x12 1x18 stale' }
+      - { series: 'up{job="pair",instance="stays",always_on="true"}', values: '1x200' }
+      - { series: 'up{job="rollout",instance="old",always_on="true"}', values: '1x30 stale' }
+      - { series: 'up{job="rollout",instance="new",always_on="true"}', values: '_x25 1x175' }
+      - { series: 'up{job="returns",instance="back",always_on="true"}', values: '1x30 stale _x40 1x130' }
+      - { series: 'up{job="team",instance="laptop"}', values: '1x30 stale' }
+      - { series: 'overlane_server{job="team",instance="laptop"}', values: '0x30 stale' }
+      - { series: 'up{job="other",instance="another-program"}', values: '1x30 stale' }
+    promql_expr_test:
+      - expr: 'count by (alertname, instance) (ALERTS{alertstate="firing"})'
+        eval_time: 50m
+        exp_samples:
+          - { labels: '{alertname="OverlaneServerGone",instance="gone"}', value: 1 }
+          - { labels: '{alertname="OverlaneServerGone",instance="second"}', value: 1 }
+          - { labels: '{alertname="OverlaneServerGone",instance="back"}', value: 1 }
+      - expr: 'count by (alertname, instance) (ALERTS{alertstate="firing"})'
+        eval_time: 200m
+        exp_samples:
+          - { labels: '{alertname="OverlaneServerGone",instance="gone"}', value: 1 }
+          - { labels: '{alertname="OverlaneServerGone",instance="second"}', value: 1 }
+  - name: a second incident of one kind rings for another hour
+    interval: 1m
+    input_series:
+      - { series: 'up{instance="cleared"}', values: '1x300' }
+      - { series: 'overlane_problems{instance="cleared",check="lost",severity="warning",nature="past"}', values: '1x70 stale _x128 1x100' }
+      - { series: 'up{instance="just-cleared"}', values: '1x300' }
+      - { series: 'overlane_problems{instance="just-cleared",check="lost",severity="warning",nature="past"}', values: '1x195 stale _x3 1x100' }
+      - { series: 'up{instance="still-listed"}', values: '1x300' }
+      - { series: 'overlane_problems{instance="still-listed",check="lost",severity="warning",nature="past"}', values: '1x199 2x100' }
+      - { series: 'up{instance="slept"}', values: '1x70 0x128 1x100' }
+      - { series: 'overlane_problems{instance="slept",check="lost",severity="warning",nature="past"}', values: '1x70 stale _x128 1x100' }
+      - { series: 'overlane_outbox_expired_bytes{instance="discarded"}', values: '90x195 0x3 40x100' }
+    promql_expr_test:
+      - { expr: 'count(ALERTS{alertstate="firing"}) or vector(0)', eval_time: 190m, exp_samples: [{ labels: '{}', value: 0 }] }
+      - expr: 'count by (alertname, instance) (ALERTS{alertstate="firing"})'
+        eval_time: 210m
+        exp_samples:
+          - { labels: '{alertname="OverlaneIncident",instance="cleared"}', value: 1 }
+          - { labels: '{alertname="OverlaneIncident",instance="just-cleared"}', value: 1 }
+          - { labels: '{alertname="OverlaneIncident",instance="still-listed"}', value: 1 }
+          - { labels: '{alertname="OverlaneMessagesExpired",instance="discarded"}', value: 1 }
+      - { expr: 'count(ALERTS{alertstate="firing"}) or vector(0)', eval_time: 270m, exp_samples: [{ labels: '{}', value: 0 }] }

@@ -3,18 +3,37 @@ groups:
   - name: overlane
     rules:
       # A laptop may sleep, so only servers count. The target label always_on, "true" or "false", overrides that.
-      - alert: OverlaneServerDown
+      - record: overlane:server_seen:timestamp
         expr: >-
-          up{always_on="true"} == 0
-          or (up{always_on!="false"} == 0 and on (job, instance) (
+          timestamp(up{always_on="true"})
+          or (timestamp(up{always_on!="false"}) and on (job, instance) (
             last_over_time(overlane_server[7d]) == 1
             or on (job, instance) (last_over_time(overlane_active[7d])
               unless on (job, instance) last_over_time(overlane_server[7d]))))
+      - record: overlane:servers:count
+        expr: count by (job) (overlane:server_seen:timestamp)
+      # A server and its replacement may overlap for some minutes.
+      - record: overlane:servers:settled
+        expr: min_over_time(overlane:servers:count[15m]) and overlane:servers:count
+      - alert: OverlaneServerDown
+        expr: up == 0 and on (job, instance) overlane:server_seen:timestamp
         for: 2m
         labels: { severity: page }
         annotations:
           summary: The server does not answer scrapes; its members may be unable to link or to leave mail.
           what_to_do: "Run `overlane doctor` on its machine, which shows whether it runs or can start, and read its log. If the machine is lost, see docs/guides/runbook.md."
+      # Prometheus ends `up` when service discovery drops a target. A replacement may have another address, so the
+      # rule counts the job's servers, and names the one that left last.
+      - alert: OverlaneServerGone
+        expr: >-
+          topk by (job) (1, last_over_time(overlane:server_seen:timestamp[7d]) unless on (job, instance) up)
+          and on (job) (max_over_time(overlane:servers:settled[7d])
+            unless max_over_time(overlane:servers:settled[7d]) <= overlane:servers:count)
+        for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: The server has left service discovery, and no other has replaced it.
+          what_to_do: "Find out why its pod or address has gone, and start it again. If it was retired, silence this alert; it ends after seven days."
       - alert: OverlaneDiskFull
         expr: max without (check, severity, nature) (overlane_problems{check=~"disk|room",severity="bad"})
         for: 1m
@@ -165,7 +184,9 @@ groups:
           summary: A sent message has been pending for over a day, or for five days to an offline destination.
           what_to_do: "`overlane doctor` names the destination and the cause. Do not resend."
       - alert: OverlaneMessagesExpired
-        expr: overlane_outbox_expired_bytes > (last_over_time(overlane_outbox_expired_bytes[7d] offset 1h) or overlane_outbox_expired_bytes * 0)
+        expr: >-
+          overlane_outbox_expired_bytes > min_over_time(overlane_outbox_expired_bytes[1h])
+          or overlane_outbox_expired_bytes > (last_over_time(overlane_outbox_expired_bytes[7d] offset 1h) or overlane_outbox_expired_bytes * 0)
         labels: { severity: ticket }
         annotations:
           summary: Sent messages expired or stayed unconfirmed, and may not have arrived.
@@ -241,7 +262,7 @@ groups:
         annotations:
           summary: The subscription {{ $labels.subscription }} has missed posts ({{ $labels.reason }}).
           what_to_do: "`overlane doctor` has the count and the remedy."
-      # The last three rules cover every check that has no rule of its own, including those of later releases.
+      # The last three alerts cover every check that has no rule of its own, including those of later releases.
       - alert: OverlaneUnhealthy
         expr: overlane_healthy == 0 unless on (instance) ALERTS{alertname=~"Overlane.*",severity="page",alertstate="firing"}
         for: 5m
@@ -259,11 +280,16 @@ groups:
         annotations:
           summary: 'The check "{{ $labels.check }}" has found a problem for half an hour.'
           what_to_do: "`overlane doctor` gives the cause and the remedy."
-      # These problems stay in the list after their cause has gone, so the alert lasts only an hour.
+      # A problem's series ends both when it clears and when the node sleeps. This one is 0 only in the first case.
+      - record: overlane:incidents:count
+        expr: >-
+          max without (severity, nature) (overlane_problems{nature="past",check!~"copies|expired|refused|skipped"})
+          or (last_over_time(overlane:incidents:count[7d]) * 0 and on (job, instance) (up == 1 or overlane_healthy))
+      # These problems stay in the list after their cause has gone, so the alert lasts only an hour from each incident.
       - alert: OverlaneIncident
         expr: >-
-          max without (severity, nature) (overlane_problems{nature="past",check!~"copies|expired|refused|skipped"}
-            unless last_over_time(overlane_problems[7d] offset 1h))
+          overlane:incidents:count > min_over_time(overlane:incidents:count[1h])
+          or overlane:incidents:count > (last_over_time(overlane:incidents:count[7d] offset 1h) or overlane:incidents:count * 0)
         labels: { severity: ticket }
         annotations:
           summary: 'The check "{{ $labels.check }}" has found that something was lost or went wrong.'
