@@ -232,11 +232,6 @@ impl BacklogReport {
             format!("{to} is linked but has taken nothing for {seconds} s ({cause})")
         })
     }
-
-    /// Whether it waits for something other than an offline or full destination, which is ordinary.
-    pub(super) fn is_stuck(&self) -> bool {
-        self.problem.as_deref() == Some("delivery/no_answer") && self.oldest_age_ms > SILENCE_MAX_MS
-    }
 }
 
 impl From<Depth> for DepthReport {
@@ -371,25 +366,7 @@ mod tests {
                 problem: problem.map(str::to_owned),
             };
             assert_eq!(backlog(59_999).stall_warning(), None);
-            assert!(backlog(60_000).stall_warning().is_some() && !backlog(60_000).is_stuck());
+            assert!(backlog(60_000).stall_warning().is_some());
         }
-    }
-
-    #[test]
-    fn only_a_long_silence_or_a_divergence_is_stuck() {
-        let is_stuck = |problem: &str, oldest_age_ms| {
-            let backlog = BacklogReport {
-                to: String::new(),
-                messages: 1,
-                oldest_age_ms,
-                stalled_ms: 0,
-                problem: Some(problem.to_owned()),
-            };
-            backlog.is_stuck()
-        };
-        assert!(!is_stuck("delivery/no_answer", SILENCE_MAX_MS));
-        assert!(is_stuck("delivery/no_answer", SILENCE_MAX_MS + 1));
-        assert!(!is_stuck("delivery/offline", u64::MAX));
-        assert!(!is_stuck("delivery/receiver_full", u64::MAX));
     }
 }

@@ -13,7 +13,7 @@ use utoipa::ToSchema;
 
 use crate::home::Backup;
 
-use super::checks::Step;
+use super::checks::{CheckReport, Step};
 use super::names::FaultName;
 use super::{GroupProblem, GroupWarning, ModeName, RoleReport};
 
@@ -207,6 +207,7 @@ pub struct HealthReport {
     pub group_warnings: Vec<GroupWarning>,
     /// Every warning and failure of `GET /v1/checks`, most severe first. Most leave the node healthy.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(value_type = Vec<CheckReport>)]
     pub problems: Vec<Step>,
 }
 

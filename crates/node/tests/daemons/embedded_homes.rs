@@ -278,7 +278,7 @@ async fn the_dashboard_lists_the_problems_of_an_embedded_node() {
     eventually(|| node.links().is_empty() && node.peers()[0].last_error.is_some());
     assert_eq!(
         problems().await,
-        ["bad peers", "warning links", "warning parked"]
+        ["bad peers", "warning parked", "warning links"]
     );
 }
 

@@ -116,9 +116,9 @@ fn cli_leaf_reports_a_full_gateway() {
     let mut second = Host::init(&[]);
     second.start(&["--leaf"]);
     second.cannot_join(&gateway.invite(&[]), "leaf/full");
-    for (host, health_code) in [(&gateway, 0), (&second, 1)] {
+    for host in [&gateway, &second] {
         let [doctor, health] = ["doctor", "health"].map(|it| host.place.overlane([it]));
-        assert_eq!(health.code, health_code, "{health:?}");
+        assert_eq!(health.code, 0, "{health:?}");
         for shown in [doctor, health] {
             let named = shown.out.contains("leaves.max") && shown.out.contains("leaf/full");
             assert!(named, "{shown:?}");

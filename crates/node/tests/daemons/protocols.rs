@@ -120,7 +120,7 @@ fn a_node_that_dials_an_old_server_names_it_everywhere() {
     let remedy = format!("upgrade {did} to Overlane {RELEASE}");
     eventually(|| {
         let health = node.place.overlane(["health", "--json"]);
-        health.code == 1 && health.out.contains(&remedy)
+        health.code == 0 && health.out.contains(&remedy)
     });
     let doctor = node.place.overlane(["doctor", "--json"]);
     let entries = Vec::from_iter(doctor.out.lines().filter(|step| step.contains(&remedy)));

@@ -1,7 +1,7 @@
 //! Access that a restore may have brought back or that a subscription keeps, and groups whose rosters are stuck.
 
 use super::words::{declaration, list, to_do};
-use super::{DAY_MS, Facts, Finding, Step};
+use super::{DAY_MS, Facts, Severity, Step};
 use crate::api::{AppReport, GroupReport, counted, instant};
 use crate::home::RestoreReview;
 
@@ -17,11 +17,11 @@ pub(super) fn suspension(facts: &Facts) -> Option<Step> {
         let found = "access is suspended after a restore (policy/suspended)";
         Step::good(SUSPENSION, "check that the node serves others", found)
             .but(
-                Finding::Bad,
+                Severity::Unhealthy,
                 "messages and posts wait, and shares, objects and applications' tokens do not work",
                 format!("revoke any access that has come back, then run {confirm}"),
             )
-            .fails_health(format!(
+            .in_brief(format!(
                 "access is suspended after a restore, until {confirm}"
             ))
     })
@@ -61,7 +61,7 @@ fn outside_subscriptions(app: &AppReport, overlane: &str) -> Option<Step> {
         declaration(app, overlane)
     );
     Some(step.but(
-        Finding::Warning,
+        Severity::Warning,
         "its token still reads new posts of those groups",
         next,
     ))
@@ -70,15 +70,6 @@ fn outside_subscriptions(app: &AppReport, overlane: &str) -> Option<Step> {
 fn roster(group: &GroupReport, facts: &Facts) -> Option<Step> {
     let step = |found: String| Step::good("groups", "check each group's roster", found);
     let mut errors = group.courses.iter().filter_map(|it| it.error.as_deref());
-    let divergence = errors
-        .clone()
-        .find(|code| *code == "group/diverged")
-        .map(|code| {
-            format!(
-                "the rosters of group {} have diverged ({code})",
-                group.group
-            )
-        });
     let stuck = errors.find_map(|code| match code {
         "group/diverged" => Some((code, "its rosters have diverged")),
         "group/member_key_unknown" => Some((code, "this node has no current key")),
@@ -87,10 +78,7 @@ fn roster(group: &GroupReport, facts: &Facts) -> Option<Step> {
     if let Some((code, cause)) = stuck {
         let step = step(format!("group {}: {cause} ({code})", group.name));
         let meaning = "members may be unable to post, or to read each other's new posts";
-        return Some(
-            step.but(Finding::Bad, meaning, to_do(code, &facts.overlane))
-                .fails_health(divergence),
-        );
+        return Some(step.but(Severity::Warning, meaning, to_do(code, &facts.overlane)));
     }
     let ends_ms = group.roster_ends_ms;
     let is_overdue = (1..facts.now_ms.saturating_add(ROSTER_OVERDUE_MS)).contains(&ends_ms);
@@ -100,7 +88,7 @@ fn roster(group: &GroupReport, facts: &Facts) -> Option<Step> {
             "group {name}: the owner has not renewed its roster, which ends {ends}"
         ))
         .but(
-            Finding::Warning,
+            Severity::Warning,
             "the group keeps working, but nobody can join after that",
             "bring the owner's node online".to_owned(),
         )
@@ -157,7 +145,7 @@ fn restored(facts: &Facts, review: &RestoreReview) -> Vec<Step> {
     let steps = kinds.into_iter().filter_map(|(found, remedy)| {
         let step = Step::good("access", "look for an unconfirmed restore", found?);
         let next = format!("{remedy}; when all is right, `{overlane} restore --confirm`");
-        Some(step.but(Finding::Warning, meaning.as_str(), next))
+        Some(step.but(Severity::Warning, meaning.as_str(), next))
     });
     steps.collect()
 }
@@ -173,7 +161,7 @@ fn untagged(facts: &Facts) -> Option<Step> {
         let found = format!("members without tags: {}", list(dids, ", "));
         let overlane = &facts.overlane;
         Step::good("tags", "look for tags that a restore has lost", found).but(
-            Finding::Warning,
+            Severity::Warning,
             "`send --tag` leaves them out; tags given since the backup are lost",
             format!("`{overlane} contact tag DID TAG`, or `member adopt ID --tag TAG` for all members of a shared ticket; when all is right, `{overlane} restore --confirm`"),
         )

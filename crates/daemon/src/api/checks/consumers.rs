@@ -1,7 +1,7 @@
 //! Checks the consumers and their running jobs.
 
 use super::words::{holder, span, to_do};
-use super::{Facts, Finding, Running, Step};
+use super::{Facts, Running, Severity, Step};
 use crate::api::counted;
 
 /// A job of this age suggests that its handler hangs.
@@ -28,11 +28,11 @@ pub(super) fn check(facts: &Facts, running: &Running) -> Option<Step> {
     if let Some(cause) = &report.at_limit {
         Some(
             step.but(
-                Finding::Bad,
+                Severity::Unhealthy,
                 cause.message.as_str(),
                 to_do(&cause.error, overlane),
             )
-            .fails_health(cause.message.clone()),
+            .in_brief(cause.message.clone()),
         )
     } else if let Some(job) = report.running.iter().find(|job| job.suspect) {
         let meaning = format!(
@@ -40,12 +40,12 @@ pub(super) fn check(facts: &Facts, running: &Running) -> Option<Step> {
             job.id
         );
         let next = "read its consumer's log; a message that keeps crashing is parked".to_owned();
-        Some(step.but(Finding::Warning, meaning, next))
+        Some(step.but(Severity::Warning, meaning, next))
     } else if oldest.is_some_and(|job| job.age_ms >= JOB_WARNING_MS) {
         let meaning = "its handler may hang, and no other consumer gets the message meanwhile";
         let next =
             format!("`{overlane} queue list`; restart that consumer, and give it a time limit");
-        Some(step.but(Finding::Warning, meaning, next))
+        Some(step.but(Severity::Warning, meaning, next))
     } else {
         (report.total_consumers > 0).then_some(step)
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::words::{
     backlog, declaration, depth, list, meaning, move_or_cancel, of_app, span, to_do,
 };
-use super::{Facts, Finding, Nature, Step};
+use super::{Facts, Severity, Step};
 use crate::api::{AppReport, BacklogReport, DeliveryReport, DepthReport, FailingReport, counted};
 
 const OUTBOX_WARNING_PERCENT: u64 = 80;
@@ -83,8 +83,8 @@ fn failed(report: &DeliveryReport, overlane: &str) -> Option<Step> {
     );
     let meaning = "no message is accepted, received or handed to a consumer";
     Some(
-        step.but(Finding::Bad, meaning, to_do(&cause.error, overlane))
-            .fails_health(cause.message.clone()),
+        step.but(Severity::Unhealthy, meaning, to_do(&cause.error, overlane))
+            .in_brief(cause.message.clone()),
     )
 }
 
@@ -94,7 +94,7 @@ fn daily_keys(report: &DeliveryReport) -> Option<Step> {
     let step = Step::good("daily_keys", "save the daily keys", cause);
     let meaning = "messages still arrive, but sealing keys are neither replaced nor erased";
     let next = "free some space, or make the home writable; the node retries by itself".to_owned();
-    Some(step.but(Finding::Warning, meaning, next).in_brief(brief))
+    Some(step.but(Severity::Warning, meaning, next).in_brief(brief))
 }
 
 fn reaches(depth: &DepthReport, percent: u64) -> bool {
@@ -117,7 +117,7 @@ fn outbox(report: &DeliveryReport, facts: &Facts) -> Step {
         facts.argument(largest.map_or("PEER", |backlog| &backlog.to))
     );
     step.but(
-        Finding::Warning,
+        Severity::Warning,
         meaning,
         to_do("delivery/outbox_full", &facts.overlane).map(|next| next.replace("--to PEER", &to)),
     )
@@ -145,30 +145,19 @@ fn problems(destinations: &[BacklogReport], facts: &Facts) -> Vec<Step> {
         // The remedy names the destination that has waited longest.
         let peer = format!("doctor peer {}", waiting.first().map_or("DID", |it| &it.to));
         let next = next.map(|it| it.replace("doctor peer DID", &peer));
-        let stuck = waiting
-            .iter()
-            .find(|backlog| backlog.is_stuck())
-            .map(|backlog| {
-                format!(
-                    "messages to {} are stuck ({code}); run `overlane doctor`",
-                    backlog.to
-                )
-            });
         let stall = stall_warning(&waiting);
         // Messages to an offline destination only wait, and an old backlog has an alert of its own.
         let is_fault = stall.is_some() || matches!(code, REMOVED | "delivery/refused");
-        let nature = if is_fault {
-            Nature::Fault
+        let severity = if is_fault {
+            Severity::Warning
         } else {
-            Nature::Routine
+            Severity::Routine
         };
         let backlogs = waiting.into_iter().map(backlog);
         let found = format!("{} ({code})", list(backlogs, "; "));
         Step::good("delivery", "check pending messages", found)
-            .but(Finding::Warning, meaning(code).unwrap_or(code), next)
-            .of_nature(nature)
+            .but(severity, meaning(code).unwrap_or(code), next)
             .in_brief(stall)
-            .fails_health(stuck)
     };
     by_code.into_iter().map(step).collect()
 }
@@ -215,10 +204,7 @@ fn expired(report: &DeliveryReport, facts: &Facts) -> Option<Step> {
     let meaning = "they may not have arrived; unless they had a time to live of their own, their bodies stay until \
                    you retry or discard them, or pending messages or the disk need the room";
     let step = Step::good("expired", "look for expired messages", list(found, "; "));
-    Some(
-        step.but(Finding::Warning, meaning, next.join("; "))
-            .of_nature(Nature::Past),
-    )
+    Some(step.but(Severity::Past, meaning, next.join("; ")))
 }
 
 fn lost(report: &DeliveryReport, overlane: &str) -> Option<Step> {
@@ -232,10 +218,8 @@ fn lost(report: &DeliveryReport, overlane: &str) -> Option<Step> {
         "`{overlane} outbox list --failed`, then send them again with the same --id; they arrive under their \
          first ids, so a consumer can skip those that it has processed"
     );
-    (!report.lost.is_empty()).then(|| {
-        step.but(Finding::Warning, meaning, next)
-            .of_nature(Nature::Past)
-    })
+    let messages = report.lost.iter().map(|loss| loss.messages).sum();
+    (!report.lost.is_empty()).then(|| step.but(Severity::Past, meaning, next).counting(messages))
 }
 
 /// The command for each destination with messages that can be retried.
@@ -277,8 +261,8 @@ fn disk_full(report: &DeliveryReport, overlane: &str) -> Option<Step> {
         let step = Step::good("room", "measure the queues' room on the disk", found);
         let why = "the disk is full or nearly full, so new messages wait: free some space, or \
                    consume or cancel messages";
-        step.but(Finding::Bad, meaning, make_room(report, overlane))
-            .fails_health(why.to_owned())
+        step.but(Severity::Unhealthy, meaning, make_room(report, overlane))
+            .in_brief(why.to_owned())
     })
 }
 
@@ -299,20 +283,18 @@ fn queue(report: &DeliveryReport, overlane: &str) -> Step {
     let step = Step::good("queue", "measure the receive queue", depth(queue));
     if reaches(queue, QUEUE_WARNING_PERCENT) {
         let meaning = "the receive queue is filling up; one sender may use at most half of it";
-        step.but(Finding::Warning, meaning, make_room(report, overlane))
+        step.but(Severity::Warning, meaning, make_room(report, overlane))
     } else if report.retrying > 0 && report.failing.is_empty() {
         let meaning = format!(
             "{} will be retried after a delay; later ones of the same sender and namespace wait too",
             counted(report.retrying, "message")
         );
         let next = format!("`{overlane} queue list` shows why; `queue retry ID` retries at once");
-        step.but(Finding::Warning, meaning, next)
-            .of_nature(Nature::Routine)
+        step.but(Severity::Routine, meaning, next)
     } else if queue.oldest_age_ms >= UNREAD_WARNING_MS && queue.messages > report.parked {
         let meaning = "a message has waited for over an hour; check that a consumer runs";
         // People read their messages late. The queue's age has an alert of its own, for nodes that serve programs.
-        step.but(Finding::Warning, meaning, format!("{overlane} queue list"))
-            .of_nature(Nature::Routine)
+        step.but(Severity::Routine, meaning, format!("{overlane} queue list"))
     } else {
         step
     }
@@ -325,7 +307,7 @@ fn blocked(report: &DeliveryReport, overlane: &str) -> Option<Step> {
         let found = format!("the receive queue is full for {senders}");
         let meaning = "their messages wait in their outboxes; single transactions may be refused";
         Step::good("senders", "look for blocked senders", found).but(
-            Finding::Bad,
+            Severity::Bad,
             meaning,
             make_room(report, overlane),
         )
@@ -352,13 +334,13 @@ fn app(app: &AppReport, overlane: &str) -> Step {
             raise(&larger)
         );
         let brief = format!("the receive queue of the application {name} is full");
-        step.but(Finding::Bad, meaning, next).in_brief(brief)
+        step.but(Severity::Bad, meaning, next).in_brief(brief)
     } else if app.outbox_is_nearly_full() {
         larger.outbox.max_bytes = app.outbox.max_bytes.saturating_mul(2);
         let meaning = "its outbox is full or nearly full; a message that does not fit is refused";
         let next = format!("wait for deliveries, {}", raise(&larger));
         let brief = format!("the outbox of the application {name} is full or nearly full");
-        step.but(Finding::Warning, meaning, next).in_brief(brief)
+        step.but(Severity::Warning, meaning, next).in_brief(brief)
     } else {
         step
     }
@@ -387,14 +369,13 @@ fn failing(report: &DeliveryReport, overlane: &str) -> Option<Step> {
     let next = format!(
         "`{overlane} queue show ID` says why; `queue retry ID` retries at once, and `queue park ID` lets the others pass"
     );
-    let nature = if worst.stuck {
-        Nature::Fault
+    let severity = if worst.stuck {
+        Severity::Warning
     } else {
-        Nature::Routine
+        Severity::Routine
     };
     let step = Step::good("failing", "look for failing messages", found);
-    let step = step.but(Finding::Warning, meaning, next).of_nature(nature);
-    Some(step.in_brief(describe(worst)))
+    Some(step.but(severity, meaning, next).in_brief(describe(worst)))
 }
 
 fn parked(report: &DeliveryReport, overlane: &str) -> Option<Step> {
@@ -409,7 +390,7 @@ fn parked(report: &DeliveryReport, overlane: &str) -> Option<Step> {
         let next = format!(
             "`{overlane} queue list --parked`, then `queue retry ID`, or `ack ID` to delete one"
         );
-        step.but(Finding::Warning, meaning, next)
+        step.but(Severity::Warning, meaning, next)
     })
 }
 
@@ -418,8 +399,8 @@ fn rollbacks(report: &DeliveryReport, overlane: &str) -> impl Iterator<Item = St
         let found = format!("{found} {}", list(nodes.to_vec(), ", "));
         let step = Step::good("rollback", "look for reverted or copied homes", found);
         (!nodes.is_empty()).then(|| {
-            step.but(Finding::Warning, meaning, next)
-                .of_nature(Nature::Past)
+            step.but(Severity::Past, meaning, next)
+                .counting(nodes.len() as u64)
         })
     };
     let own = warning(
@@ -456,7 +437,7 @@ fn unplaced_mail(report: &DeliveryReport) -> Option<Step> {
         "warning: mail from {} could not be queued: run `overlane doctor`",
         counted(senders.len(), "sender")
     );
-    (!senders.is_empty()).then(|| step.but(Finding::Warning, meaning, next).in_brief(brief))
+    (!senders.is_empty()).then(|| step.but(Severity::Warning, meaning, next).in_brief(brief))
 }
 
 fn restore_gaps(report: &DeliveryReport) -> Option<Step> {
@@ -472,10 +453,7 @@ fn restore_gaps(report: &DeliveryReport) -> Option<Step> {
     let next =
         "their senders list them with `outbox list --failed`; ask for any that were not processed"
             .to_owned();
-    Some(
-        step.but(Finding::Warning, meaning, next)
-            .of_nature(Nature::Past),
-    )
+    Some(step.but(Severity::Past, meaning, next).counting(*gaps))
 }
 
 fn skipped(report: &DeliveryReport, facts: &Facts) -> Option<Step> {
@@ -497,10 +475,7 @@ fn skipped(report: &DeliveryReport, facts: &Facts) -> Option<Step> {
         "on the sender, `overlane outbox list --failed`, then `outbox retry --to {} --unconfirmed`{MAY_REPEAT}",
         own_name(facts).as_deref().unwrap_or("PEER")
     );
-    (!report.skipped.is_empty()).then(|| {
-        step.but(Finding::Warning, meaning, next)
-            .of_nature(Nature::Past)
-    })
+    (!report.skipped.is_empty()).then(|| step.but(Severity::Past, meaning, next))
 }
 
 /// How other members name this node.
@@ -527,15 +502,30 @@ fn undated_expiries(report: &DeliveryReport, overlane: &str) -> Option<Step> {
     let meaning = "if the clock was behind then, its correction has counted as downtime";
     let next =
         format!("`{overlane} outbox list --failed`, then `outbox retry ID` for those still wanted");
-    Some(
-        step.but(Finding::Warning, meaning, next)
-            .of_nature(Nature::Past),
-    )
+    Some(step.but(Severity::Past, meaning, next).counting(*messages))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_destinations_trouble_is_at_most_a_warning() {
+        let codes = super::super::words::catalogue().map(|entry| Some(entry.code.to_owned()));
+        for problem in codes.chain([None]) {
+            let backlog = BacklogReport {
+                to: "09".repeat(20),
+                messages: 1,
+                oldest_age_ms: 86_400_000,
+                stalled_ms: 86_400_000,
+                problem,
+            };
+            let facts = Facts::new(&crate::home::Home::at("unused"), "overlane");
+            let steps = problems(&[backlog], &facts);
+            let severities = Vec::from_iter(steps.iter().map(|step| step.severity));
+            assert_eq!(severities, [Severity::Warning], "{steps:?}");
+        }
+    }
 
     #[test]
     fn nearly_full_or_unread_queues_get_a_warning() {
@@ -547,10 +537,7 @@ mod tests {
             let mut facts = Facts::new(&crate::home::Home::at("unused"), "overlane");
             facts.stopped_queues = Some(report);
             let steps = steps(&facts).into_iter();
-            steps
-                .filter(|it| it.finding == Finding::Warning)
-                .map(|it| it.step)
-                .collect()
+            steps.filter(Step::is_problem).map(|it| it.step).collect()
         };
         assert!(warnings(799, 399, 3_599_999).is_empty());
         assert_eq!(warnings(800, 0, 0), ["outbox"]);

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::words::{describe_doubts, doubts_remedy, list, span, to_do};
-use super::{DAY_MS, Facts, Finding, Nature, Running, Step};
+use super::{DAY_MS, Facts, Running, Severity, Step};
 use crate::api::{
     InvitationReport, MemberReport, OverlayReport, RefusedNodeReport, counted, instant,
 };
@@ -108,7 +108,7 @@ fn absent(facts: &Facts, report: &OverlayReport) -> Option<Step> {
             facts.overlane
         );
         let step = Step::good("absent", "look for members that are long gone", found);
-        step.but(Finding::Warning, meaning, next).of_nature(Nature::Routine)
+        step.but(Severity::Routine, meaning, next)
     })
 }
 
@@ -116,8 +116,7 @@ fn doubtful_names(facts: &Facts) -> Option<Step> {
     let found = describe_doubts(&facts.contacts, |_, _| true)?;
     let step = Step::good("names", "look for names that members only claim", found);
     let meaning = "a message to such a name may reach the wrong device";
-    let step = step.but(Finding::Warning, meaning, doubts_remedy(&facts.overlane));
-    Some(step.of_nature(Nature::Routine))
+    Some(step.but(Severity::Routine, meaning, doubts_remedy(&facts.overlane)))
 }
 
 fn refused(code: &str, nodes: &[&RefusedNodeReport], overlane: &str) -> Step {
@@ -148,14 +147,12 @@ fn refused(code: &str, nodes: &[&RefusedNodeReport], overlane: &str) -> Step {
     };
     let meaning = "this node has refused their links in the last day, so their messages wait";
     // Refusing a removed member is the purpose of its removal.
-    let nature = if code == REMOVED {
-        Nature::Routine
+    let severity = if code == REMOVED {
+        Severity::Routine
     } else {
-        Nature::Past
+        Severity::Past
     };
-    Step::good("refused", "look for refused nodes", found)
-        .but(Finding::Warning, meaning, next)
-        .of_nature(nature)
+    Step::good("refused", "look for refused nodes", found).but(severity, meaning, next)
 }
 
 fn ticket(issued: &InvitationReport, overlane: &str) -> Option<Step> {
@@ -179,5 +176,5 @@ fn ticket(issued: &InvitationReport, overlane: &str) -> Option<Step> {
         "check the shared tickets",
         format!("the shared ticket {id} {end}"),
     );
-    Some(step.but(Finding::Warning, meaning, next))
+    Some(step.but(Severity::Warning, meaning, next))
 }

@@ -1,7 +1,7 @@
 //! Checks for posts and subscriptions that are stuck or lost.
 
 use super::words::{HOSTS_REMOVED, how_to_leave, shell_word, to_do};
-use super::{Facts, Finding, Nature, Running, Step};
+use super::{Facts, Running, Severity, Step};
 use crate::api::groups::problems::{AT_LIMIT, UNSHARED, UNSHARED_REMOVAL};
 use crate::api::{GroupProblem, GroupProblemKind};
 
@@ -13,44 +13,43 @@ pub(super) fn steps(facts: &Facts, running: &Running) -> Vec<Step> {
     let steps = problems.filter_map(|problem| step(problem, &facts.overlane));
     let warnings = running.group_warnings.iter().map(|warning| {
         let remedy = to_do(&warning.code, &facts.overlane);
-        let (meaning, nature) = match warning.code.as_str() {
+        let (meaning, severity) = match warning.code.as_str() {
             UNSHARED_REMOVAL => (
                 "a removed account can still read new posts at the other hosts",
-                Nature::Fault,
+                Severity::Warning,
             ),
             // The other host may be a laptop that sleeps.
             UNSHARED => (
                 "the members of the other hosts lack them until one confirms them",
-                Nature::Routine,
+                Severity::Routine,
             ),
             AT_LIMIT => (
                 "the host deletes nothing, and takes no posts from authors who have used their share",
-                Nature::Fault,
+                Severity::Warning,
             ),
-            _ => ("it holds up no post", Nature::Routine),
+            _ => ("it holds up no post", Severity::Routine),
         };
         Step::good("groups", TRIED, &warning.message)
-            .but(Finding::Warning, meaning, remedy)
-            .of_nature(nature)
+            .but(severity, meaning, remedy)
             .in_brief(warning.message.clone())
     });
     steps.chain(warnings).collect()
 }
 
-fn nature(problem: &GroupProblem) -> Nature {
+/// No problem of one group makes the node unhealthy: its owner, or any author, could otherwise take a server from everybody.
+fn severity(problem: &GroupProblem) -> Severity {
     use GroupProblemKind as Kind;
     match problem.kind {
-        Kind::HostsGone if problem.code.as_deref() == Some(HOSTS_REMOVED) => Nature::Fault,
+        Kind::HostsGone if problem.code.as_deref() == Some(HOSTS_REMOVED) => Severity::Warning,
         // A host, an author or the owner may be a laptop that sleeps.
         Kind::HostsGone | Kind::Unsent | Kind::Held | Kind::KeyAwaited | Kind::Confined => {
-            Nature::Routine
+            Severity::Routine
         }
-        Kind::Refused | Kind::Gap | Kind::SubscriptionMissed => Nature::Past,
-        Kind::Diverged
-        | Kind::Removed
-        | Kind::NoRoom
-        | Kind::SubscriptionStuck
-        | Kind::SubscriptionBehind => Nature::Fault,
+        Kind::Refused | Kind::Gap | Kind::SubscriptionMissed => Severity::Past,
+        Kind::Diverged | Kind::Removed | Kind::NoRoom | Kind::SubscriptionBehind => {
+            Severity::Warning
+        }
+        Kind::SubscriptionStuck => Severity::Bad,
     }
 }
 
@@ -128,13 +127,6 @@ fn step(problem: &GroupProblem, overlane: &str) -> Option<Step> {
             Some("bring the owner or the post's author online".to_owned()),
         ),
     };
-    let finding = match problem.is_failure {
-        true => Finding::Bad,
-        false => Finding::Warning,
-    };
-    let step = Step::good("groups", TRIED, &problem.message).but(finding, meaning, next);
-    let step = step
-        .of_nature(nature(problem))
-        .in_brief(problem.message.clone());
-    Some(step.fails_health(problem.is_failure.then(|| problem.message.clone())))
+    let step = Step::good("groups", TRIED, &problem.message).but(severity(problem), meaning, next);
+    Some(step.in_brief(problem.message.clone()))
 }

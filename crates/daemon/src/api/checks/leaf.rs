@@ -1,7 +1,7 @@
 //! Whether a leaf is reachable, and whether a ring node lacks links to its neighbours or refuses leaves.
 
 use super::words::{role_summary, to_do};
-use super::{Facts, Finding, Nature, Running, Step, peers};
+use super::{Facts, Running, Severity, Step, peers};
 use crate::api::{LeafReport, NeighbourReport, RoleReport, StatusReport, counted};
 
 /// The node's position in the ring or its registration as a leaf, and its limit on leaves.
@@ -24,20 +24,22 @@ fn registration(status: &StatusReport, leaf: &LeafReport, overlane: &str) -> Ste
         .first()
         .and_then(|cause| to_do(&cause.error, overlane));
     match (&leaf.gateway, leaf.registrars.is_empty()) {
-        // A device is often offline, so only a refusal makes it unhealthy.
-        (None, _) => step
-            .but(
-                Finding::Warning,
-                "a leaf needs a link to a ring node to send and receive",
-                next,
-            )
-            .of_nature(Nature::Routine)
-            .in_brief("this leaf has no gateway, so its messages wait".to_owned())
-            .fails_health(peers::refusal(status)),
+        (None, _) => {
+            let meaning = "a leaf needs a link to a ring node to send and receive";
+            // A device is often offline, so only a refusal raises an alert.
+            let (severity, brief) = match peers::refusal(status) {
+                Some(refusal) => (Severity::Warning, refusal),
+                None => (
+                    Severity::Routine,
+                    "this leaf has no gateway, so its messages wait".to_owned(),
+                ),
+            };
+            step.but(severity, meaning, next).in_brief(brief)
+        }
         (_, true) => {
             let meaning =
                 "this leaf can send, but only the nodes that it is linked to can reach it";
-            step.but(Finding::Warning, meaning, next)
+            step.but(Severity::Warning, meaning, next)
         }
         (_, false) => step,
     }
@@ -51,20 +53,16 @@ fn neighbours(status: &StatusReport, overlane: &str) -> Step {
     let step = Step::good("ring", "list the ring neighbours", found);
     match (status.links.is_empty(), unreached) {
         (false, 0) => step,
-        (true, _) => step
-            .but(
-                Finding::Warning,
-                "without a link, no other node is reachable",
-                None,
-            )
-            .of_nature(Nature::Routine),
-        (false, _) => step
-            .but(
-                Finding::Warning,
-                "the ring usually repairs itself within a minute",
-                format!("{} peer list", overlane),
-            )
-            .of_nature(Nature::Routine),
+        (true, _) => step.but(
+            Severity::Routine,
+            "without a link, no other node is reachable",
+            None,
+        ),
+        (false, _) => step.but(
+            Severity::Routine,
+            "the ring usually repairs itself within a minute",
+            format!("{} peer list", overlane),
+        ),
     }
 }
 
@@ -99,7 +97,7 @@ fn unlinkable(role: &RoleReport, overlane: &str) -> Option<Step> {
         _ => return Some(step),
     };
     Some(
-        step.but(Finding::Warning, meaning, next)
+        step.but(Severity::Warning, meaning, next)
             .in_brief(brief.map(str::to_owned)),
     )
 }
@@ -127,5 +125,5 @@ fn limit(role: &RoleReport, overlane: &str) -> Option<Step> {
     );
     let step = Step::good("leaves", tried, format!("{found}; refusing more ({code})"));
     let brief = format!("further nodes are refused ({code}): see leaves.max");
-    Some(step.but(Finding::Warning, meaning, next).in_brief(brief))
+    Some(step.but(Severity::Warning, meaning, next).in_brief(brief))
 }

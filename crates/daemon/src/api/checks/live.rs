@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::words::{list, meaning, to_do};
-use super::{Facts, Finding, Nature, Running, Step};
+use super::{Facts, Running, Severity, Step};
 
 /// One warning for each cause. They raise no alert, because a team may mix releases, and a member may refuse another.
 pub(super) fn steps(facts: &Facts, running: &Running) -> Vec<Step> {
@@ -18,8 +18,7 @@ pub(super) fn steps(facts: &Facts, running: &Running) -> Vec<Step> {
         let tried = "check the recent destinations of live messages";
         let cause = meaning(code).unwrap_or(code);
         Step::good("live", tried, found.clone())
-            .but(Finding::Warning, cause, to_do(code, &facts.overlane))
-            .of_nature(Nature::Routine)
+            .but(Severity::Routine, cause, to_do(code, &facts.overlane))
             .in_brief(found)
     };
     destinations.into_iter().map(step).collect()

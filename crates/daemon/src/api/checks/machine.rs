@@ -6,7 +6,7 @@ use overlane_core::Coded;
 use overlane_link::socket::{RECEIVE_BUFFER_WANTED_BYTES, granted_receive_buffer_bytes};
 
 use super::words::{size, to_do};
-use super::{Facts, Finding, Nature, Running, Step};
+use super::{Facts, Running, Severity, Step};
 use crate::home::{Home, StoreName};
 
 /// The most files of one store whose dates are read. A store may have a file for each stream.
@@ -27,6 +27,13 @@ const SETTING: &str = match cfg!(target_os = "linux") {
     false => "kern.ipc.maxsockbuf",
 };
 
+pub(super) fn steps(facts: &Facts, running: &Running) -> Vec<Step> {
+    let mut steps = vec![disk(&facts.home), running_clock(facts, running)];
+    steps.extend(of_machine(&facts.home));
+    steps.extend(deleted_stores(facts));
+    steps
+}
+
 /// The warnings about the file system and the system's settings.
 pub fn of_machine(home: &Home) -> Vec<Step> {
     let mut steps = Vec::new();
@@ -39,15 +46,15 @@ pub fn of_machine(home: &Home) -> Vec<Step> {
 }
 
 /// One step for each store whose directory was deleted. An idle store does not notice that by itself.
-pub(super) fn deleted_stores(facts: &Facts) -> Vec<Step> {
+fn deleted_stores(facts: &Facts) -> Vec<Step> {
     let check = |store: &StoreName| {
         let error = facts.home.check_present(*store).err()?;
         let found = format!("{error} ({})", error.code());
         let next = to_do(error.code(), &facts.overlane);
         let step = Step::good(store.name(), "check that the store exists", found);
         Some(
-            step.but(Finding::Bad, "its data is lost", next)
-                .fails_health(error.to_string()),
+            step.but(Severity::Unhealthy, "its data is lost", next)
+                .in_brief(error.to_string()),
         )
     };
     StoreName::ALL.iter().filter_map(check).collect()
@@ -63,7 +70,7 @@ pub fn disk(home: &Home) -> Step {
             format!("cannot measure the free space: {cause}"),
         )
         .but(
-            Finding::Warning,
+            Severity::Warning,
             "the disk could fill up without warning",
             None,
         ),
@@ -77,11 +84,11 @@ fn room(tried: String, free: u64) -> Step {
     match free {
         ..FREE_NEEDED_BYTES => {
             let meaning = "the disk is full: new messages wait, and queued ones can still be read";
-            step.but(Finding::Bad, meaning, next)
+            step.but(Severity::Unhealthy, meaning, next)
         }
         FREE_NEEDED_BYTES..FREE_WANTED_BYTES => {
             let meaning = "new messages wait when the disk is full; no data is lost";
-            step.but(Finding::Warning, meaning, next)
+            step.but(Severity::Warning, meaning, next)
         }
         _ => step,
     }
@@ -114,17 +121,17 @@ pub fn clock(home: &Home) -> Step {
             );
             let meaning = "this node and its peers may reject each other's messages";
             let next = "synchronise this machine's clock with NTP";
-            Step::good("clock", tried, found).but(Finding::Bad, meaning, next.to_owned())
+            Step::good("clock", tried, found).but(Severity::Bad, meaning, next.to_owned())
         }
     }
 }
 
 /// Like [`clock`], for a running node, whose linked peers are better evidence than its files.
-pub(super) fn running_clock(facts: &Facts, running: &Running) -> Step {
+fn running_clock(facts: &Facts, running: &Running) -> Step {
     let step = clock(&facts.home);
     let peers = super::running::clocks(&running.status);
     // A clock that was ahead and has been corrected leaves files in the future, and needs no remedy.
-    if step.finding != Finding::Good && peers.is_some_and(|peers| peers.finding == Finding::Good) {
+    if step.is_problem() && peers.is_some_and(|peers| !peers.is_problem()) {
         let found = format!("{}, but agrees with the linked peers", step.found);
         return Step::good("clock", step.tried, found);
     }
@@ -148,9 +155,11 @@ fn volatile(home: &Home) -> Option<Step> {
     let meaning = "a reboot erases it, with its queued messages and replay records";
     let next = "stop the node and move the whole home to a disk".to_owned();
     Some(
-        Step::good("filesystem", "check that the home survives a reboot", found)
-            .but(Finding::Warning, meaning, next)
-            .of_nature(Nature::Advice),
+        Step::good("filesystem", "check that the home survives a reboot", found).but(
+            Severity::Advice,
+            meaning,
+            next,
+        ),
     )
 }
 
@@ -167,7 +176,7 @@ fn unencrypted(home: &Home) -> Option<Step> {
     let next = "start or restart the node, with free space for a copy of the queue store";
     let step = Step::good("encryption", tried, found);
     home.queues_need_encryption()
-        .then(|| step.but(Finding::Warning, meaning, next.to_owned()))
+        .then(|| step.but(Severity::Warning, meaning, next.to_owned()))
 }
 
 /// A warning if the system grants a smaller receive buffer than a link asks for.
@@ -186,8 +195,8 @@ fn limited(granted_bytes: usize) -> Option<Step> {
         2 * wanted
     };
     let next = format!("as root, run `sysctl -w {SETTING}={value}`; then restart the node");
-    let step = Step::good("socket", tried, found).but(Finding::Warning, meaning, next);
-    (granted_bytes < wanted).then(|| step.of_nature(Nature::Advice))
+    (granted_bytes < wanted)
+        .then(|| Step::good("socket", tried, found).but(Severity::Advice, meaning, next))
 }
 
 #[cfg(test)]
@@ -196,11 +205,11 @@ mod tests {
 
     #[test]
     fn low_disk_space_warns_and_none_fails() {
-        let finding = |free| room(String::new(), free).finding;
-        assert_eq!(finding(0), Finding::Bad);
-        assert_eq!(finding(FREE_NEEDED_BYTES - 1), Finding::Bad);
-        assert_eq!(finding(FREE_NEEDED_BYTES), Finding::Warning);
-        assert_eq!(finding(FREE_WANTED_BYTES), Finding::Good);
+        let severity = |free| room(String::new(), free).severity;
+        assert_eq!(severity(0), Severity::Unhealthy);
+        assert_eq!(severity(FREE_NEEDED_BYTES - 1), Severity::Unhealthy);
+        assert_eq!(severity(FREE_NEEDED_BYTES), Severity::Warning);
+        assert_eq!(severity(FREE_WANTED_BYTES), Severity::Good);
     }
 
     #[cfg(target_os = "linux")]
@@ -208,7 +217,7 @@ mod tests {
     fn the_setting_is_named_only_when_it_limits() {
         assert_eq!(limited(RECEIVE_BUFFER_WANTED_BYTES), None);
         let step = limited(212_992).unwrap();
-        assert_eq!(step.finding, Finding::Warning);
+        assert_eq!(step.severity, Severity::Advice);
         assert!(step.found.contains("net.core.rmem_max") && step.found.contains("208"));
         assert!(
             step.next

@@ -1,7 +1,7 @@
 //! Checks of mail: its holders, custody, and what was lost or declined.
 
 use super::words::{is_full, mailbox_full, to_do};
-use super::{Facts, Finding, Nature, Running, Step};
+use super::{Facts, Running, Severity, Step};
 use crate::api::{InboxReport, StatusReport, counted};
 
 /// A failed mail store has its step among the stores.
@@ -38,16 +38,12 @@ fn holders(report: &InboxReport, status: &StatusReport) -> Step {
     );
     if all == 0 && !is_collector {
         let meaning = "no other node stores mail for this one while it is offline";
-        return step
-            .but(Finding::Warning, meaning, None)
-            .of_nature(Nature::Routine);
+        return step.but(Severity::Routine, meaning, None);
     }
     if drained < all {
         let meaning =
             "a holder has not answered and may still have mail; the node retries every minute";
-        return step
-            .but(Finding::Warning, meaning, None)
-            .of_nature(Nature::Routine);
+        return step.but(Severity::Routine, meaning, None);
     }
     step
 }
@@ -67,7 +63,7 @@ fn custody(report: &InboxReport, overlane: &str) -> Step {
     match is_full(report) {
         true => {
             let meaning = mailbox_full(report);
-            step.but(Finding::Warning, meaning, take)
+            step.but(Severity::Warning, meaning, take)
         }
         false if held > 0 => Step {
             next: Some(take),
@@ -91,8 +87,8 @@ fn lost(status: &StatusReport, overlane: &str) -> Option<Step> {
     );
     Some(
         Step::good("lost", "count unusable mail", found)
-            .but(Finding::Warning, meaning, next)
-            .of_nature(Nature::Past),
+            .but(Severity::Past, meaning, next)
+            .counting(*mails),
     )
 }
 
@@ -104,8 +100,10 @@ fn declined(status: &StatusReport, overlane: &str) -> Option<Step> {
     let meaning = "such mail arrives only while its sender or another holder is online";
     let next = to_do("inbox/copies_full", overlane);
     Some(
-        Step::good("copies", "check the room for members' mail", found)
-            .but(Finding::Warning, meaning, next)
-            .of_nature(Nature::Past),
+        Step::good("copies", "check the room for members' mail", found).but(
+            Severity::Past,
+            meaning,
+            next,
+        ),
     )
 }

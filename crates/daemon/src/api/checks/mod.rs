@@ -3,8 +3,9 @@
 //! A check is a function from [`Facts`] to [`Step`]s, and never uses the network. A running node gathers its own facts.
 //! `doctor` gathers them only for a stopped node, and then calls the same functions.
 //!
-//! To add a check, return its step from [`list`]. [`Step::but`] makes it a fault, which every interface shows and
-//! which raises an alert. Give it another [`Nature`] if it also occurs in a healthy network.
+//! To add a check, return its step from a function in `CHECKS`. [`Step::but`] makes it a problem, which every interface
+//! shows. Choose its [`Severity`] by what this node can still do: nothing that another node does may make it unhealthy,
+//! except its removal from the overlay.
 
 mod access;
 mod consumers;
@@ -26,6 +27,7 @@ mod team;
 mod views;
 pub mod words;
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use overlane_runtime::contacts::ContactList;
@@ -43,7 +45,7 @@ pub(super) use fleet::{members_by_state, recently_refused};
 pub(super) use gather::Purpose;
 pub use machine::{clock, disk, of_machine};
 pub use running::ending;
-pub use step::{Finding, Nature, Step};
+pub use step::{CheckReport, Severity, Step};
 pub(super) use views::{__path_list_checks, list_checks, problems, verdict};
 pub use views::{ChecksReport, checks_path};
 
@@ -157,28 +159,102 @@ impl Running {
     }
 }
 
+type Check = fn(&Facts) -> Vec<Step>;
+
+/// The checks in the order of their results, each with what it examines.
+const CHECKS: &[(&str, Check)] = &[
+    ("membership", |facts| Vec::from_iter(overlay::own(facts))),
+    ("suspension", |facts| {
+        Vec::from_iter(access::suspension(facts))
+    }),
+    ("machine", |facts| if_running(facts, machine::steps)),
+    ("stores and links", |facts| {
+        if_running(facts, running::steps)
+    }),
+    ("ring", |facts| if_running(facts, leaf::steps)),
+    ("mail", |facts| if_running(facts, mail::steps)),
+    ("queues", delivery::steps),
+    ("consumers", |facts| if_running(facts, consumers::check)),
+    ("live messages", |facts| if_running(facts, live::steps)),
+    ("groups", |facts| if_running(facts, groups::steps)),
+    ("references", |facts| if_running(facts, references::steps)),
+    ("SQL functions", |facts| if_running(facts, sql::steps)),
+    ("calls", |facts| {
+        facts
+            .fatal_calls
+            .iter()
+            .map(references::fatal_call)
+            .collect()
+    }),
+    ("members", fleet::steps),
+    ("access", access::steps),
+];
+
+fn if_running<Steps: IntoIterator<Item = Step>>(
+    facts: &Facts,
+    check: fn(&Facts, &Running) -> Steps,
+) -> Vec<Step> {
+    let running = facts.running.iter();
+    running.flat_map(|running| check(facts, running)).collect()
+}
+
 /// Runs every check. It reads a few files of the home, so it may block.
 pub fn list(facts: &Facts) -> Vec<Step> {
-    let mut steps = Vec::from_iter(overlay::own(facts));
-    steps.extend(access::suspension(facts));
-    if let Some(running) = &facts.running {
-        steps.extend([disk(&facts.home), machine::running_clock(facts, running)]);
-        steps.extend(of_machine(&facts.home));
-        steps.extend(machine::deleted_stores(facts));
-        steps.extend(running::steps(facts, running));
-        steps.extend(leaf::steps(facts, running));
-        steps.extend(mail::steps(facts, running));
+    run(CHECKS, facts)
+}
+
+fn run(checks: &[(&str, Check)], facts: &Facts) -> Vec<Step> {
+    let steps = checks.iter().flat_map(|(subject, check)| {
+        // A check only reads the facts, so a panic leaves them intact for the others.
+        catch_unwind(AssertUnwindSafe(|| check(facts))).unwrap_or_else(|panic| {
+            let text = panic.downcast_ref::<String>().map(String::as_str);
+            let cause = text.or_else(|| panic.downcast_ref::<&str>().copied());
+            vec![panicked(
+                subject,
+                cause.unwrap_or("no message"),
+                &facts.overlane,
+            )]
+        })
+    });
+    steps.collect()
+}
+
+fn panicked(subject: &str, cause: &str, overlane: &str) -> Step {
+    let found = format!("the check of the {subject} panicked: {cause}");
+    let meaning =
+        "this is a bug in Overlane; the problems that this check finds are missing from the list";
+    let next = format!("report it, with the file that `{overlane} support-bundle` writes");
+    Step::good("checks", "run every check", found).but(Severity::Bad, meaning, next)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_check_that_panics_says_so_and_the_others_run() {
+        let checks: &[(&str, Check)] = &[
+            ("queues", |facts| panic!("at {}", facts.overlane)),
+            ("ring", |_| panic!("a fixed text")),
+            ("mail", |_| vec![Step::good("mail", "look", "all is well")]),
+        ];
+        let steps = run(checks, &Facts::new(&Home::at("unused"), "overlane"));
+        let results = Vec::from_iter(
+            steps
+                .iter()
+                .map(|step| (step.severity, step.found.as_str())),
+        );
+        let expected = [
+            (
+                Severity::Bad,
+                "the check of the queues panicked: at overlane",
+            ),
+            (
+                Severity::Bad,
+                "the check of the ring panicked: a fixed text",
+            ),
+            (Severity::Good, "all is well"),
+        ];
+        assert_eq!(results, expected);
     }
-    steps.extend(delivery::steps(facts));
-    if let Some(running) = &facts.running {
-        steps.extend(consumers::check(facts, running));
-        steps.extend(live::steps(facts, running));
-        steps.extend(groups::steps(facts, running));
-        steps.extend(references::steps(facts, running));
-        steps.extend(sql::steps(facts, running));
-    }
-    steps.extend(facts.fatal_calls.iter().map(references::fatal_call));
-    steps.extend(fleet::steps(facts));
-    steps.extend(access::steps(facts));
-    steps
 }

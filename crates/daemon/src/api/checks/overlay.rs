@@ -1,7 +1,7 @@
 //! The node's standing in a private overlay.
 
 use super::words::to_do;
-use super::{Facts, Finding, Nature, Step};
+use super::{Facts, Severity, Step};
 use crate::api::counted;
 
 const STEP: &str = "overlay";
@@ -24,13 +24,19 @@ pub(super) fn own(facts: &Facts) -> Option<Step> {
             "the overlay refuses this node's links",
             to_do(&cause.error, overlane),
         );
-        let why = report
-            .excluded
-            .then(|| format!("the private overlay refuses this node: {found}"));
+        // A refusal that is no removal may be the peer's fault, as when its roster is out of date.
+        let (severity, brief) = if report.excluded {
+            (
+                Severity::Unhealthy,
+                Some(format!("the private overlay refuses this node: {found}")),
+            )
+        } else {
+            (Severity::Bad, None)
+        };
         return Some(
             Step::good(STEP, tried, found)
-                .but(Finding::Bad, meaning, next)
-                .fails_health(why),
+                .but(severity, meaning, next)
+                .in_brief(brief),
         );
     }
     let members = report.members.iter().filter(|it| it.state == "member");
@@ -42,11 +48,7 @@ pub(super) fn own(facts: &Facts) -> Option<Step> {
         );
         let meaning = "a recovery would split the overlay";
         let next = to_do(&it.error, overlane);
-        return Some(
-            Step::good(STEP, tried, found)
-                .but(Finding::Warning, meaning, next)
-                .of_nature(Nature::Routine),
-        );
+        return Some(Step::good(STEP, tried, found).but(Severity::Routine, meaning, next));
     }
     Some(match report.role.as_str() {
         "owner" => {
@@ -64,7 +66,7 @@ pub(super) fn own(facts: &Facts) -> Option<Step> {
             Step::good(STEP, tried, found)
         }
         _ => Step::good(STEP, tried, format!("not yet admitted by {owner}")).but(
-            Finding::Warning,
+            Severity::Warning,
             "only the node that issued an invitation can redeem it",
             "run this node while that node is online".to_owned(),
         ),

@@ -7,7 +7,7 @@ use overlane_core::identity::CLOCK_SKEW_MS;
 use overlane_peer::membership::UPGRADE_REQUIRED;
 
 use super::words::{dial_remedy, list};
-use super::{Facts, Finding, Nature, Running, Step};
+use super::{Facts, Running, Severity, Step};
 use crate::api::{
     Cause, ClockOffsetReport, DiagnosisReport, DuplicateReport, OtherProtocolReport, PeerReport,
     StatusReport,
@@ -23,20 +23,20 @@ pub(super) fn unlinked(
     overlane: &str,
 ) -> Vec<Step> {
     let refusal = refusal(status);
-    let (finding, meaning) = match status.links.iter().any(|link| link.up) {
+    let (severity, meaning) = match status.links.iter().any(|link| link.up) {
         true => (
-            Finding::Warning,
+            Severity::Warning,
             "this peer is not linked, but others are; the node keeps retrying",
         ),
         false => (
-            Finding::Bad,
+            Severity::Bad,
             "the node has no link, so it can neither send nor receive; it keeps retrying",
         ),
     };
     let step = |peer: &PeerReport| {
         // A metered leaf with its link waits without having dialled, and so does a node that a full peer has released.
         let is_spare = peer.state == "waiting" && peer.dials == 0 && peer.error.is_none();
-        if is_spare && matches!(finding, Finding::Warning) {
+        if is_spare && matches!(severity, Severity::Warning) {
             let found = format!(
                 "{} is dialled only if the metered link fails, or the other routes if that peer is full",
                 peer.url
@@ -63,8 +63,8 @@ pub(super) fn unlinked(
                      from `overlane invite --url http://HOST.local:PORT` there";
         }
         Step::good("peers", format!("check the link to {}", peer.url), found)
-            .but(finding, meaning, next)
-            .fails_health(refusal.clone())
+            .but(severity, meaning, next)
+            .in_brief(refusal.clone())
     };
     status
         .peers
@@ -99,7 +99,7 @@ pub(super) fn other_protocols(facts: &Facts, running: &Running) -> Option<Step> 
         .to_owned();
     if running.links_up() == 0 && running.status.peers.iter().any(has_other_protocol) {
         let why = format!("this node has no link: {found}");
-        return Some(step.but(Finding::Bad, meaning, next).fails_health(why));
+        return Some(step.but(Severity::Bad, meaning, next).in_brief(why));
     }
     // Anyone can sign an offer, so that of a stranger raises no alert.
     let is_known = |other: &OtherProtocolReport| {
@@ -111,13 +111,12 @@ pub(super) fn other_protocols(facts: &Facts, running: &Running) -> Option<Step> 
         };
         other.dialled || other.peer.parse().is_ok_and(is_member)
     };
-    let nature = if others.iter().any(is_known) {
-        Nature::Fault
+    let severity = if others.iter().any(is_known) {
+        Severity::Warning
     } else {
-        Nature::Routine
+        Severity::Routine
     };
-    let step = step.but(Finding::Warning, meaning, next).of_nature(nature);
-    Some(step.in_brief(found))
+    Some(step.but(severity, meaning, next).in_brief(found))
 }
 
 /// Whether a URL begins with a private IPv4 address, which DHCP may change.
@@ -130,7 +129,7 @@ fn is_lan_address(url: &str) -> bool {
         .is_some_and(Ipv4Addr::is_private)
 }
 
-/// Why the node is unhealthy, if the limits of other nodes keep it out of the overlay.
+/// The refusal, if the limits of other nodes keep it out of the overlay.
 pub(super) fn refusal(status: &StatusReport) -> Option<String> {
     let cause = status.role.refused_by(status)?;
     Some(format!("this node is refused, and keeps retrying: {cause}"))
@@ -161,11 +160,11 @@ pub(super) fn clock_offsets(status: &StatusReport, diagnosis: &DiagnosisReport) 
     let next = "compare `date -u` on both machines, and enable NTP on the wrong one".to_owned();
     Some(match agreed {
         true => step.but(
-            Finding::Warning,
+            Severity::Warning,
             format!("{limit}; other peers agree with this one"),
             next,
         ),
-        false => step.but(Finding::Bad, limit, next),
+        false => step.but(Severity::Bad, limit, next),
     })
 }
 
@@ -197,14 +196,14 @@ pub(super) fn duplicates(
             let meaning =
                 "two processes appear to use that peer's key; each gets part of its messages";
             let next = "ask its operator to stop one of them".to_owned();
-            return Step::good("identity", tried, found).but(Finding::Warning, meaning, next);
+            return Step::good("identity", tried, found).but(Severity::Warning, meaning, next);
         }
         // A full ring neighbour also closes links that it does not need.
         let configured = status.peers.iter().any(|it| it.did.as_ref() == Some(peer));
-        let finding = if configured {
-            Finding::Bad
+        let severity = if configured {
+            Severity::Bad
         } else {
-            Finding::Warning
+            Severity::Warning
         };
         let found = format!("{peer} accepted and then closed {takeovers} links in a row");
         let meaning = "another process appears to use this node's key, as after copying a home; redialling backs off";
@@ -212,7 +211,7 @@ pub(super) fn duplicates(
             "stop the copy and give it a new home with `overlane --home DIR init`; if there is none, see whether the peer is full: {} config explain links.max",
             overlane
         );
-        Step::good("identity", tried, found).but(finding, meaning, next)
+        Step::good("identity", tried, found).but(severity, meaning, next)
     };
     diagnosis.duplicates.iter().map(step).collect()
 }

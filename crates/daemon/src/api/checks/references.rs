@@ -1,7 +1,7 @@
 //! Checks the references of a node.
 
 use super::words::to_do;
-use super::{Facts, Finding, Nature, Running, Step};
+use super::{Facts, Running, Severity, Step};
 use crate::api::{FatalCallReport, counted, instant};
 
 /// The most unattached references that a step names.
@@ -24,13 +24,15 @@ pub(super) fn steps(facts: &Facts, running: &Running) -> Vec<Step> {
         let next = format!(
             "publish or attach each at every start, or run `{overlane} ref revoke NUMBER --reason TEXT`"
         );
-        let step = step(found).but(Finding::Warning, "no service answers their calls", next);
+        let meaning = "no service answers their calls";
         steps.push(match number("unattached_calls") {
-            0 => step.of_nature(Nature::Routine),
-            calls => step.in_brief(brief(&format!(
-                "{} waiting for an unattached reference",
-                counted(calls, "call")
-            ))),
+            0 => step(found).but(Severity::Routine, meaning, next),
+            calls => step(found)
+                .but(Severity::Warning, meaning, next)
+                .in_brief(brief(&format!(
+                    "{} waiting for an unattached reference",
+                    counted(calls, "call")
+                ))),
         });
     }
     if number("nodes_full") > 0 {
@@ -41,7 +43,7 @@ pub(super) fn steps(facts: &Facts, running: &Running) -> Vec<Step> {
         let meaning = "other nodes cannot redeem tickets or fetch files";
         steps.push(
             step(found)
-                .but(Finding::Bad, meaning, to_do("refs/peers_full", overlane))
+                .but(Severity::Bad, meaning, to_do("refs/peers_full", overlane))
                 .in_brief(brief("new peers get no references (refs/peers_full)")),
         );
     }
@@ -50,7 +52,7 @@ pub(super) fn steps(facts: &Facts, running: &Running) -> Vec<Step> {
         let meaning = "this node cannot share or fetch anything more";
         steps.push(
             step(found)
-                .but(Finding::Bad, meaning, to_do("refs/kept_full", overlane))
+                .but(Severity::Bad, meaning, to_do("refs/kept_full", overlane))
                 .in_brief(brief(
                     "nothing more can be shared or fetched (refs/kept_full)",
                 )),
@@ -66,7 +68,7 @@ pub(super) fn steps(facts: &Facts, running: &Running) -> Vec<Step> {
             format!("find the owner with `{overlane} ref peers`, and run `overlane doctor` there");
         steps.push(
             step(found)
-                .but(Finding::Warning, "their calls are not answered", next)
+                .but(Severity::Warning, "their calls are not answered", next)
                 .in_brief(brief(STUCK)),
         );
     }
@@ -77,8 +79,11 @@ pub(super) fn steps(facts: &Facts, running: &Running) -> Vec<Step> {
         );
         steps.push(
             step(found)
-                .but(Finding::Warning, "calls wait until it can be dialled", next)
-                .of_nature(Nature::Routine)
+                .but(
+                    Severity::Routine,
+                    "calls wait until it can be dialled",
+                    next,
+                )
                 .in_brief(brief(STUCK)),
         );
     }
@@ -112,8 +117,7 @@ pub(super) fn fatal_call(call: &FatalCallReport) -> Step {
     };
     let next = "check whether the method can abort or exhaust the memory, and make it refuse such arguments";
     step(found)
-        .but(Finding::Warning, meaning, next.to_owned())
-        .of_nature(Nature::Past)
+        .but(Severity::Past, meaning, next.to_owned())
         .in_brief(brief("a call has ended its program repeatedly"))
 }
 

@@ -4,7 +4,7 @@ use overlane_core::identity::{CLOCK_SKEW_MS, CLOCK_SLACK_MS};
 use overlane_link::tried::Nat;
 
 use super::words::{renew_delegation, span, to_do, udp_port_to_open};
-use super::{DAY_MS, Facts, Finding, Nature, Running, Step, peers};
+use super::{DAY_MS, Facts, Running, Severity, Step, peers};
 use crate::api::{DiagnosisReport, IceServerReport, StatusReport, counted, instant};
 
 /// The refusal code for a slot that has its maximum number of streams.
@@ -49,7 +49,7 @@ fn port(status: &StatusReport, overlane: &str) -> Option<Step> {
     };
     let meaning = "other nodes can link to this one only over WebSockets";
     let next = format!("{overlane} config explain links.ports");
-    let step = Step::good("ports", tried, cause).but(Finding::Bad, meaning, next);
+    let step = Step::good("ports", tried, cause).but(Severity::Bad, meaning, next);
     Some(step.in_brief(format!("no WebRTC links are accepted: {cause}")))
 }
 
@@ -59,18 +59,14 @@ fn log(diagnosis: &DiagnosisReport, overlane: &str) -> Option<Step> {
         "resume the terminal or program that reads the node's standard error, or free its disk; \
          `{overlane} log --lines` shows the latest lines"
     );
-    let nature = if problem.contains("blocked") {
-        Nature::Fault
+    let severity = if problem.contains("blocked") {
+        Severity::Warning
     } else {
-        Nature::Past
+        Severity::Past
     };
     let step = Step::good("log", "check that the log is written", problem);
-    let step = step.but(
-        Finding::Warning,
-        "the node works, but its log is incomplete",
-        next,
-    );
-    Some(step.of_nature(nature).in_brief(problem.clone()))
+    let step = step.but(severity, "the node works, but its log is incomplete", next);
+    Some(step.in_brief(problem.clone()))
 }
 
 /// Checks when the node's delegation expires.
@@ -88,7 +84,7 @@ fn delegation(status: &StatusReport, now_ms: u64, overlane: &str) -> Step {
             true => {
                 let next = format!("{} key rotate", overlane);
                 step.but(
-                    Finding::Bad,
+                    Severity::Unhealthy,
                     "it has expired, so peers reject this node's messages",
                     next,
                 )
@@ -109,13 +105,13 @@ fn delegation(status: &StatusReport, now_ms: u64, overlane: &str) -> Step {
 pub fn ending(step: Step, ends_ms: u64, now_ms: u64, next: String) -> Step {
     match ends_ms.checked_sub(now_ms) {
         None => step.but(
-            Finding::Bad,
+            Severity::Unhealthy,
             "it has expired, so the node cannot send",
             next,
         ),
         Some(left_ms) if left_ms < ENDS_SOON_MS => {
             let meaning = format!("it expires in {}; the node then cannot send", span(left_ms));
-            step.but(Finding::Warning, meaning, next)
+            step.but(Severity::Warning, meaning, next)
         }
         Some(_) => step,
     }
@@ -151,11 +147,11 @@ fn against(step: Step, skews: &[i64]) -> Step {
         let meaning = format!(
             "this machine's clock is {word}, so this node and its peers reject each other's messages"
         );
-        return step.but(Finding::Bad, meaning, next);
+        return step.but(Severity::Bad, meaning, next);
     }
     if behind + ahead > 0 {
         let meaning = "a peer's clock is wrong; this one agrees with the other peers";
-        return step.but(Finding::Warning, meaning, None);
+        return step.but(Severity::Warning, meaning, None);
     }
     step
 }
@@ -176,8 +172,8 @@ fn stores(status: &StatusReport, overlane: &str) -> Vec<Step> {
         steps = vec![
             steps
                 .remove(0)
-                .but(Finding::Bad, meaning, next)
-                .fails_health(why),
+                .but(Severity::Unhealthy, meaning, next)
+                .in_brief(why),
         ];
     }
     let bad = status
@@ -196,28 +192,28 @@ fn stores(status: &StatusReport, overlane: &str) -> Vec<Step> {
         let why = format!(
             "damaged replay records block their streams ({bad}); stop the node and run `overlane replay verify`"
         );
-        steps.push(step.but(Finding::Bad, meaning, next).fails_health(why));
+        steps.push(step.but(Severity::Unhealthy, meaning, next).in_brief(why));
     }
     if let Some(cause) = &status.references_failed {
         let step = Step::good("references", "check the reference store", cause.clone());
         let meaning = "files cannot be shared or fetched";
         let next = to_do("refs/store_failed", overlane);
         let why = format!("the reference store failed: {cause}");
-        steps.push(step.but(Finding::Bad, meaning, next).fails_health(why));
+        steps.push(step.but(Severity::Unhealthy, meaning, next).in_brief(why));
     }
     if let Some(cause) = &status.groups_failed {
         let step = Step::good("groups", "check the group store", cause.clone());
         let meaning = "groups cannot be read, posted to or hosted";
         let next = to_do("group/store_failed", overlane);
         let why = cause.clone();
-        steps.push(step.but(Finding::Bad, meaning, next).fails_health(why));
+        steps.push(step.but(Severity::Unhealthy, meaning, next).in_brief(why));
     }
     if let Some(cause) = &status.mail_failed {
         let step = Step::good("mail", "check the mail store", cause.clone());
         let meaning = "the node cannot store or collect mail";
         let next = to_do("inbox/store_failed", overlane);
         let why = format!("the mail store failed: {cause}");
-        steps.push(step.but(Finding::Bad, meaning, next).fails_health(why));
+        steps.push(step.but(Severity::Unhealthy, meaning, next).in_brief(why));
     }
     steps
 }
@@ -240,15 +236,11 @@ fn links(status: &StatusReport, overlane: &str) -> Step {
             _ => format!("{overlane} peer list"),
         };
         // All of a server's members may be asleep. A configured peer without a link has its own step.
-        return step
-            .but(Finding::Warning, meaning, next)
-            .of_nature(Nature::Routine);
+        return step.but(Severity::Routine, meaning, next);
     }
     if quiet > 0 {
         let meaning = "a peer has been silent for several seconds and may be offline";
-        return step
-            .but(Finding::Warning, meaning, None)
-            .of_nature(Nature::Routine);
+        return step.but(Severity::Routine, meaning, None);
     }
     step
 }
@@ -285,10 +277,7 @@ fn ways(status: &StatusReport, overlane: &str) -> Option<Step> {
         false => "no UDP gets through, because of a firewall or NATs at both ends",
     };
     let next = format!("{} config explain ice.servers", overlane);
-    Some(
-        step.but(Finding::Warning, meaning, next)
-            .of_nature(Nature::Routine),
-    )
+    Some(step.but(Severity::Routine, meaning, next))
 }
 
 /// The NAT type that the STUN servers observe.
@@ -307,10 +296,7 @@ fn nat(status: &StatusReport, overlane: &str) -> Option<Step> {
     let meaning =
         "two nodes behind such NATs need a TURN server or a third node to reach each other";
     let next = format!("{} config explain ice.servers", overlane);
-    Some(
-        step.but(Finding::Warning, meaning, next)
-            .of_nature(Nature::Advice),
-    )
+    Some(step.but(Severity::Advice, meaning, next))
 }
 
 fn ice_servers(status: &StatusReport, overlane: &str) -> Vec<Step> {
@@ -322,7 +308,7 @@ fn ice_servers(status: &StatusReport, overlane: &str) -> Vec<Step> {
         let found = format!("{}: {} ({code})", server.url, server.state);
         let meaning = "the node works without this server, but links through NATs may fail";
         let next = to_do(code, overlane);
-        Step::good("ice", tried, found).but(Finding::Warning, meaning, next)
+        Step::good("ice", tried, found).but(Severity::Warning, meaning, next)
     };
     status.ice_servers.iter().map(step).collect()
 }
@@ -340,7 +326,7 @@ fn queues(status: &StatusReport, overlane: &str) -> Step {
         "nothing reads {} messages, so their senders are blocked",
         full.join(" and ")
     );
-    step.but(Finding::Warning, meaning, format!("{} watch", overlane))
+    step.but(Severity::Warning, meaning, format!("{} watch", overlane))
 }
 
 /// The refused messages, most frequent code first.
@@ -365,7 +351,7 @@ fn refusals(status: &StatusReport, diagnosis: &DiagnosisReport, overlane: &str) 
             format!("{count} refused with {SHARE_FULL}"),
         );
         return step
-            .but(Finding::Warning, meaning, to_do(SHARE_FULL, overlane))
+            .but(Severity::Warning, meaning, to_do(SHARE_FULL, overlane))
             .in_brief(format!(
                 "new senders are refused ({SHARE_FULL}): run `overlane doctor`"
             ));
@@ -380,9 +366,7 @@ fn refusals(status: &StatusReport, diagnosis: &DiagnosisReport, overlane: &str) 
         let meaning = "some had invalid timestamps, so this clock or a peer's is wrong";
         let next = "synchronise this machine's clock with NTP";
         // Frames also expire while a laptop sleeps. The check of the clocks finds one that is wrong now.
-        return step
-            .but(Finding::Warning, meaning, next.to_owned())
-            .of_nature(Nature::Routine);
+        return step.but(Severity::Routine, meaning, next.to_owned());
     }
     Step {
         next: Some(format!("{} explain {code}", overlane)),
@@ -397,21 +381,21 @@ mod tests {
     #[test]
     fn an_expiring_delegation_warns_and_an_expired_one_fails() {
         let step = || Step::good("delegation", "look", "until then");
-        let finding = |ends_ms, now_ms| ending(step(), ends_ms, now_ms, "ask".to_owned()).finding;
-        assert_eq!(finding(ENDS_SOON_MS + 5, 5), Finding::Good);
-        assert_eq!(finding(ENDS_SOON_MS + 4, 5), Finding::Warning);
-        assert_eq!(finding(5, 5), Finding::Warning);
-        assert_eq!(finding(4, 5), Finding::Bad);
+        let severity = |ends_ms, now_ms| ending(step(), ends_ms, now_ms, "ask".to_owned()).severity;
+        assert_eq!(severity(ENDS_SOON_MS + 5, 5), Severity::Good);
+        assert_eq!(severity(ENDS_SOON_MS + 4, 5), Severity::Warning);
+        assert_eq!(severity(5, 5), Severity::Warning);
+        assert_eq!(severity(4, 5), Severity::Unhealthy);
     }
 
     #[test]
     fn the_majority_of_peers_decides_whose_clock_is_off() {
-        let finding = |skews: &[i64]| against(Step::good("clocks", "compare", ""), skews).finding;
-        assert_eq!(finding(&[0, -900, 900]), Finding::Good);
-        assert_eq!(finding(&[0, 100_000_000, 10]), Finding::Warning);
-        assert_eq!(finding(&[100_000_000, 100_000_000, 10]), Finding::Bad);
-        assert_eq!(finding(&[-100_000_000]), Finding::Bad);
+        let severity = |skews: &[i64]| against(Step::good("clocks", "compare", ""), skews).severity;
+        assert_eq!(severity(&[0, -900, 900]), Severity::Good);
+        assert_eq!(severity(&[0, 100_000_000, 10]), Severity::Warning);
+        assert_eq!(severity(&[100_000_000, 100_000_000, 10]), Severity::Bad);
+        assert_eq!(severity(&[-100_000_000]), Severity::Bad);
         // Two peers that are off in opposite directions do not show that this clock is wrong.
-        assert_eq!(finding(&[-100_000_000, 100_000_000]), Finding::Warning);
+        assert_eq!(severity(&[-100_000_000, 100_000_000]), Severity::Warning);
     }
 }

@@ -3,86 +3,111 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// How severe the result of a check is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+/// How severe the result of a check is, from least to most. It alone decides the verdict of `health`, the exit code of
+/// `doctor`, and the alert.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Finding {
+pub enum Severity {
     /// As it should be.
     Good,
-    /// Something does not work. `doctor` fails.
-    Bad,
-    /// It works, but needs attention.
-    #[serde(other)]
-    Warning,
-}
-
-impl Finding {
-    /// Its name in output, JSON and metrics.
-    pub const fn word(self) -> &'static str {
-        match self {
-            Self::Good => "good",
-            Self::Warning => "warning",
-            Self::Bad => "bad",
-        }
-    }
-}
-
-/// Whether a problem deserves an alert.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Nature {
-    /// It occurs in a healthy network, as when a laptop sleeps. It raises no alert.
-    Routine,
-    /// It suggests a better set-up. It raises no alert.
+    /// It suggests a better set-up, and raises no alert.
     Advice,
+    /// It occurs in a healthy network, as when a laptop sleeps, and raises no alert.
+    Routine,
     /// It has happened, and stays in the list afterwards. Its alert ends by itself.
     Past,
-    /// It lasts until its cause is removed, and so does its alert.
-    #[serde(other)]
-    Fault,
+    /// It needs attention, and its alert lasts until the cause is removed. Another node's trouble is never worse.
+    Warning,
+    /// A part of this node does not work, or it reaches nobody. `doctor` fails, but withdrawing the node would not help.
+    Bad,
+    /// The node cannot do its own work. `health` fails too, so a load balancer withdraws it from everybody.
+    Unhealthy,
 }
 
-impl Nature {
-    /// Its name in JSON and metrics.
-    pub const fn word(self) -> &'static str {
+impl Severity {
+    /// Its class, which `doctor` prints: `good`, `warning` or `bad`.
+    pub const fn finding(self) -> &'static str {
         match self {
-            Self::Routine => "routine",
-            Self::Advice => "advice",
-            Self::Past => "past",
-            Self::Fault => "fault",
+            Self::Good => "good",
+            Self::Advice | Self::Routine | Self::Past | Self::Warning => "warning",
+            Self::Bad | Self::Unhealthy => "bad",
+        }
+    }
+
+    /// The class by which the alert rules select a problem.
+    pub const fn nature(self) -> Option<&'static str> {
+        match self {
+            Self::Good => None,
+            Self::Advice => Some("advice"),
+            Self::Routine => Some("routine"),
+            Self::Past => Some("past"),
+            Self::Warning | Self::Bad | Self::Unhealthy => Some("fault"),
         }
     }
 }
 
 /// The result of one check.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[schema(as = CheckReport)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(into = "CheckReport")]
 pub struct Step {
     /// The check's stable name.
     pub step: String,
-    /// `good`, `warning` or `bad`.
-    #[schema(value_type = String)]
-    pub finding: Finding,
+    /// How severe it is.
+    pub severity: Severity,
     /// What was checked.
     pub tried: String,
     /// What was found.
     pub found: String,
     /// The effect of a problem.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub meaning: Option<String>,
     /// The suggested action.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
-    /// For a problem: `fault`, `routine` (it occurs in a healthy network), `advice`, or `past` (it has happened).
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<String>)]
-    pub nature: Option<Nature>,
-    /// Whether it makes the node unhealthy.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub unhealthy: bool,
     /// Its wording in the one line of `health`.
     #[serde(skip)]
     pub brief: Option<String>,
+    /// How many incidents it reports, if it counts them. A further one raises the alert again.
+    #[serde(skip)]
+    pub incidents: Option<u64>,
+}
+
+/// The result of one check.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct CheckReport {
+    /// The check's stable name.
+    step: String,
+    /// From least to most severe: `good`, `advice`, `routine`, `past`, `warning`, `bad` or `unhealthy`.
+    #[schema(value_type = String)]
+    severity: Severity,
+    /// The severity's class: `good`, `warning` or `bad`.
+    finding: String,
+    /// What was checked.
+    tried: String,
+    /// What was found.
+    found: String,
+    /// The effect of a problem.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    meaning: Option<String>,
+    /// The suggested action.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    next: Option<String>,
+    /// The severity's class for alerts: `advice`, `routine`, `past`, or `fault` from `warning` on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    nature: Option<String>,
+}
+
+impl From<Step> for CheckReport {
+    fn from(step: Step) -> Self {
+        Self {
+            step: step.step,
+            severity: step.severity,
+            finding: step.severity.finding().to_owned(),
+            tried: step.tried,
+            found: step.found,
+            meaning: step.meaning,
+            next: step.next,
+            nature: step.severity.nature().map(str::to_owned),
+        }
+    }
 }
 
 impl Step {
@@ -90,58 +115,33 @@ impl Step {
     pub fn good(step: &'static str, tried: impl Into<String>, found: impl Into<String>) -> Self {
         Self {
             step: step.to_owned(),
-            finding: Finding::Good,
+            severity: Severity::Good,
             tried: tried.into(),
             found: found.into(),
             meaning: None,
             next: None,
-            nature: None,
-            unhealthy: false,
             brief: None,
+            incidents: None,
         }
     }
 
-    /// Marks the step as a [fault](Nature::Fault), with its meaning and remedy.
+    /// Marks the step as a problem, with its meaning and remedy.
     #[must_use]
     pub fn but(
         self,
-        finding: Finding,
+        severity: Severity,
         meaning: impl Into<String>,
         next: impl Into<Option<String>>,
     ) -> Self {
         Self {
-            finding,
+            severity,
             meaning: Some(meaning.into()),
             next: next.into(),
-            nature: Some(Nature::Fault),
             ..self
         }
     }
 
-    /// Gives a problem another nature than that of a fault.
-    #[must_use]
-    pub fn of_nature(self, nature: Nature) -> Self {
-        Self {
-            nature: Some(nature),
-            ..self
-        }
-    }
-
-    /// Makes `health` fail with this reason. The finding decides only the exit code of `doctor`.
-    #[must_use]
-    pub(super) fn fails_health(self, why: impl Into<Option<String>>) -> Self {
-        match why.into() {
-            None => self,
-            brief => Self {
-                unhealthy: true,
-                nature: Some(Nature::Fault),
-                brief,
-                ..self
-            },
-        }
-    }
-
-    /// Names the problem in the line of `health` with these words, whatever its nature.
+    /// Names the problem in the line of `health` with these words, whatever its severity.
     #[must_use]
     pub(super) fn in_brief(self, brief: impl Into<Option<String>>) -> Self {
         Self {
@@ -150,9 +150,28 @@ impl Step {
         }
     }
 
+    /// Sets the number of [incidents](Self::incidents).
+    #[must_use]
+    pub(super) fn counting(self, incidents: u64) -> Self {
+        Self {
+            incidents: Some(incidents),
+            ..self
+        }
+    }
+
     /// Whether it is a warning or a failure.
     pub fn is_problem(&self) -> bool {
-        self.finding != Finding::Good
+        self.severity != Severity::Good
+    }
+
+    /// Whether it makes `doctor` fail.
+    pub fn is_failure(&self) -> bool {
+        self.severity >= Severity::Bad
+    }
+
+    /// Whether it makes `health` fail.
+    pub fn is_unhealthy(&self) -> bool {
+        self.severity == Severity::Unhealthy
     }
 
     /// The name in text. JSON has `step`, which is stable.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::words::list;
-use super::{Facts, Finding, Nature, Step};
+use super::{Facts, Severity, Step};
 use crate::api::OverlayReport;
 
 pub(super) fn steps(facts: &Facts, report: &OverlayReport) -> Vec<Step> {
@@ -15,10 +15,7 @@ pub(super) fn steps(facts: &Facts, report: &OverlayReport) -> Vec<Step> {
     let (names, mut steps) = (membership.names(), Vec::new());
     let mut warn = |found: String, meaning: &'static str, remedy: String| {
         let step = Step::good("team", "check the published names", found);
-        steps.push(
-            step.but(Finding::Warning, meaning, remedy)
-                .of_nature(Nature::Routine),
-        );
+        steps.push(step.but(Severity::Routine, meaning, remedy));
     };
     for held in names.iter() {
         let Some(name) = contacts.moved_name(held.account) else {

@@ -5,7 +5,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
-use super::{Finding, Nature, Purpose, Running, Step};
+use super::{CheckReport, Purpose, Running, Severity, Step};
 use crate::api::error::Refused;
 use crate::api::extract::{Answer, Params};
 use crate::api::json::Json;
@@ -19,6 +19,7 @@ const NAMED_MAX: usize = 6;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ChecksReport {
     /// All of them, including those that passed. Later releases add checks.
+    #[schema(value_type = Vec<CheckReport>)]
     pub checks: Vec<Step>,
 }
 
@@ -51,17 +52,17 @@ pub(in crate::api) async fn list_checks(
 /// The warnings and failures, most severe first.
 pub(in crate::api) fn problems(mut steps: Vec<Step>) -> Vec<Step> {
     steps.retain(Step::is_problem);
-    steps.sort_by_key(|step| step.finding != Finding::Bad);
+    steps.sort_by_key(|step| std::cmp::Reverse(step.severity));
     steps
 }
 
 /// Whether the node is healthy, in one line. That of an unhealthy node has only the reasons.
 pub(in crate::api) fn verdict(running: &Running, steps: &[Step]) -> HealthReport {
     let links = running.links_up();
-    let healthy = !steps.iter().any(|step| step.unhealthy);
+    let healthy = !steps.iter().any(Step::is_unhealthy);
     let mut parts = Vec::new();
-    for step in steps.iter().filter(|step| healthy || step.unhealthy) {
-        let is_notable = matches!(step.nature, Some(Nature::Fault | Nature::Past));
+    for step in steps.iter().filter(|step| healthy || step.is_unhealthy()) {
+        let is_notable = step.severity >= Severity::Past;
         let brief = step
             .brief
             .clone()

@@ -76,7 +76,7 @@ pub struct GroupProblem {
     pub message: String,
     /// The error code of its cause, if it has one.
     pub code: Option<String>,
-    /// Whether it makes the node unhealthy, because posts are stuck until somebody acts.
+    /// Whether posts are stuck until somebody acts.
     pub is_failure: bool,
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use overlane_runtime::live::LiveCounts;
 
 use super::{Checked, Family, Kind, Sample, Value};
-use crate::api::checks::Nature;
+use crate::api::checks::Step;
 use crate::api::queue_status::{AppReport, DeliveryReport};
 use crate::api::sql_status::SqlReport;
 use crate::api::types::{BoundReport, LaneReport, QueueReport};
@@ -44,24 +44,26 @@ pub(super) const FAMILIES: &[Family] = &[
         "The verdict of `overlane health`: 1, or 0 while it fails",
         |sample| {
             of_checked(sample, |checked| {
-                one(f64::from(
-                    !checked.problems.iter().any(|step| step.unhealthy),
-                ))
+                one(f64::from(!checked.problems.iter().any(Step::is_unhealthy)))
             })
         },
     ),
     gauge(
         "problems",
         &["check", "severity", "nature"],
-        "Current problems, by their check in `overlane doctor --json`, severity (warning or bad) and nature (fault, past, routine or advice)",
+        "Current problems, by their check in `overlane doctor --json`, severity (warning or bad) and nature (fault, past, routine or advice). A past problem counts each incident",
         |sample| {
             of_checked(sample, |checked| {
-                counted(&checked.problems, |step| {
-                    let nature = step.nature.unwrap_or(Nature::Fault);
-                    [&step.step, step.finding.word(), nature.word()]
-                        .map(str::to_owned)
-                        .into()
-                })
+                let mut counts = std::collections::BTreeMap::<_, u64>::new();
+                for step in &checked.problems {
+                    let nature = step.severity.nature().unwrap_or_default();
+                    let labels = [step.step.as_str(), step.severity.finding(), nature];
+                    *counts.entry(labels).or_default() += step.incidents.unwrap_or(1);
+                }
+                let series = counts.into_iter();
+                series
+                    .map(|(labels, count)| (labels.map(str::to_owned).into(), count as f64))
+                    .collect()
             })
         },
     ),

@@ -2,7 +2,7 @@
 
 use overlane_node::home::Home;
 
-use super::{CHECK_DAEMON, Finding, Step, stopped};
+use super::{CHECK_DAEMON, Severity, Step, stopped};
 use crate::cli::embedded::{REMEDY, description};
 use crate::cli::output::Output;
 
@@ -14,6 +14,6 @@ pub(super) fn steps(home: &Home, output: &Output) -> Vec<Step> {
         description(home).unwrap_or_default(),
     );
     let meaning = "its links, queues and stores cannot be checked from outside";
-    steps.push(step.but(Finding::Warning, meaning, REMEDY.to_owned()));
+    steps.push(step.but(Severity::Warning, meaning, REMEDY.to_owned()));
     steps
 }

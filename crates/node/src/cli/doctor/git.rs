@@ -2,7 +2,7 @@
 
 use overlane_node::home::Home;
 
-use super::{Finding, Step};
+use super::{Severity, Step};
 use crate::cli::git::stageable;
 
 /// A home from before release 0.6.0, or one whose `.gitignore` was reverted or is not writable, does not ignore itself.
@@ -13,7 +13,7 @@ pub(super) fn step(home: &Home) -> Option<Step> {
     stageable(&key).map(|_| {
         let found = format!("git does not ignore {}", key.display());
         Step::good("git", "ask git whether it ignores the key", found).but(
-            Finding::Warning,
+            Severity::Warning,
             "a commit would publish a key that cannot be revoked",
             "add the home's files to `.gitignore`, or move the home out of the repository"
                 .to_owned(),

@@ -9,7 +9,7 @@ use overlane_node::home::Home;
 
 use super::super::output::{Failure, Output};
 use super::super::{ask, only_if_running, request};
-use super::{Finding, Step};
+use super::{Severity, Step};
 
 /// How long a linked node may take to find its holders and ask them for mail.
 const HOLDERS_WAIT: Duration = Duration::from_secs(5);
@@ -47,7 +47,7 @@ pub(super) fn steps(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> 
     let report = ask(async { only_if_running(client.get::<InboxReport>("/v1/inbox").await) })?;
     let Some(report) = report else {
         let meaning = "other nodes hold its mail, for 24 hours by default";
-        return Ok(vec![super::not_running(Finding::Bad, meaning, output)]);
+        return Ok(vec![super::not_running(Severity::Bad, meaning, output)]);
     };
     let mut steps = super::facts::of_running(home, output)?;
     steps.retain(|step| {
@@ -66,7 +66,7 @@ pub(super) fn steps(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> 
 
 /// A node with a full disk refuses mail although its mail store has not failed.
 fn finds_disk_full(step: &Step) -> bool {
-    matches!(step.step.as_str(), "disk" | "room") && step.finding == Finding::Bad
+    matches!(step.step.as_str(), "disk" | "room") && step.is_failure()
 }
 
 fn store(report: &InboxReport, output: &Output) -> Step {
@@ -81,9 +81,9 @@ fn store(report: &InboxReport, output: &Output) -> Step {
         (Some(cause), _) => {
             let meaning = format!("the node cannot store or collect mail: {cause}");
             let next = crate::cli::explain::to_do("inbox/store_failed", &output.overlane);
-            step.but(Finding::Bad, meaning, next)
+            step.but(Severity::Bad, meaning, next)
         }
-        (None, false) => step.but(Finding::Bad, "this node has no mail store", None),
+        (None, false) => step.but(Severity::Bad, "this node has no mail store", None),
         (None, true) => step,
     }
 }
@@ -116,7 +116,7 @@ fn probe(client: &Client, output: &Output) -> Step {
         0 => {
             let next = "after a restore or a recovery, test items are refused for five minutes; try again then";
             step.but(
-                Finding::Bad,
+                Severity::Bad,
                 "mail for this node may not be arriving",
                 next.to_owned(),
             )
@@ -124,7 +124,7 @@ fn probe(client: &Client, output: &Output) -> Step {
         _ if back < all => {
             let meaning =
                 "mail still arrives through the other holders; the rest may be offline or full";
-            step.but(Finding::Warning, meaning, None)
+            step.but(Severity::Warning, meaning, None)
         }
         _ => step,
     }

@@ -18,7 +18,7 @@ mod way;
 
 use std::time::{Duration, Instant};
 
-use overlane_daemon::api::checks::{self, Finding, Step};
+use overlane_daemon::api::checks::{self, Severity, Step};
 use overlane_daemon::api::{Client, HealthReport, ModeName, StatusReport, counted};
 use overlane_node::home::Home;
 use serde_json::json;
@@ -44,18 +44,18 @@ fn failed(
         (message, code) => format!("{message} ({code})"),
     };
     let next = to_do(failure.code(), &output.overlane);
-    Step::good(step, tried, found).but(Finding::Bad, meaning, next)
+    Step::good(step, tried, found).but(Severity::Bad, meaning, next)
 }
 
 /// The step for a node that is not running.
-fn not_running(finding: Finding, meaning: &str, output: &Output) -> Step {
+fn not_running(severity: Severity, meaning: &str, output: &Output) -> Step {
     let step = Step::good("daemon", CHECK_DAEMON, "the node is not running");
-    step.but(finding, meaning, format!("{} run", output.overlane))
+    step.but(severity, meaning, format!("{} run", output.overlane))
 }
 
 /// `found` must make sense alone, because only `--verbose` shows `tried`.
 fn in_words(step: &Step, verbose: bool) -> Text {
-    let (finding, label) = (step.finding.word(), step.label());
+    let (finding, label) = (step.severity.finding(), step.label());
     let found = names::in_message(&step.found);
     let mut text = Text::new(format_args!("{finding:<8} {label:<11} {found}"));
     let notes = [
@@ -84,8 +84,8 @@ pub(super) fn doctor(home: &Home, asked: &Doctor, output: &Output) -> Result<Don
     for step in &steps {
         output.answer(step, |step| in_words(step, output.verbose))?;
     }
-    let count = |finding| steps.iter().filter(|step| step.finding == finding).count();
-    let (warnings, bad) = (count(Finding::Warning), count(Finding::Bad));
+    let bad = steps.iter().filter(|step| step.is_failure()).count();
+    let warnings = steps.iter().filter(|step| step.is_problem()).count() - bad;
     let sum = json!({"steps": steps.len(), "warnings": warnings, "bad": bad});
     let warned = counted(warnings, "warning");
     output.answer(&sum, |_| match (warnings, bad) {
@@ -102,7 +102,7 @@ pub(super) fn steps_as_json(home: &Home, output: &Output) -> serde_json::Value {
     match whole(home, output) {
         Ok(mut steps) => {
             let config = steps.iter_mut().filter(|step| step.step == "config");
-            for step in config.filter(|step| step.finding == Finding::Bad) {
+            for step in config.filter(|step| step.is_failure()) {
                 step.found = "the configuration is invalid; run `overlane config check`".to_owned();
             }
             json!(steps)
@@ -121,13 +121,13 @@ fn other_release(home: &Home, output: &Output) -> Option<Step> {
     let next = format!(
         "to run this one, restart its service, or run `{overlane} stop` and `{overlane} start`"
     );
-    Some(step.but(Finding::Warning, meaning, next))
+    Some(step.but(Severity::Warning, meaning, next))
 }
 
 fn whole(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> {
     let mut steps = stopped::of_files(home, output);
     // A node runs on a full disk.
-    let blocks_start = |step: &Step| step.finding == Finding::Bad && step.step != "disk";
+    let blocks_start = |step: &Step| step.is_failure() && step.step != "disk";
     if steps.iter().any(blocks_start) {
         // These would stop a daemon from starting, and later steps would only repeat them.
         return Ok(steps);
@@ -141,7 +141,7 @@ fn whole(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> {
         Err(failure) if failure == watchdog::unanswered() => {
             let step = Step::good("daemon", CHECK_DAEMON, failure.message());
             steps.push(step.but(
-                Finding::Bad,
+                Severity::Bad,
                 "nothing is sent or received",
                 watchdog::REMEDY.to_owned(),
             ));
@@ -163,7 +163,7 @@ fn whole(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> {
         None => {
             steps.extend(checks::of_machine(home));
             let meaning = "nothing is sent or received; the checks below show whether it can start";
-            steps.push(not_running(Finding::Warning, meaning, output));
+            steps.push(not_running(Severity::Warning, meaning, output));
             if let Some((step, can_open)) = postgres::of_stopped(home, output) {
                 steps.push(step);
                 if !can_open {
@@ -234,7 +234,7 @@ pub(super) fn health(home: &Home, asked: &Health, output: &Output) -> Result<Don
     if output.is_terminal() {
         for problem in &health.problems {
             let found = names::in_message(&problem.found);
-            let (finding, label) = (problem.finding.word(), problem.label());
+            let (finding, label) = (problem.severity.finding(), problem.label());
             output.text(Text::new(format_args!("{finding:<8} {label:<11} {found}")))?;
         }
     }

@@ -5,7 +5,7 @@ use overlane_node::home::Home;
 use super::super::explain::to_do;
 use super::super::members::report;
 use super::super::output::Output;
-use super::{Finding, Step};
+use super::{Severity, Step};
 
 const STEP: &str = "overlay";
 
@@ -26,5 +26,5 @@ pub(super) fn of_peer(home: &Home, did: &str, output: &Output) -> Option<Step> {
         format!("{found} ({code})"),
     );
     let meaning = "no member links to it, forwards to it or holds its mail";
-    Some(step.but(Finding::Bad, meaning, to_do(code, &output.overlane)))
+    Some(step.but(Severity::Bad, meaning, to_do(code, &output.overlane)))
 }

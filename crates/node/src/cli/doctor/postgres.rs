@@ -4,7 +4,7 @@ use overlane_core::Fault;
 use overlane_daemon::api::ModeReport;
 use overlane_node::home::{Home, Sources};
 
-use super::{CHECK_DAEMON, Finding, Step};
+use super::{CHECK_DAEMON, Severity, Step};
 use crate::cli::output::{Failure, Output};
 
 const STEP: &str = "database";
@@ -48,7 +48,7 @@ pub(super) fn of_stopped(home: &Home, output: &Output) -> Option<(Step, bool)> {
             Some(holder) => {
                 let step = good(format!("{} has the lease of {url}", holder.name));
                 let meaning = "this node would start as a standby; the stores were not checked";
-                (step.but(Finding::Warning, meaning, None), false)
+                (step.but(Severity::Warning, meaning, None), false)
             }
             None => {
                 let found = format!("{url} has schema version {}", status.version);

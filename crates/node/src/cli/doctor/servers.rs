@@ -9,7 +9,7 @@ use overlane_node::home::Home;
 
 use super::super::output::{Output, notice};
 use super::super::{ask, only_if_running, shell_word};
-use super::{Finding, Step};
+use super::{Severity, Step};
 
 const TEST_SPARE: &str = "ask each spare server for its identity";
 
@@ -33,7 +33,7 @@ pub(super) fn listens(status: &StatusReport) -> Option<Step> {
             format!("cannot connect to {url}: {cause}"),
         )
         .but(
-            Finding::Bad,
+            Severity::Bad,
             "no node can connect to this one, even from this machine",
             "check this machine's firewall for that port".to_owned(),
         ),
@@ -55,7 +55,7 @@ pub(super) fn steps(home: &Home, status: &StatusReport, output: &Output) -> Vec<
             shell_word(&server.url)
         );
         let step = Step::good("spare", TEST_SPARE, "this node has no configured peer");
-        return vec![step.but(Finding::Warning, "it learns of no new spare server", next)];
+        return vec![step.but(Severity::Warning, "it learns of no new spare server", next)];
     }
     // A server cannot take over from itself.
     let is_only_server = |spare: &SpareReport| {
@@ -88,7 +88,7 @@ pub(in crate::cli) fn advise_server(home: &Home, url: Option<&str>, output: &Out
     if let Some(step) = report(home).and_then(|report| own(&report, url, output))
         && let Some(next) = &step.next
     {
-        let kind = if step.finding == Finding::Good {
+        let kind = if step.severity == Severity::Good {
             "note"
         } else {
             "warning"
@@ -153,7 +153,7 @@ fn own(report: &ServersReport, listens_at: Option<&str>, output: &Output) -> Opt
     };
     let meaning =
         "it works as a member, but members on other networks cannot use it as a spare server";
-    Some(step(found).but(Finding::Warning, meaning, next))
+    Some(step(found).but(Severity::Warning, meaning, next))
 }
 
 /// One step for all URLs of one spare.
@@ -171,5 +171,5 @@ fn spare(urls: &[SpareReport]) -> Option<Step> {
     let found = format!("the spare server {did} does not answer: {}", cause.message);
     let next = "start that node, and run `overlane doctor` there; one that stays away is forgotten after a week";
     let meaning = "it cannot take over if this node's server fails";
-    Some(Step::good("spare", TEST_SPARE, found).but(Finding::Warning, meaning, next.to_owned()))
+    Some(Step::good("spare", TEST_SPARE, found).but(Severity::Warning, meaning, next.to_owned()))
 }

@@ -13,7 +13,7 @@ use super::super::keys;
 use super::super::listeners::{self, Listener};
 use super::super::output::{Failure, Output};
 use super::super::replay::{Opened, now};
-use super::{Finding, Step};
+use super::{Severity, Step};
 
 /// How long an address of a peer may take to answer.
 const DIAL_WITHIN: Duration = Duration::from_secs(4);
@@ -21,7 +21,7 @@ const DIAL_WITHIN: Duration = Duration::from_secs(4);
 /// Key, configuration, folder, disk and clock.
 pub(super) fn of_files(home: &Home, output: &Output) -> Vec<Step> {
     let mut steps = vec![key(home, output)];
-    if steps.iter().any(|step| step.finding == Finding::Bad) {
+    if steps.iter().any(|step| step.is_failure()) {
         return steps;
     }
     steps.push(configuration(home, output));
@@ -110,7 +110,7 @@ fn unlocked(home: &Home, output: &Output) -> Vec<Step> {
         );
         let meaning = "each start needs the secret, given with --set or typed as a passphrase";
         let next = "set `key.passphrase_file` or `key.file` in config.toml";
-        return vec![step.but(Finding::Warning, meaning, next.to_owned())];
+        return vec![step.but(Severity::Warning, meaning, next.to_owned())];
     }
     let delegated = home.is_delegated().unwrap_or_default();
     let opened = keys::unattended(home, &config).and_then(|lock| match delegated {
@@ -147,7 +147,7 @@ fn delegation(ends_ms: Option<u64>, now_ms: u64, output: &Output) -> Step {
     let Some(ends_ms) = ends_ms else {
         let meaning = "the node cannot start, because it cannot sign";
         return Step::good("delegation", tried, "no delegation is installed").but(
-            Finding::Bad,
+            Severity::Bad,
             meaning,
             next,
         );
@@ -182,7 +182,7 @@ fn folder(home: &Home, output: &Output) -> Step {
                 tried,
                 format!("the home directory is not writable: {cause}"),
             )
-            .but(Finding::Bad, meaning, next.to_owned())
+            .but(Severity::Bad, meaning, next.to_owned())
         }
     }
 }
@@ -220,7 +220,7 @@ fn store(home: &Home, output: &Output) -> Step {
             let meaning =
                 "each damaged record blocks one stream of messages; the others are unaffected";
             step.but(
-                Finding::Bad,
+                Severity::Bad,
                 meaning,
                 format!("{} replay verify", output.overlane),
             )
@@ -244,7 +244,7 @@ fn listen(config: &Config, output: &Output) -> Step {
                 output.overlane
             );
             let step = Step::good("listen", format!("listen on {address}"), failure.message());
-            return step.but(Finding::Bad, "the node cannot start", next);
+            return step.but(Severity::Bad, "the node cannot start", next);
         }
     }
     let tried = format!("listen on {}", config.listen);
@@ -270,13 +270,13 @@ fn ports(config: &Config, output: &Output) -> Step {
                 tried,
                 format!("every UDP port in {ports} is in use"),
             )
-            .but(Finding::Bad, meaning, next)
+            .but(Severity::Bad, meaning, next)
         }
         Err(cause) => {
             let meaning =
                 "the node cannot open links; `links.bind` must be an address of this machine";
             Step::good("ports", tried, format!("cannot bind to {bind}: {cause}")).but(
-                Finding::Bad,
+                Severity::Bad,
                 meaning,
                 next,
             )
@@ -290,7 +290,7 @@ fn reachable(step: Step, config: &Config) -> Step {
     }
     let meaning = "other machines cannot connect to this node, but it can connect to them";
     let next = "to accept them, set `listen = \"0.0.0.0:7420\"` in config.toml";
-    step.but(Finding::Warning, meaning, next.to_owned())
+    step.but(Severity::Warning, meaning, next.to_owned())
 }
 
 fn peers(config: &Config, client: &Client, output: &Output) -> Vec<Step> {
@@ -298,7 +298,7 @@ fn peers(config: &Config, client: &Client, output: &Output) -> Vec<Step> {
         let step = Step::good("peers", "read the configuration", "no peer is configured");
         let meaning = "the node stays alone until another node connects to it";
         let next = format!("{0} peer add URL, or {0} join TICKET", output.overlane);
-        return vec![step.but(Finding::Warning, meaning, next)];
+        return vec![step.but(Severity::Warning, meaning, next)];
     }
     config
         .peers
@@ -323,7 +323,7 @@ fn peer(url: &str, client: &Client, output: &Output) -> Step {
                 crate::cli::shell_word(url)
             );
             let found = format!("{url} is unreachable: {}", cause.message());
-            Step::good("peers", tried, found).but(Finding::Warning, meaning, next)
+            Step::good("peers", tried, found).but(Severity::Warning, meaning, next)
         }
     }
 }

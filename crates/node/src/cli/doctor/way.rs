@@ -9,14 +9,14 @@ use serde::de::DeserializeOwned;
 use super::super::explain::to_do;
 use super::super::output::{Failure, Output};
 use super::super::request;
-use super::{Finding, Step, overlay, running_status};
+use super::{Severity, Step, overlay, running_status};
 
 /// Link, its slot, route, and an answer from the node itself.
 pub(super) fn steps(home: &Home, did: &str, output: &Output) -> Result<Vec<Step>, Failure> {
     home.require_account()?;
     let Some(status) = running_status(home)? else {
         let meaning = "other nodes cannot be checked";
-        return Ok(vec![super::not_running(Finding::Bad, meaning, output)]);
+        return Ok(vec![super::not_running(Severity::Bad, meaning, output)]);
     };
     let route: RouteReport = ask_of(home, "/v1/route", did)?;
     let links = |peer: &str| {
@@ -35,12 +35,12 @@ pub(super) fn steps(home: &Home, did: &str, output: &Output) -> Result<Vec<Step>
     let tried = "look for a link to the node";
     steps.push(match link {
         Some(link) if !link.up => Step::good("link", tried, "the link is not up").but(
-            Finding::Warning,
+            Severity::Warning,
             "it is opening or closing; check again in a few seconds",
             None,
         ),
         Some(link) if link.disturbed => Step::good("link", tried, "the link is unresponsive").but(
-            Finding::Warning,
+            Severity::Warning,
             "the node may be offline",
             None,
         ),
@@ -92,7 +92,7 @@ fn of_slot(link: &LinkReport, status: &StatusReport, output: &Output) -> Step {
         };
         let meaning = "a link gets a slot when it comes up, and is closed if none is free";
         let next = format!("{} bounds", output.overlane);
-        return Step::good("slot", tried, found).but(Finding::Warning, meaning, next);
+        return Step::good("slot", tried, found).but(Severity::Warning, meaning, next);
     };
     let found = format!(
         "replay protection tracks {} for this link; {} are reserved for it",
@@ -108,7 +108,7 @@ fn of_slot(link: &LinkReport, status: &StatusReport, output: &Output) -> Step {
         "the link has used its reserve, and messages from new senders were refused ({refused}); this ends as old streams expire"
     );
     step.but(
-        Finding::Warning,
+        Severity::Warning,
         meaning,
         to_do(SHARE_FULL, &output.overlane),
     )
@@ -127,12 +127,12 @@ fn of_route(route: &RouteReport, output: &Output) -> Step {
             format!("reachable in {}", counted(hops, "hop")),
         ),
         "silent" => Step::good("route", tried, format!("hop {hops} does not answer")).but(
-            Finding::Warning,
+            Severity::Warning,
             "the ring usually finds another route within a minute",
             None,
         ),
         "hop_budget" => Step::good("route", tried, "the route exceeds the hop limit").but(
-            Finding::Bad,
+            Severity::Bad,
             "routing tables near that node are inconsistent",
             None,
         ),
@@ -142,7 +142,7 @@ fn of_route(route: &RouteReport, output: &Output) -> Step {
             format!("no route; the search ended after {}", counted(hops, "hop")),
         )
         .but(
-            Finding::Bad,
+            Severity::Bad,
             "the node is offline or in another network, or the DID is wrong",
             format!("{} peer list", output.overlane),
         ),

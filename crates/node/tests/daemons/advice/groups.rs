@@ -89,7 +89,7 @@ fn cli_a_member_moves_from_a_dead_room_to_its_replacement() {
 
     // Ben keeps the old room, whose unsent post is deleted only if he insists.
     ben.sees("group list", "every host of lunch");
-    ben.refused("health", "1 unsent post");
+    assert!(ben.ok("health").contains("1 unsent post"));
     ben.refused("group leave lunch", "nothing was changed");
     ben.follow(&ben.sees("group list", "has invited"), "group join");
     ben.reads("lunch-2", &["pizza"]);

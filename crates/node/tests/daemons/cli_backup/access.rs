@@ -326,7 +326,7 @@ fn cli_a_restored_owner_undoes_no_group_removal() {
 
 #[test]
 #[ignore = "slow"]
-fn cli_diverged_rosters_fail_health_until_the_owner_merges_them() {
+fn cli_diverged_rosters_are_reported_until_the_owner_merges_them() {
     let mut owner = Host::running(&["--private"]);
     let [mut ann, mut ben, mut cy] = [(); 3].map(|()| Host::member_of(&owner));
     let guests = [(); 2].map(|()| Host::init(&[]));
@@ -361,12 +361,14 @@ fn cli_diverged_rosters_fail_health_until_the_owner_merges_them() {
     until("health names the divergence", || {
         ann.place.overlane(["group", "sync", "team"]);
         let health = health();
-        health.code == 1 && health.out.contains("(group/diverged)")
+        health.code == 0 && health.out.contains("(group/diverged)")
     });
     let doctor = ann.place.overlane(["doctor", "--json"]);
     assert!(doctor.out.contains("(group/diverged)"), "{doctor:?}");
     owner.start(&[]);
-    until("the rosters merge", || health().code == 0);
+    until("the rosters merge", || {
+        !health().out.contains("(group/diverged)")
+    });
     assert!(!lists(&ann, &ben) && lists(&ann, &guests[1]));
 }
 

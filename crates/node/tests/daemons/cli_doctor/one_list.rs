@@ -55,7 +55,18 @@ fn every_interface_lists_a_problem_and_only_a_strict_probe_gets_503() {
         0
     );
     assert_eq!(place.overlane(["group", "leave", "team", "--yes"]).code, 0);
-    while place.overlane(["health"]).code == 0 {}
+    crate::support::eventually(|| {
+        place
+            .overlane(["health"])
+            .out
+            .contains("subscription feed is stuck")
+    });
+    // The node still serves everybody else.
+    assert_eq!(get(&place, "/v1/health?strict=true").0, 200);
+    assert_eq!(doctor(&place, &[]).2, 1);
+
+    let store = overlane_node::home::Home::at(place.home()).references_path();
+    fs::remove_dir_all(store).expect("a store");
 
     let (status, health) = get(&place, "/v1/health");
     assert_eq!((status, &health["healthy"]), (200, &Value::Bool(false)));
@@ -79,8 +90,7 @@ fn every_interface_lists_a_problem_and_only_a_strict_probe_gets_503() {
     let (_, report) = get(&place, "/v1/checks");
     let checks = report["checks"].as_array().expect("a list");
     assert!(names(checks).is_superset(&listed), "{checks:?}");
-    let first = health["problems"][0]["found"].as_str().expect("a text");
-    assert!(first.starts_with("subscription feed is stuck"), "{first}");
+    assert_eq!(health["problems"][0]["severity"], "unhealthy", "{health}");
 }
 
 #[test]
