@@ -270,6 +270,36 @@ fn law_mail_is_promised_behind_a_message_that_has_partly_arrived() {
     }
 }
 
+/// The bridge repeats only the first part of a message that outlives its mail, so the second part expires first.
+#[test]
+fn law_a_promise_ends_with_the_older_mail_behind_a_bridge() {
+    for (writes_again, restarts) in [(false, false), (true, false), (false, true), (true, true)] {
+        let mut team = Team::new(64);
+        let wrong = team.promise(1, 1);
+        let mut last = team.send(2, 2 * PART_BYTES, 20 * DAY_MS);
+        team.run(100);
+        team.ann.pass(3 * DAY_MS);
+        team.cancel(wrong);
+        team.run(100);
+        if restarts {
+            team.restart();
+            team.link();
+            team.run(100);
+        }
+        let mut expected = vec![2];
+        if writes_again {
+            last = team.promise(3, 0);
+            expected.push(3);
+        }
+        let promised_ms = team.ann.status(last).server_until_ms.unwrap();
+        let days = (promised_ms - team.ann.now.wall_ms).div_ceil(DAY_MS);
+        assert_eq!(days, if writes_again { 7 } else { 4 }, "{restarts}");
+        team.copies
+            .retain(|copy| copy.source.mail.unwrap().held_ms + 7 * DAY_MS >= promised_ms);
+        assert_eq!(team.fetched(), expected, "{restarts}");
+    }
+}
+
 #[test]
 fn law_a_restored_sender_retracts_nothing() {
     let mut team = Team::new(8);
