@@ -20,6 +20,8 @@ struct Team {
     /// The server's answers that are on their way.
     answers: Vec<Input>,
     retractions: usize,
+    /// If receipts are lost: whether the sender holds such mail itself.
+    lost_receipts: Option<bool>,
 }
 
 impl Team {
@@ -32,6 +34,7 @@ impl Team {
             replacement: None,
             answers: Vec::new(),
             retractions: 0,
+            lost_receipts: None,
         };
         team.link();
         team
@@ -43,6 +46,12 @@ impl Team {
             servers: vec![HOLDER],
             room: self.room as u64,
         });
+    }
+
+    /// The server answers on a new link.
+    fn relink(&mut self) {
+        self.ann.input(Input::ServerReady { is_ample: false });
+        self.link();
     }
 
     fn restart(&mut self) {
@@ -149,6 +158,9 @@ impl Team {
                 held_ms,
             });
             self.copies.push(mail);
+            if let Some(is_holder) = self.lost_receipts {
+                return self.lose_receipt(token, carrier, is_holder);
+            }
             self.answers.push(Input::Copied {
                 to: B,
                 digest: carrier.digest,
@@ -164,6 +176,22 @@ impl Team {
                 }],
             );
         }
+        self.answers.push(Input::Result(B, token, outcome));
+    }
+
+    fn lose_receipt(&mut self, token: u64, carrier: Carrier, is_holder: bool) {
+        self.answers.push(Input::Unanswered {
+            to: B,
+            token,
+            digest: carrier.digest,
+            server: HOLDER,
+        });
+        let until_ms = self.ann.now.wall_ms + 7 * DAY_MS;
+        let outcome = if is_holder {
+            Outcome::Held(carrier, vec![Hold { by: A, until_ms }])
+        } else {
+            Outcome::Failed("inbox/not_held")
+        };
         self.answers.push(Input::Result(B, token, outcome));
     }
 
@@ -297,6 +325,70 @@ fn law_a_promise_ends_with_the_older_mail_behind_a_bridge() {
         team.copies
             .retain(|copy| copy.source.mail.unwrap().held_ms + 7 * DAY_MS >= promised_ms);
         assert_eq!(team.fetched(), expected, "{restarts}");
+    }
+}
+
+#[test]
+fn law_a_copy_whose_receipt_was_lost_is_counted_or_retracted() {
+    for is_holder in [false, true] {
+        let mut team = Team::new(5);
+        team.lost_receipts = Some(is_holder);
+        let id = team.send(1, 5 * PART_BYTES, DAY_MS);
+        while team.copies.is_empty() {
+            team.run(1);
+        }
+        team.lost_receipts = None;
+        team.run(200);
+        assert!(team.is_promised(id), "{is_holder}");
+        assert_eq!(team.fetched(), [1], "{is_holder}");
+        assert_eq!(team.ann.queues.drain_state(), OutboxDrain::default());
+        team.restart();
+        team.link();
+        team.cancel(id);
+        team.run(200);
+        assert_eq!(team.copies.len(), 0, "{is_holder}");
+    }
+}
+
+#[test]
+fn law_a_restored_server_deletes_cancelled_mail_again() {
+    for (has_successor, restarts) in [(false, false), (true, false), (false, true), (true, true)] {
+        let mut team = Team::new(6);
+        let wrong = team.promise(1, 4);
+        let mut expected = Vec::new();
+        if has_successor {
+            team.promise(2, 0);
+            expected.push(2);
+        }
+        let backup = team.copies.clone();
+        team.cancel(wrong);
+        team.run(100);
+        assert_eq!(team.copies.len(), expected.len());
+        if restarts {
+            team.restart();
+        }
+        team.copies = backup;
+        team.relink();
+        team.run(100);
+        assert_eq!(team.copies.len(), expected.len(), "{restarts}");
+        team.promise(3, 4);
+        expected.push(3);
+        assert_eq!(team.fetched(), expected);
+    }
+}
+
+#[test]
+fn a_retraction_is_repeated_once_for_each_link_until_its_copy_would_have_expired() {
+    let mut team = Team::new(6);
+    let wrong = team.promise(1, 0);
+    team.cancel(wrong);
+    team.run(100);
+    for (wait_ms, requests) in [(DAY_MS, 2), (DAY_MS, 3), (6 * DAY_MS, 3)] {
+        team.ann.pass(wait_ms);
+        team.relink();
+        assert_eq!(team.ann.queues.drain_state(), OutboxDrain::default());
+        team.run(300);
+        assert_eq!(team.retractions, requests);
     }
 }
 

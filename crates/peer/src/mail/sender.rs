@@ -595,10 +595,11 @@ impl MailContext<'_> {
 
     /// Stops tracking a message that cannot be deposited. The outbox learns if no holder has seen it.
     fn end_without_holders(&mut self, digest: TransactionDigest, code: &'static str) {
-        if let Some(ended) = self.state().sender.sending.remove(&digest)
-            && ended.asked.is_empty()
-        {
-            self.queues_mut().note_deposited_locally(ended.id);
+        if let Some(ended) = self.state().sender.sending.remove(&digest) {
+            self.report_copy_of(&ended);
+            if ended.asked.is_empty() {
+                self.queues_mut().note_deposited_locally(ended.id);
+            }
         }
         self.state().counters.not_held += 1;
         self.note_later(digest, Step::NotHeld { code });
@@ -656,6 +657,7 @@ impl MailContext<'_> {
         let Some(ended) = self.state().sender.sending.remove(&digest) else {
             return;
         };
+        self.report_copy_of(&ended);
         let (id, mut asked) = (ended.id, ended.asked);
         let State::Given {
             mut receipts,
@@ -668,7 +670,6 @@ impl MailContext<'_> {
         if let Some(proof) = ended.copy.proof() {
             receipts.retain(|receipt| receipt.signer() != proof.signer());
             receipts.push(proof.clone());
-            self.report_copy(destination, digest, proof.signer());
         }
         // Without a receipt or a refusal for lack of room, the store may have it or have had it.
         if only_here && (!unheld || refused.values().any(|code| code.ends_with("_full"))) {

@@ -559,6 +559,45 @@ fn law_a_retracted_copy_stays_deleted_without_its_sender() {
     assert_eq!([team.copies_at(0), team.copies_at(1)], [0, 0]);
 }
 
+/// The server has stored mails whose receipts its link loses.
+fn restart_during_an_upload(laptops: usize, copies: u64, is_leaf: bool, down_ms: u64) {
+    const PARTS: usize = 16;
+    let case = format!("{laptops} laptops, room {copies}, leaf {is_leaf}, down for {down_ms} ms");
+    let mut team = Team::new(laptops, 1, |team| {
+        team.copies = copies;
+        team.leaves.extend(is_leaf.then_some(team.ann));
+    });
+    let (ann, server) = (team.ann, team.servers[0]);
+    team.mesh.enqueue(ann, BEN, &vec![7; PARTS * PART_BYTES]);
+    while team.copies_at(0) < 5 {
+        assert!(team.mesh.step() || team.mesh.pass_time());
+    }
+    team.stop(&[server]);
+    team.run(down_ms);
+    team.start(server);
+    team.dial(ann, server);
+    team.run(12_000);
+    assert_eq!(team.copies_at(0), PARTS as u64, "{case}");
+    team.cancel_all();
+    team.run(8_000);
+    assert_eq!(team.copies_at(0), 0, "{case}");
+}
+
+#[test]
+fn law_a_server_that_restarts_during_an_upload_keeps_each_part_once() {
+    restart_during_an_upload(0, 0, false, 1_000);
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_upload_resumes_in_any_team_and_after_any_downtime() {
+    for (laptops, is_leaf) in [(0, false), (0, true), (3, false)] {
+        for (copies, down_ms) in [(0, 2 * MINUTE_MS), (COPIES_MAX, 1_000), (COPIES_MAX, MINUTE_MS)] {
+            restart_during_an_upload(laptops, copies, is_leaf, down_ms);
+        }
+    }
+}
+
 #[test]
 fn law_only_its_sender_retracts_a_copy() {
     let mut team = Team::new(1, 1, |_| ());
