@@ -174,11 +174,14 @@ impl MailContext<'_> {
         if self.is_leaf() {
             return self.refuse_deposit(&deposit, Declined::NotAHolder.code());
         }
-        let chains = &mut self.state().chains;
-        if let Some(chain) = chains.fresh(&owner, now.steady_ms) {
-            let chain = chain.to_vec();
-            return self.pass_deposit(owner, deposit, &chain);
+        // The depositor's lookup has named this node. A cached chain without it may predate its join, so only a new
+        // lookup can refuse the mail.
+        let cached = self.view().chains.fresh(&owner, now.steady_ms);
+        let replicas = cached.map(|chain| self.replicas(owner, chain));
+        if let Some(replicas) = replicas.filter(|replicas| replicas.contains(&self.did())) {
+            return self.pass_deposit(owner, deposit, &replicas);
         }
+        let chains = &mut self.state().chains;
         if chains.deposited >= DEPOSITS_WAITING_MAX || !chains.want(owner) {
             return self.refuse_deposit(&deposit, Declined::Busy.code());
         }
@@ -327,8 +330,9 @@ impl MailContext<'_> {
                     };
                     self.submit_mail_job(job, false);
                 }
+                let replicas = self.replicas(owner, &chain);
                 for deposit in deposits {
-                    self.pass_deposit(owner, deposit, &chain);
+                    self.pass_deposit(owner, deposit, &replicas);
                 }
                 self.holders_known(owner, Ok(&chain));
             }
@@ -341,8 +345,8 @@ impl MailContext<'_> {
         }
     }
 
-    /// The nodes that keep an inbox which is here. A chain with a vacancy comes from a node that has
-    /// not seen this one join, and handing the mail off to it would leave too few copies.
+    /// The nodes that keep an inbox whose mail is here, or is offered. A chain with a vacancy comes from a node that
+    /// has not seen this one join. Refusing the mail, or handing it off, would leave too few copies.
     fn replicas(&self, owner: Did, chain: &[Did]) -> Vec<Did> {
         let own = self.did();
         let stays = chain.len() < CHAIN && !chain.contains(&own) && owner != own && !self.is_leaf();
@@ -433,6 +437,32 @@ mod tests {
                 _ => None,
             });
             assert_eq!(chain.unwrap().contains(&peer.did), length < CHAIN);
+        }
+    }
+
+    /// The chain was looked up before the ring had seen this node join.
+    #[test]
+    fn law_an_outdated_chain_refuses_no_deposit() {
+        for length in 1..=CHAIN {
+            let mut peer = peer();
+            let mut chain = Vec::from_iter((1..=length).map(owner));
+            peer.mail_service(NOW)
+                .chain_known(owner(0), Ok(chain.clone()));
+            peer.mail_service(NOW).take_deposit(owner(0), deposit());
+            if length == CHAIN {
+                assert!(peer.services.mail.chains.wanted.contains(&owner(0)));
+                chain[0] = peer.did;
+                peer.mail_service(NOW).chain_known(owner(0), Ok(chain));
+            }
+            let held = std::iter::from_fn(|| peer.poll_effect()).find_map(|effect| match effect {
+                Effect::Keep(Work {
+                    job: Job::Deposit { chain, .. },
+                    ..
+                }) => Some(chain),
+                _ => None,
+            });
+            assert!(held.unwrap().contains(&peer.did), "{length}");
+            assert!(peer.services.mail.counters.turned_away.is_empty());
         }
     }
 

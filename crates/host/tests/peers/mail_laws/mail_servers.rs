@@ -592,7 +592,11 @@ fn law_a_server_that_restarts_during_an_upload_keeps_each_part_once() {
 #[ignore = "slow"]
 fn an_upload_resumes_in_any_team_and_after_any_downtime() {
     for (laptops, is_leaf) in [(0, false), (0, true), (3, false)] {
-        for (copies, down_ms) in [(0, 2 * MINUTE_MS), (COPIES_MAX, 1_000), (COPIES_MAX, MINUTE_MS)] {
+        for (copies, down_ms) in [
+            (0, 2 * MINUTE_MS),
+            (COPIES_MAX, 1_000),
+            (COPIES_MAX, MINUTE_MS),
+        ] {
             restart_during_an_upload(laptops, copies, is_leaf, down_ms);
         }
     }
