@@ -7,7 +7,7 @@ use overlane_core::Did;
 
 use crate::machine::Context;
 use crate::outbox::OFFLINE;
-use crate::{QueueStats, Response, SendStatus};
+use crate::{QueueStats, Response, SendState, SendStatus};
 
 pub(crate) const REMOVED: &str = "overlay/removed";
 
@@ -33,12 +33,23 @@ impl Exclusion {
     fn problem_of(self, status: &SendStatus, own: Did) -> Option<&'static str> {
         match self {
             _ if self.is_removal() => Some(REMOVED),
-            // Holders delete the mail of a removed member, but deliver any other.
+            // Holders deliver the mail of a node that is only refused.
             _ if status.held_by.iter().any(|hold| hold.by != own) => status.problem,
             Self::Isolated(code) => Some(code),
             Self::Refused(code) if status.problem == Some(OFFLINE) => Some(code),
             _ => status.problem,
         }
+    }
+}
+
+/// Holders delete the mail from a removed member, and give none to it, so only the outbox can deliver the message.
+fn withdraw_promise(status: &mut SendStatus) {
+    status.state = SendState::Queued;
+    status.held_by.clear();
+    status.server_until_ms = None;
+    status.server = None;
+    if let Some(info) = &mut status.info {
+        info.held_bytes = 0;
     }
 }
 
@@ -74,6 +85,9 @@ impl Context {
             };
             for status in batch.iter_mut().filter(|status| !status.state.is_final()) {
                 status.problem = exclusion.problem_of(status, self.own);
+                if exclusion.is_removal() {
+                    withdraw_promise(status);
+                }
             }
         }
     }

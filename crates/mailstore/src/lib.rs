@@ -363,7 +363,7 @@ impl<S: LogStore> Keeper<S> {
                 if self.inboxes.logs().is_full() {
                     self.inboxes.flush(now_ms)?;
                 }
-                self.inboxes.logs().remove(&log, &entry.id)?;
+                self.inboxes.evict(log, owner, entry, now_ms)?;
                 self.touched.insert(owner);
             }
         }

@@ -310,6 +310,28 @@ fn law_a_holder_deletes_and_refuses_a_removed_members_mail() {
         told.iter().any(handoff) && told.iter().any(deposit),
         "{told:?}"
     );
+
+    // The sender learns of the deletion only once it is readmitted.
+    let sender = account(1).did();
+    let outcomes = |told: &[Told]| {
+        let frames = told.iter().filter_map(|told| match told {
+            Told::Say(to, frame) if *to == sender => Frame::from_bytes(frame).ok(),
+            _ => None,
+        });
+        Vec::from_iter(frames.flat_map(|frame| match frame {
+            Frame::Outcomes(outcomes) => outcomes,
+            _ => Vec::new(),
+        }))
+    };
+    assert!(outcomes(&told).is_empty(), "{told:?}");
+    gate.publish(membership(2, &[]));
+    keeper.handle(work(Job::Met(sender)));
+    let reported = outcomes(&keeper.flush(NOW.wall_ms));
+    assert_eq!(
+        Vec::from_iter(reported.iter().map(|outcome| outcome.kind)),
+        [overlane_relay::inbox::OutcomeKind::Evicted]
+    );
+
     let left = keeper.into_store().entries(&log, 0, 10).unwrap();
     assert_eq!(Vec::from_iter(left.iter().map(|it| it.author)), [other]);
 }

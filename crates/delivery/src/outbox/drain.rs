@@ -64,7 +64,7 @@ impl Outbox {
         let mut count = 0;
         for conversation in self.remote_pending() {
             let progress = conversation.progress();
-            // Holders delete the mail from and to a removed member.
+            // Holders deliver no mail from or to a removed member.
             if cx.removed_end(conversation.head.to).is_some() {
                 count += progress.messages;
                 continue;

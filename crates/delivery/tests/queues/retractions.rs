@@ -393,6 +393,27 @@ fn a_retraction_is_repeated_once_for_each_link_until_its_copy_would_have_expired
 }
 
 #[test]
+fn law_a_removal_withdraws_the_promise_and_a_readmission_renews_it() {
+    for exclusion in [Exclusion::Removed, Exclusion::Isolated("overlay/removed")] {
+        let mut team = Team::new(8);
+        let id = team.promise(1, 1);
+        team.ann.queues.explain_with(move |_, _| Some(exclusion));
+        let status = team.ann.status(id);
+        assert_eq!(status.state, SendState::Queued);
+        assert_eq!(status.problem, Some("overlay/removed"));
+        assert!(status.held_by.is_empty() && status.server_until_ms.is_none());
+        if exclusion != Exclusion::Removed {
+            team.copies.clear();
+        }
+        team.ann.queues.explain_with(|_, _| None);
+        team.relink();
+        team.run(100);
+        assert!(team.is_promised(id), "{exclusion:?}");
+        assert_eq!(team.fetched(), [1]);
+    }
+}
+
+#[test]
 fn law_a_restored_sender_retracts_nothing() {
     let mut team = Team::new(8);
     let wrong = team.promise(1, 0);

@@ -17,7 +17,7 @@ use super::contacts::tags_column;
 use super::output::{Done, Failure, Output, Text, names, notice};
 use super::{ask, depths, only_if_running, recovery, request};
 
-pub(super) const REMOVED: &str = "overlay/removed";
+const REMOVED: &str = "overlay/removed";
 
 /// Runs a `member` command.
 pub(super) fn member(home: &Home, command: &Member, output: &Output) -> Result<Done, Failure> {

@@ -17,7 +17,6 @@ use overlane_node::home::Home;
 use super::fanout::{counts, recipient_row};
 use super::{failed, notice};
 use crate::cli::args::Outbox;
-use crate::cli::members::REMOVED;
 use crate::cli::output::{Done, Failure, Output, Text, names};
 use crate::cli::watchdog::ask_within;
 
@@ -201,7 +200,7 @@ async fn tally(
 
 /// The state, the id and the reason in one line.
 pub(super) fn summary(status: &MessageStatus) -> String {
-    let mut line = format!("{} {}", shown_state(status), status.id);
+    let mut line = format!("{} {}", status.state, status.id);
     if let Some(reason) = reason(status) {
         line += &format!(" ({reason})");
     }
@@ -223,15 +222,6 @@ const LEAF_FULL: &str = "leaf/full";
 fn is_excluded(status: &MessageStatus) -> bool {
     let code = status.problem.as_deref().unwrap_or_default();
     code.starts_with("overlay/") || code == LEAF_FULL
-}
-
-/// Mail from or to a removed member does not arrive, so it is not called held.
-fn shown_state(status: &MessageStatus) -> &str {
-    if status.state == "held" && status.problem.as_deref() == Some(REMOVED) {
-        "queued"
-    } else {
-        &status.state
-    }
 }
 
 /// Who has a held message, and whether its sender may leave.
@@ -378,7 +368,7 @@ pub(super) fn problem(code: &str) -> &str {
 }
 
 fn row(status: &MessageStatus) -> String {
-    let mut row = format!("{}  {:6}  to {}", status.id, shown_state(status), status.to);
+    let mut row = format!("{}  {:6}  to {}", status.id, status.state, status.to);
     row.extend(
         status
             .pending

@@ -65,7 +65,17 @@ fn cli_a_removal_says_whose_mail_it_deletes() {
     let log = hub.place.overlane(["log", "--lines"]).out;
     assert_eq!(log.matches("the removal deletes mail").count(), 1, "{log}");
     ann.start(&[]);
-    assert_eq!(ann.ok(&["outbox", "list"])["messages"][0]["to"], *ben.did);
+    let pending = || ann.ok(&["outbox", "list"])["messages"][0].clone();
+    until("the sender learns of its removal", || {
+        pending()["problem"] == "overlay/removed"
+    });
+    let message = pending();
+    assert!(
+        message["to"] == *ben.did
+            && message["state"] == "queued"
+            && message["server_until_ms"].is_null(),
+        "{message}"
+    );
 
     let deleted = &hub.ok(&["member", "remove", "ben"])["deleted_mail"];
     assert_eq!(deleted["from"], *ben.did);
