@@ -22,13 +22,31 @@ pub const STEP_PROBATION_MS: u64 = 12 * 3_600_000;
 /// How long after a start nothing retires, because the wall clock may have stepped while the node was down.
 pub const START_PROBATION_MS: u64 = 600_000;
 
+/// The two clocks of a running process move less than this far apart.
+const SUSPEND_MIN_MS: u128 = 1_000;
+
 /// A reading of both clocks, taken together for one engine call.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub struct Now {
     /// Milliseconds since the Unix epoch, by a clock that may be set.
     pub wall_ms: u64,
     /// Milliseconds on a monotonic clock with an arbitrary origin.
     pub steady_ms: u64,
+}
+
+impl Now {
+    /// Whether the process may have been suspended since the `earlier` reading. A step of the wall clock looks the same.
+    ///
+    /// On most systems the monotonic clock stands still during a suspend, so the clocks move apart. On others it runs on, and
+    /// only missed timers reveal the suspend. For those, `pause_max_ms` is the longest time that can lie between the
+    /// two readings while the process runs, or `None` if there is no such limit.
+    #[doc(hidden)]
+    pub fn follows_suspend(self, earlier: Self, pause_max_ms: Option<u64>) -> bool {
+        let lead_ms = |now: Self| i128::from(now.wall_ms) - i128::from(now.steady_ms);
+        let pause_ms = self.steady_ms.saturating_sub(earlier.steady_ms);
+        lead_ms(self).abs_diff(lead_ms(earlier)) > SUSPEND_MIN_MS
+            || pause_max_ms.is_some_and(|max_ms| pause_ms > max_ms)
+    }
 }
 
 /// The last fresh proof that agreed with the wall clock.
@@ -139,5 +157,23 @@ mod tests {
         witness.observe_proof(start + WITNESS_WITHIN_MS + 1, at(start, 0));
         witness.observe_proof(start - WITNESS_WITHIN_MS - 1, at(start, 0));
         assert!(!witness.confirms(at(start, 0)));
+    }
+
+    #[test]
+    fn a_suspend_shows_as_clocks_that_move_apart_or_as_a_long_pause() {
+        let at = |wall_ms, steady_ms| Now { wall_ms, steady_ms };
+        let earlier = at(100_000, 500);
+        for (now, pause_max_ms, expected) in [
+            (at(160_000, 60_500), None, false),
+            (at(160_000, 60_500), Some(60_000), false),
+            (at(160_001, 60_501), Some(60_000), true),
+            (at(101_000, 500), None, false),
+            (at(101_001, 500), None, true),
+            (at(98_999, 500), None, true),
+            (at(99_500, 0), Some(0), false),
+        ] {
+            let found = now.follows_suspend(earlier, pause_max_ms);
+            assert_eq!(found, expected, "{now:?}, {pause_max_ms:?}");
+        }
     }
 }

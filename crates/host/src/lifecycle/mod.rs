@@ -55,7 +55,7 @@ pub const ANSWER_MS: u64 = 3_000;
 /// The longest wait for a peer that is answering, counted from the start of the dial, so that all callers share it.
 pub const READY_MS: u64 = 10_000;
 
-/// If the wall clock advances this far between two turns, the node may have been suspended.
+/// The longest pause between two turns of a node that is not suspended.
 pub const SUSPEND_MS: u64 = 5_000;
 
 /// How long a group's first read waits for a sync with a host that is answering.

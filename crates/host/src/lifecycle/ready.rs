@@ -173,7 +173,7 @@ impl Sources {
         }
         let was_linked = self.linked().is_some();
         let has_resumed =
-            last.is_some_and(|last| now.wall_ms > last.wall_ms.saturating_add(SUSPEND_MS));
+            last.is_some_and(|last| now.follows_suspend(last, Some(SUSPEND_MS)));
         let has_links = turn.peer.links().next().is_some();
         let mut is_awaited = false;
         let mut may_redial = false;
@@ -394,5 +394,14 @@ impl Source {
             Attempt::Unanswered => !self.has_failed && turn.is_before(self.since_ms + ANSWER_MS),
             Attempt::Answered => turn.is_before(self.since_ms + READY_MS),
         }
+    }
+}
+
+impl Readiness {
+    /// What the state after the turn at `turn` means `now`. After a suspend, a caller may run before the next turn.
+    #[must_use]
+    pub fn aged(mut self, turn: Now, now: Now) -> Self {
+        self.is_ready &= !now.follows_suspend(turn, Some(SUSPEND_MS));
+        self
     }
 }

@@ -16,7 +16,7 @@ use zeroize::Zeroizing;
 
 use super::counts::add;
 use super::lateness::Lateness;
-use super::{ACK_DELAY_MS, STREAMS_MAX, has_clock_jumped};
+use super::{ACK_DELAY_MS, STREAMS_MAX};
 use crate::Now;
 use crate::outbound::pace::Meter;
 
@@ -78,7 +78,8 @@ impl Session {
     }
 
     fn is_over(&self, now: Now) -> bool {
-        now.steady_ms >= self.ends_ms() || has_clock_jumped(self.began, now)
+        // After a suspend, the session's times no longer show a frame's age.
+        now.steady_ms >= self.ends_ms() || now.follows_suspend(self.began, None)
     }
 
     /// The body of an acknowledgement, if a frame has arrived since the last.

@@ -51,21 +51,11 @@ const STREAMS_MAX: usize = 64;
 /// The longest that the receiver delays an acknowledgement.
 const ACK_DELAY_MS: u64 = 500;
 
-/// If the two clocks of a node drift this far apart during a session, the node was suspended or its clock was set.
-const CLOCK_JUMP_MS: u64 = 1_000;
-
 /// Marks the send ids of frames, whose results nobody awaits.
 pub(crate) const LIVE_SENDS: u64 = 3 << 60;
 
 pub(crate) fn is_live_send(id: SendId) -> bool {
     id.0 >> 60 == LIVE_SENDS >> 60
-}
-
-/// Whether the monotonic clock may have stood still since `began`. A session's times then no longer show a frame's age.
-fn has_clock_jumped(began: Now, now: Now) -> bool {
-    let elapsed_ms = now.steady_ms.saturating_sub(began.steady_ms);
-    let expected_ms = began.wall_ms.saturating_add(elapsed_ms);
-    now.wall_ms.abs_diff(expected_ms) > CLOCK_JUMP_MS
 }
 
 /// The peer's state for live messages.

@@ -12,7 +12,7 @@ use zeroize::Zeroizing;
 
 use super::backlog::{Backlog, Waiting, Waits};
 use super::window::{Flight, WINDOW_MAX_BYTES, Window, cost};
-use super::{LiveCounts, LiveError, has_clock_jumped};
+use super::{LiveCounts, LiveError};
 use crate::Now;
 
 /// How long a message waits for a session, or for room in the window.
@@ -199,14 +199,14 @@ impl Outflow {
         let now_ms = now.steady_ms;
         for slot in [&mut self.session, &mut self.previous] {
             let is_over = |session: &mut Session| {
-                now_ms >= session.ends_ms() || has_clock_jumped(session.began, now)
+                now_ms >= session.ends_ms() || now.follows_suspend(session.began, None)
             };
             if let Some(session) = slot.take_if(is_over) {
                 session.end(counts);
             }
         }
         self.opening
-            .take_if(|opening| has_clock_jumped(opening.began, now));
+            .take_if(|opening| now.follows_suspend(opening.began, None));
         if self.silence_ms().is_some_and(|at_ms| at_ms <= now_ms)
             && let Some(session) = &mut self.session
         {

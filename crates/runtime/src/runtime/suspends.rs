@@ -2,13 +2,10 @@
 
 use overlane_peer::Now;
 
-/// The wall clock has jumped if it gains this much on the monotonic clock.
-const JUMP_MIN_MS: i128 = 1_000;
-
 /// Measures the time that the machine spends suspended.
 pub(super) struct Suspends {
-    /// How far the wall clock and the uptime are ahead of the monotonic clock.
-    wall_lead_ms: i128,
+    since: Now,
+    /// How far the uptime was ahead of the monotonic clock then.
     uptime_lead_ms: i128,
     uptime_ms: fn() -> u64,
 }
@@ -29,7 +26,7 @@ impl Suspends {
 
     fn with_uptime(uptime_ms: fn() -> u64, now: Now) -> Self {
         Self {
-            wall_lead_ms: lead_ms(now.wall_ms, now),
+            since: now,
             uptime_lead_ms: lead_ms(uptime_ms(), now),
             uptime_ms,
         }
@@ -37,10 +34,10 @@ impl Suspends {
 
     /// The time spent suspended since the last call. The uptime is read only if the wall clock jumped.
     pub(super) fn take_ms(&mut self, now: Now) -> u64 {
-        let jump_ms = lead_ms(now.wall_ms, now) - self.wall_lead_ms;
-        if jump_ms.abs() < JUMP_MIN_MS {
+        if !now.follows_suspend(self.since, None) {
             return 0;
         }
+        let jump_ms = lead_ms(now.wall_ms, now) - lead_ms(self.since.wall_ms, self.since);
         let before = std::mem::replace(self, Self::with_uptime(self.uptime_ms, now));
         let slept_ms = jump_ms.min(self.uptime_lead_ms - before.uptime_lead_ms);
         u64::try_from(slept_ms).unwrap_or(0)

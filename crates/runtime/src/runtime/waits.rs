@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use overlane_host::Host;
-use overlane_host::lifecycle::{Dials, Freshness, InboxWait, Readiness, SUSPEND_MS, Wait};
+use overlane_host::lifecycle::{Dials, Freshness, InboxWait, Readiness, Wait};
 use overlane_peer::Now;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Duration, timeout};
@@ -21,12 +21,12 @@ pub(crate) struct Waiter {
     task: oneshot::Sender<()>,
 }
 
-/// The readiness after the driver's last turn, and that turn's Unix time.
+/// The readiness after the driver's last turn, and that turn's time.
 #[derive(Debug, Clone, Default)]
-struct Published(Arc<Mutex<(Readiness, u64)>>);
+struct Published(Arc<Mutex<(Readiness, Now)>>);
 
 impl Published {
-    fn lock(&self) -> MutexGuard<'_, (Readiness, u64)> {
+    fn lock(&self) -> MutexGuard<'_, (Readiness, Now)> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -39,8 +39,9 @@ pub(crate) struct Waiters {
 }
 
 impl Waiters {
-    pub(super) fn client(&self, driver: mpsc::WeakSender<Command>) -> Waits {
+    pub(super) fn client(&self, driver: mpsc::WeakSender<Command>, clock: Clock) -> Waits {
         Waits {
+            clock,
             driver,
             published: self.published.clone(),
         }
@@ -55,7 +56,7 @@ impl Waiters {
         if host.advance(now) {
             return true;
         }
-        *self.published.lock() = (host.readiness(), now.wall_ms);
+        *self.published.lock() = (host.readiness(), now);
         self.waiting
             .retain_mut(|waiter| !waiter.task.is_closed() && !(waiter.is_met)(host, now));
         false
@@ -65,16 +66,15 @@ impl Waiters {
 /// The tasks' end. It does not keep the node alive.
 #[derive(Debug, Clone)]
 pub(crate) struct Waits {
+    clock: Clock,
     driver: mpsc::WeakSender<Command>,
     published: Published,
 }
 
 impl Waits {
     pub(crate) fn readiness(&self) -> Readiness {
-        let (mut readiness, turn_ms) = *self.published.lock();
-        // After a suspend, a caller may run before the driver has noticed it.
-        readiness.is_ready &= Clock::wall_ms() <= turn_ms.saturating_add(SUSPEND_MS);
-        readiness
+        let (readiness, turn) = *self.published.lock();
+        readiness.aged(turn, self.clock.now())
     }
 
     /// Waits until the roster and the names are current, or no configured peer is answering.

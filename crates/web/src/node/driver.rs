@@ -227,7 +227,7 @@ impl Driver {
         }
         node.shared
             .readiness
-            .set((self.host.readiness(), now.wall_ms));
+            .set((self.host.readiness(), now));
         has_more
     }
 

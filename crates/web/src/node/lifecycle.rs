@@ -8,7 +8,7 @@ use futures_util::future::{Either, Fuse, Shared};
 use overlane_core::group::GroupId;
 use overlane_delivery::{Request, Response};
 use overlane_host::lifecycle::{
-    Dials, FirstSync, Freshness, InboxWait, Readiness, SUSPEND_MS, SyncStep, Wait,
+    Dials, FirstSync, Freshness, InboxWait, Readiness, SyncStep, Wait,
 };
 use overlane_peer::groups::Ask;
 use overlane_storage_web::now;
@@ -18,7 +18,7 @@ use wasm_bindgen_futures::spawn_local;
 use super::open::LEFT_POSTS;
 use super::{Driver, Node};
 use crate::error::Result;
-use crate::link::platform::{race, timeout, wall_ms};
+use crate::link::platform::{race, timeout};
 use crate::stores::Input;
 
 #[wasm_bindgen]
@@ -52,10 +52,8 @@ pub(super) struct Drained {
 
 impl Node {
     pub(super) fn readiness(&self) -> Readiness {
-        let (mut readiness, turn_ms) = self.shared.readiness.get();
-        // After a suspend, a caller may run before the driver has noticed it.
-        readiness.is_ready &= wall_ms() <= turn_ms.saturating_add(SUSPEND_MS);
-        readiness
+        let (readiness, turn) = self.shared.readiness.get();
+        readiness.aged(turn, now())
     }
 
     /// Waits until the roster and the names are current, or no saved peer is answering.

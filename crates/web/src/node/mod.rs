@@ -104,8 +104,8 @@ struct Shared {
     kept: RefCell<OrderedMap<String, peers::LinkReasons>>,
     /// The groups that are being joined, each with the lock that its calls take in turn.
     joining: RefCell<Vec<(GroupId, Weak<Mutex<()>>)>>,
-    /// The readiness after the driver's last turn, and that turn's Unix time.
-    readiness: Cell<(Readiness, u64)>,
+    /// The readiness after the driver's last turn, and that turn's time.
+    readiness: Cell<(Readiness, overlane_peer::Now)>,
     first_syncs: RefCell<FirstSyncs<lifecycle::SharedSync>>,
     line: RefCell<SendLine<oneshot::Sender<()>>>,
     leftovers: Cell<Option<lifecycle::Leftovers>>,
