@@ -5,6 +5,7 @@ mod backoff;
 pub mod catalogue;
 #[doc(hidden)]
 pub mod codes;
+mod defect;
 pub mod e2e;
 pub mod fault;
 pub mod group;
@@ -30,6 +31,8 @@ pub mod tunnel;
 pub mod wire;
 
 pub use backoff::Backoff;
+#[doc(hidden)]
+pub use defect::Defect;
 pub use fault::{Coded, Fault};
 pub use ids::{Class, Did, NetworkId, StreamKey, TransactionDigest, TxId};
 #[doc(hidden)]

@@ -164,7 +164,7 @@ use overlane_core::identity::Signer;
 use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::replay::Now;
 use overlane_core::seal::SealingSecret;
-use overlane_core::{Did, NetworkId};
+use overlane_core::{Defect, Did, NetworkId};
 use overlane_logs::group::GroupRules;
 use overlane_logs::{EnvelopeId, Event, LogId, LogStore, Logs, LogsError, Peer, Retention};
 use overlane_recon::bounds::IDLE_MS;
@@ -345,12 +345,10 @@ pub struct Groups<S: LogStore> {
     restored: Option<restored::Restored>,
     /// Identifies this copy of the store.
     copy: Option<u64>,
-    /// Whether new posts carry their place in this node's order.
-    marks_posts: bool,
-    /// Whether readers wait for the search for a key.
-    awaits_keys: bool,
-    /// Set by a broken variant, which releases lack.
-    forgets_starts: bool,
+    /// The switches of three broken variants.
+    forgets_order: Defect,
+    forgets_key_waits: Defect,
+    forgets_starts: Defect,
     /// The posts stored since the last flush whose number is not their place in the log.
     shifted: OrderedMap<EnvelopeId, Option<u64>>,
     /// The logs from which the next commit removes an own post.

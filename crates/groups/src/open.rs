@@ -8,7 +8,7 @@ use overlane_core::identity::{Signer, Verified, VerifyContext};
 use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::seal::{SealingKey, SealingSecret};
 use overlane_core::wire::cbor::from_slice;
-use overlane_core::{Coded, Did, Fault, NetworkId};
+use overlane_core::{Coded, Defect, Did, Fault, NetworkId};
 use overlane_logs::group::GroupRules;
 use overlane_logs::{LogId, LogStore, Logs, LogsError, Numbering, Retention, Row};
 use zeroize::Zeroizing;
@@ -116,9 +116,9 @@ impl<S: LogStore> Groups<S> {
             leaf: false,
             restored: None,
             copy: None,
-            marks_posts: true,
-            awaits_keys: true,
-            forgets_starts: false,
+            forgets_order: Defect::default(),
+            forgets_key_waits: Defect::default(),
+            forgets_starts: Defect::default(),
             shifted: OrderedMap::new(),
             losing: OrderedSet::new(),
             excluded: BTreeSet::new(),

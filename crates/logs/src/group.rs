@@ -9,7 +9,7 @@ use super::rules::{Access, Judged, Rules};
 use overlane_core::group::{GroupError, GroupId, PostFacts, PostVerifier, Roster, ValidPost};
 use overlane_core::identity::{CLOCK_SKEW_MS, Verified};
 use overlane_core::ordered::OrderedMap;
-use overlane_core::{Did, NetworkId};
+use overlane_core::{Defect, Did, NetworkId};
 use std::collections::BTreeMap;
 
 /// The most groups that one node hosts or follows.
@@ -36,7 +36,7 @@ pub struct GroupRules {
     /// This node's account, which decides which groups it hosts.
     own: Option<Did>,
     rosters: OrderedMap<LogId, Verified<Roster>>,
-    remembers_evictions: bool,
+    forgets_evictions: Defect,
     rank: fn(&[u8]) -> Option<Rank>,
     verifier: PostVerifier,
     /// Recent valid posts by their hash, the newer generation first.
@@ -71,7 +71,7 @@ impl GroupRules {
             retention,
             own: None,
             rosters: OrderedMap::new(),
-            remembers_evictions: true,
+            forgets_evictions: Defect::default(),
             rank: |_| None,
             verifier: PostVerifier::new(network),
             valid: Default::default(),
@@ -178,8 +178,8 @@ impl GroupRules {
 
     /// Accepts evicted posts again. For tests and the simulator's broken variants.
     #[doc(hidden)]
-    pub fn forget_evictions(&mut self) {
-        self.remembers_evictions = false;
+    pub fn forget_evictions(&mut self, defect: Defect) {
+        self.forgets_evictions = defect;
     }
 
     /// Installs the roster of a new group, or a newer roster of a known one. Removed members are
@@ -276,7 +276,7 @@ impl Rules for GroupRules {
     }
 
     fn remembers_evictions(&self) -> bool {
-        self.remembers_evictions
+        !self.forgets_evictions.is_injected()
     }
 
     fn keeps_numbers(&self) -> bool {

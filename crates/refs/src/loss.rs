@@ -10,7 +10,7 @@
 
 use std::ops::Range;
 
-use overlane_core::Backoff;
+use overlane_core::{Backoff, Defect};
 use overlane_relay::refs::table::{LinkId, Step};
 use overlane_relay::refs::wire::{Frame, Seq};
 
@@ -128,16 +128,16 @@ impl Flight {
 impl References {
     /// Takes every queue for a loss. For the simulator's broken variant.
     #[doc(hidden)]
-    pub fn retransmit_eagerly(&mut self) {
-        self.remotes.retransmits_eagerly = true;
-        self.tables.fix_probe_interval();
+    pub fn retransmit_eagerly(&mut self, defect: Defect) {
+        self.remotes.retransmits_eagerly = defect;
+        self.tables.fix_probe_interval(defect);
     }
 
     /// Gives the tables a frame. If it is a Resume, their answer loses the frames that may still be in flight.
     pub(super) fn step_for_frame(&mut self, link: LinkId, frame: &[u8], now_ms: u64) -> Step {
         let mut step = self.tables.handle_frame(link, frame, now_ms);
         if step.cause.is_none()
-            && !self.remotes.retransmits_eagerly
+            && !self.remotes.retransmits_eagerly.is_injected()
             && let Ok(Frame::Resume(resume)) = Frame::from_bytes(frame)
             && let Some(remote) = self
                 .remotes

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use overlane_core::Did;
 use overlane_core::group::{GroupId, RosterSubject};
 use overlane_core::identity::Signer;
 use overlane_core::transaction::Data;
+use overlane_core::{Defect, Did};
 use overlane_host::setup::GroupParts;
 use overlane_host::{Report, feed_groups};
 use overlane_logs::{EnvelopeId, Frame, LogId, Turn};
@@ -315,10 +315,13 @@ impl World<'_> {
         let opened = setup.open_groups(parts, now);
         let mut groups = opened.map_err(|error| error.to_string())?;
         if forgets {
-            groups.logs().rules().forget_evictions();
+            groups
+                .logs()
+                .rules()
+                .forget_evictions(Defect::injected_if(true));
         }
         if is_unordered {
-            groups.forget_order();
+            groups.forget_order(Defect::injected_if(true));
         }
         if let Some(turnover) = &self.turnover {
             turnover.configure(number, &mut groups);

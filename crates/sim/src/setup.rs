@@ -1,5 +1,6 @@
 //! The [`Setup`] of each simulated node. It is the daemon's, except where a field says otherwise.
 
+use overlane_core::Defect;
 use overlane_delivery::QueueLimits;
 use overlane_host::setup::Setup;
 use overlane_relay::inbox::bounds::COPIES_MAX;
@@ -13,9 +14,8 @@ impl World<'_> {
             is_leaf: self.leaf(node).is_some(),
             is_metered: self.leaf(node).is_some_and(|leaf| leaf != Leaf::Default),
             routing: self.routing_of(node),
-            // Only broken variants turn these off.
-            uses_mail_copies: !self.night.settings.has_ring_mail_only,
-            awaits_confirmations: !self.night.settings.has_hasty_expiry,
+            skips_mail_copies: Defect::injected_if(self.night.settings.has_ring_mail_only),
+            expires_hastily: Defect::injected_if(self.night.settings.has_hasty_expiry),
             ..Setup::default()
         };
         if let Some(life) = &self.life {

@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 use overlane_core::group::{GroupId, StoredPost};
 use overlane_core::ordered::{OrderedMap, OrderedSet};
-use overlane_core::{Backoff, Did};
+use overlane_core::{Backoff, Defect, Did};
 use overlane_logs::{Entry, EnvelopeId, LogId, LogStore};
 
 use super::past_rosters::{RETRY_MISSED, ask_earlier};
@@ -434,13 +434,13 @@ impl<S: LogStore> Groups<S> {
             attempt.is_awaited = true;
             search.due_ms = search.due_ms.into_iter().chain(attempt.due_ms()).min();
         }
-        may_come && self.awaits_keys
+        may_come && !self.forgets_key_waits.is_injected()
     }
 
     /// Lets readers pass a post while its key is searched for. For the simulator's broken variants.
     #[doc(hidden)]
-    pub fn forget_key_waits(&mut self) {
-        self.awaits_keys = false;
+    pub fn forget_key_waits(&mut self, defect: Defect) {
+        self.forgets_key_waits = defect;
     }
 
     /// Sends the requests that are due, and wakes the readers that wait.

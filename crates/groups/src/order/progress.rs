@@ -6,8 +6,8 @@
 //!
 //! Invariant: a post after the start that a host has had is stored here, or leaves a number unused.
 
-use overlane_core::Did;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
+use overlane_core::{Defect, Did};
 use overlane_logs::bounds::NUMBER_MAX;
 use overlane_logs::{Access, LogId, LogStore, Rank};
 
@@ -179,14 +179,14 @@ impl Order {
 
 impl<S: LogStore> Groups<S> {
     /// Makes readers and partial members ignore their starts, and invitations keep the key. For the simulator's broken
-    /// variants, and without effect in a build that has none.
+    /// variants.
     #[doc(hidden)]
-    pub fn forget_starts(&mut self) {
-        self.forgets_starts = true;
+    pub fn forget_starts(&mut self, defect: Defect) {
+        self.forgets_starts = defect;
     }
 
     pub(crate) fn keeps_starts(&self) -> bool {
-        !(overlane_logs::mutants::COMPILED && self.forgets_starts)
+        !self.forgets_starts.is_injected()
     }
 
     /// Each author's last post that this node knows of, whether or not it has had it. Current members come first.

@@ -1,5 +1,6 @@
 //! The author's side of the order: marks new posts, and reports their numbers.
 
+use overlane_core::Defect;
 use overlane_logs::{EnvelopeId, LogId, LogStore, LogsError, Numbering};
 
 use super::mark::{Mark, Marker, Place};
@@ -16,8 +17,8 @@ impl<S: LogStore> Groups<S> {
     /// Writes wholly random nonces, so that readers get this node's posts in
     /// the order of arrival. For tests and the simulator's broken variants.
     #[doc(hidden)]
-    pub fn forget_order(&mut self) {
-        self.marks_posts = false;
+    pub fn forget_order(&mut self, defect: Defect) {
+        self.forgets_order = defect;
     }
 
     /// The marks and nonces of this node's next posts. Pass each mark to [`wrote`](Self::wrote)
@@ -35,9 +36,10 @@ impl<S: LogStore> Groups<S> {
             let random = self.draw();
             let mark = marker.next(&random, now.wall_ms);
             marker.wrote(mark);
-            match self.marks_posts {
-                true => (mark, mark.to_nonce(&random)),
-                false => (mark, random.first_chunk().copied().unwrap_or_default()),
+            if self.forgets_order.is_injected() {
+                (mark, random.first_chunk().copied().unwrap_or_default())
+            } else {
+                (mark, mark.to_nonce(&random))
             }
         };
         Ok((0..posts).map(next).unzip())

@@ -172,8 +172,7 @@ impl Sources {
             self.returns_until_ms = now.steady_ms + OTHERS_RETURN_MS;
         }
         let was_linked = self.linked().is_some();
-        let has_resumed =
-            last.is_some_and(|last| now.follows_suspend(last, Some(SUSPEND_MS)));
+        let has_resumed = last.is_some_and(|last| now.follows_suspend(last, Some(SUSPEND_MS)));
         let has_links = turn.peer.links().next().is_some();
         let mut is_awaited = false;
         let mut may_redial = false;

@@ -6,6 +6,7 @@
 
 use std::collections::VecDeque;
 
+use overlane_core::Defect;
 use overlane_core::e2e::bounds::{SESSION_LIFE_MS, SESSIONS_KEPT};
 use overlane_core::e2e::keys::{First, Second, SessionKeys};
 use overlane_core::e2e::live::{LiveAck, LiveData, LiveFrame, Numbered};
@@ -154,7 +155,7 @@ impl Inflow {
     pub(super) fn open(
         &mut self,
         frame: &LiveFrame<'_>,
-        takes_repeats: bool,
+        takes_repeats: Defect,
         now: Now,
     ) -> Result<Opened, SessionRefusal> {
         let mut sessions = self.sessions.iter_mut().enumerate();
@@ -162,7 +163,9 @@ impl Inflow {
             sessions.find(|(_, session)| session.id == frame.session && !session.is_over(now));
         let (position, session) = found.ok_or(SessionRefusal::Unknown(frame.session))?;
         let number = frame.number;
-        if session.latest.is_some_and(|(highest, _)| number <= highest) && !takes_repeats {
+        if session.latest.is_some_and(|(highest, _)| number <= highest)
+            && !takes_repeats.is_injected()
+        {
             return Err(SessionRefusal::Again { number });
         }
         let plain = session.keys.open(number, frame.sealed)?;

@@ -32,7 +32,7 @@ use overlane_core::e2e::live::{LiveFrame, PROLOGUE_CONTEXT};
 use overlane_core::ring::WhyUnreachable;
 use overlane_core::transaction::{Data, Message};
 use overlane_core::wire::cbor::to_vec;
-use overlane_core::{Class, Did};
+use overlane_core::{Class, Defect, Did};
 use overlane_delivery::AppRules;
 use zeroize::Zeroizing;
 
@@ -109,8 +109,8 @@ impl Peer {
     }
 
     /// A broken variant for the simulator: a frame is taken whatever its number.
-    pub fn forget_live_order(&mut self) {
-        self.live.receiver.takes_repeats = true;
+    pub fn forget_live_order(&mut self, defect: Defect) {
+        self.live.receiver.takes_repeats = defect;
     }
 
     /// The application's end of live messages.

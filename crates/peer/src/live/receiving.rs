@@ -11,7 +11,7 @@ use overlane_core::identity::Verified;
 use overlane_core::ordered::OrderedMap;
 use overlane_core::transaction::Payload;
 use overlane_core::wire::cbor::from_slice;
-use overlane_core::{Coded, Did};
+use overlane_core::{Coded, Defect, Did};
 use overlane_policy::Arriving;
 use overlane_signal::LEAVES_MAX;
 
@@ -37,7 +37,7 @@ const IDLE_MS: u64 = 60_000;
 pub(super) struct Receiver {
     inflows: OrderedMap<Did, Box<Inflow>>,
     timers: Timers,
-    pub(super) takes_repeats: bool,
+    pub(super) takes_repeats: Defect,
 }
 
 impl Receiver {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use overlane_core::TransactionDigest;
+use overlane_core::{Defect, TransactionDigest};
 use overlane_delivery::{DeliveryError, QueueLimits, Response};
 use overlane_host::setup::Setup;
 use overlane_peer::groups::{GroupsError, Reply};
@@ -58,7 +58,8 @@ impl Stage {
         if let Some(&limits) = self.limits.get(&node) {
             setup.queue_limits = limits;
         }
-        setup.keeps_live_order = self.life.broken != Some(BrokenLife::RepeatedLive);
+        setup.repeats_live =
+            Defect::injected_if(self.life.broken == Some(BrokenLife::RepeatedLive));
         setup
     }
 }

@@ -5,8 +5,9 @@
 
 use std::collections::BTreeMap;
 
+use overlane_core::Defect;
+use overlane_peer::refs::Ask;
 use overlane_peer::refs::files::{PART_BYTES, PARTS_AHEAD};
-use overlane_peer::refs::{Ask, References};
 
 use super::Purpose;
 use crate::Sim;
@@ -142,7 +143,9 @@ impl World<'_> {
                 self.running(node)?
                     .host
                     .peer_mut()
-                    .update_references(now, References::retransmit_eagerly);
+                    .update_references(now, |references| {
+                        references.retransmit_eagerly(Defect::injected_if(true))
+                    });
                 self.dirty_nodes.insert(node);
             }
         }

@@ -10,9 +10,9 @@ mod starts;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 
-use overlane_core::Did;
 use overlane_core::group::Roster;
 use overlane_core::wire::cbor::{from_slice, to_vec};
+use overlane_core::{Defect, Did};
 use overlane_logs::group::GroupRules;
 use overlane_logs::{Access, EnvelopeId, LogId, Retention, Rules as _};
 use overlane_peer::groups::{FetchFrom, GroupEvent, GroupTicket, Groups, Reply, WireMessage};
@@ -57,7 +57,7 @@ impl Turnover {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
     "--turnover needs a ring of at least {TURNOVER_NODES_MIN} nodes with groups, and without hostile \
-     nodes, deliveries, tiny limits or --access; numbered-starts and reused-key need a debug build"
+     nodes, deliveries, tiny limits or --access"
 )]
 #[non_exhaustive]
 pub struct TurnoverError;
@@ -109,12 +109,7 @@ impl Sim<'_> {
     /// The scenario cannot be run on this network.
     pub fn with_turnover(mut self, turnover: Turnover) -> Result<Self, TurnoverError> {
         let world = &mut self.world;
-        let needs_mutants = matches!(
-            turnover.broken,
-            Some(BrokenTurnover::NumberedStarts | BrokenTurnover::ReusedKey)
-        );
-        let fits = (overlane_logs::mutants::COMPILED || !needs_mutants)
-            && world.config.topology == Topology::Ring
+        let fits = world.config.topology == Topology::Ring
             && world.nodes.len() >= TURNOVER_NODES_MIN
             && world.config.has_groups()
             && world.config.hostile == Acts::none()
@@ -186,13 +181,13 @@ impl Scenario {
             groups.set_retention(retention);
         }
         if self.broken == Some(BrokenTurnover::HastyReader) {
-            groups.forget_key_waits();
+            groups.forget_key_waits(Defect::injected_if(true));
         }
         if matches!(
             self.broken,
             Some(BrokenTurnover::NumberedStarts | BrokenTurnover::ReusedKey)
         ) {
-            groups.forget_starts();
+            groups.forget_starts(Defect::injected_if(true));
         }
         if self.broken == Some(BrokenTurnover::HashOrder) {
             groups.logs().rules().rank_by(|_| None);

@@ -225,9 +225,7 @@ impl Driver {
         while let Some(url) = self.host.poll_redial() {
             node.links.replace_link(&url);
         }
-        node.shared
-            .readiness
-            .set((self.host.readiness(), now));
+        node.shared.readiness.set((self.host.readiness(), now));
         has_more
     }
 

@@ -7,9 +7,7 @@ use futures_util::FutureExt;
 use futures_util::future::{Either, Fuse, Shared};
 use overlane_core::group::GroupId;
 use overlane_delivery::{Request, Response};
-use overlane_host::lifecycle::{
-    Dials, FirstSync, Freshness, InboxWait, Readiness, SyncStep, Wait,
-};
+use overlane_host::lifecycle::{Dials, FirstSync, Freshness, InboxWait, Readiness, SyncStep, Wait};
 use overlane_peer::groups::Ask;
 use overlane_storage_web::now;
 use wasm_bindgen::prelude::wasm_bindgen;

@@ -2,8 +2,8 @@
 
 use std::ops::Range;
 
-use overlane_core::Coded;
 use overlane_core::group::GroupId;
+use overlane_core::{Coded, Defect};
 use overlane_logs::group::POST_AGE_MAX_MS;
 use overlane_logs::{Change, Frame, LogId, LogStore, Retention};
 use overlane_peer::groups::{
@@ -47,7 +47,7 @@ fn behind_a_second_host(is_marked: bool) -> (Net, GroupId) {
     let mut net = Net::linked(3, 1);
     let group = two_hosts(&mut net);
     if !is_marked {
-        net.groups(0).forget_order();
+        net.groups(0).forget_order(Defect::injected_if(true));
     }
     // A log with posts catches up in order only if the other host says where to start.
     net.nodes[0].groups.drops_locates = true;

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use overlane_core::Coded;
 use overlane_core::group::GroupId;
+use overlane_core::{Coded, Defect};
 use overlane_logs::group::POST_AGE_MAX_MS;
 use overlane_logs::{LogId, LogStore, Numbering, Retention};
 use overlane_peer::groups::{Ask, EVERY_MS, GroupEvent, REFUSED_MAX, Reply};
@@ -103,7 +103,10 @@ fn refusals(net: &Net, node: usize) -> Vec<&str> {
 fn overflowed(seed: u64, hosts: bool, other: Retention, broken: bool) -> (Net, GroupId) {
     let (mut net, group) = seeded_pair(seed, hosts, [KEPT, other]);
     if broken {
-        net.groups(0).logs().rules().forget_evictions();
+        net.groups(0)
+            .logs()
+            .rules()
+            .forget_evictions(Defect::injected_if(true));
     }
     post(&mut net, 1, group, 0..256);
     net.run_until(|net| net.held(0, group) == 256);
@@ -338,7 +341,10 @@ fn an_own_post_that_came_back_from_the_host_is_evicted_without_a_report() {
 #[test]
 fn law_group_accepted_post_is_never_reported_refused() {
     let (mut net, group) = gone_over(Retention::GROUP);
-    net.groups(0).logs().rules().forget_evictions();
+    net.groups(0)
+        .logs()
+        .rules()
+        .forget_evictions(Defect::injected_if(true));
     post(&mut net, 1, group, 0..3);
     net.unlink(0, 1);
     net.now_ms += POST_AGE_MAX_MS;

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use overlane_core::Defect;
 use overlane_core::replay::Now;
 use overlane_peer::refs::files::{PART_BYTES, PARTS_AHEAD};
 use overlane_peer::refs::{Ask, AskId, Effect, References, Reply, ticket_digest};
@@ -48,7 +49,7 @@ fn nodes(path: Path) -> [References; 2] {
         refs.handle_linked(did(RELAY), NOW);
         refs.enable_relaying(NOW);
         if path.is_broken {
-            refs.retransmit_eagerly();
+            refs.retransmit_eagerly(Defect::injected_if(true));
         }
         if number == READER {
             refs.ask(AskId(0), Ask::Redeem(did(OWNER), SECRET), NOW);

@@ -245,7 +245,7 @@ impl Tx<'_> {
     /// Restarts the probe's timer after progress.
     pub(super) fn postpone_probe(&mut self, link: LinkId) {
         let now_ms = self.now_ms;
-        if !self.tables.has_fixed_probes
+        if !self.tables.has_fixed_probes.is_injected()
             && let Some(table) = self.link_mut(link)
         {
             let due_ms =
@@ -255,7 +255,7 @@ impl Tx<'_> {
     }
 
     fn send_due(&mut self, link: LinkId) {
-        let (now_ms, is_fixed) = (self.now_ms, self.tables.has_fixed_probes);
+        let (now_ms, is_fixed) = (self.now_ms, self.tables.has_fixed_probes.is_injected());
         let Some(table) = self.link_mut(link) else {
             return;
         };

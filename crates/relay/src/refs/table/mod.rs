@@ -45,6 +45,7 @@ pub use persist::{Change, LoadError};
 pub use step::{Counts, Event, Step, Transmit};
 pub use view::{Concern, LinkLoad, LinkView, Name, ObjectState, PromiseState};
 
+use overlane_core::Defect;
 use overlane_core::ordered::{OrderedMap, OrderedSet};
 
 use super::limits::Limits;
@@ -69,7 +70,7 @@ pub struct Tables {
     /// See [`Tables::without_time_limits`].
     has_time_limits: bool,
     /// See [`Tables::fix_probe_interval`].
-    has_fixed_probes: bool,
+    has_fixed_probes: Defect,
     #[cfg(feature = "testkit")]
     mutants: Mutants,
 }
@@ -94,7 +95,7 @@ impl Tables {
             unsaved: None,
             coalesces: false,
             has_time_limits: true,
-            has_fixed_probes: false,
+            has_fixed_probes: Defect::default(),
             #[cfg(feature = "testkit")]
             mutants: Mutants::default(),
         }
@@ -126,8 +127,8 @@ impl Tables {
 
     /// Probes at a fixed interval even during progress. For the simulator's broken variant.
     #[doc(hidden)]
-    pub fn fix_probe_interval(&mut self) {
-        self.has_fixed_probes = true;
+    pub fn fix_probe_interval(&mut self, defect: Defect) {
+        self.has_fixed_probes = defect;
     }
 
     /// Injects deliberate faults, for the model checker to find.
