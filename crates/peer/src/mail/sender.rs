@@ -458,6 +458,9 @@ impl MailContext<'_> {
     }
 
     fn deposit_with(&mut self, digest: TransactionDigest, chain: &[Did]) {
+        if self.copy_in_place_of(digest, chain) {
+            return;
+        }
         let now = self.now();
         let sender = &mut self.state().sender;
         let Some(sending) = sender.sending.get_mut(&digest) else {

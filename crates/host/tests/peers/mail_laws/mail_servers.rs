@@ -353,6 +353,28 @@ fn mail_that_was_written_without_a_link_gets_a_copy() {
 }
 
 #[test]
+fn law_neither_the_sender_nor_its_server_stores_a_mail_twice() {
+    for copies in [0, COPIES_MAX] {
+        let mut team = Team::new(0, 1, |team| team.copies = copies);
+        team.send(&file(2));
+        let on_ring = [team.ann, team.servers[0]].map(|node| team.mesh.held(node, BEN));
+        assert_eq!((team.copies_at(0), on_ring), (3, [0, 0]));
+        team.sleep();
+        assert!(team.morning() == file(2));
+    }
+}
+
+#[test]
+fn the_ring_takes_the_mail_that_a_full_server_declines() {
+    let mut team = Team::new(0, 1, |team| team.copies = 2);
+    team.send(&notes(3));
+    assert_eq!(team.copies_at(0), 2);
+    assert!(team.mesh.held(team.servers[0], BEN) > 0);
+    team.sleep();
+    assert_eq!(team.morning(), notes(3));
+}
+
+#[test]
 fn law_copies_stay_within_their_limit_and_displace_no_mail() {
     let mut team = Team::new(0, 1, |team| team.copies = 2);
     let ids = letters(&mut team.mesh, team.ann, BEN, 5);
