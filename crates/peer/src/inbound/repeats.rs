@@ -11,6 +11,7 @@ use overlane_core::overlay::{ROSTER_MARKER, RosterMessage};
 use overlane_core::ring::{LeafMessage, RenewalMessage, RingMessage, RoutingMessage};
 use overlane_core::transaction::Message;
 use overlane_core::wire::cbor::from_slice;
+use overlane_relay::inbox::CopyFrame;
 use overlane_signal::spares::SpareMessage;
 
 use crate::Peer;
@@ -44,9 +45,21 @@ fn roster(body: &[u8]) -> bool {
     body.len() <= POLL_MAX_BYTES && matches!(from_slice(body), Ok(RosterMessage::Digest(_)))
 }
 
-/// A poll of an inbox only reads, and its reply counts only while it is open.
 fn mail(body: &[u8]) -> bool {
-    body.len() <= POLL_MAX_BYTES && matches!(Said::from_body(body), Ok(Said::Log(_)))
+    match Said::from_body(body) {
+        // A poll of an inbox only reads, and its reply counts only while it is open.
+        Ok(Said::Log(_)) => body.len() <= POLL_MAX_BYTES,
+        // A server stores a copy once and refuses a retracted one, and a receipt counts only while it is awaited.
+        // A request for copies only reads, and the mail in its answer has an admission of its own.
+        Ok(Said::Inbox(frame)) => matches!(
+            CopyFrame::from_bytes(&frame),
+            Ok(CopyFrame::Keep { .. }
+                | CopyFrame::Kept(_)
+                | CopyFrame::Get(_)
+                | CopyFrame::Mail(..))
+        ),
+        _ => false,
+    }
 }
 
 fn ring(message: RingMessage) -> bool {

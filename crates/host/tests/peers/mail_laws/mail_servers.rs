@@ -8,7 +8,7 @@ use overlane_core::signal::Source;
 use overlane_delivery::{App, AppRequest, NewMessage, PART_BYTES, Request};
 use overlane_logs::{LogId, LogStore, Peer as LogPeer};
 use overlane_peer::driver::{LinkOrigin, RoutingOptions};
-use overlane_peer::inbox::{Job, Work};
+use overlane_peer::inbox::{Job, Said, Work};
 use overlane_peer::membership::{Gate, Membership};
 use overlane_peer::policy::Policies;
 use overlane_relay::inbox::CopyFrame;
@@ -621,6 +621,30 @@ fn an_upload_resumes_in_any_team_and_after_any_downtime() {
         ] {
             restart_during_an_upload(laptops, copies, is_leaf, down_ms);
         }
+    }
+}
+
+#[test]
+fn law_a_repeated_keep_stores_no_second_copy_and_revives_none() {
+    let mut team = Team::new(0, 1, |_| ());
+    let id = team.mesh.mail(team.ann, BEN, b"hello");
+    team.run(10_000);
+    let sent = team.mesh.nodes[team.ann].sent[&id].clone().unwrap();
+    let keep = CopyFrame::Keep {
+        payload: sent.signed.to_vec(),
+        is_deposit: false,
+    };
+    let retract = CopyFrame::Retract {
+        nonce: 1,
+        recipient: team.mesh.nodes[BEN].did,
+        mails: vec![CopyFrame::short_digest(sent.digest)],
+    };
+    let server = team.mesh.nodes[team.servers[0]].did;
+    for (frame, copies) in [(&keep, 1), (&retract, 0), (&keep, 0)] {
+        let said = Said::Inbox(frame.to_bytes());
+        team.mesh.say_of_mail(team.ann, server, &said);
+        team.run(1_000);
+        assert_eq!(team.copies_at(0), copies);
     }
 }
 

@@ -12,7 +12,7 @@ use overlane_core::{Did, TransactionDigest};
 
 use super::{Inboxes, OWNER_ROWS, Result, row};
 use crate::inbox::bounds::{COPIES_MAX, INBOX_MAILS, LISTING_MAX};
-use crate::inbox::{CopyFrame, CopyTerms, Listed, Listing, OutcomeKind};
+use crate::inbox::{CopyFrame, CopyTerms, InboxRefusal, Listed, Listing, OutcomeKind};
 use overlane_logs::{
     Entry, EnvelopeId, LogId, LogStore, LogsError, Peer, Refusal, Rules, SEPARATE_SLOT, mail_id,
 };
@@ -136,6 +136,11 @@ impl<S: LogStore> Inboxes<S> {
             LogId::copies(&payload.stream().destination),
             payload.origin(),
         );
+        let digest = payload.digest();
+        // A deposit can be repeated after its retraction.
+        if self.is_retracted(digest) {
+            return Err(InboxRefusal::Removed { digest }.into());
+        }
         let room = self.logs.rules().retention(&log).entries;
         // After a long downtime, maintenance keeps expired copies for an hour, in case the clock is wrong.
         if self.logs.size(&log)?.0 >= usable_room(room, self.logs.entries_by(&log, &author)?) {
@@ -151,7 +156,7 @@ impl<S: LogStore> Inboxes<S> {
             && self.logs.size(&log)?.0 >= usable_room(room, own)
             && self
                 .logs
-                .entry_of(&log, &mail_id(payload.digest()))?
+                .entry_of(&log, &mail_id(digest))?
                 .is_none()
         {
             return Err(Refusal::ShareFull { log, author }.into());

@@ -18,6 +18,7 @@ use overlane_peer::inbox::Said;
 use overlane_peer::membership::{Gate, Membership};
 use overlane_peer::policy::Policies;
 use overlane_peer::refs::{self, REFERENCES_NAMESPACE};
+use overlane_relay::inbox::CopyFrame;
 use overlane_storage_native::testkit::MemoryStore;
 
 use self::Rule::{Recorded, SurvivesRepeats};
@@ -105,6 +106,7 @@ fn kinds() -> Vec<Kind> {
     let frame = |bytes: &[u8]| data_in(REFERENCES_NAMESPACE, &[&[0x82, 2, 0x40 + bytes.len() as u8], bytes].concat());
     let roster = |body: &[u8]| data(Class::Control, &[&ROSTER_MARKER, body].concat());
     let mail = |message: Said| message.to_data().unwrap();
+    let copy = |frame: CopyFrame| mail(Said::Inbox(frame.to_bytes()));
     let mut bundle = kind(SurvivesRepeats, "a sealed bundle", sealed(DELIVERY_NAMESPACE));
     bundle.tx_id.0[..8].copy_from_slice(&LINK_LOCAL_TAG);
     let mut kinds = vec![
@@ -120,6 +122,11 @@ fn kinds() -> Vec<Kind> {
         kind(SurvivesRepeats, "a poll of an inbox", mail(Said::Log(vec![1]))),
         kind(Recorded, "a log frame with mail", mail(Said::Log(vec![1; 300]))),
         kind(Recorded, "Inbox", mail(Said::Inbox(vec![1]))),
+        kind(SurvivesRepeats, "Keep", copy(CopyFrame::Keep { payload: vec![1], is_deposit: false })),
+        kind(SurvivesRepeats, "Get", copy(CopyFrame::Get(vec![digest]))),
+        kind(SurvivesRepeats, "Mail", copy(CopyFrame::Mail(digest, vec![1]))),
+        kind(Recorded, "Replace", copy(CopyFrame::Replace { payload: vec![1], is_deposit: false, replaced: digest })),
+        kind(Recorded, "Retract", copy(CopyFrame::Retract { nonce: 1, recipient: Did([9; 20]), mails: vec![1] })),
         kind(Recorded, "Deposit", mail(Said::Deposit(vec![1]))),
         kind(Recorded, "Refused", mail(Said::Refused(digest, "inbox/full".into()))),
         kind(Recorded, "Ask", mail(Said::Ask(digest))),
