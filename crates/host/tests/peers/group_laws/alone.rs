@@ -114,7 +114,7 @@ pub(crate) fn acknowledged<S: LogStore>(
             }
             host.flush(now);
             let mut heard = Vec::new();
-            while let Some(effect) = host.peer_mut().poll_effect() {
+            while let Some(effect) = host.poll_effect() {
                 if let Effect::Say { to, data } = effect {
                     host.handle_said(to, Ok(()), now);
                     heard.push(data);

@@ -154,10 +154,7 @@ impl<S: LogStore> Inboxes<S> {
         // A repeated deposit needs no room, and gets its receipt again.
         if replaced.is_none()
             && self.logs.size(&log)?.0 >= usable_room(room, own)
-            && self
-                .logs
-                .entry_of(&log, &mail_id(digest))?
-                .is_none()
+            && self.logs.entry_of(&log, &mail_id(digest))?.is_none()
         {
             return Err(Refusal::ShareFull { log, author }.into());
         }
