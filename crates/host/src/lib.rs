@@ -1,7 +1,8 @@
 //! The sans-I/O core under every driver: the tokio runtime, the browser node, the simulator and the tests.
 //!
 //! A [`Host`] owns a [`Peer`] and routes between it and the services: delivery, mail, groups and
-//! references. A service blocks on its store, so the driver decides which thread runs it.
+//! references. A service blocks on its store, so the driver decides which thread runs it. The module
+//! `rounds` has what that thread does.
 //!
 //! # Calling order
 //!
@@ -30,6 +31,8 @@ mod output;
 pub mod parts;
 #[doc(hidden)]
 pub mod rejoin;
+#[doc(hidden)]
+pub mod rounds;
 mod services;
 #[doc(hidden)]
 pub mod setup;
@@ -45,7 +48,7 @@ use overlane_peer::{LinkId, Now, Peer};
 
 pub use crypto::{Cost, Job, JobResult};
 pub use output::{LinkCommand, Notice, Output};
-pub use services::{Report, StoreInput, feed_groups};
+pub use services::{Report, StoreInput};
 
 /// A peer with its routing. Requests and status are the peer's own: see [`peer`](Self::peer).
 #[derive(Debug)]

@@ -2,14 +2,14 @@
 
 use overlane_core::replay::{Batch, BatchId};
 use overlane_core::store::StoreError;
-use overlane_delivery::{self as delivery, Action, Allowance};
-use overlane_logs::LogStore;
-use overlane_peer::groups::{self, Groups};
+use overlane_delivery::{self as delivery, Action, OutboxDrain};
+use overlane_peer::groups::{self, GroupDrain};
 use overlane_peer::inbox::{Told, Work};
 use overlane_peer::refs::{Commit, CommitId};
 use overlane_peer::{Heard, Keeper, Now};
 
 use crate::Host;
+use crate::rounds::QueueRound;
 
 /// An input for a store or its service. Each service must get its inputs in order.
 #[derive(Debug)]
@@ -18,11 +18,11 @@ pub enum StoreInput {
     Replay(Batch),
     /// Reference rows to write. One commit is outstanding at a time.
     References(Commit),
-    /// For the mail store's [`handle`](overlane_peer::inbox::Keeper::handle).
+    /// For the [`MailMachine`](crate::rounds::MailMachine).
     Mail(Work),
-    /// For [`feed_groups`].
+    /// For the [`GroupMachine`](crate::rounds::GroupMachine).
     Groups(Heard),
-    /// For [`Queues::handle`](delivery::Queues::handle).
+    /// For the [`QueueMachine`](crate::rounds::QueueMachine).
     Queues(delivery::Input),
 }
 
@@ -39,10 +39,24 @@ pub enum Report {
     Groups(groups::Effect),
     /// The groups have stopped for good.
     GroupsEnded,
-    /// The receive queue's allowance. It precedes the actions of the same flush.
-    Allowance(Allowance),
-    /// An action of the outbox or the receive queue.
+    /// What the groups of a stopping node have yet to hand over.
+    GroupDrain(GroupDrain),
+    /// A bundle whose messages are being written, so that it can be signed meanwhile.
+    Announced(Action),
+    /// A round of the outbox and the receive queue.
+    QueueRound(QueueRound),
+    /// One action of such a round, for a driver that must keep its steps short.
     Queues(Action),
+    /// What the outbox of a stopping node has yet to hand over.
+    OutboxDrain(OutboxDrain),
+}
+
+impl Report {
+    /// The report of a mail store whose worker has ended.
+    pub fn mail_ended() -> Self {
+        let cause = "the mail store stopped during a request".to_owned();
+        Self::Mail(vec![Told::Failed(cause)])
+    }
 }
 
 impl Host {
@@ -59,22 +73,20 @@ impl Host {
             Report::Groups(groups::Effect::Taken) => peer.handle_keeper_took(Keeper::Groups, now),
             Report::Groups(_) => {}
             Report::GroupsEnded => peer.detach_keeper(Keeper::Groups, now),
-            Report::Allowance(allowance) => peer.handle_queue_allowance(allowance, now),
+            Report::GroupDrain(state) => self.handle_group_drain(state),
+            Report::Announced(action) => peer.prepare_queue_action(action, now),
+            Report::QueueRound(round) => {
+                if let Some(cause) = round.failure {
+                    peer.discard_prepared(now);
+                    peer.handle_queues_failed(cause);
+                }
+                if let Some(allowance) = round.allowance {
+                    peer.handle_queue_allowance(allowance, now);
+                }
+                peer.handle_queue_actions(round.actions, now);
+            }
             Report::Queues(action) => peer.handle_queue_action(action, now),
+            Report::OutboxDrain(state) => self.handle_outbox_drain(state),
         }
-    }
-}
-
-/// Gives the groups a [`StoreInput::Groups`], on the thread that owns their store.
-pub fn feed_groups<S: LogStore>(groups: &mut Groups<S>, input: Heard, now: Now) {
-    match input {
-        Heard::Message { delivery, .. } => {
-            let payload = delivery.item();
-            groups.handle_message(payload.origin(), payload.message().body(), now);
-            groups.learn_key(payload.origin_delegation().account(), payload.origin(), now);
-        }
-        Heard::Linked(remote) => groups.handle_linked(remote, now),
-        Heard::Unlinked(remote) => groups.handle_unlinked(remote, now),
-        Heard::Said { to, result } => groups.handle_said(to, result, now),
     }
 }

@@ -1,4 +1,4 @@
-//! The simulated groups, and each node's group worker, like `runtime::groups`.
+//! The simulated groups, and each node's group worker.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -7,10 +7,11 @@ use overlane_core::group::{GroupId, RosterSubject};
 use overlane_core::identity::Signer;
 use overlane_core::transaction::Data;
 use overlane_core::{Defect, Did};
+use overlane_host::Report;
+use overlane_host::rounds::{GroupInput, GroupMachine, Machine, run_round};
 use overlane_host::setup::GroupParts;
-use overlane_host::{Report, feed_groups};
 use overlane_logs::{EnvelopeId, Frame, LogId, Turn};
-use overlane_peer::groups::{Ask, AskId, Effect, GroupTicket, Groups, Own, WireMessage};
+use overlane_peer::groups::{Ask, AskId, Effect, GroupTicket, Own, WireMessage};
 use overlane_peer::{Heard, Now};
 use overlane_storage_native::LogsStore;
 
@@ -67,16 +68,14 @@ pub(super) enum GroupRequest {
 /// An input of the group worker.
 #[derive(Debug)]
 enum Input {
-    Heard(Heard),
-    /// A message from this node, as rewritten by a hostile host.
-    Tampered(Did, Vec<u8>),
+    Host(GroupInput),
     Ask(AskId, Box<Ask>),
 }
 
 /// A node's group worker.
 #[derive(Debug)]
 pub(super) struct GroupWorker {
-    pub(super) groups: Groups<LogsStore>,
+    pub(super) machine: GroupMachine<LogsStore>,
     signer: Arc<Signer>,
     inputs: VecDeque<Input>,
     due: bool,
@@ -100,38 +99,44 @@ pub(super) struct GroupWorker {
 }
 
 impl GroupWorker {
-    /// Handles the pending inputs and commits.
-    fn work(&mut self, now: Now) -> Vec<Effect> {
+    /// Runs a round, and returns its reports.
+    fn work(&mut self, now: Now) -> Vec<Report> {
         self.now = now;
-        self.groups.handle_timeout(now);
-        while let Some(input) = self.inputs.pop_front() {
-            match input {
-                Input::Heard(Heard::Message { delivery, .. }) => {
+        let feed = |machine: &mut GroupMachine<LogsStore>, now| {
+            let is_broken = self.deaf || self.distortion.is_some() || self.forged.is_some();
+            match self.inputs.pop_front() {
+                Some(Input::Host(GroupInput::Peer(Heard::Message { delivery, .. })))
+                    if is_broken =>
+                {
                     let payload = delivery.item();
                     let (from, message) = (payload.origin(), payload.message());
                     let body = if self.deaf { &[][..] } else { message.body() };
-                    let distorted = self.distortion.and_then(|broken| {
-                        distort(broken, self.groups.logs().rules(), &from, body)
-                    });
-                    let body = distorted.as_deref().unwrap_or(body);
+                    let rules = machine.groups.logs().rules();
+                    let distorted = self
+                        .distortion
+                        .and_then(|broken| distort(broken, rules, &from, body));
+                    let body = distorted.unwrap_or_else(|| body.to_vec());
                     if let Some(forged) = &mut self.forged {
-                        forged.inspect(body, self.groups.logs().rules());
+                        forged.inspect(&body, rules);
                     }
-                    self.groups.handle_message(from, body, now);
-                    let account = payload.origin_delegation().account();
-                    self.groups.learn_key(account, from, now);
+                    let account = Box::new(payload.origin_delegation().account().clone());
+                    machine.handle(GroupInput::Message(from, body, Some(account)), now);
                 }
-                Input::Tampered(from, body) => self.groups.handle_message(from, &body, now),
-                Input::Heard(heard) => feed_groups(&mut self.groups, heard, now),
-                Input::Ask(id, ask) => self.groups.ask(id, *ask, now),
+                Some(Input::Host(input)) => machine.handle(input, now),
+                Some(Input::Ask(id, ask)) => machine.current(now).ask(id, *ask, now),
+                None => return false,
             }
-            self.note_roster();
-            if self.groups.is_full() {
-                break;
+            // One round can install several rosters, and each gives its key to the members that it lists.
+            if let Some(log) = &self.watched
+                && let Some(roster) = machine.groups.logs().rules().roster(log)
+                && self.rosters.last() != Some(roster.subject())
+            {
+                self.rosters.push(roster.subject().clone());
             }
-        }
-        self.groups.flush(now);
-        std::iter::from_fn(|| self.groups.poll_effect()).collect()
+            true
+        };
+        run_round(&mut self.machine, || now, feed, &mut drop);
+        std::iter::from_fn(|| self.machine.poll_output()).collect()
     }
 
     /// Drops the pending requests that would date a post, an admission or a removal.
@@ -150,18 +155,9 @@ impl GroupWorker {
         });
     }
 
-    /// One round can install several rosters, and each gives its key to the members that it lists.
-    fn note_roster(&mut self) -> Option<()> {
-        let roster = self.groups.logs().rules().roster(&self.watched?)?.subject();
-        if self.rosters.last() != Some(roster) {
-            self.rosters.push(roster.clone());
-        }
-        Some(())
-    }
-
     /// Fails with the first table that exceeds its limit.
     pub(super) fn check_bounds(&self) -> Result<(), String> {
-        check_group_bounds(&self.groups.numbers())
+        check_group_bounds(&self.machine.groups.numbers())
     }
 
     /// Counts an outgoing message's reconciliation rounds, and fails if there are too many.
@@ -287,7 +283,7 @@ impl World<'_> {
             self.is_broken(Broken::AnyPost),
         );
         let deaf = deaf || self.ignores_rosters(number);
-        let setup = self.setup_of(number);
+        let (setup, gate) = (self.setup_of(number), self.gate_of(number));
         let forgets = self.breaks_retention(BrokenRetention::EvictedReturn);
         let is_unordered = self.delivery.is_broken(BrokenDelivery::ArrivalOrder);
         let seed = seed_of(&mut self.rng);
@@ -307,13 +303,15 @@ impl World<'_> {
         let parts = GroupParts {
             store,
             own,
+            gate,
             entropy: Some(crate::entropy::draw),
             workers: None,
             store_copy: None,
             restored_ms: None,
         };
         let opened = setup.open_groups(parts, now);
-        let mut groups = opened.map_err(|error| error.to_string())?;
+        let mut machine = opened.map_err(|error| error.to_string())?;
+        let groups = &mut machine.groups;
         if forgets {
             groups
                 .logs()
@@ -324,10 +322,10 @@ impl World<'_> {
             groups.forget_order(Defect::injected_if(true));
         }
         if let Some(turnover) = &self.turnover {
-            turnover.configure(number, &mut groups);
+            turnover.configure(number, groups);
         }
         running.groups = Some(GroupWorker {
-            groups,
+            machine,
             signer: Arc::clone(&running.signer),
             inputs: VecDeque::new(),
             due: false,
@@ -356,13 +354,13 @@ impl World<'_> {
     /// Queues an input from the peer.
     pub(super) fn queue_group_input(&mut self, node: usize, heard: Heard) {
         let input = match self.tamper_with_input(node, &heard) {
-            Some((from, body)) => Input::Tampered(from, body),
-            None => Input::Heard(heard),
+            Some((from, body)) => GroupInput::Message(from, body, None),
+            None => GroupInput::Peer(heard),
         };
         let Some(worker) = self.running(node).and_then(|it| it.groups.as_mut()) else {
             return self.record_violation("one keeper of groups", format!("node {node} has none"));
         };
-        worker.inputs.push_back(input);
+        worker.inputs.push_back(Input::Host(input));
         self.schedule_group_round(node);
     }
 
@@ -410,28 +408,40 @@ impl World<'_> {
         worker.due = false;
         worker.wake_ms = None;
         if forgets {
-            worker.groups.logs().retain_differences(|_, _| false);
+            worker
+                .machine
+                .groups
+                .logs()
+                .retain_differences(|_, _| false);
         }
         // Each call also starts a maintenance, at which a restored owner greets the members that it has no key of.
         let before = std::mem::replace(&mut worker.signer, Arc::clone(&running.signer));
         if maintains_always || !Arc::ptr_eq(&before, &running.signer) {
-            worker.groups.sign_with(Arc::clone(&running.signer));
+            worker
+                .machine
+                .handle(GroupInput::Signer(Arc::clone(&running.signer)), now);
         }
-        let refused = worker.groups.numbers().logs.refused;
-        let effects = worker.work(now);
-        let refused = worker.groups.numbers().logs.refused.saturating_sub(refused);
+        let refused = worker.machine.groups.numbers().logs.refused;
+        let reports = worker.work(now);
+        let refused = worker
+            .machine
+            .groups
+            .numbers()
+            .logs
+            .refused
+            .saturating_sub(refused);
         let more = !worker.inputs.is_empty();
-        if let Some(state) = worker.groups.drain_state(now) {
-            running.host.handle_group_drain(state);
-        }
         self.counts.groups.not_taken += refused;
         if let Some(node) = self.nodes.get_mut(node) {
             node.group_disk.wrote(false);
         }
         self.watch_group_roster(node);
         self.watch_turnover_roster(node);
-        for effect in effects {
-            self.handle_group_output(incarnation, effect);
+        for report in reports {
+            match report {
+                Report::Groups(effect) => self.handle_group_output(incarnation, effect),
+                report => self.report_store(node, report),
+            }
         }
         if more {
             self.schedule_group_round(node);
@@ -450,7 +460,7 @@ impl World<'_> {
             return;
         };
         worker.wake_ms = None;
-        let due = worker.groups.poll_timeout();
+        let due = worker.machine.poll_timeout();
         if due.is_some_and(|due_ms| due_ms <= now.steady_ms) {
             self.schedule_group_round(incarnation.node);
         } else {
@@ -466,7 +476,7 @@ impl World<'_> {
             return;
         };
         let due_ms = worker
-            .groups
+            .machine
             .poll_timeout()
             .map(|due| clock.when(due, now_ms));
         if let Some(due_ms) = due_ms.filter(|due| worker.wake_ms.is_none_or(|at| *due < at)) {

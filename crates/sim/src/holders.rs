@@ -94,7 +94,7 @@ impl World<'_> {
         let Some(worker) = self.running(node).and_then(|it| it.mail.as_mut()) else {
             return;
         };
-        let logs = worker.keeper.inboxes().logs();
+        let logs = worker.machine.keeper.inboxes().logs();
         let mut dropped = 0;
         for (log, digest) in drops {
             // The next flush reports a store failure.

@@ -26,6 +26,7 @@ impl World<'_> {
                 .running(author)?
                 .groups
                 .as_mut()?
+                .machine
                 .groups
                 .refused_posts(group)
                 .ok()?;
@@ -85,6 +86,7 @@ mod tests {
                 .groups
                 .as_mut()
                 .unwrap()
+                .machine
                 .groups;
             groups
                 .logs()

@@ -1,14 +1,11 @@
-//! The mail workload: sending to offline nodes, each node's storage worker, and taking mail. Simulates
-//! `runtime::mailroom`.
+//! The mail workload: sending to offline nodes, each node's storage worker, and taking mail.
 
 use overlane_core::replay::Refusal;
 use overlane_core::{Class, Coded, Did, TransactionDigest, TxId};
 use overlane_host::Report;
+use overlane_host::rounds::{Machine, MailMachine};
 use overlane_logs::{Frame as LogFrame, LogId, SEPARATE_SLOT};
-use overlane_peer::driver::GATHERED_MAX;
-use overlane_peer::inbox::{
-    Arrived, Effect, InboxError, Job, Keeper, MailEvent, TakeId, Told, Work,
-};
+use overlane_peer::inbox::{Arrived, Effect, InboxError, Job, MailEvent, TakeId, Told, Work};
 use overlane_peer::{Delivery, Outgoing, Receipt, SealSeed, SendId};
 use overlane_relay::inbox::OutcomeKind;
 use overlane_storage_native::LogsStore;
@@ -32,7 +29,10 @@ impl World<'_> {
     ///
     /// # Errors
     /// The store does not open.
-    pub(super) fn open_mail(&mut self, number: usize) -> Result<Option<Keeper<LogsStore>>, String> {
+    pub(super) fn open_mail(
+        &mut self,
+        number: usize,
+    ) -> Result<Option<MailMachine<LogsStore>>, String> {
         if !self.config.has_mail() {
             return Ok(None);
         }
@@ -41,13 +41,13 @@ impl World<'_> {
         let Some(node) = self.nodes.get_mut(number) else {
             return Ok(None);
         };
-        let keeper = setup.open_mail(node.mail.open_store()?, NETWORK, node.did, policies, now_ms);
-        keeper.map(Some).map_err(|error| error.to_string())
+        let machine = setup.open_mail(node.mail.open_store()?, NETWORK, node.did, policies, now_ms);
+        machine.map(Some).map_err(|error| error.to_string())
     }
 
     /// Attaches the mail worker to a node that has just started.
-    pub(super) fn begin_mail(&mut self, number: usize, keeper: Option<Keeper<LogsStore>>) {
-        let Some(keeper) = keeper else {
+    pub(super) fn begin_mail(&mut self, number: usize, machine: Option<MailMachine<LogsStore>>) {
+        let Some(machine) = machine else {
             return;
         };
         let now = self.now_at(number);
@@ -55,7 +55,7 @@ impl World<'_> {
             return;
         };
         if let Some(running) = &mut node.running {
-            running.mail = Some(MailWorker::new(keeper));
+            running.mail = Some(MailWorker::new(machine, now));
         }
         let (did, incarnation) = (node.did, self.incarnation(number));
         if let Some(mails) = &mut self.checks.mail {
@@ -64,10 +64,7 @@ impl World<'_> {
         self.inspect_mail_store(number, true);
         // Report the stored state before any request can arrive.
         let worker = self.running(number).and_then(|it| it.mail.as_mut());
-        let told = worker.map(|worker| {
-            worker.keeper.handle_clock(now);
-            worker.keeper.flush(now.wall_ms)
-        });
+        let told = worker.and_then(|worker| worker.machine.poll_output());
         self.handle_mail_worker_output(incarnation, told.unwrap_or_default());
     }
 
@@ -199,9 +196,11 @@ impl World<'_> {
             self.check(&Observation::Presigned(signed));
             self.note_deposit(payload);
         }
+        let now = self.now_at(node);
         let Some(worker) = self.running(node).and_then(|it| it.mail.as_mut()) else {
             return self.record_violation("one keeper of mail", format!("node {node} has none"));
         };
+        worker.now = now;
         worker.work.push_back(work);
         if !std::mem::replace(&mut worker.due, true) {
             let slow = self.permille(20);
@@ -219,7 +218,7 @@ impl World<'_> {
             worker.inspected_at = None;
             let held = worker.inspect().unwrap_or_default();
             worker.inspected_at = None;
-            let logs = worker.keeper.inboxes().logs();
+            let logs = worker.machine.keeper.inboxes().logs();
             for (digest, _) in held.iter().filter(|it| it.1.owner == owner) {
                 // The next flush reports a store failure.
                 let _ = logs.remove(&LogId::inbox(&owner), &overlane_recon::Id(digest.0));
@@ -239,8 +238,8 @@ impl World<'_> {
             return;
         };
         worker.due = false;
-        worker.keeper.handle_clock(now);
-        let told = worker.work(GATHERED_MAX);
+        worker.now = now;
+        let told = worker.work();
         if !worker.work.is_empty() {
             worker.due = true;
             self.after(1, Event::RunMailWorker(incarnation));

@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;
 
 use overlane_core::{Did, TransactionDigest};
+use overlane_host::rounds::{Machine, MailMachine, run_round};
 use overlane_logs::{LogId, LogStore as _, SEPARATE_SLOT};
-use overlane_peer::SendId;
-use overlane_peer::inbox::{Job, Keeper, TakeId, Told, Work};
+use overlane_peer::inbox::{Job, TakeId, Told, Work};
+use overlane_peer::{Now, SendId};
 use overlane_storage_native::disk::{Disk, Image, Seeded};
 use overlane_storage_native::{LogsStore, RefsStore};
 
@@ -43,7 +44,9 @@ pub(super) struct LogsDisk {
 /// A node's mail worker.
 #[derive(Debug)]
 pub(super) struct MailWorker {
-    pub(super) keeper: Keeper<LogsStore>,
+    pub(super) machine: MailMachine<LogsStore>,
+    /// The time of the latest job or round.
+    pub(super) now: Now,
     pub(super) work: VecDeque<Work>,
     /// A round is scheduled.
     pub(super) due: bool,
@@ -55,8 +58,6 @@ pub(super) struct MailWorker {
     pub(super) sending: BTreeMap<SendId, Option<TransactionDigest>>,
     /// The mail that the last transaction was given. The same transaction may have deleted it.
     pub(super) deposited: Vec<(TransactionDigest, StoredMail)>,
-    /// A transaction failed. Only the next start shows whether it is durable.
-    in_doubt: bool,
 }
 
 /// An account's inbox, and a server's copies of it.
@@ -65,9 +66,10 @@ fn logs_of(owner: Did) -> [LogId; 2] {
 }
 
 impl MailWorker {
-    pub(super) fn new(keeper: Keeper<LogsStore>) -> Self {
+    pub(super) fn new(machine: MailMachine<LogsStore>, now: Now) -> Self {
         Self {
-            keeper,
+            machine,
+            now,
             work: VecDeque::new(),
             due: false,
             inspected_at: None,
@@ -75,22 +77,22 @@ impl MailWorker {
             next_take: 0,
             sending: BTreeMap::new(),
             deposited: Vec::new(),
-            in_doubt: false,
         }
     }
 
-    /// Runs up to `most` pending jobs in one transaction.
-    pub(super) fn work(&mut self, most: usize) -> Vec<Told> {
-        let mut now_ms = 0;
-        for work in self.work.drain(..most.min(self.work.len())) {
-            now_ms = work.now_ms;
+    /// Runs a round, which is one transaction.
+    pub(super) fn work(&mut self) -> Vec<Told> {
+        let feed = |machine: &mut MailMachine<LogsStore>, now| {
+            let Some(work) = self.work.pop_front() else {
+                return false;
+            };
             let claimed = match &work.job {
                 Job::Deposit { payload, .. } => crate::drive::signed(payload)
                     .map(|signed| (signed.stream.destination, signed.digest)),
                 _ => None,
             };
-            self.keeper.handle(work);
-            let logs = self.keeper.inboxes().logs();
+            machine.handle(work, now);
+            let logs = machine.keeper.inboxes().logs();
             if let Some((owner, digest)) = claimed
                 && let Some(entry) = logs_of(owner)
                     .iter()
@@ -107,18 +109,18 @@ impl MailWorker {
                     },
                 ));
             }
-        }
-        let told = self.keeper.flush(now_ms);
-        self.in_doubt |= told.iter().any(|it| matches!(it, Told::Failed(_)));
-        if self.in_doubt {
+            true
+        };
+        run_round(&mut self.machine, || self.now, feed, &mut drop);
+        if self.machine.failure().is_some() {
             self.deposited.clear();
         }
-        told
+        self.machine.poll_output().unwrap_or_default()
     }
 
     /// The stored mails. `None` if nothing has changed since the last call, or the store has failed.
     pub(super) fn inspect(&mut self) -> Option<BTreeMap<TransactionDigest, StoredMail>> {
-        let inboxes = self.keeper.inboxes();
+        let inboxes = self.machine.keeper.inboxes();
         let flushes = inboxes.logs().counters().flushes;
         if self.inspected_at.replace(flushes) == Some(flushes) {
             return None;
@@ -149,12 +151,13 @@ impl MailWorker {
 
 impl StoreWorker for MailWorker {
     fn rests(&self) -> bool {
-        self.work.is_empty() && !self.in_doubt
+        // Only the next start shows whether a failed transaction is durable.
+        self.work.is_empty() && self.machine.failure().is_none()
     }
 
     fn finish(&mut self) {
-        if !self.work.is_empty() {
-            self.work(usize::MAX);
+        while !self.work.is_empty() {
+            self.work();
         }
     }
 }
@@ -266,6 +269,7 @@ impl LogsDisk {
 
 #[cfg(test)]
 mod tests {
+    use overlane_host::setup::Setup;
     use overlane_storage_native::disk::{FaultKind, FaultPlan};
 
     use super::*;
@@ -277,8 +281,20 @@ mod tests {
     fn a_process_whose_transaction_failed_does_not_end_at_rest() {
         for fails in [false, true] {
             let mut disk = LogsDisk::default();
-            let keeper = Keeper::open(disk.open_store().unwrap(), NETWORK, Did([1; 20]), 64, 1);
-            let mut worker = MailWorker::new(keeper.unwrap());
+            let machine = Setup::default().open_mail(
+                disk.open_store().unwrap(),
+                NETWORK,
+                Did([1; 20]),
+                Default::default(),
+                1,
+            );
+            let mut worker = MailWorker::new(
+                machine.unwrap(),
+                Now {
+                    wall_ms: 1,
+                    steady_ms: 0,
+                },
+            );
             if fails {
                 disk.disk.fail(FaultPlan {
                     kind: FaultKind::FileFlush,

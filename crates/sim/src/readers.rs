@@ -58,7 +58,7 @@ impl World<'_> {
         let (did, now) = (self.nodes.get(node)?.did, self.now_at(node));
         let group = self.groups.get(number)?.ticket.as_ref()?.group;
         let cursor = self.reader_checker.outside(number, did).cursor.clone();
-        let groups = &mut self.running(node)?.groups.as_mut()?.groups;
+        let groups = &mut self.running(node)?.groups.as_mut()?.machine.groups;
         let page = groups.read_after(group, cursor, PAGE_MAX, now).ok()?;
         if let Err((law, text)) = self.reader_checker.outside(number, did).read(page) {
             self.record_violation(law, format!("node {node}, group {number}: {text}"));
@@ -69,7 +69,13 @@ impl World<'_> {
     /// A node's operator looks up the gaps that it has reported.
     pub(super) fn note_gaps(&mut self, node: usize) -> Option<()> {
         let (did, now) = (self.nodes.get(node)?.did, self.now_at(node));
-        let statuses = self.running(node)?.groups.as_mut()?.groups.statuses(now);
+        let statuses = self
+            .running(node)?
+            .groups
+            .as_mut()?
+            .machine
+            .groups
+            .statuses(now);
         for status in statuses.ok()? {
             let number = self.group_of(status.group);
             for (number, gap) in status.gaps.iter().filter_map(|gap| Some((number?, gap))) {

@@ -45,12 +45,12 @@ impl World<'_> {
             running.host.handle_outbox_drain(OutboxDrain::default());
         }
         match &mut running.groups {
-            Some(worker) => worker.groups.begin_drain(now),
+            Some(worker) => worker.machine.groups.begin_drain(now),
             None => running.host.handle_group_drain(GroupDrain::default()),
         }
         // Each worker reports its state after a round.
         self.schedule_group_round(node);
-        self.wake_queues(node);
+        self.drain_queues(node);
         self.dirty_nodes.insert(node);
         self.note_fault("drain", || format!("node {node} drains"));
         Some(())

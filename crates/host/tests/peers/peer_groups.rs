@@ -92,7 +92,7 @@ fn law_its_own_namespace_groups_are_hidden_from_applications() {
         }
         let log = LogId::group(group);
         let held = |mesh: &mut Mesh, node: usize| {
-            let groups = mesh.nodes[node].groups.machine.as_mut().unwrap();
+            let groups = &mut mesh.nodes[node].groups.machine.as_mut().unwrap().groups;
             groups.logs().size(&log).unwrap().0
         };
         for _ in 0..60 {

@@ -344,28 +344,19 @@ impl Driver {
                     Report::Groups(groups::Effect::Failed { cause }) => {
                         self.publisher.groups_failed = Some(cause.clone());
                     }
+                    Report::QueueRound(round) => {
+                        self.publisher.queued = round.unread;
+                        if round.failure.is_some() {
+                            self.publisher.queues_failed.clone_from(&round.failure);
+                        }
+                        self.learn_contact_keys(&round.actions, now);
+                    }
                     _ => {}
                 }
                 self.host.handle_report(report, now);
             }
-            Output::Announced(action) => self.host.peer_mut().prepare_queue_action(action, now),
-            Output::OutboxDrain(state) => self.host.handle_outbox_drain(state),
-            Output::GroupDrain(state) => self.host.handle_group_drain(state),
             Output::Outage(outage) => self.handle_outage(outage),
             Output::Reopened(opened) => self.handle_reopened(opened),
-            Output::Queues(output) => {
-                self.publisher.queued = output.unread;
-                if let Some(error) = output.failure {
-                    self.queues_failed(error.to_string());
-                }
-                if let Some(allowance) = output.allowance {
-                    self.host.handle_report(Report::Allowance(allowance), now);
-                }
-                self.learn_contact_keys(&output.actions, now);
-                self.host
-                    .peer_mut()
-                    .handle_queue_actions(output.actions, now);
-            }
         }
     }
 

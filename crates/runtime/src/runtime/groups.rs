@@ -6,21 +6,22 @@ use std::time::Duration;
 
 use overlane_core::group::GroupId;
 use overlane_core::identity::Signer;
+use overlane_host::Report;
+use overlane_host::rounds::{self, Failure, GroupMachine, Machine};
 use overlane_host::setup::{GroupParts, Setup};
-use overlane_host::{Report, feed_groups};
 use overlane_logs::{EnvelopeId, LogStore, Retention};
 use overlane_peer::groups::{
     ASKS_WAITING_MAX, Admissions, Ask, AskId, Backlog, CursorPage, Effect, FetchFrom, GONE_MS,
     GroupCursor, GroupDrain, GroupRetention, GroupStatus, GroupTicket, GroupView, Groups,
     GroupsError, Own, RefusedPost, Reply, TicketSearch, UnsentPost, Workers,
 };
-use overlane_peer::membership::{Gate, Removals};
+use overlane_peer::membership::Gate;
 use overlane_peer::{Heard, Now};
 use tokio::sync::{Semaphore, oneshot};
 
 use super::group_events::GroupEvents;
-use super::recovery::{Failure, refusing};
-use super::worker::{BoxMachine, Machine, Output, Worker};
+use super::recovery::refusing;
+use super::worker::{BoxMachine, Callers, Output, Worker, serving};
 use crate::error::NodeError;
 use crate::groups::{FirstSyncs, TicketDials};
 
@@ -129,20 +130,18 @@ pub(crate) fn opens_copy<S: LogStore + Send + 'static>(store: S, copy: Option<u6
         let parts = GroupParts {
             store,
             own,
+            gate,
             entropy: Some(super::entropy),
             workers: Some(workers),
             store_copy: copy,
             restored_ms,
         };
-        let groups = setup.open_groups(parts, now)?;
-        Ok(Box::new(GroupMachine {
-            groups,
-            removals: Removals::new(gate),
+        let callers = GroupCallers {
             asked: BTreeMap::new(),
             next_ask: 0,
-            drain: None,
             events,
-        }))
+        };
+        Ok(serving(callers, setup.open_groups(parts, now)?))
     })
 }
 
@@ -260,26 +259,21 @@ fn refuse<T>(reply: Answer<T>, cause: &str) {
     let _ = reply.send(Err(GroupsError::StoreFailed { cause }));
 }
 
-struct GroupMachine<S: LogStore> {
-    groups: Groups<S>,
-    removals: Removals,
+struct GroupCallers {
     asked: BTreeMap<AskId, Answer<Reply>>,
     next_ask: u64,
-    /// Reported after the effects of its round.
-    drain: Option<GroupDrain>,
     events: GroupEvents,
 }
 
-impl<S: LogStore> GroupMachine<S> {
-    /// Runs before every input, so that no post after a removal uses a key that the account has.
-    fn exclude_removed(&mut self, now: Now) {
-        if let Some(removed) = self.removals.poll() {
-            self.groups.exclude(removed, now);
-        }
-    }
-
-    fn command(&mut self, command: GroupCommand, reply: Answer<Reply>, now: Now) {
-        let (id, groups) = (AskId(self.next_ask), &mut self.groups);
+impl GroupCallers {
+    fn command<S: LogStore>(
+        &mut self,
+        groups: &mut Groups<S>,
+        command: GroupCommand,
+        reply: Answer<Reply>,
+        now: Now,
+    ) {
+        let id = AskId(self.next_ask);
         self.next_ask += 1;
         self.asked.insert(id, reply);
         if let GroupCommand::Ask(Ask::Leave { group }) = &command {
@@ -301,8 +295,10 @@ impl<S: LogStore> GroupMachine<S> {
         }
     }
 
-    fn query(&mut self, query: GroupQuery, now: Now) {
-        let groups = &mut self.groups;
+    fn query<S: LogStore>(groups: &mut Groups<S>, query: GroupQuery, now: Now) {
+        if let Some(cause) = groups.failure() {
+            return query.refuse(cause);
+        }
         match query {
             GroupQuery::Find(text, reply) => {
                 let id = hex::FromHex::from_hex(&text).ok().map(GroupId);
@@ -340,79 +336,40 @@ impl<S: LogStore> GroupMachine<S> {
     }
 }
 
-impl<S: LogStore> Machine for GroupMachine<S> {
+impl<S: LogStore> Callers<GroupMachine<S>> for GroupCallers {
     type Input = GroupInput;
 
-    fn handle(&mut self, input: GroupInput, now: Now) {
-        self.exclude_removed(now);
+    fn submit(&mut self, machine: &mut GroupMachine<S>, input: GroupInput, now: Now) {
         match input {
-            GroupInput::Membership => {}
-            GroupInput::Heard(heard) => feed_groups(&mut self.groups, heard, now),
-            GroupInput::Signer(signer) => self.groups.sign_with(signer),
-            GroupInput::Command(command, reply) => self.command(command, reply, now),
-            GroupInput::Query(query) => match self.groups.failure() {
-                Some(cause) => query.refuse(cause),
-                None => self.query(query, now),
-            },
+            GroupInput::Membership => machine.handle(rounds::GroupInput::Membership, now),
+            GroupInput::Heard(heard) => machine.handle(rounds::GroupInput::Peer(heard), now),
+            GroupInput::Signer(signer) => machine.handle(rounds::GroupInput::Signer(signer), now),
+            GroupInput::Command(command, reply) => {
+                self.command(machine.current(now), command, reply, now)
+            }
+            GroupInput::Query(query) => Self::query(machine.current(now), query, now),
         }
     }
 
-    fn handle_timeout(&mut self, now: Now) {
-        self.exclude_removed(now);
-        self.groups.handle_timeout(now);
-    }
-
-    fn poll_timeout(&self) -> Option<u64> {
-        self.groups.poll_timeout()
-    }
-
-    fn is_full(&self) -> bool {
-        self.groups.is_full()
-    }
-
-    fn flush(&mut self, now: Now) {
-        self.groups.flush(now);
-        self.drain = self.groups.drain_state(now);
-    }
-
-    fn poll_output(&mut self) -> Option<Output> {
-        loop {
-            let Some(effect) = self.groups.poll_effect() else {
-                return self.drain.take().map(Output::GroupDrain);
-            };
-            match effect {
-                Effect::Answer(id, answer) => {
-                    if let Some(reply) = self.asked.remove(&id) {
-                        let _ = reply.send(answer);
-                    }
+    fn deliver(&mut self, report: Report) -> Option<Report> {
+        match report {
+            Report::Groups(Effect::Answer(id, answer)) => {
+                drop(self.asked.remove(&id)?.send(answer))
+            }
+            Report::Groups(Effect::Event(event)) => self.events.emit(event),
+            report => {
+                if let Report::Groups(Effect::Failed { cause }) = &report {
+                    tracing::error!(cause, "the group store failed");
                 }
-                Effect::Event(event) => self.events.emit(event),
-                effect => {
-                    if let Effect::Failed { cause } = &effect {
-                        tracing::error!(cause, "the group store failed");
-                    }
-                    return Some(Output::Report(Report::Groups(effect)));
-                }
+                return Some(report);
             }
         }
+        None
     }
 
-    fn failure(&self) -> Option<Failure> {
-        self.groups.failure().map(Failure::text)
-    }
-
-    fn maintain(&mut self) -> Result<bool, Failure> {
-        self.groups.logs().store().maintain().map_err(|error| {
-            let cause = error.to_string();
-            for reply in std::mem::take(&mut self.asked).into_values() {
-                let cause = cause.clone();
-                let _ = reply.send(Err(GroupsError::StoreFailed { cause }));
-            }
-            Failure::Text(cause)
-        })
-    }
-
-    fn panic_output(&self) -> Option<Output> {
-        Some(Output::Report(Report::GroupsEnded))
+    fn abort(&mut self, failure: &Failure) {
+        for reply in std::mem::take(&mut self.asked).into_values() {
+            refuse(reply, &failure.cause());
+        }
     }
 }

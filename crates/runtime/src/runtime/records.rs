@@ -9,9 +9,10 @@ mod tests;
 use overlane_core::replay::{Batch, Now};
 use overlane_core::store::{RecordStore, Scan, StoreError};
 use overlane_host::Report;
+use overlane_host::rounds::{Failure, Machine};
 
-use super::recovery::{Failure, refusing};
-use super::worker::{BoxMachine, Machine, Output, catch_panic};
+use super::recovery::refusing;
+use super::worker::{BoxMachine, Output, catch_panic};
 use crate::error::NodeError;
 
 /// Idle time before the end of the written data is sealed.
@@ -86,6 +87,7 @@ impl Records {
 
 impl Machine for Records {
     type Input = Batch;
+    type Output = Output;
 
     fn handle(&mut self, batch: Batch, _: Now) {
         let result = self.call(|store| store.write(&batch.changes));
@@ -97,7 +99,7 @@ impl Machine for Records {
         self.result.is_some()
     }
 
-    fn flush(&mut self, now: Now) {
+    fn flush(&mut self, now: Now, _: &mut dyn FnMut(Report)) {
         if self.result.is_some() {
             self.seal_at_ms = Some(now.steady_ms.saturating_add(SEAL_AFTER_MS));
         } else if self.seal_at_ms.is_some_and(|at_ms| at_ms <= now.steady_ms) {

@@ -16,13 +16,15 @@ use overlane_core::store::{RecordStore, Scan, StoreError};
 use overlane_core::{Did, TransactionDigest};
 use overlane_delivery::QueueStore;
 use overlane_home::StoreName;
+use overlane_host::Report;
+use overlane_host::rounds::{Failure, Machine};
 use overlane_peer::Now;
 use overlane_peer::groups::OpenError;
 use overlane_peer::inbox::Told;
 use overlane_peer::refs::References;
 use overlane_storage_native::vfs::{RealVfs, Vfs as _};
 
-use super::worker::{BoxMachine, Machine, Output, catch_panic};
+use super::worker::{BoxMachine, Output, catch_panic};
 use super::{AnyStore, InboxStore, OpenGroups};
 use crate::error::NodeError;
 
@@ -110,43 +112,14 @@ pub(crate) enum Opened {
     Queues(Vec<(Did, TransactionDigest)>, Vec<AccountKey>),
 }
 
-/// Why a store failed. Mail, groups and references report only a text.
-#[derive(Debug, Clone)]
-pub(crate) enum Failure {
-    Store(StoreError),
-    Text(String),
+fn panic_failure() -> Failure {
+    Failure::text("the store's worker panicked")
 }
 
-impl Failure {
-    pub(super) fn text(cause: impl ToString) -> Self {
-        Self::Text(cause.to_string())
-    }
-
-    pub(super) fn cause(&self) -> String {
-        match self {
-            Self::Store(error) => error.to_string(),
-            Self::Text(cause) => cause.clone(),
-        }
-    }
-
-    pub(super) fn error(&self) -> StoreError {
-        match self.clone() {
-            Self::Store(error) => error,
-            Self::Text(cause) => StoreError::Poisoned { cause },
-        }
-    }
-
-    fn panic() -> Self {
-        Self::text("the store's worker panicked")
-    }
-}
-
-impl From<NodeError> for Failure {
-    fn from(error: NodeError) -> Self {
-        match error {
-            NodeError::Store(error) => Self::Store(error),
-            other => Self::text(other),
-        }
+fn failure_of(error: NodeError) -> Failure {
+    match error {
+        NodeError::Store(error) => Failure::Store(error),
+        other => Failure::text(other),
     }
 }
 
@@ -221,7 +194,7 @@ impl<S, I: 'static> Recovering<S, I> {
         // Even damage gets a second attempt: the recovery scan ignores damage to unused pages.
         let opened = this
             .try_open(now)
-            .map_err(|error| this.close_store(error.into(), now));
+            .map_err(|error| this.close_store(failure_of(error), now));
         (this, opened)
     }
 
@@ -231,7 +204,7 @@ impl<S, I: 'static> Recovering<S, I> {
             let more = machine.maintain().map_err(|failure| failure.error())?;
             Ok::<_, NodeError>((machine, opened, more))
         });
-        let (machine, opened, more) = started.ok_or_else(|| Failure::panic().error())??;
+        let (machine, opened, more) = started.ok_or_else(|| panic_failure().error())??;
         self.machine = machine;
         self.state = State::Open {
             since_ms: now.steady_ms,
@@ -268,14 +241,14 @@ impl<S, I: 'static> Recovering<S, I> {
         match self.try_open(now) {
             Ok(opened) => {
                 tracing::warn!(store, "a store has recovered, and its service resumes");
-                self.call(|machine| machine.flush(now));
+                self.call(|machine| machine.flush(now, &mut drop));
                 // A failure in that flush must not wait for the next input.
                 self.round = Some(now);
                 Output::Reopened(opened)
             }
             Err(error) => {
                 let permanent = is_permanent(&error);
-                let outage = self.close_store(error.into(), now);
+                let outage = self.close_store(failure_of(error), now);
                 if permanent {
                     let remedy = self.store.remedy();
                     tracing::error!(store, "stop the node and run `overlane {remedy}`");
@@ -328,13 +301,16 @@ impl<S, I: 'static> Recovering<S, I> {
     }
 
     /// Calls the machine, unless it has panicked or its background work has failed.
-    fn call<T>(&mut self, call: impl FnOnce(&mut dyn Machine<Input = I>) -> T) -> Option<T> {
+    fn call<T>(
+        &mut self,
+        call: impl FnOnce(&mut dyn Machine<Input = I, Output = Output>) -> T,
+    ) -> Option<T> {
         if self.failure.is_some() {
             return None;
         }
         let result = catch_panic(|| call(self.machine.as_mut()));
         if result.is_none() && matches!(self.state, State::Open { .. }) {
-            self.failure = Some(Failure::panic());
+            self.failure = Some(panic_failure());
         }
         result
     }
@@ -369,6 +345,7 @@ impl<S, I: 'static> Recovering<S, I> {
 
 impl<S, I: 'static> Machine for Recovering<S, I> {
     type Input = I;
+    type Output = Output;
 
     fn handle(&mut self, input: I, now: Now) {
         if let State::Open { maintain_at_ms, .. } = &mut self.state {
@@ -382,8 +359,8 @@ impl<S, I: 'static> Machine for Recovering<S, I> {
             && (self.failure.is_some() || self.machine.is_full())
     }
 
-    fn flush(&mut self, now: Now) {
-        self.call(|machine| machine.flush(now));
+    fn flush(&mut self, now: Now, announce: &mut dyn FnMut(Report)) {
+        self.call(|machine| machine.flush(now, announce));
         self.round = Some(now);
     }
 
@@ -455,6 +432,7 @@ struct Refusing<I> {
 
 impl<I> Machine for Refusing<I> {
     type Input = I;
+    type Output = Output;
 
     fn handle(&mut self, input: I, _: Now) {
         self.outputs.extend((self.refuse)(input));
@@ -464,7 +442,7 @@ impl<I> Machine for Refusing<I> {
         false
     }
 
-    fn flush(&mut self, _: Now) {}
+    fn flush(&mut self, _: Now, _: &mut dyn FnMut(Report)) {}
 
     fn poll_output(&mut self) -> Option<Output> {
         self.outputs.pop_front()
@@ -514,6 +492,7 @@ mod tests {
 
     impl Machine for Brittle {
         type Input = u8;
+        type Output = Output;
 
         fn handle(&mut self, input: u8, _: Now) {
             assert!(input != 1, "a machine that panics");
@@ -524,7 +503,7 @@ mod tests {
             false
         }
 
-        fn flush(&mut self, _: Now) {}
+        fn flush(&mut self, _: Now, _: &mut dyn FnMut(Report)) {}
 
         fn poll_output(&mut self) -> Option<Output> {
             None
@@ -554,7 +533,7 @@ mod tests {
 
     fn round(machine: &mut Recovering<(), u8>, input: Option<u8>, ms: u64) -> Option<Output> {
         input.into_iter().for_each(|it| machine.handle(it, at(ms)));
-        machine.flush(at(ms));
+        machine.flush(at(ms), &mut drop);
         machine.poll_output()
     }
 

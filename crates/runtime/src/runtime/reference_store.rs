@@ -1,13 +1,14 @@
 //! The reference store on its worker. After a failure or a panic, every commit fails.
 
 use overlane_host::Report;
+use overlane_host::rounds::{Failure, Machine};
 use overlane_peer::Now;
 use overlane_peer::refs::Commit;
 use overlane_relay::refs::store::{Row, Store};
 use overlane_relay::refs::table::Change;
 
-use super::recovery::{Failure, refusing};
-use super::worker::{BoxMachine, Machine, Output, catch_panic};
+use super::recovery::refusing;
+use super::worker::{BoxMachine, Output, catch_panic};
 use crate::error::NodeError;
 
 /// A reference store, with its error type erased.
@@ -69,6 +70,7 @@ struct ReferenceMachine {
 
 impl Machine for ReferenceMachine {
     type Input = Commit;
+    type Output = Output;
 
     fn handle(&mut self, Commit { id, changes }: Commit, _: Now) {
         let store = self.store.as_mut();
@@ -82,7 +84,7 @@ impl Machine for ReferenceMachine {
         self.result.is_some()
     }
 
-    fn flush(&mut self, _: Now) {
+    fn flush(&mut self, _: Now, _: &mut dyn FnMut(Report)) {
         if let Some(Output::Report(Report::References(_, Err(cause)))) = &self.result {
             self.failure = Some(Failure::text(cause));
             catch_panic(|| drop(self.store.take()));

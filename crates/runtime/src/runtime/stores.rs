@@ -5,6 +5,7 @@ use std::sync::Arc;
 use overlane_core::replay::Batch;
 use overlane_home::StoreName;
 use overlane_host::parts::{OpenStores, StoredQueues};
+use overlane_host::rounds::Failure;
 use overlane_host::{Report, StoreInput};
 use overlane_peer::Now;
 use overlane_peer::groups::{Own, Workers};
@@ -18,7 +19,7 @@ use super::groups::{self, GroupInput, OpenGroups};
 use super::identity::Identity;
 use super::mailroom::{self, InboxStore, MailSettings};
 use super::queues::{QueueInput, QueueSetup};
-use super::recovery::{Failure, Opened, Outage, Source};
+use super::recovery::{Opened, Outage, Source};
 use super::worker::{BoxMachine, Output, StoreWorkers, Worker};
 use super::{records, reference_store};
 use crate::builder::NodeBuilder;
@@ -122,14 +123,9 @@ impl Stores {
                 own,
                 setup,
                 policies: builder.policies.clone(),
-                now_ms: clock.now().wall_ms,
             };
             let start = move |store: InboxStore, now: Now| {
-                let now_ms = now.wall_ms;
-                let (machine, held) = store.open(MailSettings {
-                    now_ms,
-                    ..settings.clone()
-                })?;
+                let (machine, held) = store.open(settings.clone(), now)?;
                 Ok((machine, Opened::Mail(held)))
             };
             let stand_in = |_: &_, _| mailroom::stand_in();
@@ -171,7 +167,7 @@ impl Stores {
             self.groups = Some(worker);
         }
         if let Some(source) = Source::of(builder.queue_store.take(), home.queues) {
-            let mut setup = QueueSetup::new(own, setup, opening.workers.outputs());
+            let mut setup = QueueSetup::new(own, setup);
             let registrar = registrar.clone();
             setup.gate = registrar.gate().clone();
             setup.refusals = Some(Arc::new(move |peer| registrar.refusal_of(peer)));
@@ -204,16 +200,15 @@ impl Stores {
         match input {
             StoreInput::Replay(batch) => {
                 let id = batch.id;
-                let failure = || Output::Report(Report::Replay(id, Err(records::stopped())));
+                let failure = || Report::Replay(id, Err(records::stopped()));
                 self.send(self.records.as_ref(), batch, failure);
             }
             StoreInput::References(commit) => {
                 let id = commit.id;
-                let failure =
-                    || Output::Report(Report::References(id, Err(reference_store::stopped())));
+                let failure = || Report::References(id, Err(reference_store::stopped()));
                 self.send(self.references.as_ref(), commit, failure);
             }
-            StoreInput::Mail(work) => self.send(self.mail.as_ref(), work, mailroom::failure),
+            StoreInput::Mail(work) => self.send(self.mail.as_ref(), work, Report::mail_ended),
             StoreInput::Groups(heard) => self.send_groups(GroupInput::Heard(heard)),
             // If the worker has ended, arrivals are never confirmed or released, which holds their senders back.
             StoreInput::Queues(input) => {
@@ -225,8 +220,7 @@ impl Stores {
     }
 
     pub(super) fn send_groups(&self, input: GroupInput) {
-        let failure = || Output::Report(Report::GroupsEnded);
-        self.send(self.groups.as_ref(), input, failure);
+        self.send(self.groups.as_ref(), input, || Report::GroupsEnded);
     }
 
     /// Commits all queued inputs and closes every store.
@@ -234,9 +228,9 @@ impl Stores {
         self.workers.close().await;
     }
 
-    fn send<I>(&self, worker: Option<&Worker<I>>, input: I, failure: impl FnOnce() -> Output) {
+    fn send<I>(&self, worker: Option<&Worker<I>>, input: I, failure: impl FnOnce() -> Report) {
         if !worker.is_some_and(|worker| worker.send(input)) {
-            self.workers.emit(failure());
+            self.workers.emit(Output::Report(failure()));
         }
     }
 }

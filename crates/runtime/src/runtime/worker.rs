@@ -1,12 +1,12 @@
 //! The store worker: runs a [`Machine`] and its blocking store on a thread of its own.
 //!
-//! A worker waits for an input or for the machine's timer, takes every queued input until the
-//! machine is full, and flushes once. Inputs that arrive during a commit therefore share the next
-//! one. Results reach the driver only after the flush.
+//! A worker waits for an input or for the machine's timer, and runs a round. Inputs that arrive
+//! during a commit therefore share the next one.
 //!
 //! The queues are unbounded. Each producer bounds its own inputs: the peer by dispatch slots and
 //! commits in flight, API callers by a semaphore.
 
+mod callers;
 mod doorbell;
 #[cfg(test)]
 mod tests;
@@ -19,26 +19,21 @@ use std::time::{Duration, Instant};
 
 use overlane_delivery::Action;
 use overlane_host::Report;
+use overlane_host::rounds::{Machine, run_round};
 use overlane_peer::Now;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::oneshot;
 
 use super::clock::Clock;
-use super::queues::QueueOutput;
-use super::recovery::{Failure, Opened, Outage};
+use super::recovery::{Opened, Outage};
 use crate::error::NodeError;
+pub(super) use callers::{Callers, serving};
 use doorbell::Doorbell;
 
 /// A worker's report to the driver.
 #[derive(Debug)]
 pub(crate) enum Output {
     Report(Report),
-    Queues(QueueOutput),
-    /// A bundle whose messages are being written.
-    Announced(Action),
-    /// What a stop has yet to hand over.
-    OutboxDrain(overlane_delivery::OutboxDrain),
-    GroupDrain(overlane_peer::groups::GroupDrain),
     /// A store of the home was closed after a failure.
     Outage(Outage),
     /// It is open again.
@@ -49,58 +44,12 @@ impl Output {
     /// Whether the receive queue has stored messages, which waiting consumers get at the same time.
     pub(super) fn has_stored_messages(&self) -> bool {
         let is_stored = |action: &Action| matches!(action, Action::Stored { .. });
-        matches!(self, Self::Queues(output) if output.actions.iter().any(is_stored))
-    }
-}
-
-/// A state machine that owns a blocking store. Dropping it closes the store.
-pub(crate) trait Machine {
-    /// Its input from the driver and from API callers.
-    type Input;
-
-    fn handle(&mut self, input: Self::Input, now: Now);
-
-    /// Whether it must flush before it takes another input.
-    fn is_full(&self) -> bool;
-
-    /// Commits pending writes. Called at the end of every round, even one without inputs.
-    fn flush(&mut self, now: Now);
-
-    /// Drained after every flush.
-    fn poll_output(&mut self) -> Option<Output>;
-
-    /// When to run a round even without an input, on the monotonic clock.
-    fn poll_timeout(&self) -> Option<u64> {
-        None
-    }
-
-    /// Called at the start of every round, whether or not the timer is due.
-    fn handle_timeout(&mut self, _now: Now) {}
-
-    /// The error, if its store has failed permanently.
-    fn failure(&self) -> Option<Failure> {
-        None
-    }
-
-    /// Runs one step of the store's background work. Returns whether more is left.
-    fn maintain(&mut self) -> Result<bool, Failure> {
-        Ok(false)
-    }
-
-    /// Called before a failed machine is dropped, to answer the callers that still wait. It must not touch the store.
-    fn abort(&mut self, _failure: &Failure) {}
-
-    /// Called after the last flush of a graceful shutdown.
-    fn close(&mut self) {}
-
-    /// The worker's last output if another method panics. It must not touch the store.
-    fn panic_output(&self) -> Option<Output> {
-        None
+        matches!(self, Self::Report(Report::QueueRound(round)) if round.actions.iter().any(is_stored))
     }
 }
 
 /// A machine over any store.
-pub(crate) type BoxMachine<I> = Box<dyn Machine<Input = I>>;
+pub(crate) type BoxMachine<I> = Box<dyn Machine<Input = I, Output = Output>>;
 
 /// The result of waiting for an input.
 pub(super) enum Next<I> {
@@ -120,25 +69,28 @@ pub(super) trait Port<I> {
 }
 
 /// Runs `machine` until it is stopped. Inputs queued before the stop are committed.
-pub(super) fn serve<I>(machine: &mut dyn Machine<Input = I>, port: &impl Port<I>) {
+pub(super) fn serve<I>(machine: &mut dyn Machine<Input = I, Output = Output>, port: &impl Port<I>) {
     loop {
         let until =
             |due_ms: u64| Duration::from_millis(due_ms.saturating_sub(port.now().steady_ms));
-        let mut next = port.recv(machine.poll_timeout().map(until));
-        let now = port.now();
-        machine.handle_timeout(now);
-        let stop = loop {
-            match next {
-                Next::Input(input) => machine.handle(input, now),
-                Next::Timeout => break false,
-                Next::Stop => break true,
-            }
-            if machine.is_full() {
-                break false;
-            }
-            next = port.recv(Some(Duration::ZERO));
-        };
-        machine.flush(port.now());
+        let mut first = Some(port.recv(machine.poll_timeout().map(until)));
+        let mut stop = false;
+        run_round(
+            machine,
+            || port.now(),
+            |machine, now| {
+                match first
+                    .take()
+                    .unwrap_or_else(|| port.recv(Some(Duration::ZERO)))
+                {
+                    Next::Input(input) => machine.handle(input, now),
+                    Next::Timeout => return false,
+                    Next::Stop => stop = true,
+                }
+                !stop
+            },
+            &mut |report| port.emit(Output::Report(report)),
+        );
         while let Some(output) = machine.poll_output() {
             port.emit(output);
         }
@@ -251,11 +203,6 @@ impl StoreWorkers {
         Ok((worker, opened.await.unwrap_or(Err(NodeError::Broken))?))
     }
 
-    /// The driver's queue, for a machine that reports during a flush.
-    pub(crate) fn outputs(&self) -> UnboundedSender<Output> {
-        self.outputs.clone()
-    }
-
     /// Queues an output for the driver on behalf of a worker.
     pub(crate) fn emit(&self, output: Output) {
         let _ = self.outputs.send(output);
@@ -284,8 +231,8 @@ impl<I> ThreadPort<I> {
         tracing::error!(worker = name, "a store worker panicked; restart the node");
         // Refuse inputs first, so that the last output covers every input that was accepted.
         drop(self.inputs);
-        if let Some(output) = machine.panic_output() {
-            let _ = self.outputs.send(output);
+        if let Some(report) = machine.panic_report() {
+            let _ = self.outputs.send(Output::Report(report));
         }
     }
 }

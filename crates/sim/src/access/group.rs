@@ -148,7 +148,7 @@ impl World<'_> {
     /// Shows the checker the roster that a node has after a commit, if that has changed.
     pub(crate) fn watch_group_roster(&mut self, node: usize) -> Option<()> {
         let log = LogId::group(self.group_id()?);
-        let groups = &mut self.running(node)?.groups.as_mut()?.groups;
+        let groups = &mut self.running(node)?.groups.as_mut()?.machine.groups;
         if groups.failure().is_some() {
             return None;
         }

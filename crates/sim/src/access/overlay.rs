@@ -197,6 +197,7 @@ impl World<'_> {
             .host
             .peer_mut()
             .handle_membership_changed(now);
+        self.schedule_group_round(node);
         self.dirty_nodes.insert(node);
         Some(())
     }

@@ -310,7 +310,7 @@ impl World<'_> {
         for node in 0..self.nodes.len() {
             let free = self.between(0, 1);
             if let Some(worker) = self.running(node).and_then(|running| running.mail.as_mut()) {
-                let inboxes = worker.keeper.inboxes();
+                let inboxes = worker.machine.keeper.inboxes();
                 let room = inboxes.copies_held(&owner).ok()? + free;
                 inboxes.set_copies_max(room);
                 self.delivery.holiday.rooms.insert(node, room);
@@ -389,7 +389,14 @@ impl World<'_> {
         {
             let room = *holiday.rooms.get(&node)?;
             let log = LogId::copies(owner);
-            let logs = self.running(node)?.mail.as_mut()?.keeper.inboxes().logs();
+            let logs = self
+                .running(node)?
+                .mail
+                .as_mut()?
+                .machine
+                .keeper
+                .inboxes()
+                .logs();
             if logs.size(&log).ok()?.0 >= room {
                 let entries = logs.store().entries(&log, 0, usize::MAX).ok()?;
                 let victim = entries.iter().rfind(|entry| entry.author != by.account)?;

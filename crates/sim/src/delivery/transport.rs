@@ -6,8 +6,8 @@ use overlane_core::{Did, StreamKey, TransactionDigest};
 use overlane_delivery::wire::Frame;
 use overlane_delivery::{Action, Arrival, Carrier, Input, MessageId, Outcome, Route};
 use overlane_host::Report;
+use overlane_host::rounds::QueueInput;
 
-use super::worker::Work;
 use crate::check::queues::Observed;
 use crate::check::{Observation, Signed};
 use crate::node::{NETWORK, has_queues};
@@ -60,7 +60,7 @@ impl World<'_> {
             }
             other => self.note_delivery(node, &format!("{other:?}")),
         }
-        self.give_work(node, Work::Input(input));
+        self.give_work(node, QueueInput::Peer(input));
     }
 
     /// Applies the broken variants of the transport. `None` if the input is lost.
@@ -74,13 +74,13 @@ impl World<'_> {
                     let mut copy = arrival.clone();
                     bundle.epoch ^= 1;
                     copy.body = Frame::Bundle(bundle).encode();
-                    self.give_work(node, Work::Input(Input::Arrival(copy)));
+                    self.give_work(node, QueueInput::Peer(Input::Arrival(copy)));
                 }
             }
             (Some(BrokenDelivery::FullBlocksAll), Input::Arrival(arrival)) => {
                 let blocked = &self.worker(node)?.stats.blocked_senders;
                 if !blocked.is_empty() && !blocked.contains(&arrival.source.from) {
-                    self.perform(node, Action::Release(arrival.ticket));
+                    self.report_queues(node, Report::Queues(Action::Release(arrival.ticket)));
                     return None;
                 }
             }
@@ -150,22 +150,25 @@ impl World<'_> {
         }
     }
 
-    /// Lets the peer sign a bundle while its commit is in progress.
-    pub(super) fn prepare(&mut self, node: usize, bundle: Action, commit_fails: bool) {
-        let now = self.now_at(node);
-        if let Some(running) = self.running(node) {
-            running.host.peer_mut().prepare_queue_action(bundle, now);
-            if commit_fails {
-                running.host.peer_mut().discard_prepared(now);
+    /// Gives a report of the queues to their host.
+    pub(super) fn report_queues(&mut self, node: usize, mut report: Report) {
+        if let Report::QueueRound(round) = &mut report {
+            if self.night.settings.has_discarded_early_mail
+                && let Some(allowance) = &mut round.allowance
+            {
+                allowance.take_mail_requests();
+            }
+            for action in &round.actions {
+                self.watch_action(node, action);
             }
         }
+        self.report_store(node, report);
         self.dirty_nodes.insert(node);
     }
 
-    /// Gives an action of the queues to their peer.
-    pub(super) fn perform(&mut self, node: usize, action: Action) {
+    fn watch_action(&mut self, node: usize, action: &Action) {
         if let Some((checker, sender)) = self.checks.mail.as_mut().zip(self.nodes.get(node)) {
-            match &action {
+            match action {
                 Action::Withdraw(_, _, withdrawal) => {
                     checker.withdrawn(sender.did, &withdrawal.mails)
                 }
@@ -178,7 +181,7 @@ impl World<'_> {
         let Some(worker) = self.worker(node) else {
             return;
         };
-        let transmission = match &action {
+        let transmission = match action {
             Action::Send {
                 to,
                 token,
@@ -204,8 +207,6 @@ impl World<'_> {
             self.note_delivery(node, &format!("to node {to} ({token}): {text}"));
             self.delivery.transmitted_ms = now_ms;
         }
-        self.report_store(node, Report::Queues(action));
-        self.dirty_nodes.insert(node);
     }
 
     /// A node reported delivery of a transaction that did not come from its outbox.

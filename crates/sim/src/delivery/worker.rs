@@ -4,11 +4,10 @@ use std::collections::{BTreeMap, VecDeque};
 
 use overlane_core::store::StoreError;
 use overlane_delivery::{
-    Aside, DeliveryError, Input, MessageId, Output, QueueLimits, QueueStats, Queues, Request,
-    RequestId, Response,
+    Aside, DeliveryError, MessageId, QueueLimits, QueueStats, Request, RequestId, Response,
 };
-use overlane_host::Report;
 use overlane_host::parts::StoredQueues;
+use overlane_host::rounds::{Machine, QueueInput, QueueMachine, QueueOutput, run_round};
 use overlane_host::setup::QueueParts;
 
 use super::Step;
@@ -48,15 +47,9 @@ pub(super) enum Purpose {
 }
 
 #[derive(Debug)]
-pub(super) enum Work {
-    Input(Input),
-    Request(RequestId, Request),
-}
-
-#[derive(Debug)]
 pub(crate) struct Worker {
-    queues: Queues,
-    work: VecDeque<Work>,
+    machine: QueueMachine,
+    work: VecDeque<QueueInput>,
     requests: BTreeMap<RequestId, Purpose>,
     last_request: u64,
     committing: bool,
@@ -90,7 +83,7 @@ impl World<'_> {
     }
 
     /// Recovers the queue store of a starting node, if it has one.
-    pub(crate) fn open_queues(&mut self, node: usize) -> Option<(Queues, StoredQueues)> {
+    pub(crate) fn open_queues(&mut self, node: usize) -> Option<(QueueMachine, StoredQueues)> {
         let did = self.nodes.get(node).filter(|_| has_queues(node))?.did;
         let disk = self.disk_of(node);
         let had_failed = std::mem::take(&mut disk.lock().failing);
@@ -107,6 +100,7 @@ impl World<'_> {
             gate: self.gate_of(node),
             refusals: None,
             is_reopened: had_failed,
+            carryover: None,
         };
         let opened = self.setup_of(node).open_queues(parts, self.now_at(node));
         opened
@@ -132,10 +126,14 @@ impl World<'_> {
     }
 
     /// Starts the worker and the programs of a node that has just started.
-    pub(crate) fn begin_queues(&mut self, node: usize, queues: Option<Queues>) -> Option<()> {
-        let (queues, now_ms) = (queues?, self.now_ms);
+    pub(crate) fn begin_queues(
+        &mut self,
+        node: usize,
+        machine: Option<QueueMachine>,
+    ) -> Option<()> {
+        let (machine, now_ms) = (machine?, self.now_ms);
         self.running(node)?.queues = Some(Worker {
-            queues,
+            machine,
             work: VecDeque::new(),
             requests: BTreeMap::new(),
             last_request: 0,
@@ -167,7 +165,7 @@ impl World<'_> {
 
     /// Shows the checkers which rollbacks and early expiries a node reports. Its next start forgets them.
     pub(crate) fn collect_rollback_reports(&mut self, node: usize) -> Option<()> {
-        let stats = self.worker(node)?.queues.stats();
+        let stats = self.worker(node)?.machine.queues.stats();
         let is_settled = self.worker(node)?.is_at_rest();
         let reports = &mut self.delivery.checks.reports;
         reports
@@ -188,7 +186,7 @@ impl World<'_> {
             worker.last_request += 1;
             let id = RequestId(worker.last_request);
             worker.requests.insert(id, purpose);
-            self.give_work(node, Work::Request(id, request));
+            self.give_work(node, QueueInput::Request(id, request));
         }
     }
 
@@ -196,16 +194,15 @@ impl World<'_> {
         self.request(node, request, Purpose::Life(call));
     }
 
-    /// Makes the worker run a round.
-    pub(crate) fn wake_queues(&mut self, node: usize) {
-        self.request(node, Request::CountUnshared, Purpose::Other);
+    pub(crate) fn drain_queues(&mut self, node: usize) {
+        self.give_work(node, QueueInput::Drain);
     }
 
     pub(crate) fn mail_acks(&mut self, node: usize) {
         self.request(node, Request::MailAcks, Purpose::MailAcks);
     }
 
-    pub(super) fn give_work(&mut self, node: usize, work: Work) {
+    pub(super) fn give_work(&mut self, node: usize, work: QueueInput) {
         if let Some(worker) = self.worker(node) {
             worker.work.push_back(work);
             self.schedule_worker(node);
@@ -216,7 +213,7 @@ impl World<'_> {
         let (clock, now_ms) = (self.nodes.get(node)?.clock, self.now_ms);
         let worker = self.worker(node).filter(|it| !it.committing)?;
         let due_ms = if worker.work.is_empty() {
-            clock.when(worker.queues.poll_timeout()?, now_ms + 1)
+            clock.when(worker.machine.poll_timeout()?, now_ms + 1)
         } else {
             now_ms
         };
@@ -238,24 +235,23 @@ impl World<'_> {
             return;
         };
         (worker.wake_ms, worker.committing) = (None, true);
-        while !worker.queues.is_full()
-            && let Some(work) = worker.work.pop_front()
-        {
-            match work {
-                Work::Input(input) => worker.queues.handle(input, now),
-                Work::Request(id, request) => worker.queues.request(id, request, now),
-            }
-        }
         disk.lock().failing = fails || worker.failed;
+        let feed = |machine: &mut QueueMachine, now| {
+            worker
+                .work
+                .pop_front()
+                .map(|work| machine.handle(work, now))
+                .is_some()
+        };
         let mut announced = None;
-        worker
-            .queues
-            .flush_announcing(now, &mut |bundle| announced = Some(bundle.clone()));
-        if worker.queues.is_returning() {
+        run_round(&mut worker.machine, || now, feed, &mut |report| {
+            announced = Some(report)
+        });
+        if worker.machine.queues.is_returning() {
             worker.returning_ms = now_ms;
         }
         let overdue = worker
-            .queues
+            .machine
             .poll_timeout()
             .is_some_and(|due_ms| due_ms <= now.steady_ms);
         worker.overdue_rounds = if overdue {
@@ -263,7 +259,12 @@ impl World<'_> {
         } else {
             0
         };
-        let failure = worker.queues.failure().filter(|_| !worker.failed).cloned();
+        let failure = worker
+            .machine
+            .queues
+            .failure()
+            .filter(|_| !worker.failed)
+            .cloned();
         worker.failed |= failure.is_some();
         if worker.failed || stalled {
             worker.working_since_ms = None;
@@ -273,8 +274,8 @@ impl World<'_> {
         if worker.overdue_rounds == OVERDUE_ROUNDS_MAX {
             self.record_violation(PROGRESS, format!("a timer of node {node} spins"));
         }
-        if let Some(bundle) = announced {
-            self.prepare(node, bundle, failure.is_some());
+        if let Some(report) = announced {
+            self.report_queues(node, report);
         }
         if let Some(error) = failure {
             self.counts.stores_failed += 1;
@@ -333,35 +334,22 @@ impl World<'_> {
                 self.sync_queues(node);
             }
         }
-        while let Some(worker) = self.worker(node)
-            && let Some(aside) = worker.queues.poll_aside()
-        {
-            worker.asides.push_back(aside);
-            self.note_delivery(node, "commits aside");
-            self.sync_later(node, Step::SyncedAside);
-        }
         self.read_clock(node);
-        if let Some(mut allowance) = self.worker(node).map(|it| it.queues.allowance()) {
-            if self.night.settings.has_discarded_early_mail {
-                allowance.take_mail_requests();
-            }
-            self.report_store(node, Report::Allowance(allowance));
-            self.dirty_nodes.insert(node);
-        }
-        while let Some(output) = self.worker(node).and_then(|it| it.queues.poll_output()) {
-            match output {
-                Output::Action(action) => self.perform(node, action),
-                Output::Response(id, response) => self.respond(node, id, response),
-            }
-        }
-        if let Some(running) = self.running(node)
-            && running.handover == Some(Handover::Draining)
-            && let Some(worker) = &mut running.queues
+        while let Some(output) = self
+            .worker(node)
+            .and_then(|worker| worker.machine.poll_output())
         {
-            running
-                .host
-                .handle_outbox_drain(worker.queues.drain_state());
-            self.dirty_nodes.insert(node);
+            match output {
+                QueueOutput::Report(report) => self.report_queues(node, report),
+                QueueOutput::Response(id, response) => self.respond(node, id, response),
+                QueueOutput::Aside(aside) => {
+                    if let Some(worker) = self.worker(node) {
+                        worker.asides.push_back(aside);
+                    }
+                    self.note_delivery(node, "commits aside");
+                    self.sync_later(node, Step::SyncedAside);
+                }
+            }
         }
         self.observe(&Observed::CommitEnded);
         self.schedule_worker(node);

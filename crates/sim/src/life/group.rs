@@ -183,7 +183,7 @@ impl Run<'_, '_> {
     fn view(&mut self, who: Who) -> Option<GroupView> {
         let group = self.group.as_ref()?.id;
         let worker = self.world.running(who.node())?.groups.as_mut()?;
-        worker.groups.view_of(group).ok()
+        worker.machine.groups.view_of(group).ok()
     }
 
     /// The posts that a running node has, and whether it can read each.

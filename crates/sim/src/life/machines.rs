@@ -406,7 +406,7 @@ impl<'t> Run<'_, 't> {
         let groups = running
             .groups
             .as_mut()
-            .and_then(|worker| worker.groups.drain_state(now));
+            .and_then(|worker| worker.machine.groups.drain_state(now));
         let groups = groups.unwrap_or_default();
         Some(Left {
             messages,

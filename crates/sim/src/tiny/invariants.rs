@@ -81,6 +81,7 @@ impl World<'_> {
                 .running(node)?
                 .groups
                 .as_mut()?
+                .machine
                 .groups
                 .refused_posts(group);
             for post in refused.unwrap_or_default() {
@@ -170,7 +171,14 @@ impl World<'_> {
 
     /// True if the node holds the post, false if it has a tombstone for it.
     pub(crate) fn has_had(&mut self, node: usize, log: &LogId, id: &EnvelopeId) -> Option<bool> {
-        let store = self.running(node)?.groups.as_mut()?.groups.logs().store();
+        let store = self
+            .running(node)?
+            .groups
+            .as_mut()?
+            .machine
+            .groups
+            .logs()
+            .store();
         if store.seq_of(log, id).ok()?.is_some() {
             return Some(true);
         }

@@ -217,7 +217,7 @@ impl World<'_> {
     /// The groups of a node that can serve its application.
     fn groups_of(&mut self, node: usize) -> Option<&mut Groups<LogsStore>> {
         let running = self.running(node).filter(|running| !running.leaving)?;
-        let groups = &mut running.groups.as_mut()?.groups;
+        let groups = &mut running.groups.as_mut()?.machine.groups;
         groups.failure().is_none().then_some(groups)
     }
 

@@ -101,7 +101,10 @@ impl World<'_> {
         );
         retention.keep_latest = true;
         let id = worker.expect(GroupRequest::Turnover(Vec::new()));
-        worker.groups.set_group_retention(id, group, retention, now);
+        worker
+            .machine
+            .groups
+            .set_group_retention(id, group, retention, now);
         self.schedule_group_round(node);
         Some(())
     }
@@ -119,7 +122,10 @@ impl World<'_> {
         self.note_fault("turnover", || format!("node {node} joins with {fetch:?}"));
         let worker = self.running(node)?.groups.as_mut()?;
         let id = worker.expect(GroupRequest::Turnover(Vec::new()));
-        worker.groups.join_from(id, ticket, None, fetch, now);
+        worker
+            .machine
+            .groups
+            .join_from(id, ticket, None, fetch, now);
         self.schedule_group_round(node);
         Some(())
     }

@@ -12,6 +12,7 @@ use overlane_core::identity::Signer;
 use overlane_core::ordered::OrderedMap;
 use overlane_core::replay::Batch;
 use overlane_delivery::{Changes, RequestId};
+use overlane_host::rounds::Machine;
 use overlane_host::{self as host, Host, Job, JobResult, Notice, StoreInput};
 use overlane_peer::groups::{self, GroupsError};
 use overlane_peer::{
@@ -260,8 +261,8 @@ impl Driver {
             // The writer ends only when the node stops.
             let _ = self.changes.unbounded_send(changes);
         }
-        if let Some(error) = self.stores.failure() {
-            self.failure = Some(error.clone().into());
+        if let Some(failure) = self.stores.failure() {
+            self.failure = Some(failure.error().into());
         }
         is_due
     }
@@ -274,10 +275,6 @@ impl Driver {
                 self.respond(id, response);
             }
             Output::Groups(effect) => self.do_group_effect(effect, now),
-            Output::Drain(outbox, groups) => {
-                self.host.handle_outbox_drain(outbox);
-                self.host.handle_group_drain(groups);
-            }
             Output::Handover(handover) => handover.0(),
             Output::Saved(DAILY_KEYS_SAVE) => {
                 self.host.peer_mut().handle_daily_keys_saved(Ok(()), now)

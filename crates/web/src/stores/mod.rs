@@ -17,21 +17,21 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use overlane_core::group::GroupId;
-use overlane_core::identity::Signer;
-use overlane_core::store::StoreError;
+use overlane_core::identity::{AccountKey, Signer};
 use overlane_core::wire::cbor::{from_slice, to_vec};
 use overlane_core::{Did, Entropy, Fault};
 use overlane_delivery::{
-    self as delivery, Changes, DeliveryError, MessageId, QueueLimits, Queues, Request, RequestId,
-    Response,
+    self as delivery, Changes, DeliveryError, MessageId, QueueLimits, Request, RequestId, Response,
 };
 use overlane_host::parts::StoredQueues;
+use overlane_host::rounds::{
+    Failure, GroupInput, GroupMachine, Machine, MailMachine, QueueInput, QueueMachine, QueueOutput,
+    run_round,
+};
 use overlane_host::setup::{GroupParts, QueueParts, Setup};
-use overlane_host::{Report, StoreInput, feed_groups};
+use overlane_host::{Report, StoreInput};
 use overlane_logs::{LogImage, Retention};
 use overlane_peer::groups::{self, Groups, Own, WireMessage};
-use overlane_peer::inbox::Keeper;
-use overlane_peer::membership::Removals;
 use overlane_peer::policy::Policies;
 use overlane_peer::refs::Commit;
 use overlane_peer::{Heard, Now};
@@ -78,8 +78,8 @@ impl std::fmt::Debug for Handover {
 pub(crate) enum Input {
     Host(StoreInput),
     Request(RequestId, Request),
-    /// Some of the frames of a groups message from this node, and whether they are its last.
-    Frames(Did, Vec<u8>, bool),
+    /// Some of the frames of a groups message from this node. The last ones come with its key.
+    Frames(Did, Vec<u8>, Option<Box<AccountKey>>),
     Groups(groups::AskId, groups::Ask),
     Join {
         id: groups::AskId,
@@ -101,7 +101,7 @@ pub(crate) enum Input {
     ForgetCalls(CallId),
     /// Saves or deletes a setting, and is answered with [`Output::Saved`] and this number.
     Setting(u64, String, Option<Vec<u8>>),
-    /// From now on each round ends with [`Output::Drain`].
+    /// From now on each round reports what is left to hand over.
     Drain,
     /// From now on the queues defer no commit.
     Close,
@@ -124,8 +124,6 @@ pub(crate) enum Output {
     Response(RequestId, Result<Response, DeliveryError>),
     Groups(groups::Effect),
     Saved(u64),
-    /// What the closing node has yet to hand over.
-    Drain(delivery::OutboxDrain, groups::GroupDrain),
     Handover(Handover),
 }
 
@@ -164,10 +162,9 @@ pub(crate) struct StoreParts {
 }
 
 pub(crate) struct Stores {
-    queues: Queues,
-    mail: Keeper<LogImage>,
-    groups: Groups<LogImage>,
-    removals: Removals,
+    queues: QueueMachine,
+    mail: MailMachine<LogImage>,
+    groups: GroupMachine<LogImage>,
     journal: Journal,
     calls: Calls,
     pub(crate) quota: SharedQuota,
@@ -201,14 +198,14 @@ impl Stores {
             quota: quota.clone(),
         });
         let gate = parts.policies.gate().clone();
-        let removals = Removals::new(gate.clone());
         let queue_parts = QueueParts {
             store,
             own: did,
             seed: parts.queue_seed,
-            gate,
+            gate: gate.clone(),
             refusals: None,
             is_reopened: false,
+            carryover: None,
         };
         let (queues, stored) = setup.open_queues(queue_parts, now)?;
         let mail = setup
@@ -217,6 +214,7 @@ impl Stores {
         let group_parts = GroupParts {
             store: image.groups,
             own: parts.own,
+            gate,
             entropy: parts.entropy,
             workers: None,
             store_copy: None,
@@ -227,7 +225,6 @@ impl Stores {
             queues,
             mail,
             groups,
-            removals,
             journal,
             calls,
             quota,
@@ -250,140 +247,46 @@ impl Stores {
     }
 
     pub(crate) fn sign_with(&mut self, signer: Arc<Signer>) {
-        self.groups.sign_with(signer);
-    }
-
-    /// When the next round is due, on the monotonic clock. `None` also while the last one is unfinished.
-    pub(crate) fn poll_timeout(&self) -> Option<u64> {
-        if self.is_writing || !self.outputs.is_empty() {
-            return None;
-        }
-        let at_once = (!self.inputs.is_empty() || !self.has_run).then_some(0);
-        let due = [
-            at_once,
-            self.queues.poll_timeout(),
-            self.groups.poll_timeout(),
-        ];
-        due.into_iter().flatten().min()
+        self.groups.groups.sign_with(signer);
     }
 
     /// Runs a round if one is due. It takes at least one input, and more while `has_time` allows. Write the changes
     /// that it returns, then call [`handle_written`](Self::handle_written).
     pub(crate) fn round(&mut self, now: Now, has_time: impl Fn() -> bool) -> Option<Changes> {
         self.poll_timeout().filter(|due| *due <= now.steady_ms)?;
-        let mut has_mail = !std::mem::replace(&mut self.has_run, true);
-        self.mail.handle_clock(now);
-        let room = self.quota.lock().room_for_posts();
-        self.groups.logs().store().set_room(room);
-        if let Some(removed) = self.removals.poll() {
-            self.groups.exclude(removed, now);
-        }
-        self.groups.handle_timeout(now);
-        while let Some(input) = self.inputs.pop_front() {
-            if matches!(&input, Input::Once(call, ..) if self.calls.is_running(call)) {
-                self.inputs.push_front(input);
-                break;
+        self.has_run = true;
+        let feed = |stores: &mut Self, now| {
+            let is_repeat = matches!(stores.inputs.front(), Some(Input::Once(call, ..)) if stores.calls.is_running(call));
+            if !is_repeat && let Some(input) = stores.inputs.pop_front() {
+                stores.handle(input, now);
+                return has_time();
             }
-            has_mail |= matches!(input, Input::Host(StoreInput::Mail(_)));
-            self.handle(input, now);
-            if self.queues.is_full() || self.groups.is_full() || !has_time() {
-                break;
-            }
-        }
-        if has_mail {
-            let told = self.mail.flush(now.wall_ms);
-            self.report(Report::Mail(told));
-            let rows = self.mail.inboxes().logs().store().take_unsaved();
-            self.journal.record(Table::Mail, rows);
-        }
-        self.queues.flush(now);
-        if self.is_closing {
-            self.queues.close();
-        }
-        self.report(Report::Allowance(self.queues.allowance()));
-        while let Some(output) = self.queues.poll_output() {
-            self.outputs.push_back(match output {
-                delivery::Output::Action(action) => Output::Report(Report::Queues(action)),
-                delivery::Output::Response(id, response) => Output::Response(id, response),
-            });
-        }
-        self.groups.flush(now);
-        while let Some(effect) = self.groups.poll_effect() {
-            match effect {
-                groups::Effect::Taken if self.unfinished > 0 => self.unfinished -= 1,
-                effect => self.outputs.push_back(Output::Groups(effect)),
-            }
-        }
-        if let Some(groups) = self.groups.drain_state(now) {
-            self.outputs
-                .push_back(Output::Drain(self.queues.drain_state(), groups));
-        }
-        let rows = self.groups.logs().store().take_unsaved();
-        for (_, value) in &rows {
-            let bytes = value.as_ref().map_or(0, Vec::len);
-            self.quota.lock().count_write(bytes as u64);
-        }
-        self.journal.record(Table::Groups, rows);
-        self.calls
-            .end_round(self.outputs.make_contiguous(), now.wall_ms);
-
+            false
+        };
+        // No output may precede the transaction, so a bundle is signed only after it.
+        run_round(self, || now, feed, &mut drop);
         let changes = self.journal.take();
         self.is_writing = !changes.is_empty();
         self.is_writing.then_some(changes)
     }
 
-    fn handle(&mut self, input: Input, now: Now) {
-        match input {
-            Input::Host(input) => self.handle_host(input, now),
-            Input::Request(id, request) => self.queues.request(id, request, now),
-            Input::Frames(from, body, is_last) => {
-                self.unfinished += usize::from(!is_last);
-                self.groups.handle_message(from, &body, now);
-            }
-            Input::Join { id, .. } if self.groups.numbers().groups >= GROUPS_MAX => {
-                let full = groups::Effect::Answer(id, Err(groups::GroupsError::Full));
-                self.outputs.push_back(Output::Groups(full));
-            }
-            Input::Join {
-                id,
-                ticket,
-                name,
-                from,
-            } => self.groups.join_from(id, ticket, name, from, now),
-            Input::Groups(id, ask) => self.groups.ask(id, ask, now),
-            Input::PostOnce {
-                id,
-                group,
-                bodies,
-                key,
-            } => self.groups.post_once(id, group, &bodies, &key, now),
-            Input::Query(query) => {
-                let handover = query(&mut self.groups, now);
-                self.outputs.push_back(Output::Handover(handover));
-            }
-            Input::Once(call, carrier, input) => match self.calls.begin(call, carrier) {
-                Some(answer) => self.outputs.push_back(answer),
-                None => self.handle(*input, now),
-            },
-            Input::ForgetCalls(call) => self.calls.forget_before(&call),
-            Input::Drain => self.groups.begin_drain(now),
-            Input::Close => self.is_closing = true,
-            Input::Setting(id, name, value) => {
-                self.journal.record(Table::Settings, [(name, value)]);
-                self.outputs.push_back(Output::Saved(id));
-            }
-        }
-    }
-
     fn handle_host(&mut self, input: StoreInput, now: Now) {
         match input {
-            StoreInput::Queues(input) => self.queues.handle(input, now),
-            StoreInput::Mail(work) => self.mail.handle(work),
-            StoreInput::Groups(Heard::Message { delivery, .. }) => {
-                let payload = delivery.item();
-                self.handle_group_message(payload.origin(), payload.message().body(), now);
+            StoreInput::Queues(input) => self.queues.handle(QueueInput::Peer(input), now),
+            StoreInput::Mail(work) => self.mail.handle(work, now),
+            StoreInput::Groups(heard) => {
+                if let Heard::Message { delivery, .. } = &heard
+                    && let payload = delivery.item()
+                    && self.split(
+                        payload.origin(),
+                        payload.message().body(),
+                        payload.origin_delegation().account(),
+                    )
+                {
+                    return;
+                }
+                self.groups.handle(GroupInput::Peer(heard), now);
             }
-            StoreInput::Groups(heard) => feed_groups(&mut self.groups, heard, now),
             StoreInput::References(Commit { id, changes }) => {
                 let rows = changes.into_iter().map(|it| (it.key, it.value));
                 self.journal.record(Table::References, rows);
@@ -398,18 +301,19 @@ impl Stores {
         self.outputs.push_back(Output::Report(report));
     }
 
-    /// One message can carry hundreds of posts, so it is split into inputs that fit a round.
-    fn handle_group_message(&mut self, from: Did, body: &[u8], now: Now) {
-        match from_slice(body) {
-            Ok(WireMessage::Frames(frames)) if frames.len() > POSTS_PER_STEP => {
-                for (index, piece) in frames.chunks(POSTS_PER_STEP).rev().enumerate() {
-                    let body = to_vec(&WireMessage::Frames(piece.to_vec()));
-                    self.inputs
-                        .push_front(Input::Frames(from, body, index == 0));
-                }
-            }
-            _ => self.groups.handle_message(from, body, now),
+    /// One message can carry hundreds of posts. Returns whether it had to be split into inputs that fit a round.
+    fn split(&mut self, from: Did, body: &[u8], account: &AccountKey) -> bool {
+        let frames = match from_slice(body) {
+            Ok(WireMessage::Frames(frames)) if frames.len() > POSTS_PER_STEP => frames,
+            _ => return false,
+        };
+        let mut account = Some(Box::new(account.clone()));
+        for piece in frames.chunks(POSTS_PER_STEP).rev() {
+            let body = to_vec(&WireMessage::Frames(piece.to_vec()));
+            self.inputs
+                .push_front(Input::Frames(from, body, account.take()));
         }
+        true
     }
 
     /// The changes of the latest round are durable. After a failed write, drop the stores instead.
@@ -417,30 +321,169 @@ impl Stores {
         self.is_writing = false;
     }
 
-    pub(crate) fn poll_output(&mut self) -> Option<Output> {
-        match self.is_writing {
-            true => None,
-            false => self.outputs.pop_front(),
-        }
-    }
-
     /// Whether every input so far is durable and answered.
     pub(crate) fn is_idle(&self) -> bool {
         !self.is_writing && self.inputs.is_empty() && self.outputs.is_empty()
     }
 
-    /// Why the queues failed, which in memory means that a row is corrupt.
-    pub(crate) fn failure(&self) -> Option<&StoreError> {
-        self.queues.failure()
-    }
-
     /// A part of a leased message; `None` if it was acknowledged.
     pub(crate) fn read_part(&mut self, id: MessageId, index: u64) -> Result<Option<Bytes>> {
-        Ok(self.queues.read_part(id, index)?)
+        Ok(self.queues.queues.read_part(id, index)?)
     }
 
     /// The number of unacknowledged messages.
     pub(crate) fn unread(&self) -> u64 {
-        self.queues.unread().0
+        self.queues.queues.unread().0
+    }
+}
+
+/// The three machines share each round, because their changes share a transaction.
+impl Machine for Stores {
+    type Input = Input;
+    type Output = Output;
+
+    fn handle(&mut self, input: Input, now: Now) {
+        match input {
+            Input::Host(input) => self.handle_host(input, now),
+            Input::Request(id, request) => {
+                self.queues.handle(QueueInput::Request(id, request), now)
+            }
+            Input::Frames(from, body, account) => {
+                self.unfinished += usize::from(account.is_none());
+                self.groups
+                    .handle(GroupInput::Message(from, body, account), now);
+            }
+            Input::Join { id, .. } if self.groups.groups.numbers().groups >= GROUPS_MAX => {
+                let full = groups::Effect::Answer(id, Err(groups::GroupsError::Full));
+                self.outputs.push_back(Output::Groups(full));
+            }
+            Input::Join {
+                id,
+                ticket,
+                name,
+                from,
+            } => self
+                .groups
+                .current(now)
+                .join_from(id, ticket, name, from, now),
+            Input::Groups(id, ask) => self.groups.current(now).ask(id, ask, now),
+            Input::PostOnce {
+                id,
+                group,
+                bodies,
+                key,
+            } => self
+                .groups
+                .current(now)
+                .post_once(id, group, &bodies, &key, now),
+            Input::Query(query) => {
+                let handover = query(self.groups.current(now), now);
+                self.outputs.push_back(Output::Handover(handover));
+            }
+            Input::Once(call, carrier, input) => match self.calls.begin(call, carrier) {
+                Some(answer) => self.outputs.push_back(answer),
+                None => self.handle(*input, now),
+            },
+            Input::ForgetCalls(call) => self.calls.forget_before(&call),
+            Input::Drain => {
+                self.queues.handle(QueueInput::Drain, now);
+                self.groups.handle(GroupInput::Drain, now);
+            }
+            Input::Close => self.is_closing = true,
+            Input::Setting(id, name, value) => {
+                self.journal.record(Table::Settings, [(name, value)]);
+                self.outputs.push_back(Output::Saved(id));
+            }
+        }
+    }
+
+    fn is_full(&self) -> bool {
+        self.queues.is_full() || self.mail.is_full() || self.groups.is_full()
+    }
+
+    fn flush(&mut self, now: Now, announce: &mut dyn FnMut(Report)) {
+        self.mail.flush(now, announce);
+        self.outputs.extend(
+            self.mail
+                .poll_output()
+                .map(Report::Mail)
+                .map(Output::Report),
+        );
+        let rows = self.mail.keeper.inboxes().logs().store().take_unsaved();
+        self.journal.record(Table::Mail, rows);
+
+        self.queues.flush(now, announce);
+        if self.is_closing {
+            self.queues.close();
+        }
+        while let Some(output) = self.queues.poll_output() {
+            match output {
+                // Each action is a step of its own, so that a turn can end between two.
+                QueueOutput::Report(Report::QueueRound(mut round)) => {
+                    let actions = std::mem::take(&mut round.actions);
+                    self.report(Report::QueueRound(round));
+                    self.outputs
+                        .extend(actions.into_iter().map(Report::Queues).map(Output::Report));
+                }
+                QueueOutput::Report(report) => self.report(report),
+                QueueOutput::Response(id, response) => {
+                    self.outputs.push_back(Output::Response(id, response))
+                }
+                // A tab's setup lets no ack wait.
+                QueueOutput::Aside(_) => {}
+            }
+        }
+
+        self.groups.flush(now, announce);
+        while let Some(report) = self.groups.poll_output() {
+            match report {
+                Report::Groups(groups::Effect::Taken) if self.unfinished > 0 => {
+                    self.unfinished -= 1
+                }
+                Report::Groups(effect) => self.outputs.push_back(Output::Groups(effect)),
+                report => self.report(report),
+            }
+        }
+        let rows = self.groups.groups.logs().store().take_unsaved();
+        for (_, value) in &rows {
+            let bytes = value.as_ref().map_or(0, Vec::len);
+            self.quota.lock().count_write(bytes as u64);
+        }
+        self.journal.record(Table::Groups, rows);
+        self.calls
+            .end_round(self.outputs.make_contiguous(), now.wall_ms);
+    }
+
+    fn poll_output(&mut self) -> Option<Output> {
+        if self.is_writing {
+            None
+        } else {
+            self.outputs.pop_front()
+        }
+    }
+
+    /// When the next round is due, on the monotonic clock. `None` also while the last one is unfinished.
+    fn poll_timeout(&self) -> Option<u64> {
+        if self.is_writing || !self.outputs.is_empty() {
+            return None;
+        }
+        let at_once = (!self.inputs.is_empty() || !self.has_run).then_some(0);
+        let due = [
+            at_once,
+            self.queues.poll_timeout(),
+            self.groups.poll_timeout(),
+        ];
+        due.into_iter().flatten().min()
+    }
+
+    fn handle_timeout(&mut self, now: Now) {
+        let room = self.quota.lock().room_for_posts();
+        self.groups.groups.logs().store().set_room(room);
+        self.groups.handle_timeout(now);
+    }
+
+    /// In memory, only a corrupt row makes the queues fail.
+    fn failure(&self) -> Option<Failure> {
+        self.queues.failure()
     }
 }

@@ -1,6 +1,7 @@
 use std::collections::BTreeMap;
 
 use overlane_core::NetworkId;
+use overlane_core::store::StoreError;
 use overlane_delivery::NewMessage;
 
 use super::*;
@@ -100,7 +101,7 @@ fn crash_a_reopened_node_has_exactly_the_written_rounds() {
     let mut stores = database.open(2);
     assert!(is_duplicate(database.round(&mut stores, send("written"))));
     assert!(!is_duplicate(database.round(&mut stores, send("lost"))));
-    assert_eq!(stores.groups.numbers().groups, 1);
+    assert_eq!(stores.groups.groups.numbers().groups, 1);
 }
 
 #[test]
@@ -149,14 +150,17 @@ fn a_tab_joins_no_more_groups_than_its_limit() {
         };
         assert_eq!(outputs.iter().any(is_full), number == GROUPS_MAX);
     }
-    assert_eq!(stores.groups.numbers().groups, GROUPS_MAX);
+    assert_eq!(stores.groups.groups.numbers().groups, GROUPS_MAX);
 }
 
 #[test]
 fn law_a_split_group_message_is_taken_once() {
     let mut stores = Database::default().open(1);
     let frames = vec![groups::FrameBytes(b"malformed"); 2 * POSTS_PER_STEP + 1];
-    stores.handle_group_message(Did([2; 20]), &to_vec(&WireMessage::Frames(frames)), NOW);
+    let identity = Identity::new([2; 32].into(), NetworkId(1)).unwrap();
+    let signer = identity.delegate([2; 32].into(), NOW.wall_ms).unwrap();
+    let body = to_vec(&WireMessage::Frames(frames));
+    assert!(stores.split(signer.did(), &body, signer.delegation().account()));
     let taken = [(); 3].map(|()| {
         stores.round(NOW, || false);
         stores.handle_written();
@@ -167,7 +171,7 @@ fn law_a_split_group_message_is_taken_once() {
     });
     assert_eq!(taken, [0, 0, 1]);
     assert_eq!(
-        stores.groups.counters().malformed,
+        stores.groups.groups.counters().malformed,
         2 * POSTS_PER_STEP as u64 + 1
     );
 }

@@ -241,7 +241,7 @@ impl Net {
             .machine
             .as_mut()
             .expect("the node is up");
-        groups.logs().size(&LogId::group(group)).unwrap().0
+        groups.groups.logs().size(&LogId::group(group)).unwrap().0
     }
 
     /// Returns a node's counters, without running a step.
@@ -251,7 +251,7 @@ impl Net {
             .machine
             .as_ref()
             .expect("the node is up");
-        groups.counters()
+        groups.groups.counters()
     }
 
     /// Runs until the nodes hold `count` posts and the followers know that they are up to date.

@@ -8,7 +8,8 @@ use overlane_core::Did;
 use overlane_core::identity::Signer;
 use overlane_core::replay::Now;
 use overlane_core::seal::SealingSecret;
-use overlane_host::{Report, feed_groups};
+use overlane_host::Report;
+use overlane_host::rounds::{GroupInput, GroupMachine, Machine};
 use overlane_logs::testkit::MemoryLogs;
 use overlane_peer::Heard;
 use overlane_peer::driver::is_rotation_due;
@@ -20,7 +21,7 @@ use super::{Mesh, NETWORK, START_MS, account, signer, yearly_signer};
 #[derive(Default)]
 pub(crate) struct GroupWorker {
     /// `None` while the node is down, or if it has no group store.
-    pub(crate) machine: Option<Groups<MemoryLogs>>,
+    pub(crate) machine: Option<GroupMachine<MemoryLogs>>,
     /// The durable state while the node is down.
     pub(crate) store: Option<MemoryLogs>,
     pub(crate) signer: Option<Arc<Signer>>,
@@ -73,6 +74,7 @@ impl GroupWorker {
         let parts = overlane_host::setup::GroupParts {
             store: store.reopened(),
             own,
+            gate: Default::default(),
             entropy: None,
             workers: None,
             store_copy: None,
@@ -84,8 +86,8 @@ impl GroupWorker {
     }
 
     pub(super) fn crash(&mut self) {
-        if let Some(groups) = self.machine.take() {
-            self.store = Some(groups.into_store());
+        if let Some(machine) = self.machine.take() {
+            self.store = Some(machine.groups.into_store());
         }
         self.is_dirty = false;
         self.inbound.clear();
@@ -110,6 +112,12 @@ impl Mesh {
 
     /// A node's groups, which are flushed in a later step.
     pub(crate) fn groups(&mut self, index: usize) -> &mut Groups<MemoryLogs> {
+        let now = self.groups_now(index);
+        self.group_machine(index).current(now)
+    }
+
+    /// Each of its inputs is a step, and so is its flush, so that the seed decides what shares a round.
+    pub(super) fn group_machine(&mut self, index: usize) -> &mut GroupMachine<MemoryLogs> {
         let worker = &mut self.nodes[index].groups;
         worker.is_dirty = true;
         worker.machine.as_mut().expect("the node has groups")
@@ -139,7 +147,8 @@ impl Mesh {
             inbound.push_back(payload.message().body().to_vec());
         } else {
             let now = self.groups_now(index);
-            feed_groups(self.groups(index), input, now);
+            self.group_machine(index)
+                .handle(GroupInput::Peer(input), now);
         }
     }
 
@@ -161,10 +170,9 @@ impl Mesh {
         }
         worker.given += 1;
         let (did, now) = (self.nodes[from].did, self.groups_now(to));
-        self.groups(to).handle_message(did, &body, now);
-        let signer = Arc::clone(&self.nodes[from].signer);
-        self.groups(to)
-            .learn_key(signer.delegation().account(), did, now);
+        let account = Box::new(self.nodes[from].signer.delegation().account().clone());
+        self.group_machine(to)
+            .handle(GroupInput::Message(did, body, Some(account)), now);
     }
 
     /// Removes the messages that wait for a node's groups, and returns their bodies.
@@ -184,11 +192,15 @@ impl Mesh {
     pub(crate) fn flush_groups(&mut self, index: usize) {
         self.rotate_if_due(index);
         let now = self.groups_now(index);
-        let groups = self.groups(index);
-        groups.flush(now);
-        let effects: Vec<_> = std::iter::from_fn(|| groups.poll_effect()).collect();
+        let machine = self.group_machine(index);
+        machine.flush(now, &mut drop);
+        let reports = Vec::from_iter(std::iter::from_fn(|| machine.poll_output()));
         self.nodes[index].groups.is_dirty = false;
-        for effect in effects {
+        for report in reports {
+            let Report::Groups(effect) = report else {
+                self.report(index, report);
+                continue;
+            };
             let worker = &mut self.nodes[index].groups;
             worker.said += u64::from(matches!(effect, Effect::Say { .. }));
             worker.taken += u64::from(matches!(effect, Effect::Taken));

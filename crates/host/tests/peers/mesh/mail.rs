@@ -10,10 +10,11 @@ use overlane_core::seal::{SEALED_NAMESPACE, SealContext, SealingSecret, open, se
 use overlane_core::transaction::{Data, Message, Namespace, Payload};
 use overlane_core::{Coded, Did, TransactionDigest, TxId};
 use overlane_host::Report;
+use overlane_host::rounds::{Machine, MailMachine, run_round};
 use overlane_logs::testkit::MemoryLogs;
 use overlane_logs::{LogId, LogStore};
 use overlane_peer::inbox::{
-    Arrived, Effect, InboxError, Job, Keeper, MailEvent, MailStatus, Said, TakeId, Told, Work,
+    Arrived, Effect, InboxError, Job, Keeper, MailEvent, MailStatus, Said, TakeId, Work,
 };
 use overlane_peer::{Event, Outgoing, SealSeed, SendId};
 use zeroize::Zeroizing;
@@ -24,7 +25,7 @@ use super::{Mesh, NETWORK, data_in};
 /// The mail state of one mesh node.
 #[derive(Default)]
 pub(crate) struct Mail {
-    keeper: Option<Keeper<MemoryLogs>>,
+    machine: Option<MailMachine<MemoryLogs>>,
     /// The durable state while the node is crashed.
     store: Option<MemoryLogs>,
     /// The durable state in a defective mesh, which lacks all later writes.
@@ -53,7 +54,7 @@ impl Mail {
     }
 
     pub(crate) fn keeper(&mut self) -> &mut Keeper<MemoryLogs> {
-        self.keeper.as_mut().expect("the node is running")
+        &mut self.machine.as_mut().expect("the node is running").keeper
     }
 
     /// Returns whether the node has a mail store.
@@ -63,19 +64,22 @@ impl Mail {
         };
         let mut setup = super::setup();
         setup.mails_max = self.mails_max;
-        let keeper = setup.open_mail(
+        let machine = setup.open_mail(
             store.reopened(),
             NETWORK,
             own,
             Default::default(),
             now.wall_ms,
         );
-        self.keeper = Some(keeper.unwrap());
+        self.machine = Some(machine.unwrap());
         true
     }
 
     pub(super) fn crash(&mut self, loses_the_last: bool) {
-        let store = self.keeper.take().map(Keeper::into_store);
+        let store = self
+            .machine
+            .take()
+            .map(|machine| machine.keeper.into_store());
         self.store = match self.before.take() {
             Some(before) if loses_the_last || store.is_none() => Some(before),
             _ => store,
@@ -91,7 +95,7 @@ impl Mail {
         if let (Some(Broken::MailDroppedByLeaver), Job::Chain { owner, chain, .. }) =
             (broken, &work.job)
             && !chain.contains(&own)
-            && let Some(keeper) = &mut self.keeper
+            && let Some(MailMachine { keeper, .. }) = &mut self.machine
         {
             let log = LogId::inbox(owner);
             let entries = keeper.inboxes().logs().store().entries(&log, 0, 999);
@@ -131,11 +135,6 @@ impl Mail {
     }
 }
 
-/// The output that reports a failed mail worker.
-fn broke_off() -> Told {
-    Told::Failed("it broke off".to_owned())
-}
-
 impl Mesh {
     /// Restarts every node with a mail store.
     pub(crate) fn with_mail(&mut self, mails_max: u64) {
@@ -150,33 +149,39 @@ impl Mesh {
     pub(super) fn keep_mail(&mut self, index: usize) {
         let (now, broken) = (self.now(index), self.broken);
         let mail = &mut self.nodes[index].mail;
-        let Some(keeper) = &mut mail.keeper else {
+        let Some(machine) = &mut mail.machine else {
             mail.work.clear();
             // Act as if the worker thread had exited.
             if mail.is_broken {
-                self.report(index, Report::Mail(vec![broke_off()]));
+                self.report(index, Report::mail_ended());
             }
             return;
         };
         if broken == Some(Broken::MailToldBeforeDurable) && mail.before.is_none() {
-            mail.before = Some(keeper.inboxes().logs().store().clone());
+            mail.before = Some(machine.keeper.inboxes().logs().store().clone());
         }
-        keeper.handle_clock(now);
-        for work in mail.work.drain(..) {
-            keeper.handle(work);
-        }
-        let told = keeper.flush(now.wall_ms);
+        let feed = |machine: &mut MailMachine<_>, now| {
+            mail.work
+                .pop_front()
+                .map(|work| machine.handle(work, now))
+                .is_some()
+        };
+        run_round(machine, || now, feed, &mut drop);
+        let told = machine.poll_output().expect("the round had work");
         self.report(index, Report::Mail(told));
     }
 
     /// Fails a node's mail worker. Its pending work is never answered.
     pub(crate) fn keeper_breaks(&mut self, index: usize) {
         let mail = &mut self.nodes[index].mail;
-        mail.store = mail.keeper.take().map(Keeper::into_store);
+        mail.store = mail
+            .machine
+            .take()
+            .map(|machine| machine.keeper.into_store());
         (mail.is_stuck, mail.is_broken) = (false, true);
         mail.work.clear();
         if self.broken != Some(Broken::KeeperBreaksUntold) {
-            self.report(index, Report::Mail(vec![broke_off()]));
+            self.report(index, Report::mail_ended());
         }
     }
 
@@ -309,8 +314,10 @@ impl Mesh {
     pub(crate) fn held(&mut self, holder: usize, owner: usize) -> usize {
         let log = LogId::inbox(&self.nodes[owner].did);
         let mail = &mut self.nodes[holder].mail;
-        let entries = match (&mut mail.keeper, &mut mail.store) {
-            (Some(keeper), _) => keeper.inboxes().logs().store().entries(&log, 0, 9_999),
+        let entries = match (&mut mail.machine, &mut mail.store) {
+            (Some(MailMachine { keeper, .. }), _) => {
+                keeper.inboxes().logs().store().entries(&log, 0, 9_999)
+            }
             (None, Some(store)) => store.entries(&log, 0, 9_999),
             (None, None) => return 0,
         };

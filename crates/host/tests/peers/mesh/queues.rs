@@ -8,11 +8,11 @@ use overlane_core::Did;
 use overlane_core::replay::Now;
 use overlane_core::store::StoreError;
 use overlane_delivery::{
-    Changes, ConsumerId, Disposition, Filter, Input, NewMessage, Output, QueueStore, Queues,
-    Request, RequestId, Response, Row,
+    Changes, ConsumerId, Disposition, Filter, Input, NewMessage, QueueStore, Request, RequestId,
+    Response, Row,
 };
-use overlane_host::Report;
 use overlane_host::parts::StoredQueues;
+use overlane_host::rounds::{Machine, QueueInput, QueueMachine, QueueOutput, run_round};
 use overlane_host::setup::QueueParts;
 
 use super::{Mesh, Taken};
@@ -53,7 +53,7 @@ impl QueueStore for MemoryRows {
 #[derive(Default)]
 pub(super) struct QueueWorker {
     rows: MemoryRows,
-    queues: Option<Queues>,
+    queues: Option<QueueMachine>,
     pub(super) inputs: VecDeque<Input>,
     last_request: u64,
     last_arrival_ms: Option<u64>,
@@ -73,6 +73,7 @@ impl QueueWorker {
             gate: Default::default(),
             refusals: None,
             is_reopened: false,
+            carryover: None,
         };
         let (queues, stored) = super::setup().open_queues(parts, now).unwrap();
         self.queues = Some(queues);
@@ -98,7 +99,10 @@ impl QueueWorker {
     fn request(&mut self, request: Request, now: Now) {
         self.last_request += 1;
         let queues = self.queues.as_mut().expect("the node has queues");
-        queues.request(RequestId(self.last_request), request, now);
+        queues.handle(
+            QueueInput::Request(RequestId(self.last_request), request),
+            now,
+        );
     }
 
     fn receive(&mut self, now: Now) {
@@ -136,25 +140,28 @@ impl Mesh {
     pub(super) fn run_queues(&mut self, index: usize) {
         let now = self.now(index);
         let node = &mut self.nodes[index];
-        let (mut announced, mut reports) = (Vec::new(), Vec::new());
+        let mut reports = Vec::new();
         while let Some(queues) = &mut node.queues.queues {
-            for input in node.queues.inputs.drain(..) {
-                if let Input::Arrival(arrival) = &input {
+            let feed = |queues: &mut QueueMachine, now| {
+                let input = node.queues.inputs.pop_front();
+                if let Some(Input::Arrival(arrival)) = &input {
                     node.queues.last_arrival_ms = Some(arrival.source.received_ms);
                 }
-                queues.handle(input, now);
-            }
-            queues.flush_announcing(now, &mut |bundle| announced.push(bundle.clone()));
-            reports.push(Report::Allowance(queues.allowance()));
+                input
+                    .map(|input| queues.handle(QueueInput::Peer(input), now))
+                    .is_some()
+            };
+            run_round(queues, || now, feed, &mut |report| reports.push(report));
             let mut leased = Vec::new();
             while let Some(output) = queues.poll_output() {
                 match output {
-                    Output::Action(action) => reports.push(Report::Queues(action)),
-                    Output::Response(_, response) => {
+                    QueueOutput::Report(report) => reports.push(report),
+                    QueueOutput::Response(_, response) => {
                         if let Response::Messages(messages) = response.unwrap() {
                             leased = messages;
                         }
                     }
+                    QueueOutput::Aside(_) => panic!("the setup lets no ack wait"),
                 }
             }
             if leased.is_empty() {
@@ -177,10 +184,7 @@ impl Mesh {
                 .request(Request::Settle(ids, Disposition::Ack, None), now);
             node.queues.receive(now);
         }
-        node.queues.due_ms = node.queues.queues.as_ref().and_then(Queues::poll_timeout);
-        for bundle in announced {
-            self.peer(index).prepare_queue_action(bundle, now);
-        }
+        node.queues.due_ms = node.queues.queues.as_ref().and_then(Machine::poll_timeout);
         for report in reports {
             self.report(index, report);
         }

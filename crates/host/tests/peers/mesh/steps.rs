@@ -4,6 +4,7 @@ use overlane_core::Class;
 use overlane_core::replay::BatchId;
 use overlane_core::store::{RecordStore, StoreError};
 use overlane_delivery::{Action, Input};
+use overlane_host::rounds::Machine;
 use overlane_host::{Host, Job, JobResult, Notice, Output, Report, StoreInput};
 use overlane_peer::LinkId;
 
@@ -149,7 +150,7 @@ impl Mesh {
                 self.drain(index);
             }
             if self.nodes[index].groups.machine.is_some() {
-                self.groups(index).handle_timeout(groups_now);
+                self.group_machine(index).handle_timeout(groups_now);
             }
         }
     }

@@ -28,7 +28,7 @@ impl Driver {
         }
     }
 
-    pub(super) fn queues_failed(&mut self, cause: String) {
+    fn queues_failed(&mut self, cause: String) {
         self.host.peer_mut().discard_prepared(self.clock.now());
         self.host.peer_mut().handle_queues_failed(cause.clone());
         self.publisher.queues_failed = Some(cause);

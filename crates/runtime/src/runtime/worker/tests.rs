@@ -16,6 +16,7 @@ struct Counting {
 
 impl Machine for Counting {
     type Input = Job;
+    type Output = Output;
 
     fn handle(&mut self, job: Job, _: Now) {
         job();
@@ -26,7 +27,7 @@ impl Machine for Counting {
         self.pending == BATCH_MAX
     }
 
-    fn flush(&mut self, _: Now) {
+    fn flush(&mut self, _: Now, _: &mut dyn FnMut(Report)) {
         self.flushed = std::mem::take(&mut self.pending);
     }
 
@@ -44,8 +45,8 @@ impl Machine for Counting {
         self.pending += usize::from(fired.is_some());
     }
 
-    fn panic_output(&self) -> Option<Output> {
-        Some(Output::Report(Report::GroupsEnded))
+    fn panic_report(&self) -> Option<Report> {
+        Some(Report::GroupsEnded)
     }
 }
 

@@ -1,0 +1,118 @@
+//! The round of the groups.
+
+use std::sync::Arc;
+
+use overlane_core::Did;
+use overlane_core::identity::{AccountKey, Signer};
+use overlane_logs::LogStore;
+use overlane_peer::groups::{GroupDrain, Groups};
+use overlane_peer::membership::{Gate, Removals};
+use overlane_peer::{Heard, Now};
+
+use super::{Failure, Machine};
+use crate::Report;
+
+/// An input of the groups, other than a caller's request.
+#[derive(Debug)]
+pub enum GroupInput {
+    /// From the host.
+    Peer(Heard),
+    /// The body of a message that the driver has taken apart, with its sender and the sender's key.
+    Message(Did, Vec<u8>, Option<Box<AccountKey>>),
+    /// The node's signer was rotated.
+    Signer(Arc<Signer>),
+    /// The overlay's membership has changed.
+    Membership,
+    /// The node is stopping, so every round reports what is left to hand over.
+    Drain,
+}
+
+/// The groups on their store. Its reports include the answers and events that are for the application.
+#[derive(Debug)]
+pub struct GroupMachine<S: LogStore> {
+    /// For reads outside a round. A request goes through [`current`](Self::current).
+    pub groups: Groups<S>,
+    removals: Removals,
+    /// Reported after the effects of its round.
+    drain: Option<GroupDrain>,
+}
+
+impl<S: LogStore> GroupMachine<S> {
+    pub(crate) fn new(groups: Groups<S>, gate: Gate) -> Self {
+        Self {
+            groups,
+            removals: Removals::new(gate),
+            drain: None,
+        }
+    }
+
+    /// The groups without the overlay's removed members, so that no post after a removal uses a key that the account has.
+    pub fn current(&mut self, now: Now) -> &mut Groups<S> {
+        if let Some(removed) = self.removals.poll() {
+            self.groups.exclude(removed, now);
+        }
+        &mut self.groups
+    }
+}
+
+impl<S: LogStore> Machine for GroupMachine<S> {
+    type Input = GroupInput;
+    type Output = Report;
+
+    fn handle(&mut self, input: GroupInput, now: Now) {
+        let groups = self.current(now);
+        match input {
+            GroupInput::Peer(Heard::Message { delivery, .. }) => {
+                let payload = delivery.item();
+                groups.handle_message(payload.origin(), payload.message().body(), now);
+                groups.learn_key(payload.origin_delegation().account(), payload.origin(), now);
+            }
+            GroupInput::Peer(Heard::Linked(remote)) => groups.handle_linked(remote, now),
+            GroupInput::Peer(Heard::Unlinked(remote)) => groups.handle_unlinked(remote, now),
+            GroupInput::Peer(Heard::Said { to, result }) => groups.handle_said(to, result, now),
+            GroupInput::Message(from, body, account) => {
+                groups.handle_message(from, &body, now);
+                if let Some(account) = account {
+                    groups.learn_key(&account, from, now);
+                }
+            }
+            GroupInput::Signer(signer) => groups.sign_with(signer),
+            GroupInput::Membership => {}
+            GroupInput::Drain => groups.begin_drain(now),
+        }
+    }
+
+    fn is_full(&self) -> bool {
+        self.groups.is_full()
+    }
+
+    fn flush(&mut self, now: Now, _: &mut dyn FnMut(Report)) {
+        self.groups.flush(now);
+        self.drain = self.groups.drain_state(now);
+    }
+
+    fn poll_output(&mut self) -> Option<Report> {
+        let effect = self.groups.poll_effect().map(Report::Groups);
+        effect.or_else(|| self.drain.take().map(Report::GroupDrain))
+    }
+
+    fn poll_timeout(&self) -> Option<u64> {
+        self.groups.poll_timeout()
+    }
+
+    fn handle_timeout(&mut self, now: Now) {
+        self.current(now).handle_timeout(now);
+    }
+
+    fn failure(&self) -> Option<Failure> {
+        self.groups.failure().map(Failure::text)
+    }
+
+    fn maintain(&mut self) -> Result<bool, Failure> {
+        self.groups.logs().store().maintain().map_err(Failure::text)
+    }
+
+    fn panic_report(&self) -> Option<Report> {
+        Some(Report::GroupsEnded)
+    }
+}
