@@ -99,9 +99,10 @@ impl Contacts {
     /// Removes an account's name and tags. A blocked account stays blocked.
     ///
     /// # Errors
-    /// The list cannot be saved.
+    /// This node [publishes the name](ContactError::NamePublished) of that member, or the list cannot be saved.
     pub async fn remove(&self, did: Did) -> Result<bool, ContactError> {
         self.edit_dated(did, move |list| {
+            list.check_removable(did)?;
             list.update(did, |contact| contact.name = None)
         })
         .await

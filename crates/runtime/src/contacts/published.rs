@@ -218,6 +218,17 @@ impl ContactList {
         }
     }
 
+    /// The owner's contacts are the source of the published names, so removing one would unname a member everywhere.
+    pub(super) fn check_removable(&self, did: Did) -> Result<(), ContactError> {
+        let Some(team) = self.team().filter(|team| team.is_owner()) else {
+            return Ok(());
+        };
+        match team.names().held_by(did) {
+            Some(held) if self.name(did).is_some() && self.is_member(did) => Err(ContactError::NamePublished { name: held.name.clone() }),
+            _ => Ok(()),
+        }
+    }
+
     /// Whether a name that a newcomer has chosen resembles one that another account has had, or is invited under.
     pub(super) fn imitates(&self, name: &str, did: Did) -> bool {
         self.team().is_some_and(|team| {

@@ -23,6 +23,8 @@ pub(in crate::cli) enum Contact {
     #[command(after_help = "Example: overlane contact list --json")]
     List,
     /// Remove a contact; a blocked account stays blocked
+    ///
+    /// On the owner's node it refuses a member whose name is published. Use `member rename` or `member remove` there.
     #[command(
         after_help = "Example: overlane contact remove bob\n\nExit code 1 if it is not a contact."
     )]

@@ -264,3 +264,24 @@ fn cli_a_shadowed_name_leads_to_whichever_account_is_chosen() {
     }
     hub.gets(&ann, &[]);
 }
+
+#[test]
+fn removing_a_contact_takes_no_name_from_the_team() {
+    let hub = User::hub();
+    let (pump, ann) = (hub.colleague("pump"), hub.colleague("ann"));
+    hub.refused("contact remove pump", "contact/name_published");
+    hub.ok("stop");
+    let said = hub.refused("contact remove pump", "contact/name_published");
+    hub.ok("start");
+    ann.sees("member list", "pump");
+    ann.ok("send pump hi --wait 0");
+    pump.gets(&ann, &["hi"]);
+
+    // Another member's contacts are its own business.
+    ann.ok("contact add pump pump");
+    ann.ok("contact remove pump");
+
+    hub.paste(&hint(&said, "member rename").replace("MEMBER NAME", "pump well"));
+    hub.paste(&hint(&said, "member remove").replace("MEMBER", "well"));
+    hub.ok("contact remove well");
+}
