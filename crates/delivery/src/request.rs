@@ -181,6 +181,8 @@ pub enum Request {
         /// Continue after this message.
         after: Option<MessageId>,
     },
+    /// Read the beginnings of sent messages. Answered with `Excerpts`.
+    Excerpts(Vec<MessageId>),
     /// Send the pending and expired messages of one destination to another instead. Answered with `Tally`.
     MoveBacklog {
         /// The old destination.
@@ -236,4 +238,6 @@ pub enum Response {
     Subscriptions(Vec<crate::SubscriptionState>),
     /// Undelivered messages with their bodies.
     Backlog(Vec<crate::BacklogMessage>),
+    /// For each requested message, its beginning if its body is still here.
+    Excerpts(Vec<Option<crate::Excerpt>>),
 }

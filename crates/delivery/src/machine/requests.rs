@@ -171,6 +171,7 @@ impl Queues {
                 outbox.begin_bulk(id, from, None, Operation::Move { to, unconfirmed });
                 None
             }
+            Request::Excerpts(ids) => Some(Response::Excerpts(outbox.excerpts(cx, &ids)?)),
             Request::ReadBacklog { to, after } => {
                 Some(Response::Backlog(outbox.read_backlog(cx, to, after)?))
             }

@@ -246,7 +246,7 @@ impl Outbox {
             | Request::ReadBacklog {
                 after: Some(id), ..
             } => std::slice::from_mut(id),
-            Request::Summary(ids) => ids,
+            Request::Summary(ids) | Request::Excerpts(ids) => ids,
             Request::As(_, request) => return self.locate(cx, request),
             _ => return Ok(()),
         };

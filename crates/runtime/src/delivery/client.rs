@@ -64,6 +64,7 @@ macro_rules! from_response {
 }
 
 from_response!(Count: u64);
+from_response!(Excerpts: Vec<Option<overlane_delivery::Excerpt>>);
 from_response!(Backlog: Vec<overlane_delivery::BacklogMessage>);
 from_response!(Subscriptions: Vec<overlane_delivery::SubscriptionState>);
 from_response!(Activity: overlane_delivery::Activity, Apps: Vec<App>, Statuses: Vec<SendStatus>, Messages: Vec<QueuedMessage>, Ids: Vec<MessageId>, Stats: Box<QueueStats>, Tally: Tally, Fanout: overlane_delivery::FanoutStatus, Reply: overlane_delivery::Reply, Outlook: overlane_delivery::Outlook);

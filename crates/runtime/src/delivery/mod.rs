@@ -50,7 +50,7 @@ pub use overlane_delivery::{
     REQUEST_TIMEOUT_MAX_MS, REQUESTS_MAX, Reply, RequestError, check_headers,
 };
 pub use overlane_delivery::{
-    BacklogMessage, FAILURES_MAX, FailingMessage, LOST, LossStats, PipePosition, SkipStats,
+    BacklogMessage, Excerpt, FAILURES_MAX, FailingMessage, LOST, LossStats, PipePosition, SkipStats,
 };
 pub use queue::ReceiveQueue;
 pub use receiver::{Received, Receiver};

@@ -155,6 +155,7 @@ impl Daemon {
             digest: None,
             disturbed: false,
             pending: None,
+            excerpt: None,
             receipt: None,
             retried_as: None,
             arrived: false,

@@ -31,7 +31,7 @@ use super::state::Daemon;
 pub use activity::{ConsumerReport, ConsumersReport, JobReport};
 pub use backlog::{BacklogEntry, BacklogPage};
 pub use input::parse_duration;
-pub use types::{
+pub use types::{ExcerptReport, 
     BatchAccepted, ConsumerOpened, MessageList, MessageStatus, OutboxList, OutboxTally,
     PendingMessage, ReceivedMessage, RecipientStatus, ReplyMessage, Settled,
 };

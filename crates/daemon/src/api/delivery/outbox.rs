@@ -11,7 +11,7 @@ use utoipa::IntoParams;
 
 use super::headers::WithHeaders;
 use super::input::{Goal, LISTED_DEFAULT, count, new_message};
-use super::types::{MessageStatus, OutboxList, OutboxTally};
+use super::types::{ExcerptReport, MessageStatus, OutboxList, OutboxTally};
 use crate::api::error::{ApiError, Refused};
 use crate::api::extract::{Answer, Params, Period, RawBody, idempotency_key};
 use crate::api::format::Format;
@@ -92,6 +92,10 @@ pub(super) struct ListParams {
     to: Option<String>,
     /// List those that ended without a confirmed delivery in the last 7 days instead.
     failed: Option<bool>,
+    /// Like `failed`, without those that were sent again or have arrived after all.
+    unresolved: Option<bool>,
+    /// Include an `excerpt` of each body that is still here. An application's token cannot ask for this.
+    text: Option<bool>,
     /// Continue after this message id.
     after: Option<String>,
     /// The most to list. The default is 100.
@@ -110,26 +114,40 @@ pub(super) async fn list_outbox(
     let to = daemon.resolve_optional(params.to.as_deref()).await?;
     let after = params.after.as_deref().map(str::parse).transpose()?;
     let limit = count("limit", params.limit.unwrap_or(LISTED_DEFAULT))?;
-    let listed = match params.failed {
-        Some(true) => daemon.node.outbox().failed(to, after, limit).await?,
-        _ => daemon.node.outbox().pending(to, after, limit).await?,
+    let outbox = daemon.node.outbox();
+    let listed = match (params.unresolved, params.failed) {
+        (Some(true), _) => outbox.unresolved(to, after, limit).await?,
+        (_, Some(true)) => outbox.failed(to, after, limit).await?,
+        _ => outbox.pending(to, after, limit).await?,
     };
-    let messages = listed
-        .into_iter()
-        .map(|it| daemon.message_status(it))
-        .collect();
+    let messages = if params.text == Some(true) {
+        daemon.with_excerpts(listed).await?
+    } else {
+        listed.into_iter().map(|status| daemon.message_status(status)).collect()
+    };
     Ok(Json(OutboxList { messages }))
 }
 
 impl Daemon {
+    async fn with_excerpts(&self, statuses: Vec<SendStatus>) -> Result<Vec<MessageStatus>, DeliveryError> {
+        let ids = statuses.iter().map(|status| status.id).collect();
+        let excerpts = self.node.outbox().excerpts(ids).await?;
+        let messages = statuses.into_iter().zip(excerpts).map(|(status, excerpt)| MessageStatus {
+            excerpt: excerpt.map(|excerpt| ExcerptReport {
+                accepted_ms: excerpt.accepted_ms,
+                bytes: excerpt.bytes,
+                file_name: excerpt.file_name,
+                text: excerpt.text,
+            }),
+            ..self.message_status(status)
+        });
+        Ok(messages.collect())
+    }
+
     /// The messages that were not delivered; none if the store has failed.
     pub(in crate::api) async fn failed_messages(&self, limit: usize) -> Vec<MessageStatus> {
         let failed = self.node.outbox().failed(None, None, limit).await;
-        failed
-            .into_iter()
-            .flatten()
-            .map(|send| self.message_status(send))
-            .collect()
+        self.with_excerpts(failed.unwrap_or_default()).await.unwrap_or_default()
     }
 }
 

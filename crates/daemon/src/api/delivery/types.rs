@@ -52,6 +52,9 @@ pub struct MessageStatus {
     pub disturbed: bool,
     /// Details of a pending message. Absent right after a send.
     pub pending: Option<PendingMessage>,
+    /// In a list with `text=true`, the beginning of a message that is pending or can be retried.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub excerpt: Option<ExcerptReport>,
     /// The destination's signed receipt in hexadecimal, if one was requested and came.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub receipt: Option<String>,
@@ -138,6 +141,20 @@ pub struct PendingMessage {
     /// The id of the message to many that it belongs to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fanout: Option<String>,
+}
+
+/// The beginning of a sent message whose body the outbox still has.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct ExcerptReport {
+    /// When the outbox accepted it, in Unix milliseconds.
+    pub accepted_ms: u64,
+    /// The size of the whole body.
+    pub bytes: u64,
+    /// Its file name, if it has one.
+    pub file_name: Option<String>,
+    /// Up to 256 bytes from the start of the body, if they are UTF-8.
+    pub text: Option<String>,
 }
 
 /// A page of the outbox.

@@ -202,6 +202,7 @@ impl Daemon {
                 expires_ms: info.expires_ms,
                 fanout: info.fanout.map(id_text),
             }),
+            excerpt: None,
             receipt: None,
             arrived: status.arrived,
             local: status.to == self.node.did(),

@@ -175,3 +175,16 @@ fn cli_a_message_that_a_corrected_clock_has_expired_is_retried_once() {
     ann.shell(&retry_all);
     hub.gets(&ann, &["early"]);
 }
+
+#[test]
+fn expired_messages_are_counted_until_they_are_resolved() {
+    let hub = User::hub();
+    hub.colleague("ann").ok("stop");
+    let first = hub.field("send ann first --ttl 1s --wait 0", "/id");
+    hub.said("send ann second --ttl 1s --wait 0");
+    hub.sees("doctor", "2 sent messages expired");
+    hub.ok(&format!("outbox discard {first}"));
+    let said = hub.sees("doctor", "1 sent message expired");
+    hub.follow(&said, "outbox discard");
+    hub.is_rid_of("expired or stayed");
+}
