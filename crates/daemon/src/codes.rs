@@ -157,7 +157,7 @@ pub const ENTRIES: &[Entry] = &[
     entry(
         "api/too_large",
         "The request has too many bytes or messages. None of it took effect.",
-        "split the batch, or use `{overlane} share` for a large file",
+        "split the batch, or use `{overlane} share FILE` for a large file",
     ),
     entry(
         "api/too_many_waiting",

@@ -256,7 +256,7 @@ pub const ENTRIES: &[Entry] = &[
     entry(
         "request/offline",
         "The destination did not acknowledge the request, which is withdrawn. A copy may have arrived.",
-        "run `{overlane} doctor peer DID`; to wait for an offline node, use `{overlane} send`",
+        "run `{overlane} doctor peer DID`; to wait for an offline node, use `{overlane} send DID TEXT`",
     ),
     entry(
         "request/repeated",

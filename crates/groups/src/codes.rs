@@ -46,7 +46,7 @@ pub const ENTRIES: &[Entry] = &[
     entry(
         "group/evicted_unconfirmed",
         "This node evicted one of its own posts before a host confirmed it, so the post may not have arrived.",
-        "run `overlane group sync GROUP`, which takes it off the list if the host has had it; to prevent this, raise \
+        "run `{overlane} group sync GROUP`, which takes it off the list if the host has had it; to prevent this, raise \
          `groups.keep_posts`, `groups.keep_max_bytes` or `groups.keep_ms` on this node",
     ),
     entry(
@@ -85,7 +85,7 @@ pub const ENTRIES: &[Entry] = &[
         "group/lost_by_host",
         "A host confirmed one of this node's posts, but no current host has a record of it, as after a restore. \
          This node has evicted its own copy.",
-        "another member may still return it: run `overlane group sync GROUP` on every member and then on this node, \
+        "another member may still return it: run `overlane group sync GROUP` on every other member and then `{overlane} group sync GROUP` on this node, \
          which takes returned posts off the list; no host has those that remain, but members may have read them",
     ),
     entry(

@@ -17,7 +17,7 @@ pub const ENTRIES: &[Entry] = &[
     entry(
         "api/bad_destination",
         "The text is not a contact name, a published name, a DID or a unique prefix of one, a did:key or a peer ID.",
-        "use a name from `{overlane} contact list` or `member list`, or an identifier that `overlane id` prints on the other node",
+        "use a name from `{overlane} contact list` or `{overlane} member list`, or an identifier that `overlane id` prints on the other node",
     ),
     entry(
         "backup/clock_behind",
@@ -101,7 +101,7 @@ pub const ENTRIES: &[Entry] = &[
     entry(
         "contact/name_in_use",
         "A member of the team has this name, or one that looks like it.",
-        "a member that has joined needs no new ticket; for another node, choose another name, or first free it with `{overlane} member rename` or `member remove`",
+        "a member that has joined needs no new ticket; for another node, choose another name, or first free it with `{overlane} member rename MEMBER NAME` or `{overlane} member remove MEMBER`",
     ),
     entry(
         "contact/name_moved",
@@ -121,7 +121,7 @@ pub const ENTRIES: &[Entry] = &[
     entry(
         "contact/names_off",
         "The owner does not publish its members' names.",
-        "run `{overlane} config set overlay.names true` and restart the node; `contact add` gives a local name",
+        "run `{overlane} config set overlay.names true` and restart the node; `{overlane} contact add NAME DID` gives a local name",
     ),
     entry(
         "contact/not_joined",
@@ -500,6 +500,6 @@ pub const ENTRIES: &[Entry] = &[
     entry(
         "sql/not_stored",
         "Moving a large message into SQL failed. It stays in the receive queue, and its sender's later ones wait unless it is parked.",
-        "remove the limit that the message names, then use `{overlane} queue retry ID`; `queue park ID` lets later messages pass it",
+        "remove the limit that the message names, then use `{overlane} queue retry ID`; `{overlane} queue park ID` lets later messages pass it",
     ),
 ];

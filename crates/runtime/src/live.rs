@@ -109,6 +109,16 @@ impl Live {
         self.node.parts().live.counts()
     }
 
+    /// The number of the node's listeners in each namespace that has any.
+    pub fn listeners(&self) -> Vec<(String, usize)> {
+        self.node.parts().live.listeners()
+    }
+
+    /// The namespace of the latest message that the node has dropped for lack of a listener.
+    pub fn unheard(&self) -> Option<String> {
+        self.node.parts().live.unheard()
+    }
+
     /// Counts messages that a client has dropped before its next send.
     #[doc(hidden)]
     pub fn skip<'a>(&self, to: impl Into<Destination<'a>>, messages: u64) {

@@ -38,8 +38,8 @@ pub(super) async fn health(
     params: Params<HealthParams>,
 ) -> Result<Response, ApiError> {
     let Query(params) = params?;
-    let (_, running, steps) = daemon.check(Purpose::Probe, None).await?;
-    let verdict = checks::verdict(&running, &steps);
+    let (facts, running, steps) = daemon.check(Purpose::Probe, None).await?;
+    let verdict = checks::verdict(&running, &steps, &facts.overlane);
     Ok(params.respond(HealthReport {
         mode: daemon.database().map(|_| ModeName::Active),
         group_problems: running.group_problems,

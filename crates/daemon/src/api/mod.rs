@@ -190,6 +190,7 @@ pub use inbox::{
 };
 pub use join_status::JoinStatusReport;
 pub use json::to_json;
+pub use state::live_activity::LiveActivityReport;
 pub use live::{LiveAccepted, LiveLine, LiveObstacleReport, LiveReport};
 pub use metrics::STANDBY_METRICS;
 pub use metrics::{METRICS_CONTENT_TYPE, metrics_page};

@@ -114,6 +114,7 @@ pub(super) fn status(
         subscriptions: Vec::new(),
         group_problem_counts: BTreeMap::new(),
         live: None,
+        live_activity: None,
     }
 }
 

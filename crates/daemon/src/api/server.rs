@@ -172,12 +172,6 @@ impl LocalApi {
         serve_tcp(&self.daemon, listener, gate);
     }
 
-    /// Sets how remedies invoke the command line. By default they name the home.
-    #[doc(hidden)]
-    pub fn name_command(&self, overlane: &str) {
-        let _ = self.daemon.dashboard.command.set(overlane.to_owned());
-    }
-
     /// Sets the function with which `/v1/key/renew` reloads a delegated signer.
     pub fn renew_by(&self, renewal: Renewal) {
         // Only the first call has an effect.

@@ -289,7 +289,6 @@ impl Daemon<'_> {
         .shared();
         let unused = self.on_demand.then(|| api.unused(starter_gone.clone()));
         api.renew_from(home.clone(), &self.config);
-        api.name_command(&output.overlane);
         if let Some((listener, gate)) = self.api_listener()? {
             api.serve_tcp(listener, gate);
         }

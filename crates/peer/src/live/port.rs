@@ -61,6 +61,8 @@ pub(super) struct Shared {
     mailboxes: OrderedMap<String, Vec<Mailbox>>,
     listeners: usize,
     next_listener: u64,
+    /// The namespace of the latest message that found no listener.
+    unheard: Option<String>,
 }
 
 impl LivePort {
@@ -203,6 +205,21 @@ impl LivePort {
         })
     }
 
+    /// The number of listeners in each namespace that has any.
+    pub fn listeners(&self) -> Vec<(String, usize)> {
+        let shared = self.lock();
+        let namespaces = shared.mailboxes.iter().map(|(namespace, mailboxes)| {
+            let open = mailboxes.iter().filter(|mailbox| mailbox.is_open());
+            (namespace.clone(), open.count())
+        });
+        namespaces.filter(|(_, listeners)| *listeners > 0).collect()
+    }
+
+    /// The namespace of the latest message that found no listener.
+    pub fn unheard(&self) -> Option<String> {
+        self.lock().unheard.clone()
+    }
+
     /// The counts since the start.
     pub fn counts(&self) -> LiveCounts {
         self.lock().counts
@@ -338,7 +355,12 @@ impl Shared {
                 self.counts.received += 1;
                 self.counts.overrun += overrun.len() as u64;
             }
-            None => self.counts.no_listener += 1,
+            None => {
+ self.counts.no_listener += 1;
+ if self.unheard.as_deref() != Some(namespace) {
+ self.unheard = Some(namespace.to_owned());
+}
+}
         }
         overrun
     }

@@ -121,20 +121,20 @@ fn restored(facts: &Facts, review: &RestoreReview) -> Vec<Step> {
     let kinds = [
         (
             shares,
-            format!("`{overlane} ref list`, `ref revoke NUMBER --reason TEXT`"),
+            format!("`{overlane} ref list`, `{overlane} ref revoke NUMBER --reason TEXT`"),
         ),
         (
             Some("blocks and configuration changes since the backup are lost".to_owned()),
-            format!("`{overlane} contact list`, `contact block DID`"),
+            format!("`{overlane} contact list`, `{overlane} contact block DID`"),
         ),
         (apps, format!("`{overlane} app new-token NAME`")),
         (
             is_private.then(|| removals("overlay members")),
-            format!("`{overlane} member list`, `member remove DID`"),
+            format!("`{overlane} member list`, `{overlane} member remove DID`"),
         ),
         (
             has_groups.then(|| removals("group members")),
-            format!("`{overlane} group list -v`, `group remove GROUP DID`"),
+            format!("`{overlane} group list -v`, `{overlane} group remove GROUP DID`"),
         ),
     ];
     let when = review.restored_ms.map(|it| format!(" on {}", instant(it)));
@@ -162,8 +162,8 @@ fn untagged(facts: &Facts) -> Option<Step> {
         let overlane = &facts.overlane;
         Step::good("tags", "look for tags that a restore has lost", found).but(
             Severity::Warning,
-            "`send --tag` leaves them out; tags given since the backup are lost",
-            format!("`{overlane} contact tag DID TAG`, or `member adopt ID --tag TAG` for all members of a shared ticket; when all is right, `{overlane} restore --confirm`"),
+            "a message to a tag leaves them out; tags given since the backup are lost",
+            format!("`{overlane} contact tag DID TAG`, or `{overlane} member adopt ID --tag TAG` for all members of a shared ticket; when all is right, `{overlane} restore --confirm`"),
         )
     })
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::words::{
     backlog, declaration, depth, list, meaning, move_or_cancel, of_app, span, to_do,
 };
-use super::{Facts, Severity, Step};
+use super::{FAILED_SENDS_MAX, Facts, Severity, Step};
 use crate::api::{AppReport, BacklogReport, DeliveryReport, DepthReport, FailingReport, counted};
 
 const OUTBOX_WARNING_PERCENT: u64 = 80;
@@ -15,6 +15,9 @@ const QUEUE_WARNING_PERCENT: u64 = OUTBOX_WARNING_PERCENT / 2;
 
 /// A received message of this age suggests that no consumer runs.
 const UNREAD_WARNING_MS: u64 = 3_600_000;
+
+/// Messages that a sender gave up are a problem for this long, and afterwards only a note.
+const SKIP_WARNING_MS: u64 = 5 * 60_000;
 
 const MAY_REPEAT: &str = "; an unconfirmed message that did arrive then arrives twice";
 
@@ -169,8 +172,8 @@ fn stall_warning(backlogs: &[&BacklogReport]) -> Option<String> {
         .filter_map(|backlog| backlog.stall_warning());
     let first = warnings.next()?;
     Some(match warnings.count() {
-        0 => format!("warning: {first}: run `overlane doctor`"),
-        more => format!("warning: {first}, like {more} more: run `overlane doctor`"),
+        0 => format!("warning: {first}: run `{{overlane}} doctor`"),
+        more => format!("warning: {first}, like {more} more: run `{{overlane}} doctor`"),
     })
 }
 
@@ -178,10 +181,14 @@ fn expired(report: &DeliveryReport, facts: &Facts) -> Option<Step> {
     let mut found = Vec::new();
     let mut next = Vec::new();
     if report.expired_bytes > 0 {
-        let bytes = counted(report.expired_bytes, "byte");
-        found.push(format!(
-            "{bytes} of sent messages expired or stayed unconfirmed"
-        ));
+        // The bytes include overhead, which would mislead. The number is unknown for a stopped node.
+        let kept = facts.failed_sends.iter().filter(|message| message.excerpt.is_some()).count();
+        let messages = match kept {
+            0 => "sent messages".to_owned(),
+            _ if facts.failed_sends.len() >= FAILED_SENDS_MAX => format!("at least {}", counted(kept, "sent message")),
+            _ => counted(kept, "sent message"),
+        };
+        found.push(format!("{messages} expired or stayed unconfirmed"));
         next.push(retry_commands(facts));
     }
     for (to, messages) in &report.evicted {
@@ -240,7 +247,7 @@ fn retry_commands(facts: &Facts) -> String {
     }
     let commands = flags
         .iter()
-        .map(|(to, flag)| format!("`outbox retry --to {}{flag}`", facts.argument(to)));
+        .map(|(to, flag)| format!("`{} outbox retry --to {}{flag}`", facts.overlane, facts.argument(to)));
     let commands = list(commands, ", ");
     let caution = if commands.contains("--unconfirmed") {
         MAY_REPEAT
@@ -289,7 +296,7 @@ fn queue(report: &DeliveryReport, overlane: &str) -> Step {
             "{} will be retried after a delay; later ones of the same sender and namespace wait too",
             counted(report.retrying, "message")
         );
-        let next = format!("`{overlane} queue list` shows why; `queue retry ID` retries at once");
+        let next = format!("`{overlane} queue list` shows why; `{overlane} queue retry ID` retries at once");
         step.but(Severity::Routine, meaning, next)
     } else if queue.oldest_age_ms >= UNREAD_WARNING_MS && queue.messages > report.parked {
         let meaning = "a message has waited for over an hour; check that a consumer runs";
@@ -367,7 +374,7 @@ fn failing(report: &DeliveryReport, overlane: &str) -> Option<Step> {
     let meaning =
         "later messages of the same sender and namespace wait until it succeeds or you park it";
     let next = format!(
-        "`{overlane} queue show ID` says why; `queue retry ID` retries at once, and `queue park ID` lets the others pass"
+        "`{overlane} queue show {id}` says why; `{overlane} queue retry {id}` retries at once, and `{overlane} queue park {id}` lets the others pass", id = worst.id
     );
     let severity = if worst.stuck {
         Severity::Warning
@@ -388,7 +395,7 @@ fn parked(report: &DeliveryReport, overlane: &str) -> Option<Step> {
         let meaning = "a consumer, an operator or a limit of failures gave up on them, so they are not redelivered \
                        (a repair also parks those that may have been consumed)";
         let next = format!(
-            "`{overlane} queue list --parked`, then `queue retry ID`, or `ack ID` to delete one"
+            "`{overlane} queue list --parked`, then `{overlane} queue retry ID`, or `{overlane} ack ID` to delete one"
         );
         step.but(Severity::Warning, meaning, next)
     })
@@ -434,7 +441,7 @@ fn unplaced_mail(report: &DeliveryReport) -> Option<Step> {
                 bring the sender online before it is reverted or the messages expire; it then sends them again"
         .to_owned();
     let brief = format!(
-        "warning: mail from {} could not be queued: run `overlane doctor`",
+        "warning: mail from {} could not be queued: run `{{overlane}} doctor`",
         counted(senders.len(), "sender")
     );
     (!senders.is_empty()).then(|| step.but(Severity::Warning, meaning, next).in_brief(brief))
@@ -451,7 +458,7 @@ fn restore_gaps(report: &DeliveryReport) -> Option<Step> {
     let meaning = "messages delivered after the backup are missing, and senders have deleted them \
                    (a rollback or a repair has the same effect)";
     let next =
-        "their senders list them with `outbox list --failed`; ask for any that were not processed"
+        "their senders list them with `overlane outbox list --failed` on their machines; ask for any that were not processed"
             .to_owned();
     Some(step.but(Severity::Past, meaning, next).counting(*gaps))
 }
@@ -472,10 +479,16 @@ fn skipped(report: &DeliveryReport, facts: &Facts) -> Option<Step> {
     );
     let meaning = "they expired, or were cancelled or rejected; they are missing unless their sender has retried them";
     let next = format!(
-        "on the sender, `overlane outbox list --failed`, then `outbox retry --to {} --unconfirmed`{MAY_REPEAT}",
+        "on the sender, `overlane outbox list --failed`, then `overlane outbox retry --to {} --unconfirmed`{MAY_REPEAT}",
         own_name(facts).as_deref().unwrap_or("PEER")
     );
-    (!report.skipped.is_empty()).then(|| step.but(Severity::Past, meaning, next))
+    let latest_ms = report.skipped.iter().map(|skip| skip.age_ms).min()?;
+    // Only the sender learns that they were retried or are no longer wanted, and its own warning lasts until then.
+    Some(if latest_ms < SKIP_WARNING_MS {
+        step.but(Severity::Past, meaning, next)
+    } else {
+        step.but(Severity::Routine, format!("{meaning}; to find out, run {next}"), None)
+    })
 }
 
 /// How other members name this node.
@@ -501,7 +514,7 @@ fn undated_expiries(report: &DeliveryReport, overlane: &str) -> Option<Step> {
     );
     let meaning = "if the clock was behind then, its correction has counted as downtime";
     let next =
-        format!("`{overlane} outbox list --failed`, then `outbox retry ID` for those still wanted");
+        format!("`{overlane} outbox list --failed`, then `{overlane} outbox retry ID` for those still wanted");
     Some(step.but(Severity::Past, meaning, next).counting(*messages))
 }
 
@@ -525,6 +538,19 @@ mod tests {
             let severities = Vec::from_iter(steps.iter().map(|step| step.severity));
             assert_eq!(severities, [Severity::Warning], "{steps:?}");
         }
+    }
+
+    #[test]
+    fn skipped_messages_become_a_note() {
+        let facts = Facts::new(&crate::home::Home::at("unused"), "overlane");
+        let step = |age_ms| {
+            let skip = crate::api::queue_status::SkipReport { from: "09".repeat(20), messages: 2, age_ms };
+            let report = DeliveryReport { skipped: vec![skip], ..DeliveryReport::default() };
+            let step = skipped(&report, &facts).unwrap();
+            (step.severity, step.next.is_some())
+        };
+        assert_eq!(step(SKIP_WARNING_MS - 1), (Severity::Past, true));
+        assert_eq!(step(SKIP_WARNING_MS), (Severity::Routine, false));
     }
 
     #[test]

@@ -11,6 +11,9 @@ use crate::api::{
 const REMOVED: &str = "overlay/removed";
 const NOT_MEMBER: &str = "overlay/not_member";
 
+/// A removed member that has not dialled for this long has probably stopped.
+const REDIAL_MS: u64 = 2 * 60_000;
+
 /// A member that is not seen for this long is probably gone. A holiday is shorter.
 const ABSENT_MS: u64 = 30 * DAY_MS;
 
@@ -43,7 +46,9 @@ pub(in crate::api) fn recently_refused(
     for node in &report.refused {
         // A new member can dial before the roster that admits it has arrived.
         let has_joined = node.error == NOT_MEMBER && members.contains(&node.did);
-        if !has_joined && facts.now_ms.saturating_sub(node.at_ms) < within_ms {
+        let age_ms = facts.now_ms.saturating_sub(node.at_ms);
+        let has_stopped = node.error == REMOVED && age_ms >= REDIAL_MS;
+        if !has_joined && !has_stopped && age_ms < within_ms {
             by_code.entry(&node.error).or_default().push(node);
         }
     }
@@ -51,7 +56,7 @@ pub(in crate::api) fn recently_refused(
 }
 
 /// The current members and the owner, without this node.
-fn others(report: &OverlayReport) -> impl Iterator<Item = &MemberReport> {
+pub(super) fn others(report: &OverlayReport) -> impl Iterator<Item = &MemberReport> {
     let all = report.members.iter().chain(&report.owner_status);
     all.filter(|member| member.state == "member" && !member.own)
 }
@@ -104,8 +109,8 @@ fn absent(facts: &Facts, report: &OverlayReport) -> Option<Step> {
         let found = format!("this node has not seen {}", list(absences, ", "));
         let meaning = "a lost or retired device keeps its access until it is removed";
         let next = format!(
-            "`{} member list -v` has the dates; the owner or an administrator can `member remove NAME`",
-            facts.overlane
+            "`{overlane} member list -v` has the dates; the owner or an administrator can run `{overlane} member remove NAME`",
+            overlane = facts.overlane
         );
         let step = Step::good("absent", "look for members that are long gone", found);
         step.but(Severity::Routine, meaning, next)
@@ -131,21 +136,25 @@ fn refused(code: &str, nodes: &[&RefusedNodeReport], overlane: &str) -> Step {
     );
     let next = match code {
         "overlay/invitation_expired" => Some(format!(
-            "if they are yours, `{overlane} member extend ID --expires 365d` or `member readmit DID`"
+            "if they are yours, `{overlane} member extend ID --expires 365d` or `{overlane} member readmit DID`"
         )),
         "overlay/invitation_used" => Some(format!(
-            "if they are yours, raise the total with `{overlane} member extend ID --expires 7d --uses NUMBER`, or `member readmit DID`"
+            "if they are yours, raise the total with `{overlane} member extend ID --expires 7d --uses NUMBER`, or `{overlane} member readmit DID`"
         )),
         // A revoked ticket cannot be extended. One that a restore has closed has a step of its own.
         "overlay/invitation_revoked" => Some(format!(
             "if they are yours, `{overlane} member readmit DID`, or give them a new ticket"
         )),
-        REMOVED | NOT_MEMBER | "overlay/other_overlay" => {
+        REMOVED => None,
+        NOT_MEMBER | "overlay/other_overlay" => {
             Some("if they are yours, stop them or give them a new ticket".to_owned())
         }
         _ => to_do(code, overlane),
     };
-    let meaning = "this node has refused their links in the last day, so their messages wait";
+    let meaning = match code {
+        REMOVED => "they were removed and still dial; if they are yours, stop them or give them a new ticket",
+        _ => "this node has refused their links in the last day, so their messages wait",
+    };
     // Refusing a removed member is the purpose of its removal.
     let severity = if code == REMOVED {
         Severity::Routine
@@ -169,7 +178,7 @@ fn ticket(issued: &InvitationReport, overlane: &str) -> Option<Step> {
         _ => (format!("expired {at}"), "new devices are refused"),
     };
     let next = format!(
-        "`{overlane} member extend {id} --expires 365d`, or `member revoke {id}` if all have joined"
+        "`{overlane} member extend {id} --expires 365d`, or `{overlane} member revoke {id}` if all have joined"
     );
     let step = Step::good(
         "ticket",

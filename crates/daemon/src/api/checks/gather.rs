@@ -22,13 +22,11 @@ const JOBS_MAX: usize = 100;
 /// Who asks for the list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::api) enum Purpose {
-    /// A supervisor, which needs a quick answer.
+    /// A supervisor or a person, which needs a quick answer.
     Probe,
     /// Prometheus. A series must not vanish while a store is busy, so a scrape waits for it.
     Scrape,
-    /// A person, for whom the remedies name the messages to retry.
-    Reading,
-}
+    }
 
 impl Daemon {
     /// Runs the checks. `overlane` is the command for remedies, if the caller has its own.
@@ -39,10 +37,11 @@ impl Daemon {
         purpose: Purpose,
         overlane: Option<String>,
     ) -> Result<(Facts, Running, Vec<Step>), ApiError> {
-        let overlane = overlane.or_else(|| self.dashboard.command.get().cloned());
         let overlane = overlane.unwrap_or_else(|| {
-            let dir = self.home.dir().to_string_lossy();
-            format!("overlane --home {}", shell_word(&dir))
+            // The reader's terminal may have another directory and another OVERLANE_HOME.
+            let dir = self.home.dir();
+            let dir = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
+            format!("overlane --home {}", shell_word(&dir.to_string_lossy()))
         });
         let mut facts = self.facts(purpose, &overlane).await?;
         let checked = spawn_blocking(move || {
@@ -76,7 +75,7 @@ impl Daemon {
             .delivery
             .as_ref()
             .is_some_and(|queues| queues.expired_bytes > 0);
-        if has_expired && purpose == Purpose::Reading {
+        if has_expired && purpose == Purpose::Probe {
             facts.failed_sends = self.failed_messages(FAILED_SENDS_MAX).await;
         }
         if Facts::needs_references(&self.home, &status) {

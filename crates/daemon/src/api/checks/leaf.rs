@@ -79,8 +79,7 @@ fn unlinkable(role: &RoleReport, overlane: &str) -> Option<Step> {
         (None, 2..) => (
             "NATs or firewalls separate this node from several neighbours, so some routes need a detour or fail",
             format!(
-                "open this node's UDP port, or upgrade those nodes; see also: {} config explain routing",
-                overlane
+                "open this node's UDP port, or upgrade those nodes; see also `{overlane} config explain routing`"
             ),
             Some("it cannot link to several ring neighbours, so some routes may fail"),
         ),
@@ -120,8 +119,7 @@ fn limit(role: &RoleReport, overlane: &str) -> Option<Step> {
         _ => "the refused nodes cannot send or receive through this one; they keep retrying",
     };
     let next = format!(
-        "raise the limit and restart the node: {} config set leaves.max NUMBER",
-        overlane
+        "raise the limit with `{overlane} config set leaves.max NUMBER`, and restart the node"
     );
     let step = Step::good("leaves", tried, format!("{found}; refusing more ({code})"));
     let brief = format!("further nodes are refused ({code}): see leaves.max");

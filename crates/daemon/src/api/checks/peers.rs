@@ -208,8 +208,7 @@ pub(super) fn duplicates(
         let found = format!("{peer} accepted and then closed {takeovers} links in a row");
         let meaning = "another process appears to use this node's key, as after copying a home; redialling backs off";
         let next = format!(
-            "stop the copy and give it a new home with `overlane --home DIR init`; if there is none, see whether the peer is full: {} config explain links.max",
-            overlane
+            "stop the copy and give it a new home with `overlane --home DIR init`; if there is none, see whether the peer is full, with `{overlane} config explain links.max`"
         );
         Step::good("identity", tried, found).but(severity, meaning, next)
     };

@@ -95,7 +95,7 @@ fn step(found: String) -> Step {
 }
 
 fn brief(remark: &str) -> String {
-    format!("{remark}: run `overlane doctor`")
+    format!("{remark}: run `{{overlane}} doctor`")
 }
 
 pub(super) fn fatal_call(call: &FatalCallReport) -> Step {

@@ -23,7 +23,7 @@ pub(super) fn steps(facts: &Facts, running: &Running) -> Vec<Step> {
     let mut steps = vec![delegation(status, facts.now_ms, overlane)];
     steps.extend(stores(status, overlane));
     steps.extend(port(status, overlane));
-    steps.push(links(status, overlane));
+    steps.push(links(status, facts));
     steps.extend(peers::clock_offsets(status, diagnosis).or_else(|| clocks(status)));
     steps.extend(ways(status, overlane));
     steps.extend(ice_servers(status, overlane));
@@ -188,9 +188,9 @@ fn stores(status: &StatusReport, overlane: &str) -> Vec<Step> {
             counted(bad, "damaged replay record"),
         );
         let meaning = "each blocks one stream of messages; the others are unaffected";
-        let next = format!("stop the node, then: {} replay verify", overlane);
+        let next = format!("run `{overlane} stop`, then `{overlane} replay verify`");
         let why = format!(
-            "damaged replay records block their streams ({bad}); stop the node and run `overlane replay verify`"
+            "damaged replay records block their streams ({bad}); stop the node and run `{overlane} replay verify`"
         );
         steps.push(step.but(Severity::Unhealthy, meaning, next).in_brief(why));
     }
@@ -218,7 +218,8 @@ fn stores(status: &StatusReport, overlane: &str) -> Vec<Step> {
     steps
 }
 
-fn links(status: &StatusReport, overlane: &str) -> Step {
+fn links(status: &StatusReport, facts: &Facts) -> Step {
+let overlane = &facts.overlane;
     let up = status.links.iter().filter(|link| link.up);
     let (links, quiet) = (up.clone().count(), up.filter(|link| link.disturbed).count());
     let found = match quiet {
@@ -226,16 +227,19 @@ fn links(status: &StatusReport, overlane: &str) -> Step {
         _ => format!("{} up, {quiet} unresponsive", counted(links, "link")),
     };
     let step = Step::good("links", "count the links", found);
+    let mut members = facts.overlay.iter().flat_map(super::fleet::others);
+    if links == 0 && status.peers.is_empty() && members.next().is_some() {
+        // Its members dial it, so there is nothing to do here.
+        return step.but(Severity::Routine, "no member is online; messages to them wait in the outbox", None);
+    }
     if links == 0 {
         let meaning = "the node cannot send or receive; sent messages wait in the outbox";
         let next = match status.peers.as_slice() {
-            [] if status.open => format!("{overlane} peer add URL, or {overlane} join TICKET"),
-            [] => format!(
-                "{overlane} join TICKET, or {overlane} invite; to dial a member, {overlane} peer add URL"
-            ),
+            [] if status.open => format!("`{overlane} peer add URL`, or `{overlane} join TICKET`"),
+            [] => format!("`{overlane} invite NAME` for a newcomer, or `{overlane} join TICKET` to enter another team"),
             _ => format!("{overlane} peer list"),
         };
-        // All of a server's members may be asleep. A configured peer without a link has its own step.
+        // A configured peer without a link has its own step.
         return step.but(Severity::Routine, meaning, next);
     }
     if quiet > 0 {
@@ -326,7 +330,7 @@ fn queues(status: &StatusReport, overlane: &str) -> Step {
         "nothing reads {} messages, so their senders are blocked",
         full.join(" and ")
     );
-    step.but(Severity::Warning, meaning, format!("{} watch", overlane))
+    step.but(Severity::Warning, meaning, format!("restart the program that embeds the node, or see `{overlane} status --verbose`"))
 }
 
 /// The refused messages, most frequent code first.
@@ -353,7 +357,7 @@ fn refusals(status: &StatusReport, diagnosis: &DiagnosisReport, overlane: &str) 
         return step
             .but(Severity::Warning, meaning, to_do(SHARE_FULL, overlane))
             .in_brief(format!(
-                "new senders are refused ({SHARE_FULL}): run `overlane doctor`"
+                "new senders are refused ({SHARE_FULL}): run `{overlane} doctor`"
             ));
     }
     let Some((code, _)) = codes.first() else {

@@ -62,7 +62,7 @@ pub struct Step {
     pub meaning: Option<String>,
     /// The suggested action.
     pub next: Option<String>,
-    /// Its wording in the one line of `health`.
+    /// Its wording in the one line of `health`. It may have the placeholder [`COMMAND`](super::words::COMMAND).
     #[serde(skip)]
     pub brief: Option<String>,
     /// How many incidents it reports, if it counts them. A further one raises the alert again.

@@ -5,6 +5,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
+use super::words::COMMAND;
 use super::{CheckReport, Purpose, Running, Severity, Step};
 use crate::api::error::Refused;
 use crate::api::extract::{Answer, Params};
@@ -18,6 +19,8 @@ const NAMED_MAX: usize = 6;
 /// The results of the node's checks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ChecksReport {
+    /// How the remedies invoke the command line for this node.
+    pub command: String,
     /// All of them, including those that passed. Later releases add checks.
     #[schema(value_type = Vec<CheckReport>)]
     pub checks: Vec<Step>,
@@ -45,8 +48,8 @@ pub(in crate::api) async fn list_checks(
     params: Params<ChecksParams>,
 ) -> Answer<ChecksReport> {
     let Query(ChecksParams { command }) = params?;
-    let (_, _, checks) = daemon.check(Purpose::Reading, command).await?;
-    Ok(Json(ChecksReport { checks }))
+    let (facts, _, checks) = daemon.check(Purpose::Probe, command).await?;
+    Ok(Json(ChecksReport { command: facts.overlane, checks }))
 }
 
 /// The warnings and failures, most severe first.
@@ -57,7 +60,7 @@ pub(in crate::api) fn problems(mut steps: Vec<Step>) -> Vec<Step> {
 }
 
 /// Whether the node is healthy, in one line. That of an unhealthy node has only the reasons.
-pub(in crate::api) fn verdict(running: &Running, steps: &[Step]) -> HealthReport {
+pub(in crate::api) fn verdict(running: &Running, steps: &[Step], overlane: &str) -> HealthReport {
     let links = running.links_up();
     let healthy = !steps.iter().any(Step::is_unhealthy);
     let mut parts = Vec::new();
@@ -71,14 +74,14 @@ pub(in crate::api) fn verdict(running: &Running, steps: &[Step]) -> HealthReport
     }
     if parts.len() > NAMED_MAX {
         parts.truncate(NAMED_MAX);
-        parts.push("`overlane doctor` lists more".to_owned());
+        parts.push("`{overlane} doctor` lists more".to_owned());
     }
     if healthy {
         parts.insert(0, counted(links, "link"));
     }
     HealthReport {
         healthy,
-        why: parts.join("; "),
+        why: parts.join("; ").replace(COMMAND, overlane),
         links,
         ..HealthReport::default()
     }

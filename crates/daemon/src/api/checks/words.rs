@@ -134,7 +134,7 @@ pub fn move_or_cancel(did: &str, contacts: &ContactList, overlane: &str) -> Stri
     // After a space, the output would show a name for the DID.
     format!(
         "`{overlane} outbox move --from={did} --to {successor} --unconfirmed` sends them to the member that replaces it, and \
-         `outbox cancel --to={did}` drops them; a readmission would deliver them"
+         `{overlane} outbox cancel --to={did}` drops them; a readmission would deliver them"
     )
 }
 
@@ -277,7 +277,7 @@ pub fn describe_doubts(
 
 pub fn doubts_remedy(overlane: &str) -> String {
     format!(
-        "compare `{overlane} contact list` with `id` on the device; `contact add NAME DID` confirms a name, or gives \
+        "compare `{overlane} contact list` with `overlane id` on the device; `{overlane} contact add NAME DID` confirms a name, or gives \
          another"
     )
 }

@@ -93,11 +93,12 @@ pub(in crate::api) async fn history(State(daemon): Shared) -> Answer<HistoryRepo
     }
 }
 
-/// Samples the queues until the API stops. While the store has failed, the interval stays open.
+/// Samples the queues and the live counts until the API stops. While the store has failed, the interval stays open.
 pub(in crate::api) async fn record_history(daemon: Arc<Daemon>) {
     let record = async {
         loop {
             sleep(SPAN).await;
+            daemon.dashboard.live.record(&daemon.node);
             if let Ok(stats) = daemon.node.queue_stats().await
                 && stats.failure.is_none()
             {

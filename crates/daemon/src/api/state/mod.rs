@@ -7,6 +7,7 @@ pub(super) mod consumers;
 pub(super) mod dashboard;
 pub(super) mod history;
 mod keys;
+pub(super) mod live_activity;
 pub(super) mod uploads;
 
 use std::sync::{Arc, OnceLock};

@@ -7,6 +7,7 @@ use utoipa::ToSchema;
 
 use super::super::names::ClassName;
 use super::{Cause, Identity};
+use crate::api::LiveActivityReport;
 use crate::api::{DeliveryReport, LiveReport, ModeName, RoleReport, SqlReport, SubscriptionReport};
 
 /// A snapshot of a node's state.
@@ -134,6 +135,9 @@ pub struct StatusReport {
     /// The live messages, if there have been any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub live: Option<LiveReport>,
+    /// The listeners and the live messages of the last half minute, if there are any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub live_activity: Option<LiveActivityReport>,
 }
 
 /// A histogram of values since the node started.
