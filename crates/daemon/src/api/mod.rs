@@ -190,7 +190,6 @@ pub use inbox::{
 };
 pub use join_status::JoinStatusReport;
 pub use json::to_json;
-pub use state::live_activity::LiveActivityReport;
 pub use live::{LiveAccepted, LiveLine, LiveObstacleReport, LiveReport};
 pub use metrics::STANDBY_METRICS;
 pub use metrics::{METRICS_CONTENT_TYPE, metrics_page};
@@ -220,6 +219,7 @@ pub use spares::{ServersReport, SpareReport};
 pub use sql_status::SqlReport;
 pub use standby::StandbyApi;
 pub use state::admissions::{ADMISSION_SPAN, ADMISSION_SPANS_MAX, AdmissionSpan, AdmissionsReport};
+pub use state::live_activity::LiveActivityReport;
 pub use state::{OpenedStore, Renewal};
 pub use story::{ExplainRequest, FactReport, StepReport, StoryReport, TransactionReport};
 pub use types::{

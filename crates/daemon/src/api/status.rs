@@ -81,7 +81,7 @@ impl Daemon {
             udp_port: port.and_then(|it| it.number()),
             udp_port_failed: port.and_then(|it| it.failure()).map(|it| it.to_string()),
             live: super::LiveReport::of(&self.node),
-live_activity: self.dashboard.live.report(&self.node),
+            live_activity: self.dashboard.live.report(&self.node),
             ..node
         })
     }

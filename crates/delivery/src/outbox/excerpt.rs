@@ -29,7 +29,9 @@ pub struct Excerpt {
 fn beginning(body: &[u8]) -> Option<String> {
     let start = body.get(..EXCERPT_MAX_BYTES).unwrap_or(body);
     let valid = match str::from_utf8(start) {
-        Err(error) if error.error_len().is_none() && start.len() < body.len() => error.valid_up_to(),
+        Err(error) if error.error_len().is_none() && start.len() < body.len() => {
+            error.valid_up_to()
+        }
         Err(_) => return None,
         Ok(_) => start.len(),
     };
@@ -45,7 +47,11 @@ impl Stretch {
 
 impl Outbox {
     /// One entry for each id: `None` if the body is gone, and for a request or a reply.
-    pub(crate) fn excerpts(&self, cx: &mut Context, ids: &[MessageId]) -> Stored<Vec<Option<Excerpt>>> {
+    pub(crate) fn excerpts(
+        &self,
+        cx: &mut Context,
+        ids: &[MessageId],
+    ) -> Stored<Vec<Option<Excerpt>>> {
         let mut excerpts = Vec::with_capacity(ids.len());
         // Listed messages are neighbours, so most share the page of the previous one.
         let mut latest: Option<(ConversationId, Stretch)> = None;
@@ -57,7 +63,9 @@ impl Outbox {
                 let stretch = self.stretch(cx, id.conversation, id.offset)?;
                 latest = stretch.map(|stretch| (id.conversation, stretch));
             }
-            let found = latest.as_ref().and_then(|(_, stretch)| Some((&stretch.page, stretch.first_record(id.offset)?)));
+            let found = latest
+                .as_ref()
+                .and_then(|(_, stretch)| Some((&stretch.page, stretch.first_record(id.offset)?)));
             let Some((page, first)) = found else {
                 excerpts.push(None);
                 continue;

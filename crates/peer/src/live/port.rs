@@ -356,11 +356,11 @@ impl Shared {
                 self.counts.overrun += overrun.len() as u64;
             }
             None => {
- self.counts.no_listener += 1;
- if self.unheard.as_deref() != Some(namespace) {
- self.unheard = Some(namespace.to_owned());
-}
-}
+                self.counts.no_listener += 1;
+                if self.unheard.as_deref() != Some(namespace) {
+                    self.unheard = Some(namespace.to_owned());
+                }
+            }
         }
         overrun
     }

@@ -80,7 +80,9 @@ pub enum ContactError {
         name: String,
     },
     /// On the owner's node, the contact is a member whose name the whole team uses.
-    #[error("\"{name}\" is the name by which the whole team reaches this member, so the contact was not removed; rename or remove the member instead")]
+    #[error(
+        "\"{name}\" is the name by which the whole team reaches this member, so the contact was not removed; rename or remove the member instead"
+    )]
     NamePublished {
         /// The name.
         name: String,

@@ -224,7 +224,11 @@ impl ContactList {
             return Ok(());
         };
         match team.names().held_by(did) {
-            Some(held) if self.name(did).is_some() && self.is_member(did) => Err(ContactError::NamePublished { name: held.name.clone() }),
+            Some(held) if self.name(did).is_some() && self.is_member(did) => {
+                Err(ContactError::NamePublished {
+                    name: held.name.clone(),
+                })
+            }
             _ => Ok(()),
         }
     }

@@ -1,7 +1,9 @@
 //! Reads and redirects the messages that wait for a destination.
 
 use overlane_core::Did;
-use overlane_delivery::{BacklogMessage, DeliveryError, Excerpt, MessageId, Request, SendStatus, Tally};
+use overlane_delivery::{
+    BacklogMessage, DeliveryError, Excerpt, MessageId, Request, SendStatus, Tally,
+};
 
 use super::Outbox;
 
@@ -10,13 +12,21 @@ const FAILED_PAGE: usize = 1_024;
 
 impl Outbox {
     /// Like [`failed`](Self::failed), without the messages that were sent again or have arrived after all.
-    pub async fn unresolved(&self, to: Option<Did>, mut after: Option<MessageId>, limit: usize) -> Result<Vec<SendStatus>, DeliveryError> {
+    pub async fn unresolved(
+        &self,
+        to: Option<Did>,
+        mut after: Option<MessageId>,
+        limit: usize,
+    ) -> Result<Vec<SendStatus>, DeliveryError> {
         let mut unresolved = Vec::new();
         while unresolved.len() < limit {
             let page = self.failed(to, after, FAILED_PAGE).await?;
             let is_last = page.len() < FAILED_PAGE;
             after = page.last().map(|status| status.id);
-            unresolved.extend(page.into_iter().filter(|status| status.retried_as.is_none() && !status.arrived));
+            unresolved.extend(
+                page.into_iter()
+                    .filter(|status| status.retried_as.is_none() && !status.arrived),
+            );
             if is_last {
                 break;
             }
@@ -26,7 +36,10 @@ impl Outbox {
     }
 
     /// The beginning of each of these messages, if it is pending or can be retried.
-    pub async fn excerpts(&self, ids: Vec<MessageId>) -> Result<Vec<Option<Excerpt>>, DeliveryError> {
+    pub async fn excerpts(
+        &self,
+        ids: Vec<MessageId>,
+    ) -> Result<Vec<Option<Excerpt>>, DeliveryError> {
         self.0.ask(Request::Excerpts(ids)).await
     }
 

@@ -182,10 +182,16 @@ fn expired(report: &DeliveryReport, facts: &Facts) -> Option<Step> {
     let mut next = Vec::new();
     if report.expired_bytes > 0 {
         // The bytes include overhead, which would mislead. The number is unknown for a stopped node.
-        let kept = facts.failed_sends.iter().filter(|message| message.excerpt.is_some()).count();
+        let kept = facts
+            .failed_sends
+            .iter()
+            .filter(|message| message.excerpt.is_some())
+            .count();
         let messages = match kept {
             0 => "sent messages".to_owned(),
-            _ if facts.failed_sends.len() >= FAILED_SENDS_MAX => format!("at least {}", counted(kept, "sent message")),
+            _ if facts.failed_sends.len() >= FAILED_SENDS_MAX => {
+                format!("at least {}", counted(kept, "sent message"))
+            }
             _ => counted(kept, "sent message"),
         };
         found.push(format!("{messages} expired or stayed unconfirmed"));
@@ -245,9 +251,13 @@ fn retry_commands(facts: &Facts) -> String {
     if flags.is_empty() {
         flags.insert("PEER", " --unconfirmed");
     }
-    let commands = flags
-        .iter()
-        .map(|(to, flag)| format!("`{} outbox retry --to {}{flag}`", facts.overlane, facts.argument(to)));
+    let commands = flags.iter().map(|(to, flag)| {
+        format!(
+            "`{} outbox retry --to {}{flag}`",
+            facts.overlane,
+            facts.argument(to)
+        )
+    });
     let commands = list(commands, ", ");
     let caution = if commands.contains("--unconfirmed") {
         MAY_REPEAT
@@ -296,7 +306,9 @@ fn queue(report: &DeliveryReport, overlane: &str) -> Step {
             "{} will be retried after a delay; later ones of the same sender and namespace wait too",
             counted(report.retrying, "message")
         );
-        let next = format!("`{overlane} queue list` shows why; `{overlane} queue retry ID` retries at once");
+        let next = format!(
+            "`{overlane} queue list` shows why; `{overlane} queue retry ID` retries at once"
+        );
         step.but(Severity::Routine, meaning, next)
     } else if queue.oldest_age_ms >= UNREAD_WARNING_MS && queue.messages > report.parked {
         let meaning = "a message has waited for over an hour; check that a consumer runs";
@@ -374,7 +386,8 @@ fn failing(report: &DeliveryReport, overlane: &str) -> Option<Step> {
     let meaning =
         "later messages of the same sender and namespace wait until it succeeds or you park it";
     let next = format!(
-        "`{overlane} queue show {id}` says why; `{overlane} queue retry {id}` retries at once, and `{overlane} queue park {id}` lets the others pass", id = worst.id
+        "`{overlane} queue show {id}` says why; `{overlane} queue retry {id}` retries at once, and `{overlane} queue park {id}` lets the others pass",
+        id = worst.id
     );
     let severity = if worst.stuck {
         Severity::Warning
@@ -487,7 +500,11 @@ fn skipped(report: &DeliveryReport, facts: &Facts) -> Option<Step> {
     Some(if latest_ms < SKIP_WARNING_MS {
         step.but(Severity::Past, meaning, next)
     } else {
-        step.but(Severity::Routine, format!("{meaning}; to find out, run {next}"), None)
+        step.but(
+            Severity::Routine,
+            format!("{meaning}; to find out, run {next}"),
+            None,
+        )
     })
 }
 
@@ -513,8 +530,9 @@ fn undated_expiries(report: &DeliveryReport, overlane: &str) -> Option<Step> {
         found,
     );
     let meaning = "if the clock was behind then, its correction has counted as downtime";
-    let next =
-        format!("`{overlane} outbox list --failed`, then `{overlane} outbox retry ID` for those still wanted");
+    let next = format!(
+        "`{overlane} outbox list --failed`, then `{overlane} outbox retry ID` for those still wanted"
+    );
     Some(step.but(Severity::Past, meaning, next).counting(*messages))
 }
 
@@ -544,8 +562,15 @@ mod tests {
     fn skipped_messages_become_a_note() {
         let facts = Facts::new(&crate::home::Home::at("unused"), "overlane");
         let step = |age_ms| {
-            let skip = crate::api::queue_status::SkipReport { from: "09".repeat(20), messages: 2, age_ms };
-            let report = DeliveryReport { skipped: vec![skip], ..DeliveryReport::default() };
+            let skip = crate::api::queue_status::SkipReport {
+                from: "09".repeat(20),
+                messages: 2,
+                age_ms,
+            };
+            let report = DeliveryReport {
+                skipped: vec![skip],
+                ..DeliveryReport::default()
+            };
             let step = skipped(&report, &facts).unwrap();
             (step.severity, step.next.is_some())
         };

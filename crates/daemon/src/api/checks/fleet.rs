@@ -152,7 +152,9 @@ fn refused(code: &str, nodes: &[&RefusedNodeReport], overlane: &str) -> Step {
         _ => to_do(code, overlane),
     };
     let meaning = match code {
-        REMOVED => "they were removed and still dial; if they are yours, stop them or give them a new ticket",
+        REMOVED => {
+            "they were removed and still dial; if they are yours, stop them or give them a new ticket"
+        }
         _ => "this node has refused their links in the last day, so their messages wait",
     };
     // Refusing a removed member is the purpose of its removal.

@@ -26,7 +26,7 @@ pub(in crate::api) enum Purpose {
     Probe,
     /// Prometheus. A series must not vanish while a store is busy, so a scrape waits for it.
     Scrape,
-    }
+}
 
 impl Daemon {
     /// Runs the checks. `overlane` is the command for remedies, if the caller has its own.

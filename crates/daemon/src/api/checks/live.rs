@@ -16,12 +16,21 @@ const DROPPED_OUTGOING: [(&str, &str); 4] = [
     ("not_ready", "the destination's name was not yet known"),
     ("offline", "the destination did not answer"),
     ("congested", "the line was too slow"),
-    ("undelivered", "the destination had no listener, or they were lost or late"),
+    (
+        "undelivered",
+        "the destination had no listener, or they were lost or late",
+    ),
 ];
 const DROPPED_INCOMING: [(&str, &str); 3] = [
-    ("lost", "their sender dropped them, or they were lost in transit"),
+    (
+        "lost",
+        "their sender dropped them, or they were lost in transit",
+    ),
     ("late", "they were delayed in transit"),
-    ("rejected", "a block, a quota or an application's list of senders refuses them"),
+    (
+        "rejected",
+        "a block, a quota or an application's list of senders refuses them",
+    ),
 ];
 
 /// None raises an alert: a sensor may stream while nobody watches, and a member may refuse another.
@@ -44,9 +53,19 @@ fn unheard(activity: &LiveActivityReport, overlane: &str) -> Option<Step> {
     // The sender chooses the namespace, and must not be able to write into a command that a person pastes.
     let is_plain = shell_word(namespace) == namespace && !namespace.starts_with('-');
     let namespace = if is_plain { namespace } else { "NAME" };
-    let found = format!("{} found no listener in the last {}", counted(drops, "live message"), span(activity.span_ms));
-    let next = format!("start the program that reads them, or watch them with `{overlane} recv --live --namespace {namespace}`");
-    let step = Step::good("live", TRIED, &found).but(Severity::Routine, "they are dropped, because live messages are never stored", next);
+    let found = format!(
+        "{} found no listener in the last {}",
+        counted(drops, "live message"),
+        span(activity.span_ms)
+    );
+    let next = format!(
+        "start the program that reads them, or watch them with `{overlane} recv --live --namespace {namespace}`"
+    );
+    let step = Step::good("live", TRIED, &found).but(
+        Severity::Routine,
+        "they are dropped, because live messages are never stored",
+        next,
+    );
     (drops >= DROPS_MIN).then(|| step.in_brief(found))
 }
 
@@ -57,22 +76,38 @@ fn dropped(activity: &LiveActivityReport, overlane: &str) -> Vec<Step> {
     let sent = count(outgoing, "sent").saturating_sub(count(outgoing, "undelivered"));
     let received = count(incoming, "received") + count(incoming, "no_listener");
     let directions = [
-        ("from", outgoing, sent, DROPPED_OUTGOING.as_slice(), "destination"),
-        ("to", incoming, received, DROPPED_INCOMING.as_slice(), "sender"),
+        (
+            "from",
+            outgoing,
+            sent,
+            DROPPED_OUTGOING.as_slice(),
+            "destination",
+        ),
+        (
+            "to",
+            incoming,
+            received,
+            DROPPED_INCOMING.as_slice(),
+            "sender",
+        ),
     ];
-    let steps = directions.into_iter().filter_map(|(direction, counts, passed, causes, other)| {
-        let drops: u64 = causes.iter().map(|(name, _)| count(counts, name)).sum();
-        let (name, cause) = causes.iter().max_by_key(|(name, _)| count(counts, name))?;
-        let found = format!(
-            "{drops} of {} {direction} this node were dropped in the last {}",
-            counted(drops + passed, "live message"),
-            span(activity.span_ms)
-        );
-        let meaning = format!("most count as {name}: {cause}");
-        let next = format!("`{overlane} status` has the counts; check the {other} with `overlane doctor` there");
-        let step = Step::good("live", TRIED, &found).but(Severity::Routine, meaning, next);
-        (drops >= DROPS_MIN.max(passed)).then(|| step.in_brief(found))
-    });
+    let steps = directions
+        .into_iter()
+        .filter_map(|(direction, counts, passed, causes, other)| {
+            let drops: u64 = causes.iter().map(|(name, _)| count(counts, name)).sum();
+            let (name, cause) = causes.iter().max_by_key(|(name, _)| count(counts, name))?;
+            let found = format!(
+                "{drops} of {} {direction} this node were dropped in the last {}",
+                counted(drops + passed, "live message"),
+                span(activity.span_ms)
+            );
+            let meaning = format!("most count as {name}: {cause}");
+            let next = format!(
+                "`{overlane} status` has the counts; check the {other} with `overlane doctor` there"
+            );
+            let step = Step::good("live", TRIED, &found).but(Severity::Routine, meaning, next);
+            (drops >= DROPS_MIN.max(passed)).then(|| step.in_brief(found))
+        });
     steps.collect()
 }
 
@@ -100,18 +135,40 @@ mod tests {
     use super::*;
 
     fn counts(counts: &[(&str, u64)]) -> BTreeMap<String, u64> {
-        counts.iter().map(|&(name, count)| (name.to_owned(), count)).collect()
+        counts
+            .iter()
+            .map(|&(name, count)| (name.to_owned(), count))
+            .collect()
     }
 
     #[test]
     fn only_the_loss_of_half_the_messages_is_a_problem() {
         let problems = |outgoing, incoming| {
-            let activity = LiveActivityReport { outgoing, incoming, ..LiveActivityReport::default() };
+            let activity = LiveActivityReport {
+                outgoing,
+                incoming,
+                ..LiveActivityReport::default()
+            };
             dropped(&activity, "overlane").len()
         };
-        assert_eq!(problems(counts(&[("sent", 100), ("undelivered", 49)]), counts(&[("late", 2)])), 0);
-        assert_eq!(problems(counts(&[("sent", 100), ("undelivered", 50)]), counts(&[("received", 9), ("lost", 8)])), 1);
-        assert_eq!(problems(counts(&[("offline", 3)]), counts(&[("rejected", 3)])), 2);
+        assert_eq!(
+            problems(
+                counts(&[("sent", 100), ("undelivered", 49)]),
+                counts(&[("late", 2)])
+            ),
+            0
+        );
+        assert_eq!(
+            problems(
+                counts(&[("sent", 100), ("undelivered", 50)]),
+                counts(&[("received", 9), ("lost", 8)])
+            ),
+            1
+        );
+        assert_eq!(
+            problems(counts(&[("offline", 3)]), counts(&[("rejected", 3)])),
+            2
+        );
     }
 
     #[test]
@@ -126,7 +183,10 @@ mod tests {
         };
         assert!(remedy("heat").ends_with("--namespace heat`"));
         for namespace in ["a` or `b", "$(id)", "--json"] {
-            assert!(remedy(namespace).ends_with("--namespace NAME`"), "{namespace}");
+            assert!(
+                remedy(namespace).ends_with("--namespace NAME`"),
+                "{namespace}"
+            );
         }
     }
 }

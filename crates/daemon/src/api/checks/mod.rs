@@ -223,7 +223,8 @@ fn panicked(subject: &str, cause: &str, overlane: &str) -> Step {
     let found = format!("the check of the {subject} panicked: {cause}");
     let meaning =
         "this is a bug in Overlane; the problems that this check finds are missing from the list";
-    let next = format!("report it, with the file that `{overlane} support-bundle bundle.json` writes");
+    let next =
+        format!("report it, with the file that `{overlane} support-bundle bundle.json` writes");
     Step::good("checks", "run every check", found).but(Severity::Bad, meaning, next)
 }
 

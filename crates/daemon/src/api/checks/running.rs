@@ -219,7 +219,7 @@ fn stores(status: &StatusReport, overlane: &str) -> Vec<Step> {
 }
 
 fn links(status: &StatusReport, facts: &Facts) -> Step {
-let overlane = &facts.overlane;
+    let overlane = &facts.overlane;
     let up = status.links.iter().filter(|link| link.up);
     let (links, quiet) = (up.clone().count(), up.filter(|link| link.disturbed).count());
     let found = match quiet {
@@ -230,13 +230,19 @@ let overlane = &facts.overlane;
     let mut members = facts.overlay.iter().flat_map(super::fleet::others);
     if links == 0 && status.peers.is_empty() && members.next().is_some() {
         // Its members dial it, so there is nothing to do here.
-        return step.but(Severity::Routine, "no member is online; messages to them wait in the outbox", None);
+        return step.but(
+            Severity::Routine,
+            "no member is online; messages to them wait in the outbox",
+            None,
+        );
     }
     if links == 0 {
         let meaning = "the node cannot send or receive; sent messages wait in the outbox";
         let next = match status.peers.as_slice() {
             [] if status.open => format!("`{overlane} peer add URL`, or `{overlane} join TICKET`"),
-            [] => format!("`{overlane} invite NAME` for a newcomer, or `{overlane} join TICKET` to enter another team"),
+            [] => format!(
+                "`{overlane} invite NAME` for a newcomer, or `{overlane} join TICKET` to enter another team"
+            ),
             _ => format!("{overlane} peer list"),
         };
         // A configured peer without a link has its own step.
@@ -330,7 +336,11 @@ fn queues(status: &StatusReport, overlane: &str) -> Step {
         "nothing reads {} messages, so their senders are blocked",
         full.join(" and ")
     );
-    step.but(Severity::Warning, meaning, format!("restart the program that embeds the node, or see `{overlane} status --verbose`"))
+    step.but(
+        Severity::Warning,
+        meaning,
+        format!("restart the program that embeds the node, or see `{overlane} status --verbose`"),
+    )
 }
 
 /// The refused messages, most frequent code first.

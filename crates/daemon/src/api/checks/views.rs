@@ -49,7 +49,10 @@ pub(in crate::api) async fn list_checks(
 ) -> Answer<ChecksReport> {
     let Query(ChecksParams { command }) = params?;
     let (facts, _, checks) = daemon.check(Purpose::Probe, command).await?;
-    Ok(Json(ChecksReport { command: facts.overlane, checks }))
+    Ok(Json(ChecksReport {
+        command: facts.overlane,
+        checks,
+    }))
 }
 
 /// The warnings and failures, most severe first.

@@ -1,14 +1,14 @@
 // What the views' buttons and forms do. An action returns the text for its section's status line.
 import { call } from "./ask.js";
-import { choose, copy, failure, prompt, showTicket, valuesOf } from "./controls.js";
+import { choose, copy, failure, lengthen, peerText, prompt, showTicket, valuesOf } from "./controls.js";
 import { listMoreParked, retry, retryAll } from "./delivery.js";
-import { byId, code, el } from "./dom.js";
+import { byId, el } from "./dom.js";
 import { describeMember, noteAnswers } from "./members.js";
-import { describe } from "./overview.js";
+import { describe, follow, outcome } from "./outbox.js";
 import { readPosts } from "./posts.js";
-import { count, did } from "./words.js";
+import { command, count, did, nameOf } from "./words.js";
 
-/** @typedef {import("./overview.js").Sent} Sent */
+/** @typedef {import("./outbox.js").Sent} Sent */
 /** @typedef {import("./members.js").Overlay} Overlay */
 /** @typedef {import("./overview.js").Group} Group */
 /** @typedef {{ ticket: string }} Ticket */
@@ -35,28 +35,60 @@ function fromHex(digits) {
 const DOWNLOAD_KEPT_MS = 60_000;
 
 /** @param {Ticket} shared */
-const showFileTicket = ({ ticket }) => showTicket("File ticket", ["The recipient runs ", code("overlane fetch TICKET"), ". Anyone who has the ticket can use it."], ticket);
+const showFileTicket = ({ ticket }) => showTicket("File ticket", "The recipient runs this command. Anyone who has the ticket can use it.",
+  { ticket, command: `overlane fetch ${ticket}` });
+
+/**
+ * A received message with its whole body, unless it has left the queue.
+ * @type {(id: string) => Promise<{ text: string | null, hex?: string, file_name?: string } | undefined>}
+ */
+const wholeMessage = async (id) => (await call("GET", `/v1/queue?${new URLSearchParams({ id, text: "true" })}`)).messages[0];
+
+/** @param {string} id */
+const resend = async (id) => `The message was sent again, and ${describe(await call("POST", `/v1/outbox/${id}/retry`))}.`;
+
+/** @param {string} member */
+const renameMember = (member) => prompt({ title: "Rename this member", verb: "Rename", fields: [{ name: "name", label: "Name", value: nameOf(member) }],
+  text: "The name changes for the whole team. Messages to the old name then fail." },
+({ name }) => call("POST", "/v1/overlay/rename", { member, name }).then(() => `Renamed to ${name}.`));
 
 /** @type {Record<string, (argument: string, values: Record<string, string>) => Promise<unknown>>} */
 const ACTIONS = {
   copy,
   readPosts,
+  renameMember,
+  resend,
 
   async send(_, { to, text }) {
     const content = JSON.stringify([to, text]);
     if (draft.content !== content) draft = { content, key: crypto.randomUUID() };
+    follow(undefined);
     const query = new URLSearchParams({ to, wait: "10s", until: "settled" });
     /** @type {Sent} */
     const sent = await call("POST", `/v1/messages?${query}`, text, { "idempotency-key": draft.key });
     draft = { content: "", key: "" };
     const rejected = sent.state === "rejected";
     if (!rejected && field("send-text").value === text) field("send-text").value = "";
-    return el("span", { class: rejected && "bad" }, "The message to ", did(sent.to), ` ${describe(sent)}.`);
+    follow(sent);
+    return outcome(sent);
+  },
+
+  resendUnconfirmed: (id) => prompt({ title: "Send this message again?", text: "It may have arrived, and would then arrive twice.", verb: "Send again" }, () => resend(id)),
+
+  discard: (id) => prompt({ title: "Discard this message?", text: "Its body is deleted, so it cannot be sent again.", verb: "Discard" },
+    () => call("POST", `/v1/outbox/${id}/discard`).then(() => "Discarded.")),
+
+  showMore: async (listing) => lengthen(listing),
+
+  async readMessage(id) {
+    const message = await wholeMessage(id);
+    if (message === undefined) return "The message is no longer in the queue.";
+    if (message.text === null) return "The message is not text. Download it instead.";
+    return choose("Message", el("p", { class: "body posts", role: "group", "aria-label": "Text", tabindex: "0" }, peerText(message.text)), []);
   },
 
   async download(id) {
-    /** @type {{ messages: { text: string | null, hex?: string, file_name?: string }[] }} */
-    const { messages: [message] } = await call("GET", `/v1/queue?${new URLSearchParams({ id, text: "true" })}`);
+    const message = await wholeMessage(id);
     if (message === undefined) return "The message is no longer in the queue.";
     // This type keeps the browser from showing a peer's file as a page of this origin.
     const href = URL.createObjectURL(new Blob([message.text ?? fromHex(message.hex ?? "")], { type: "application/octet-stream" }));
@@ -84,10 +116,11 @@ const ACTIONS = {
   moreParked: async () => listMoreParked(),
 
   async member(member) {
-    const { title, content, change } = describeMember(member);
-    const chosen = await choose(title, content, ["Copy DID", change]);
+    const { title, content, rename, change } = describeMember(member);
+    const chosen = await choose(title, content, ["Copy DID", rename, change]);
     if (chosen === undefined) return undefined;
     if (chosen === "Copy DID") return copy(member);
+    if (chosen === "Rename") return renameMember(member);
     if (chosen === "Readmit") {
       return prompt({ title: "Readmit this account?", text: ["Whoever has the key of ", did(member), " can link again, without an invitation."], verb: "Readmit" },
         () => call("POST", "/v1/overlay/readmit", { member }).then(() => `Readmitted ${title}.`));
@@ -131,12 +164,15 @@ const ACTIONS = {
 
   unblock: (peer) => call("POST", "/v1/contacts/unblock", { peer }).then(() => "Unblocked."),
 
-  async invite() {
-    /** @type {Ticket} */
-    const { ticket } = await call("POST", "/v1/invite", {});
-    const use = ticket.startsWith("invite:") ? [code("overlane join TICKET"), " to enter this private overlay. It works once, within 7 days."]
-      : [code("overlane contact add NAME TICKET"), ", or pastes this into Add contact on their dashboard."];
-    await showTicket("Invitation", ["The other person runs ", use], ticket);
+  async invite(role) {
+    /** @type {(values: Record<string, string>) => Promise<Ticket & { command: string, only_here: boolean }>} */
+    const issue = (values) => call("POST", "/v1/invite", values);
+    const isOpen = role === "open";
+    const invited = await (isOpen ? issue({}) : prompt({ title: "Invite someone", verb: "Invite", fields: [{ name: "name", label: "The newcomer's name" }] }, issue));
+    if (!invited) return;
+    await showTicket("Invitation", ["The newcomer runs this command. ", isOpen ? "Anyone who has the ticket can use it." : "It works once, within 7 days; keep it secret."], invited,
+      invited.only_here && ["This ticket works only on this machine, where the newcomer needs a home of its own: set OVERLANE_HOME. For other machines, run ",
+        command("stop"), " and ", command("start --listen 0.0.0.0"), ", and invite again."]);
   },
 
   createGroup: () => prompt({ title: "Create group", verb: "Create", fields: [{ name: "name", label: "Group name" }] },
@@ -164,7 +200,7 @@ const ACTIONS = {
     /** @type {Ticket | undefined} */
     const invited = await prompt({ title: "Invite to the group", verb: "Invite", fields: [PEER] },
       ({ account }) => call("POST", "/v1/groups/invite", { group, account, member: true, host: false }));
-    if (invited) await showTicket("Group ticket", ["The new member runs ", code("overlane group join TICKET"), "."], invited.ticket);
+    if (invited) await showTicket("Group ticket", "The new member runs this command.", { ticket: invited.ticket, command: `overlane group join ${invited.ticket}` });
   },
 
   removeMember: (group) => prompt({ title: "Remove a member", text: "The member cannot read later posts.", verb: "Remove", fields: [PEER] },

@@ -13,7 +13,7 @@ import { handleMemberControls, showMembers } from "./members.js";
 import { refreshOverview, showProblems } from "./overview.js";
 import { showQueues } from "./queues.js";
 import { showRing } from "./ring.js";
-import { clock, count, setNames, short } from "./words.js";
+import { clock, command, count, setNames, setProgram, short, withNames } from "./words.js";
 
 const EVERY_MS = 2_000;
 const AT_MOST_EVERY_MS = 250;
@@ -43,6 +43,7 @@ let paused = false;
 // What the node said of itself last, and when.
 let latest = null;
 let seen = 0;
+let checks = [];
 let problems = [];
 
 function state(name, words, problem) {
@@ -60,22 +61,21 @@ function state(name, words, problem) {
 }
 
 function live() {
-  const { store, references_failed, groups_failed, mail_failed, links, delivery } = latest;
-  const failed = store.state !== "durable" || references_failed || groups_failed || mail_failed || delivery?.failed;
   const errors = problems.filter((it) => it.finding === "bad").length;
-  const full = delivery?.blocked_senders.length > 0;
-  const problem = failed ? "A store failed" : full ? "Receive queue full" : errors > 0 && count(errors, "error", "errors");
-  const words = paused ? "Paused" : count(links.length, "link", "links");
-  state(problem ? "unwell" : "live", problem ? `${problem}, ${words}` : words);
+  const summary = errors > 0 ? count(errors, "error", "errors") : problems.length > 0 && count(problems.length, "warning", "warnings");
+  const words = paused ? "Paused" : count(latest.links.length, "link", "links");
+  document.body.classList.toggle("warned", problems.length > 0);
+  state(errors > 0 ? "unwell" : "live", summary ? `${summary}, ${words}` : words);
 }
 
 async function refresh(token, signal) {
   const get = (...paths) => Promise.all(paths.map((path) => ask(`/v1/${path}`, token, signal)));
   const [status, contacts] = await get("status", "contacts");
   setNames(contacts, status.did);
+  problems = showProblems(checks);
   if (!byId("overview").hidden) await refreshOverview(status, contacts, token, signal);
   else if (!byId("members").hidden) showMembers(await ask("/v1/overlay", token, signal), status.did);
-  else if (!byId("delivery").hidden) await refreshDelivery(status.delivery, token, signal);
+  else if (!byId("delivery").hidden) await refreshDelivery(status, token, signal);
   else showDiagnostics(status, await get("bounds", "inbox", "admissions"));
   latest = status;
   seen = Date.now();
@@ -94,25 +94,29 @@ function showDiagnostics(status, [{ bounds, harmless }, inbox, admissions]) {
   showEvents();
 }
 
+// The first turn of each loop ignores a pause, so that the page of a node that is back does not call it gone.
 async function poll(token, signal) {
   for (;;) {
-    while (paused || document.hidden) await resumed.rung;
     const [next, acted, began] = [happened.rung, resumed.rung, performance.now()];
     await refresh(token, signal);
     live();
     await Promise.race([acted, rest(began, AT_MOST_EVERY_MS)]);
     await Promise.race([next, after(EVERY_MS)]);
+    while (paused || document.hidden) await resumed.rung;
   }
 }
 
-async function check(token, signal) {
+async function check(token, signal, checked) {
   for (;;) {
-    while (paused || document.hidden) await resumed.rung;
     const began = performance.now();
-    const { checks } = await ask("/v1/checks", token, signal);
-    problems = showProblems(checks);
+    const report = await ask("/v1/checks", token, signal);
+    setProgram(report.command);
+    checks = report.checks;
+    show("terminal", "In a terminal: ", command("status"), " and ", command("doctor"), ". For an error code on this page: ", command("explain CODE"), ".");
+    checked();
     happened.ring();
     await rest(began, CHECK_EVERY_MS);
+    while (paused || document.hidden) await resumed.rung;
   }
 }
 
@@ -154,14 +158,17 @@ function renew() {
 async function connected(token) {
   stop = new AbortController();
   renewed = false;
+  const { signal } = stop;
+  // The views wait for the first checks, which say how commands select this node.
+  const checked = new Bell();
   try {
-    await Promise.all([follow(token, stop.signal), poll(token, stop.signal), check(token, stop.signal)]);
+    await Promise.all([follow(token, signal), checked.rung.then(() => poll(token, signal)), check(token, signal, () => checked.ring())]);
   } finally {
     stop.abort();
   }
 }
 
-const dashboard = () => ["Open the address that ", code("overlane dashboard"), " prints, or enter the token here."];
+const dashboard = () => ["Open the address that ", command("dashboard"), " prints, or enter the token here."];
 
 async function waitForToken(name, title, text) {
   const next = given.rung;
@@ -171,10 +178,10 @@ async function waitForToken(name, title, text) {
 
 // What is wrong, in a title and in words.
 function wrong(failed) {
-  if (failed instanceof Refused) return ["The node refused a request", [failed.message, " (", code(failed.code), ")"]];
+  if (failed instanceof Refused) return ["The node refused a request", [withNames(failed.message), " (", code(failed.code), ")"]];
   if (failed instanceof Unanswered) {
-    return ["The node is not responding", ["It has stopped or is overloaded. Start it with ", code("overlane run"),
-      ". Unless ", code("api.listen"), " is set, ", code("overlane dashboard"), " then prints a new address."]];
+    return ["The node is not responding", ["It has stopped or is overloaded. Start it with ", command("start"),
+      ". Unless ", code("api.listen"), " is set, ", command("dashboard"), " then prints a new address."]];
   }
   console.error(failed);
   return ["This page failed", ["Unexpected error: ", code(String(failed)), ". Reload the page; the node may have been upgraded."]];
@@ -254,9 +261,18 @@ addEventListener("hashchange", () => {
   given.ring();
   again.ring();
 });
-for (const button of byId("views").children) button.addEventListener("click", () => selectView(button.dataset.view));
+for (const button of byId("views").children) {
+  button.addEventListener("click", () => {
+    const { view } = button.dataset;
+    if (byId(view).hidden) history.pushState({ view }, "");
+    selectView(view);
+  });
+}
+// An entry without a state is a jump within a view.
+addEventListener("popstate", ({ state: entry }) => entry && selectView(entry.view));
 handleActions(resume);
 handleMemberControls();
-selectView(sessionStorage.getItem("overlane-view") ?? "overview");
+history.replaceState({ view: sessionStorage.getItem("overlane-view") ?? "overview" }, "");
+selectView(history.state.view);
 
 run();

@@ -12,7 +12,7 @@ export function token() {
   const given = location.hash.slice(1);
   if (TOKEN.test(given)) {
     keep(given);
-    history.replaceState(null, "", location.pathname);
+    history.replaceState(history.state, "", location.pathname);
   }
   return sessionStorage.getItem(KEPT);
 }

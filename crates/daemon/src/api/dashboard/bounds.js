@@ -1,6 +1,6 @@
 // Bounds near their limit first; those that are hardly used are a number.
 import { code, el, show, svg } from "./dom.js";
-import { count, mib, percent } from "./words.js";
+import { command, count, mib, percent } from "./words.js";
 
 const NEAR = 0.8;
 const SHOWN = 5;
@@ -58,5 +58,5 @@ export function showBounds(all, harmless, delivery) {
     blocked && el("p", { class: "bad" }, "A sender has filled its share of ", code("queue.max_bytes"), "."),
     (!blocked || near.length > 0) && el("p", {}, near.length === 0 ? "No limit has been approached since the node started." : `${count(near.length, "limit is or was", "limits are or were")} nearly reached.`),
     el("ul", { class: "bounds" }, shown.map(row)),
-    rest > 0 && el("p", { class: "empty" }, `${count(rest, "more limit", "more limits")}: `, code("overlane bounds"), "."));
+    rest > 0 && el("p", { class: "empty" }, `${count(rest, "more limit", "more limits")}: `, command("bounds"), "."));
 }

@@ -2,7 +2,8 @@
 import { ask } from "./ask.js";
 import { detail, item, list, orFailure, peerText } from "./controls.js";
 import { code, el, show } from "./dom.js";
-import { count, did, duration, number } from "./words.js";
+import { listenerItems } from "./live.js";
+import { command, count, did, duration, number } from "./words.js";
 
 /**
  * @typedef {{ id: number, name: string | null, pid: number | null, namespace: string | null, from: string | null,
@@ -34,15 +35,15 @@ const jobItem = ({ id, from, namespace, attempt, age_ms, suspect }, consumer) =>
 ]);
 
 /** @param {number} total */
-const more = (total) => total > LISTED && detail(`${number(total - LISTED)} more: `, code("overlane queue list"));
+const more = (total) => total > LISTED && detail(`${number(total - LISTED)} more: `, command("queue list"));
 
-/** @type {(leased: number, token: string, signal: AbortSignal) => Promise<void>} */
-export async function refreshConsumers(leased, token, signal) {
+/** @type {(leased: number, status: import("./live.js").LiveStatus, token: string, signal: AbortSignal) => Promise<void>} */
+export async function refreshConsumers(leased, status, token, signal) {
   /** @type {Promise<{ consumers: Consumer[], total_consumers: number, running: Job[] }>} */
   const report = ask(`/v1/consumers?limit=${LISTED}`, token, signal);
   show("consumers", await orFailure(async () => {
     const { consumers, total_consumers } = await report;
-    return [list(consumers.map(consumerItem), "No consumer is connected. To start one: ", code("overlane recv")), more(total_consumers)];
+    return [list([...consumers.map(consumerItem), ...listenerItems(status)], "No consumer is connected. To start one: ", command("recv")), more(total_consumers)];
   }));
   show("jobs", await orFailure(async () => {
     const { consumers, running } = await report;

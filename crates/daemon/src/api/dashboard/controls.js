@@ -1,6 +1,7 @@
 // Buttons, lists, dialogs and error texts that the views share.
 import { Refused, Unanswered } from "./ask.js";
 import { byId, code, el, empty, show } from "./dom.js";
+import { withNames } from "./words.js";
 
 /** @typedef {{ name: string, label: string, value?: string, list?: string }} Field */
 
@@ -37,9 +38,33 @@ const TEXT_SHOWN = 600;
 export const messageBody = ({ id, text, file_name: name }) => [
   name !== undefined && el("p", {}, "File ", el("strong", {}, peerText(name))),
   text !== null && el("p", { class: "body quoted" }, peerText(text.slice(0, TEXT_SHOWN)), text.length > TEXT_SHOWN && "…"),
-  text === null && name === undefined && detail("Binary or large."),
-  (text === null || name !== undefined) && el("p", {}, button("Download", name ?? "this message", "download", id)),
+  text === null && name === undefined && detail("Its content is not shown here."),
+  (text === null || text.length > TEXT_SHOWN || name !== undefined) && el("p", { class: "buttons" },
+    (text === null ? name === undefined : text.length > TEXT_SHOWN) && button("Show all", "of this message", "readMessage", id),
+    button("Download", name ?? "this message", "download", id)),
 ];
+
+// The most entries that the API lists at once.
+const LISTED_MAX = 8_192;
+
+/** @type {Map<string, number>} */
+const lengths = new Map();
+
+/** @type {(listing: string) => number} */
+export const lengthOf = (listing) => lengths.get(listing) ?? 10;
+
+/** @param {string} listing */
+export function lengthen(listing) {
+  lengths.set(listing, Math.min(lengthOf(listing) * 5, LISTED_MAX));
+}
+
+/**
+ * The end of a list that is cut short: a button for more, or the command that lists them all.
+ * @type {(listing: string, text: string, all: HTMLElement) => HTMLElement}
+ */
+export const showMore = (listing, text, all) => (lengthOf(listing) < LISTED_MAX
+  ? el("p", { class: "buttons more" }, button("Show more", `${listing} messages`, "showMore", listing), el("span", { class: "detail" }, text))
+  : detail(`${text}: `, all));
 
 /** @type {(old: ChildNode, fresh: ChildNode) => void} */
 function patch(old, fresh) {
@@ -73,7 +98,7 @@ export const orFailure = (content) => content().catch((error) => {
 
 /** @param {unknown} error */
 export function failure(error) {
-  if (error instanceof Refused) return el("span", { class: "bad" }, peerText(error.message), " (", code(error.code), ")");
+  if (error instanceof Refused) return el("span", { class: "bad" }, peerText(withNames(error.message)), " (", code(error.code), ")");
   const text = error instanceof Unanswered ? "The node did not respond. The action may or may not have taken effect." : String(error);
   return el("span", { class: "bad" }, text);
 }
@@ -173,15 +198,20 @@ export function valuesOf(form) {
 }
 
 /**
- * Shows a ticket, with a button that copies it.
+ * Shows a ticket in the command that uses it, with buttons that copy either.
  * @param {string} title
  * @param {unknown} text how to use it
- * @param {string} ticket
+ * @param {{ ticket: string, command: string }} use
+ * @param {unknown} [warning]
  */
-export async function showTicket(title, text, ticket) {
+export async function showTicket(title, text, { ticket, command }, warning) {
   const result = el("p", { class: "result", role: "status" });
-  const copier = el("button", { type: "button", class: "primary" }, "Copy ticket");
-  copier.addEventListener("click", async () => result.replaceChildren(el("span", {}, await copy(ticket))));
-  await modal(title, el("p", {}, text), el("code", { id: "ticket" }, ticket),
-    el("p", { class: "buttons" }, copier, closeButton("Close")), result);
+  /** @type {(label: string, content: string, isPrimary: boolean) => HTMLElement} */
+  const copier = (label, content, isPrimary) => {
+    const made = el("button", { type: "button", class: isPrimary && "primary" }, label);
+    made.addEventListener("click", async () => result.replaceChildren(el("span", {}, await copy(content))));
+    return made;
+  };
+  await modal(title, el("p", {}, text), el("code", { id: "ticket" }, command), Boolean(warning) && el("p", { class: "warning" }, warning),
+    el("p", { class: "buttons" }, copier("Copy command", command, true), copier("Copy ticket", ticket, false), closeButton("Close")), result);
 }

@@ -2,9 +2,10 @@
 import { ask, call } from "./ask.js";
 import { refreshConsumers } from "./consumers.js";
 import { button, detail, item, messageBody, orFailure, peerText, update } from "./controls.js";
-import { byId, code, el, empty, show } from "./dom.js";
+import { byId, el, empty, show } from "./dom.js";
 import { applications } from "./history.js";
-import { bytes, clock, count, did, label, number } from "./words.js";
+import { liveCounts } from "./live.js";
+import { bytes, clock, command, count, did, label, number } from "./words.js";
 
 /** @typedef {import("./overview.js").Received & { failures?: number, reason?: string }} Parked */
 
@@ -54,8 +55,10 @@ function offer(id, isOffered) {
   byId(id).hidden = !isOffered;
 }
 
-/** @type {(delivery: import("./queues.js").Delivery | null, token: string, signal: AbortSignal) => Promise<void>} */
-export async function refreshDelivery(delivery, token, signal) {
+/** @type {(status: import("./overview.js").Status, token: string, signal: AbortSignal) => Promise<void>} */
+export async function refreshDelivery(status, token, signal) {
+  const { delivery } = status;
+  show("live", liveCounts(status));
   total = delivery?.parked ?? 0;
   show("parked-title", "Parked messages", total > 0 && ` (${number(total)})`);
   offer("retry-all", total > 1);
@@ -66,10 +69,10 @@ export async function refreshDelivery(delivery, token, signal) {
       const { messages } = await ask(`/v1/queue?parked=true&text=true&limit=${listed}`, token, signal);
       if (messages.length === 0) return empty("No messages are parked.");
       return [el("ul", { class: "items" }, messages.map(parked)),
-        total > listed && detail(`${number(total - listed)} more: `, code("overlane queue list --parked"))];
+        total > listed && detail(`${number(total - listed)} more: `, command("queue list --parked"))];
     }),
     orFailure(async () => (delivery ? applications(await ask("/v1/apps/history", token, signal), delivery) : empty("This node has no queue store."))),
-    refreshConsumers(delivery?.leased ?? 0, token, signal),
+    refreshConsumers(delivery?.leased ?? 0, status, token, signal),
   ]);
   show("parked", messages);
   update("applications", [history].flat());

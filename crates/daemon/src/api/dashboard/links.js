@@ -1,6 +1,6 @@
 // Who and where the node is, and its links with their lanes.
 import { code, el, empty, show } from "./dom.js";
-import { bytes, clock, did, duration, number } from "./words.js";
+import { bytes, clock, command, did, duration, number } from "./words.js";
 
 const LEAVES_SHOWN = 20;
 
@@ -73,7 +73,7 @@ export function showLinks({ links, peers, leaves }) {
   const notLinked = waiting.map((peer) => el("p", { class: "missing" }, code(peer.url), peer.state === "dialing" ? " is being dialled" : " is not linked; waiting to retry",
     peer.error && [": ", peer.error.message, " (", code(peer.error.error), ")"]));
   if (links.length === 0) {
-    show("links", empty("No links. Add a peer with ", code("overlane peer add URL"), "."), notLinked);
+    show("links", empty("No links. Add a peer with ", command("peer add URL"), "."), notLinked);
     return;
   }
   show("links", el("table", { class: "lanes" },

@@ -1,6 +1,6 @@
 // Mail that waits, and why; mail of this node's that others hold; mail that this node holds for others.
-import { code, el, empty, show, table } from "./dom.js";
-import { bytes, clock, count, did, number } from "./words.js";
+import { el, empty, show, table } from "./dom.js";
+import { bytes, clock, command, count, did, number } from "./words.js";
 
 const SHOWN = 8;
 
@@ -17,7 +17,7 @@ function waiting({ waiting, custody, custody_max, fetched, full_until_ms, holder
   }
   const open = holders.filter((it) => !it.drained).length;
   if (open > 0) why.push(`${count(open, "holder", "holders")} may have more mail. `);
-  if (waiting.length > 0) why.push("Read it with ", code("overlane recv"), ".");
+  if (waiting.length > 0) why.push("Read it with ", command("recv"), ".");
   return [
     el("h3", {}, "For this node"),
     el("p", {}, `${number(custody)} of ${number(custody_max)} slots are in use for fetched mail. `, why),

@@ -2,7 +2,7 @@
 import { call } from "./ask.js";
 import { button, detail, item, list, peerText, update } from "./controls.js";
 import { byId, code, el, show } from "./dom.js";
-import { clock, count, duration, number, short } from "./words.js";
+import { clock, command, count, duration, number, short } from "./words.js";
 
 /**
  * @typedef {object} Member
@@ -14,12 +14,12 @@ import { clock, count, duration, number, short } from "./words.js";
  * @property {string | null} moved_name
  * @property {boolean | null} answers
  * @property {string[]} tags
- * @property {boolean} online
+ * @property {boolean | null} online null if this node cannot know
  * @property {number | null} last_seen_ms
  * @property {string | null} version
  * @property {number | null} backlog
  * @typedef {{ id: string, state: string, expires_ms: number, uses: number, admitted: string[], tags: string[] }} Invitation
- * @typedef {{ role: string, owner: string | null, owner_status?: Member | null, admins: string[], members: Member[], invitations: Invitation[], refused?: { did: string, error: string }[] }} Overlay
+ * @typedef {{ role: string, publishes_names?: boolean | null, owner: string | null, owner_status?: Member | null, admins: string[], members: Member[], invitations: Invitation[], refused?: { did: string, error: string }[] }} Overlay
  */
 
 const PAGE_ROWS = 25;
@@ -84,7 +84,12 @@ const answerOf = ({ did }) => (Date.now() - checkedMs < ANSWER_SHOWN_MS ? answer
 const valueOf = (id) => /** @type {HTMLInputElement} */ (byId(id)).value;
 
 /** @param {Member} member */
-const statusOf = (member) => (member.state === "removed" ? "removed" : member.online || answerOf(member) ? "online" : "offline");
+function statusOf(member) {
+  if (member.state === "removed") return "removed";
+  const answer = answerOf(member);
+  if (member.online || answer) return "online";
+  return member.online === null && answer !== false ? "unknown" : "offline";
+}
 
 /**
  * The overlay's accounts other than `own`, each with the name to show.
@@ -95,7 +100,7 @@ export const othersIn = ({ owner_status, members }, own) => [...(owner_status ? 
 
 /** @param {Member[]} members */
 export function tally(members) {
-  const counts = { online: 0, offline: 0, removed: 0 };
+  const counts = { online: 0, offline: 0, unknown: 0, removed: 0 };
   for (const member of members) counts[statusOf(member)] += 1;
   return counts;
 }
@@ -107,7 +112,7 @@ export function tally(members) {
 const KEYS = {
   name: (it) => it.name,
   tags: (it) => it.tags.join(" ") || null,
-  status: (it) => ({ online: -Number.MAX_VALUE, offline: -(it.last_seen_ms ?? 0), removed: null })[statusOf(it)],
+  status: (it) => ({ online: -Number.MAX_VALUE, offline: -(it.last_seen_ms ?? 0), unknown: -(it.last_seen_ms ?? 0), removed: null })[statusOf(it)],
   version: (it) => it.version,
   backlog: (it) => it.backlog,
 };
@@ -138,12 +143,10 @@ function statusCell(member) {
   const status = statusOf(member);
   const refusal = overlay.refused?.find(({ did }) => did === member.did);
   const seen = last_seen_ms === null ? "not seen yet" : `seen ${ago(last_seen_ms)}`;
-  const unlinked = answerOf(member) === false ? ["Offline", `no answer; ${seen}`]
-    // Only the owner has a link to every member that runs.
-    : [overlay.role === "owner" ? "Offline" : "Not linked", seen];
   const [word, note] = {
     online: member.online ? ["Online", ""] : ["Answers", `via a relay, ${ago(checkedMs)}`],
-    offline: refusal ? ["Refused", refusal.error] : unlinked,
+    offline: refusal ? ["Refused", refusal.error] : ["Offline", answerOf(member) === false ? `no answer; ${seen}` : seen],
+    unknown: refusal ? ["Refused", refusal.error] : ["Unknown", seen],
     removed: ["Removed", ago(since_ms)],
   }[status];
   return [el("span", { class: `presence ${status}` }, word), " ", el("span", { class: "detail" }, note)];
@@ -200,28 +203,29 @@ const invitation = ({ id, state, expires_ms, uses, admitted, tags }) => item([
       : [state === "open" ? "valid until " : "expired ", clock(expires_ms)]),
 ], [state === "open" && button("Revoke", `invitation ${id}`, "revokeInvitation", id)]);
 
-const mayInvite = () => ["owner", "admin"].includes(overlay.role);
+/** @param {Overlay} overlay */
+export const mayInvite = ({ role }) => role === "owner" || role === "admin";
 
 /** @type {(latest: Overlay, own: string) => void} */
 export function showMembers(latest, own) {
   overlay = latest;
   checkPresence(latest, own);
   const hasNoOverlay = !overlay.owner;
-  const { online, offline, removed } = tally(othersIn(overlay, own));
-  const unlinked = overlay.role === "owner" || Date.now() - checkedMs < ANSWER_SHOWN_MS ? "offline" : "not linked";
+  const { online, offline, unknown, removed } = tally(othersIn(overlay, own));
   show("member-summary", hasNoOverlay
-    ? [overlay.role === "open" ? "This node is in an open network, which has no member list. " : "This node is in no overlay. ", code("overlane start --team"), " creates a private overlay."]
-    : `${count(online + offline, "member", "members")} besides this node: ${number(online)} online, ${number(offline)} ${unlinked}. ${number(removed)} removed.`);
+    ? [overlay.role === "open" ? "This node is in an open network, which has no member list. " : "This node is in no overlay. ", "To found a team, run ", command("stop"), " and ", command("start --team"), "."]
+    : `${count(online + offline + unknown, "member", "members")} besides this node: ${number(online)} online, ${number(offline)} offline`
+      + `${unknown > 0 ? `, ${number(unknown)} unknown` : ""}. ${number(removed)} removed.`);
   byId("member-list").hidden = hasNoOverlay;
-  byId("invitations-section").hidden = !mayInvite();
+  byId("invitations-section").hidden = !mayInvite(overlay);
   drawTable();
   const invitations = overlay.invitations.toReversed().sort((a, b) => Number(b.state === "open") - Number(a.state === "open"));
   show("invitations", list(invitations.slice(0, INVITATIONS_SHOWN).map(invitation), "This node has no invitations on record."),
-    invitations.length > INVITATIONS_SHOWN && detail("Full list: ", code("overlane member list")));
+    invitations.length > INVITATIONS_SHOWN && detail("Full list: ", command("member list")));
 }
 
 /**
- * The title and content of a member's dialog, and the change that this node may make.
+ * The title and content of a member's dialog, and the changes that this node may make.
  * @param {string} did
  */
 export function describeMember(did) {
@@ -233,12 +237,13 @@ export function describeMember(did) {
     ["DID", code(did)],
     !isOwner && [isRemoved ? "Removed" : "Admitted", clock(since_ms)],
     ["Last seen", online ? "now" : last_seen_ms === null ? "not by this node" : clock(last_seen_ms)],
-    !isRemoved && ["Diagnose", code(`overlane doctor peer ${name ?? did}`)],
+    !isRemoved && ["Diagnose", command(`doctor peer ${did}`)],
   ];
   return {
     title: name ?? short(did),
     content: el("dl", { class: "facts" }, facts.map((fact) => fact && el("div", {}, el("dt", {}, fact[0]), el("dd", {}, fact[1])))),
-    change: mayInvite() && !isOwner && (isRemoved ? "Readmit" : "Remove from overlay"),
+    rename: Boolean(overlay.publishes_names) && !isRemoved && "Rename",
+    change: mayInvite(overlay) && !isOwner && (isRemoved ? "Readmit" : "Remove from overlay"),
   };
 }
 

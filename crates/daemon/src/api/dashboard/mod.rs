@@ -51,6 +51,8 @@ const FILES: &[(&str, &str, &str)] = &[
     ("members.js", SCRIPT, include_str!("members.js")),
     ("consumers.js", SCRIPT, include_str!("consumers.js")),
     ("delivery.js", SCRIPT, include_str!("delivery.js")),
+    ("outbox.js", SCRIPT, include_str!("outbox.js")),
+    ("live.js", SCRIPT, include_str!("live.js")),
     ("history.js", SCRIPT, include_str!("history.js")),
 ];
 

@@ -1,17 +1,19 @@
 // The overview: problems, messages, contacts, groups and shared files.
 import { ask } from "./ask.js";
-import { button, detail, item, list, messageBody, orFailure, peerText } from "./controls.js";
+import { button, detail, item, lengthOf, list, messageBody, orFailure, peerText, showMore } from "./controls.js";
 import { byId, code, el, show } from "./dom.js";
-import { checkPresence, othersIn, tally } from "./members.js";
-import { allNames, bytes, clock, count, did, isContact, isOwn, label, nameOf, number, short } from "./words.js";
+import { rate } from "./live.js";
+import { checkPresence, mayInvite, othersIn, tally } from "./members.js";
+import { refreshLatest, sentLists } from "./outbox.js";
+import { allNames, bytes, clock, command, count, did, isContact, isOwn, label, nameOf, number, short, withNames } from "./words.js";
 
 /**
  * @typedef {{ did: string, name: string | null, tags: string[], blocked: boolean }} Contact
  * @typedef {{ accept: string, contacts: Contact[] }} Contacts
- * @typedef {{ did: string, links: { peer: string, up: boolean }[], delivery: import("./queues.js").Delivery | null, subscriptions?: Subscription[] }} Status
- * @typedef {{ step: string, finding: string, found: string, meaning?: string, next?: string, nature?: string }} Check
+ * @typedef {{ did: string, links: { peer: string, up: boolean }[], delivery: import("./queues.js").Delivery | null, subscriptions?: Subscription[] }
+ *   & import("./live.js").LiveStatus} Status
+ * @typedef {{ step: string, severity: string, finding: string, found: string, meaning?: string, next?: string }} Check
  * @typedef {{ id: string, from: string, namespace: string, bytes: number, received_ms: number, sealed: boolean, text: string | null, file_name?: string }} Received
- * @typedef {{ id: string, to: string, state: string, problem: string | null, held_by?: { here: boolean }[], pending: { bytes: number, accepted_ms: number } | null }} Sent
  * @typedef {{ group: string, name: string, owned: boolean, member: boolean, members: string[], posts: number, waiting: number, no_room: boolean, courses: { error: string | null }[] }} Group
  * @typedef {{ name: string, group: string, lag: number, missed: number, skipped: number, problem: string | null }} Subscription
  * @typedef {{ number: number, kind: string, state: string, reason: { text: string } | null, holders: string[], file: { name: string, size: number } | null }} Share
@@ -20,40 +22,14 @@ import { allNames, bytes, clock, count, did, isContact, isOwn, label, nameOf, nu
 // Entries of a list.
 const LISTED = 10;
 
-/** @type {Record<string, string>} */
-const STATES = {
-  delivered: "was delivered",
-  held: "is stored as mail, because the recipient is offline or unreachable",
-  queued: "is waiting for confirmation",
-  rejected: "was rejected as too large for the recipient",
-  cancelled: "was cancelled before it was sent",
-  expired: "expired before it was sent",
-  cancelled_unconfirmed: "was cancelled, but may have arrived",
-  expired_unconfirmed: "expired, but may have arrived",
-};
-
-/** @type {Record<string, string>} */
-const PROBLEMS = {
-  "delivery/refused": "was rejected; ask the recipient to add you as a contact or an allowed sender",
-  "delivery/offline": "is waiting, because the recipient is offline or unreachable",
-  "delivery/receiver_full": "is waiting, because the recipient's queue is full",
-  "seal/no_key": "is waiting, because no node knows the recipient's key; check the DID",
-};
-
-/** @param {Sent} sent */
-export function describe({ state, problem, held_by: holders }) {
-  const offline = state === "held" && !/^(delivery\/(receiver_|no_answer)|overlay\/)/.test(problem ?? "");
-  if (offline && holders?.every((holder) => holder.here)) return `${STATES.held}; only this node has a copy`;
-  if (problem === null || offline) return STATES[state] ?? state;
-  return PROBLEMS[problem] ?? `is waiting (${problem})`;
-}
+// The most bodies that the API returns at once.
+const BODIES_MAX = 136;
 
 /**
- * Text from `doctor`, with commands as code and names for DIDs.
+ * Text from `doctor`, with commands as code. Outside them, DIDs have names.
  * @param {string} text
  */
-const prose = (text) => text.replace(/\b[0-9a-f]{40}\b/g, (it) => nameOf(it) ?? it)
-  .split("`").map((part, at) => (at % 2 === 1 || part.startsWith("overlane ") ? code(part) : peerText(part)));
+const prose = (text) => text.split("`").map((part, at) => (at % 2 === 1 || part.startsWith("overlane ") ? code(part) : peerText(withNames(part))));
 
 /** @param {string} text */
 const sentence = (text) => `${text.charAt(0).toUpperCase()}${text.slice(1).replace(/\.$/, "")}.`;
@@ -78,11 +54,9 @@ const finding = ({ step, found, meaning, next }, heading) => item([
 export function showProblems(checks) {
   const found = ["bad", "warning"].flatMap((severity) => checks.filter((check) => check.finding === severity));
   /** @param {Check} check */
-  const isRoutine = ({ nature, next }) => nature === "routine" && !next;
-  const problems = found.filter((check) => check.nature !== "advice" && !isRoutine(check));
-  // Without a link, which is when that check has a remedy, the routine states only repeat it.
-  const hasLinks = !found.some((check) => check.step === "links" && check.next);
-  const notes = found.filter((check) => check.nature === "advice" || (hasLinks && isRoutine(check)));
+  const isRoutine = ({ severity, next }) => severity === "routine" && !next;
+  const problems = found.filter((check) => check.severity !== "advice" && !isRoutine(check));
+  const notes = found.filter((check) => check.severity === "advice" || isRoutine(check));
   /** @param {Check} check */
   const heading = ({ finding: severity }) => el("strong", { class: severity }, severity === "bad" ? "Error: " : "Warning: ");
   show("problems", list(problems.map((problem) => finding(problem, heading(problem))), "No problems found."));
@@ -107,14 +81,8 @@ function unread(message) {
   ]);
 }
 
-/** @param {Sent} sent */
-const pending = (sent) => item([
-  el("p", {}, "To ", did(sent.to), " ", sent.pending && el("span", { class: "detail" }, clock(sent.pending.accepted_ms), `, ${bytes(sent.pending.bytes)}`)),
-  detail(`It ${describe(sent)}.`),
-], [sent.pending && button("Cancel", `message to ${label(sent.to)}`, "cancel", sent.id)]);
-
-/** @type {(contact: Contact, linked: boolean, removed: boolean) => HTMLElement} */
-function contact({ did: account, name, tags, blocked }, linked, removed) {
+/** @type {(contact: Contact, linked: boolean, removed: boolean, isPublished: boolean) => HTMLElement} */
+function contact({ did: account, name, tags, blocked }, linked, removed, isPublished) {
   const who = name ?? short(account);
   return item([
     el("p", {}, el("strong", {}, name === null ? "No name" : peerText(name)), " ", blocked && el("span", { class: "bad" }, "blocked")),
@@ -124,7 +92,7 @@ function contact({ did: account, name, tags, blocked }, linked, removed) {
     !blocked && !removed && button("Message", who, "compose", name ?? account),
     button("Copy DID", `of ${who}`, "copy", account),
     blocked ? button("Unblock", who, "unblock", account) : button("Block", who, "block", account),
-    isContact(account) && button("Remove", who, "removeContact", account),
+    isPublished ? button("Rename", who, "renameMember", account) : isContact(account) && button("Remove", who, "removeContact", account),
   ]);
 }
 
@@ -168,17 +136,14 @@ function share({ number: id, state, reason, holders, file }) {
   ]);
 }
 
-/** @type {(total: number, shown: number, command: string) => HTMLElement | false} */
-const more = (total, shown, command) => total > shown && detail(`${number(total - shown)} more: `, code(command));
-
-/** @type {(contacts: Contact[], linked: Set<string>, removed: Set<string>) => unknown} */
-function contactList(contacts, linked, removed) {
+/** @type {(contacts: Contact[], linked: Set<string>, removed: Set<string>, published: Set<string>) => unknown} */
+function contactList(contacts, linked, removed, published) {
   const search = /** @type {HTMLInputElement} */ (byId("contact-search"));
   search.hidden = contacts.length <= LISTED && search.value === "";
   const text = search.value.trim().normalize("NFC").toLowerCase();
   const found = contacts.filter((it) => it.name?.toLowerCase().includes(text) || it.did.startsWith(text) || it.tags.includes(text));
-  return [list(found.slice(0, LISTED).map((it) => contact(it, linked.has(it.did), removed.has(it.did))),
-    text ? "No contact matches." : "No contacts yet. Invite someone, or add the ticket they gave you."),
+  return [list(found.slice(0, LISTED).map((it) => contact(it, linked.has(it.did), removed.has(it.did), published.has(it.did))),
+    text ? "No contact matches." : "No contacts yet."),
   found.length > LISTED && detail(`${number(found.length - LISTED)} more; search to find them.`)];
 }
 
@@ -208,35 +173,38 @@ export async function refreshOverview(status, { accept, contacts }, token, signa
   const removed = new Set(overlay.members.filter((it) => it.state === "removed").map((it) => it.did));
   checkPresence(overlay, status.did);
   const others = othersIn(overlay, status.did);
-  const { online, offline } = tally(others);
+  const { online, offline, unknown } = tally(others);
+  const named = others.filter((member) => overlay.publishes_names && member.published_name !== null && !removed.has(member.did));
+  const published = new Set(named.map((member) => member.did));
   const listed = new Set(contacts.map((entry) => entry.did));
   const colleagues = others.filter((member) => member.name !== null && !removed.has(member.did) && !listed.has(member.did));
   const people = [...contacts, ...colleagues.map((member) => ({ ...member, blocked: false }))];
   const parked = status.delivery?.parked ?? 0;
 
-  show("figures", overlay.role !== "open" && figure("members-title", `of ${count(online + offline, "member", "members")} online`, number(online)),
+  show("figures", overlay.role !== "open" && figure("members-title", `of ${count(online + offline + unknown, "member", "members")} online${unknown > 0 ? `, ${number(unknown)} unknown` : ""}`, number(online)),
     figure("contacts-title", people.length === 1 ? "contact" : "contacts", number(people.length)), figure("unread-title", "unread", number(received - parked)),
-    figure("pending-title", "pending", number(outbox)), figure("parked-title", "parked", number(parked), parked > 0));
+    figure("pending-title", "pending", number(outbox)), figure("parked-title", "parked", number(parked), parked > 0),
+    status.live_activity && figure("live-title", `live/s received, ${rate(status.live_activity, "sent")} sent`, rate(status.live_activity, "received")));
+  byId("invite").hidden = overlay.role !== "open" && !mayInvite(overlay);
+  byId("invite").dataset.argument = overlay.role;
   show("own", button("Copy my DID", "to the clipboard", "copy", status.did));
   show("contact-names", allNames().map((value) => el("option", { value })));
   show("contacts", accept === "contacts" && el("p", { class: "help" }, "This node accepts messages only from contacts."),
-    contactList(people, linked, removed));
+    contactList(people, linked, removed, published));
   show("unread-title", "Unread messages", received > parked && ` (${number(received - parked)})`);
   show("pending-title", "Pending messages", outbox > 0 && ` (${number(outbox)})`);
   await Promise.all([
     section("unread", async () => {
-      /** @type {{ messages: Received[] }} */
-      const { messages } = await get(`/v1/queue?limit=${LISTED}&text=true`);
+      const limit = lengthOf("unread");
+      /** @type {{ messages: Received[] }[]} */
+      const [{ messages: first }, all] = await Promise.all([get(`/v1/queue?limit=${limit}&text=true`), ...(limit > BODIES_MAX ? [get(`/v1/queue?limit=${limit}`)] : [])]);
+      const withText = new Map(first.map((message) => [message.id, message]));
+      const messages = all?.messages.map((message) => withText.get(message.id) ?? { ...message, text: null }) ?? first;
       return [list(messages.map(unread), received > parked ? "All are being processed." : "No unread messages."),
-        messages.length > 0 && more(received - parked, messages.length, "overlane queue list")];
+        messages.length === limit && received - parked > limit && showMore("unread", `${number(received - parked - limit)} more`, command("queue list"))];
     }),
-    section("pending", async () => {
-      /** @type {{ messages: Sent[] }[]} */
-      const [{ messages }, failed] = await Promise.all([get(`/v1/outbox?limit=${LISTED}`), get(`/v1/outbox?limit=${LISTED}&failed=true`)]);
-      return [list(messages.map(pending), "No messages are waiting for delivery."), more(outbox, messages.length, "overlane outbox list"),
-        failed.messages.length > 0 && [el("h3", {}, "Not delivered in the last 7 days"), list(failed.messages.map(pending))],
-        failed.messages.length === LISTED && detail("Full list: ", code("overlane outbox list --failed"))];
-    }),
+    section("pending", () => sentLists(outbox, get)),
+    refreshLatest(get),
     section("groups", async () => {
       /** @type {{ groups: Group[] }} */
       const { groups } = await get("/v1/groups");

@@ -1,6 +1,6 @@
 // The outbox and the receive queue: depth, age, and what holds them up.
 import { code, el, empty, show, table } from "./dom.js";
-import { bytes, count, did, duration, number } from "./words.js";
+import { bytes, command, count, did, duration, number } from "./words.js";
 
 /**
  * @typedef {{ messages: number, bytes: number, max_bytes: number }} Budget
@@ -48,9 +48,9 @@ function warnings({ blocked_senders: blocked, parked, counters }) {
     blocked.length > 0 && warning("The receive queue is full for ", senders, more(blocked),
       ". The Queues view shows which application needs a consumer."),
     parked > 0 && warning(`${count(parked, "message is", "messages are")} parked after repeated failures: `,
-      code("overlane queue list --parked"), "."),
+      command("queue list --parked"), "."),
     counters.restore_gaps > 0 && warning("Messages delivered after the restored backup are missing: ",
-      code("overlane doctor"), "."),
+      command("doctor"), "."),
   ];
 }
 

@@ -1,7 +1,7 @@
 // The ring as a picture: this node on top, the others clockwise in the ring's order, each as far round as
 // it is, but never so near to the next that the two could not be told apart.
 import { code, el, empty, show, svg, table } from "./dom.js";
-import { count, did, nameOf, short } from "./words.js";
+import { command, count, did, nameOf, short } from "./words.js";
 
 // Half the picture's width and height, with room for names beside the ring.
 const WIDE = 235;
@@ -108,7 +108,7 @@ export function showRing(status) {
   if (nodes.length === 0) {
     show("ring", picture(status.did, []));
     show("ring-caption", "This node is alone in its ring.", leaves);
-    show("ring-nodes", !leaves && empty("Run ", code("overlane invite"), " on another node, then ", code("overlane join TICKET"), " here."));
+    show("ring-nodes", !leaves && empty("Run ", code("overlane invite"), " on another node, then ", command("join TICKET"), " here."));
     return;
   }
   show("ring", picture(status.did, nodes),

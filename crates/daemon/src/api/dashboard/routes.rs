@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use overlane_core::ring::Ticket;
+use overlane_link::http::NodeUrl;
 use overlane_runtime::contacts::named_ticket;
 use overlane_runtime::delivery::DeliveryError;
 use overlane_runtime::membership::InviteOptions;
@@ -15,6 +16,7 @@ use utoipa::ToSchema;
 use zeroize::Zeroizing;
 
 use super::DASHBOARD_PATH;
+use crate::api::checks::words::shell_word;
 use crate::api::error::{ApiError, Refused};
 use crate::api::extract::{Answer, JsonRequest};
 use crate::api::gate::Gate;
@@ -32,11 +34,23 @@ pub struct DashboardReport {
     pub url: String,
 }
 
+/// The newcomer.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(in crate::api) struct NodeTicketRequest {
+    /// In a private overlay, the name that it gets. An open network does not learn who uses a ticket.
+    name: Option<String>,
+}
+
 /// An invitation to this node's network.
 #[derive(Serialize, ToSchema)]
 pub(in crate::api) struct NodeTicketReport {
-    /// For `overlane join` or `overlane contact add`.
+    /// The ticket.
     ticket: String,
+    /// What the newcomer runs. It creates a home if there is none.
+    command: String,
+    /// Whether the ticket has only loopback addresses, and so works only on this machine.
+    only_here: bool,
 }
 
 pub(in crate::api) fn page_url(api: &str, gate: &Gate) -> Zeroizing<String> {
@@ -115,27 +129,39 @@ pub(in crate::api) async fn record_history(daemon: Arc<Daemon>) {
 /// Creates a ticket with which another node joins this one's network.
 ///
 /// In a private overlay it is an invitation with the default lifetime and number of uses.
-#[utoipa::path(post, path = "/v1/invite", operation_id = "invite_node", request_body = Nothing,
+#[utoipa::path(post, path = "/v1/invite", operation_id = "invite_node", request_body = NodeTicketRequest,
     responses((status = 200, description = "the ticket", body = NodeTicketReport), Refused))]
 pub(in crate::api) async fn invite(
     State(daemon): Shared,
-    asked: JsonRequest<Nothing>,
+    asked: JsonRequest<NodeTicketRequest>,
 ) -> Answer<NodeTicketReport> {
-    let Json(Object(Nothing {})) = asked?;
-    if daemon.node.members().membership().is_some() {
-        let invitation = daemon.node.invite(InviteOptions::default()).await?;
-        let ticket = invitation.to_string();
-        return Ok(Json(NodeTicketReport { ticket }));
-    }
-    let (network, did, urls) = (
-        daemon.node.inspect().network(),
-        daemon.node.did(),
-        daemon.node.inspect().urls(),
-    );
-    if urls.is_empty() {
+    let Json(Object(NodeTicketRequest { name })) = asked?;
+    let node = &daemon.node;
+    let urls = node.inspect().urls();
+    let only_here = urls
+        .iter()
+        .all(|url| NodeUrl::parse(url).is_ok_and(|url| url.is_local()));
+    let (start, ticket) = if node.members().membership().is_some() {
+        let mut options = InviteOptions::default();
+        options.name = name;
+        ("start", node.invite(options).await?.to_string())
+    } else if urls.is_empty() {
         return Err(ApiError::NoUrl);
-    }
-    let contacts = daemon.node.contacts().list();
-    let ticket = named_ticket(Ticket { network, did, urls }, contacts.own_name()).to_string();
-    Ok(Json(NodeTicketReport { ticket }))
+    } else {
+        let ticket = Ticket {
+            network: node.inspect().network(),
+            did: node.did(),
+            urls,
+        };
+        let contacts = node.contacts().list();
+        (
+            "start --open",
+            named_ticket(ticket, contacts.own_name()).to_string(),
+        )
+    };
+    Ok(Json(NodeTicketReport {
+        command: format!("overlane {start} {}", shell_word(&ticket)),
+        ticket,
+        only_here,
+    }))
 }

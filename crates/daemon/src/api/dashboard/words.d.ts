@@ -14,3 +14,5 @@ export function isOwn(did: string): boolean;
 export function nameOf(did: string): string | undefined;
 export function label(did: string): string;
 export function short(did: string): string;
+export function withNames(text: string): string;
+export function command(words: string): HTMLElement;

@@ -1,5 +1,5 @@
 // Numbers and names in words.
-import { el } from "./dom.js";
+import { code, el } from "./dom.js";
 
 const plain = new Intl.NumberFormat("en");
 
@@ -31,6 +31,17 @@ export const label = (text) => (isOwn(text) ? "this node" : names.get(text) ?? s
 // A contact's name, a published name, or the first digits of a DID. The tooltip has the whole DID.
 export const did = (text) => (names.has(text) || isOwn(text) ? el("bdi", { class: "name", title: text }, label(text))
   : el("code", { class: "did", title: text }, short(text)));
+
+// A sentence from the node, with a name for each DID that has one.
+export const withNames = (text) => text.replace(/\b[0-9a-f]{40}\b/g, (it) => (isOwn(it) ? "this node" : names.get(it) ?? it));
+
+// How a terminal selects this node. The tab keeps it, for advice about a node that has stopped.
+const PROGRAM = "overlane-command";
+
+export const setProgram = (text) => sessionStorage.setItem(PROGRAM, text);
+
+// A command for this node, which can be pasted.
+export const command = (words) => code(`${sessionStorage.getItem(PROGRAM) ?? "overlane"} ${words}`);
 
 export const short = (text) => text.slice(0, 8);
 

@@ -31,9 +31,9 @@ use super::state::Daemon;
 pub use activity::{ConsumerReport, ConsumersReport, JobReport};
 pub use backlog::{BacklogEntry, BacklogPage};
 pub use input::parse_duration;
-pub use types::{ExcerptReport, 
-    BatchAccepted, ConsumerOpened, MessageList, MessageStatus, OutboxList, OutboxTally,
-    PendingMessage, ReceivedMessage, RecipientStatus, ReplyMessage, Settled,
+pub use types::{
+    BatchAccepted, ConsumerOpened, ExcerptReport, MessageList, MessageStatus, OutboxList,
+    OutboxTally, PendingMessage, ReceivedMessage, RecipientStatus, ReplyMessage, Settled,
 };
 
 pub(super) fn routes() -> OpenApiRouter<Arc<Daemon>> {

@@ -123,31 +123,42 @@ pub(super) async fn list_outbox(
     let messages = if params.text == Some(true) {
         daemon.with_excerpts(listed).await?
     } else {
-        listed.into_iter().map(|status| daemon.message_status(status)).collect()
+        listed
+            .into_iter()
+            .map(|status| daemon.message_status(status))
+            .collect()
     };
     Ok(Json(OutboxList { messages }))
 }
 
 impl Daemon {
-    async fn with_excerpts(&self, statuses: Vec<SendStatus>) -> Result<Vec<MessageStatus>, DeliveryError> {
+    async fn with_excerpts(
+        &self,
+        statuses: Vec<SendStatus>,
+    ) -> Result<Vec<MessageStatus>, DeliveryError> {
         let ids = statuses.iter().map(|status| status.id).collect();
         let excerpts = self.node.outbox().excerpts(ids).await?;
-        let messages = statuses.into_iter().zip(excerpts).map(|(status, excerpt)| MessageStatus {
-            excerpt: excerpt.map(|excerpt| ExcerptReport {
-                accepted_ms: excerpt.accepted_ms,
-                bytes: excerpt.bytes,
-                file_name: excerpt.file_name,
-                text: excerpt.text,
-            }),
-            ..self.message_status(status)
-        });
+        let messages = statuses
+            .into_iter()
+            .zip(excerpts)
+            .map(|(status, excerpt)| MessageStatus {
+                excerpt: excerpt.map(|excerpt| ExcerptReport {
+                    accepted_ms: excerpt.accepted_ms,
+                    bytes: excerpt.bytes,
+                    file_name: excerpt.file_name,
+                    text: excerpt.text,
+                }),
+                ..self.message_status(status)
+            });
         Ok(messages.collect())
     }
 
     /// The messages that were not delivered; none if the store has failed.
     pub(in crate::api) async fn failed_messages(&self, limit: usize) -> Vec<MessageStatus> {
         let failed = self.node.outbox().failed(None, None, limit).await;
-        self.with_excerpts(failed.unwrap_or_default()).await.unwrap_or_default()
+        self.with_excerpts(failed.unwrap_or_default())
+            .await
+            .unwrap_or_default()
     }
 }
 

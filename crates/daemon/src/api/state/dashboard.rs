@@ -11,5 +11,5 @@ pub(in crate::api) struct Dashboard {
     /// The page's address with its token, once a listener is open.
     pub(in crate::api) url: OnceCell<Zeroizing<String>>,
     pub(in crate::api) live: LiveSamples,
-pub(in crate::api) history: QueueHistory,
+    pub(in crate::api) history: QueueHistory,
 }

@@ -33,13 +33,21 @@ pub(in crate::api) struct LiveSamples(Mutex<VecDeque<(Instant, LiveCounts)>>);
 
 impl Default for LiveSamples {
     fn default() -> Self {
-        Self(Mutex::new(VecDeque::from([(Instant::now(), LiveCounts::default())])))
+        Self(Mutex::new(VecDeque::from([(
+            Instant::now(),
+            LiveCounts::default(),
+        )])))
     }
 }
 
 fn growth(before: &[(&str, u64)], now: &[(&str, u64)]) -> BTreeMap<String, u64> {
-    let pairs = before.iter().zip(now).filter(|((_, before), (_, now))| now > before);
-    pairs.map(|((_, before), (name, now))| ((*name).to_owned(), now - before)).collect()
+    let pairs = before
+        .iter()
+        .zip(now)
+        .filter(|((_, before), (_, now))| now > before);
+    pairs
+        .map(|((_, before), (name, now))| ((*name).to_owned(), now - before))
+        .collect()
 }
 
 impl LiveSamples {
@@ -54,7 +62,11 @@ impl LiveSamples {
 
     /// `None` if the node has neither a listener nor recent messages.
     pub(in crate::api) fn report(&self, node: &Node) -> Option<LiveActivityReport> {
-        let (since, before) = *self.0.lock().unwrap_or_else(PoisonError::into_inner).front()?;
+        let (since, before) = *self
+            .0
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .front()?;
         let live = node.live("");
         let now = live.counts();
         let listeners = BTreeMap::from_iter(live.listeners());
@@ -63,7 +75,9 @@ impl LiveSamples {
             span_ms: u64::try_from(since.elapsed().as_millis()).unwrap_or(u64::MAX),
             outgoing: growth(&before.outgoing(), &now.outgoing()),
             incoming: growth(&before.incoming(), &now.incoming()),
-            unheard: live.unheard().filter(|namespace| is_recent && !listeners.contains_key(namespace)),
+            unheard: live
+                .unheard()
+                .filter(|namespace| is_recent && !listeners.contains_key(namespace)),
             listeners,
         };
         (now != before || !report.listeners.is_empty()).then_some(report)

@@ -171,7 +171,8 @@ fn the_page_leads_from_every_code_to_its_remedy() {
 /// Why a suggested command cannot be pasted, once a value stands for each word in capitals or braces.
 fn objection(program: &Command, arguments: &str) -> Option<String> {
     let value = |word: &str| {
-        let is_placeholder = word.contains('{') || word.starts_with(|letter: char| letter.is_ascii_uppercase());
+        let is_placeholder =
+            word.contains('{') || word.starts_with(|letter: char| letter.is_ascii_uppercase());
         match word.split_once('=') {
             Some((flag, _)) if is_placeholder && flag.starts_with("--") => format!("{flag}=1"),
             // A further flag may be appended to a flag.
@@ -180,11 +181,17 @@ fn objection(program: &Command, arguments: &str) -> Option<String> {
             _ => word.trim_matches('\'').to_owned(),
         }
     };
-    let words = arguments.split_whitespace().filter(|word| *word != "\\").map(value);
+    let words = arguments
+        .split_whitespace()
+        .filter(|word| *word != "\\")
+        .map(value);
     let line = std::iter::once("overlane".to_owned()).chain(words);
     let error = program.clone().try_get_matches_from(line).err()?;
     // The stand-in is no valid address or ticket.
-    let is_harmless = matches!(error.kind(), ErrorKind::ValueValidation | ErrorKind::DisplayHelp);
+    let is_harmless = matches!(
+        error.kind(),
+        ErrorKind::ValueValidation | ErrorKind::DisplayHelp
+    );
     (!is_harmless).then(|| format!("{arguments}: {:?}", error.kind()))
 }
 
@@ -195,24 +202,42 @@ fn objections(program: &Command, text: &str) -> (Vec<String>, usize) {
     let mut objections = Vec::new();
     // A command is in backticks, or is a whole string.
     for (start, end) in [("`{overlane} ", '`'), ("\"{overlane} ", '"'), ("`{} ", '`')] {
-        commands.extend(text.split(start).skip(1).filter_map(|rest| rest.split(end).next()));
+        commands.extend(
+            text.split(start)
+                .skip(1)
+                .filter_map(|rest| rest.split(end).next()),
+        );
     }
-    let strings = text.split("\"{} ").skip(1).filter_map(|rest| rest.split_once('"'));
-    commands.extend(strings.filter(|(_, rest)| rest.starts_with(", overlane)")).map(|(command, _)| command));
+    let strings = text
+        .split("\"{} ")
+        .skip(1)
+        .filter_map(|rest| rest.split_once('"'));
+    commands.extend(
+        strings
+            .filter(|(_, rest)| rest.starts_with(", overlane)"))
+            .map(|(command, _)| command),
+    );
     for quoted in text.split('`').skip(1).step_by(2) {
         // A command for another machine cannot name its home.
         if let Some(remote) = quoted.strip_prefix("overlane ") {
-            objections.extend(unknown_word(program, remote).map(|word| format!("{quoted}: {word}")));
+            objections
+                .extend(unknown_word(program, remote).map(|word| format!("{quoted}: {word}")));
         }
         let first = quoted.split(' ').next().unwrap_or_default();
-        let has_operand = quoted.split(' ').any(|word| word.starts_with(|letter: char| letter.is_ascii_uppercase() || letter == '{'));
+        let has_operand = quoted.split(' ').any(|word| {
+            word.starts_with(|letter: char| letter.is_ascii_uppercase() || letter == '{')
+        });
         if program.find_subcommand(first).is_some() && has_operand {
             objections.push(format!("{quoted}: lacks the program and the home"));
         }
     }
     // These continue a command that is built elsewhere.
     commands.retain(|command| !command.starts_with(['-', '{']));
-    objections.extend(commands.iter().filter_map(|command| objection(program, command)));
+    objections.extend(
+        commands
+            .iter()
+            .filter_map(|command| objection(program, command)),
+    );
     (objections, commands.len())
 }
 
@@ -226,15 +251,22 @@ fn every_suggested_command_can_be_pasted() {
             let source = std::fs::read_to_string(file.unwrap().path()).unwrap();
             if folder == "dashboard" {
                 // The page builds each command for its own node with this function.
-                let calls = source.split(" command(").skip(1).filter_map(|rest| rest.strip_prefix(['"', '`'])?.split(['"', '`']).next());
+                let calls = source
+                    .split(" command(")
+                    .skip(1)
+                    .filter_map(|rest| rest.strip_prefix(['"', '`'])?.split(['"', '`']).next());
                 texts.extend(calls.map(|arguments| format!("`{COMMAND} {arguments}`")));
             } else {
                 let product = source.split("#[cfg(test)]").next().unwrap().lines();
-                texts.push(Vec::from_iter(product.filter(|line| !line.trim_start().starts_with("//"))).join(" "));
+                texts.push(
+                    Vec::from_iter(product.filter(|line| !line.trim_start().starts_with("//")))
+                        .join(" "),
+                );
             }
         }
     }
-    let (objections, counts): (Vec<_>, Vec<_>) = texts.iter().map(|text| objections(&program, text)).unzip();
+    let (objections, counts): (Vec<_>, Vec<_>) =
+        texts.iter().map(|text| objections(&program, text)).unzip();
     assert_eq!(objections.concat(), [""; 0]);
     assert!(counts.iter().sum::<usize>() > 200, "{counts:?}");
 }
@@ -242,7 +274,13 @@ fn every_suggested_command_can_be_pasted() {
 #[test]
 fn a_command_that_cannot_be_pasted_is_found() {
     let program = program();
-    for text in ["`{overlane} watch`", "`{overlane} outbox retry --to`", "`{overlane} member remove`", "then `queue retry ID`", "format!(\"{} watch\", overlane)"] {
+    for text in [
+        "`{overlane} watch`",
+        "`{overlane} outbox retry --to`",
+        "`{overlane} member remove`",
+        "then `queue retry ID`",
+        "format!(\"{} watch\", overlane)",
+    ] {
         assert_eq!(objections(&program, text).0.len(), 1, "{text}");
     }
 }
