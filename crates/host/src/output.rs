@@ -40,6 +40,8 @@ pub enum LinkCommand {
     Send(LinkId, Class, Vec<u8>),
     /// Return the credit of one received frame.
     Credit(LinkId, Class),
+    /// Answer with `handle_lane_room` once the transport has accepted the frames that are in the lane now.
+    AwaitDrain(LinkId, Class),
     /// Close a link gracefully.
     Close(LinkId),
     /// Abort a link after the protocol violation with this code.
@@ -118,6 +120,7 @@ fn route(effect: Effect) -> Output {
     match effect {
         Effect::Send { link, class, frame } => to_link(LinkCommand::Send(link, class, frame)),
         Effect::Taken { link, class } => to_link(LinkCommand::Credit(link, class)),
+        Effect::AwaitDrain { link, class } => to_link(LinkCommand::AwaitDrain(link, class)),
         Effect::Close { link } => to_link(LinkCommand::Close(link)),
         Effect::Cut { link, code } => to_link(LinkCommand::Cut(link, code)),
         Effect::Connect { peer } => to_link(LinkCommand::Connect(peer)),

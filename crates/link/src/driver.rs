@@ -151,6 +151,11 @@ impl Link {
         sent
     }
 
+    pub(super) fn await_drain(&self, class: Class) {
+        self.session().await_drain(class);
+        self.wake.notify_one();
+    }
+
     pub(super) fn taken(&self, class: Class, frames: usize) {
         let now_ms = self.now_ms();
         let mut session = self.session();

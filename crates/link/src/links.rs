@@ -240,6 +240,11 @@ impl LinkHandle {
         sent.map_err(|error| LinkError::Lane { link, error })
     }
 
+    /// Asks for a [`LinkEvent::Room`] once the transport has accepted the frames that are in the lane now.
+    pub fn await_drain(&self, class: Class) {
+        self.0.await_drain(class);
+    }
+
     /// As [`Links::taken`].
     pub fn taken(&self, class: Class, frames: usize) {
         self.0.taken(class, frames);

@@ -65,6 +65,13 @@ pub enum Effect {
         /// The lane.
         class: Class,
     },
+    /// Answer with `handle_lane_room` once the transport has accepted the frames that are in the lane now.
+    AwaitDrain {
+        /// The link.
+        link: LinkId,
+        /// The lane.
+        class: Class,
+    },
     /// Close the link, for example because no connection slot is free.
     Close {
         /// The link.

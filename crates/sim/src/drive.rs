@@ -88,6 +88,14 @@ impl World<'_> {
                     self.taken(node, link, class);
                 }
             }
+            LinkCommand::AwaitDrain(link, class) => {
+                let running = self.running(node);
+                let at = running.and_then(|running| running.links.get(&link).copied());
+                if let Some(end) = at.and_then(|at| self.end(at)) {
+                    end.session.await_drain(class);
+                }
+                self.dirty_ends.extend(at);
+            }
             LinkCommand::Close(link) => self.end_link(node, link),
             LinkCommand::Cut(link, code) => {
                 *self.counts.cut.entry(code).or_default() += 1;

@@ -29,6 +29,16 @@ pub(super) struct Channel {
     pub(super) fin_ack_owed: bool,
     pub(super) fin_ack_sent: bool,
     in_flight: VecDeque<Kind>,
+    pub(super) drain: Option<Drain>,
+}
+
+/// A wait for the transport to accept the frames that a lane held at one time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Drain {
+    /// They are handed out once the lane has sent this many frames in all.
+    Queued(u64),
+    /// They are among the first this many messages in flight.
+    InFlight(usize),
 }
 
 /// The state of this side's FIN.
@@ -70,7 +80,19 @@ impl Channel {
 
     /// Records that the send buffer accepted the oldest message. Returns `false` if there is none.
     pub(super) fn accepted(&mut self) -> bool {
+        if let Some(Drain::InFlight(left)) = &mut self.drain {
+            *left = left.saturating_sub(1);
+        }
         self.in_flight.pop_front().is_some()
+    }
+
+    /// Whether the awaited frames have been accepted, after `sent` frames in all. It is true once for each wait.
+    pub(super) fn poll_drained(&mut self, sent: u64) -> bool {
+        if matches!(self.drain, Some(Drain::Queued(awaited)) if awaited <= sent) {
+            self.drain = Some(Drain::InFlight(self.in_flight.len()));
+        }
+        let drained = self.drain.take_if(|drain| *drain == Drain::InFlight(0));
+        drained.is_some()
     }
 
     /// The number of messages of one kind that the send buffer has not yet accepted.

@@ -16,7 +16,7 @@ use super::bounds::{
     LINK_WINDOW_DEFAULT_BYTES, MISSED_WAITS_MS, WINDOW_SCALE_MAX, WINDOW_SCALE_STEP_MS,
     WINDOW_SCALE_WIDE_STEP_MS,
 };
-use super::channel::{Channel, Fin, Kind};
+use super::channel::{Channel, Drain, Fin, Kind};
 use super::control::{Hello, QuotaHint, Windows};
 use super::credit::{Incoming, Outgoing};
 use super::delegations::{DelegationCache, SentDelegations};
@@ -99,7 +99,8 @@ pub enum SessionEvent {
         /// One or more whole frames, including their markers.
         frames: Vec<Bytes>,
     },
-    /// A lane that refused a frame ([`SendError::LaneFull`]) has room again.
+    /// A lane that refused a frame ([`SendError::LaneFull`]) has room again, or has drained as
+    /// [`Session::await_drain`] asked.
     Room {
         /// The lane.
         class: Class,
@@ -307,6 +308,13 @@ impl Session {
         pushed
     }
 
+    /// Asks for a [`SessionEvent::Room`] once the transport has accepted the frames that are in the lane now.
+    pub fn await_drain(&mut self, class: Class) {
+        let queued = self.outbound.queued(class) as u64;
+        let awaited = self.outgoing.payloads(class).saturating_add(queued);
+        self.channels.of_mut(class).drain = Some(Drain::Queued(awaited));
+    }
+
     /// Sets how many bytes this link may queue beyond its lanes' reserves, so that a node can bound
     /// all its links together.
     pub fn spare(&mut self, bytes: usize) {
@@ -356,6 +364,11 @@ impl Session {
             .flatten()
         {
             return Some(SessionEvent::Room { class });
+        }
+        for (class, channel) in self.channels.each_mut() {
+            if channel.poll_drained(self.outgoing.payloads(class)) {
+                return Some(SessionEvent::Room { class });
+            }
         }
         if self.was_opened() {
             for turn in 0..Class::ALL.len() {

@@ -399,7 +399,7 @@ fn silent_behind_a_relay() -> (Pair, RequestId) {
     pair.a
         .input(Input::Linked("09".repeat(20).parse().unwrap()));
     pair.rate = Some(0);
-    let call = call_to(&mut pair.a, B, "job", 600_000);
+    let call = call_to(&mut pair.a, B, "job", 60_000);
     pair.run(20);
     assert!(!pair.a.responses.contains_key(&call));
     (pair, call)
@@ -416,15 +416,16 @@ fn a_request_waits_for_a_busy_destination_behind_a_relay() {
 }
 
 #[test]
-fn a_relayed_request_fails_at_the_relays_report_or_after_a_long_silence() {
-    for is_reported in [true, false] {
-        let (mut pair, call) = silent_behind_a_relay();
-        if is_reported {
-            pair.a.input(Input::Unreachable(B));
-        }
-        pair.run(if is_reported { 1 } else { 11 });
-        assert_eq!(result(&mut pair.a, call), Err("request/offline"));
-    }
+fn a_relayed_destination_is_offline_only_if_the_relay_says_so() {
+    let (mut pair, call) = silent_behind_a_relay();
+    pair.a.input(Input::Unreachable(B));
+    pair.run(1);
+    assert_eq!(result(&mut pair.a, call), Err("request/offline"));
+
+    let (mut pair, call) = silent_behind_a_relay();
+    pair.run(41);
+    let problem = "delivery/no_answer";
+    assert_eq!(error_of(&mut pair, call), RequestError::Undelivered { problem });
 }
 
 #[test]
@@ -470,7 +471,7 @@ fn a_request_behind_an_upload_names_that_cause() {
         let error = error_of(&mut pair, call);
         assert_eq!(error, RequestError::Undelivered { problem });
         assert_eq!(error.code(), "request/timed_out");
-        assert_eq!(error.to_string().contains("app add"), rate > 0);
+        assert_eq!(error.to_string().contains("applications"), rate > 0);
     }
 }
 

@@ -28,26 +28,26 @@ pub(super) struct Waiting {
 impl Peer {
     /// The lane to `to`, if it can take link frames.
     pub(crate) fn fast_lane(&self, to: Did, class: Class) -> Option<LaneKey> {
-        self.with_room((self.links.fast_to(to)?, class))
-    }
-
-    /// `lane`, if it has room for another link frame.
-    pub(crate) fn with_room(&self, lane: LaneKey) -> Option<LaneKey> {
+        let lane = (self.links.fast_to(to)?, class);
         let waiting = self.outbound.link_frames.get(&lane);
         let has_room = waiting.is_none_or(|it| it.frames.len() < LINK_FRAMES_MAX);
         has_room.then_some(lane)
     }
 
+    pub(crate) fn send_link_frame(&mut self, lane: LaneKey, frame: LinkFrame<'_>, now: Now) {
+        self.queue_link_frame(lane, frame.to_frame(), None, now);
+    }
+
     /// Queues a frame. If it completes a `block`, [`BlockEvent::Sent`] follows.
-    pub(crate) fn send_link_frame(
+    pub(super) fn queue_link_frame(
         &mut self,
         lane: LaneKey,
-        frame: LinkFrame<'_>,
+        frame: Vec<u8>,
         block: Option<SendId>,
         now: Now,
     ) {
         let waiting = self.outbound.link_frames.entry(lane).or_default();
-        waiting.frames.push_back((frame.to_frame(), block));
+        waiting.frames.push_back((frame, block));
         self.pump_out_lane(lane, now);
     }
 

@@ -8,6 +8,7 @@
 //! A chunked message stays at the head of its lane until its last chunk is queued. That chunk waits
 //! for the stream's pacing, because the destination charges the message when it is complete.
 
+mod bulk;
 mod cancel;
 mod demand;
 mod link_frames;
@@ -90,6 +91,7 @@ pub(crate) struct Outbound {
     swept: usize,
     lanes: OrderedMap<LaneKey, VecDeque<LaneEntry>>,
     link_frames: OrderedMap<LaneKey, link_frames::Waiting>,
+    bulk: bulk::Bulk,
     /// Lanes whose first frame is with the driver.
     with_driver: OrderedSet<LaneKey>,
     /// Lanes that reported being full.
@@ -257,7 +259,7 @@ impl Outbound {
 
     /// Whether no send and no link frame waits.
     pub(crate) fn is_empty(&self) -> bool {
-        self.pending() == 0 && self.live.0.places() == 0 && self.link_frames.is_empty()
+        self.pending() == 0 && self.live.0.places() == 0 && self.link_frames.is_empty() && self.bulk.is_empty()
     }
 
     /// Whether a send is signed without being routed.

@@ -177,10 +177,13 @@ impl Peer {
         }
     }
 
-    /// A lane that was full has room again.
+    /// A lane that was full has room again, or has drained as [`Effect::AwaitDrain`] asked.
     pub fn handle_lane_room(&mut self, link: LinkId, class: Class, now: Now) {
         self.outbound.room((link, class));
         self.pump_out_lane((link, class), now);
+        if class == Class::Application {
+            self.bulk_drained(link, now);
+        }
     }
 
     /// `link` is moving a backlog, which requests, answers and chunks may be waiting behind. Their
@@ -308,6 +311,7 @@ impl Peer {
         }
         let lanes = Class::ALL.map(|class| self.outbound.drain_lane((link, class)));
         self.place_all_elsewhere(link, lanes.into_iter().flatten().collect(), now);
+        self.abandon_bulk(link, now);
         if self.route_own(peer, (None, None)).is_none() {
             // A message that can be held is still signed when its turn comes.
             let stays = |id| self.services.mail.is_to_be_held(id);
@@ -642,6 +646,7 @@ impl Peer {
 
     pub(crate) fn sent(&mut self, id: SendId, result: Result<Receipt, SendError>) {
         self.outbound.sign_only.remove(&id);
+        self.bulk_placed(id);
         if is_live_send(id) || self.ring.send_done(id, &result) {
             return;
         }

@@ -3,9 +3,9 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+use overlane_core::Did;
 use overlane_core::transaction::Message;
 use overlane_core::wire::link_frame::{LINK_FRAME_DATA_MAX_BYTES, LinkFrame};
-use overlane_core::{Class, Did};
 use overlane_policy::membership::Gate;
 
 use super::context::{Context, Service};
@@ -42,15 +42,20 @@ impl Peer {
 
     /// A quota counts only transactions, so a peer that has set one gets no blocks this way.
     fn send_in_link_frame(&mut self, to: Did, block: Block<'_>, now: Now) -> Option<SendId> {
-        let lane = self.with_room((self.links.fast_for_blocks(to)?, Class::Application));
-        let lane = lane.filter(|_| self.has_no_direct_quota(to))?;
+        let link = self.links.fast_for_blocks(to)?;
+        if !self.has_no_direct_quota(to) {
+            return None;
+        }
         let body = Some(block.to_body()).filter(|it| it.len() <= LINK_FRAME_DATA_MAX_BYTES)?;
         let (id, _) = self.next_own_send();
-        self.send_link_frame(lane, LinkFrame::Block(&body), Some(id), now);
+        self.send_bulk_frame(link, id, LinkFrame::Block(&body).to_frame(), now);
         Some(id)
     }
 
     pub(crate) fn report_block(&mut self, event: BlockEvent) {
+        if let BlockEvent::Sent(id) = event {
+            self.bulk_placed(id);
+        }
         if let Some(events) = &mut self.services.blocks.events {
             events.push_back(event);
         }
@@ -76,6 +81,8 @@ pub(super) struct BlockService {
 }
 
 impl Service for BlockService {
+    const IS_BULK: bool = true;
+
     fn of(services: &Services) -> &Self {
         &services.blocks
     }

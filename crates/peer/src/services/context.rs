@@ -33,6 +33,7 @@ use crate::{Counters, Effect, Event, Now, Outgoing, Peer, SendId};
 /// The hooks mean the same as those of [`Subsystem`], but reach the peer only through a [`Context`].
 pub(crate) trait Service: Debug + Sized + 'static {
     const STAGE: Stage = Stage::Opened;
+    const IS_BULK: bool = false;
 
     /// Selects this service's state.
     fn of(services: &Services) -> &Self;
@@ -265,6 +266,10 @@ struct Attached<S>(PhantomData<fn() -> S>);
 impl<S: Service> Subsystem for Attached<S> {
     fn stage(&self) -> Stage {
         S::STAGE
+    }
+
+    fn is_bulk(&self) -> bool {
+        S::IS_BULK
     }
 
     fn claims(&self, peer: &Peer, message: &Message<'_>) -> bool {

@@ -107,6 +107,11 @@ pub(crate) trait Subsystem: Debug + Sync {
         Stage::Opened
     }
 
+    /// Whether other messages may overtake its large ones.
+    fn is_bulk(&self) -> bool {
+        false
+    }
+
     /// Whether it handles this message.
     fn claims(&self, peer: &Peer, message: &Message<'_>) -> bool;
 
@@ -222,7 +227,11 @@ impl Peer {
         if !self.outbound.begin(id, to, outgoing.data_bytes()) {
             return self.sent(id, Err(SendError::TooManyPending));
         }
-        self.begin_send(id, outgoing, now);
+        if owner.is_bulk() {
+            self.begin_bulk_send(id, outgoing, now);
+        } else {
+            self.begin_send(id, outgoing, now);
+        }
     }
 
     /// Routes the result of send `id` to `owner`.

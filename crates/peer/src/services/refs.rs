@@ -247,6 +247,8 @@ fn send_message(cx: &mut Context<'_, ReferenceService>, to: Did, data: Data) {
 }
 
 impl Service for ReferenceService {
+    const IS_BULK: bool = true;
+
     fn of(services: &Services) -> &Self {
         &services.references
     }

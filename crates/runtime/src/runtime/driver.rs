@@ -703,6 +703,11 @@ impl Driver {
                     .handle_lane(link, class, answer, self.clock.now());
             }
             LinkCommand::Credit(link, class) => self.defer_credit(link, class),
+            LinkCommand::AwaitDrain(link, class) => {
+                if let Some(handle) = self.handles.get(&link) {
+                    handle.await_drain(class);
+                }
+            }
             LinkCommand::Close(link) => {
                 let links = self.links.clone();
                 tokio::spawn(async move { links.close(link).await });

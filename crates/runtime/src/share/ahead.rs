@@ -1,6 +1,6 @@
 //! How many parts a fetch requests ahead.
 //!
-//! Too few leave the path idle. Too many wait in the owner's lane, in front of its other messages.
+//! Too few leave the path idle. Too many take the owner's memory, or wait at a relay in front of messages.
 //! So a fetch requests as many as have recently arrived in [`ROUND_TRIPS`] and [`STORE_ALLOWANCE`].
 
 use std::collections::VecDeque;
@@ -20,7 +20,8 @@ const RANGES_AHEAD: usize = 4;
 const PARTS_AHEAD_MAX: usize = RANGES_AHEAD * RANGE_PARTS_MAX as usize;
 
 /// The round trip through relays is unknown, so a fetch requests what has arrived in this time, and one part more.
-const RELAYED_HORIZON: Duration = Duration::from_secs(5);
+/// If this node's own line is the slowest, messages to it wait that long at the relay.
+const RELAYED_HORIZON: Duration = Duration::from_millis(1_500);
 
 /// One part travels while the next is requested.
 const SINGLE_PARTS_MIN: usize = 2;
@@ -64,8 +65,9 @@ mod tests {
     fn a_relayed_fetch_queues_only_seconds_of_a_slow_line() {
         for (part_ms, wanted) in [
             (30_000, 2),
-            (2_000, 4),
-            (550, PARTS_AHEAD),
+            (2_000, 2),
+            (550, 4),
+            (200, PARTS_AHEAD),
             (10, PARTS_AHEAD),
         ] {
             let (mut ahead, mut now) = (Ahead::default(), Instant::now());

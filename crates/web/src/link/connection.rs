@@ -75,6 +75,11 @@ impl Link {
         }
     }
 
+    pub(super) fn await_drain(&self, class: Class) {
+        self.0.session.borrow_mut().await_drain(class);
+        self.0.task.wake();
+    }
+
     /// Returns the credit of the lane's oldest frame.
     pub(super) fn taken(&self, class: Class) {
         let mut session = self.0.session.borrow_mut();

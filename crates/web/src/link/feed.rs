@@ -115,6 +115,11 @@ impl Links {
                 host.peer_mut()
                     .handle_lane(link, class, answer.unwrap_or(LaneAnswer::Gone), now);
             }
+            LinkCommand::AwaitDrain(link, class) => {
+                if let Some(link) = self.link(link) {
+                    link.await_drain(class);
+                }
+            }
             LinkCommand::Credit(link, class) => {
                 if let Some(link) = self.link(link) {
                     link.taken(class);

@@ -74,6 +74,10 @@ impl Mesh {
                     lane.untaken = lane.untaken.checked_sub(1).expect("taken once a frame");
                 }
             }
+            LinkCommand::AwaitDrain(link, class) => {
+                let now = self.now(index);
+                self.nodes[index].host.handle_lane_room(link, class, now);
+            }
             LinkCommand::Close(link) if self.may_close => self.close(index, link),
             LinkCommand::Close(link) => panic!("no slot for {link}"),
             LinkCommand::Cut(link, _) => self.cut(link),

@@ -94,6 +94,7 @@ pub(crate) fn drain(peer: &mut Peer, answer: LaneAnswer, now: Now) -> Done {
             }
             Effect::Write(batch) => peer.handle_batch_done(batch.id, Ok(()), now),
             Effect::Taken { .. } => done.credits += 1,
+            Effect::AwaitDrain { link, class } => peer.handle_lane_room(link, class, now),
             Effect::Cut { .. } => done.cut = true,
             _ => {}
         }
@@ -173,6 +174,53 @@ fn link_frames_share_their_link_fairly() {
     from.handle_link_down(LINK, "closed", NOW);
     assert!(matches!(from.poll_block(), Some(BlockEvent::Sent(it)) if it == id));
     assert!(sent(&mut from).is_empty() && from.is_settled());
+}
+
+/// Places the frames that a peer offers, on a link whose transport accepts none of them yet.
+fn sent_undrained(peer: &mut Peer, now: Now) -> Vec<usize> {
+    let mut sizes = Vec::new();
+    while let Some(effect) = peer.poll_effect() {
+        match effect {
+            Effect::Send { link, class, frame } => {
+                sizes.push(frame.len());
+                peer.handle_lane(link, class, LaneAnswer::Placed, now);
+            }
+            Effect::Write(batch) => peer.handle_batch_done(batch.id, Ok(()), now),
+            _ => {}
+        }
+    }
+    sizes
+}
+
+#[test]
+fn law_a_message_overtakes_the_blocks_that_a_slow_link_has_not_taken() {
+    for has_link_frames in [true, false] {
+        let (mut from, to) = pair(has_link_frames, Quota::UNLIMITED);
+        for _ in 0..24 {
+            from.send_block(to.did(), block(&[0; 40_000]), NOW).unwrap();
+        }
+        assert_eq!(sent_undrained(&mut from, NOW).len(), 2);
+        let message = Message::Application {
+            namespace: Namespace::default(),
+            body: b"urgent",
+        };
+        let data = Data::parse(to_vec(&message)).unwrap();
+        from.send(SendId(1), Outgoing::new(to.did(), data, TxId([1; 16])), NOW);
+        assert!(matches!(sent_undrained(&mut from, NOW)[..], [bytes] if bytes < 1_000));
+
+        // The window follows the time that the transport takes.
+        let mut now = NOW;
+        for (took_ms, frames) in [(500, 1), (250, 1), (10, 2), (10, 4), (10, 8), (400, 2)] {
+            now.steady_ms += took_ms;
+            from.handle_lane_room(LINK, Class::Application, now);
+            assert_eq!(sent_undrained(&mut from, now).len(), frames);
+        }
+        assert!(!from.is_settled());
+        from.handle_link_down(LINK, "closed", now);
+        sent_undrained(&mut from, now);
+        assert_eq!(from_fn(|| from.poll_block()).count(), 24);
+        assert!(from.is_settled());
+    }
 }
 
 #[test]
