@@ -95,7 +95,7 @@ export interface WebNode {
   postGroup(group: string, bodies: (string | Uint8Array)[], key?: string): Promise<{ id: string; seq?: number }[]>;
   readGroup(
     group: string, options: { from?: number; limit?: number; wait?: boolean }, signal?: AbortSignal,
-  ): Promise<{ posts: Omit<Post, "text">[]; next?: number }>;
+  ): Promise<{ posts: Omit<Post, "text">[]; next?: number; current: boolean }>;
   readAfter(
     group: string, options: { cursor: string; limit: number; wait: boolean }, signal?: AbortSignal,
   ): Promise<Omit<Page, "posts"> & { posts: Omit<Post, "text">[] }>;

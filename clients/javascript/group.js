@@ -18,7 +18,7 @@ export class Group extends GroupReader {
    */
   constructor(node, bodies, info) {
     super({
-      page: async (from, { limit, wait, signal }) => (await call(() => node.readGroup(info.id, { from, limit, wait }, signal))).posts,
+      page: (from, { limit, wait, signal }) => call(() => node.readGroup(info.id, { from, limit, wait }, signal)),
       after: (cursor, { limit, wait = false, signal }) => call(() => node.readAfter(info.id, { cursor, limit, wait }, signal)),
       end: () => call(() => node.groupEnd(info.id)),
       progress: () => call(() => node.groupProgress(info.id)),

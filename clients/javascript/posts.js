@@ -13,7 +13,7 @@ import { sleep, TIMER_MAX_MS } from "./worker.js";
  */
 /**
  * @typedef {object} PostSource One group on a node.
- * @property {(from: number, reading: Reading) => Promise<StoredPost[]>} page
+ * @property {(from: number, reading: Reading) => Promise<{ posts: StoredPost[], current: boolean }>} page
  * @property {(cursor: string, reading: Reading) => Promise<Omit<Page, "posts"> & { posts: StoredPost[] }>} after
  * Also takes `new`, `now` and `last` for a cursor.
  * @property {() => Promise<number>} [end] The number of the next post.
@@ -57,10 +57,36 @@ export function joinStart({ from, last, publishOnly }) {
 /** The methods that read a group. */
 export class GroupReader {
   #source;
+  /** Whether the latest page was current. */
+  #current = true;
 
   /** @param {PostSource} source */
   constructor(source) {
     this.#source = source;
+  }
+
+  /**
+   * Warns when reads stop being current, because a program that does not check would take them for complete.
+   * @param {{ current: boolean }} page
+   */
+  #note({ current }) {
+    if (this.#current && !current) console.warn("overlane: the group has not synced with a host yet, so newer posts may be missing; `synced()` waits for that");
+    this.#current = current;
+  }
+
+  /**
+   * @param {number} from
+   * @param {Reading} reading
+   */
+  async #page(from, reading) {
+    const page = await this.#source.page(from, reading);
+    this.#note(page);
+    return page.posts;
+  }
+
+  /** @param {StoredPost[]} posts */
+  #result(posts) {
+    return /** @type {Post[] & { current: boolean }} */ (Object.defineProperty(posts.map(withText), "current", { value: this.#current }));
   }
 
   /**
@@ -95,19 +121,22 @@ export class GroupReader {
 
   /**
    * Resolves to posts on this node, oldest first: a page from number `from` on, or the `last` ones. The page is empty
-   * at the log's end.
+   * at the log's end. Its property `current` is false while the node has not synced with a host, and may lack newer posts.
    * @param {ReadOptions} [options]
-   * @returns {Promise<Post[]>}
+   * @returns {Promise<Post[] & { current: boolean }>}
    */
   async read({ from, limit, last, before, ...unknown } = {}) {
     refuseUnknown("read", unknown);
     if (last === undefined && before === undefined) {
-      return (await this.#source.page(from ?? 0, { limit: limit ?? LIMIT_DEFAULT })).map(withText);
+      return this.#result(await this.#page(from ?? 0, { limit: limit ?? LIMIT_DEFAULT }));
     }
     if (from !== undefined || limit !== undefined) throw new TypeError("pass either `from` and `limit`, or `last` and `before`");
     requireInteger("last", last, 1, Number.MAX_SAFE_INTEGER);
     requireInteger("before", before, 0, Number.MAX_SAFE_INTEGER);
-    return (await this.#last(last ?? LIMIT_DEFAULT, before)).map(withText);
+    const posts = await this.#last(last ?? LIMIT_DEFAULT, before);
+    // The search for the end of an empty log may have read no page.
+    if (posts.length === 0) await this.#page(0, { limit: 1 });
+    return this.#result(posts);
   }
 
   /**
@@ -134,7 +163,7 @@ export class GroupReader {
   async #range(from, end) {
     const posts = [];
     while (from < end) {
-      const page = await this.#source.page(from, { limit: Math.min(end - from, PAGE_MAX) });
+      const page = await this.#page(from, { limit: Math.min(end - from, PAGE_MAX) });
       posts.push(...page.filter(({ seq }) => seq < end));
       from = (page.at(-1)?.seq ?? end) + 1;
     }
@@ -149,7 +178,7 @@ export class GroupReader {
     let [low, high] = [0, bound];
     for (let step = 1; low < high; step *= 2) {
       const probe = low + Math.min(step - 1, Math.floor((high - low) / 2));
-      const [post] = await this.#source.page(probe, { limit: 1 });
+      const [post] = (await this.#source.page(probe, { limit: 1 })).posts;
       if (post && post.seq < bound) low = post.seq + 1;
       else high = probe;
     }
@@ -180,6 +209,7 @@ export class GroupReader {
         break;
       }
     }
+    this.#note(page);
     return { ...page, posts: page.posts.map(withText) };
   }
 
@@ -194,7 +224,7 @@ export class GroupReader {
       const page = await this.#source.page(from, { limit: PAGE_MAX, wait: true, signal })
         .catch((error) => (hasCode(error, "node/closed") ? undefined : Promise.reject(error)));
       if (!page) return;
-      for (const post of page) {
+      for (const post of page.posts) {
         signal?.throwIfAborted();
         from = post.seq + 1;
         yield withText(post);

@@ -357,6 +357,8 @@ export interface Page {
   missed: number;
   /** Whether the node has further posts. */
   more: boolean;
+  /** Whether the node has synced with a host since it was last offline. Otherwise newer posts may be missing. */
+  current: boolean;
 }
 
 export interface Status {

@@ -57,8 +57,11 @@ export class Groups {
       return wait ? this.persist(attempt, signal) : attempt();
     };
     return {
-      // Only a read with a cursor can wait.
-      page: async (from, reading) => (await read(reading.wait ? "new" : undefined, from, reading)).posts.map(storedPost),
+      page: async (from, reading) => {
+        // Only a read with a cursor can wait.
+        const { posts, current } = await read(reading.wait ? "new" : undefined, from, reading);
+        return { posts: posts.map(storedPost), current };
+      },
       stored: async (from, reading) => (await read(undefined, from, reading)).posts.map(storedPost),
       ready: async (from, reading) => (await read("new", from, reading)).posts.map(storedPost),
       progress: async (signal) => {
@@ -67,7 +70,7 @@ export class Groups {
       },
       after: async (cursor, reading) => {
         const page = await read(cursor, 0, reading);
-        return { posts: page.posts.map(storedPost), cursor: page.cursor, missed: page.missed ?? 0, more: page.next != null };
+        return { posts: page.posts.map(storedPost), cursor: page.cursor, missed: page.missed ?? 0, more: page.next != null, current: page.current };
       },
     };
   }

@@ -57,3 +57,18 @@ def test_a_member_reads_its_unsent_posts(tmp_path: Path) -> None:
             assert group.unsent() == []
         ids = group.post_batch(map(str, range(300)))
         assert [(post.id, post.text) for post in group.unsent()] == list(zip(ids, map(str, range(300)), strict=True))
+
+
+def test_a_read_says_whether_it_is_current(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    with Node(tmp_path / "hub") as hub, Node(tmp_path / "pump") as pump:
+        pump.join(hub.invite())
+        state = hub.create_group("state")
+        state.post("on")
+        group = pump.join_group(state.invite(pump.did, history=True))
+        assert texts(group.read_after(wait=60)) == ["on"]
+        assert state.read().current and group.read_after().current
+    with Node(tmp_path / "pump") as pump:
+        group = pump.group("state")
+        posts, page = group.read(), group.read_after(start="last")
+        assert ([post.text for post in posts], posts.current, page.current) == (["on"], False, False)
+    assert caplog.text.count("newer posts may be missing") == 1

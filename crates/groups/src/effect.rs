@@ -150,6 +150,9 @@ pub struct Page {
     pub posts: Vec<PostView>,
     /// The first number of the next page; `None` on the last page.
     pub next: Option<u64>,
+    /// Whether the node had synced with a host since it was last offline. Otherwise newer posts may be missing.
+    /// Only a read that waits for the first sync sets it.
+    pub is_current: bool,
 }
 
 /// A post of a group.

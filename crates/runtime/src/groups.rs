@@ -261,13 +261,15 @@ impl Group {
     /// reader that resumes at its last number plus one gets each post once, in its author's order.
     /// [`follow`](Self::follow) does that for you. This node's [`unsent`](Self::unsent) posts have no number yet.
     ///
-    /// The first read after a start, a join or an outage waits for a sync, if the host is answering.
+    /// The first read after a start, a join or an outage waits up to 5 seconds for a sync, if the host is answering.
+    /// [`Page::is_current`] says whether that has completed.
     ///
     /// # Errors
     /// [`GroupsError`]
     pub async fn read(&self, from: u64, most: usize) -> Result<Page, GroupsError> {
-        self.await_first_sync().await;
-        self.page(from, most).await
+        let is_current = self.await_first_sync().await;
+        let page = self.page(from, most).await?;
+        Ok(Page { is_current, ..page })
     }
 
     /// Like [`read`](Self::read), from a cursor, which stays valid if this node goes back in time. Store the page's
@@ -285,7 +287,7 @@ impl Group {
         wait: Duration,
     ) -> Result<CursorPage, GroupsError> {
         let (started, mut watch, mut missed) = (Instant::now(), self.watch(), 0);
-        self.await_first_sync().await;
+        let is_current = self.await_first_sync().await;
         loop {
             let mut page = self
                 .node
@@ -297,6 +299,7 @@ impl Group {
             let left = wait.saturating_sub(started.elapsed());
             if !page.posts.is_empty() || !page.has_more && left.is_zero() {
                 self.hide_refused(&mut page.posts);
+                page.is_current = is_current;
                 return Ok(page);
             }
             if !page.has_more {

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Literal, Unpack
 
+from ._api import log
 from ._consumer import AsyncConsumer, ConsumeOptions
 from ._handlers import Handler
 from ._records import Body, OverlaneError, encode, parse
@@ -91,6 +92,15 @@ class Page:
     """How many posts retention evicted before this page, so that the reader never gets them."""
     more: bool
     """Whether the node has further posts already."""
+    current: bool
+    """Whether the node has synced with a host since it was last offline. Otherwise newer posts may be missing."""
+
+
+class Posts(list[Post]):
+    """The result of `read`: a list of posts."""
+
+    current: bool
+    """As in `Page`."""
 
 
 @dataclass(slots=True)
@@ -205,6 +215,7 @@ class AsyncGroup:
 
     def __init__(self, node: "AsyncNode", report: Mapping[str, Any]) -> None:
         self._node, self.id, self.name = node, report["group"], report["name"]
+        self._current = True
 
     async def _call(self, action: str, fields: Mapping[str, object] | None = None, **options: Any) -> Any:
         body = {"group": self.id, **(fields or {})}
@@ -260,9 +271,19 @@ class AsyncGroup:
             posted = await self._call("post", {"bodies": digits}, key=key, wait=max(0, deadline - time.monotonic()))
         return [post["id"] for post in posted["posts"]]
 
-    async def read(self, start: int = 0, *, limit: int = 100) -> list[Post]:
+    async def read(self, start: int = 0, *, limit: int = 100) -> Posts:
         """Returns a page of the posts on this node, from number `start` on. The page is empty at the log's end."""
-        return list(map(_parse_post, (await self._call("read", {"from": start, "most": limit}))["posts"]))
+        page = await self._call("read", {"from": start, "most": limit})
+        posts = Posts(map(_parse_post, page["posts"]))
+        posts.current = self._note_current(page["current"])
+        return posts
+
+    def _note_current(self, current: bool) -> bool:
+        """Warns when reads stop being current, because a program that does not check would take them for complete."""
+        if self._current and not current:
+            log.warning("the group %r has not synced with a host yet, so newer posts may be missing", self.name)
+        self._current = current
+        return current
 
     async def read_after(
         self,
@@ -287,7 +308,8 @@ class AsyncGroup:
             )
             position, missed = page["cursor"], page.get("missed", 0)
             if page["posts"] or missed or time.monotonic() >= deadline:
-                return Page(list(map(_parse_post, page["posts"])), position, missed, page.get("next") is not None)
+                posts, more = list(map(_parse_post, page["posts"])), page.get("next") is not None
+                return Page(posts, position, missed, more, self._note_current(page["current"]))
 
     async def retention(self) -> Retention:
         """The limits by which this node evicts the group's posts."""

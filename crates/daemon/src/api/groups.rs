@@ -175,6 +175,8 @@ pub struct PageReport<B = String> {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub missed: Option<u64>,
+    /// Whether the node has synced with a host since it was last offline. Otherwise newer posts may be missing.
+    pub current: bool,
 }
 
 /// One post.

@@ -82,6 +82,9 @@ pub struct CursorPage {
     pub has_more: bool,
     /// Whether the cursor has moved back or to other numbers, as after a restore. Posts from before its start can follow.
     pub is_renumbered: bool,
+    /// Whether the node had synced with a host since it was last offline. Otherwise newer posts may be missing.
+    /// Only a read that waits for the first sync sets it.
+    pub is_current: bool,
 }
 
 /// The bytes or the text are not a cursor of this release.

@@ -174,6 +174,7 @@ impl<S: LogStore> Groups<S> {
             missed: 0,
             has_more: false,
             is_renumbered,
+            is_current: false,
         })
     }
 

@@ -360,6 +360,7 @@ fn a_cursor_recognises_the_posts_of_its_latest_streams() {
         missed: 0,
         has_more: false,
         is_renumbered: false,
+        is_current: false,
     };
     let mut is_new = |mark: &Mark, written_ms| {
         let post = crate::PostView {

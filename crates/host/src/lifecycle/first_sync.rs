@@ -55,6 +55,11 @@ impl FirstSync {
         Some(Self::new(group, Some(host)))
     }
 
+    /// Whether a read is current without a wait. It is not while the group's first roster is missing.
+    pub fn is_current(group: &GroupView, readiness: Readiness) -> bool {
+        group.revision > 0 && Self::before_read(group, readiness).is_none()
+    }
+
     /// The wait before a reader takes the end of the log as its position. Posts that the node lacks would look new on
     /// arrival, so a member always syncs. `None` on a host that has synced with all the others.
     pub fn before_end(group: &GroupView) -> Option<Self> {

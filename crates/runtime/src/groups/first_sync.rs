@@ -63,7 +63,7 @@ impl Syncer {
             .get_or_begin(self.group, readiness, || self.spawn())
             .clone();
         let freshness = sync.await;
-        if freshness == Freshness::Current || self.needed_sync().await.is_some() {
+        if freshness == Freshness::Current || !self.is_current().await {
             return freshness;
         }
         // A sync has completed since that wait ended.
@@ -77,7 +77,8 @@ impl Syncer {
         let task = self.queues.runtime().spawn(async move {
             match syncer.needed_sync().await {
                 Some(sync) => syncer.run(sync).await,
-                None => Freshness::Current,
+                None if syncer.is_current().await => Freshness::Current,
+                None => Freshness::Offline,
             }
         });
         task.map(|result| result.unwrap_or(Freshness::Offline))
@@ -88,10 +89,21 @@ impl Syncer {
     /// `None` also if the group cannot be read, which the read itself reports.
     async fn needed_sync(&self) -> Option<FirstSync> {
         let readiness = self.waits().readiness();
+        FirstSync::before_read(&self.view().await?, readiness)
+    }
+
+    /// True also if the group cannot be read.
+    async fn is_current(&self) -> bool {
+        let readiness = self.waits().readiness();
+        let view = self.view().await;
+        view.is_none_or(|view| FirstSync::is_current(&view, readiness))
+    }
+
+    async fn view(&self) -> Option<GroupView> {
         let view = self
             .groups
             .query(|reply| GroupQuery::View(self.group, reply));
-        FirstSync::before_read(&view.await.ok()?, readiness)
+        view.await.ok()
     }
 
     async fn run(&self, mut sync: FirstSync) -> Freshness {
@@ -131,10 +143,14 @@ impl Group {
         }
     }
 
-    pub(super) async fn await_first_sync(&self) {
-        if self.is_granted() {
-            self.syncer().await_first_sync().await;
+    /// Returns whether a read that follows is current.
+    pub(super) async fn await_first_sync(&self) -> bool {
+        let is_current =
+            self.is_granted() && self.syncer().await_first_sync().await == Freshness::Current;
+        if !is_current {
+            Deadline::note_stale();
         }
+        is_current
     }
 
     /// Whether this node has every earlier post, after a sync if need be. Otherwise those would look new on arrival.

@@ -372,7 +372,11 @@ fn post(node: &Node, post: PostView) -> JsValue {
 }
 
 pub(super) fn page(node: &Node, page: Page) -> JsValue {
-    object! {"posts": list(page.posts, |view| post(node, view)), "next": page.next.map(number)}
+    object! {
+        "posts": list(page.posts, |view| post(node, view)),
+        "next": page.next.map(number),
+        "current": page.is_current,
+    }
 }
 
 pub(super) fn cursor_page(node: &Node, page: CursorPage) -> JsValue {
@@ -381,6 +385,7 @@ pub(super) fn cursor_page(node: &Node, page: CursorPage) -> JsValue {
         "cursor": text(page.cursor),
         "missed": number(page.missed),
         "more": page.has_more,
+        "current": page.is_current,
     }
 }
 

@@ -228,12 +228,12 @@ impl Node {
         (from, most): (u64, usize),
         wait: bool,
     ) -> Result<Page> {
-        self.await_first_sync(group).await?;
+        let is_current = self.await_first_sync(group).await?;
         loop {
             let changed = self.next_change(group);
             let page = self.read_page(group, (from, most), true).await?;
             if !wait || !page.posts.is_empty() {
-                return Ok(page);
+                return Ok(Page { is_current, ..page });
             }
             self.answer(changed).await?;
         }
@@ -247,7 +247,7 @@ impl Node {
         most: usize,
         wait: bool,
     ) -> Result<CursorPage> {
-        self.await_first_sync(group).await?;
+        let is_current = self.await_first_sync(group).await?;
         loop {
             let changed = self.next_change(group);
             let read =
@@ -255,6 +255,7 @@ impl Node {
             let mut page = read.await?;
             if !wait || !page.posts.is_empty() || page.missed > 0 || page.has_more {
                 self.hide_refused_authors(&mut page.posts);
+                page.is_current = is_current;
                 return Ok(page);
             }
             cursor = page.cursor;
@@ -291,6 +292,6 @@ impl Node {
             posts.extend(step.posts);
             next = step.next;
         }
-        Ok(Page { posts, next })
+        Ok(Page { posts, next, is_current: false })
     }
 }

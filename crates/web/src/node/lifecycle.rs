@@ -109,8 +109,8 @@ impl Node {
         Ok(freshness == Freshness::Current)
     }
 
-    /// Makes a reader wait for the posts that this node lacks, if their host is answering.
-    pub(super) async fn await_first_sync(&self, group: GroupId) -> Result {
+    /// Makes a reader wait for the posts that this node lacks, if their host is answering. Returns whether it has them.
+    pub(super) async fn await_first_sync(&self, group: GroupId) -> Result<bool> {
         self.ready().await?;
         let begin = || {
             let (end, ended) = oneshot::channel();
@@ -128,7 +128,8 @@ impl Node {
             .get_or_begin(group, self.readiness(), begin)
             .clone();
         let _ = ended.await;
-        Ok(())
+        let view = self.query_groups(move |groups, _| groups.view_of(group));
+        Ok(FirstSync::is_current(&view.await?, self.readiness()))
     }
 
     async fn sync_if_stale(&self, group: GroupId) -> Result {

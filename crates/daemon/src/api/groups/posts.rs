@@ -270,18 +270,18 @@ pub(in crate::api) async fn read(
     let (Json(Object(asked)), Query(params)) = (asked?, params?);
     let group = named(&daemon.node, &asked.group).await?;
     let (mut cursor, mut missed) = (None, None);
-    let (posts, next) = match &params.cursor {
+    let (posts, next, current) = match &params.cursor {
         Some(position) => {
             let page =
                 read_after(&group, position, &asked, params.wait.unwrap_or_default().0).await?;
             (cursor, missed) = (Some(page.cursor.to_string()), Some(page.missed));
-            (page.posts, page.has_more.then_some(page.cursor.number()))
+            (page.posts, page.has_more.then_some(page.cursor.number()), page.is_current)
         }
         None => {
             let page = group
                 .read(asked.from, asked.most.unwrap_or(usize::MAX))
                 .await?;
-            (page.posts, page.next)
+            (page.posts, page.next, page.is_current)
         }
     };
     let contacts = daemon.node.contacts().list();
@@ -298,6 +298,7 @@ pub(in crate::api) async fn read(
                     next,
                     cursor,
                     missed,
+                    current,
                 },
                 bytes,
             )
@@ -313,6 +314,7 @@ pub(in crate::api) async fn read(
                     next,
                     cursor,
                     missed,
+                    current,
                 },
                 2 * bytes,
             )

@@ -76,7 +76,7 @@ impl Mesh {
             }
             LinkCommand::AwaitDrain(link, class) => {
                 let now = self.now(index);
-                self.nodes[index].host.handle_lane_room(link, class, now);
+                self.host(index).handle_lane_room(link, class, now);
             }
             LinkCommand::Close(link) if self.may_close => self.close(index, link),
             LinkCommand::Close(link) => panic!("no slot for {link}"),

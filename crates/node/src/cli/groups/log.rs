@@ -150,7 +150,7 @@ fn print_after_cursor(
             asked.most = usize::try_from(left).ok();
             let page = connection.read_posts_after(&asked, &cursor, wait).await;
             let page = page.map_err(|error| Failure::of_daemon(&error))?;
-            if !connection.is_current() && !std::mem::replace(&mut has_warned, true) {
+            if !page.current && !std::mem::replace(&mut has_warned, true) {
                 warn_of_unfinished_sync(&output.overlane, &asked.group);
             }
             let Some(after) = page.cursor else {
@@ -267,13 +267,13 @@ fn print_pages(
             asked.most = usize::try_from(left).ok();
             let page = connection.read_posts(&asked).await;
             let PageReport {
-                mut posts, next, ..
+                mut posts, next, current, ..
             } = page.map_err(|error| Failure::of_daemon(&error))?;
             posts.truncate(asked.most.unwrap_or(usize::MAX));
             left -= posts.len() as u64;
             match (sender.send(posts), next) {
                 (Ok(()), Some(next)) if left > 0 => asked.from = next,
-                _ if connection.is_current() => return Ok(Done::Yes),
+                _ if current => return Ok(Done::Yes),
                 _ => {
                     warn_of_unfinished_sync(&overlane, &asked.group);
                     return Ok(Done::Yes);
