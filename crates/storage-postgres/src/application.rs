@@ -13,7 +13,7 @@ use std::time::Duration;
 use overlane_core::Did;
 use overlane_core::store::StoreError;
 use overlane_delivery::{
-    BATCH_MAX_BYTES, MessageId, NewMessage, QueuedMessage, SendState, SendStatus,
+    BATCH_MAX_BYTES, LOST, MessageId, NewMessage, QueuedMessage, SendState, SendStatus,
 };
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use tokio_postgres::types::FromSql;
@@ -407,6 +407,25 @@ impl SendTable {
                 &latest_ms,
             ],
         )])
+    }
+
+    /// Records that their destinations have lost these messages. It reads all delivered sends.
+    pub fn record_losses(&mut self, lost: &[MessageId]) -> Stored {
+        const SQL: &str = "SELECT ticket, destination, message_id FROM overlane_node.sql_sends \
+            WHERE state = 'delivered' AND message_id = ANY ($1) ORDER BY ticket";
+        let ids: Vec<_> = lost.iter().map(MessageId::to_string).collect();
+        let rows = self.writer.read(SQL, &[&ids])?;
+        let outcome = |row| {
+            Ok(Outcome {
+                ticket: column(row, 0)?,
+                to: parsed(row, 1)?,
+                state: SendState::Unconfirmed,
+                id: Some(parsed(row, 2)?),
+                problem: Some(LOST),
+            })
+        };
+        let outcomes: Stored<Vec<_>> = rows.iter().map(outcome).collect();
+        self.record(&outcomes?)
     }
 
     /// Sets the destinations that `overlane.send` refuses.

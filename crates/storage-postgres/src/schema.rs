@@ -18,7 +18,10 @@ const MIGRATIONS: &[&str] = &[
         include_str!("sql/4_continuity.sql"),
         include_str!("sql/4_retries.sql"),
     ),
-    include_str!("sql/5_order.sql"),
+    concat!(
+        include_str!("sql/5_order.sql"),
+        include_str!("sql/5_losses.sql"),
+    ),
 ];
 
 /// The version of the schema that this release writes.

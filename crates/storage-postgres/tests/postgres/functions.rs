@@ -487,6 +487,30 @@ fn a_key_names_one_send_and_a_rollback_sends_nothing() {
 
 #[test]
 #[ignore = "needs PostgreSQL: run scripts/postgres test"]
+fn a_lost_send_fails_and_its_repeat_is_sent() {
+    let fixture = Fixture::new();
+    let mut worker = fixture.worker();
+    let ticket = worker.send("'once', key => 'k'");
+    let mut table = SendTable::open(&fixture.lease).unwrap();
+    let id: MessageId = "0123456789abcdef01234567-1".parse().unwrap();
+    let delivered = Outcome {
+        ticket,
+        to: PEER,
+        state: SendState::Delivered,
+        id: Some(id),
+        problem: None,
+    };
+    table.record(&[delivered]).unwrap();
+    assert_eq!(worker.send("'once', key => 'k'"), ticket);
+
+    table.record_losses(&[id]).unwrap();
+    let failed = "SELECT concat_ws(' ', key, state, problem) FROM overlane.failed_sends()";
+    assert_eq!(worker.run(failed), ["k unconfirmed delivery/lost"]);
+    assert_ne!(worker.send("'once', key => 'k'"), ticket);
+}
+
+#[test]
+#[ignore = "needs PostgreSQL: run scripts/postgres test"]
 fn pending_sends_and_outcomes_are_bounded() {
     let fixture = Fixture::new();
     let (mut worker, mut owner) = (fixture.worker(), fixture.owner());

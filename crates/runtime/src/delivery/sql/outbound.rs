@@ -12,7 +12,7 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use overlane_core::{Coded, Did, Fault};
 use overlane_delivery::{
-    BATCH_MAX, DeliveryError, MessageId, QueueStats, REMEMBERED_MS, Request, SendState, SendStatus,
+    BATCH_MAX, DeliveryError, LOST, MessageId, QueueStats, REMEMBERED_MS, Request, SendState, SendStatus,
     Until, matches,
 };
 use overlane_storage_postgres::application::{Outcome, PendingSend, SendLane, SendTable};
@@ -42,8 +42,8 @@ const RETRY: Duration = Duration::from_secs(1);
 /// How often old outcomes are deleted on an idle node. It also finds a broken connection.
 const PRUNE: Duration = Duration::from_secs(60);
 
-/// How often the database's copy of the applications is compared with the node's.
-const APPS_CHECK: Duration = Duration::from_secs(1);
+/// How often the node is asked for its applications, and for messages that their destinations have lost.
+const STATS_CHECK: Duration = Duration::from_secs(1);
 
 type Answer = Result<Vec<SendStatus>, DeliveryError>;
 
@@ -169,11 +169,35 @@ fn overdue(send: &PendingSend, inherited: i64) -> Option<Outcome> {
     Some(unsent(send, state, None))
 }
 
-/// The names of the node's applications; `None` while its queues are unavailable.
-fn app_names(queues: &QueueClient, runtime: &Runtime) -> Option<Vec<String>> {
+/// `None` while the node's queues are unavailable.
+fn queue_stats(queues: &QueueClient, runtime: &Runtime) -> Option<Box<QueueStats>> {
     let stats = runtime.block_on(queues.ask::<Box<QueueStats>>(Request::Stats));
-    let stats = stats.ok().filter(|it| it.failure.is_none())?;
-    Some(stats.apps.iter().map(|it| it.app.name.clone()).collect())
+    stats.ok().filter(|stats| stats.failure.is_none())
+}
+
+fn app_names(stats: &QueueStats) -> Vec<String> {
+    let apps = stats.apps.iter();
+    apps.map(|stats| stats.app.name.clone()).collect()
+}
+
+/// The messages that were delivered, and that their destinations have lost since.
+async fn lost_messages(queues: &QueueClient) -> Result<Vec<MessageId>, DeliveryError> {
+    let (mut lost, mut after) = (Vec::new(), None);
+    loop {
+        let list = Request::ListOutbox {
+            to: None,
+            failed: true,
+            after,
+            limit: BATCH_MAX,
+        };
+        let page: Vec<SendStatus> = queues.ask(list).await?;
+        let Some(last) = page.last() else {
+            return Ok(lost);
+        };
+        after = Some(last.id);
+        let found = page.iter().filter(|status| status.problem == Some(LOST));
+        lost.extend(found.map(|status| status.id));
+    }
 }
 
 fn lane_of(send: &PendingSend, apps: &[String]) -> SendLane {
@@ -189,10 +213,10 @@ pub(super) fn run(link: &Link, runtime: &Runtime) -> Ended {
     for (ticket, lane, id) in table.queued_in_lanes()? {
         watched.add(queues, ticket, lane, id);
     }
-    let (mut apps, mut apps_at) = (
-        app_names(queues, runtime).unwrap_or_default(),
-        Instant::now(),
-    );
+    let mut apps = app_names(&queue_stats(queues, runtime).unwrap_or_default());
+    let mut stats_at = Instant::now();
+    // `None` at first, because an earlier run may have stopped before it had recorded a loss.
+    let mut recorded_losses = None;
     table.set_apps(&apps)?;
     // Lanes for which the outbox had no room, and those of them that are not due for a retry.
     let (mut full, mut skipped) = (BTreeSet::<SendLane>::new(), BTreeSet::<SendLane>::new());
@@ -201,13 +225,20 @@ pub(super) fn run(link: &Link, runtime: &Runtime) -> Ended {
     loop {
         let mut outcomes = watched.take_ended(|lane| look |= skipped.remove(lane))?;
         let now = Instant::now();
-        if now >= apps_at {
-            apps_at = now + APPS_CHECK;
-            if let Some(names) = app_names(queues, runtime).filter(|names| *names != apps) {
-                table.set_apps(&names)?;
-                (apps, look) = (names, true);
-                full.clear();
-                skipped.clear();
+        let mut new_losses = None;
+        if now >= stats_at {
+            stats_at = now + STATS_CHECK;
+            if let Some(stats) = queue_stats(queues, runtime) {
+                let names = app_names(&stats);
+                if names != apps {
+                    table.set_apps(&names)?;
+                    (apps, look) = (names, true);
+                    full.clear();
+                    skipped.clear();
+                }
+                if recorded_losses.as_ref() != Some(&stats.lost) {
+                    new_losses = Some(stats.lost);
+                }
             }
         }
         if now >= retry_at && !skipped.is_empty() {
@@ -248,6 +279,14 @@ pub(super) fn run(link: &Link, runtime: &Runtime) -> Ended {
             if now >= prune_at {
                 prune_at = now + PRUNE;
             }
+        }
+        // This comes second, because the outcomes above may call a lost message delivered.
+        if new_losses.is_some() {
+            let lost = runtime.block_on(lost_messages(queues))?;
+            if !lost.is_empty() {
+                table.record_losses(&lost)?;
+            }
+            recorded_losses = new_losses;
         }
         for (ticket, lane, id) in accepted {
             watched.add(queues, ticket, lane, id);
