@@ -38,6 +38,15 @@ export class Consumer {
     this.#request = request;
   }
 
+  get hasUnread() {
+    return this.#unread.length > 0;
+  }
+
+  /** @param {string[]} ids */
+  acknowledge(ids) {
+    return call(() => this.#node.settle(ids, "ack"));
+  }
+
   /** Returns the next prefetched message, if its lease is certain to last. */
   take() {
     if (this.#events.ended || this.#suspensions !== this.#events.suspensions) this.#unread = [];
@@ -76,15 +85,17 @@ export class Consumer {
 
   /**
    * @param {{ max: number }} limits
-   * @param {number} [waitMs]
+   * @param {number | undefined} waitMs
+   * @param {string[]} handled The messages to acknowledge first.
    * @returns {Promise<{ leased: number, retryInMs?: number }>}
    */
-  async poll({ max }, waitMs) {
+  async poll({ max }, waitMs, handled) {
     const polling = (this.#polling = new AbortController());
+    // Both calls reach the node before its next round, and so share a commit.
+    const acknowledged = handled.length > 0 ? this.acknowledge(handled) : undefined;
     if (waitMs !== undefined) void this.#abortWhenIdle(waitMs, polling);
-    await this.#lease(max, true, polling.signal)
-      .catch((error) => error === polling.signal.reason || Promise.reject(error))
-      .finally(() => polling.abort());
+    const leasing = this.#lease(max, true, polling.signal).catch((error) => error === polling.signal.reason || Promise.reject(error));
+    await Promise.all([acknowledged, leasing]).finally(() => polling.abort());
     // A short wait can end before the node has looked.
     if (this.#unread.length === 0 && !this.#stopped) await this.#lease(max, false);
     const leased = this.#unread.length;
@@ -151,7 +162,7 @@ export class Consumer {
     return {
       ...received,
       text: () => decodeText(received.body),
-      ack: () => settle(false, () => node.settle([id], "ack")),
+      ack: () => settle(false, () => this.acknowledge([id])),
       reply: async (body, { headers, ...unknown } = {}) => {
         refuseUnknown("reply", unknown);
         await reply(body, { headers });
@@ -209,7 +220,12 @@ export class TabWorker extends Worker {
     } catch (error) {
       this.halt(error);
     }
-    await Promise.all([consumer.giveBack(), ...this.jobs]);
+    await Promise.all([consumer.giveBack(), this.settled()]);
     await consumer.close(false);
+  }
+
+  /** @param {string[]} ids */
+  acknowledge(ids) {
+    return this.#consumer.acknowledge(ids);
   }
 }

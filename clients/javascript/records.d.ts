@@ -146,7 +146,7 @@ export interface ConsumeOptions extends Selection, Pick<ReceiveOptions, "unorder
   concurrency?: number | undefined;
   /** After this time, abort the handler's signal and count a failure. By default there is no limit. */
   timeLimitMs?: number | undefined;
-  /** How many messages are leased at once. The default is `concurrency`. */
+  /** How many messages are leased and acknowledged together. The default is `concurrency`. A crash repeats them all. */
   prefetch?: number | undefined;
   /** Stop after the handler has completed this many messages. */
   count?: number | undefined;

@@ -7,7 +7,9 @@ import { requireInteger } from "./options.js";
 /**
  * @typedef {object} Source A consumer on a node.
  * @property {() => any} take Returns the next leased message, if there is one.
- * @property {(limits: { max: number }, waitMs?: number) => Promise<{ leased: number, retryInMs?: number }>} poll
+ * @property {boolean} hasUnread Whether it has leased messages that `take` has not returned.
+ * @property {(limits: { max: number }, waitMs: number | undefined, handled: string[]) => Promise<{ leased: number, retryInMs?: number }>} poll
+ * First acknowledges the handled messages, in the same commit.
  * @property {() => unknown} stop Ends the wait of `poll`.
  */
 /**
@@ -60,6 +62,12 @@ export class Worker {
   #jobEnded = () => {};
   /** @type {Map<string, any>} */
   #startedBeforePoll = new Map();
+  /** @type {any[]} The messages whose handlers have returned. The next poll acknowledges them, if it follows at once. */
+  #handled = [];
+  /** Whether `drain` goes on as soon as a job ends, and so sees to its acknowledgement. */
+  #isTaking = false;
+  /** @type {Set<Promise<unknown>>} */
+  #acknowledgements = new Set();
   /** @protected @type {Set<Promise<unknown>>} Each job calls the handler and settles its message. */
   jobs = new Set();
   /** @protected @type {Set<Promise<unknown>>} */
@@ -151,6 +159,38 @@ export class Worker {
   }
 
   /**
+   * @abstract
+   * @protected
+   * @param {string[]} _ids
+   * @returns {Promise<unknown>}
+   */
+  async acknowledge(_ids) {}
+
+  /**
+   * Resolves when the running jobs have ended, and their results are recorded.
+   * @protected
+   */
+  async settled() {
+    await Promise.all(this.jobs);
+    await Promise.all(this.#acknowledgements);
+  }
+
+  #acknowledgeHandled() {
+    const handled = this.#handled.splice(0);
+    if (handled.length === 0) return;
+    const done = this.acknowledge(handled.map(({ id }) => id)).catch((error) => this.halt(error)).then(() => {
+      for (const received of handled) this.#forget(received);
+      this.#acknowledgements.delete(done);
+    });
+    this.#acknowledgements.add(done);
+  }
+
+  /** @param {any} received */
+  #forget(received) {
+    if (this.started.get(received.id) === received) this.started.delete(received.id);
+  }
+
+  /**
    * Describes a value that may have no text.
    * @protected
    * @param {unknown} value
@@ -171,16 +211,24 @@ export class Worker {
    */
   async drain(source, toMessage) {
     const { concurrency = 1, prefetch = 1 } = this.options;
-    while (!this.stopping) {
-      if (this.jobs.size >= Math.min(concurrency, this.#remaining)) {
-        await new Promise((resolve) => (this.#jobEnded = () => resolve(undefined)));
-        continue;
+    try {
+      while (!this.stopping) {
+        this.#isTaking = true;
+        if (this.jobs.size >= Math.min(concurrency, this.#remaining)) {
+          // Messages that were leased together are acknowledged together.
+          if (!source.hasUnread) this.#acknowledgeHandled();
+          await new Promise((resolve) => (this.#jobEnded = () => resolve(undefined)));
+          continue;
+        }
+        const received = source.take(), started = this.#startedBeforePoll.get(received?.id);
+        if (!received) await this.#poll(source, Math.min(Math.max(prefetch, concurrency), this.#remaining) - this.jobs.size);
+        // A restarted node offers the messages that are still being handled here.
+        else if (started) started.lease = received.lease;
+        else this.#startJob(received, toMessage);
       }
-      const received = source.take(), started = this.#startedBeforePoll.get(received?.id);
-      if (!received) await this.#poll(source, Math.min(Math.max(prefetch, concurrency), this.#remaining) - this.jobs.size);
-      // A restarted node offers the messages that are still being handled here.
-      else if (started) started.lease = received.lease;
-      else this.#startJob(received, toMessage);
+    } finally {
+      this.#isTaking = false;
+      this.#acknowledgeHandled();
     }
   }
 
@@ -191,7 +239,13 @@ export class Worker {
   async #poll(source, max) {
     const { idleTimeoutMs } = this.options, wasIdle = this.jobs.size === 0;
     this.#startedBeforePoll = new Map(this.started);
-    const { leased, retryInMs = Infinity } = await source.poll({ max }, idleTimeoutMs);
+    this.#isTaking = false;
+    const handled = this.#handled.splice(0);
+    const { leased, retryInMs = Infinity } = await source.poll({ max }, idleTimeoutMs, handled.map(({ id }) => id)).catch((error) => {
+      this.#handled.push(...handled);
+      throw error;
+    });
+    for (const received of handled) this.#forget(received);
     if (idleTimeoutMs === undefined || leased > 0) return;
     if (wasIdle && retryInMs > RETRY_AWAITED_MS) this.halt();
     else if (idleTimeoutMs < IDLE_POLL_MS) await sleep(IDLE_POLL_MS);
@@ -203,8 +257,10 @@ export class Worker {
    */
   #startJob(received, toMessage) {
     this.started.set(received.id, received);
-    const job = this.#handle(received, toMessage).catch((error) => this.halt(error)).then(() => {
-      if (this.started.get(received.id) === received) this.started.delete(received.id);
+    const job = this.#handle(received, toMessage).catch((error) => this.halt(error)).then((needsAck) => {
+      if (needsAck) this.#handled.push(received);
+      else this.#forget(received);
+      if (!this.#isTaking) this.#acknowledgeHandled();
       this.jobs.delete(job);
       this.#jobEnded();
     });
@@ -212,13 +268,15 @@ export class Worker {
   }
 
   /**
+   * Calls the handler, and settles the message. Resolves to true instead if that only takes an acknowledgement.
    * @param {any} received
    * @param {(received: any, track: Track) => Job} toMessage
+   * @returns {Promise<boolean | void>}
    */
   async #handle(received, toMessage) {
     /** @type {Promise<void> | undefined} A handler may settle its message itself. */
     let settled;
-    let failed = false;
+    let failed = false, needsAck = false;
     const message = toMessage(received, (isFailure, start) => {
       if (isFailure && !failed) {
         failed = true;
@@ -233,7 +291,7 @@ export class Worker {
         const result = await this.#invoke(message);
         if (settled) await settled.catch((error) => error.code === "request/not_waiting" || Promise.reject(error));
         else if (message.request) await message.reply(result?.body ?? result ?? "", { headers: result?.headers });
-        else await message.ack();
+        else needsAck = true;
       } catch (error) {
         if (!(error instanceof ErrorReply && message.request)) throw error;
         // The handler's own error says more than the failure to send it.
@@ -245,6 +303,7 @@ export class Worker {
       return message.nack({ reason: error instanceof Error ? `${error.name}: ${error.message}` : this.inspect(error) });
     }
     if (!failed && --this.#remaining === 0) this.halt();
+    return needsAck;
   }
 
   /**

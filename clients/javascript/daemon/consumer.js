@@ -63,6 +63,10 @@ export class Consumer {
     }
   }
 
+  get hasUnread() {
+    return this.#unread.length > 0;
+  }
+
   /** @returns {any} The next prefetched message, if there is one. */
   take() {
     for (let message; (message = this.#unread.shift());) {
@@ -73,11 +77,14 @@ export class Consumer {
 
   /**
    * @param {{ max: number, max_unacked?: number }} limits
+   * @param {number} [waitMs]
+   * @param {string[]} [handled] The messages to acknowledge first.
    * @returns {Promise<{ leased: number, retryInMs?: number }>}
    */
-  async poll(limits, waitMs = POLL_MS) {
+  async poll(limits, waitMs = POLL_MS, handled = []) {
     await this.#returning;
-    const { messages, retry_in_ms } = await this.#post("/v1/receive", { query: { consumer: this.#name, ...limits }, waitMs });
+    const query = { consumer: this.#name, ack: handled.length > 0 || undefined, ...limits };
+    const { messages, retry_in_ms } = await this.#post("/v1/receive", { query, body: handled.join(" "), waitMs });
     [this.#unread, this.#leased, this.#leasedAt] = [messages, messages.length, performance.now()];
     return { leased: this.#leased, retryInMs: retry_in_ms };
   }

@@ -81,11 +81,16 @@ export class DaemonWorker extends Worker {
       }
       await consumer.giveBack();
       // The leases last while the consumer is open, and a stopping daemon waits for them.
-      await Promise.race([Promise.all(this.jobs), consumer.ended]);
+      await Promise.race([this.settled(), consumer.ended]);
       consumer.hangUp();
       if (!this.stopping) await sleep(RECONNECT_MS);
     }
-    await Promise.all(this.jobs);
+    await this.settled();
+  }
+
+  /** @param {string[]} ids */
+  acknowledge(ids) {
+    return this.#settle("/v1/ack", { body: ids.join(" ") });
   }
 
   /**

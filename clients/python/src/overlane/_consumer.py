@@ -139,7 +139,9 @@ class Worker:
         # The messages that have reached the handler, and have neither failed nor been acknowledged.
         self._started: dict[str, Message] = {}
         self._started_before_poll: dict[str, Message] = {}
+        # The messages that only need an acknowledgement. It rides with the next poll, if that follows at once.
         self._handled: list[str] = []
+        self._polls_next = False
 
     def spawn(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         task = WorkerTask(work, loop=asyncio.get_running_loop())
@@ -205,6 +207,7 @@ class Worker:
                         await self._consume()
                     except OverlaneError:
                         self._unread.clear()
+                        await self._acknowledge()
                         # A stopping daemon waits for the handlers of the consumers that are still open.
                         while self._runners and not (response.content.at_eof() or response.content.exception()):
                             await asyncio.sleep(RECONNECT_SECONDS)
@@ -242,29 +245,42 @@ class Worker:
         prefetch = self._options.get("prefetch", 1)
         window = max(1 if prefetch is None else int(prefetch), self._concurrency)
         while True:
+            self._polls_next = True
             await self._await_runners(self._concurrency - 1)
+            self._polls_next = False
             if self._stopping:
                 break
             if not self._unread:
                 if (wanted := min(window, self._remaining) - len(self._runners)) > 0:
                     await self._poll(wanted)
                 else:
-                    await self._await_runners(len(self._runners) - 1)
+                    most = len(self._runners) - 1
+                    await self._acknowledge()
+                    await self._await_runners(most)
             for _ in range(min(len(self._unread), self._concurrency - len(self._runners))):
                 runner = self.spawn(self._run_unread())
                 self._runners.add(runner)
                 runner.add_done_callback(self._end_runner)
             # The runners take their messages.
+            self._polls_next = True
             await asyncio.sleep(0)
+        await self._acknowledge()
         await self._give_back(self._take_unread())
         await self._await_runners(0)
 
     async def _poll(self, wanted: int) -> None:
         idle_timeout, was_idle = self._options.get("idle_timeout"), not self._runners
         wait = POLL_SECONDS if idle_timeout is None else idle_timeout
-        query = {"consumer": self._name, "max": wanted, "wait": duration(wait)}
+        handled, self._handled = self._handled, []
+        query = {"consumer": self._name, "max": wanted, "wait": duration(wait), "ack": bool(handled) or None}
         self._started_before_poll = dict(self._started)
-        response = await self._api.call("POST", "/v1/receive", query, limit=math.inf)
+        try:
+            response = await self._api.call("POST", "/v1/receive", query, " ".join(handled).encode(), limit=math.inf)
+        except OverlaneError:
+            self._handled += handled
+            raise
+        for id in handled:
+            self._started.pop(id, None)
         self._leased_at = time.monotonic()
         for message in parse_messages(response):
             # A restarted daemon offers the messages that are still being handled here.
@@ -291,6 +307,10 @@ class Worker:
                 self._handled.append(message.id)
             else:
                 await self._handle(message)
+        if not self._polls_next:
+            await self._acknowledge()
+
+    async def _acknowledge(self) -> None:
         handled, self._handled = self._handled, []
         if handled:
             await self._settle("/v1/ack", None, " ".join(handled).encode())

@@ -115,8 +115,8 @@ impl Job {
         Some(Self(client.clone())).filter(|_| client.jobs().is_running())
     }
 
-    pub(super) async fn run(self, work: impl Future<Output = ()>) {
-        HANDLING.scope(self.0.clone(), work).await;
+    pub(super) async fn run<T>(&self, work: impl Future<Output = T>) -> T {
+        HANDLING.scope(self.0.clone(), work).await
     }
 }
 

@@ -238,6 +238,13 @@ impl Receiver {
         self.consumer.keeps_leases.store(true, Ordering::Relaxed);
     }
 
+    /// Whether the next message is here already.
+    pub(super) fn has_prefetched(&self) -> bool {
+        let is_held_back = self.consumer.failed.load(Ordering::Relaxed) && !self.filter.unordered;
+        let unread = self.unread.as_ref();
+        !is_held_back && unread.is_some_and(|unread| unread.messages.len() > 0)
+    }
+
     pub(super) fn client(&self) -> &QueueClient {
         &self.consumer.client
     }
@@ -388,6 +395,18 @@ impl Received {
     ) -> impl Future<Output = Result<bool, DeliveryError>> + Send + Unpin + use<> {
         let lease_ms = u64::try_from(lease.as_millis()).unwrap_or(u64::MAX);
         self.ask_applied(Request::Extend(vec![self.message.lease], lease_ms))
+    }
+
+    /// Acknowledges messages of one receiver in one commit, even if the result is dropped.
+    pub(super) fn ack_all(mut messages: Vec<Self>) -> Option<Pending<()>> {
+        let consumer = Arc::clone(&messages.first()?.consumer);
+        let mut ids = Vec::with_capacity(messages.len());
+        for message in &mut messages {
+            message.settled = true;
+            ids.push(message.id);
+        }
+        let request = Request::Settle(ids, Disposition::Ack, Some(consumer.id));
+        Some(consumer.client.ask_with(request, |_: Vec<MessageId>| ()))
     }
 
     fn ask_applied(&self, request: Request) -> Pending<bool> {

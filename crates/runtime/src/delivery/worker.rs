@@ -9,12 +9,13 @@ use std::fmt::Display;
 use std::iter::successors;
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use overlane_delivery::{DeliveryError, Nack, NewMessage, QueuedMessage};
+use overlane_delivery::{DeliveryError, MessageId, Nack, NewMessage, QueuedMessage};
 use tokio::task::JoinSet;
 use tracing::Instrument;
 
@@ -179,6 +180,9 @@ bodies!(Bytes, Vec<u8>, String, &'static str);
 /// or parks it. A worker does not keep its node alive: if the last [`Node`](crate::Node) is dropped, it logs a
 /// warning and ends.
 ///
+/// With the receiver's [`prefetch`](Receiver::prefetch), the messages that were leased together are acknowledged
+/// together. A crash repeats them all.
+///
 /// ```
 /// # use overlane_runtime::delivery::*;
 /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -308,6 +312,38 @@ struct Running {
     worker: Worker,
     prefetch: usize,
     tasks: JoinSet<()>,
+    handled: Arc<Handled>,
+}
+
+/// The prefetched messages whose handlers have succeeded. Their jobs make a shutdown wait for the acknowledgement.
+#[derive(Default)]
+struct Handled(Mutex<Vec<(Received, Job)>>);
+
+impl Handled {
+    fn add(&self, message: Received, job: Job) {
+        let mut handled = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        handled.push((message, job));
+    }
+
+    /// Begins to acknowledge them. The future ends when that is durable.
+    fn acknowledge(&self) -> Option<impl Future<Output = ()> + Send + use<>> {
+        let mut handled = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let (messages, jobs): (Vec<_>, Vec<_>) = handled.drain(..).unzip();
+        let acknowledged = Received::ack_all(messages)?;
+        Some(async move {
+            if let Err(error) = acknowledged.await {
+                tracing::warn!(messages = jobs.len(), %error, "the results of handlers were not recorded");
+            }
+            drop(jobs);
+        })
+    }
+}
+
+/// Dropping a worker fails only the handlers that still run.
+impl Drop for Handled {
+    fn drop(&mut self) {
+        drop(self.acknowledge());
+    }
 }
 
 impl Running {
@@ -316,6 +352,17 @@ impl Running {
             prefetch: worker.receiver.prefetch,
             worker,
             tasks: JoinSet::new(),
+            handled: Arc::default(),
+        }
+    }
+
+    /// Waits for the running handlers, and records each result at once.
+    async fn join_all(&mut self) {
+        loop {
+            self.tasks.extend(self.handled.acknowledge());
+            if self.tasks.join_next().await.is_none() {
+                return;
+            }
         }
     }
 
@@ -325,7 +372,10 @@ impl Running {
             let receiver = &mut self.worker.receiver;
             let client = receiver.client().clone();
             loop {
-                let free = self.worker.concurrency - self.tasks.len();
+                if !receiver.has_prefetched() {
+                    self.tasks.extend(self.handled.acknowledge());
+                }
+                let free = self.worker.concurrency.saturating_sub(self.tasks.len());
                 receiver.prefetch = self.prefetch.max(free);
                 let message = tokio::select! {
                     biased;
@@ -341,7 +391,10 @@ impl Running {
                 drop(message.nack(unread));
             }
             receiver.pause();
-            client.jobs().shutdown_ended().await;
+            tokio::select! {
+                () = self.join_all() => client.jobs().shutdown_ended().await,
+                () = client.jobs().shutdown_ended() => {}
+            }
             Err(client.closed())
         })
     }
@@ -357,7 +410,17 @@ impl Running {
         let work = IS_REASON_LOCAL
             .sync_scope(is_local, || std::panic::catch_unwind(start))
             .unwrap_or_else(|panic| Box::pin(std::future::ready(Err(panicked(&*panic, &message)))));
-        let task = job.run(process(message, work, self.worker.time_limit));
+        let limit = self.worker.time_limit;
+        let handled = (self.prefetch > 1).then(|| Arc::clone(&self.handled));
+        let task = async move {
+            let Some(message) = job.run(process(message, work, limit)).await else {
+                return;
+            };
+            match handled {
+                Some(handled) => handled.add(message, job),
+                None => note_settled(message.id, message.ack().await),
+            }
+        };
         self.tasks.spawn(task.in_current_span());
     }
 
@@ -372,7 +435,7 @@ impl Running {
             );
         }
         Box::pin(async move {
-            while self.tasks.join_next().await.is_some() {}
+            self.join_all().await;
             drop(self.worker);
             error
                 .filter(|error| *error != DeliveryError::Closed)
@@ -393,7 +456,8 @@ fn panicked(panic: &(dyn Any + Send), message: &QueuedMessage) -> HandlerError {
     HandlerError::retry("the handler panicked")
 }
 
-async fn process(message: Received, work: Work, limit: Duration) {
+/// Runs the handler, and settles the message, unless it only needs an acknowledgement. Such a message is returned.
+async fn process(message: Received, work: Work, limit: Duration) -> Option<Received> {
     let work = IS_REASON_LOCAL.scope(!message.is_request(), work);
     let result = match tokio::time::timeout(limit, AssertUnwindSafe(work).catch_unwind()).await {
         Ok(Ok(result)) => result,
@@ -405,7 +469,7 @@ async fn process(message: Received, work: Work, limit: Duration) {
     let id = message.id;
     let settled = match result {
         Ok(reply) if message.is_request() => message.reply_with(reply).await,
-        Ok(_) => message.ack().await,
+        Ok(_) => return Some(message),
         Err(HandlerError::Reject(reason) | HandlerError::Park(reason)) if message.is_request() => {
             message.reply_error(&reason).await
         }
@@ -413,6 +477,11 @@ async fn process(message: Received, work: Work, limit: Duration) {
         Err(HandlerError::Park(reason)) => message.park(&reason).await.map(drop),
         Err(HandlerError::Retry(nack)) => retry(message, nack).await,
     };
+    note_settled(id, settled);
+    None
+}
+
+fn note_settled(id: MessageId, settled: Result<(), DeliveryError>) {
     if let Err(error) = settled {
         tracing::warn!(%id, %error, "the result of a handler was not recorded");
     }
