@@ -1,5 +1,4 @@
 import { Agent, ClientRequest } from "node:http";
-import { json } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 import { urlToHttpOptions } from "node:url";
 import { hasCode, OverlaneError } from "../errors.js";
@@ -91,10 +90,39 @@ function ofOwnProtocol(response) {
   throw new OverlaneError("api/other_protocol", "usage", `the running daemon has protocol ${daemon}, and this client has protocol ${PROTOCOL}: ${remedy}`);
 }
 
+/**
+ * Reads a body of JSON. The `json` of `node:stream/consumers` iterates asynchronously, which adds a fifth to a small call.
+ * @param {import("node:http").IncomingMessage} response
+ * @returns {Promise<any>}
+ */
+const json = (response) => new Promise((resolve, reject) => {
+  /** @type {Buffer[]} */
+  const chunks = [];
+  response.on("data", (chunk) => chunks.push(chunk)).on("error", reject).on("end", () => resolve(Buffer.concat(chunks).toString()));
+}).then(JSON.parse);
+
+/** Ends one call. An `AbortController` and its listeners would add a fifth to a small call. */
+class Limit {
+  aborted = false;
+  /** @type {unknown} */
+  reason;
+  /** Ends the step that the call is waiting for. */
+  interrupt = () => {};
+
+  /** @param {unknown} reason */
+  abort(reason) {
+    if (this.aborted) return;
+    this.aborted = true;
+    this.reason = reason;
+    this.interrupt();
+  }
+}
+
 /** Calls the daemon's HTTP API, and reports every failure as an `OverlaneError`. */
 export class Api {
   #name;
-  #address;
+  #socket;
+  #origin;
   #token;
   #restarts;
   #closed = false;
@@ -111,7 +139,9 @@ export class Api {
    */
   constructor(name, address, { token, responseTimeoutMs, restarts }) {
     this.#name = name;
-    this.#address = address;
+    this.#socket = address.socket;
+    const { protocol, hostname, port, auth } = urlToHttpOptions(new URL(address.url ?? "http://overlane"));
+    this.#origin = { protocol, hostname, port, auth };
     this.#token = token;
     this.#restarts = restarts;
     this.responseTimeoutMs = responseTimeoutMs;
@@ -198,13 +228,14 @@ export class Api {
    */
   async #exchange(method, path, { query = {}, body = "", json: document, key, headers = {}, signal, waitMs, workMs = 0, limitMs, after, upgrade }, read) {
     signal?.throwIfAborted();
-    const url = new URL(path, this.#address.url ?? "http://overlane");
-    for (const [name, value] of Object.entries({ ...query, wait: duration(waitMs) })) if (value !== undefined) url.searchParams.set(name, String(value));
+    const params = new URLSearchParams();
+    for (const [name, value] of Object.entries({ ...query, wait: duration(waitMs) })) if (value !== undefined) params.append(name, String(value));
     for (const [name, value] of Object.entries(headers)) {
       if (name.includes("=")) throw new OverlaneError("delivery/bad_header", "usage", `the header name ${name} contains "="`);
-      url.searchParams.append("header", `${name}=${value}`);
+      params.append("header", `${name}=${value}`);
     }
-    const headBytes = url.pathname.length + url.search.length + encodeURIComponent(key ?? "").length;
+    const search = params.toString(), target = search ? `${path}?${search}` : path;
+    const headBytes = target.length + encodeURIComponent(key ?? "").length;
     if (headBytes > HEAD_MAX_BYTES) {
       const cause = `the names, headers and key take ${headBytes} bytes, and at most ${HEAD_MAX_BYTES} can be sent`;
       throw new OverlaneError("api/options_too_long", "usage", `${cause}; put large values in the body`);
@@ -222,16 +253,21 @@ export class Api {
     };
     const patienceMs = this.responseTimeoutMs ?? (waitMs ? GRACE_MS : RESPONSE_MS);
     const totalMs = limitMs ?? Number(waitMs ?? 0) + workMs + patienceMs + content.length / SLOW_DISK_BYTES_PER_MS;
-    const limit = new AbortController(), abort = () => limit.abort(signal?.reason);
+    const limit = new Limit(), abort = () => limit.abort(signal?.reason);
     const lift = this.#limitTime(limit, totalMs, limitMs === undefined ? READY_MAX_MS : 0);
     signal?.addEventListener("abort", abort);
     try {
-      if (after) await unlessAborted(after, limit.signal);
+      if (after) {
+        await new Promise((resolve, reject) => {
+          limit.interrupt = () => reject(limit.reason);
+          after.then(resolve, reject);
+        });
+      }
       for (;;) {
         try {
-          return await read(await this.#send(url, { method, headers: http, signal: limit.signal }, content));
+          return await read(await this.#send({ method, path: target, headers: http }, content, limit));
         } catch (cause) {
-          const error = this.#failure(cause, limit.signal);
+          const error = this.#failure(cause, limit);
           if (!hasCode(error, "api/not_running") || !this.#restarts?.()) throw error;
         }
         await sleep(RECONNECT_MS);
@@ -244,7 +280,7 @@ export class Api {
 
   /**
    * Aborts a call after `totalMs`, which begins anew when the daemon is ready. Returns a function that lifts the limit.
-   * @param {AbortController} limit
+   * @param {Limit} limit
    * @param {number} totalMs
    * @param {number} extraMs The most that the daemon's waits may add.
    */
@@ -280,14 +316,14 @@ export class Api {
 
   /**
    * Resolves to a successful response, whose body is unread.
-   * @param {URL} url
    * @param {import("node:http").RequestOptions} options
    * @param {string | Uint8Array} content
+   * @param {Limit} limit
    */
-  async #send(url, options, content) {
-    options.signal?.throwIfAborted();
-    if (this.#closed) throw this.#failure(undefined);
-    const outgoing = new ClientRequest({ ...urlToHttpOptions(url), ...options, agent, socketPath: this.#address.socket?.() });
+  async #send(options, content, limit) {
+    if (limit.aborted || this.#closed) throw this.#failure(undefined, limit);
+    const outgoing = new ClientRequest({ ...this.#origin, ...options, agent, socketPath: this.#socket?.() });
+    limit.interrupt = () => outgoing.destroy(new Error("the call was aborted"));
     this.#requests.add(outgoing);
     outgoing.on("close", () => this.#requests.delete(outgoing));
     /** @type {import("node:http").IncomingMessage} */
@@ -309,7 +345,7 @@ export class Api {
 
   /**
    * @param {unknown} cause
-   * @param {AbortSignal} [signal]
+   * @param {{ aborted: boolean, reason: unknown }} [signal]
    * @returns {unknown}
    */
   #failure(cause, signal) {

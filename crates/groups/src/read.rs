@@ -69,7 +69,11 @@ impl<S: LogStore> Groups<S> {
             known.keyring.search.note_waiting(now);
             next = None;
         }
-        let page = Page { posts, next, is_current: false };
+        let page = Page {
+            posts,
+            next,
+            is_current: false,
+        };
         Ok(StoredPage { page, nonces })
     }
 

@@ -4,18 +4,14 @@ import asyncio
 import json
 import logging
 import math
-import sys
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, field
 from typing import Any
-from urllib.parse import quote, urlencode
+from urllib.parse import quote, urlencode, urlsplit
 
-import aiohttp
 import cbor2
 
-from . import _fork
-from ._pipe import PipeConnector
+from ._http import Address, ConnectError, Connection, Pool, Response
 from ._records import OverlaneError
 
 log = logging.getLogger("overlane")
@@ -45,15 +41,6 @@ DAEMON_GONE = {
     "api/too_many_waiting",
     "node/closed",
 }
-
-
-@dataclass(frozen=True)
-class Address:
-    name: str
-    """The home or the URL, for error messages."""
-    socket: str | None
-    url: str
-    token: str | None = field(repr=False)
 
 
 def duration(seconds: float | None) -> str | None:
@@ -102,39 +89,11 @@ async def _time_limit(
             pending.cancel()
 
 
-def _check_head(path: str, params: list[tuple[str, str]], key: str | None) -> None:
+def _check_head(size: int) -> None:
     """Refuses a request that could not reach the daemon, whose failure would look like a lost response."""
-    size = len(f"{path}?{urlencode(params, errors='replace')}{quote(key or '')}")
     if size > HEAD_MAX_BYTES:
         cause = f"the names, headers and key take {size} bytes, and at most {HEAD_MAX_BYTES} can be sent"
         raise OverlaneError("api/options_too_long", "usage", f"{cause}; put large values in the body")
-
-
-def _descriptor(protocol: Any) -> int:
-    transport = protocol.transport
-    return transport.get_extra_info("socket").fileno() if transport and not transport.is_closing() else -1
-
-
-class PrivateConnector(aiohttp.BaseConnector):
-    """Makes connections that no forked child inherits."""
-
-    async def _create_connection(self, *args: Any, **options: Any) -> Any:
-        while True:
-            generation = _fork.generation
-            protocol = await super()._create_connection(*args, **options)
-            _fork.keep_private(protocol, _descriptor)
-            if generation == _fork.generation:
-                return protocol
-            # A child may have got the socket before it was registered.
-            protocol.close()
-
-
-class UnixConnector(PrivateConnector, aiohttp.UnixConnector):
-    pass
-
-
-class TcpConnector(PrivateConnector, aiohttp.TCPConnector):
-    pass
 
 
 class Api:
@@ -143,14 +102,16 @@ class Api:
     def __init__(self, address: Address, response_timeout: float | None, restarts: Callable[[], bool] = bool) -> None:
         """While `restarts` returns true, a call waits for a daemon that is not running."""
         self._address, self.response_timeout, self._restarts = address, response_timeout, restarts
-        # Without the second header, a call with a short `wait` would make do with the saved names and posts.
-        headers = {"Accept": CBOR, "Overlane-Ready": "wait", "User-Agent": f"overlane/python protocol/{PROTOCOL}"}
-        headers |= {"Authorization": f"Bearer {address.token}"} if address.token else {}
-        local = PipeConnector if sys.platform == "win32" else UnixConnector
-        # With a limit, calls that wait could hold up the calls that they wait for.
-        connector = local(address.socket, limit=0) if address.socket else TcpConnector(limit=0)
+        url = urlsplit(address.url)
+        # Without `Overlane-Ready`, a call with a short `wait` would make do with the saved names and posts.
+        lines = [f"Host: {url.netloc}", f"Accept: {CBOR}", "Overlane-Ready: wait"]
+        lines += [f"User-Agent: overlane/python protocol/{PROTOCOL}"]
+        lines += [f"Authorization: Bearer {address.token}"] if address.token else []
+        if not all(line.isprintable() for line in [*lines, url.path]):
+            raise ValueError("the URL or the token has a control character")
+        self._prefix, self._lines = url.path, "".join(f"{line}\r\n" for line in lines)
         self._doubts: set[str] = set()
-        self._session = aiohttp.ClientSession(connector=connector, headers=headers, timeout=aiohttp.ClientTimeout())
+        self._pool = Pool(address)
 
     def _warn_of_doubt(self, doubt: str | None) -> None:
         if doubt and (doubt.endswith(" shadowing") or doubt not in self._doubts):
@@ -158,7 +119,7 @@ class Api:
             log.warning("a recipient's name is in doubt (%s); `overlane doctor` has the remedy", doubt)
 
     async def close(self) -> None:
-        await self._session.close()
+        await self._pool.close()
 
     def unanswered(self, seconds: float) -> OverlaneError:
         cause = f"the node on {self._address.name} has not answered in {seconds:.3g} s"
@@ -199,7 +160,7 @@ class Api:
         wait: float | None = None,
         limit: float | None = None,
         endless: bool = True,
-    ) -> AsyncIterator[aiohttp.ClientResponse]:
+    ) -> AsyncIterator[Response]:
         """Sends `body` unchanged if it is bytes, and otherwise as CBOR. `headers` are a message's.
 
         The daemon waits for up to `wait`. `limit` replaces the time limit that follows from that, which covers only
@@ -214,40 +175,45 @@ class Api:
             if "=" in name:
                 raise OverlaneError("delivery/bad_header", "usage", f"the header name {name!r} contains '='")
             params.append(("header", f"{name}={value}"))
-        _check_head(path, params, key)
-        http = {} if key is None else {"Idempotency-Key": f'%"{quote(key)}"'}
+        target = f"{self._prefix}{path}?{urlencode(params, errors='replace')}" if params else self._prefix + path
+        quoted_key = quote(key or "")
+        _check_head(len(target) + len(quoted_key))
+        lines = self._lines if key is None else f'{self._lines}Idempotency-Key: %"{quoted_key}"\r\n'
         if body is not None and not isinstance(body, bytes):
-            body, http["Content-Type"] = cbor2.dumps(body), CBOR
-        url, name = self._address.url + path, self._address.name
+            body, lines = cbor2.dumps(body), f"{lines}Content-Type: {CBOR}\r\n"
+        content, name = body or b"", self._address.name
+        head = f"{method} {target} HTTP/1.1\r\n{lines}Content-Length: {len(content)}\r\n\r\n".encode()
         delay_age = None if limit else self._delay_age
-        limit = limit or self._limit(wait, len(body) if isinstance(body, bytes) else 0)
+        limit = limit or self._limit(wait, len(content))
         try:
             async with _time_limit(limit, delay_age) as lift:
-                async with await self._request(method, url, params=params, data=body, headers=http) as response:
-                    if not response.ok:
+                connection = await self._connect()
+                try:
+                    response = await connection.request(head, content)
+                    if response.status >= 300:
                         raise await refusal(response)
                     _check_protocol(response)
-                    self._warn_of_doubt(response.headers.get("Overlane-Name-Doubt"))
+                    self._warn_of_doubt(response.headers.get("overlane-name-doubt"))
                     if endless:
                         lift()
                     yield response
+                finally:
+                    self._pool.give_back(connection)
         except TimeoutError as error:
             raise self.unanswered(limit) from error
-        except aiohttp.ClientConnectorError as error:
-            raise unreachable(name, error.os_error) from error
-        except aiohttp.ClientError as error:
-            if self._session.closed:
+        except ConnectionError as error:
+            if self._pool.is_closed:
                 raise closed() from error
             message = f"the connection to {name} broke ({error}); the call may or may not have taken effect"
             raise OverlaneError("api/broken", "unreachable", message) from error
 
-    async def _request(self, method: str, url: str, **options: Any) -> aiohttp.ClientResponse:
-        while not self._session.closed:
+    async def _connect(self) -> Connection:
+        while not self._pool.is_closed:
             try:
-                return await self._session.request(method, url, **options)
-            except aiohttp.ClientConnectorError:
+                return await self._pool.take()
+            except ConnectError as error:
                 if not self._restarts():
-                    raise
+                    raise unreachable(self._address.name, error.cause) from error
             await asyncio.sleep(RECONNECT_SECONDS)
         raise closed()
 
@@ -256,10 +222,10 @@ class Api:
     ) -> Any:
         async with self.stream(method, path, query, body, endless=False, **options) as response:
             content = await response.read()
-            return cbor2.loads(content) if response.content_type == CBOR else json.loads(content)
+            return cbor2.loads(content) if response.headers.get("content-type") == CBOR else json.loads(content)
 
 
-async def first_line(response: aiohttp.ClientResponse) -> bytes:
+async def first_line(response: Response) -> bytes:
     if line := await response.content.readline():
         return line
     raise OverlaneError("api/stopping", "unreachable", "the node is stopping")
@@ -276,16 +242,16 @@ def closed() -> OverlaneError:
     return OverlaneError("node/closed", "usage", "this client is not open; use it inside its `with` block")
 
 
-def _check_protocol(response: aiohttp.ClientResponse) -> None:
+def _check_protocol(response: Response) -> None:
     """A client only reads until it is open, so this stops it before it has changed anything."""
-    daemon = int(response.headers.get("Overlane-Protocol", 1))
+    daemon = int(response.headers.get("overlane-protocol", 1))
     if daemon != PROTOCOL:
         cause = f"the running daemon has protocol {daemon}, and this client has protocol {PROTOCOL}"
         remedy = "restart the daemon with the new program" if daemon < PROTOCOL else "upgrade this package"
         raise OverlaneError("api/other_protocol", "usage", f"{cause}: {remedy}")
 
 
-async def refusal(response: aiohttp.ClientResponse) -> OverlaneError:
+async def refusal(response: Response) -> OverlaneError:
     try:
         report = json.loads(await response.read())
         error = OverlaneError(report["error"], report["fault"], report["message"])

@@ -113,12 +113,12 @@ class Bridge:
             while not self.channel:
                 if self._is_closed:
                     raise closed()
-                channel = Channel(self._receive, self._lose)
                 try:
-                    if await channel.open(self.session._address()) and not self._is_closed:
-                        self.channel = channel
-                    else:
+                    channel = await Channel.open(self.session._address(), self._receive, self._lose)
+                    if self._is_closed:
                         channel.abort()
+                    else:
+                        self.channel = channel
                 except OverlaneError as error:
                     if error.code not in DAEMON_GONE or not self.session._restarts():
                         raise

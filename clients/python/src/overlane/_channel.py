@@ -3,49 +3,38 @@
 import asyncio
 import json
 import re
-import sys
 from collections.abc import Callable
-from pathlib import Path
-from typing import Any, cast
+from typing import Any, Self
 from urllib.parse import urlsplit
 
 import cbor2
 
-from . import _fork
-from ._api import Address, _descriptor, unreachable
-from ._pipe import pipe_name
+from ._api import unreachable
+from ._http import Address, ConnectError, Stream, connect
 from ._records import OverlaneError
 
 PROTOCOL = "overlane-objects/1"
 LENGTH_BYTES = 4
 
 
-class Channel(asyncio.Protocol):
+class Channel(Stream):
     def __init__(self, receive: Callable[[list[Any]], None], lose: Callable[["Channel"], None]) -> None:
         self._receive, self._lose, self._loop = receive, lose, asyncio.get_running_loop()
-        self.transport: asyncio.Transport | None = None
         self.ended = asyncio.Event()
         self._upgrade: asyncio.Future[OverlaneError | None] = self._loop.create_future()
         self._input, self._output = b"", bytearray()
 
-    async def open(self, address: Address) -> bool:
-        """Returns false if a forked child may have got the socket, which is then closed."""
-        url, generation = urlsplit(address.url), _fork.generation
+    @classmethod
+    async def open(cls, address: Address, receive: Callable[[list[Any]], None], lose: Callable[["Channel"], None]) -> Self:
         try:
-            if not address.socket:
-                secure = url.scheme == "https"
-                port = url.port or (443 if secure else 80)
-                await self._loop.create_connection(lambda: self, url.hostname or "", port, ssl=secure)
-            elif sys.platform == "win32":
-                await cast(Any, self._loop).create_pipe_connection(lambda: self, pipe_name(Path(address.socket)))
-            else:
-                await self._loop.create_unix_connection(lambda: self, address.socket)
-        except OSError as error:
-            raise unreachable(address.name, error) from error
-        _fork.keep_private(self, _descriptor)
-        if generation != _fork.generation:
-            self.abort()
-            return False
+            channel = await connect(address, lambda: cls(receive, lose))
+        except ConnectError as error:
+            raise unreachable(address.name, error.cause) from error
+        await channel._upgrade_connection(address)
+        return channel
+
+    async def _upgrade_connection(self, address: Address) -> None:
+        url = urlsplit(address.url)
         lines = [f"GET {url.path}/v1/objects HTTP/1.1", f"Host: {url.netloc}", "Connection: upgrade"]
         lines += [f"Upgrade: {PROTOCOL}", *([f"Authorization: Bearer {address.token}"] if address.token else [])]
         self._output += "\r\n".join([*lines, "", ""]).encode()
@@ -56,7 +45,6 @@ class Channel(asyncio.Protocol):
         except BaseException:
             self.abort()
             raise
-        return True
 
     def send(self, *frame: object) -> None:
         """The frames of one turn of the loop share a write."""
@@ -69,13 +57,6 @@ class Channel(asyncio.Protocol):
         output, self._output = self._output, bytearray()
         if self.transport and not self.transport.is_closing():
             self.transport.write(output)
-
-    def abort(self) -> None:
-        if self.transport:
-            self.transport.abort()
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self.transport = cast(asyncio.Transport, transport)
 
     def connection_lost(self, error: Exception | None) -> None:
         self.transport = None

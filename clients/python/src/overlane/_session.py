@@ -13,8 +13,9 @@ from dataclasses import replace
 from typing import TypedDict
 from weakref import WeakSet
 
-from ._api import DAEMON_GONE, GRACE_SECONDS, RECONNECT_SECONDS, Address, Api, first_line, log
+from ._api import DAEMON_GONE, GRACE_SECONDS, RECONNECT_SECONDS, Api, first_line, log
 from ._home import Home
+from ._http import Address
 from ._live import LiveMessages
 from ._records import OverlaneError
 from ._sends import Sends

@@ -425,7 +425,10 @@ fn a_relayed_destination_is_offline_only_if_the_relay_says_so() {
     let (mut pair, call) = silent_behind_a_relay();
     pair.run(41);
     let problem = "delivery/no_answer";
-    assert_eq!(error_of(&mut pair, call), RequestError::Undelivered { problem });
+    assert_eq!(
+        error_of(&mut pair, call),
+        RequestError::Undelivered { problem }
+    );
 }
 
 #[test]

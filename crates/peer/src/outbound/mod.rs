@@ -259,7 +259,10 @@ impl Outbound {
 
     /// Whether no send and no link frame waits.
     pub(crate) fn is_empty(&self) -> bool {
-        self.pending() == 0 && self.live.0.places() == 0 && self.link_frames.is_empty() && self.bulk.is_empty()
+        self.pending() == 0
+            && self.live.0.places() == 0
+            && self.link_frames.is_empty()
+            && self.bulk.is_empty()
     }
 
     /// Whether a send is signed without being routed.

@@ -292,6 +292,10 @@ impl Node {
             posts.extend(step.posts);
             next = step.next;
         }
-        Ok(Page { posts, next, is_current: false })
+        Ok(Page {
+            posts,
+            next,
+            is_current: false,
+        })
     }
 }

@@ -275,7 +275,11 @@ pub(in crate::api) async fn read(
             let page =
                 read_after(&group, position, &asked, params.wait.unwrap_or_default().0).await?;
             (cursor, missed) = (Some(page.cursor.to_string()), Some(page.missed));
-            (page.posts, page.has_more.then_some(page.cursor.number()), page.is_current)
+            (
+                page.posts,
+                page.has_more.then_some(page.cursor.number()),
+                page.is_current,
+            )
         }
         None => {
             let page = group

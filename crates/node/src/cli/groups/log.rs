@@ -267,7 +267,10 @@ fn print_pages(
             asked.most = usize::try_from(left).ok();
             let page = connection.read_posts(&asked).await;
             let PageReport {
-                mut posts, next, current, ..
+                mut posts,
+                next,
+                current,
+                ..
             } = page.map_err(|error| Failure::of_daemon(&error))?;
             posts.truncate(asked.most.unwrap_or(usize::MAX));
             left -= posts.len() as u64;

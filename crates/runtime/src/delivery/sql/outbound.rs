@@ -12,8 +12,8 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use overlane_core::{Coded, Did, Fault};
 use overlane_delivery::{
-    BATCH_MAX, DeliveryError, LOST, MessageId, QueueStats, REMEMBERED_MS, Request, SendState, SendStatus,
-    Until, matches,
+    BATCH_MAX, DeliveryError, LOST, MessageId, QueueStats, REMEMBERED_MS, Request, SendState,
+    SendStatus, Until, matches,
 };
 use overlane_storage_postgres::application::{Outcome, PendingSend, SendLane, SendTable};
 use tokio::runtime::Runtime;
