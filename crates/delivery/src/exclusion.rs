@@ -23,7 +23,8 @@ pub enum Exclusion {
     Refused(&'static str),
 }
 
-pub(crate) type Exclusions = Box<dyn Fn(Did, bool) -> Option<Exclusion> + Send + Sync>;
+/// Finds what keeps this node from a destination.
+pub type Exclusions = Box<dyn Fn(Did, bool) -> Option<Exclusion> + Send + Sync>;
 
 impl Exclusion {
     fn is_removal(self) -> bool {

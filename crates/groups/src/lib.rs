@@ -71,7 +71,7 @@
 //! # let signer = Signer::new(delegatee, delegation)?.into();
 //! # let random_seed = [3; 32].into();
 //! let own = Own { signer, secret: SealingSecret::of_account(&account), seed: random_seed };
-//! let mut groups = Groups::open(LogImage::default(), own, now)?;
+//! let mut groups = Groups::open(LogImage::default(), own, Default::default(), now)?;
 //!
 //! let create = Ask::Create { name: "team".into(), hosts: Vec::new() };
 //! let Reply::Group(view) = run(&mut groups, create, now)? else { unreachable!() };
@@ -166,7 +166,7 @@ use overlane_core::replay::Now;
 use overlane_core::seal::SealingSecret;
 use overlane_core::{Defect, Did, NetworkId};
 use overlane_logs::group::GroupRules;
-use overlane_logs::{EnvelopeId, Event, LogId, LogStore, Logs, LogsError, Peer, Retention};
+use overlane_logs::{EnvelopeId, Event, LogId, LogStore, Logs, LogsError, Peer};
 use overlane_recon::bounds::IDLE_MS;
 use zeroize::Zeroizing;
 
@@ -193,7 +193,7 @@ pub use keys::PeriodList;
 pub use keys::SHARED_KEYS_MAX;
 pub use keys::{EARLIER_MAX, EARLIER_MAX_BYTES};
 pub use leaving::{LEAVING_MAX, LEAVING_MS};
-pub use open::{OpenError, Own};
+pub use open::{OpenError, Own, Settings};
 pub use order::{AuthorProgress, AuthorStart};
 pub use order::{
     Backlog, BadGroupCursor, CURSOR_SPANS_MAX, CursorPage, GAP_WAIT_MAX_MS, GAP_WAIT_MS, Gap,
@@ -274,7 +274,7 @@ pub const PAUSE_MS: u64 = 1_000;
 const RETRY: Backoff = Backoff::new(PAUSE_MS, EVERY_MS);
 
 /// How long a member's primary host may be silent before failover, in milliseconds. See
-/// [`Groups::set_host_gone_ms`].
+/// [`Settings::host_gone_ms`].
 pub const GONE_MS: u64 = 30_000;
 
 /// The shortest failover timeout, which still outlasts a host's quick restart.
@@ -465,22 +465,6 @@ impl<S: LogStore> Groups<S> {
         self.maintain_ms = 0;
     }
 
-    /// Whether this node is a leaf, which refuses invitations to host a group.
-    pub fn set_leaf(&mut self, leaf: bool) {
-        self.leaf = leaf;
-    }
-
-    /// Sets how long a member's primary host may be silent before failover, in milliseconds. The
-    /// value is clamped to [`GONE_MIN_MS`] and [`GONE_MAX_MS`].
-    pub fn set_host_gone_ms(&mut self, host_gone_ms: u64) {
-        self.host_gone_ms = host_gone_ms.clamp(GONE_MIN_MS, GONE_MAX_MS);
-    }
-
-    /// Sets the retention of every group's log. The default is [`Retention::GROUP_DEFAULT`].
-    pub fn set_retention(&mut self, retention: Retention) {
-        self.logs.rules().set_retention(retention);
-    }
-
     /// Makes a request. The reply comes as [`Effect::Answer`], once it is durable.
     pub fn ask(&mut self, id: AskId, ask: Ask, now: Now) {
         self.note(now);
@@ -654,11 +638,6 @@ impl<S: LogStore> Groups<S> {
             account: self.did,
             slot: 0,
         }
-    }
-
-    /// Draws group keys and nonces from `entropy` instead of deriving them from the seed.
-    pub fn use_entropy(&mut self, entropy: overlane_core::Entropy) {
-        self.entropy = Some(entropy);
     }
 
     /// 32 unpredictable bytes that never repeat.

@@ -8,7 +8,7 @@ use overlane_core::identity::{Signer, Verified, VerifyContext};
 use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::seal::{SealingKey, SealingSecret};
 use overlane_core::wire::cbor::from_slice;
-use overlane_core::{Coded, Defect, Did, Fault, NetworkId};
+use overlane_core::{Coded, Defect, Did, Entropy, Fault, NetworkId};
 use overlane_logs::group::GroupRules;
 use overlane_logs::{LogId, LogStore, Logs, LogsError, Numbering, Retention, Row};
 use zeroize::Zeroizing;
@@ -21,7 +21,7 @@ use super::rows::{
     RESTORED_ROW, RETENTION_ROWS, UNSHARED_ROWS, of_key,
 };
 use super::state::Group;
-use super::{GONE_MS, GroupCounters, Groups};
+use super::{GONE_MAX_MS, GONE_MIN_MS, GONE_MS, GroupCounters, Groups, Workers};
 use crate::Now;
 
 /// A node's identity and secrets, as groups need them.
@@ -33,6 +33,40 @@ pub struct Own {
     pub secret: Option<SealingSecret>,
     /// 32 fresh random bytes, from which nonces and keys are derived.
     pub seed: Zeroizing<[u8; 32]>,
+}
+
+/// How a node treats its groups. The default is a daemon's, without its threads and its source of entropy.
+#[derive(Debug, Clone)]
+pub struct Settings {
+    /// A leaf refuses invitations to host a group, and polls no quiet one.
+    pub is_leaf: bool,
+    /// How long a primary host may be silent before failover. It is clamped to [`GONE_MIN_MS`] and [`GONE_MAX_MS`].
+    pub host_gone_ms: u64,
+    /// The limits of a group that has none of its own.
+    pub retention: Retention,
+    /// Draws keys and nonces, which are otherwise derived from the seed.
+    pub entropy: Option<Entropy>,
+    /// The threads for large batches of signatures.
+    pub workers: Option<Arc<dyn Workers>>,
+    /// Identifies this copy of the store, as by the creation time of its files. A store that was last opened as another
+    /// copy may have gone back in time, so its posts continue at numbers that no reader can have passed.
+    pub store_copy: Option<u64>,
+    /// When the store was restored from a backup, in Unix milliseconds, if it may lack that [mark](crate::mark_restored).
+    pub restored_ms: Option<u64>,
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        Self {
+            is_leaf: false,
+            host_gone_ms: GONE_MS,
+            retention: Retention::GROUP_DEFAULT,
+            entropy: None,
+            workers: None,
+            store_copy: None,
+            restored_ms: None,
+        }
+    }
 }
 
 /// An error opening the group store.
@@ -70,9 +104,9 @@ impl<S: LogStore> Groups<S> {
     ///
     /// # Errors
     /// The store is unreadable or corrupt.
-    pub fn open(mut store: S, own: Own, now: Now) -> Result<Self, OpenError> {
+    pub fn open(mut store: S, own: Own, settings: Settings, now: Now) -> Result<Self, OpenError> {
         let (did, network) = (own.signer.did(), own.signer.network());
-        let mut rules = GroupRules::new(network, Retention::GROUP_DEFAULT);
+        let mut rules = GroupRules::new(network, settings.retention);
         rules.set_own(did);
         rules.recover_hosts();
         rules.rank_by(super::order::rank);
@@ -99,8 +133,8 @@ impl<S: LogStore> Groups<S> {
             leaving,
             seed: own.seed,
             drawn: 0,
-            entropy: None,
-            workers: None,
+            entropy: settings.entropy,
+            workers: settings.workers,
             has_filled: false,
             lines: OrderedMap::new(),
             strays: 0,
@@ -112,8 +146,8 @@ impl<S: LogStore> Groups<S> {
             opened_ms: now.steady_ms,
             maintain_ms: now.steady_ms,
             room_due_ms: None,
-            host_gone_ms: GONE_MS,
-            leaf: false,
+            host_gone_ms: settings.host_gone_ms.clamp(GONE_MIN_MS, GONE_MAX_MS),
+            leaf: settings.is_leaf,
             restored: None,
             copy: None,
             forgets_order: Defect::default(),
@@ -180,6 +214,11 @@ impl<S: LogStore> Groups<S> {
             }
             this.update_syncs(log, now);
             this.track_accounts(log, true, now);
+        }
+        // Only the first flush compares the copy with the one that the store has recorded.
+        this.copy = settings.store_copy;
+        if let Some(restored_ms) = settings.restored_ms {
+            this.note_restore(restored_ms);
         }
         Ok(this)
     }

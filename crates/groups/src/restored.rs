@@ -19,7 +19,7 @@ pub(super) struct Restored {
     logs: Vec<[u8; 32]>,
 }
 
-/// Like [`Groups::set_restored_ms`], for the store of a stopped node.
+/// Records in the store of a stopped node that it was restored from a backup at this Unix time.
 ///
 /// # Errors
 /// The store fails.
@@ -68,7 +68,7 @@ impl<S: LogStore> Groups<S> {
     /// Records that the store was restored from a backup at this Unix time, unless it knows of that restore or a later
     /// one. Until an owner has seen every account's roster, it can then remove accounts that it does not list, and
     /// starts epochs above any that it may have lost.
-    pub fn set_restored_ms(&mut self, restored_ms: u64) {
+    pub(super) fn note_restore(&mut self, restored_ms: u64) {
         if self
             .restored
             .as_ref()

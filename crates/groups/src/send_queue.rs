@@ -208,7 +208,7 @@ mod tests {
             secret: None,
             seed: Zeroizing::new([3; 32]),
         };
-        Groups::open(MemoryLogs::default(), own, NOW).unwrap()
+        Groups::open(MemoryLogs::default(), own, Default::default(), NOW).unwrap()
     }
 
     /// A member requests a large roster repeatedly, and reads none.

@@ -29,11 +29,6 @@ pub trait Workers: Debug + Send + Sync {
 }
 
 impl<S: LogStore> Groups<S> {
-    /// Signs and verifies large batches of posts on `workers`, instead of on the calling thread alone.
-    pub fn use_workers(&mut self, workers: Arc<dyn Workers>) {
-        self.workers = Some(workers);
-    }
-
     /// Encrypts and signs one post for each body and nonce. These posts need no verification here.
     pub(super) fn write_posts(
         &mut self,

@@ -6,7 +6,7 @@ use overlane_peer::membership::{Gate, UPGRADE_REQUIRED};
 
 const LEAF_FULL: &str = "leaf/full";
 
-/// What keeps this node from `to`, for [`Queues::explain_with`](overlane_delivery::Queues::explain_with).
+/// What keeps this node from `to`, for [`QueueSettings::exclusions`](overlane_delivery::QueueSettings::exclusions).
 pub(crate) fn of(gate: &Gate, to: Did, has_links: bool) -> Option<Exclusion> {
     if gate.is_removed(to) {
         Some(Exclusion::Removed)

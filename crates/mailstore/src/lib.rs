@@ -23,6 +23,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::mpsc;
 
 use overlane_core::identity::{Signer, VerifyContext};
+use overlane_core::mail::MAIL_LIFE_DEFAULT_MS;
 use overlane_core::ordered::OrderedSet;
 use overlane_core::replay::Now;
 use overlane_core::transaction::Payload;
@@ -33,6 +34,7 @@ use overlane_logs::{
 };
 use overlane_policy::membership::Removals;
 use overlane_policy::{Holding, Policies};
+use overlane_relay::inbox::bounds::INBOX_MAILS;
 use overlane_relay::inbox::{
     Bound, CopyFrame, Discard, Drain, DrainEvent, End, Event, Frame, InboxRefusal, Inboxes,
     InboxesError, Outcome,
@@ -71,6 +73,30 @@ pub const GONE_SLOT: u32 = u32::MAX - 2;
 /// The code of every refusal that a failed mail store causes.
 pub const STORE_FAILED: &str = "inbox/store_failed";
 
+/// How much mail a node holds, and whose. The default is a daemon's.
+#[derive(Debug, Clone)]
+pub struct MailSettings {
+    /// The most mails of one inbox that it holds for the ring.
+    pub mails_max: u64,
+    /// The most copies of one account's mail that it holds as a server.
+    pub copies_max: u64,
+    /// How long it holds a mail.
+    pub lifetime_ms: u64,
+    /// They judge the mail that other holders hand off. The mail of their overlay's removed members is deleted.
+    pub policies: Policies,
+}
+
+impl Default for MailSettings {
+    fn default() -> Self {
+        Self {
+            mails_max: INBOX_MAILS,
+            copies_max: 0,
+            lifetime_ms: MAIL_LIFE_DEFAULT_MS,
+            policies: Policies::default(),
+        }
+    }
+}
+
 /// The storage worker for mail.
 #[derive(Debug)]
 pub struct Keeper<S: LogStore> {
@@ -93,7 +119,7 @@ pub struct Keeper<S: LogStore> {
     /// The deposits since the last flush and their depositors, to be refused if the flush fails.
     brought: Vec<(Did, TransactionDigest)>,
     /// The codes of the policy's refusals since the last flush.
-    policy_refusals: Option<mpsc::Receiver<&'static str>>,
+    policy_refusals: mpsc::Receiver<&'static str>,
     policies: Policies,
     removals: Removals,
     maintained: u64,
@@ -104,7 +130,7 @@ pub struct Keeper<S: LogStore> {
 type Fatal<E> = Result<(), InboxesError<E>>;
 
 impl<S: LogStore> Keeper<S> {
-    /// Opens the mail in `store`, with at most `mails_max` mails per inbox.
+    /// Opens the mail in `store`.
     ///
     /// # Errors
     /// The store fails.
@@ -112,11 +138,14 @@ impl<S: LogStore> Keeper<S> {
         store: S,
         network: NetworkId,
         own: Did,
-        mails_max: u64,
+        settings: MailSettings,
         now_ms: u64,
     ) -> Result<Self, InboxesError<S::Error>> {
         let mut inboxes = Inboxes::open(store, network, own, now_ms)?;
-        inboxes.set_mails_max(mails_max);
+        inboxes.set_mails_max(settings.mails_max);
+        inboxes.set_lifetime_ms(settings.lifetime_ms);
+        inboxes.set_copies_max(settings.copies_max);
+        let policy_refusals = Self::enforce(settings.policies.clone(), &mut inboxes);
         let mut drain = Drain::new(own, VerifyContext { network, now_ms });
         for forgotten in read_taken(&mut inboxes, &mut drain)? {
             inboxes.logs().put_row(forgotten, None);
@@ -144,38 +173,33 @@ impl<S: LogStore> Keeper<S> {
             touched: OrderedSet::new(),
             bad_frames: 0,
             brought: Vec::new(),
-            policy_refusals: None,
-            policies: Policies::default(),
-            removals: Removals::default(),
+            policy_refusals,
+            removals: Removals::new(settings.policies.gate().clone()),
+            policies: settings.policies,
             maintained: 0,
             failed: false,
         })
     }
 
-    /// Sets the policy for mail that other holders hand off, and the overlay whose removed members'
-    /// mail is deleted.
-    #[doc(hidden)]
-    pub fn ask_policy(&mut self, policies: Policies) {
+    /// Makes the inboxes ask the policies, and returns the queue of their refusals' codes.
+    fn enforce(policies: Policies, inboxes: &mut Inboxes<S>) -> mpsc::Receiver<&'static str> {
         let (refuses, refused) = mpsc::channel();
-        self.policy_refusals = Some(refused);
-        self.removals = Removals::new(policies.gate().clone());
-        self.policies = policies.clone();
         let (members, refuses_origin) = (policies.clone(), refuses.clone());
-        self.inboxes.check_origins(move |origin| {
+        inboxes.check_origins(move |origin| {
             members.member(origin).map_err(|refusal| {
                 let _ = refuses_origin.send(refusal.code());
                 Refusal::rules(&refusal)
             })
         });
-        self.inboxes
-            .ask_before_held(Box::new(move |owner, by, bytes| {
-                let mail = Holding { owner, by, bytes };
-                policies.hold(&mail).map_err(|refusal| {
-                    // This worker reads the channel itself, after the frame.
-                    let _ = refuses.send(refusal.code());
-                    Refusal::rules(&refusal)
-                })
-            }));
+        inboxes.ask_before_held(Box::new(move |owner, by, bytes| {
+            let mail = Holding { owner, by, bytes };
+            policies.hold(&mail).map_err(|refusal| {
+                // This worker reads the channel itself, after the frame.
+                let _ = refuses.send(refusal.code());
+                Refusal::rules(&refusal)
+            })
+        }));
+        refused
     }
 
     /// Returns the store, so that it can be reopened.
@@ -573,10 +597,7 @@ impl<S: LogStore> Keeper<S> {
                 }
             });
         }
-        let policy_refusals = self
-            .policy_refusals
-            .iter()
-            .flat_map(mpsc::Receiver::try_iter);
+        let policy_refusals = self.policy_refusals.try_iter();
         self.told.extend(policy_refusals.map(Told::NotLetIn));
         self.report_copies()?;
         if std::mem::take(&mut self.reports_holdings) {

@@ -10,10 +10,29 @@ use overlane_policy::{Decision, Policy};
 use super::*;
 use crate::testkit::{AT, NETWORK, NOW, account, mail, membership, sealed, signed, signer};
 
+fn settings(policies: Policies) -> MailSettings {
+    MailSettings {
+        mails_max: 10,
+        policies,
+        ..MailSettings::default()
+    }
+}
+
+fn open(store: MemoryLogs, own: Did) -> Keeper<MemoryLogs> {
+    Keeper::open(
+        store,
+        NETWORK,
+        own,
+        settings(Policies::default()),
+        NOW.wall_ms,
+    )
+    .unwrap()
+}
+
 /// Whether the mail held here is announced to its owner once `chain` is known.
 fn announced(chain: &[Did]) -> bool {
     let (own, owner) = (account(2).did(), account(3).did());
-    let mut keeper = Keeper::open(MemoryLogs::default(), NETWORK, own, 10, NOW.wall_ms).unwrap();
+    let mut keeper = open(MemoryLogs::default(), own);
     let mut told = |job| {
         keeper.handle(Work {
             job,
@@ -71,8 +90,14 @@ impl Policy for HoldsOf {
 /// The outputs, and the number of mails held, after another holder hands off one mail.
 fn handed_on(policy: HoldsOf) -> (Vec<Told>, u64) {
     let (own, owner, other) = (account(2).did(), account(3).did(), account(4).did());
-    let mut keeper = Keeper::open(MemoryLogs::default(), NETWORK, own, 10, NOW.wall_ms).unwrap();
-    keeper.ask_policy(Policies::of(policy));
+    let mut keeper = Keeper::open(
+        MemoryLogs::default(),
+        NETWORK,
+        own,
+        settings(Policies::of(policy)),
+        NOW.wall_ms,
+    )
+    .unwrap();
     let held = Mail::hold(mail(1, 3), &signer(4), NOW.wall_ms, MAIL_LIFE_DEFAULT_MS).unwrap();
     let envelope = held.to_held().to_bytes();
     let frame = LogFrame::Send {
@@ -131,7 +156,7 @@ fn the_policy_applies_to_handoffs() {
 /// The store reads that one more inbox costs when `inboxes` exist, optionally with a full summary.
 fn reads_for_one_more(inboxes: u32, tells_all: bool) -> u64 {
     let own = account(2).did();
-    let mut keeper = Keeper::open(MemoryLogs::default(), NETWORK, own, 10, NOW.wall_ms).unwrap();
+    let mut keeper = open(MemoryLogs::default(), own);
     let mut one_more = |number: u32, tells_all: bool| {
         let mut owner = [7; 20];
         owner[..4].copy_from_slice(&number.to_be_bytes());
@@ -176,7 +201,7 @@ fn a_failed_store_refuses_every_deposit() {
     let (own, owner, from) = (account(2).did(), account(3).did(), account(1).did());
     let mut store = MemoryLogs::default();
     store.fail_at = Some((1, false));
-    let mut keeper = Keeper::open(store, NETWORK, own, 10, NOW.wall_ms).unwrap();
+    let mut keeper = open(store, own);
     let mut told = || {
         keeper.handle(Work {
             job: Job::Deposit {
@@ -212,7 +237,7 @@ fn a_failed_store_refuses_every_deposit() {
 /// nothing is held.
 fn refused_with(frame: Vec<u8>, now_ms: u64) -> &'static str {
     let (own, owner, by) = (account(2).did(), account(3).did(), account(1).did());
-    let mut keeper = Keeper::open(MemoryLogs::default(), NETWORK, own, 10, NOW.wall_ms).unwrap();
+    let mut keeper = open(MemoryLogs::default(), own);
     let (to, digest) = claims(&frame).unwrap();
     keeper.handle(Work {
         job: Job::Deposit {
@@ -272,10 +297,11 @@ fn invalid_mail_is_refused_with_a_code() {
 #[test]
 fn law_a_holder_deletes_and_refuses_a_removed_members_mail() {
     let (own, owner, other) = (account(2).did(), account(3).did(), account(4).did());
-    let mut keeper = Keeper::open(MemoryLogs::default(), NETWORK, own, 10, NOW.wall_ms).unwrap();
     let gate = Gate::default();
     gate.publish(membership(2, &[]));
-    keeper.ask_policy(Policies::default().in_overlay(gate.clone()));
+    let settings = settings(Policies::default().in_overlay(gate.clone()));
+    let mut keeper =
+        Keeper::open(MemoryLogs::default(), NETWORK, own, settings, NOW.wall_ms).unwrap();
     let by = LogPeer {
         account: other,
         slot: 1,
@@ -339,7 +365,6 @@ fn law_a_holder_deletes_and_refuses_a_removed_members_mail() {
 #[test]
 fn a_recall_deletes_own_mail_and_knows_whether_it_was_given_out() {
     let (own, owner, digest) = (account(1).did(), account(3).did(), mail(1, 3).digest());
-    let open = |store, did| Keeper::open(store, NETWORK, did, 10, NOW.wall_ms).unwrap();
     let run = |keeper: &mut Keeper<MemoryLogs>, job| {
         keeper.handle(Work {
             job,
@@ -414,7 +439,7 @@ fn a_recall_deletes_own_mail_and_knows_whether_it_was_given_out() {
 #[test]
 fn another_holder_does_not_bring_discarded_mail_back() {
     let (own, owner, other) = (account(2).did(), account(3).did(), account(4).did());
-    let mut keeper = Keeper::open(MemoryLogs::default(), NETWORK, own, 10, NOW.wall_ms).unwrap();
+    let mut keeper = open(MemoryLogs::default(), own);
     keeper.inboxes().set_chain(owner, [own, other], []).unwrap();
     let mut held_after = |job| {
         keeper.handle(Work {

@@ -322,7 +322,7 @@ impl World<'_> {
             groups.forget_order(Defect::injected_if(true));
         }
         if let Some(turnover) = &self.turnover {
-            turnover.configure(number, groups);
+            turnover.inject(groups);
         }
         running.groups = Some(GroupWorker {
             machine,

@@ -27,7 +27,11 @@ impl World<'_> {
             // The workloads must reach these limits within minutes.
             queue_limits: self.small_queue_limits(QueueLimits::default()),
             mails_max: limits.mails,
-            retention: limits.retention,
+            retention: self
+                .turnover
+                .as_ref()
+                .and_then(|scenario| scenario.retention_of(node))
+                .unwrap_or(limits.retention),
             copies_max: if is_team_server {
                 COPIES_MAX
             } else {

@@ -45,7 +45,7 @@ impl Aside {
 }
 
 impl Queues {
-    /// After [`let_acks_wait`](Self::let_acks_wait), drain this after every
+    /// If [acks may wait](super::QueueSettings::lets_acks_wait), drain this after every
     /// [`flush`](Self::flush), and finish each in order.
     pub fn poll_aside(&mut self) -> Option<Aside> {
         self.asides.pop_front()

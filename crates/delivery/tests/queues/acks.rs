@@ -20,7 +20,7 @@ fn wait(node: &mut Node) -> RequestId {
 /// A node whose first message has just arrived and is leased, and the request that acknowledges it.
 fn leased() -> (Node, Request) {
     let mut node = Node::new(B, QueueLimits::default());
-    node.queues.let_acks_wait();
+    node.restart_with(|settings| settings.lets_acks_wait = true);
     node.arrive(bundle(A, 1, 0, &[(0, "a")]));
     let ids = vec![node.lease(1, &Filter::default(), 1)[0].id];
     (node, Request::Settle(ids, Disposition::Ack, None))
@@ -81,7 +81,6 @@ impl QueueStore for Drafting {
 fn acked_aside(result: Result<(), StoreError>) -> (Node, Request, Aside) {
     let (mut node, ack) = leased();
     node.open(Drafting(node.store.clone(), result));
-    node.queues.let_acks_wait();
     let Request::Settle(ids, ..) = &ack else {
         panic!("another request")
     };

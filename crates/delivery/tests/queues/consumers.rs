@@ -173,7 +173,7 @@ fn an_over_budget_single_is_stored_and_closes_the_allowance() {
 #[test]
 fn a_large_body_can_be_read_in_parts_until_it_is_acknowledged() {
     let mut node = Node::new(B, QueueLimits::default());
-    node.queues.lease_without_large_bodies();
+    node.restart_with(|settings| settings.leases_large_bodies = false);
     let large = "x".repeat(PART_BYTES) + "y";
     node.arrive(single(1, "text", "z".repeat(PART_BYTES)));
     node.arrive(single(2, "text", large.clone()));

@@ -117,8 +117,8 @@ fn a_corrupt_body_is_an_error_even_after_a_clean_stop() {
     });
     // A store this small is checked whole when it opens.
     let store = QueuesStore::open_on(disk.vfs(), Path::new("/queues"));
-    let limits = QueueLimits::default();
-    let opened = store.and_then(|it| Queues::open(Box::new(it), B, limits, [0; 32], node.now));
+    let opened =
+        store.and_then(|it| Queues::open(Box::new(it), B, Default::default(), [0; 32], node.now));
     assert_eq!(opened.err().map(|it| it.code()), Some("store/damaged"));
 }
 

@@ -47,8 +47,9 @@ fn law_an_expired_message_stays_until_it_is_retried_or_discarded() {
     let brief = NewMessage::new("reading").ttl(std::time::Duration::from_secs(60));
     send(&mut pair.a, B, brief);
     // Removing the member discards nothing.
-    pair.a.queues.explain_with(|_, _| Some(Exclusion::Removed));
+    *pair.a.exclusion.lock().unwrap() = Some(Exclusion::Removed);
     pass_weeks(&mut pair.a, 60);
+    *pair.a.exclusion.lock().unwrap() = None;
     pair.a.restart();
     assert_eq!(failed(&mut pair.a), ids);
     assert_eq!(discard(&mut pair.a, Request::Discard(ids[1])), 1);

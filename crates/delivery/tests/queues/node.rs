@@ -86,6 +86,16 @@ pub(crate) fn arrival(from: Did, body: Bytes) -> Arrival {
     }
 }
 
+/// Most tests have no transport that could report the inbox as read.
+fn settings(limits: QueueLimits, exclusion: &Arc<Mutex<Option<Exclusion>>>) -> QueueSettings {
+    let exclusion = Arc::clone(exclusion);
+    QueueSettings {
+        exclusions: Box::new(move |_, _| *exclusion.lock().unwrap()),
+        expires_hastily: overlane_core::Defect::injected_if(true),
+        ..QueueSettings::exclusive(limits)
+    }
+}
+
 pub(crate) struct Node {
     /// Whether it refuses every sender.
     pub(crate) refuses: bool,
@@ -96,8 +106,10 @@ pub(crate) struct Node {
     pub(crate) now: Now,
     pub(crate) actions: Vec<Action>,
     pub(crate) mail_requests: Vec<MailRequest>,
-    /// Whether its next runs read their confirmations before anything expires.
-    pub(crate) awaits_confirmations: bool,
+    /// Changes the settings of its next runs.
+    pub(crate) configure: fn(&mut QueueSettings),
+    /// What keeps it from every destination.
+    pub(crate) exclusion: Arc<Mutex<Option<Exclusion>>>,
     pub(crate) responses: BTreeMap<RequestId, Result<Response, DeliveryError>>,
     /// What the lifetimes of recorded mails say, by ticket.
     pub(crate) hints: BTreeMap<u64, Hint>,
@@ -113,8 +125,15 @@ impl Node {
                 steady_ms: 0,
             },
         );
-        let queues =
-            Queues::open(Box::new(store.clone()), did, limits, [did.0[0]; 32], now).unwrap();
+        let exclusion = Arc::default();
+        let queues = Queues::open(
+            Box::new(store.clone()),
+            did,
+            settings(limits, &exclusion),
+            [did.0[0]; 32],
+            now,
+        )
+        .unwrap();
         Self {
             did,
             store,
@@ -123,7 +142,8 @@ impl Node {
             now,
             actions: Vec::new(),
             mail_requests: Vec::new(),
-            awaits_confirmations: false,
+            configure: |_| {},
+            exclusion,
             responses: BTreeMap::new(),
             hints: BTreeMap::new(),
             count: 0,
@@ -134,18 +154,23 @@ impl Node {
     pub(crate) fn open(&mut self, store: impl QueueStore + 'static) {
         self.count += 1;
         self.actions.clear();
+        let mut settings = settings(self.limits, &self.exclusion);
+        (self.configure)(&mut settings);
         self.queues = Queues::open(
             Box::new(store),
             self.did,
-            self.limits,
+            settings,
             carrier(self.count).digest.0,
             self.now,
         )
         .unwrap();
-        if self.awaits_confirmations {
-            self.queues.await_confirmations();
-        }
         self.flush();
+    }
+
+    /// Restarts with other settings, which last.
+    pub(crate) fn restart_with(&mut self, configure: fn(&mut QueueSettings)) {
+        self.configure = configure;
+        self.restart();
     }
 
     pub(crate) fn restart(&mut self) {

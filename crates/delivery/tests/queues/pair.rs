@@ -61,11 +61,14 @@ impl Pair {
 
     /// Two nodes that have exchanged a message.
     pub(crate) fn acquainted() -> Self {
-        let mut pair = Self::strangers();
-        pair.send(["hello"]);
-        pair.run(1);
-        assert_eq!(pair.b.drain().len(), 1);
-        pair
+        Self::strangers().introduced()
+    }
+
+    pub(crate) fn introduced(mut self) -> Self {
+        self.send(["hello"]);
+        self.run(1);
+        assert_eq!(self.b.drain().len(), 1);
+        self
     }
 
     pub(crate) fn send<T: Into<Bytes>>(

@@ -397,7 +397,7 @@ fn law_a_removal_withdraws_the_promise_and_a_readmission_renews_it() {
     for exclusion in [Exclusion::Removed, Exclusion::Isolated("overlay/removed")] {
         let mut team = Team::new(8);
         let id = team.promise(1, 1);
-        team.ann.queues.explain_with(move |_, _| Some(exclusion));
+        *team.ann.exclusion.lock().unwrap() = Some(exclusion);
         let status = team.ann.status(id);
         assert_eq!(status.state, SendState::Queued);
         assert_eq!(status.problem, Some("overlay/removed"));
@@ -405,7 +405,7 @@ fn law_a_removal_withdraws_the_promise_and_a_readmission_renews_it() {
         if exclusion != Exclusion::Removed {
             team.copies.clear();
         }
-        team.ann.queues.explain_with(|_, _| None);
+        *team.ann.exclusion.lock().unwrap() = None;
         team.relink();
         team.run(100);
         assert!(team.is_promised(id), "{exclusion:?}");

@@ -18,7 +18,7 @@ fn mail(pair: &mut Pair, bytes: usize) -> MessageId {
 fn arrived(bytes: usize) -> (Pair, MessageId) {
     let mut pair = Pair::strangers();
     pair.linked = false;
-    pair.a.awaits_confirmations = true;
+    pair.a.configure = |settings| settings.expires_hastily = Default::default();
     pair.a.restart();
     pair.a.input(Input::Linked(HOLDER));
     let id = mail(&mut pair, bytes);

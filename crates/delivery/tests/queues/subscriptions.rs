@@ -294,7 +294,7 @@ fn a_repair_recounts_a_subscription_and_a_later_format_is_refused() {
     let later = Queues::open(
         Box::new(node.store.clone()),
         B,
-        node.limits,
+        Default::default(),
         [0; 32],
         node.now,
     );

@@ -164,8 +164,9 @@ fn an_isolated_node_holds_its_own_mail_by_default() {
 
 #[test]
 fn an_isolated_node_stops_mailing_to_itself_until_it_has_a_link() {
-    let mut pair = isolated(Pair::acquainted());
-    pair.a.queues.spare_disk();
+    let mut pair = Pair::strangers();
+    pair.a.restart_with(|settings| settings.spares_disk = true);
+    let mut pair = isolated(pair.introduced());
     pair.link(false);
     let ids = ["a", "b", "c"].map(|key| {
         let id = send(&mut pair, key, DAY_MS).id;

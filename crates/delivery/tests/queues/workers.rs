@@ -173,8 +173,11 @@ fn power_cuts_shutdowns_and_store_failures_park_nothing() {
             node.restart();
         } else {
             let store = Box::new(node.store.clone());
-            node.queues = Queues::open(store, B, node.limits, [round; 32], node.now).unwrap();
-            node.queues.excuse_interruption();
+            let settings = overlane_delivery::QueueSettings {
+                is_reopened: true,
+                ..overlane_delivery::QueueSettings::exclusive(node.limits)
+            };
+            node.queues = Queues::open(store, B, settings, [round; 32], node.now).unwrap();
         }
     }
     assert_eq!(node.stats().parked, 0);
@@ -217,8 +220,7 @@ fn idle_workers_share_a_backlog_whatever_their_prefetch() {
 fn law_a_job_that_outlasts_its_node_runs_nowhere_else() {
     let mut node = node_with(5, &["running", "abandoned"]);
     let jobs = take(&mut node);
-    node.restart();
-    node.queues.await_returning_consumers();
+    node.restart_with(|settings| settings.awaits_returning_consumers = true);
     let other = poll(&mut node, 2, "jobs", 9);
     node.pass(1_000);
     let resume = |node: &mut Node, job: &QueuedMessage| {
@@ -241,10 +243,7 @@ fn law_a_job_that_outlasts_its_node_runs_nowhere_else() {
 
 #[test]
 fn the_end_of_a_page_counts_against_no_message() {
-    let reload = |node: &mut Node| {
-        node.restart();
-        node.queues.excuse_restarts();
-    };
+    let reload = |node: &mut Node| node.restart_with(|settings| settings.blames_restarts = false);
     let mut node = node_with(1, &["a", "poison", "c"]);
     for round in 0..24 {
         match round % 4 {

@@ -28,7 +28,7 @@ fn open(store: MemoryLogs, seed: u8) -> Groups<MemoryLogs> {
         secret: SealingSecret::of_account(&account),
         seed: [seed; 32].into(),
     };
-    Groups::open(store, own, NOW).unwrap()
+    Groups::open(store, own, Default::default(), NOW).unwrap()
 }
 
 fn owner() -> (Groups<MemoryLogs>, GroupId) {

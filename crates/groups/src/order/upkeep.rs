@@ -53,13 +53,6 @@ impl Order {
 }
 
 impl<S: LogStore> Groups<S> {
-    /// Identifies this copy of the store, as by the creation time of its files. Call it before the
-    /// first flush. A store that was last opened as another copy may have gone back in time, so its
-    /// posts continue at numbers that no reader can have passed.
-    pub fn set_store_copy(&mut self, copy: u64) {
-        self.copy = Some(copy);
-    }
-
     /// Ends the waits that are over, and deletes what only evicted posts needed.
     pub(crate) fn maintain_orders(&mut self, now: Now) {
         for log in self.groups.keys().copied().collect::<Vec<_>>() {

@@ -63,7 +63,7 @@ pub use overlane_mailstore::{
     SILENT_FOR_MS,
 };
 pub use overlane_mailstore::{
-    FORGET_EVERY, GONE_SLOT, Holdings, INBOX_NAMESPACE, Job, Keeper, OWN_SLOT,
+    FORGET_EVERY, GONE_SLOT, Holdings, INBOX_NAMESPACE, Job, Keeper, MailSettings, OWN_SLOT,
     RECONCILE_WAITING_MAX, RECONCILED_AT_ONCE, Said, Told, Work,
 };
 pub use recipient::{FETCHED_MAX, FETCHED_MAX_BYTES, GATHER_MS, SIGN_AFTER_MS};

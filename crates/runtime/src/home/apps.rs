@@ -1,7 +1,7 @@
 //! Changes the applications of a stopped node.
 
 use overlane_core::Did;
-use overlane_delivery::{QueueLimits, QueueStore, Queues};
+use overlane_delivery::{QueueLimits, QueueSettings, QueueStore, Queues};
 use overlane_home::internal::is_backup;
 
 use super::{BackupError, Home, StoreName};
@@ -41,6 +41,12 @@ pub(super) fn open(
     lock: impl Send + 'static,
 ) -> Result<Apps, NodeError> {
     // No conversation is started, so the seed need not be random.
-    let queues = Queues::open(Box::new(store), own, limits, [0; 32], Clock::start().now())?;
+    let queues = Queues::open(
+        Box::new(store),
+        own,
+        QueueSettings::exclusive(limits),
+        [0; 32],
+        Clock::start().now(),
+    )?;
     Ok(Apps::of_stopped(queues, lock))
 }

@@ -2,7 +2,7 @@
 
 use overlane_core::Did;
 use overlane_core::store::StoreError;
-use overlane_delivery::{Changes, QueueLimits, QueueStats, QueueStore, Queues, Row};
+use overlane_delivery::{Changes, QueueLimits, QueueSettings, QueueStats, QueueStore, Queues, Row};
 use overlane_home::files;
 use overlane_home::internal::{is_backup, is_locked};
 
@@ -61,6 +61,12 @@ pub(super) fn read(
 ) -> Result<QueueStats, NodeError> {
     let store = Box::new(DryRun(store));
     // Nothing is sent or stored, so the seed need not be random.
-    let mut queues = Queues::open(store, own, limits, [0; 32], Clock::start().now())?;
+    let mut queues = Queues::open(
+        store,
+        own,
+        QueueSettings::exclusive(limits),
+        [0; 32],
+        Clock::start().now(),
+    )?;
     Ok(*queues.read_stats()?)
 }

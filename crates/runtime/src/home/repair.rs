@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use overlane_core::Did;
 use overlane_core::store::StoreError;
-use overlane_delivery::{QueueLimits, QueueRepair, Queues};
+use overlane_delivery::{QueueRepair, QueueSettings, Queues};
 use overlane_home::files;
 use overlane_home::internal::{KnownStore, is_backup};
 use overlane_peer::refs::{References, limits};
@@ -131,7 +131,7 @@ impl Databases {
             References::open(self.own, limits(), &RefsStore::open(path)?.rows()?, now)?;
         } else if store == StoreName::Queues {
             let queues = Box::new(DryRun(self.home.open_queues_at(path)?));
-            Queues::open(queues, self.own, QueueLimits::default(), [0; 32], now)?;
+            Queues::open(queues, self.own, QueueSettings::default(), [0; 32], now)?;
         }
         Ok(())
     }

@@ -124,7 +124,7 @@ pub(crate) fn opens<S: LogStore + Send + 'static>(store: S) -> OpenGroups {
     opens_copy(store, None)
 }
 
-/// Like [`opens`], for a store that can tell its copies apart. See [`Groups::set_store_copy`].
+/// Like [`opens`], for a store that can tell its copies apart. See [`GroupParts::store_copy`].
 pub(crate) fn opens_copy<S: LogStore + Send + 'static>(store: S, copy: Option<u64>) -> OpenGroups {
     Box::new(move |own, events, setup, restored_ms, gate, workers, now| {
         let parts = GroupParts {

@@ -175,11 +175,13 @@ impl Scenario {
         home.is_some_and(|home| home.offline_until_ms > now_ms)
     }
 
-    /// Configures the groups of a node that has just started.
-    pub(crate) fn configure(&self, node: usize, groups: &mut Groups<LogsStore>) {
-        if let Some(retention) = self.nodes.get(&node).and_then(|home| home.retention) {
-            groups.set_retention(retention);
-        }
+    /// How much of a group the node keeps, if the scenario decides that.
+    pub(crate) fn retention_of(&self, node: usize) -> Option<Retention> {
+        self.nodes.get(&node)?.retention
+    }
+
+    /// Injects the scenario's defect into the groups of a node that has just started.
+    pub(crate) fn inject(&self, groups: &mut Groups<LogsStore>) {
         if self.broken == Some(BrokenTurnover::HastyReader) {
             groups.forget_key_waits(Defect::injected_if(true));
         }

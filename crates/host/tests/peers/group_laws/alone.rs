@@ -37,7 +37,7 @@ pub(crate) fn over<S: LogStore>(store: S, number: u8) -> Groups<S> {
         secret: SealingSecret::of_account(&account(number)),
         seed: Zeroizing::new([number + 1; 32]),
     };
-    Groups::open(store, own, at(0)).expect("it opens")
+    Groups::open(store, own, Default::default(), at(0)).expect("it opens")
 }
 
 pub(crate) fn at(ms: u64) -> Now {

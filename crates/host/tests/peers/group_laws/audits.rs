@@ -30,7 +30,7 @@ fn post(net: &mut Net, node: usize, group: GroupId, count: u8) -> BTreeSet<Envel
 
 /// Writes posts that a host confirms, and one more that evicts them at their author.
 fn post_and_evict(net: &mut Net, node: usize, group: GroupId, count: u8) -> BTreeSet<EnvelopeId> {
-    net.groups(node).set_retention(LAST_POST);
+    net.groups(node).logs().rules().set_retention(LAST_POST);
     let evicted = post(net, node, group, count);
     post(net, node, group, 1);
     assert_eq!(net.held(node, group), 1);
@@ -72,7 +72,7 @@ fn law_group_author_learns_what_a_restored_host_lost() {
 fn stranded() -> (Net, GroupId, BTreeSet<EnvelopeId>) {
     let mut net = Net::linked(3, 2);
     let group = two_hosts(&mut net);
-    net.groups(1).set_retention(LAST_POST);
+    net.groups(1).logs().rules().set_retention(LAST_POST);
     net.crash(0);
     let evicted = post_and_evict(&mut net, 2, group, 3);
     net.crash(1);
@@ -201,7 +201,7 @@ fn law_group_a_loss_is_withdrawn_when_another_member_returns_the_post() {
         post(&mut net, 0, group, 1);
         net.run_for(AUDITED_MS);
         assert_eq!(lost(&mut net, 1, group), evicted, "{from:?}");
-        net.groups(1).set_leaf(true);
+        net.reopen_with(1, |settings| settings.is_leaf = true);
         net.run_for(2 * AUDITED_MS);
         assert_eq!(lost(&mut net, 1, group), evicted, "a true report stays");
         if is_offline {
@@ -246,7 +246,7 @@ fn law_group_a_requested_sync_withdraws_a_loss_that_the_host_has_regained_and_ev
     net.crash(1);
     net.start(2);
     net.run_for(AUDITED_MS);
-    net.groups(0).set_retention(LAST_POST);
+    net.groups(0).logs().rules().set_retention(LAST_POST);
     net.run_for(AUDITED_MS);
     net.start(1);
     net.run_for(EVERY_MS);

@@ -113,7 +113,7 @@ fn group_accepts_posts_after_lowering_retention() {
     let bodies = vec![b"before".to_vec(); 2 * EVICTED_PER_CALL + 100];
     owner.ask(AskId(2), Ask::Post { group, bodies }, alone::at(0));
     alone::answer(&mut owner);
-    owner.set_retention(Retention {
+    owner.logs().rules().set_retention(Retention {
         entries: 10,
         ..Retention::GROUP
     });
@@ -138,7 +138,7 @@ fn group_trims_its_log_after_lowering_retention() {
         alone::answer(&mut owner);
     }
     owner.handle_timeout(alone::at(0));
-    owner.set_retention(Retention {
+    owner.logs().rules().set_retention(Retention {
         entries: 10,
         ..Retention::GROUP
     });

@@ -11,6 +11,7 @@ use overlane_logs::LogId;
 use overlane_logs::testkit::MemoryLogs;
 use overlane_peer::groups::{
     Ask, AskId, GroupCounters, GroupTicket, GroupView, GroupsError, PAGE_MAX, PostView, Reply,
+    Settings,
 };
 
 use super::alone::frames_in;
@@ -93,6 +94,19 @@ impl Net {
     /// Returns a copy of the node's group store.
     pub(crate) fn copied(&mut self, node: usize) -> MemoryLogs {
         self.groups(node).logs().store().clone()
+    }
+
+    /// Reopens a node's groups with other settings, and runs until it has caught up again.
+    pub(crate) fn reopen_with(&mut self, node: usize, configure: impl FnOnce(&mut Settings)) {
+        self.run_steps();
+        configure(&mut self.nodes[node].groups.next);
+        self.reopen_groups(node);
+        self.run_steps();
+    }
+
+    /// The next opening of the node's groups learns that they have just been restored.
+    pub(crate) fn notice_restore(&mut self, node: usize) {
+        self.nodes[node].groups.next.restored_ms = Some(self.now().wall_ms);
     }
 
     /// Restores the node's group store from a copy.

@@ -320,8 +320,8 @@ fn group_failover_delay_is_configurable() {
         (u64::MAX, GONE_MAX_MS),
     ] {
         let mut net = Net::linked(3, 15);
+        net.reopen_with(2, |settings| settings.host_gone_ms = given_ms);
         let _ = two_hosts(&mut net);
-        net.groups(2).set_host_gone_ms(given_ms);
         net.crash(1);
         let from_ms = net.now_ms;
         net.run_until(|net| net.counters(2).went_over == 1);

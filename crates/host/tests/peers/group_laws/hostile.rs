@@ -404,7 +404,7 @@ fn law_group_a_host_that_reuses_a_number_has_not_confirmed_its_first_post() {
     }
     assert_eq!(net.counters(1).went_over, 1);
     net.unlink(0, 1);
-    net.groups(1).set_retention(Retention {
+    net.groups(1).logs().rules().set_retention(Retention {
         entries: 1,
         ..Retention::GROUP
     });

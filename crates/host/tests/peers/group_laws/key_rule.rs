@@ -118,9 +118,9 @@ fn law_group_a_reader_waits_for_the_keys_below_a_jump_of_the_epoch() {
     let all = ["1", "2", "3", "4", "5", "6"];
     for text in all {
         if text == "6" {
-            let (backup, now_ms) = (net.copied(0), net.now().wall_ms);
+            let backup = net.copied(0);
+            net.notice_restore(0);
             net.put_back(0, backup);
-            net.groups(0).set_restored_ms(now_ms);
         }
         rotate(&mut net, group, 2);
         post(&mut net, 0, group, text);
@@ -283,7 +283,7 @@ fn group_a_node_gives_the_key_of_a_post_that_it_has_evicted() {
     net.start(4);
     let mut retention = Retention::GROUP;
     retention.entries = 1;
-    net.groups(4).set_retention(retention);
+    net.groups(4).logs().rules().set_retention(retention);
     net.run_until(|net| net.held(4, group) == 1);
     net.link(2, 4);
     assert_follows(&mut net, 2, group, &[LOCKED, "offline", "online"]);

@@ -12,7 +12,7 @@ const HOUR_MS: u64 = 3_600_000;
 
 /// Makes a node a leaf, and runs until its greetings no longer keep it a follower.
 fn rest(net: &mut Net, leaf: usize) {
-    net.groups(leaf).set_leaf(true);
+    net.reopen_with(leaf, |settings| settings.is_leaf = true);
     net.run_for(2 * FOLLOW_MS);
 }
 
@@ -128,7 +128,7 @@ fn law_a_post_costs_a_leaf_one_message_each_way() {
     for from in [FetchFrom::All, FetchFrom::Now] {
         for fails_over in [false, true] {
             let (mut net, group, host) = posting_leaf(from, fails_over);
-            net.groups(BEN).set_retention(Retention {
+            net.groups(BEN).logs().rules().set_retention(Retention {
                 entries: 4,
                 ..Retention::GROUP
             });

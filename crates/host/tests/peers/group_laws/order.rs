@@ -80,20 +80,20 @@ fn law_group_a_second_host_keeps_the_authors_order() {
 fn law_group_members_refill_a_restored_host_and_no_cursor_skips() {
     for is_copied in [false, true] {
         let mut net = Net::linked(3, 2);
+        net.reopen_with(0, |settings| settings.store_copy = Some(1));
         let group = net.team();
-        net.groups(0).set_store_copy(1);
         post(&mut net, 0, group, 0..1);
         let copy = net.copied(0);
         post(&mut net, 2, group, 1..300);
         net.run_until_all_hold(&[0, 1], group, 300);
         // Only a member that did not write the lost posts is left.
         net.crash(2);
-        net.put_back(0, copy);
-        let now_ms = net.now().wall_ms;
-        match is_copied {
-            true => net.groups(0).set_store_copy(2),
-            false => net.groups(0).set_restored_ms(now_ms),
+        if is_copied {
+            net.nodes[0].groups.next.store_copy = Some(2);
+        } else {
+            net.notice_restore(0);
         }
+        net.put_back(0, copy);
         let number = post(&mut net, 0, group, 300..301)[0];
         net.run_for(3 * EVERY_MS);
         assert_eq!(net.read(0, group, true)[1].seq, number.unwrap());
@@ -112,7 +112,7 @@ fn law_group_a_member_does_not_upload_what_its_host_evicted() {
     let group = net.team();
     post(&mut net, 0, group, 0..100);
     net.run_until_all_hold(&[1], group, 100);
-    net.groups(0).set_retention(Retention {
+    net.groups(0).logs().rules().set_retention(Retention {
         entries: 10,
         ..Retention::GROUP
     });
@@ -306,11 +306,10 @@ fn law_group_a_cursor_neither_skips_nor_repeats_after_any_rollback() {
 
         // The node writes before any other can tell it what it has lost.
         net.unlink(0, 1);
-        net.put_back(reader, copy);
         if is_noticed {
-            let now_ms = net.now().wall_ms;
-            net.groups(reader).set_restored_ms(now_ms);
+            net.notice_restore(reader);
         }
+        net.put_back(reader, copy);
         let mut early = cursor.clone();
         assert!(after(&mut net, reader, group, &mut early).is_empty());
         post(&mut net, reader, group, 100..105);

@@ -133,7 +133,7 @@ fn law_a_partial_member_is_sent_only_its_part() {
                 2 => (FetchFrom::Since(since_ms), 30),
                 _ => (FetchFrom::Retained, 20),
             };
-            net.groups(BEN).set_retention(Retention {
+            net.groups(BEN).logs().rules().set_retention(Retention {
                 entries: if kind == 3 { 20 } else { 99 },
                 ..Retention::GROUP
             });
@@ -278,7 +278,7 @@ fn law_a_post_that_comes_late_does_not_outlast_later_ones() {
             true => (ANN, CEM),
             false => (CEM, ANN),
         };
-        net.groups(second).set_retention(Retention {
+        net.groups(second).logs().rules().set_retention(Retention {
             entries: 5,
             ..Retention::GROUP
         });
@@ -308,7 +308,7 @@ fn law_a_host_that_is_far_behind_catches_up_oldest_first() {
         let mut net = Net::linked(3, seed);
         let group = net.create(ANN, &[]);
         net.nodes[ANN].groups.drops_locates = is_unlocated;
-        net.groups(CEM).set_retention(Retention {
+        net.groups(CEM).logs().rules().set_retention(Retention {
             entries: kept,
             ..Retention::GROUP
         });
@@ -390,7 +390,7 @@ fn reuse_an_evicted_number(returned: u64) -> (Net, GroupId) {
     let mut net = Net::linked(3, 3);
     let group = net.team();
     for (node, entries) in [(BEN, 4), (CEM, returned)] {
-        net.groups(node).set_retention(Retention {
+        net.groups(node).logs().rules().set_retention(Retention {
             entries,
             ..Retention::GROUP
         });
@@ -399,7 +399,10 @@ fn reuse_an_evicted_number(returned: u64) -> (Net, GroupId) {
     post(&mut net, CEM, group, 0..10);
     net.run_for(2 * EVERY_MS);
     assert_eq!(read(&mut net, BEN, group), list(6..10));
-    net.groups(BEN).set_retention(Retention::GROUP);
+    net.groups(BEN)
+        .logs()
+        .rules()
+        .set_retention(Retention::GROUP);
     for (one, other) in [(ANN, BEN), (ANN, CEM), (BEN, CEM)] {
         net.unlink(one, other);
     }
@@ -412,7 +415,7 @@ fn reuse_an_evicted_number(returned: u64) -> (Net, GroupId) {
 fn law_group_reused_numbers_show_although_the_member_posts_first() {
     let (mut net, group) = reuse_an_evicted_number(10);
     // Ann evicts the posts whose numbers Ben would compare.
-    net.groups(ANN).set_retention(Retention {
+    net.groups(ANN).logs().rules().set_retention(Retention {
         entries: 6,
         ..Retention::GROUP
     });

@@ -227,8 +227,8 @@ fn law_group_a_declared_restore_reuses_no_epoch_and_removes_unlisted_accounts() 
     restore_alone(&mut net, backup);
     let not_in = remove(&mut net, group, 3).unwrap_err();
     assert_eq!(not_in.code(), "group/not_in");
-    let now_ms = net.now().wall_ms;
-    net.groups(0).set_restored_ms(now_ms);
+    net.notice_restore(0);
+    net.reopen_groups(0);
     remove(&mut net, group, 3).unwrap();
     net.post(0, group, &["restored branch"]);
     heal(&mut net);
@@ -370,8 +370,8 @@ fn law_group_the_mark_of_a_restore_outlasts_restarts_and_an_upgrade() {
 #[test]
 fn group_a_restore_does_not_concern_a_later_group() {
     let mut net = Net::linked(3, 5);
-    let now_ms = net.now().wall_ms;
-    net.groups(0).set_restored_ms(now_ms);
+    net.notice_restore(0);
+    net.reopen_groups(0);
     let group = group_with(&mut net, &[1], false);
     let store = net.copied(0);
     restore_alone(&mut net, store);

@@ -29,7 +29,7 @@ fn seeded_pair(seed: u64, hosts: bool, limits: [Retention; 2]) -> (Net, GroupId)
     let ticket = net.invite(0, group, 1);
     net.join(1, ticket);
     for (node, retention) in limits.into_iter().enumerate() {
-        net.groups(node).set_retention(retention);
+        net.groups(node).logs().rules().set_retention(retention);
     }
     (net, group)
 }
@@ -84,7 +84,7 @@ fn assert_at_rest(net: &mut Net, group: GroupId) {
 fn restart(net: &mut Net, node: usize, retention: Retention) {
     net.crash(node);
     net.start(node);
-    net.groups(node).set_retention(retention);
+    net.groups(node).logs().rules().set_retention(retention);
 }
 
 fn refusals(net: &Net, node: usize) -> Vec<&str> {
@@ -324,6 +324,8 @@ fn an_own_post_that_came_back_from_the_host_is_evicted_without_a_report() {
     net.run_until(|net| net.held(0, group) == 40);
     net.put_back(1, backup);
     net.groups(1)
+        .logs()
+        .rules()
         .set_retention(Retention { entries: 8, ..KEPT });
     net.run_for(3 * EVERY_MS);
     assert_eq!(
@@ -348,7 +350,7 @@ fn law_group_accepted_post_is_never_reported_refused() {
     post(&mut net, 1, group, 0..3);
     net.unlink(0, 1);
     net.now_ms += POST_AGE_MAX_MS;
-    net.groups(0).set_retention(Retention {
+    net.groups(0).logs().rules().set_retention(Retention {
         age_ms: EVERY_MS,
         ..KEPT
     });

@@ -109,7 +109,7 @@ fn law_a_host_at_the_default_limit_deletes_nothing_and_refuses_only_a_used_share
     let mut net = Net::linked(3, 5);
     let group = net.team();
     for node in [ANN, CEM] {
-        net.groups(node).set_retention(Retention {
+        net.groups(node).logs().rules().set_retention(Retention {
             entries: 12,
             ..Retention::GROUP_DEFAULT
         });

@@ -191,7 +191,7 @@ fn law_a_member_keeps_the_latest_values_like_its_host_unless_it_declines() {
     for (member, kept) in [(BEN, vec![2]), (CEM, vec![])] {
         net.crash(member);
         net.start(member);
-        net.groups(member).set_retention(Retention {
+        net.groups(member).logs().rules().set_retention(Retention {
             age_ms: 1_000,
             ..Retention::GROUP
         });
@@ -218,7 +218,7 @@ fn group_cursors_start_at_a_count_or_a_time_and_the_status_shows_the_excess() {
         );
     }
     for (entries, age_ms, excess) in [(9, 9_000, 0), (2, 9_000, 7), (9, 2_000, 5)] {
-        net.groups(ANN).set_retention(Retention {
+        net.groups(ANN).logs().rules().set_retention(Retention {
             entries,
             age_ms,
             ..Retention::GROUP

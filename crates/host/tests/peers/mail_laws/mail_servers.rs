@@ -116,14 +116,14 @@ impl Team {
             self.leaves.contains(&node),
             &mut self.mesh,
         );
-        mesh.start(node, true);
-        mesh.peer(node).ask_policy(policies.clone());
-        let keeper = mesh.nodes[node].mail.keeper();
-        keeper.ask_policy(policies);
+        let settings = &mut mesh.nodes[node].mail.settings;
+        settings.policies = policies.clone();
         if node == self.servers[0] {
-            keeper.inboxes().set_copies_max(self.copies);
-            keeper.inboxes().set_lifetime_ms(MAIL_LIFE_MAX_MS);
+            settings.copies_max = self.copies;
+            settings.lifetime_ms = MAIL_LIFE_MAX_MS;
         }
+        mesh.start(node, true);
+        mesh.peer(node).ask_policy(policies);
         match is_leaf {
             true => mesh.join_leaf(node),
             false => mesh.join_one(node),

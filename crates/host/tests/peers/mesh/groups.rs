@@ -13,7 +13,9 @@ use overlane_host::rounds::{GroupInput, GroupMachine, Machine};
 use overlane_logs::testkit::MemoryLogs;
 use overlane_peer::Heard;
 use overlane_peer::driver::is_rotation_due;
-use overlane_peer::groups::{Ask, AskId, Effect, GroupEvent, Groups, GroupsError, Own, Reply};
+use overlane_peer::groups::{
+    Ask, AskId, Effect, GroupEvent, Groups, GroupsError, Own, Reply, Settings,
+};
 use zeroize::Zeroizing;
 
 use super::{Mesh, NETWORK, START_MS, account, signer, yearly_signer};
@@ -25,6 +27,8 @@ pub(crate) struct GroupWorker {
     /// The durable state while the node is down.
     pub(crate) store: Option<MemoryLogs>,
     pub(crate) signer: Option<Arc<Signer>>,
+    /// The settings of the next opening only, other than the retention, the entropy and the workers.
+    pub(crate) next: Settings,
     /// The bodies of the waiting messages, by sender. Each holds a dispatch slot.
     pub(crate) inbound: BTreeMap<usize, VecDeque<Vec<u8>>>,
     /// It reads no messages, so that a test can answer on its behalf.
@@ -71,16 +75,19 @@ impl GroupWorker {
             secret: SealingSecret::of_account(&account(number)),
             seed: Zeroizing::new(seed),
         };
+        let next = std::mem::take(&mut self.next);
+        let mut setup = super::setup();
+        (setup.is_leaf, setup.host_gone_ms) = (next.is_leaf, next.host_gone_ms);
         let parts = overlane_host::setup::GroupParts {
             store: store.reopened(),
             own,
             gate: Default::default(),
             entropy: None,
             workers: None,
-            store_copy: None,
-            restored_ms: None,
+            store_copy: next.store_copy,
+            restored_ms: next.restored_ms,
         };
-        self.machine = Some(super::setup().open_groups(parts, self.now(now)).unwrap());
+        self.machine = Some(setup.open_groups(parts, self.now(now)).unwrap());
         (self.is_dirty, self.failed) = (true, None);
         true
     }

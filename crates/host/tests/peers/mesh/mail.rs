@@ -14,7 +14,8 @@ use overlane_host::rounds::{Machine, MailMachine, run_round};
 use overlane_logs::testkit::MemoryLogs;
 use overlane_logs::{LogId, LogStore};
 use overlane_peer::inbox::{
-    Arrived, Effect, InboxError, Job, Keeper, MailEvent, MailStatus, Said, TakeId, Work,
+    Arrived, Effect, InboxError, Job, Keeper, MailEvent, MailSettings, MailStatus, Said, TakeId,
+    Work,
 };
 use overlane_peer::{Event, Outgoing, SealSeed, SendId};
 use zeroize::Zeroizing;
@@ -30,7 +31,8 @@ pub(crate) struct Mail {
     store: Option<MemoryLogs>,
     /// The durable state in a defective mesh, which lacks all later writes.
     before: Option<MemoryLogs>,
-    mails_max: u64,
+    /// They apply from the next start.
+    pub(crate) settings: MailSettings,
     work: VecDeque<Work>,
     /// The result of each send.
     pub(crate) arrived: BTreeMap<SendId, Result<Arrived, InboxError>>,
@@ -50,7 +52,7 @@ impl Mail {
     /// Gives the node a mail store from its next start on.
     pub(crate) fn give_store(&mut self, mails_max: u64) {
         self.before = Some(MemoryLogs::default());
-        self.mails_max = mails_max;
+        self.settings.mails_max = mails_max;
     }
 
     pub(crate) fn keeper(&mut self) -> &mut Keeper<MemoryLogs> {
@@ -63,12 +65,14 @@ impl Mail {
             return false;
         };
         let mut setup = super::setup();
-        setup.mails_max = self.mails_max;
+        setup.mails_max = self.settings.mails_max;
+        setup.copies_max = self.settings.copies_max;
+        setup.mail_lifetime_ms = self.settings.lifetime_ms;
         let machine = setup.open_mail(
             store.reopened(),
             NETWORK,
             own,
-            Default::default(),
+            self.settings.policies.clone(),
             now.wall_ms,
         );
         self.machine = Some(machine.unwrap());
@@ -141,7 +145,7 @@ impl Mesh {
         for index in 0..self.nodes.len() {
             let mail = &mut self.nodes[index].mail;
             mail.store = Some(MemoryLogs::default());
-            mail.mails_max = mails_max;
+            mail.settings.mails_max = mails_max;
             self.start(index, true);
         }
     }

@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex};
 
 use overlane_core::replay::marker::Marker as EmbeddedMarker;
 use overlane_core::store::StoreError;
-use overlane_delivery::{Disposition, MessageId, Queues, Request, RequestId};
+use overlane_delivery::{Disposition, MessageId, QueueSettings, Queues, Request, RequestId};
 use overlane_home::files;
 use overlane_home::internal::{
     KnownStore, Mismatch, document_name, open_replay_store, save_locally, write_value,
@@ -296,7 +296,13 @@ impl<'a> Migration<'a> {
         getrandom::fill(&mut seed).map_err(|it| HomeError::Random {
             cause: it.to_string(),
         })?;
-        let mut queues = Queues::open(Box::new(self.lease.queues()?), own, limits, seed, now)?;
+        let mut queues = Queues::open(
+            Box::new(self.lease.queues()?),
+            own,
+            QueueSettings::exclusive(limits),
+            seed,
+            now,
+        )?;
         let ack = Request::Settle(ids, Disposition::Ack, None);
         queues.request(RequestId(0), ack, now);
         queues.flush(now);
