@@ -173,6 +173,11 @@ impl World<'_> {
             return self.linked(node, to);
         }
         self.report_dial(node, to, Dial::Began);
+        if self.breaks_life(crate::BrokenLife::AssumedAnswer)
+            && let Some(did) = self.account_of(to)
+        {
+            self.report_dial(node, to, Dial::Answered(did));
+        }
         let (nonce, now) = (*seed_of(&mut self.rng), self.now_at(node));
         let sdp = format!("simulated offer {}", self.rng.next_u64());
         let Some(running) = self.process_of(incarnation) else {

@@ -51,7 +51,9 @@ impl World<'_> {
                     Output::Job(job) => self.run_job(node, job),
                     Output::Store(StoreInput::Replay(batch)) => self.write_batch(node, batch),
                     Output::Store(StoreInput::References(it)) => self.commit_references(node, it),
-                    Output::Store(StoreInput::Mail(work)) => self.queue_mail_job(node, work),
+                    Output::Store(StoreInput::Mail(work)) => {
+                        self.queue_mail_job(node, self.break_retraction(work))
+                    }
                     Output::Store(StoreInput::Groups(heard)) => self.queue_group_input(node, heard),
                     Output::Store(StoreInput::Queues(input)) => self.feed_queues(node, input),
                     Output::DailyKeys(keys) => self.save_daily_keys(node, keys),

@@ -136,6 +136,14 @@ named! {
         HastyExpiry = "hasty-expiry",
         /// A live message is taken whatever its number.
         RepeatedLive = "repeated-live",
+        /// A server confirms a retraction, and keeps the mail.
+        KeptMail = "kept-mail",
+        /// Every other run of a periodic job stops without a drain.
+        IdleRuns = "idle-runs",
+        /// A node counts every dial as answered.
+        AssumedAnswer = "assumed-answer",
+        /// A removal from a group lasts only until the owner's next start.
+        UnsavedRemoval = "unsaved-removal",
     }
 }
 

@@ -4,7 +4,7 @@
 //! blocks the messages behind it. The transport closes after too many consecutive losses or too long a
 //! silence.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use overlane_core::Class;
 use overlane_storage_native::disk::Seeded;
@@ -38,8 +38,12 @@ pub(super) struct Net {
     /// The slow lines, by direction.
     lines: BTreeMap<(usize, usize), Line>,
     /// Whether lanes share a slow line, as between daemons. Otherwise every message waits for all earlier ones, which
-    /// is the worst that a tab or an older node does.
+    /// is the worst that a tab does.
     pub(super) shares_lines: bool,
+    /// The nodes whose lines have that worst case all the same.
+    pub(super) tabs: BTreeSet<usize>,
+    /// The total delay of all retransmissions so far.
+    pub(super) resends_ms: u64,
     /// A node whose firewall admits only its shared port, so that no WebRTC link opens that it has dialled.
     pub(super) firewalled: Option<usize>,
 }
@@ -110,6 +114,8 @@ impl Net {
             uplinks: BTreeMap::new(),
             lines: BTreeMap::new(),
             shares_lines: false,
+            tabs: BTreeSet::new(),
+            resends_ms: 0,
             firewalled: None,
         }
     }
@@ -175,6 +181,7 @@ impl Net {
         bytes: usize,
         now_ms: u64,
     ) -> u64 {
+        let has_tab = self.tabs.contains(&direction.0) || self.tabs.contains(&direction.1);
         self.lines.get_mut(&direction).map_or(0, |line| {
             line.carried_bytes += bytes as u64;
             let takes_ms = (bytes as u64 * 1_000).div_ceil(line.bytes_per_second);
@@ -182,7 +189,7 @@ impl Net {
             if line.busy_until_ms > now_ms + BACKLOG_MS {
                 line.backlog_until_ms = Some(line.busy_until_ms);
             }
-            if self.shares_lines {
+            if self.shares_lines && !has_tab {
                 return line.share(class, bytes, takes_ms, now_ms) - now_ms;
             }
             line.busy_until_ms - now_ms
@@ -200,7 +207,7 @@ impl Net {
     }
 
     /// Draws the outcome of a transmission, including jitter and retransmissions.
-    pub(super) fn send(&self, from: usize, to: usize, rng: &mut Seeded) -> Transmission {
+    pub(super) fn send(&mut self, from: usize, to: usize, rng: &mut Seeded) -> Transmission {
         let latency_ms = self.latency_ms(from, to);
         let jitter_ms = rng.below(latency_ms / 4 + 2);
         let (mut took_ms, mut wait_ms, mut losses) = (latency_ms + jitter_ms, RESEND_MS, 0);
@@ -211,6 +218,7 @@ impl Net {
                 return Transmission::Breaks;
             }
             took_ms += wait_ms;
+            self.resends_ms += wait_ms;
             wait_ms *= 2;
         }
         Transmission::Takes(took_ms)

@@ -8,9 +8,9 @@ use std::time::Instant;
 use overlane_core::Fault as Whose;
 use overlane_daemon::api::counted;
 use overlane_sim::{
-    Access, Broken, BrokenAccess, BrokenDelivery, BrokenRetention, BrokenTurnover, Conditions,
-    Deliveries, DeliveryCounts, Faults, GroupCounts, Internet, MailCounts, Minute, Nights,
-    ReferenceCounts, Report, ShortRuns, Sim, SimConfig, SlowRelays, TinyLimits, Turnover,
+    Access, Broken, BrokenAccess, BrokenDelivery, BrokenLife, BrokenRetention, BrokenTurnover,
+    Conditions, Deliveries, DeliveryCounts, Faults, GroupCounts, Internet, MailCounts, Minute,
+    Nights, ReferenceCounts, Report, ShortRuns, Sim, SimConfig, SlowRelays, TinyLimits, Turnover,
 };
 use serde_json::{Value, json};
 
@@ -52,7 +52,8 @@ pub(super) enum Defect {
     Turnover(BrokenTurnover),
     EagerRetransmission,
     HastyRuns,
-    RepeatedLive,
+    /// One that only a life shows.
+    Life(BrokenLife),
 }
 
 impl std::str::FromStr for Defect {
@@ -86,8 +87,8 @@ impl std::str::FromStr for Defect {
         if name == "hasty-runs" {
             return Ok(Self::HastyRuns);
         }
-        if name == "repeated-live" {
-            return Ok(Self::RepeatedLive);
+        if let Ok(broken) = name.parse() {
+            return Ok(Self::Life(broken));
         }
         if name == "eager-retransmission" {
             return Ok(Self::EagerRetransmission);
@@ -102,10 +103,11 @@ impl std::str::FromStr for Defect {
                 .map(|broken| broken.name())
                 .collect();
             let turnover = turnover.join(", ");
+            let lives = Vec::from_iter(BrokenLife::ALL.iter().map(|broken| broken.name())).join(", ");
             let holiday = HOLIDAY_DEFECTS.map(|(name, _)| name).join(", ");
             format!(
                 "{unknown}; with --slow-relays also eager-retransmission; with --life or --short-runs also hasty-runs; \
-                 with --life also repeated-live; \
+                 with --life also {lives}; \
                  with --deliveries also {names}; with --tiny-limits also {tiny}; \
                  with --access also {access}; with --turnover also {turnover}; \
                  with --nights also ring-mail-only; with --holiday also {holiday}; \
@@ -196,8 +198,8 @@ fn run(config: SimConfig, asked: &args::Sim, output: &Output) -> Result<Report, 
         };
         slow_relays.as_mut().ok_or_else(off)?.is_eager = true;
     }
-    if let Some(Defect::RepeatedLive) = asked.broken {
-        let words = "repeated-live only shows in a life: add --life".to_owned();
+    if let Some(Defect::Life(broken)) = asked.broken {
+        let words = format!("{broken} only shows in a life: add --life");
         return Err(cannot(words));
     }
     let mut short_runs = asked.short_runs.then(ShortRuns::default);

@@ -36,6 +36,9 @@ impl Policy for OnlyFrom {
 impl World<'_> {
     /// `None` for a ring node.
     pub(crate) fn leaf(&self, node: usize) -> Option<Leaf> {
+        if self.is_tab(node) {
+            return Some(Leaf::Default);
+        }
         let has_leaves = self.delivery.config.fleet || self.turnover.is_some();
         (has_leaves && node >= NODES_MIN && has_queues(node)).then(|| {
             match (NODES_MIN..node)

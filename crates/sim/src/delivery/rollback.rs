@@ -37,6 +37,7 @@ pub(crate) struct HomeCopy {
     queues: Rows,
     mail: Image,
     groups: Image,
+    references: Image,
     /// The number of events that the checker of groups had recorded.
     group_events: u64,
     membership: Membership,
@@ -55,20 +56,29 @@ impl World<'_> {
             queues,
             mail: state.mail.image(),
             groups: state.group_disk.image(),
+            references: state.refs_disk.image(),
             group_events: self.group_checker.events(),
             membership: self.membership(node)?,
         })
     }
 
     /// Replaces the home of a stopped member, as `overlane restore` does or else without telling the node.
-    pub(crate) fn put_back(&mut self, node: usize, copy: HomeCopy, is_restore: bool) -> Option<()> {
+    pub(crate) fn put_back(
+        &mut self,
+        node: usize,
+        copy: HomeCopy,
+        is_restore: bool,
+        has_application: bool,
+    ) -> Option<()> {
         let gate = self.gate_of(node);
-        gate.set_suspended(is_restore && copy.membership.grants_access());
+        gate.set_suspended(is_restore && (has_application || copy.membership.grants_access()));
         gate.publish(copy.membership);
         let state = self.nodes.get_mut(node)?;
         let did = state.did;
         state.mail.revert(&copy.mail);
         state.group_disk.revert(&copy.groups);
+        state.refs_disk.revert(&copy.references);
+        state.reverted = true;
         self.group_checker.revert(did, copy.group_events, false);
         self.disk_of(node).lock().replace(copy.queues);
         self.undo_queues(node);

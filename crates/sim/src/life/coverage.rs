@@ -47,7 +47,7 @@ const PROMISES: [&str; 18] = [
 ];
 
 /// Every name that [`of_request`] and [`of_ask`] give to a drawn call.
-const CALLS: [&str; 27] = [
+const CALLS: &[&str] = &[
     "send",
     "send to many",
     "fan-out",
@@ -66,6 +66,7 @@ const CALLS: [&str; 27] = [
     "close",
     "release",
     "count unshared",
+    "statistics",
     "application",
     "create group",
     "invite",
@@ -111,6 +112,7 @@ pub(super) const fn of_request(request: &Request) -> Use {
         Request::Close(..) => Use::Drawn("close"),
         Request::Release(..) => Use::Drawn("release"),
         Request::CountUnshared => Use::Drawn("count unshared"),
+        Request::Stats => Use::Drawn("statistics"),
         Request::App(..) => Use::Drawn("application"),
         Request::ListOutbox { .. }
         | Request::Outlook(..)
@@ -119,7 +121,6 @@ pub(super) const fn of_request(request: &Request) -> Use {
         | Request::PeekParked(..)
         | Request::Inspect { .. }
         | Request::Activity(..)
-        | Request::Stats
         | Request::ReadBacklog { .. } => READ_ONLY,
         Request::Extend(..)
         | Request::Resume(..)
@@ -174,7 +175,7 @@ impl Default for Coverage {
     fn default() -> Self {
         Self {
             promises: PROMISES.map(|name| (name, 0)).into(),
-            calls: CALLS.map(|name| (name, 0)).into(),
+            calls: CALLS.iter().map(|&name| (name, 0)).collect(),
         }
     }
 }

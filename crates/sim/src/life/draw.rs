@@ -21,7 +21,7 @@ const BACKLOG: u64 = 10_000;
 const SLEEP_MAX_HOURS: u64 = 20 * 24;
 
 /// Verbs that belong together. The first of each is always among those of a seed.
-const TOPICS: [&[Verb]; 14] = [
+const TOPICS: &[&[Verb]] = &[
     &[
         Verb::RefuseInvoices,
         Verb::Invoice,
@@ -85,6 +85,13 @@ const TOPICS: [&[Verb]; 14] = [
         Verb::SendBriefly,
         Verb::Queue,
     ],
+    &[
+        Verb::RestartDuring,
+        Verb::KillDuring,
+        Verb::CancelBeforeRestore,
+        Verb::CancelAll,
+        Verb::Post,
+    ],
     &[Verb::Ask, Verb::SendToAll, Verb::Queue, Verb::Start],
     &[
         Verb::Stream,
@@ -125,7 +132,7 @@ pub(super) fn steps(seed: u64) -> Vec<Step> {
     let is_wide = draw.permille(80);
     let mut verbs = Vec::new();
     for _ in 0..if is_wide { TOPICS.len() } else { 2 } {
-        let topic = draw.any(&TOPICS).unwrap_or_default();
+        let topic = draw.any(TOPICS).unwrap_or_default();
         verbs.extend(topic.first());
         verbs.extend([draw.any(topic), draw.any(topic)].into_iter().flatten());
     }
@@ -136,6 +143,11 @@ pub(super) fn steps(seed: u64) -> Vec<Step> {
             draw.pair();
         }
         let verb = draw.any(&verbs).unwrap_or(Verb::Send);
+        // Any operation may meet a restart, and those of the topic are timed to.
+        if draw.permille(20) {
+            let server = draw.server();
+            draw.interrupt(server, 2_000);
+        }
         draw.step(verb);
     }
     draw.ending(&verbs);
@@ -183,6 +195,11 @@ impl Draw {
             self.recipient
         };
         self.steps.push(Step::new(verb, who, other, amounts));
+    }
+
+    fn has(&self, verb: Verb, who: Who) -> bool {
+        let mut steps = self.steps.iter();
+        steps.any(|step| (step.verb, step.who) == (verb, who))
     }
 
     fn laptop(&mut self) -> Who {
@@ -263,9 +280,13 @@ impl Draw {
     }
 
     fn line(&mut self, who: Who) {
+        if self.permille(120) {
+            self.add(Verb::Tab, who, [0; 2]);
+        }
         let round_trip_ms = self.logarithmic(40, 600);
         self.add(Verb::RoundTrip, who, [round_trip_ms, 0]);
-        if self.permille(120) {
+        let is_tab = self.has(Verb::Tab, who);
+        if self.permille(if is_tab { 400 } else { 120 }) {
             let kilobits = self.logarithmic(128, 8_000);
             self.add(Verb::Rate, who, [kilobits, 0]);
         }
@@ -336,6 +357,13 @@ impl Draw {
             Verb::Retry | Verb::RetryAll if self.permille(700) => {
                 self.fail_a_send(sender);
                 (sender, [0; 2])
+            }
+            Verb::RestartDuring | Verb::KillDuring => return self.interrupted_operation(),
+            Verb::CancelBeforeRestore => {
+                let file_bytes = self.file_bytes();
+                self.add(Verb::Send, self.sender, [file_bytes, 0]);
+                self.add(verb, self.sender, [0; 2]);
+                return self.add(Verb::StayOnline, self.sender, [0; 2]);
             }
             Verb::RepeatFrames if self.permille(600) => return self.repeat_after_kill(),
             Verb::Stream => {
@@ -463,6 +491,58 @@ impl Draw {
         self.add(Verb::Job, self.sender, [0; 2]);
     }
 
+    /// The size of a file that takes several rounds to upload, and that a server has room for.
+    fn file_bytes(&mut self) -> u64 {
+        let parts = self.room.min(INBOX_MAILS / 2) - 4;
+        self.logarithmic(4 * PART, parts * PART)
+    }
+
+    /// A machine stops or is killed within this time of the next step, and returns.
+    fn interrupt(&mut self, who: Who, within_ms: u64) {
+        let verb = self.any(&[Verb::RestartDuring, Verb::KillDuring]);
+        let times_ms = [self.rng.below(within_ms), self.logarithmic(100, 5_000)];
+        self.add(verb.unwrap_or(Verb::KillDuring), who, times_ms);
+    }
+
+    /// A server restarts during an upload or a download of mail, or a host during an exchange of posts.
+    fn interrupted_operation(&mut self) {
+        let (sender, recipient) = (self.sender, self.recipient);
+        let server = if self.permille(700) {
+            Who::Server
+        } else {
+            self.server()
+        };
+        let file_bytes = self.file_bytes();
+        match self.rng.below(6) {
+            0..3 => {
+                // With the link open, the step begins with the upload itself.
+                self.add(Verb::Start, sender, [0; 2]);
+                self.add(Verb::Wait, sender, [4, 0]);
+                self.interrupt(server, 1_500);
+                self.add(Verb::Send, sender, [file_bytes, 0]);
+                if self.permille(600) {
+                    self.add(Verb::CancelAll, sender, [0; 2]);
+                    self.add(Verb::StayOnline, sender, [0; 2]);
+                }
+            }
+            3 => {
+                self.add(Verb::Send, sender, [file_bytes, 0]);
+                self.interrupt(server, 2_500);
+                self.add(Verb::StayOnline, recipient, [0; 2]);
+            }
+            _ => {
+                let is_owner = self.has(Verb::Owner, sender) && self.permille(600);
+                let host = if is_owner { sender } else { Who::Server };
+                self.add(Verb::Start, host, [0; 2]);
+                let posts = self.count();
+                self.interrupt(host, 2_500);
+                self.add(Verb::Post, recipient, [posts, 0]);
+                self.interrupt(host, 2_500);
+                self.add(Verb::ReadGroup, Who::Cat, [0; 2]);
+            }
+        }
+    }
+
     /// A server goes down, and returns at once or after the next send.
     fn reboot_server(&mut self, verb: Verb) {
         let server = self.server();
@@ -501,11 +581,7 @@ impl Draw {
             self.step(Verb::Job);
         }
         for who in Who::LAPTOPS {
-            if self
-                .steps
-                .iter()
-                .any(|step| (step.verb, step.who) == (Verb::Start, who))
-            {
+            if self.has(Verb::Start, who) {
                 self.add(Verb::Stop, who, [0; 2]);
             }
         }

@@ -7,11 +7,14 @@ use overlane_core::seal::SealingKey;
 use overlane_host::lifecycle::{FIRST_SYNC_MS, FirstSync, SyncStep};
 use overlane_logs::EnvelopeId;
 use overlane_peer::groups::{Ask, GroupView, PAGE_MAX, Reply};
+use overlane_storage_native::disk::Image;
 
+use super::conditions::MOMENT_MS;
 use super::coverage::{CURRENT, HANDED_OVER, REMOVED};
-use super::machines::{Left, MOMENT_MS};
+use super::machines::Left;
 use super::run::{CALL_MS, Run};
 use super::steps::{Verb, Who};
+use crate::BrokenLife;
 
 /// A life with none of these has no group.
 pub(super) const VERBS: [Verb; 5] = [
@@ -21,9 +24,6 @@ pub(super) const VERBS: [Verb; 5] = [
     Verb::Invite,
     Verb::Leave,
 ];
-
-/// The most posts that a drain on a good line must hand over.
-const FEW_POSTS: usize = 50;
 
 /// The size of a post in a sync, at most.
 const POST_BYTES: u64 = 600;
@@ -40,13 +40,16 @@ pub(super) struct Group {
     unshared_removals: BTreeSet<Who>,
     /// For each member whose removal was handed over, the posts since.
     secrets: BTreeMap<Who, BTreeSet<EnvelopeId>>,
+    /// The owner's store before a removal, with which a broken variant starts again.
+    before_removal: Option<Image>,
 }
 
 impl Run<'_, '_> {
     pub(super) fn found_group(&mut self) -> Option<()> {
         let owner = self.life.setting(Verb::Owner).map(|step| step.who);
+        // A tab is a leaf, which hosts no group.
         let owner = owner
-            .filter(|owner| !owner.is_server())
+            .filter(|&owner| !owner.is_server() && !self.is_tab(owner))
             .unwrap_or(Who::Server);
         let create = Ask::Create {
             name: "team".to_owned(),
@@ -63,6 +66,7 @@ impl Run<'_, '_> {
             unshared: Vec::new(),
             unshared_removals: BTreeSet::new(),
             secrets: BTreeMap::new(),
+            before_removal: None,
         });
         for member in founders.into_iter().filter(|&member| member != owner) {
             self.admit_to_group(member)?.then_some(())?;
@@ -128,6 +132,10 @@ impl Run<'_, '_> {
             account: self.world.account_of(who.node())?,
         };
         self.as_program(owner, |run| {
+            if run.world.breaks_life(BrokenLife::UnsavedRemoval) {
+                let image = run.world.nodes.get(owner.node())?.group_disk.image();
+                run.group.as_mut()?.before_removal = Some(image);
+            }
             // It fails for an account that is no member.
             if run.call_groups(owner, remove)?.is_ok() {
                 run.drop_founder(who)?;
@@ -140,6 +148,15 @@ impl Run<'_, '_> {
             }
             Some(())
         })
+    }
+
+    /// Applies the broken variant in which an owner's removal lasts only until its next start.
+    pub(super) fn restore_unsaved_removal(&mut self, who: Who) -> Option<()> {
+        let group = self.group.as_mut().filter(|group| group.owner == who)?;
+        let image = group.before_removal.take()?;
+        let node = self.world.nodes.get_mut(who.node())?;
+        node.group_disk.revert(&image);
+        Some(())
     }
 
     pub(super) fn leave_group(&mut self, who: Who) -> Option<()> {
@@ -211,26 +228,35 @@ impl Run<'_, '_> {
     /// Reads the whole log, as `group log` does.
     pub(super) fn read_group(&mut self, who: Who) -> Option<()> {
         let group = self.group.as_ref()?;
-        // A member follows the owner if that is online, and its line is not this member's to judge.
-        let follows_server =
-            group.owner == who || group.owner.is_server() || !self.is_on(group.owner);
+        let owner = group.owner;
         let mut expected = BTreeMap::new();
         if group.founders.contains(&who)
-            && follows_server
             && !self.is_on(who)
             && self.is_answered(who)
+            && self.is_up(Who::Server)
             && self.is_calm()
         {
             expected = self.posts_at(Who::Server)?;
         }
-        let sync_ms =
-            7 * self.round_trip_ms(who) + self.transfer_ms(who, POST_BYTES * expected.len() as u64);
+        let bytes = POST_BYTES * expected.len() as u64;
+        let sync_ms = |run: &Self, end: Who| {
+            7 * run.round_trip_ms(end) + run.transfer_ms(end, bytes) + run.backlog_ms(end)
+        };
+        let mut spare_ms = FIRST_SYNC_MS.saturating_sub(sync_ms(self, who) + 2 * MOMENT_MS);
+        // A member syncs with the owner if that is online, so the owner's line and posts count too.
+        if !owner.is_server() && self.is_on(owner) && !expected.is_empty() {
+            let owners = self.posts_at(owner)?;
+            let is_answering = self.has_link(owner) && self.is_answered(owner);
+            expected.retain(|id, _| is_answering && owners.contains_key(id));
+            spare_ms = spare_ms.saturating_sub(sync_ms(self, owner));
+        }
+        let leeway = self.leeway(spare_ms.min(self.spare_ms(who)));
         self.as_program(who, |run| {
             if !run.is_hasty() {
                 run.await_first_sync(who)?;
             }
             let posts = run.posts_at(who)?;
-            if !expected.is_empty() && sync_ms + 2 * MOMENT_MS < FIRST_SYNC_MS {
+            if !expected.is_empty() && run.is_within(leeway) {
                 let missing = expected
                     .keys()
                     .filter(|id| posts.get(id) != Some(&true))
@@ -290,14 +316,29 @@ impl Run<'_, '_> {
         }
     }
 
+    /// What remains of a drain once it has handed over a node's posts. It does not wait for hosts that are offline.
+    pub(super) fn group_handover_spare_ms(&self, who: Who) -> u64 {
+        let Some(group) = self.group.as_ref().filter(|_| self.is_up(Who::Server)) else {
+            return 0;
+        };
+        let posts = group.unshared.iter().filter(|(author, ..)| *author == who);
+        let bytes = POST_BYTES * posts.count() as u64;
+        let spare_ms = self.drain_spare_ms(who, bytes);
+        // A member's drain may follow an owner that is online.
+        if self.is_on(group.owner) {
+            return spare_ms.min(self.drain_spare_ms(group.owner, bytes));
+        }
+        spare_ms
+    }
+
     /// Compares the report of a stop with what the other hosts have.
     pub(super) fn check_group_handover(
         &mut self,
         who: Who,
         left: Left,
-        is_quick: bool,
+        has_time: bool,
     ) -> Option<()> {
-        let Some(group) = &mut self.group else {
+        let Some(group) = &self.group else {
             return Some(());
         };
         let posts = group
@@ -306,11 +347,7 @@ impl Run<'_, '_> {
             .filter(|(author, ..)| *author == who)
             .count();
         let has_removals = group.owner == who && !group.unshared_removals.is_empty();
-        let owner = group.owner;
-        // A member's drain may follow an owner that is online.
-        let is_easy =
-            is_quick && posts <= FEW_POSTS && (!self.is_on(owner) || self.has_quick_line(owner));
-        if is_easy && (posts > 0 || has_removals) {
+        if has_time && (posts > 0 || has_removals) {
             self.check(HANDED_OVER, left.posts == 0 && !left.has_roster, |_| {
                 format!("{who} stops on a good line, and leaves {left:?}")
             });

@@ -1,25 +1,29 @@
 //! A laptop's home goes back in time, by a restore or a revert, and forgets an exchange of messages.
 //!
-//! The step takes its own copy, and checks its own messages. It needs both ends on good lines and without other pending
-//! messages, so that the copy forgets nothing else. The steps after it rely on that home as on any other.
+//! The step takes its own copy, and checks its own messages, on whatever lines the two machines have. The laptop must
+//! have no other pending messages, so that the copy forgets nothing else. The steps after it rely on that home as on any other.
 
 use overlane_delivery::{
-    ConsumerId, Disposition, Filter, MessageId, NewMessage, QueueLimits, Request, Response,
-    SendState, SendStatus, Until,
+    App, AppRequest, ConsumerId, Disposition, Filter, MessageId, NewMessage, QueueLimits, Request,
+    Response, SendState, SendStatus, Until,
 };
 
+use super::conditions::{CALM_MS, PATIENCE_MS};
 use super::coverage::BACK_IN_TIME;
 use super::letters::Letter;
-use super::machines::CALM_MS;
 use super::run::Run;
 use super::steps::Who;
 use crate::world::World;
 
-const NAMESPACE: &str = "history";
+pub(super) const NAMESPACE: &str = "history";
 const CONSUMER: ConsumerId = ConsumerId(1);
 
-/// The time for redials, challenges and retransmissions on a good line.
-const PATIENCE_MS: u64 = 60_000;
+/// The application whose token the home replaces, and one whose token it keeps.
+const REVOKED_APP: &str = "revoked";
+const KEPT_APP: &str = "kept";
+
+/// The time in which a witness stores a notice, beside the round trips.
+const WITNESSING_MS: u64 = 3_000;
 
 /// How long a suspended node is watched.
 const SUSPENDED_MS: u64 = 10_000;
@@ -35,10 +39,19 @@ struct Note {
     id: MessageId,
 }
 
+/// The tokens of this step.
+#[derive(Debug, Clone, Copy)]
+struct Tokens {
+    revoked: [u8; 32],
+    kept: [u8; 32],
+}
+
 impl Run<'_, '_> {
     /// Copies the home of `who`, lets it exchange messages with `peer`, and puts the copy back.
     pub(super) fn go_back(&mut self, who: Who, peer: Who, is_restore: bool) -> Option<()> {
-        if who.is_server() {
+        self.finish_restart()?;
+        // A tab has no backups.
+        if who.is_server() || self.is_tab(who) {
             return Some(());
         }
         self.as_program(peer, |run| {
@@ -52,30 +65,40 @@ impl Run<'_, '_> {
     }
 
     fn can_go_back(&mut self, who: Who, peer: Who) -> Option<bool> {
-        self.pass(self.link_ms(who).max(self.link_ms(peer)) + 2_000);
+        let path = [who, self.server_of(who), peer, self.server_of(peer)];
+        for end in path {
+            if self.is_on(end) {
+                self.await_link(end);
+            }
+        }
+        self.pass(2_000);
         self.survey();
-        self.refresh(who)?;
-        self.refresh(peer)?;
-        let is_involved = |letter: &&Letter| {
-            [letter.from, letter.to]
-                .iter()
-                .any(|end| [who, peer].contains(end))
+        for end in [who, peer] {
+            self.read_all(end, 0)?;
+            self.refresh(end)?;
+        }
+        // Mail that the node fetches after the copy would be lost with it.
+        let may_move = |letter: &Letter| {
+            let may_come = letter.to == who && letter.id.is_some() && !letter.state.never_arrives();
+            (may_come && !letter.is_seen()) || (letter.from == who && letter.is_pending())
         };
-        let mut involved = self.letters.all.iter().filter(is_involved);
-        let is_free = |end: Who| {
-            self.has_quick_line(end)
-                && !self.has_late_mail(end)
-                && self.limits(end) == QueueLimits::default()
-        };
+        let has_outbox_room =
+            self.limits(peer) == QueueLimits::default() || !self.letters.has_pending(peer);
         Some(
-            is_free(who)
-                && is_free(peer)
-                && !involved.any(Letter::is_pending)
-                && !self.letters.estranged.contains(&(who, peer)),
+            path.iter()
+                .all(|&end| self.has_link(end) && self.has_line(end))
+                && has_outbox_room
+                && !self.letters.all.iter().any(may_move)
+                && !self.is_blocked(who, peer),
         )
     }
 
     fn forget_exchange(&mut self, who: Who, peer: Who, is_restore: bool) -> Option<()> {
+        let mut tokens = None;
+        if self.world.permille(500) {
+            tokens = Some(self.declare_tokens(who)?);
+        }
+        let known_ms = self.reverted_ms(who);
         self.stop(who)?;
         let copy = self.world.copy_home(who.node())?;
         self.start(who)?;
@@ -83,25 +106,27 @@ impl Run<'_, '_> {
         let lost_id = self.await_note(&lost)?;
         let forgotten = self.send_note(who, peer, "forgotten")?;
         let forgotten_id = self.await_note(&forgotten)?;
+        let is_witnessed = self.revoke_before_witness(who, tokens)?;
         if self.world.permille(300) {
-            self.crash(who, World::kill);
+            self.crash(who, World::kill)?;
             self.pass(CALM_MS + 1);
         } else {
             self.stop(who)?;
         }
-        self.world.put_back(who.node(), copy, is_restore)?;
-        if is_restore {
-            self.note_restore(who);
-        }
+        let has_application = self.machine(who).has_application;
+        self.world
+            .put_back(who.node(), copy, is_restore, has_application)?;
+        self.note_going_back(who, is_restore);
+        self.letters.lost.insert(lost_id);
 
-        let mut waiting = Vec::new();
+        let mut following = Vec::new();
         if self.world.permille(500) {
-            waiting.push(self.send_note(peer, who, "waiting")?);
+            following.push(self.send_note(peer, who, "waiting")?);
             self.pass(3_000);
         }
         self.start(who)?;
         let new = self.send_note(who, peer, "new")?;
-        if self.world.gate_of(who.node()).is_suspended() {
+        if is_restore && self.world.gate_of(who.node()).is_suspended() {
             self.confirm_restore(who, peer)?;
         }
         let new_id = self.await_note(&new)?;
@@ -109,21 +134,119 @@ impl Run<'_, '_> {
         self.check(BACK_IN_TIME, is_fresh, |_| {
             format!("{new:?} has the id of {forgotten:?}")
         });
-        for note in &waiting {
-            self.await_note(note)?;
+        // Without a link, a sender learns of its losses with its next message.
+        if !self.is_linked(who, peer) {
+            following.push(self.send_note(peer, who, "next")?);
         }
-        if self.is_linked(who, peer) {
-            self.repeat_lost(&lost, lost_id)?;
+        self.make_up_for(&lost, lost_id, &following)?;
+        self.letters.unaware.remove(&(peer, who));
+        if is_witnessed && !is_restore {
+            self.check_proofs(who, known_ms, tokens)?;
         }
         Some(())
     }
 
-    /// A restored node may be unable to read mail, which voids the promises about mail to it.
-    fn note_restore(&mut self, who: Who) {
-        self.machine_mut(who).is_restored = true;
-        for other in self.everybody() {
-            self.letters.estranged.extend([(who, other), (other, who)]);
+    /// The node has forgotten the copies of its earlier mail. After a restore, it may also be unable to read mail.
+    fn note_going_back(&mut self, who: Who, is_restore: bool) {
+        for letter in &mut self.letters.all {
+            letter.may_leave_mail |= letter.from == who;
         }
+        if is_restore {
+            let others = self.everybody().into_iter();
+            self.letters
+                .unaware
+                .extend(others.map(|other| (other, who)));
+            self.note_refusals();
+        }
+    }
+
+    fn declare_tokens(&mut self, who: Who) -> Option<Tokens> {
+        let tokens = Tokens {
+            revoked: self.draw_token(),
+            kept: self.draw_token(),
+        };
+        for (name, token) in [(REVOKED_APP, tokens.revoked), (KEPT_APP, tokens.kept)] {
+            // An application that exists would keep its token.
+            let add = AppRequest::Add(App::new(name), token);
+            for request in [add, AppRequest::SetToken(name.to_owned(), token)] {
+                self.call(who, Request::App(request))?.ok()?;
+            }
+        }
+        self.machine_mut(who).has_application = true;
+        Some(tokens)
+    }
+
+    fn draw_token(&mut self) -> [u8; 32] {
+        *crate::node::seed_of(&mut self.world.rng)
+    }
+
+    fn is_honoured(&mut self, who: Who, token: [u8; 32]) -> Option<bool> {
+        let request = Request::App(AppRequest::Authenticate(token));
+        let Response::Apps(apps) = self.call(who, request)?.ok()? else {
+            return None;
+        };
+        Some(!apps.is_empty())
+    }
+
+    /// Replaces a token. Returns whether the node's server has had the time to learn of this run.
+    fn revoke_before_witness(&mut self, who: Who, tokens: Option<Tokens>) -> Option<bool> {
+        self.await_link(who);
+        let leeway = self.leeway(u64::MAX);
+        if tokens.is_some() {
+            let request = AppRequest::SetToken(REVOKED_APP.to_owned(), self.draw_token());
+            self.call(who, Request::App(request))?.ok()?;
+        }
+        self.pass(WITNESSING_MS + 2 * self.round_trip_ms(who));
+        Some(self.is_within(leeway))
+    }
+
+    /// When a running node last learned of a revert, as `doctor` reports it.
+    fn reverted_ms(&mut self, who: Who) -> Option<u64> {
+        let host = &self.world.running(who.node())?.host;
+        host.peer().references()?.reverted_ms()
+    }
+
+    /// Checks that a reverted node learns of that from its server, sets the fence, ends only the access that it had
+    /// revoked, and does so once.
+    fn check_proofs(
+        &mut self,
+        who: Who,
+        known_ms: Option<u64>,
+        tokens: Option<Tokens>,
+    ) -> Option<()> {
+        self.await_link(who);
+        let until_ms = self.world.now_ms + PATIENCE_MS;
+        let mut is_revived = true;
+        while (is_revived || self.reverted_ms(who) == known_ms) && self.world.now_ms < until_ms {
+            self.pass(POLL_MS);
+            is_revived = match tokens {
+                Some(tokens) => self.is_honoured(who, tokens.revoked)?,
+                None => false,
+            };
+        }
+        self.pass(WITNESSING_MS);
+        let learned_ms = self.reverted_ms(who);
+        let host = &self.world.running(who.node())?.host;
+        let fence_ms = host.peer().engine().link_fence_ms();
+        let has_learned = learned_ms > known_ms && Some(fence_ms) > learned_ms;
+        self.check(BACK_IN_TIME, has_learned && !is_revived, |_| {
+            format!("{who} dates its revert {learned_ms:?}, has the fence {fence_ms}, and honours the revoked token: {is_revived}")
+        });
+        self.stop(who)?;
+        self.start(who)?;
+        self.await_link(who);
+        self.pass(WITNESSING_MS + 2 * self.round_trip_ms(who));
+        let again_ms = self.reverted_ms(who);
+        self.check(BACK_IN_TIME, again_ms == learned_ms, |_| {
+            format!("a proof acts twice on {who}, at {learned_ms:?} and at {again_ms:?}")
+        });
+        if let Some(tokens) = tokens {
+            let is_kept = self.is_honoured(who, tokens.kept)?;
+            self.check(BACK_IN_TIME, is_kept, |_| {
+                format!("{who} refuses a token that it has never revoked")
+            });
+        }
+        Some(())
     }
 
     fn confirm_restore(&mut self, who: Who, peer: Who) -> Option<()> {
@@ -141,18 +264,54 @@ impl Run<'_, '_> {
         Some(())
     }
 
-    /// The sender of a lost message is linked to its destination, so it must learn of the loss.
-    fn repeat_lost(&mut self, lost: &Note, first_id: MessageId) -> Option<()> {
-        let state = self.await_state(lost, SendState::Unconfirmed)?;
-        self.check(BACK_IN_TIME, state == SendState::Unconfirmed, |_| {
-            format!("{lost:?} is {state}, although its destination has lost it")
+    /// Checks that the destination gets a lost message again under its first id, and the `following` ones in order.
+    ///
+    /// A holder may still have the lost message as mail. It then comes back before the others, and is rightly
+    /// `delivered`. Otherwise its sender must learn of the loss, and repeats it.
+    fn make_up_for(&mut self, lost: &Note, first_id: MessageId, following: &[Note]) -> Option<()> {
+        for note in following {
+            self.await_state(note, SendState::Delivered)?;
+        }
+        let until_ms = self.world.now_ms + self.patience_ms(lost);
+        let mut taken = Vec::new();
+        let (is_back, state) = loop {
+            while let Some(note) = self.take_note(lost.to)? {
+                taken.push(note);
+            }
+            let is_back = taken.first() == Some(&(first_id, lost.text.clone()));
+            let request = Request::Status(lost.id, Until::Now);
+            let state = self.status_of(lost.from, request)?.state;
+            if is_back || state == SendState::Unconfirmed || self.world.now_ms >= until_ms {
+                break (is_back, state);
+            }
+            self.pass(POLL_MS);
+        };
+        let texts = taken.iter().skip(usize::from(is_back));
+        let is_in_order = texts
+            .map(|(_, text)| text)
+            .eq(following.iter().map(|note| &note.text));
+        self.check(BACK_IN_TIME, is_in_order, |_| {
+            format!("{} gets {taken:?} instead of {following:?}", lost.to)
         });
-        let repeat = self.send_note(lost.from, lost.to, "lost")?;
-        let id = self.await_note(&repeat)?;
-        self.check(BACK_IN_TIME, id == first_id, |_| {
-            format!("the repeat of {lost:?} arrives as {id}, and not as {first_id}")
-        });
+        self.check(
+            BACK_IN_TIME,
+            is_back || state == SendState::Unconfirmed,
+            |_| format!("{lost:?} is {state}, although its destination has lost it"),
+        );
+        if !is_back {
+            let repeat = self.send_note(lost.from, lost.to, "lost")?;
+            let id = self.await_note(&repeat)?;
+            self.check(BACK_IN_TIME, id == first_id, |_| {
+                format!("the repeat of {lost:?} arrives as {id}, and not as {first_id}")
+            });
+        }
         Some(())
+    }
+
+    /// The longest that a message may take, behind all others on the lines of both ends.
+    fn patience_ms(&self, note: &Note) -> u64 {
+        let lines_ms = [note.from, note.to].map(|end| self.transfer_ms(end, self.load_bytes(end)));
+        PATIENCE_MS + 4 * lines_ms.iter().sum::<u64>()
     }
 
     fn send_note(&mut self, from: Who, to: Who, name: &str) -> Option<Note> {
@@ -178,7 +337,7 @@ impl Run<'_, '_> {
 
     /// Returns the last state, which is `wanted` unless the time has run out.
     fn await_state(&mut self, note: &Note, wanted: SendState) -> Option<SendState> {
-        let until_ms = self.world.now_ms + PATIENCE_MS;
+        let until_ms = self.world.now_ms + self.patience_ms(note);
         loop {
             let status = self.status_of(note.from, Request::Status(note.id, Until::Now))?;
             if status.state == wanted || self.world.now_ms >= until_ms {

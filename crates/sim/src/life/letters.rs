@@ -46,6 +46,8 @@ pub(super) struct Letter {
     /// How much of its body other nodes had by then.
     pub(super) shared_bytes: u64,
     pub(super) promise: Option<Promise>,
+    /// Whether the last answer let its sender leave.
+    pub(super) may_leave: bool,
     pub(super) is_cancelled: bool,
     /// Whether a retry or a repeat has taken its place.
     pub(super) is_replaced: bool,
@@ -53,6 +55,12 @@ pub(super) struct Letter {
     pub(super) is_refusable: bool,
     /// Whether its recipient has had a small budget for the receive queue since.
     pub(super) meets_budget: bool,
+    /// Whether its mail may be one that a restored recipient cannot read, or that a restored server lacks.
+    pub(super) may_be_lost: bool,
+    /// The same for its confirmation, which a block also refuses.
+    pub(super) may_lose_confirmation: bool,
+    /// Whether its sender may lack the record of a copy, and so cannot delete that.
+    pub(super) may_leave_mail: bool,
     /// How many of its messages a consumer has seen.
     pub(super) seen: u64,
     /// When the last of those arrived, by the recipient's clock, if it came as mail.
@@ -126,8 +134,11 @@ pub(super) struct Letters {
     pub(super) unacknowledged: BTreeMap<(Who, MessageId), u32>,
     /// The recipients and the senders that they block now.
     pub(super) blocks: BTreeSet<(Who, Who)>,
-    /// The pairs, in both orders, of which one has ever blocked the other, or was restored.
-    pub(super) estranged: BTreeSet<(Who, Who)>,
+    /// The senders and the restored recipients that have not been online together since, so that mail may be sealed to a
+    /// lost key.
+    pub(super) unaware: BTreeSet<(Who, Who)>,
+    /// The messages that a home has lost by going back in time, and which may therefore come again.
+    pub(super) lost: BTreeSet<MessageId>,
     /// The mails that requests and replies may have left for each machine.
     pub(super) stray_mails: BTreeMap<Who, u64>,
     pub(super) serials: u32,
@@ -185,6 +196,9 @@ impl Run<'_, '_> {
             );
             for letter in self.letters.all.iter_mut().filter(|letter| letter.to == to) {
                 letter.meets_budget |= budget < QueueLimits::default().queue_bytes;
+                letter.may_be_lost |= self.letters.unaware.contains(&(letter.from, to));
+                letter.may_lose_confirmation |= self.letters.unaware.contains(&(to, letter.from))
+                    || self.letters.blocks.contains(&(letter.from, to));
                 letter.is_refusable |= self.letters.blocks.contains(&(to, letter.from))
                     || (refuses_invoices && letter.namespace == BILLING)
                     || letter.stored_bytes() / letter.count > budget;
@@ -195,12 +209,12 @@ impl Run<'_, '_> {
     /// Extends each promise to the servers that have been online beside one that has its mail.
     pub(super) fn note_replication(&mut self) {
         // A server without room declines the copies of another.
-        if self.life.room().0 < overlane_relay::inbox::bounds::COPIES_MAX {
-            return;
-        }
+        let has_always_had_room = |&to: &Who| self.most_mails(to, |_| true) <= self.life.room().0;
+        let recipients = Vec::from_iter(self.everybody().into_iter().filter(has_always_had_room));
         let now_ms = self.world.now_ms;
         let steady = Vec::from_iter(self.servers().into_iter().filter(|&server| {
-            self.is_on(server)
+            self.is_up(server)
+                && !self.machine(server).is_disturbed
                 && self.is_calm()
                 && now_ms >= self.machine(server).started_ms + REPLICATION_MS
         }));
@@ -208,6 +222,7 @@ impl Run<'_, '_> {
             .letters
             .all
             .iter_mut()
+            .filter(|letter| recipients.contains(&letter.to))
             .filter_map(|letter| letter.promise.as_mut())
         {
             if now_ms >= promise.given_ms + REPLICATION_MS
@@ -229,7 +244,7 @@ impl Run<'_, '_> {
     }
 
     /// Whether the sender can read a confirmation: it was mailed before the message expired and has not expired
-    /// itself, and the sender has had an answering server whenever it ran since.
+    /// itself, and the sender's servers have answered whenever it ran since the message expired.
     pub(super) fn awaits_confirmation(&self, letter: &Letter) -> bool {
         let Some((confirmed_ms, mailed_ms)) = letter.confirmed_ms.zip(letter.mailed_ms) else {
             return false;
@@ -237,8 +252,9 @@ impl Run<'_, '_> {
         !letter.is_cancelled
             && confirmed_ms + EXPIRY_MARGIN_MS < letter.expires_ms()
             && self.world.true_ms() + EXPIRY_MARGIN_MS < mailed_ms + self.life.room().1
-            && self.machine(letter.from).troubled_ms < confirmed_ms
-            && !self.letters.estranged.contains(&(letter.from, letter.to))
+            && self.machine(letter.from).troubled_ms + EXPIRY_MARGIN_MS < letter.expires_ms()
+            && !letter.may_lose_confirmation
+            && !letter.is_refusable
             && self.has_room(letter.from, None)
     }
 
@@ -292,6 +308,7 @@ impl Run<'_, '_> {
         letter.state = status.state;
         letter.is_shared =
             status.state == SendState::Held && status.held_by.iter().any(|hold| hold.by != own);
+        letter.may_leave = status.server_until_ms.is_some();
         letter.shared_bytes = status
             .info
             .as_ref()
@@ -327,7 +344,7 @@ impl Run<'_, '_> {
             self.world.true_ms() + 1_000 + letter.ttl_ms / 1_000 >= letter.expires_ms();
         let has_reason = match status.state {
             SendState::Delivered => true,
-            SendState::Unconfirmed => self.machine(letter.to).is_restored,
+            SendState::Unconfirmed => letter.may_be_lost,
             SendState::Cancelled | SendState::CancelledUnconfirmed => letter.is_cancelled,
             SendState::Expired | SendState::ExpiredUnconfirmed => is_overdue,
             SendState::Rejected => {

@@ -1,8 +1,9 @@
-//! The team's machines and lines: starts, stops and crashes, and the conditions that the promises depend on.
+//! The team's machines and lines: starts, stops and crashes.
 
-use overlane_delivery::{PART_BYTES, QueueLimits, Request, Response};
+use overlane_delivery::{QueueLimits, Request, Response};
 use overlane_host::lifecycle::{ANSWER_MS, READY_MS};
 
+use super::conditions::{MOMENT_MS, PATIENCE_MS};
 use super::coverage::{BOUNDED, HANDED_OVER};
 use super::run::{CALL_MS, Run};
 use super::steps::{Verb, Who};
@@ -14,32 +15,23 @@ use crate::world::{Event, World};
 /// The most that a stop may wait for other nodes.
 const STOP_MS: u64 = 9_000;
 
-/// What a slow commit or a timer's tick may add to a time limit.
-pub(super) const MOMENT_MS: u64 = 600;
-
-/// After this time, the nodes have noticed that one has vanished or that a line has returned.
-pub(super) const CALM_MS: u64 = 2 * LINK_DEAD_WITHIN_MS;
-
 /// The time for which the team runs before its first step, so that every member has met every server.
 const FOUNDING_MS: u64 = 6_000;
 
-/// A line that is slower than 256 kbit/s may not carry one part of a message within a drain.
-const WORKING_BYTES_PER_SECOND: u64 = 32_000;
-
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Machine {
-    bytes_per_second: Option<u64>,
+    pub(super) bytes_per_second: Option<u64>,
     /// These three are simulated times.
-    cut_until_ms: u64,
+    pub(super) cut_until_ms: u64,
     pub(super) started_ms: u64,
     pub(super) stopped_ms: u64,
     /// It has lost its server or its line in this run, and is not known to have linked since.
-    is_disturbed: bool,
+    pub(super) is_disturbed: bool,
     /// When it last ran without an answering server, in true time.
     pub(super) troubled_ms: u64,
     pub(super) refuses_invoices: bool,
-    /// It was restored, and so has a fence and lacks its earlier daily keys.
-    pub(super) is_restored: bool,
+    /// It has declared an application, and so grants access.
+    pub(super) has_application: bool,
     /// The messages that its last stop has named.
     pub(super) left_messages: u64,
     /// Whether that stop has named anything.
@@ -88,6 +80,9 @@ impl<'t> Run<'_, 't> {
         self.world.found_team()?;
         for who in self.everybody() {
             self.uplink_mut(who).latency_ms = if who.is_server() { 2 } else { 10 };
+            if self.is_tab(who) {
+                self.world.net.tabs.insert(who.node());
+            }
             let server = self.server_of(who);
             if server != who {
                 let wanted = &mut self.world.nodes.get_mut(who.node())?.wanted;
@@ -180,112 +175,13 @@ impl<'t> Run<'_, 't> {
         }
     }
 
-    pub(super) fn round_trip_ms(&self, who: Who) -> u64 {
-        // A jitter of up to a quarter comes on top.
-        self.world
-            .net
-            .latency_ms(who.node(), self.server_of(who).node())
-            * 9
-            / 4
-    }
-
-    /// The time from a start until the server's signed answer.
-    fn answer_ms(&self, who: Who) -> u64 {
-        MOMENT_MS + self.world.net.uplink(who.node()).dial_ms + 2 * self.round_trip_ms(who)
-    }
-
-    /// The time from a start until the link is open.
-    pub(super) fn link_ms(&self, who: Who) -> u64 {
-        let uplink = |who: Who| self.world.net.uplink(who.node());
-        let open_ms = uplink(who).open_ms.max(uplink(self.server_of(who)).open_ms);
-        self.answer_ms(who) + open_ms + 2 * self.round_trip_ms(who)
-    }
-
-    /// A generous estimate of the time that these bytes take on its line.
-    pub(super) fn transfer_ms(&self, who: Who, bytes: u64) -> u64 {
-        let rates = [who, self.server_of(who)].map(|end| self.machine(end).bytes_per_second);
-        let rate = rates.into_iter().flatten().min();
-        let round_trips = bytes / (2 * PART_BYTES as u64);
-        rate.map_or(0, |rate| 2_000 * bytes / rate) + round_trips * self.round_trip_ms(who)
-    }
-
-    // The conditions of the promises.
-
-    pub(super) fn is_on(&self, who: Who) -> bool {
-        let node = self.world.nodes.get(who.node());
-        node.is_some_and(|node| node.running.is_some())
-    }
-
-    pub(super) fn has_line(&self, who: Who) -> bool {
-        let until_ms = self.machine(who).cut_until_ms;
-        // What the line has held back is retransmitted within a second.
-        until_ms == 0 || self.world.now_ms > until_ms + 1_000
-    }
-
-    pub(super) fn is_up(&self, who: Who) -> bool {
-        self.is_on(who) && self.has_line(who)
-    }
-
-    /// Whether both ends list the link in their status.
-    pub(super) fn is_linked(&self, one: Who, other: Who) -> bool {
-        let ends = [one, other].map(|who| self.world.nodes.get(who.node()));
-        let [Some(one), Some(other)] = ends else {
-            return false;
-        };
-        one.linked().contains(&other.did) && other.linked().contains(&one.did)
-    }
-
-    /// Whether it can reach its server, however slowly.
-    pub(super) fn reaches_server(&self, who: Who) -> bool {
-        self.has_line(who) && self.is_up(self.server_of(who))
-    }
-
-    /// Whether it reaches its server at a rate at which a short program can send.
-    pub(super) fn has_working_line(&self, who: Who) -> bool {
-        let rates = [who, self.server_of(who)].map(|end| self.machine(end).bytes_per_second);
-        let mut rates = rates.into_iter().flatten();
-        self.reaches_server(who) && rates.all(|rate| rate >= WORKING_BYTES_PER_SECOND)
-    }
-
-    /// Whether its server is answering, as "Start and stop" defines that: the signed answer comes within
-    /// [`ANSWER_MS`], and the rest within [`READY_MS`].
-    pub(super) fn is_answered(&self, who: Who) -> bool {
-        let is_lossy = |who: Who| self.world.net.uplink(who.node()).loss_permille > 0;
-        let is_any_lossy = is_lossy(who) || is_lossy(self.server_of(who));
-        let is_disturbed = self.is_on(who) && self.machine(who).is_disturbed;
-        self.has_working_line(who)
-            && !is_disturbed
-            && !is_any_lossy
-            && self.answer_ms(who) + MOMENT_MS < ANSWER_MS
-            && self.spare_ms(who) > 0
-    }
-
-    /// What remains of [`READY_MS`] once it has linked, and exchanged its first messages.
-    pub(super) fn spare_ms(&self, who: Who) -> u64 {
-        READY_MS.saturating_sub(self.link_ms(who) + 6 * self.round_trip_ms(who) + 3 * MOMENT_MS)
-    }
-
-    /// Whether its line is so good that a drain has time for any small job, with every server up.
-    pub(super) fn has_quick_line(&self, who: Who) -> bool {
-        self.is_answered(who)
-            && self.link_ms(who) <= 2_000
-            && self.machine(who).bytes_per_second.is_none()
-            && self.is_calm()
-    }
-
-    /// Whether every server is up, and no link leads to a machine that has vanished.
-    pub(super) fn is_calm(&self) -> bool {
-        let is_settled =
-            |who| !self.is_on(who) || (self.has_line(who) && !self.machine(who).is_disturbed);
-        self.upset_ms
-            .is_none_or(|upset_ms| self.world.now_ms > upset_ms + CALM_MS)
-            && self.servers().into_iter().all(|server| self.is_on(server))
-            && self.everybody().into_iter().all(is_settled)
-    }
-
-    pub(super) fn has_late_mail(&self, who: Who) -> bool {
-        let stage = self.world.life.as_ref();
-        stage.is_some_and(|stage| stage.late_mail.contains_key(&who.node()))
+    /// Waits until a running node has linked to its server, if that is on.
+    pub(super) fn await_link(&mut self, who: Who) {
+        let until_ms = self.world.now_ms + PATIENCE_MS;
+        while !self.has_link(who) && self.is_on(self.server_of(who)) && self.world.now_ms < until_ms
+        {
+            self.pass(250);
+        }
     }
 
     /// Notes the conditions after a step or a start. They can only improve until the next.
@@ -295,10 +191,9 @@ impl<'t> Run<'_, 't> {
             if !self.is_on(who) {
                 continue;
             }
-            let server = self.server_of(who);
             if !self.reaches_server(who) {
                 self.machine_mut(who).is_disturbed = true;
-            } else if who == server || self.is_linked(who, server) {
+            } else if self.has_link(who) {
                 self.machine_mut(who).is_disturbed = false;
             }
             if !self.is_answered(who) || !has_all_servers || self.has_late_mail(who) {
@@ -311,9 +206,11 @@ impl<'t> Run<'_, 't> {
     // Starts and stops.
 
     pub(super) fn start(&mut self, who: Who) -> Option<()> {
+        self.await_restart(who)?;
         if self.is_on(who) {
             return Some(());
         }
+        self.restore_unsaved_removal(who);
         self.world.start(who.node());
         if self.machine(who).has_leftovers {
             self.world.running(who.node())?.host.note_leftovers();
@@ -348,13 +245,16 @@ impl<'t> Run<'_, 't> {
 
     /// Stops a node gracefully, and compares its report with what the others have.
     pub(super) fn stop(&mut self, who: Who) -> Option<()> {
+        self.await_restart(who)?;
         if !self.is_on(who) {
             return Some(());
         }
         let node = who.node();
         self.refresh(who)?;
-        let is_quick = self.has_quick_line(who);
-        let can_send_all = is_quick && self.can_hand_over_messages(who);
+        let leeway = self.leeway(self.drain_spare_ms(who, 0));
+        let messages_leeway = self.leeway(self.handover_spare_ms(who));
+        let posts_leeway = self.leeway(self.group_handover_spare_ms(who));
+        let could_leave = self.may_leave(who);
         let began_ms = self.world.now_ms;
         self.world
             .begin_drain(node, if self.is_hasty() { 0 } else { GRACE_MS })?;
@@ -366,13 +266,16 @@ impl<'t> Run<'_, 't> {
         });
         let left = self.report_of(who)?;
         self.refresh(who)?;
-        if is_quick {
+        let has_time = self.is_within(leeway);
+        let can_send_all = self.is_within(messages_leeway);
+        let can_share_posts = self.is_within(posts_leeway);
+        if has_time {
             self.note_confirmations(who);
         }
         self.world.leave_ring(node);
         self.world
             .wait_for(CALL_MS, |world| world.running(node).is_none().then_some(()))?;
-        self.machine_mut(who).stopped_ms = self.world.now_ms;
+        self.note_end(who);
         self.machine_mut(who).left_messages = left.messages;
         self.machine_mut(who).has_leftovers = left != Left::default();
         if who.is_server() {
@@ -392,8 +295,22 @@ impl<'t> Run<'_, 't> {
                 format!("{who} stops on a good line, and leaves {letters:?}")
             });
         }
-        self.check_group_handover(who, left, is_quick)?;
-        self.check_team_handover(who, left, is_quick)
+        if could_leave && self.may_leave(who) {
+            self.check(HANDED_OVER, left.messages == 0, |_| {
+                format!("{who} is told that it may leave, but its stop names {left:?}")
+            });
+        }
+        self.finish_restart()?;
+        self.check_group_handover(who, left, can_share_posts)?;
+        self.check_team_handover(who, left, has_time)
+    }
+
+    /// Records that a node's process has ended. It has no record of the copies whose receipts were in flight.
+    pub(super) fn note_end(&mut self, who: Who) {
+        self.machine_mut(who).stopped_ms = self.world.now_ms;
+        for letter in &mut self.letters.all {
+            letter.may_leave_mail |= letter.from == who && letter.promise.is_none();
+        }
     }
 
     /// What `overlane stop` would print.
@@ -419,17 +336,23 @@ impl<'t> Run<'_, 't> {
         })
     }
 
-    pub(super) fn crash(&mut self, who: Who, end: fn(&mut World<'t>, usize)) {
+    pub(super) fn crash(&mut self, who: Who, end: fn(&mut World<'t>, usize)) -> Option<()> {
+        self.await_restart(who)?;
         if self.is_on(who) {
             end(self.world, who.node());
-            self.machine_mut(who).stopped_ms = self.world.now_ms;
+            self.note_end(who);
             self.upset_ms = Some(self.world.now_ms);
         }
+        Some(())
     }
 
     /// Skips time with every machine off. Those that were on start again, the laptops after the servers have linked.
     pub(super) fn sleep(&mut self, duration_ms: u64) -> Option<()> {
+        self.finish_restart()?;
         let awake = Vec::from_iter(self.everybody().into_iter().filter(|&who| self.is_on(who)));
+        for &who in &awake {
+            self.note_end(who);
+        }
         self.world.switch_off(duration_ms);
         // No link has an end that could mistake it for alive.
         self.upset_ms = None;

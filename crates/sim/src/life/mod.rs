@@ -9,19 +9,24 @@
 //! | `steps`, `draw`, `shrink` | The list: its text, its origin in a seed, and its reduction |
 //! | `coverage` | The promises and the public calls, and how often each was reached |
 //! | `stage`, `run` | The hooks in the simulator, and the calls of one run |
-//! | `machines` | Lines, starts and stops |
+//! | `machines`, `restarts` | Lines, starts and stops, also in the middle of a step |
+//! | `conditions`, `room` | Whether a promise applies: its time, and the room at the servers |
 //! | `letters` | What users were told about their messages |
-//! | `sending`, `receiving`, `progress`, `group`, `team`, `live`, `history` | The other steps, each with its checks |
+//! | `sending`, `receiving`, `progress`, `job`, `group`, `team`, `live`, `history` | The other steps, each with its checks |
 
+mod conditions;
 mod coverage;
 mod draw;
 mod group;
 mod history;
+mod job;
 mod letters;
 mod live;
 mod machines;
 mod progress;
 mod receiving;
+mod restarts;
+mod room;
 mod run;
 mod sending;
 mod short_runs;
@@ -104,13 +109,16 @@ impl Life {
     }
 
     fn run_with(&self, trace: Trace<'_>) -> LifeReport {
+        let goes_back =
+            self.setting(Verb::Restore).is_some() || self.setting(Verb::Revert).is_some();
         let config = SimConfig {
             nodes: NODES,
             minutes: 1,
             seed: self.setting(Verb::Seed).map_or(0, |step| step.amounts[0]),
             faults: Faults::none(),
             groups: usize::from(self.has_group()),
-            references_per_minute: 0,
+            // A life draws no calls. Its nodes need the store only for the proofs that a home has gone back in time.
+            references_per_minute: u64::from(goes_back),
             ..SimConfig::default()
         };
         let world = World::new(config, trace);

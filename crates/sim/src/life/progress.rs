@@ -1,72 +1,40 @@
-//! The promises of progress: mail is taken, arrives and is confirmed, and a periodic job gets its messages out.
+//! The promises of progress: mail is taken, arrives and is confirmed.
 
 use overlane_delivery::{PART_BYTES, QueueLimits};
 
-use super::coverage::{CONFIRMED, FULL, JOB, MAY_LEAVE, ROOM};
+use super::conditions::PATIENCE_MS;
+use super::coverage::{CONFIRMED, FULL, MAY_LEAVE, ROOM};
 use super::letters::{EXPIRY_MARGIN_MS, Letter};
+use super::room::SPARE_MAILS;
 use super::run::Run;
 use super::steps::Who;
-
-/// The time for redials, retransmissions and the rounds of fetching, beside that of the transfer itself.
-const PATIENCE_MS: u64 = 180_000;
 
 /// How long a user waits for what was not promised, once the link has had time to open.
 const IMPATIENCE_MS: u64 = 3_000;
 
-/// The runs in a row in which a periodic job may make no progress, and the most runs that are watched.
-const IDLE_RUNS_MAX: u32 = 3;
-const RUNS_MAX: u32 = 8;
-const JOB_PAUSE_MS: u64 = 5_000;
+/// The longest that an upload may stand still once the link to a restarted server is back, beside the time of
+/// [`IN_FLIGHT_BYTES`] on its line.
+const STALL_MS: u64 = 10_000;
+const IN_FLIGHT_BYTES: u64 = 8 * PART_BYTES as u64;
 
-/// The mails that key cards take in an inbox.
-const SPARE_MAILS: u64 = 3;
-
-/// The most bytes that a drain on a good line must hand over.
-const SMALL_JOB_BYTES: u64 = 100_000;
+/// How a node's upload of mail has gone so far.
+#[derive(Debug, Default)]
+struct Upload {
+    /// The bytes that others have, and the letters that they lack.
+    state: Option<(u64, usize)>,
+    moved_ms: u64,
+    longest_stall_ms: u64,
+}
 
 impl Run<'_, '_> {
     /// Whether a letter has time to arrive.
-    fn is_fresh(&self, letter: &Letter) -> bool {
+    pub(super) fn is_fresh(&self, letter: &Letter) -> bool {
         !letter.is_cancelled && self.world.true_ms() + EXPIRY_MARGIN_MS < letter.expires_ms()
     }
 
-    /// Whether its sender has given it up.
-    fn has_ended(&self, letter: &Letter) -> bool {
-        letter.is_cancelled || self.world.true_ms() > letter.expires_ms()
-    }
-
-    /// The mails that the letters to this recipient may take at a server, for those that `counts` selects.
-    fn mails(&self, to: Who, counts: impl Fn(&Letter) -> bool) -> u64 {
-        let waiting = self.letters.all.iter();
-        let waiting =
-            waiting.filter(|letter| letter.to == to && letter.id.is_some() && !letter.is_collected);
-        let mails = waiting.filter(|letter| counts(letter)).map(|letter| {
-            // A server must have room for a large fan-out's copy for every recipient.
-            let copies = if letter.fanout.is_some() { 3 } else { 1 };
-            copies * (letter.stored_bytes() / PART_BYTES as u64 + 1)
-        });
-        mails.sum()
-    }
-
-    /// Whether a server has room for all mail to a recipient, even if each was deposited twice. The mail that `sender`
-    /// has given up does not count.
-    pub(super) fn has_room(&self, to: Who, sender: Option<Who>) -> bool {
-        let letters = self.mails(to, |letter| {
-            Some(letter.from) != sender || !self.has_ended(letter)
-        });
-        let acknowledgements = self.letters.indices(|letter| letter.from == to).len() as u64;
-        let strays = self
-            .letters
-            .stray_mails
-            .get(&to)
-            .copied()
-            .unwrap_or_default();
-        2 * letters + acknowledgements + strays + SPARE_MAILS <= self.life.room().0
-    }
-
     /// Whether a server has room for it, or its recipient is online.
-    fn has_taker(&self, letter: &Letter, sender: Option<Who>) -> bool {
-        if self.letters.estranged.contains(&(letter.from, letter.to)) {
+    pub(super) fn has_taker(&self, letter: &Letter, sender: Option<Who>) -> bool {
+        if self.is_blocked(letter.from, letter.to) {
             return false;
         }
         if self.is_on(letter.to) {
@@ -75,34 +43,48 @@ impl Run<'_, '_> {
         self.has_room(letter.to, sender)
     }
 
-    /// Whether a node has messages to hand over, and a drain on a good line has the time and the takers for them.
-    pub(super) fn can_hand_over_messages(&self, who: Who) -> bool {
-        let is_easy = |letter: &Letter| {
-            let is_ready =
-                self.has_quick_line(letter.to) && self.limits(letter.to) == QueueLimits::default();
-            self.is_fresh(letter)
-                && self.has_taker(letter, None)
-                && (is_ready || !self.is_on(letter.to))
-        };
-        self.letters.unshared(who).next().is_some()
-            && self.letters.pending(who).all(is_easy)
-            && self
-                .letters
-                .pending(who)
-                .map(Letter::stored_bytes)
-                .sum::<u64>()
-                <= SMALL_JOB_BYTES
+    /// What remains of a drain once it has handed over a node's messages. Zero if there are none, or one has no taker.
+    pub(super) fn handover_spare_ms(&self, who: Who) -> u64 {
+        if self.letters.unshared(who).next().is_none() {
+            return 0;
+        }
+        let spare_ms = self.letters.pending(who).map(|letter| {
+            if !self.is_fresh(letter) || !self.has_taker(letter, None) {
+                0
+            } else if !self.is_on(letter.to) {
+                u64::MAX
+            } else if self.limits(letter.to).queue_bytes < QueueLimits::default().queue_bytes {
+                // A drain does not wait for a queue that is full.
+                0
+            } else {
+                self.drain_spare_ms(letter.to, 0)
+            }
+        });
+        spare_ms.fold(self.drain_spare_ms(who, 0), u64::min)
+    }
+
+    /// Whether a node has pending messages, and has been told of each that it may leave.
+    pub(super) fn may_leave(&self, who: Who) -> bool {
+        let mut pending = self.letters.pending(who);
+        // The states of requests and replies are not followed.
+        !self.letters.stray_mails.contains_key(&who)
+            && self.letters.has_pending(who)
+            && pending.all(|letter| letter.may_leave && letter.is_shared)
     }
 
     /// Waits as `send` does, until the message has ended or the user may leave.
     pub(super) fn await_promise(&mut self, index: usize) -> Option<()> {
         let letter = self.letter(index)?;
         let Letter { from, to, .. } = letter;
+        let room = self.life.room().0;
+        let has_room = self.has_room(to, Some(from));
+        let may_have_room =
+            self.mails(to, |letter| self.takes_room(letter, Some(from))) + SPARE_MAILS <= room;
         let is_promised = !self.is_on(to)
-            && !to.is_server()
             && self.reaches_server(from)
             && self.is_fresh(&letter)
-            && self.has_taker(&letter, Some(from));
+            && !self.is_blocked(from, to)
+            && may_have_room;
         let bytes = self.letters.pending(from).map(Letter::stored_bytes).sum();
         let transfer_ms = self.transfer_ms(from, bytes);
         let wait_ms = if is_promised {
@@ -110,23 +92,53 @@ impl Run<'_, '_> {
         } else {
             IMPATIENCE_MS + transfer_ms.min(PATIENCE_MS / 10)
         };
-        let needs_room = self.mails(to, |_| true) > self.life.room().0;
+        let needs_room = self.mails(to, |letter| !letter.is_collected) > room;
+        let is_interrupted = self.restarting() == Some(self.server_of(from));
         let began_ms = self.world.now_ms;
+        let mut upload = Upload::default();
         let is_settled = |letter: &Letter| !letter.is_pending() || letter.promise.is_some();
         while !is_settled(&self.letter(index)?)
             && self.world.now_ms < began_ms + self.link_ms(from) + wait_ms
         {
             self.pass(250 + (self.world.now_ms - began_ms) / 8);
             self.query(index)?;
+            if is_interrupted {
+                self.watch_upload(from, &mut upload)?;
+            }
         }
-        if is_promised {
+        // Between the least and the most that the letters may need, only the server knows whether it has room.
+        if is_promised && (has_room || !self.is_any_full(to)) {
             let letter = self.letter(index)?;
             self.check(
                 if needs_room { ROOM } else { MAY_LEAVE },
                 is_settled(&letter),
                 |_| format!("the server has room, but does not take {letter:?}"),
             );
+            if is_interrupted {
+                let stalled_ms = upload.longest_stall_ms;
+                let limit_ms = STALL_MS + 2 * self.transfer_ms(from, IN_FLIGHT_BYTES);
+                self.check(MAY_LEAVE, stalled_ms <= limit_ms, |_| {
+                    format!("the link is back, but {letter:?} stands still for {stalled_ms} ms")
+                });
+            }
         }
+        Some(())
+    }
+
+    fn watch_upload(&mut self, from: Who, upload: &mut Upload) -> Option<()> {
+        self.refresh(from)?;
+        let pending = self.letters.pending(from);
+        let shared_bytes = pending.map(|letter| letter.shared_bytes).sum();
+        let state = (shared_bytes, self.letters.unshared(from).count());
+        // The time that retransmissions take is the line's.
+        let now_ms = self.world.now_ms.saturating_sub(self.world.net.resends_ms);
+        let is_uploading = self.has_link(from) && state.1 > 0;
+        if !is_uploading || upload.state != Some(state) {
+            upload.state = Some(state);
+            upload.moved_ms = now_ms;
+        }
+        let stall_ms = now_ms.saturating_sub(upload.moved_ms);
+        upload.longest_stall_ms = upload.longest_stall_ms.max(stall_ms);
         Some(())
     }
 
@@ -141,7 +153,7 @@ impl Run<'_, '_> {
             });
             letter.to == to
                 && is_held
-                && !self.machine(to).is_restored
+                && !letter.may_be_lost
                 && !letter.is_seen()
                 && !letter.is_refusable
                 && self.is_fresh(letter)
@@ -170,6 +182,8 @@ impl Run<'_, '_> {
             .filter(|letter| letter.to == who && !letter.is_collected);
         let transfer_ms = self.transfer_ms(who, waiting.map(Letter::stored_bytes).sum());
         let is_answered = self.is_answered(who) && self.is_calm() && !self.has_late_mail(who);
+        let spare_ms = IMPATIENCE_MS.saturating_sub(transfer_ms);
+        let leeway = self.leeway(if is_answered { spare_ms } else { 0 });
         let began_ms = self.world.now_ms;
         let stay_ms = self.link_ms(who) + IMPATIENCE_MS + 6 * self.round_trip_ms(who);
         let mut quiet_ms = began_ms;
@@ -216,13 +230,19 @@ impl Run<'_, '_> {
                 .into_iter()
                 .filter_map(|index| self.letter(index)),
         ) {
-            if letter.is_pending() && self.awaits_confirmation(&letter) {
+            // It may wait at any of the servers.
+            let is_due = has_had_time && servers == self.servers();
+            if is_due && letter.is_pending() && self.awaits_confirmation(&letter) {
                 self.check(CONFIRMED, false, |_| {
                     format!("{who} is online, but gets no confirmation of {letter:?}")
                 });
             }
         }
-        if is_answered && transfer_ms < IMPATIENCE_MS {
+        let has_caught_up = self.is_within(leeway);
+        if self.reaches_server(who) {
+            self.await_retractions(who);
+        }
+        if has_caught_up {
             self.note_confirmations(who);
             for letter in self
                 .letters
@@ -234,80 +254,5 @@ impl Run<'_, '_> {
             }
         }
         Some(())
-    }
-
-    /// Starts and stops a node again and again, with nothing in between, until its messages have left.
-    pub(super) fn run_job(&mut self, who: Who) -> Option<()> {
-        self.stop(who)?;
-        let has_work = |run: &Self| {
-            let is_due = |letter: &Letter| run.is_fresh(letter) && run.has_taker(letter, Some(who));
-            run.has_working_line(who) && run.letters.unshared(who).any(is_due)
-        };
-        let is_promised = has_work(self);
-        let mut best = self.job_progress(who);
-        let mut idle_runs = 0;
-        for _ in 0..RUNS_MAX {
-            let read = self.read_within_budget(who);
-            self.pass(JOB_PAUSE_MS);
-            self.start(who)?;
-            // Such a stop says that its dial was under way, and names the call that waits for the link.
-            if is_promised && !self.is_answered(who) {
-                self.await_link(who);
-            }
-            self.stop(who)?;
-            for other in self.everybody() {
-                if self.is_on(other) {
-                    self.read_all(other, 0)?;
-                }
-            }
-            if !is_promised || !has_work(self) {
-                break;
-            }
-            let progress = self.job_progress(who);
-            // A full queue sets the pace, and its report makes the sender count its mail as unsent again.
-            let has_moved = progress > best || self.read_within_budget(who) > read;
-            idle_runs = if has_moved { 0 } else { idle_runs + 1 };
-            best = best.max(progress);
-            if idle_runs == IDLE_RUNS_MAX {
-                break;
-            }
-        }
-        if is_promised {
-            self.check(JOB, idle_runs < IDLE_RUNS_MAX, |run| {
-                let letters = Vec::from_iter(run.letters.unshared(who).take(2));
-                format!("{idle_runs} runs of {who} have moved nothing of {letters:?}")
-            });
-        }
-        Some(())
-    }
-
-    fn await_link(&mut self, who: Who) {
-        let until_ms = self.world.now_ms + PATIENCE_MS;
-        while !self.is_linked(who, self.server_of(who)) && self.world.now_ms < until_ms {
-            self.pass(250);
-        }
-    }
-
-    /// How many of a node's messages the consumers of small receive queues have seen.
-    fn read_within_budget(&self, who: Who) -> u64 {
-        let all = self.letters.all.iter();
-        let limited = all.filter(|letter| letter.from == who && letter.meets_budget);
-        limited.map(|letter| letter.seen).sum()
-    }
-
-    /// Grows with every byte of a node's messages that is known to have left it.
-    fn job_progress(&self, who: Who) -> i64 {
-        let sent = self.letters.all.iter().filter(|letter| letter.from == who);
-        let progress = sent.map(|letter| {
-            let has_left = letter.is_shared || !letter.is_pending();
-            letter.seen
-                + if has_left {
-                    2 * letter.stored_bytes()
-                } else {
-                    letter.shared_bytes
-                }
-        });
-        // Only the report of a stop shows the progress within a batch.
-        progress.sum::<u64>() as i64 - self.machine(who).left_messages as i64
     }
 }

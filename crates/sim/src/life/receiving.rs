@@ -8,7 +8,8 @@ use overlane_delivery::{
 };
 use overlane_host::lifecycle::InboxWait;
 
-use super::coverage::{CURRENT, HANDED_OVER, NO_MAIL, STORED, UNDESTROYED};
+use super::coverage::{BACK_IN_TIME, CURRENT, HANDED_OVER, NO_MAIL, STORED, UNDESTROYED};
+use super::history;
 use super::letters::{BILLING, Letter};
 use super::run::{CALL_MS, Run};
 use super::steps::Who;
@@ -54,6 +55,15 @@ impl Run<'_, '_> {
         for request in Vec::from_iter(messages.extract_if(.., |message| message.is_request())) {
             // It fails if the request has expired meanwhile.
             let _ = self.call(who, Request::Decline(request.id))?;
+        }
+        let is_note = |message: &mut QueuedMessage| message.namespace() == history::NAMESPACE;
+        for note in Vec::from_iter(messages.extract_if(.., is_note)) {
+            self.check(BACK_IN_TIME, self.letters.lost.contains(&note.id), |_| {
+                let text = String::from_utf8_lossy(&note.body);
+                format!("{who} gets {text:?} once more, as {}", note.id)
+            });
+            self.call(who, Request::Settle(vec![note.id], Disposition::Ack, None))?
+                .ok()?;
         }
         messages
             .iter()
@@ -114,8 +124,8 @@ impl Run<'_, '_> {
             && !self.is_on(who)
             && self.is_answered(who)
             && self.is_calm()
-            && fetch_ms < self.spare_ms(who)
             && !self.has_late_mail(who);
+        let leeway = self.leeway(self.spare_ms(who).saturating_sub(fetch_ms));
         let server = self.server_of(who);
         let owed = self
             .owed(who, &[server])
@@ -126,6 +136,7 @@ impl Run<'_, '_> {
             if idle_ms > 0 && !run.is_hasty() {
                 run.await_news(who, |run| run.await_host(who, InboxWait))?;
             }
+            let owed = owed.filter(|_| run.is_within(leeway));
             let count = run.read_all(who, idle_ms)?;
             if let Some(index) = owed {
                 run.check(NO_MAIL, count > 0, |run| {
@@ -166,6 +177,7 @@ impl Run<'_, '_> {
         self.call(who, Request::App(AppRequest::Add(app, [1; 32])))?
             .ok()?;
         self.machine_mut(who).refuses_invoices = refuses;
+        self.machine_mut(who).has_application = true;
         self.note_refusals();
         Some(())
     }
@@ -175,9 +187,6 @@ impl Run<'_, '_> {
             .set_blocked(who.node(), sender.node(), is_blocked)?;
         if is_blocked {
             self.letters.blocks.insert((who, sender));
-            self.letters
-                .estranged
-                .extend([(who, sender), (sender, who)]);
             self.note_refusals();
         } else {
             self.letters.blocks.remove(&(who, sender));
@@ -188,26 +197,28 @@ impl Run<'_, '_> {
     /// Makes a request. A handler that was off starts first, and stops as soon as it has replied. It declines a request
     /// for no bytes.
     pub(super) fn ask(&mut self, who: Who, handler: Who, bytes: u64) -> Option<()> {
+        self.await_restart(handler)?;
         let handler_was_on = self.is_on(handler);
         self.start(handler)?;
         self.pass(self.link_ms(handler) + 2_000);
         self.read_all(handler, 0)?;
         self.as_program(who, |run| {
-            let is_promised = run.can_answer_quickly(who, handler, bytes)?;
+            let spare_ms = run.request_spare_ms(who, handler, bytes)?;
+            let leeway = run.leeway(spare_ms);
             run.draft(who, handler, 0)?;
             *run.letters.stray_mails.entry(handler).or_default() += 1;
             *run.letters.stray_mails.entry(who).or_default() += 2 + bytes / PART_BYTES as u64;
             let request = NewMessage::new("a request").ttl(Duration::from_millis(REQUEST_TIMEOUT_MS));
             let call = run.begin_call(who, Request::Call(run.world.account_of(handler.node())?, request))?;
             let has_replied = run.reply(handler, bytes)?;
-            if is_promised {
+            if run.is_within(leeway) {
                 run.check(CURRENT, has_replied, |_| format!("the request of {who} does not reach {handler}"));
             }
             if !handler_was_on {
                 run.stop(handler)?;
             }
             let answer = run.await_response(call, CALL_MS)?;
-            if is_promised && has_replied && bytes > 0 {
+            if run.is_within(leeway) && has_replied && bytes > 0 {
                 let is_right = matches!(&answer, Ok(Response::Reply(reply)) if reply.body.len() as u64 == bytes);
                 run.check(HANDED_OVER, is_right, |_| format!("{handler} has replied, but {who} gets {:?}", answer.err()));
             }
@@ -215,21 +226,22 @@ impl Run<'_, '_> {
         })
     }
 
-    /// Whether nothing delays or refuses a request and its reply.
-    fn can_answer_quickly(&mut self, who: Who, handler: Who, bytes: u64) -> Option<bool> {
-        let is_free = |run: &Self, end: Who| {
-            run.has_quick_line(end)
-                && !run.letters.has_pending(end)
-                && run.limits(end) == QueueLimits::default()
-        };
+    /// The time that a request and its reply have to spare. Zero if either may be refused, or wait behind other messages.
+    fn request_spare_ms(&mut self, who: Who, handler: Who, bytes: u64) -> Option<u64> {
         self.refresh(who)?;
         self.refresh(handler)?;
-        Some(
-            is_free(self, who)
-                && is_free(self, handler)
-                && bytes <= 2 * PART_BYTES as u64
-                && !self.letters.estranged.contains(&(who, handler)),
-        )
+        let spare_ms = |from: Who, to: Who| {
+            let is_free = self.limits(from) == QueueLimits::default()
+                && self.letters.pending(from).all(|letter| letter.to != to)
+                && !self.is_blocked(from, to)
+                && !self.letters.unaware.contains(&(from, to));
+            if is_free {
+                self.drain_spare_ms(from, bytes)
+            } else {
+                0
+            }
+        };
+        Some(spare_ms(who, handler).min(spare_ms(handler, who)))
     }
 
     /// Returns whether a request has come.

@@ -36,6 +36,8 @@ pub(super) struct Run<'w, 't> {
     pub(super) streams: Streams,
     /// When a machine last vanished or a line last returned, in simulated time. Links take a while to notice.
     pub(super) upset_ms: Option<u64>,
+    /// A broken variant has left out the drain of this stop.
+    pub(super) skips_drain: bool,
     calls: u64,
     /// The number of the current step, from 1.
     pub(super) position: usize,
@@ -52,6 +54,7 @@ impl<'w, 't> Run<'w, 't> {
             team: Team::default(),
             streams: Streams::default(),
             upset_ms: None,
+            skips_drain: false,
             calls: 0,
             position: 0,
         }
@@ -62,6 +65,7 @@ impl<'w, 't> Run<'w, 't> {
             let words = "the team could not be set up".to_owned();
             return self.world.record_violation(ANSWERED, words);
         }
+        let mut restart = None;
         for step in self.life.steps.clone() {
             self.position += 1;
             let (position, text) = (self.position, step.to_string());
@@ -74,7 +78,9 @@ impl<'w, 't> Run<'w, 't> {
             if !self.machines.contains_key(&step.who) || !self.machines.contains_key(&step.other) {
                 continue;
             }
-            if self.follow(step).is_none() {
+            if matches!(step.verb, Verb::RestartDuring | Verb::KillDuring) {
+                restart = Some(step);
+            } else if self.follow_with(restart.take(), step).is_none() {
                 let words = format!("step {position} ({text}) got no answer, or a wrong one");
                 return self.world.record_violation(ANSWERED, words);
             }
@@ -82,11 +88,21 @@ impl<'w, 't> Run<'w, 't> {
         }
     }
 
+    /// Follows a step, which `restart` interrupts.
+    fn follow_with(&mut self, restart: Option<Step>, step: Step) -> Option<()> {
+        if let Some(restart) = restart {
+            self.plan_restart(restart)?;
+        }
+        self.follow(step)?;
+        self.finish_restart()
+    }
+
     fn follow(&mut self, step: Step) -> Option<()> {
         let Step { who, other, .. } = step;
         let [amount, second] = step.amounts;
         match step.verb {
-            Verb::Seed | Verb::Servers | Verb::Room | Verb::Owner => {}
+            Verb::Seed | Verb::Servers | Verb::Room | Verb::Owner | Verb::Tab => {}
+            Verb::RestartDuring | Verb::KillDuring => {}
             Verb::OrdinaryRouters => self.world.use_ordinary_routers(),
             Verb::RoundTrip => self.uplink_mut(who).latency_ms = amount / 2,
             Verb::Rate => self.limit_rate(who, amount),
@@ -105,12 +121,13 @@ impl<'w, 't> Run<'w, 't> {
             }
             Verb::Start => self.start(who)?,
             Verb::Stop => self.stop(who)?,
-            Verb::Kill => self.crash(who, World::kill),
-            Verb::PowerCut => self.crash(who, World::cut_power),
+            Verb::Kill => self.crash(who, World::kill)?,
+            Verb::PowerCut => self.crash(who, World::cut_power)?,
             Verb::Wait => self.pass(amount * 1_000),
             Verb::Sleep => self.sleep(amount * HOUR_MS)?,
             Verb::Restore => self.go_back(who, other, true)?,
             Verb::Revert => self.go_back(who, other, false)?,
+            Verb::CancelBeforeRestore => self.cancel_before_restore(who, other)?,
             Verb::Send | Verb::Queue | Verb::SendBriefly | Verb::Invoice => {
                 self.as_program(who, |run| run.send(step))?
             }
@@ -153,6 +170,7 @@ impl<'w, 't> Run<'w, 't> {
         who: Who,
         act: impl FnOnce(&mut Self) -> Option<T>,
     ) -> Option<T> {
+        self.await_restart(who)?;
         let was_on = self.is_on(who);
         self.start(who)?;
         let result = act(self)?;
@@ -167,7 +185,7 @@ impl<'w, 't> Run<'w, 't> {
     }
 
     pub(super) fn is_hasty(&self) -> bool {
-        self.life.broken == Some(BrokenLife::HastyRuns)
+        self.skips_drain || self.life.broken == Some(BrokenLife::HastyRuns)
     }
 
     pub(super) fn pass(&mut self, duration_ms: u64) {
@@ -204,6 +222,7 @@ impl<'w, 't> Run<'w, 't> {
     }
 
     pub(super) fn begin_call(&mut self, who: Who, request: Request) -> Option<u64> {
+        self.await_restart(who)?;
         let call = self.number_call(coverage::of_request(&request))?;
         self.world.request_for_life(who.node(), request, call);
         Some(call)
@@ -229,6 +248,7 @@ impl<'w, 't> Run<'w, 't> {
     }
 
     pub(super) fn begin_ask(&mut self, who: Who, ask: Ask) -> Option<u64> {
+        self.await_restart(who)?;
         let call = self.number_call(coverage::of_ask(&ask))?;
         self.world
             .ask_groups(who.node(), ask, GroupRequest::Life(call));

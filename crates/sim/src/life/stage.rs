@@ -7,9 +7,11 @@ use overlane_delivery::{DeliveryError, QueueLimits, Response};
 use overlane_host::setup::Setup;
 use overlane_peer::groups::{GroupsError, Reply};
 use overlane_peer::inbox::{Job, Told, Work};
+use overlane_relay::inbox::CopyFrame;
 use overlane_relay::inbox::bounds::COPIES_MAX;
 
 use super::live::Relayed;
+use super::restarts::Restart;
 use super::run::Run;
 use super::steps::{Verb, Who};
 use super::{Coverage, Life};
@@ -29,6 +31,8 @@ pub(crate) struct Stage {
     pub(super) limits: BTreeMap<usize, QueueLimits>,
     pub(super) late_mail: BTreeMap<usize, LateMail>,
     pub(super) relayed: Relayed,
+    /// The restart that interrupts the current step.
+    pub(super) restart: Option<Restart>,
 }
 
 /// A node's next mail, which the others overtake as if its only holder were slow.
@@ -52,6 +56,13 @@ impl Life {
 impl Stage {
     /// Applies a node's configuration file.
     pub(crate) fn configure(&self, node: usize, mut setup: Setup) -> Setup {
+        if self.life.is_tab(node) {
+            setup = Setup {
+                // A page reads a large body in parts, which no other node can see.
+                leases_large_bodies: true,
+                ..setup.for_tab()
+            };
+        }
         if Who::SERVERS.iter().any(|server| server.node() == node) {
             (setup.copies_max, setup.mail_lifetime_ms) = self.life.room();
         }
@@ -80,7 +91,8 @@ impl Sim<'_> {
             Some(BrokenLife::ChainedExpiry) => defects.has_chained_expiry = true,
             Some(BrokenLife::DiscardedEarlyMail) => defects.has_discarded_early_mail = true,
             Some(BrokenLife::HastyExpiry) => defects.has_hasty_expiry = true,
-            Some(BrokenLife::HastyRuns | BrokenLife::RepeatedLive) | None => {}
+            // The others act where a node or a step meets them.
+            _ => {}
         }
         world.life = Some(Stage {
             life,
@@ -90,6 +102,7 @@ impl Sim<'_> {
             limits: BTreeMap::new(),
             late_mail: BTreeMap::new(),
             relayed: Relayed::default(),
+            restart: None,
         });
         self
     }
@@ -116,6 +129,7 @@ impl World<'_> {
         self.after(limit_ms, Event::Minute);
         self.settle();
         loop {
+            self.advance_restart();
             let value = found(self);
             if value.is_some() || self.now_ms >= until_ms {
                 return value;
@@ -124,6 +138,29 @@ impl World<'_> {
             self.now_ms = self.now_ms.max(at_ms);
             self.step(event);
         }
+    }
+
+    pub(crate) fn is_tab(&self, node: usize) -> bool {
+        let stage = self.life.as_ref();
+        stage.is_some_and(|stage| stage.life.is_tab(node))
+    }
+
+    pub(crate) fn breaks_life(&self, broken: BrokenLife) -> bool {
+        let stage = self.life.as_ref();
+        stage.is_some_and(|stage| stage.life.broken == Some(broken))
+    }
+
+    /// Applies the broken variant in which a server confirms a retraction, and deletes nothing.
+    pub(crate) fn break_retraction(&self, mut work: Work) -> Work {
+        if self.breaks_life(BrokenLife::KeptMail)
+            && let Job::Frame { frame, .. } = &mut work.job
+            && let Ok(mut retraction) = CopyFrame::from_bytes(frame)
+            && let CopyFrame::Retract { mails, .. } = &mut retraction
+        {
+            mails.fill(0);
+            *frame = retraction.to_bytes();
+        }
+        work
     }
 
     /// Takes a node's late mail out of the outputs of its mail worker.

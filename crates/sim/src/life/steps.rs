@@ -76,11 +76,12 @@ macro_rules! verbs {
 }
 
 verbs! {
-    // These four hold for the whole life, wherever they stand.
+    // These five hold for the whole life, wherever they stand.
     Seed = "the seed is N", u64::MAX;
     Servers = "the team has N servers", 3;
     Room = "servers keep N mails for M hours", 4_096, 168;
     Owner = "A owns the group";
+    Tab = "A is a tab";
 
     OrdinaryRouters = "all routers are ordinary";
     RoundTrip = "A has a round trip of N ms", 600;
@@ -94,10 +95,13 @@ verbs! {
     Stop = "A stops";
     Kill = "A is killed";
     PowerCut = "A loses power";
+    RestartDuring = "A stops N ms into the next step for M ms", 10_000, 10_000;
+    KillDuring = "A is killed N ms into the next step for M ms", 10_000, 10_000;
     Wait = "N seconds pass", 3_600;
     Sleep = "all sleep for N hours", 30 * 24;
     Restore = "A is restored after an exchange with B";
     Revert = "A is reverted after an exchange with B";
+    CancelBeforeRestore = "A cancels all messages to B before the server is restored";
 
     Send = "A sends B N bytes", BYTES;
     Queue = "A queues N bytes for B", BYTES;

@@ -84,15 +84,16 @@ impl Run<'_, '_> {
         let server = self.server_of(who);
         let gossip_ms = self.transfer_ms(who, MEMBER_BYTES * self.team.guests.len() as u64);
         let spread_ms = self.team.changed_ms + GOSSIP_MS;
-        let is_spreading =
-            server != Who::Server && !(self.is_calm() && self.world.now_ms > spread_ms);
-        let is_promised = !self.is_on(who)
-            && self.is_answered(who)
-            && gossip_ms < self.spare_ms(who)
-            && !is_spreading;
+        // The node may learn from the owner what its own server has yet to learn.
+        let has_spread = self.has_link(server) && self.is_calm() && self.world.now_ms > spread_ms;
+        let is_spreading = server != Who::Server && !has_spread;
+        let is_promised = !self.is_on(who) && self.is_answered(who) && !is_spreading;
+        let leeway = self.leeway(self.spare_ms(who).saturating_sub(gossip_ms));
         let current = self.world.membership(server.node())?;
-        let own = self.as_program(who, |run| run.await_members(who))?;
-        if is_promised && self.team.changed_ms > 0 {
+        let (own, is_in_time) = self.as_program(who, |run| {
+            Some((run.await_members(who)?, run.is_within(leeway)))
+        })?;
+        if is_promised && is_in_time && self.team.changed_ms > 0 {
             let machines = self.world.nodes.iter().map(|node| node.did);
             let stale = machines
                 .chain(self.team.guests.iter().copied())
@@ -121,12 +122,12 @@ impl Run<'_, '_> {
         &mut self,
         who: Who,
         left: Left,
-        is_quick: bool,
+        has_time: bool,
     ) -> Option<()> {
         if who != Who::Ann || self.team.unshared.is_empty() {
             return Some(());
         }
-        if is_quick {
+        if has_time {
             self.check(HANDED_OVER, !left.has_membership, |_| {
                 format!("{who} stops on a good line, and leaves a removal from the team")
             });

@@ -41,6 +41,8 @@ fn sim_a_home_goes_back_in_time_without_a_command() {
         "ben is reverted after an exchange with ann",
         "ben is restored after an exchange with server",
         "ann is restored after an exchange with server",
+        "ben has 200 kbit/s; ben loses 20 packets in 1000; ben is reverted after an exchange with ann",
+        "ben has a round trip of 600 ms; ben is restored after an exchange with ann",
     ] {
         let steps = format!("{MEETING}; {step}; ann sends ben 100 bytes; ben stays online");
         assert_keeps("a home may go back in time", &steps);
@@ -49,6 +51,10 @@ fn sim_a_home_goes_back_in_time_without_a_command() {
 
 /// Each of these lives has once broken its promise.
 const REGRESSIONS: &[(&str, &str)] = &[
+    (
+        "a home may go back in time",
+        "the seed is 5007; ann is reverted after an exchange with ben; ann stays online",
+    ),
     (
         "a periodic job empties its outbox",
         "the seed is 200050; cat has a round trip of 372 ms; cat needs 0 ms to dial and 2700 ms to link; \
@@ -201,6 +207,22 @@ fn sim_a_life_catches_each_broken_variant() {
                 "live messages are fresh, and never repeated",
                 "servers repeat live frames; ann streams 20 live messages to ben",
             ),
+            BrokenLife::KeptMail => (
+                "ended mail frees its room",
+                "ann sends ben 300000 bytes; ann cancels all messages to ben; ann stays online",
+            ),
+            BrokenLife::IdleRuns => (
+                "a periodic job empties its outbox",
+                "ann is cut off for 10 seconds; ann queues 100 bytes for ben; 12 seconds pass; ann runs a periodic job",
+            ),
+            BrokenLife::AssumedAnswer => (
+                "nobody waits for an absent peer",
+                "ann is cut off for 15 seconds; ann lists the members",
+            ),
+            BrokenLife::UnsavedRemoval => (
+                "a removed member reads nothing new",
+                "cat is removed from the group; server stops; server starts; server posts 1 times; cat reads the group",
+            ),
             other => panic!("no life is known to catch {other}"),
         };
         let steps = format!("{MEETING}; {steps}");
@@ -217,6 +239,87 @@ fn sim_a_life_catches_each_broken_variant() {
             report.first
         );
     }
+}
+
+/// None of these conditions is an exception in the manual.
+#[test]
+#[ignore = "slow"]
+fn sim_a_broken_variant_is_caught_on_ordinary_lines_and_after_old_trouble() {
+    const MAIL: &str = "ben receives for 0 ms; ben has a round trip of 400 ms; ann sends ben 100 bytes; ben receives for 100 ms";
+    const STOP: &str = "ann queues 120 bytes for ben";
+    let hasty = BrokenLife::HastyRuns;
+    for (broken, promise, condition, steps) in [
+        (
+            hasty,
+            "an empty receive means no mail",
+            "ben loses 1 packets in 1000",
+            MAIL,
+        ),
+        (
+            hasty,
+            "an empty receive means no mail",
+            "ben is a tab",
+            MAIL,
+        ),
+        (hasty, "a stop hands over", "ann has 100000 kbit/s", STOP),
+        (hasty, "a stop hands over", "ann has 512 kbit/s", STOP),
+        (
+            hasty,
+            "a stop hands over",
+            "ann has a round trip of 400 ms",
+            STOP,
+        ),
+        (
+            hasty,
+            "a stop hands over",
+            "the team has 2 servers; server2 stops; 40 seconds pass",
+            STOP,
+        ),
+        (
+            BrokenLife::RingMailOnly,
+            "the sender may leave",
+            "ben blocks ann; ben unblocks ann",
+            "ann sends ben 100 bytes",
+        ),
+    ] {
+        let steps = format!("{MEETING}; {condition}; {steps}");
+        assert_keeps(promise, &steps);
+        // An earlier step may fail too, but the condition must not excuse the last.
+        let life = steps.parse::<Life>().unwrap().with_broken(broken);
+        let last = format!("in step {},", steps.split(';').count());
+        let violations = life.run().report.first;
+        let mut found = violations
+            .iter()
+            .filter(|violation| violation.law == promise);
+        assert!(
+            found.any(|violation| violation.words.starts_with(&last)),
+            "{}: {violations:?}",
+            life.command()
+        );
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn sim_a_restart_of_the_server_neither_stalls_an_upload_nor_keeps_cancelled_mail() {
+    for restart in ["stops", "is killed"] {
+        let upload = format!(
+            "servers keep 64 mails for 24 hours; {MEETING}; ann has 2000 kbit/s; ann starts; 3 seconds pass; \
+             server {restart} 4000 ms into the next step for 500 ms; ann sends ben 1500000 bytes"
+        );
+        assert_keeps("a stop hands over", &format!("{upload}; ann stops"));
+        let cancel = "ann cancels all messages to ben; ann stays online";
+        assert_keeps("ended mail frees its room", &format!("{upload}; {cancel}"));
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn sim_a_restored_server_keeps_no_cancelled_mail() {
+    assert_keeps(
+        "ended mail frees its room",
+        "ann sends ben 300000 bytes; ann cancels all messages to ben before the server is restored; ann stays online",
+    );
 }
 
 /// The nodes' entropy belongs to the thread, which a sweep reuses.

@@ -14,6 +14,7 @@ use overlane_host::Host;
 use overlane_host::parts::{
     DailyKeyStore, Delegating, Keys, OpenStores, Parts, Policy, Randomness, Role,
 };
+use overlane_host::setup::Setup;
 use overlane_peer::groups::Own;
 use overlane_peer::membership::{Gate, Membership};
 use overlane_peer::policy::Policies;
@@ -28,7 +29,7 @@ use crate::error::{Error, Result};
 use crate::identity::Identity;
 use crate::link::{LinkOptions, Links};
 use crate::scheduler::Scheduler;
-use crate::stores::{Image, StoreParts, Stores, setting_key, tab_setup};
+use crate::stores::{Image, StoreParts, Stores, setting_key};
 
 /// The setting that holds the account's secret and network.
 pub(super) const IDENTITY: &str = "identity";
@@ -217,7 +218,10 @@ fn restore(
     let daily_keys = image.settings.remove(DAILY_KEYS).map(Zeroizing::new);
     let rows = std::mem::take(&mut image.references);
     let references = References::open(signer.did(), refs::limits(), &rows, now)?;
-    let setup = tab_setup(limits);
+    let setup = Setup {
+        queue_limits: limits,
+        ..Setup::default().for_tab()
+    };
     let store_parts = StoreParts {
         own: Own {
             signer: Arc::clone(signer),

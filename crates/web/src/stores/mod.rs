@@ -21,7 +21,7 @@ use overlane_core::identity::{AccountKey, Signer};
 use overlane_core::wire::cbor::{from_slice, to_vec};
 use overlane_core::{Did, Entropy, Fault};
 use overlane_delivery::{
-    self as delivery, Changes, DeliveryError, MessageId, QueueLimits, Request, RequestId, Response,
+    self as delivery, Changes, DeliveryError, MessageId, Request, RequestId, Response,
 };
 use overlane_host::parts::StoredQueues;
 use overlane_host::rounds::{
@@ -30,7 +30,7 @@ use overlane_host::rounds::{
 };
 use overlane_host::setup::{GroupParts, QueueParts, Setup};
 use overlane_host::{Report, StoreInput};
-use overlane_logs::{LogImage, Retention};
+use overlane_logs::LogImage;
 use overlane_peer::groups::{self, Groups, Own, WireMessage};
 use overlane_peer::policy::Policies;
 use overlane_peer::refs::Commit;
@@ -51,13 +51,6 @@ const _: () = assert!(QUEUE_DEFAULT_BYTES / 2 > delivery::BODY_MAX_BYTES as u64)
 
 /// The most groups of a tab, which holds their posts in memory.
 pub(crate) const GROUPS_MAX: usize = 32;
-
-/// How much of each group a tab keeps. Older posts are evicted here, and stay with the hosts.
-const GROUP_RETENTION: Retention = Retention {
-    entries: 16_384,
-    bytes: 8 << 20,
-    ..Retention::GROUP
-};
 
 /// Posts that are stored or read in one step. Each costs a signature check.
 pub(crate) const POSTS_PER_STEP: usize = 16;
@@ -125,31 +118,6 @@ pub(crate) enum Output {
     Groups(groups::Effect),
     Saved(u64),
     Handover(Handover),
-}
-
-/// Where a tab differs from the daemon.
-pub(crate) fn tab_setup(queue_limits: QueueLimits) -> Setup {
-    Setup {
-        is_leaf: true,
-        queue_limits,
-        // Posts are held in memory.
-        retention: GROUP_RETENTION,
-        // A page's sends are promises, which nothing makes wait.
-        driver_limits_sends: false,
-        // The pipeline's messages would take a tab's memory, and be lost whenever the page closes.
-        uses_pipeline: false,
-        // There is no second thread to commit them, and a page may close at any moment.
-        lets_acks_wait: false,
-        // A consumer of the last run has ended with its page, or is told to start again.
-        awaits_returning_consumers: false,
-        // Each round is one transaction anyway.
-        leaf_spares_disk: false,
-        // Copying a large body at once would block the page.
-        leases_large_bodies: false,
-        // A page normally ends without warning.
-        blames_restarts: false,
-        ..Setup::default()
-    }
 }
 
 /// What the machines are opened from, besides their image.

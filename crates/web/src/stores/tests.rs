@@ -37,7 +37,7 @@ impl Database {
             entropy: None,
             queue_seed: [seed; 32],
         };
-        let setup = tab_setup(QueueLimits::default());
+        let setup = Setup::default().for_tab();
         Stores::open(self.image(), &setup, parts, NOW).unwrap().0
     }
 

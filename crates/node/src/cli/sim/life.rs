@@ -23,7 +23,10 @@ pub(super) fn sim(asked: &args::Sim, output: &Output) -> Result<Done, Failure> {
     for seed in seeds {
         let life = asked.steps.clone().unwrap_or_else(|| Life::draw(seed));
         let life = broken.into_iter().fold(life, Life::with_broken);
-        let report = run(&life, asked, &mut coverage, output)?;
+        // Steps that the user has given are not shrunk, so that a reproduction takes one run. Shrinking takes hundreds,
+        // so a sweep does it only once.
+        let shrinks = asked.steps.is_none() && failed.is_empty();
+        let report = run(&life, asked, shrinks, &mut coverage, output)?;
         violations += report.violations;
         failed.extend((report.violations > 0).then_some(seed));
     }
@@ -46,7 +49,7 @@ pub(super) fn sim(asked: &args::Sim, output: &Output) -> Result<Done, Failure> {
                 counted(violations, "violation")
             ));
             for (promise, checks) in &coverage.promises {
-                text.line(format_args!("  {promise:<36} {checks:>10} checks"));
+                text.line(format_args!("  {promise:<44} {checks:>10} checks"));
             }
             if is_sweep && !unreached.is_empty() {
                 text.line(format_args!(
@@ -64,7 +67,7 @@ pub(super) fn sim(asked: &args::Sim, output: &Output) -> Result<Done, Failure> {
 fn defect_of(defect: Defect) -> Result<BrokenLife, Failure> {
     let name = match defect {
         Defect::HastyRuns => BrokenLife::HastyRuns.name(),
-        Defect::RepeatedLive => BrokenLife::RepeatedLive.name(),
+        Defect::Life(broken) => broken.name(),
         Defect::RingMailOnly => BrokenLife::RingMailOnly.name(),
         Defect::Holiday(name, _) => name,
         _ => "",
@@ -79,6 +82,7 @@ fn defect_of(defect: Defect) -> Result<BrokenLife, Failure> {
 fn run(
     life: &Life,
     asked: &args::Sim,
+    shrinks: bool,
     coverage: &mut Coverage,
     output: &Output,
 ) -> Result<Report, Failure> {
@@ -94,20 +98,17 @@ fn run(
     coverage.add(&result.coverage);
     let report = result.report;
     let seed = report.config.seed;
-    // Steps that the user has given are not shrunk, so that a reproduction takes one run.
-    let shrunk = report
-        .first
-        .first()
-        .filter(|_| asked.steps.is_none())
-        .map(|first| {
-            if !output.json {
-                notice(format_args!(
-                    "seed {seed} violates \"{}\"; shrinking its steps",
-                    first.law
-                ));
-            }
-            life.shrink(first.law)
-        });
+    let shrunk = report.first.first().filter(|_| shrinks).map(|first| {
+        if !output.json {
+            notice(format_args!(
+                "seed {seed} violates \"{}\" {}; shrinking `{}`",
+                first.law,
+                first.words,
+                life.command()
+            ));
+        }
+        life.shrink(first.law)
+    });
     let first = report
         .first
         .iter()
@@ -152,8 +153,8 @@ fn run(
                 text.line(format_args!("  {number:>3}. {step}"));
             }
         }
-        if let Some(shrunk) = &shrunk {
-            text.field("reproduce", shrunk.command());
+        if report.violations > 0 && asked.steps.is_none() {
+            text.field("reproduce", shrunk.as_ref().unwrap_or(life).command());
         }
         text
     })?;
