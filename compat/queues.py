@@ -21,7 +21,7 @@ PORTS = {"owner": 17441, "member": 17442, "offline": 17443, "guest": 17444, "rem
 LARGE_TEXT = "".join(f"part {part}\n" * 4_000 for part in range(4))
 FINAL_STATES = ("delivered", "cancelled", "expired", "rejected", "cancelled_unconfirmed", "expired_unconfirmed")
 # What `member list` knows only while the node runs.
-LIVE_FIELDS = ("online", "last_seen_ms", "version", "backlog")
+LIVE_FIELDS = ("linked", "online", "last_seen_ms", "version", "backlog")
 
 Json = dict[str, Any]
 

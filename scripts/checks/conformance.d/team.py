@@ -80,7 +80,7 @@ class Team(ExitStack):
         return node
 
     def is_online(self, name: str) -> bool:
-        return any(member.published_name == name and member.online for member in self.hub.members())
+        return any(member.published_name == name and member.online is True for member in self.hub.members())
 
     def cli(self, name: str, *arguments: str) -> Any:
         return json.loads(self._output(self._program, f"--home={self._directory / name}", "--json", *arguments))

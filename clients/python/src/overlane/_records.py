@@ -115,10 +115,10 @@ class Member:
     state: Literal["member", "removed"]
     name: str | None = None
     tags: list[str] = field(default_factory=list)
-    online: bool = False
-    """Whether it has a direct link to this node."""
+    online: bool | None = None
+    """Whether it is linked, was heard from in the last 10 seconds, or answers a ping. None if this node cannot know."""
     last_seen_ms: int | None = None
-    """The Unix time of its last link or message."""
+    """The Unix time of its last link, message or live message."""
     version: str | None = None
     backlog: int | None = None
     """The messages that wait for it in this node's outbox."""
@@ -128,6 +128,8 @@ class Member:
     """The published name that has moved to it from another account, until `accept_name`."""
     answers: bool | None = None
     """With `ping`: whether it is linked, or answers through a relay."""
+    linked: bool = False
+    """Whether it has a direct link to this node."""
 
 
 @dataclass(slots=True)

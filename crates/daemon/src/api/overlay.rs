@@ -165,8 +165,12 @@ pub struct MemberReport {
     pub tags: Vec<String>,
     /// Whether it has a direct link to this node, or is this node.
     #[serde(default)]
-    pub online: bool,
-    /// When this node last had a link to it or a message from it, in milliseconds of Unix time.
+    pub linked: bool,
+    /// Whether it is linked, was heard from in the last 10 seconds, or has answered a ping. It is null if this node
+    /// cannot know.
+    #[serde(default)]
+    pub online: Option<bool>,
+    /// When this node last had a link to it, or a message or a live message from it, in milliseconds of Unix time.
     #[serde(default)]
     pub last_seen_ms: Option<u64>,
     /// The version that it claimed in its last handshake.
@@ -197,6 +201,7 @@ impl From<MemberStatus> for MemberReport {
                 .map(ToString::to_string)
                 .collect(),
             tags: member.tags,
+            linked: member.is_linked,
             online: member.is_online,
             last_seen_ms: member.last_seen_ms,
             version: member.version,

@@ -385,14 +385,19 @@ fn details(member: &MemberReport, report: &OverlayReport) -> String {
         .refused
         .iter()
         .any(|refused| refused.did == member.did);
-    let seen = match (member.online, member.last_seen_ms) {
-        _ if is_refused && member.state != "removed" => "refused".to_owned(),
-        (true, _) => "online".to_owned(),
-        _ if member.answers == Some(true) => "answers via a relay".to_owned(),
-        (false, Some(at_ms)) => format!("last seen {}", instant(at_ms)),
-        (false, None) => "not seen".to_owned(),
+    let state = match member.online {
+        _ if member.state == "removed" => "",
+        Some(_) => "offline, ",
+        None => "unknown, ",
     };
-    let width = "last seen ".len() + instant(0).len();
+    let seen = match member.last_seen_ms {
+        _ if is_refused && member.state != "removed" => "refused".to_owned(),
+        _ if member.linked => "online".to_owned(),
+        _ if member.online == Some(true) => "online via a relay".to_owned(),
+        Some(at_ms) => format!("{state}last seen {}", instant(at_ms)),
+        None => format!("{state}not seen"),
+    };
+    let width = "offline, last seen ".len() + instant(0).len();
     let version = member.version.as_deref().unwrap_or("-");
     let backlog = member.backlog.map_or("-".to_owned(), |it| it.to_string());
     let tags = tags_column(&member.tags);

@@ -60,8 +60,11 @@ pub struct MemberStatus {
     /// Its tags as a contact.
     pub tags: Vec<String>,
     /// Whether it has a direct link to this node, or is this node.
-    pub is_online: bool,
-    /// When this node last had a link to it or a message from it, in milliseconds of Unix time.
+    pub is_linked: bool,
+    /// Whether it is online: linked, heard from in the last 10 seconds, or answering a [ping](Members::ping). It is
+    /// `None` if this node cannot know, because the member would not dial it.
+    pub is_online: Option<bool>,
+    /// When this node last had a link to it, or a message or a live message from it, in milliseconds of Unix time.
     pub last_seen_ms: Option<u64>,
     /// The version that it claimed in its last handshake.
     pub version: Option<String>,
@@ -114,7 +117,9 @@ impl Members {
             ..Sighting::default()
         };
         seen.insert(self.0.did(), own);
-        Ok(statuses(&membership, &self.0.contacts().list(), seen))
+        // An owner that dials another node may be reachable only through that.
+        let is_hub = membership.owner() == self.0.did() && self.0.peers().is_empty();
+        Ok(statuses(&membership, &self.0.contacts().list(), seen, is_hub))
     }
 
     /// The nodes that this one has refused since it started and has not accepted since: those that
@@ -189,7 +194,7 @@ impl Members {
     }
 }
 
-/// As [`Members::list`], from the files of a stopped node. Nobody is online, and no backlog is known.
+/// As [`Members::list`], from the files of a stopped node. It knows neither who is online nor any backlog.
 pub(crate) fn saved_members(
     home: &HomeDir,
     membership: &Membership,
@@ -197,7 +202,7 @@ pub(crate) fn saved_members(
 ) -> Vec<MemberStatus> {
     let sightings = Sightings::default();
     sightings.load(home);
-    statuses(membership, contacts, sightings.all())
+    statuses(membership, contacts, sightings.all(), false)
 }
 
 /// See [`Members::accounts`].
@@ -232,19 +237,33 @@ fn open_invitations(
         .collect()
 }
 
+/// `is_hub` says that the members which this node has admitted dial it while they run.
 fn statuses(
     membership: &Membership,
     contacts: &ContactList,
     mut seen: BTreeMap<Did, Sighting>,
+    is_hub: bool,
 ) -> Vec<MemberStatus> {
     let owner = membership.owner();
     let doubts = contacts.name_doubts();
+    let admits_alone = membership.admins().next().is_none();
     let status = |did: Did| {
         let (standing, seen) = (membership.roster().entry(did), seen.remove(&did));
         let is_removed = did != owner && standing.is_some_and(|it| it.removed);
         let ticket = seen
             .as_ref()
             .and_then(|seen| seen.ticket.as_ref()?.parse().ok());
+        // A member that an administrator has admitted may dial only that node.
+        let would_dial = seen.as_ref().map_or(admits_alone, |seen| {
+            !seen.is_awaited && (admits_alone || seen.version.is_some())
+        });
+        let is_online = if is_removed {
+            Some(false)
+        } else if seen.as_ref().is_some_and(|seen| seen.is_linked || seen.is_active) {
+            Some(true)
+        } else {
+            (is_hub && would_dial).then_some(false)
+        };
         MemberStatus {
             did,
             is_removed,
@@ -263,7 +282,8 @@ fn statuses(
                 Vec::new()
             },
             tags: contacts.tags(did),
-            is_online: !is_removed && seen.as_ref().is_some_and(|it| it.is_linked),
+            is_linked: !is_removed && seen.as_ref().is_some_and(|seen| seen.is_linked),
+            is_online,
             last_seen_ms: seen.as_ref().map(|it| it.seen_ms),
             version: seen.and_then(|it| it.version),
             backlog: None,

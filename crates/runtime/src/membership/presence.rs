@@ -14,13 +14,14 @@ const PINGS_MAX: usize = 256;
 const IN_FLIGHT_MAX: usize = 64;
 
 impl Members {
-    /// Fills in [`answers`](MemberStatus::answers) in a [list](Self::list). A linked member is not pinged. Of the
-    /// others, the 256 that were seen last are, 64 at a time, and each has 5 seconds to answer.
+    /// Fills in [`answers`](MemberStatus::answers) in a [list](Self::list), and settles
+    /// [`is_online`](MemberStatus::is_online). A linked member is not pinged. Of the others,
+    /// the 256 that were seen last are, 64 at a time, and each has 5 seconds to answer.
     pub async fn ping(&self, members: &mut [MemberStatus]) {
         let mut unlinked = Vec::new();
         for (index, member) in members.iter_mut().enumerate() {
-            member.answers = member.is_online.then_some(true);
-            if !member.is_online && !member.is_removed {
+            member.answers = member.is_linked.then_some(true);
+            if !member.is_linked && !member.is_removed {
                 unlinked.push((Reverse(member.last_seen_ms), index, member.did));
             }
         }
@@ -29,6 +30,7 @@ impl Members {
         let pings =
             iter(unlinked).map(|(_, index, did)| async move { (index, self.0.ping(did).await) });
         let results: Vec<_> = pings.buffer_unordered(IN_FLIGHT_MAX).collect().await;
+        let has_link = !self.0.links().is_empty();
         for (index, result) in results {
             // A limit of this node says nothing about the member.
             let is_refused = result
@@ -36,6 +38,10 @@ impl Members {
                 .is_err_and(|error| error.fault() == Fault::RefusedByBound);
             if let Some(member) = members.get_mut(index).filter(|_| !is_refused) {
                 member.answers = Some(result.is_ok());
+                // Without any link, the silence is this node's own.
+                if has_link {
+                    member.is_online = member.answers;
+                }
             }
         }
     }

@@ -254,8 +254,15 @@ impl Registrar {
                 self.contacts().names_due().notify_one();
             }
             Event::LinkDown { link, peer, .. } => sightings.link(*link, *peer, false, is_private()),
-            Event::Admitted { stream, .. } if is_private() => sightings.traffic(stream.origin),
+            Event::Admitted { stream, .. } => self.note_traffic(stream.origin),
             _ => {}
+        }
+    }
+
+    /// A transaction or a live frame of `account` has arrived.
+    pub(crate) fn note_traffic(&self, account: Did) {
+        if self.gate().current().is_some() {
+            self.sightings().traffic(account);
         }
     }
 

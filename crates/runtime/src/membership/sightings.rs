@@ -33,6 +33,12 @@ pub(super) const SAVE_LINKS: Duration = Duration::from_secs(60);
 /// The delay before traffic is saved. After a crash, a time may be this much too early.
 const SAVE_TRAFFIC: Duration = Duration::from_secs(15 * 60);
 
+/// A member without a link counts as online for this long after its last traffic.
+const ACTIVE: Duration = Duration::from_secs(10);
+
+/// The time that the members of an earlier run get to dial a node that has started again.
+const REDIAL: Duration = Duration::from_secs(60);
+
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Sighting {
     /// Unix time.
@@ -48,6 +54,12 @@ pub(super) struct Sighting {
     pub(super) proof: Proof,
     #[serde(skip)]
     pub(super) is_linked: bool,
+    /// Whether it has sent something just now, and has closed no link since.
+    #[serde(skip)]
+    pub(super) is_active: bool,
+    /// Whether it is known from an earlier run, and may not have noticed this one yet.
+    #[serde(skip)]
+    pub(super) is_awaited: bool,
 }
 
 /// The saved form of [`Evidence`].
@@ -95,6 +107,10 @@ pub(super) struct Sightings {
 struct State {
     members: BTreeMap<Did, Sighting>,
     links: BTreeMap<LinkId, Did>,
+    /// When the last traffic of each member arrived.
+    traffic: BTreeMap<Did, Instant>,
+    /// The members that have not been seen in this run, and the end of the wait for each.
+    awaited: BTreeMap<Did, Instant>,
     save_at: Option<Instant>,
 }
 
@@ -126,7 +142,10 @@ impl Sightings {
             it.claimed_name = it.claimed_name.and_then(|name| valid_name(&name).ok());
             Some((did.parse::<Did>().ok()?, it))
         });
-        self.lock().members = members.collect();
+        let mut state = self.lock();
+        state.members = members.collect();
+        let until = Instant::now() + REDIAL;
+        state.awaited = state.members.keys().map(|&did| (did, until)).collect();
     }
 
     /// Writes the file if anything has changed, without the accounts that the roster has dropped. Blocks.
@@ -134,6 +153,7 @@ impl Sightings {
         let mut state = self.lock();
         let is_listed = |did: Did| of.check(did).is_ok() || of.roster().entry(did).is_some();
         state.members.retain(|&did, _| is_listed(did));
+        state.traffic.retain(|_, at| at.elapsed() < ACTIVE);
         let (Some(_), Some(home)) = (state.save_at.take(), home) else {
             return Ok(());
         };
@@ -160,7 +180,10 @@ impl Sightings {
             let sighting = all.entry(*did).or_default();
             (sighting.seen_ms, sighting.is_linked) = (now_ms, true);
         }
-        for sighting in all.values_mut() {
+        let now = Instant::now();
+        for (did, sighting) in &mut all {
+            sighting.is_active = state.traffic.get(did).is_some_and(|&at| now < at + ACTIVE);
+            sighting.is_awaited = state.awaited.get(did).is_some_and(|&until| now < until);
             sighting.seen_ms = sighting.seen_ms.min(now_ms);
         }
         all
@@ -199,14 +222,17 @@ impl Sightings {
             true => state.links.insert(link, peer),
             false => state.links.remove(&link),
         };
+        state.traffic.remove(&peer);
         if is_member {
             self.see(&mut state, peer, SAVE_LINKS);
         }
     }
 
-    /// A transaction of `member` was admitted, whichever way it came.
+    /// A transaction or a live frame of `member` has arrived, whichever way it came.
     pub(super) fn traffic(&self, member: Did) {
-        self.see(&mut self.lock(), member, SAVE_TRAFFIC);
+        let mut state = self.lock();
+        self.see(&mut state, member, SAVE_TRAFFIC);
+        state.traffic.insert(member, Instant::now());
     }
 
     /// Makes [`save_due`](Self::save_due) return within `delay`.
@@ -229,6 +255,7 @@ impl Sightings {
     }
 
     fn see<'a>(&self, state: &'a mut State, member: Did, delay: Duration) -> &'a mut Sighting {
+        state.awaited.remove(&member);
         let is_known = state.members.contains_key(&member);
         self.schedule(state, if is_known { delay } else { SAVE_NEWS });
         let sighting = state.members.entry(member).or_default();
@@ -267,11 +294,14 @@ mod tests {
         assert!(sightings.lock().save_at.unwrap() <= Instant::now() + SAVE_NEWS);
         sightings.save(Some(&home), &membership).unwrap();
         restarted.load(&home);
-        assert_eq!(restarted.all(), sightings.all());
+        let mut expected = sightings.all();
+        expected.get_mut(&owner).unwrap().is_awaited = true;
+        assert_eq!(restarted.all(), expected);
         assert_eq!(Vec::from_iter(restarted.all().into_keys()), [owner]);
 
         let before = Instant::now();
         restarted.traffic(owner);
+        assert!(restarted.all()[&owner].is_active && !restarted.all()[&owner].is_awaited);
         assert!(restarted.lock().save_at.unwrap() >= before + SAVE_TRAFFIC);
         restarted.handshake(owner, Some("0.3.0".to_owned()));
         assert!(restarted.lock().save_at.unwrap() >= before + SAVE_LINKS);

@@ -74,7 +74,7 @@ fn absence_ms(
     // A founder has no date of admission.
     let seen_ms = member.last_seen_ms.unwrap_or_default().max(member.since_ms);
     let unseen_ms = facts.now_ms.saturating_sub(seen_ms);
-    (meets_all && !member.online && seen_ms > 0 && unseen_ms >= ABSENT_MS).then_some(unseen_ms)
+    (meets_all && !member.linked && seen_ms > 0 && unseen_ms >= ABSENT_MS).then_some(unseen_ms)
 }
 
 /// Counts the other members that are `linked`, `unlinked` and `absent`. An open network has none.
@@ -91,7 +91,7 @@ pub(in crate::api) fn members_by_state(facts: &Facts, running: &Running) -> BTre
     for member in others(report) {
         let state = match absence_ms(facts, running, report, member) {
             Some(_) => "absent",
-            None if member.online => "linked",
+            None if member.linked => "linked",
             None => "unlinked",
         };
         *counts.entry(state.to_owned()).or_default() += 1;

@@ -120,7 +120,7 @@ fn row(member: &MemberReport, report: &OverlayReport) -> [String; 4] {
 }
 
 fn presence(member: &MemberReport, report: &OverlayReport) -> String {
-    let state = match member.answers {
+    let state = match member.online {
         _ if member.own => return "this node".to_owned(),
         _ if member.state == "removed" => return String::new(),
         _ if report
@@ -130,9 +130,9 @@ fn presence(member: &MemberReport, report: &OverlayReport) -> String {
         {
             "refused"
         }
-        answers if member.online || answers == Some(true) => return "online".to_owned(),
-        Some(_) => "offline",
-        None => "no link",
+        Some(true) => return "online".to_owned(),
+        Some(false) => "offline",
+        None => "unknown",
     };
     match member.last_seen_ms {
         Some(at_ms) => format!(

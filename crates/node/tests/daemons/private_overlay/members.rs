@@ -95,6 +95,8 @@ fn cli_member_list_remembers_an_offline_leaf() {
     owner.stop();
     let stopped = owner.entry("member", &leaf);
     owner.start(&[]);
+    // Neither a stopped node nor one that has only just started knows who is online.
+    offline["online"] = Value::Null;
     assert_eq!(owner.entry("member", &leaf), offline);
     offline["backlog"] = Value::Null;
     assert_eq!(stopped, offline);
