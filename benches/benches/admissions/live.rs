@@ -57,6 +57,7 @@ impl LivePair {
             }
             let message = timeout(PATIENCE, self.listener.recv()).await;
             let missed = message.context("no live message arrives")??.missed;
+            let missed = missed.context("the number of missed messages is unknown")?;
             in_flight = in_flight.saturating_sub(1 + usize::try_from(missed)?);
         }
         Ok(started.elapsed())

@@ -82,6 +82,8 @@ pub enum Notice {
     Charter(Did, Box<Charter>),
     /// A neighbour's unverified roster.
     Roster(Did, Box<SignedRoster>),
+    /// Live traffic has arrived from this account, which is therefore online.
+    Seen(Did),
     /// An event that needs no action.
     Event(Event),
 }
@@ -102,6 +104,8 @@ impl Host {
             Some(Output::Notice(Notice::Charter(from, Box::new(charter))))
         } else if let Some((from, roster)) = peer.poll_roster() {
             Some(Output::Notice(Notice::Roster(from, Box::new(roster))))
+        } else if let Some(account) = peer.poll_seen() {
+            Some(Output::Notice(Notice::Seen(account)))
         } else if let Some((from, certificate)) = peer.poll_certificate() {
             Some(Output::Certificate(from, certificate))
         } else if let Some(page) = peer.poll_names() {

@@ -35,7 +35,10 @@ async fn main() -> Result<(), Box<dyn Error>> {
         sleep(Duration::from_millis(stall_ms)).await;
         let level = levels.recv().await?;
         let text = level.text().unwrap_or_default();
-        println!("level {text}, after {} missed", level.missed);
+        match level.missed {
+            Some(missed) => println!("level {text}, after {missed} missed"),
+            None => println!("level {text}, after an unknown gap"),
+        }
     }
 
     sending.abort();

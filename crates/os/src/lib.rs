@@ -23,13 +23,15 @@ use windows as system;
 
 pub use heap::{limit_heap_slack, trim_heap};
 pub use reader::StdoutReader;
+#[cfg(target_os = "linux")]
+pub use reader::socket_has_unread;
 pub use shell::could_not_run;
 pub use system::{
     Dir, access, access_at, check_writable, create_private_dir, create_private_dirs,
     create_with_mode, detach, file_id, file_id_at, flush, flush_file_system, free_bytes, kill_tree,
     open_files_max, open_input, open_no_follow, open_own_file, open_private, path_from_bytes,
     raise_open_files, request_stop, shell, spawn_tree, stdout_backlog_bytes, stdout_has_reader,
-    try_lock, uptime, user, write_behind,
+    stdout_is_closed, try_lock, uptime, user, write_behind,
 };
 #[cfg(all(windows, feature = "pipe"))]
 pub use windows::pipe;
@@ -39,9 +41,15 @@ pub use windows::service;
 /// The user who can access every file. Windows never reports it.
 pub const ROOT: u32 = 0;
 
-/// Like [`stdout_backlog_bytes`], but 0 if that is unknown.
-pub fn unread_stdout_bytes() -> u64 {
-    stdout_backlog_bytes().unwrap_or(0)
+/// Whether the reader of the standard output is known to have something left to take.
+pub fn stdout_has_unread() -> bool {
+    match stdout_backlog_bytes() {
+        Some(bytes) => bytes > 0,
+        #[cfg(target_os = "linux")]
+        None => socket_has_unread(io::stdout()),
+        #[cfg(not(target_os = "linux"))]
+        None => false,
+    }
 }
 
 /// The standard output, if it is a regular file.

@@ -3,7 +3,7 @@
 //! A write succeeds as soon as the kernel has buffered it. Only Linux tells a writer how much is still unread.
 
 #[cfg(target_os = "linux")]
-pub use linux::StdoutReader;
+pub use linux::{StdoutReader, socket_has_unread};
 #[cfg(not(target_os = "linux"))]
 pub use unsupported::StdoutReader;
 
@@ -116,10 +116,15 @@ mod linux {
         }
     }
 
+    /// Whether this is a socket whose other end has yet to read something that was written to it.
+    pub fn socket_has_unread(socket: impl AsFd) -> bool {
+        has_unread(socket).unwrap_or(false)
+    }
+
     #[expect(unsafe_code, reason = "neither rustix nor nix has this call")]
-    fn has_unread(socket: &UnixStream) -> io::Result<bool> {
+    fn has_unread(socket: impl AsFd) -> io::Result<bool> {
         const SIOCOUTQ: Opcode = 0x5411;
-        // SAFETY: On a socket, this request only writes one `int`.
+        // SAFETY: This request only writes one `int`, or fails.
         let queued = unsafe { ioctl(socket, Getter::<SIOCOUTQ, c_int>::new()) }?;
         Ok(queued > 0)
     }

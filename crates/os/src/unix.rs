@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::time::Duration;
 
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::{
     AtFlags, CWD, FileType, Mode, OFlags, fstat, mkdirat, openat, renameat, unlinkat,
 };
@@ -194,6 +195,15 @@ fn stdout_type() -> Option<FileType> {
 /// Whether a program reads the standard output.
 pub fn stdout_has_reader() -> bool {
     matches!(stdout_type(), Some(FileType::Fifo | FileType::Socket))
+}
+
+/// Whether the program that read the standard output has closed it. On Windows, only a write finds that out.
+pub fn stdout_is_closed() -> bool {
+    let stdout = io::stdout();
+    let mut polled = [PollFd::new(&stdout, PollFlags::OUT)];
+    let is_polled = stdout_has_reader() && poll(&mut polled, Some(&Timespec::default())).is_ok();
+    let [output] = polled;
+    is_polled && output.revents().intersects(PollFlags::ERR | PollFlags::HUP)
 }
 
 /// The bytes of the standard output that a reader has yet to take. It is unknown for a socket, and

@@ -1,7 +1,7 @@
 //! Live messages, which are never stored: for readings, cursors and heartbeats, where the next value replaces a lost one.
 //!
-//! A live message is signed and encrypted end to end. It arrives at most once and never out of order. If nobody listens,
-//! the destination is offline, or a line or a reader is slow, the oldest are dropped and counted.
+//! A live message is signed and encrypted end to end. It arrives at most once and in order within its namespace. If nobody
+//! listens, the destination is offline, or a line or a reader is slow, the oldest are dropped and counted.
 
 use overlane_core::Did;
 use overlane_host::lifecycle::LiveWait;
@@ -27,7 +27,7 @@ impl Node {
     /// arm.live("pose").send(screen.did(), "12.5 40.0")?;
     ///
     /// let pose = poses.recv().await?;
-    /// assert_eq!((pose.text(), pose.missed), (Some("12.5 40.0"), 0));
+    /// assert_eq!((pose.text(), pose.missed), (Some("12.5 40.0"), Some(0)));
     /// # Ok(()) }
     /// ```
     pub fn live(&self, namespace: impl Into<String>) -> Live {
@@ -54,7 +54,7 @@ impl Live {
     ///
     /// # Errors
     /// The body, the namespace or the destination is invalid. Or the destination has answered an earlier message by
-    /// refusing this node. Sending again finds out when that has changed.
+    /// refusing this node or this namespace. Sending again finds out when that has changed.
     pub fn send<'a>(
         &self,
         to: impl Into<Destination<'a>>,
@@ -80,12 +80,12 @@ impl Live {
     /// message. A short program calls it before its first send.
     ///
     /// # Errors
-    /// The destination is unknown or offline, or refuses this node.
+    /// The destination is unknown or offline, or refuses this node or this namespace.
     pub async fn reach<'a>(&self, to: impl Into<Destination<'a>>) -> Result<Did, LiveError> {
         let parts = self.node.parts();
         parts.live.check(&self.namespace, 0, self.node.grant())?;
         let to = Recipient::of(to.into(), &self.node).resolve().await?;
-        match bounded(parts.waits.run(LiveWait::new(to))).await {
+        match bounded(parts.waits.run(LiveWait::new(to, &self.namespace))).await {
             Some(Some((_, result))) => result.map(|()| to),
             Some(None) => Err(LiveError::Closed),
             None => {
@@ -95,7 +95,8 @@ impl Live {
         }
     }
 
-    /// Starts a listener, which gets every message of this namespace that arrives from now on.
+    /// Starts a listener, which gets every message of this namespace that arrives from now on. With
+    /// [`latest`](LiveListener::latest), it keeps only the newest of each sender.
     ///
     /// # Errors
     /// The namespace is invalid or another application's, or the node has too many listeners.

@@ -169,7 +169,7 @@ impl World<'_> {
             Notice::Charter(_, charter) => _ = self.receive_charter(node, &charter),
             Notice::Roster(_, roster) => _ = self.receive_roster(node, *roster),
             Notice::Event(event) => self.handle_peer_event(node, event),
-            Notice::Block(_) => {}
+            Notice::Block(_) | Notice::Seen(_) => {}
             Notice::Receipt(..) => self.unexpected(node),
         }
     }

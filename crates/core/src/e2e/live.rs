@@ -166,6 +166,8 @@ pub struct LiveData<'a> {
     pub messages: u64,
     /// Whether the sender wants an acknowledgement at once.
     pub wants_ack: bool,
+    /// In a probe, the namespace that it asks about. Otherwise it is empty.
+    pub probed: &'a str,
     /// `None` in a probe.
     pub message: Option<Numbered<'a>>,
 }
@@ -177,7 +179,7 @@ pub struct Numbered<'a> {
     pub namespace: &'a str,
     /// Differs from the IDs of the sender's other streams, including those of its earlier runs.
     pub stream: u64,
-    /// The index that follows the last one that was sent in an earlier session.
+    /// The index that follows the last one that was sent before it, or 0.
     pub start: u64,
     /// Its index. Dropped messages have one too.
     pub index: u64,
@@ -187,20 +189,21 @@ pub struct Numbered<'a> {
 
 impl Encode for LiveData<'_> {
     fn encode(&self, writer: &mut Writer) {
-        writer.array(5).uint(self.sent_ms).uint(self.acked);
+        writer.array(6).uint(self.sent_ms).uint(self.acked);
         writer.uint(self.messages).boolean(self.wants_ack);
-        writer.value(&self.message);
+        writer.text(self.probed).value(&self.message);
     }
 }
 
 impl<'a> Decode<'a> for LiveData<'a> {
     fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(5)?;
+        reader.expect_array(6)?;
         Ok(Self {
             sent_ms: reader.uint()?,
             acked: reader.uint()?,
             messages: reader.uint()?,
             wants_ack: reader.boolean()?,
+            probed: reader.text()?,
             message: reader.value()?,
         })
     }
@@ -238,24 +241,31 @@ pub struct LiveAck {
     pub number: u64,
     /// How long ago it arrived.
     pub held_ms: u64,
-    /// How many of the session's messages so far were lost in transit, or dropped by the receiver.
+    /// How many of the session's messages so far no listener has got.
     pub undelivered: u64,
+    /// Whether an application's list of senders excludes the sender from the namespace of that frame.
+    pub is_refused: bool,
+    /// Whether the receiver wants a frame at once, because it cannot tell a backlog from a slower path.
+    pub wants_frame: bool,
 }
 
 impl Encode for LiveAck {
     fn encode(&self, writer: &mut Writer) {
-        writer.array(3).uint(self.number).uint(self.held_ms);
-        writer.uint(self.undelivered);
+        writer.array(5).uint(self.number).uint(self.held_ms);
+        writer.uint(self.undelivered).boolean(self.is_refused);
+        writer.boolean(self.wants_frame);
     }
 }
 
 impl<'a> Decode<'a> for LiveAck {
     fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(3)?;
+        reader.expect_array(5)?;
         Ok(Self {
             number: reader.uint()?,
             held_ms: reader.uint()?,
             undelivered: reader.uint()?,
+            is_refused: reader.boolean()?,
+            wants_frame: reader.boolean()?,
         })
     }
 }
@@ -289,13 +299,14 @@ mod tests {
         assert!(LiveFrame::is_claimed_by(&Message::E2e(&bytes)));
         assert!(!LiveFrame::is_claimed_by(&Message::E2e(b"OvEs\x84\x02")));
 
-        let bytes = b"\x85\x01\x02\x03\xf5\x85\x61n\x04\x05\x06\x41b";
+        let bytes = b"\x86\x01\x02\x03\xf5\x60\x85\x61n\x04\x05\x06\x41b";
         let data: LiveData<'_> = from_slice(bytes).unwrap();
         assert_eq!((data.sent_ms, data.acked, data.messages), (1, 2, 3));
         let message = data.message.unwrap();
         assert_eq!((message.stream, message.start, message.index), (4, 5, 6));
         assert_eq!(to_vec(&data), bytes);
-        let ack: LiveAck = from_slice(b"\x83\x01\x02\x03").unwrap();
+        let ack: LiveAck = from_slice(b"\x85\x01\x02\x03\xf5\xf4").unwrap();
+        assert!(ack.is_refused && !ack.wants_frame);
         assert_eq!((ack.number, ack.held_ms, ack.undelivered), (1, 2, 3));
     }
 

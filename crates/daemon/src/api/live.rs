@@ -3,8 +3,10 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::future::pending;
+use std::sync::Arc;
 use std::time::Duration;
 
+use axum::Extension;
 use axum::body::{Body, Bytes};
 use axum::extract::{Query, State};
 use axum::http::{HeaderMap, Uri};
@@ -21,6 +23,7 @@ use utoipa::{IntoParams, ToSchema};
 use super::error::{ApiError, Refused};
 use super::extract::{Answer, Params, Period, bad_request};
 use super::json::Json;
+use super::send_buffer::Shrink;
 use super::state::{Daemon, Shared, stopped};
 use super::streams::{accepts_events, heartbeat_interval, line, lines, server_sent};
 use super::types::Cause;
@@ -49,8 +52,14 @@ pub struct LiveLine {
     /// The body in hexadecimal, if it is not UTF-8.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hex: Option<String>,
-    /// How many messages of this sender in this namespace were dropped since its previous one in this stream.
-    pub missed: u64,
+    /// How many messages of this sender in this namespace were dropped since its previous line. It is null if the node
+    /// cannot know, as after a restart of the sender.
+    #[schema(required)]
+    pub missed: Option<u64>,
+    /// Identifies what one run of the sender gives to this namespace of this node.
+    pub stream: u64,
+    /// Its number in that stream, from 0. With both, a client can count what it has missed between two connections.
+    pub index: u64,
 }
 
 impl LiveLine {
@@ -64,6 +73,8 @@ impl LiveLine {
             text: text.map(str::to_owned),
             hex: text.is_none().then(|| HEXLOWER.encode(&message.body)),
             missed: message.missed,
+            stream: message.stream,
+            index: message.index,
         }
     }
 
@@ -222,6 +233,8 @@ pub(super) struct ListenLiveParams {
     namespace: Option<String>,
     /// Only this sender's messages.
     from: Option<String>,
+    /// Keep only the newest unread message of each sender, instead of 64.
+    latest: Option<bool>,
     /// After this long without a message, from 1 s to 1 h, send an empty line, so that a proxy or client keeps the connection open.
     #[param(value_type = Option<String>)]
     heartbeat: Option<Period>,
@@ -230,19 +243,21 @@ pub(super) struct ListenLiveParams {
 /// Streams the live messages of a namespace as JSON lines, or as server-sent events if the client accepts them.
 ///
 /// The listener is in effect once the head of the response has arrived. Every listener gets every message, and a slow
-/// one gets the newest of each sender.
+/// one gets the newest 64 of each sender, or with `latest` only the newest.
 #[utoipa::path(get, path = "/v1/live", params(ListenLiveParams),
     responses((status = 200, description = "the counts or, with `namespace`, a line for each message; the stream ends when the node stops or the token is replaced", content(
         (LiveReport = "application/json"), (LiveLine = "application/x-ndjson"), (LiveLine = "text/event-stream"))), Refused))]
 pub(super) async fn listen_live(
     State(daemon): Shared,
     params: Params<ListenLiveParams>,
+    connection: Option<Extension<Shrink>>,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
     let Query(params) = params?;
     let heartbeat = heartbeat_interval(params.heartbeat)?;
     let Some(namespace) = params.namespace else {
-        if params.from.is_some() || heartbeat.is_some() || accepts_events(&headers) {
+        let has_option = params.from.is_some() || params.latest.is_some() || heartbeat.is_some();
+        if has_option || accepts_events(&headers) {
             return Err(bad_request(
                 "a listener needs the parameter `namespace`; that of `send --live` is `text` by default",
             ));
@@ -253,10 +268,51 @@ pub(super) async fn listen_live(
     // A name may wait until the node is ready, and no message must be lost meanwhile.
     let listener = daemon.node.live(namespace.trim()).listen()?;
     let from = daemon.resolve_optional(params.from.as_deref()).await?;
+    let reading = Reading {
+        from,
+        heartbeat,
+        is_latest: params.latest == Some(true),
+        connection: connection.map(|Extension(connection)| connection),
+    };
+    Ok(stream_messages(daemon, listener, reading, &headers))
+}
+
+/// How a client reads a listener.
+pub(super) struct Reading {
+    pub(super) from: Option<Did>,
+    pub(super) heartbeat: Option<Duration>,
+    pub(super) is_latest: bool,
+    /// `None` on TCP.
+    pub(super) connection: Option<Shrink>,
+}
+
+pub(super) fn stream_messages(
+    daemon: Arc<Daemon>,
+    mut listener: LiveListener,
+    reading: Reading,
+    headers: &HeaderMap,
+) -> Response {
+    let Reading {
+        from,
+        heartbeat,
+        is_latest,
+        connection,
+    } = reading;
+    if is_latest {
+        listener = listener.latest();
+    }
+    let paced = connection.filter(|_| is_latest);
+    if let Some(connection) = &paced {
+        connection.pace();
+    }
     let end = stopped(daemon.stopping.clone());
     let messages = unfold(listener, move |mut listener| {
         let daemon = daemon.clone();
+        let paced = paced.clone();
         async move {
+            if let Some(connection) = paced {
+                connection.until_read().await;
+            }
             let line = tokio::select! {
                 message = next_from(&mut listener, from) => Some(LiveLine::of(&message?, &daemon)),
                 () = silence(heartbeat) => None,
@@ -265,13 +321,13 @@ pub(super) async fn listen_live(
         }
     });
     let messages = messages.take_until(end);
-    if accepts_events(&headers) {
-        return Ok(server_sent(messages));
+    if accepts_events(headers) {
+        return server_sent(messages);
     }
-    Ok(lines(messages.map(|message| match message {
+    lines(messages.map(|message| match message {
         Some(message) => line(&message),
         None => Ok(Bytes::from_static(b"\n")),
-    })))
+    }))
 }
 
 /// `None` once the node has ended the listener.

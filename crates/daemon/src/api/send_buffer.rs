@@ -1,13 +1,14 @@
 //! Keeps the system from buffering many live messages for a client that reads slowly.
 //!
 //! A message in a socket's buffer can no longer be replaced by a newer one. With small buffers, the backlog stays in the
-//! node's listener, which drops the oldest.
+//! node's listener, which drops the oldest. A client that wants only the newest gets a line once it has read the last.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use axum::extract::Request;
 use axum::http::Method;
@@ -27,6 +28,10 @@ const SEND_BUFFER_BYTES: usize = 4 << 10;
 /// It counts only bytes for which the client has no room, so it slows no client that keeps reading.
 #[cfg(target_os = "linux")]
 const UNSENT_MAX_BYTES: u32 = 16 << 10;
+
+/// The bounds of the interval at which a socket is checked for unread bytes.
+const POLL_MIN: Duration = Duration::from_millis(1);
+const POLL_MAX: Duration = Duration::from_millis(50);
 
 /// Bounds the unsent bytes of every connection that the listener accepts. Linux would otherwise allow megabytes.
 pub(super) fn limit_unsent(listener: &TcpListener) {
@@ -58,14 +63,55 @@ impl Listener for Shrinkable {
 
 /// Asks a connection to shrink its send buffer before the next write.
 #[derive(Clone, Default)]
-pub(super) struct Shrink(Arc<AtomicBool>);
+pub(super) struct Shrink(Arc<Requests>);
+
+#[derive(Default)]
+struct Requests {
+    shrinks: AtomicBool,
+    /// Whether the response waits for its reader.
+    is_paced: AtomicBool,
+    /// A duplicate of the socket, for such a response.
+    #[cfg(target_os = "linux")]
+    socket: std::sync::OnceLock<std::os::fd::OwnedFd>,
+}
 
 impl Shrink {
-    pub(super) fn if_listening(&self, request: &Request) {
+    /// The request of a listener gets this handle as an extension.
+    pub(super) fn if_listening(&self, request: &mut Request) {
         let uri = request.uri();
         if request.method() == Method::GET && uri.path() == PATH && names_namespace(uri) {
-            self.0.store(true, Ordering::Relaxed);
+            self.0.shrinks.store(true, Ordering::Relaxed);
+            request.extensions_mut().insert(self.clone());
         }
+    }
+
+    /// Enables [`until_read`](Self::until_read). Call it before the head of the response is written.
+    pub(super) fn pace(&self) {
+        self.0.is_paced.store(true, Ordering::Relaxed);
+    }
+
+    /// Waits until the client has read all that was written. Only Linux can tell.
+    pub(super) async fn until_read(&self) {
+        // The server writes the previous line only once the body has nothing more for it.
+        tokio::task::yield_now().await;
+        let mut interval = POLL_MIN;
+        while self.has_unread() {
+            tokio::time::sleep(interval).await;
+            interval = (interval * 3 / 2).min(POLL_MAX);
+        }
+    }
+
+    #[cfg(target_os = "linux")]
+    fn has_unread(&self) -> bool {
+        self.0
+            .socket
+            .get()
+            .is_some_and(overlane_os::socket_has_unread)
+    }
+
+    #[cfg(not(target_os = "linux"))]
+    fn has_unread(&self) -> bool {
+        false
     }
 }
 
@@ -78,11 +124,18 @@ impl Connection {
     fn writer(&mut self) -> Pin<&mut Stream> {
         // A named pipe's buffer is fixed when the pipe is created.
         #[cfg(unix)]
-        if self.shrink.0.swap(false, Ordering::Relaxed) {
+        if self.shrink.0.shrinks.swap(false, Ordering::Relaxed) {
             let socket = socket2::SockRef::from(&self.stream);
             if let Err(error) = socket.set_send_buffer_size(SEND_BUFFER_BYTES) {
                 tracing::debug!(%error, "cannot shrink the send buffer of a live listener");
             }
+        }
+        #[cfg(target_os = "linux")]
+        if self.shrink.0.is_paced.swap(false, Ordering::Relaxed)
+            && let Ok(socket) = std::os::fd::AsFd::as_fd(&self.stream).try_clone_to_owned()
+        {
+            // An earlier response on this connection may have set it.
+            let _ = self.shrink.0.socket.set(socket);
         }
         Pin::new(&mut self.stream)
     }

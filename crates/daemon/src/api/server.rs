@@ -359,7 +359,7 @@ fn on_socket(
     Box::new(move |mut request| {
         let direct = delivery::direct(&request);
         let Some(handler) = direct.filter(|_| gate::app_token(request.headers()).is_none()) else {
-            shrink.if_listening(&request);
+            shrink.if_listening(&mut request);
             request.extensions_mut().insert(ConnectInfo(caller));
             return Box::pin(routed(request).then(protocol::state));
         };

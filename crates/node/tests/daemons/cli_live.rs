@@ -156,8 +156,12 @@ fn cli_a_live_message_reaches_every_listener_and_no_queue() {
     let query = format!("to={to}&namespace=pose&skipped=3");
     send(&pair.here, &query, [0xff, 0]);
 
-    let first = json!({"from": from, "from_name": "ann", "bytes": 2, "text": "up", "missed": 0});
-    assert_eq!(http.json(), first);
+    let first = http.json();
+    let stream = first["stream"].as_u64().expect("a stream");
+    assert_eq!(
+        first,
+        json!({"from": from, "from_name": "ann", "bytes": 2, "text": "up", "missed": 0, "stream": stream, "index": 0})
+    );
     let second = http.json();
     assert_eq!(
         (text(&second["hex"]), &second["missed"]),
@@ -185,6 +189,26 @@ fn cli_a_live_message_reaches_every_listener_and_no_queue() {
     assert_eq!(counts["incoming"], json!({"received": 2, "lost": 3}));
     let received = "overlane_live_incoming_total{event=\"received\"} 2";
     assert!(out(&pair.there, "metrics").contains(received));
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn cli_a_reader_of_the_latest_skips_the_backlog_and_ends_with_its_pipe() {
+    const SENT: u64 = 30;
+    let place = Place::with_node();
+    let _daemon = place.daemon();
+    let mut socket = listen(&place, "namespace=text&latest=true");
+    let mut command = recv(&place, "--latest --json");
+    send_to_itself(&place, SENT, 0);
+    let received = read_up_to(SENT - 1, || socket.json());
+    assert!(received <= 2, "{received}");
+    let mut printed = BufReader::new(command.stdout.take().expect("its output")).lines();
+    let next = || serde_json::from_str(&printed.next().unwrap().unwrap()).expect("JSON");
+    let received = read_up_to(SENT - 1, next);
+    // The command may not have read everything from the daemon yet.
+    assert!(received <= SENT as usize / 2, "{received}");
+    drop(printed);
+    eventually(|| command.try_wait().expect("its state").is_some());
 }
 
 #[test]

@@ -58,7 +58,7 @@ async fn law_a_block_and_a_removal_stop_live_messages_at_once() {
     ben.contacts().unblock(ann.did()).await.unwrap();
     let mut arrived = std::iter::from_fn(|| poses.try_recv());
     assert!(arrived.all(|pose| pose.text() == Some("first")));
-    assert!(pass(&ann, "pose", "ben", "second", &mut poses).await.missed > 0);
+    assert!(pass(&ann, "pose", "ben", "second", &mut poses).await.missed > Some(0));
 
     // The removed member neither gets the owner's messages, nor sends it any.
     let mut at_owner = owner.live("pose").listen().unwrap();
@@ -86,11 +86,13 @@ async fn law_an_applications_senders_and_token_apply_to_live_messages() {
     let error = app.live("billing").send("pump", "").unwrap_err();
     assert_eq!(error.code(), "app/forbidden");
 
-    // One session carries both namespaces in order, so the refused one has arrived before the other.
     let mut levels = app.live("levels.tank").listen().unwrap();
     let mut notes = hub.live("notes").listen().unwrap();
-    other.live("notes").reach("hub").await.unwrap();
-    other.live("levels.tank").send("hub", "forged").unwrap();
+    let error = refusal(&other, "levels.tank", "hub").await;
+    assert!(matches!(error, LiveError::Excluded { .. }), "{error}");
+    assert_eq!(other.live("").obstacles(), [(hub.did(), error)]);
+    let error = other.live("levels.pipe").reach("hub").await.unwrap_err();
+    assert_eq!(error.code(), "live/refused");
     pass(&other, "notes", "hub", "note", &mut notes).await;
     assert_eq!(levels.try_recv(), None);
     pass(&pump, "levels.tank", "hub", "12", &mut levels).await;
@@ -99,6 +101,11 @@ async fn law_an_applications_senders_and_token_apply_to_live_messages() {
     assert_eq!(levels.recv().await.unwrap_err().code(), "app/forbidden");
     let error = app.live("levels").send("pump", "").unwrap_err();
     assert_eq!(error.code(), "app/forbidden");
+
+    // The refusal ends with the list.
+    hub.apps().remove("levels").await.unwrap();
+    let mut levels = hub.live("levels.tank").listen().unwrap();
+    pass(&other, "levels.tank", "hub", "13", &mut levels).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -109,7 +116,7 @@ async fn a_single_live_message_leaves_before_its_sender_stops() {
     live.send("hub", "12").unwrap();
     pump.shutdown().await;
     let level = timeout(PATIENCE, levels.recv()).await.unwrap().unwrap();
-    assert_eq!((level.text(), level.missed), (Some("12"), 0));
+    assert_eq!((level.text(), level.missed), (Some("12"), Some(0)));
     assert_eq!(live.send(hub.did(), "13"), Err(LiveError::Closed));
 
     hub.live("level").send("self", "own").unwrap();

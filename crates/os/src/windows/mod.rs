@@ -67,6 +67,10 @@ pub fn stdout_has_reader() -> bool {
     unsafe { GetFileType(io::stdout().as_raw_handle()) == FILE_TYPE_PIPE }
 }
 
+pub fn stdout_is_closed() -> bool {
+    false
+}
+
 pub fn stdout_backlog_bytes() -> Option<u64> {
     (!stdout_has_reader()).then_some(0)
 }

@@ -14,7 +14,7 @@ pub struct LiveCounts {
     pub congested: u64,
     /// Dropped here, because the destination refuses them.
     pub refused: u64,
-    /// Sent, but reported by the destination as lost in transit or dropped there.
+    /// Sent, but the destination has reported that none of its listeners got them.
     pub undelivered: u64,
     /// Sent, but their session ended before the destination had reported on them.
     pub unconfirmed: u64,
@@ -28,7 +28,7 @@ pub struct LiveCounts {
     pub no_listener: u64,
     /// Dropped here by a block, a policy, a quota or an application's list of senders.
     pub rejected: u64,
-    /// Dropped by a listener that had fallen behind.
+    /// Dropped by at least one listener that had fallen behind.
     pub overrun: u64,
 }
 

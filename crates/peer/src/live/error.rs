@@ -23,6 +23,16 @@ pub enum LiveError {
         /// The destination.
         to: Did,
     },
+    /// An application of the destination lists the senders of this namespace, and this node is not among them.
+    #[error(
+        "{to} does not accept this node's messages in the namespace {namespace}: its application there must list this node with `--allow`"
+    )]
+    Excluded {
+        /// The destination.
+        to: Did,
+        /// The namespace.
+        namespace: String,
+    },
     /// The destination does not answer.
     #[error("{to} cannot be reached for live messages: {cause}")]
     Offline {
@@ -60,7 +70,7 @@ impl Coded for LiveError {
     fn code(&self) -> &'static str {
         match self {
             Self::TooLarge { .. } => "live/too_large",
-            Self::Refused { .. } => "live/refused",
+            Self::Refused { .. } | Self::Excluded { .. } => "live/refused",
             Self::Offline { .. } => "live/offline",
             Self::Full => "live/full",
             Self::Wildcard => "live/wildcard",
@@ -72,7 +82,7 @@ impl Coded for LiveError {
     fn fault(&self) -> Fault {
         match self {
             Self::TooLarge { .. } | Self::Wildcard | Self::Closed => Fault::Usage,
-            Self::Refused { .. } | Self::Full => Fault::RefusedByBound,
+            Self::Refused { .. } | Self::Excluded { .. } | Self::Full => Fault::RefusedByBound,
             Self::Offline { .. } => Fault::Unreachable,
             Self::Invalid(error) => error.fault(),
         }

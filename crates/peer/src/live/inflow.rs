@@ -1,4 +1,4 @@
-//! The receiver's state for one sender: its sessions, and its position in each stream.
+//! The receiver's state for one sender: its sessions and their acknowledgements.
 //!
 //! Invariant (**at most once, in order**): within a session, the numbers of the frames that are taken ascend. The first
 //! frame of a session erases every session that was accepted before it. A sender has one handshake at a time, and leaves a
@@ -9,15 +9,14 @@ use std::collections::VecDeque;
 use overlane_core::Defect;
 use overlane_core::e2e::bounds::{SESSION_LIFE_MS, SESSIONS_KEPT};
 use overlane_core::e2e::keys::{First, Second, SessionKeys};
-use overlane_core::e2e::live::{LiveAck, LiveData, LiveFrame, Numbered};
+use overlane_core::e2e::live::{LiveAck, LiveData, LiveFrame};
 use overlane_core::e2e::{SessionId, SessionRefusal};
 use overlane_core::replay::QuotaLimits;
 use overlane_core::wire::cbor::to_vec;
 use zeroize::Zeroizing;
 
-use super::counts::add;
+use super::ACK_DELAY_MS;
 use super::lateness::Lateness;
-use super::{ACK_DELAY_MS, STREAMS_MAX};
 use crate::Now;
 use crate::outbound::pace::Meter;
 
@@ -33,8 +32,6 @@ const OPENS: QuotaLimits = QuotaLimits {
 pub(super) struct Inflow {
     /// In the order of their handshakes. Only the first can have carried a frame.
     sessions: VecDeque<Session>,
-    /// The most recently used first.
-    streams: Vec<Stream>,
     pub(super) opens: Meter,
     /// The quota for what does not come on the sender's own link.
     pub(super) quota: Meter,
@@ -53,17 +50,11 @@ struct Session {
     lateness: Lateness,
     /// The highest number so far, and when it arrived.
     latest: Option<(u64, u64)>,
+    /// Whether the namespace of that frame excludes its sender.
+    is_refused: bool,
     messages: u64,
     delivered: u64,
     ack_due_ms: Option<u64>,
-}
-
-#[derive(Debug)]
-pub(super) struct Stream {
-    id: u64,
-    next: u64,
-    /// The dropped messages that no listener has learned of.
-    pub(super) missed: u64,
 }
 
 /// A frame that is newer than all before it.
@@ -91,6 +82,8 @@ impl Session {
             number,
             held_ms: now_ms.saturating_sub(arrived_ms),
             undelivered: self.messages.saturating_sub(self.delivered),
+            is_refused: self.is_refused,
+            wants_frame: self.lateness.in_doubt().is_some(),
         }));
         let frame = LiveFrame {
             is_ack: true,
@@ -106,7 +99,6 @@ impl Inflow {
     pub(super) fn new(quota: QuotaLimits, now_ms: u64) -> Self {
         Self {
             sessions: VecDeque::new(),
-            streams: Vec::new(),
             opens: Meter::new(OPENS, now_ms),
             quota: Meter::new(quota, now_ms),
             used_ms: now_ms,
@@ -145,6 +137,7 @@ impl Inflow {
             began: now,
             lateness: Lateness::new(elapsed_ms, now.steady_ms),
             latest: None,
+            is_refused: false,
             messages: 0,
             delivered: 0,
             ack_due_ms: None,
@@ -177,37 +170,24 @@ impl Inflow {
     }
 
     /// Takes the header of the frame that was just opened. Returns whether it is late.
-    pub(super) fn note_data(&mut self, number: u64, data: &LiveData<'_>, now_ms: u64) -> bool {
+    pub(super) fn note_data(
+        &mut self,
+        number: u64,
+        data: &LiveData<'_>,
+        is_refused: bool,
+        now_ms: u64,
+    ) -> bool {
         let Some(session) = self.sessions.front_mut() else {
             return true;
         };
         session.messages = data.messages;
-        let delay_ms = if data.wants_ack { 0 } else { ACK_DELAY_MS };
+        session.is_refused = is_refused;
+        let is_late = session.lateness.is_late(number, data, now_ms);
+        let is_urgent = data.wants_ack || is_refused || session.lateness.in_doubt() == Some(number);
+        let delay_ms = if is_urgent { 0 } else { ACK_DELAY_MS };
         let due_ms = session.ack_due_ms.unwrap_or(u64::MAX);
         session.ack_due_ms = Some(due_ms.min(now_ms + delay_ms));
-        session.lateness.is_late(number, data, now_ms)
-    }
-
-    /// Advances the message's stream. Returns it, and the length of the gap before the message.
-    pub(super) fn advance_stream(&mut self, message: &Numbered<'_>) -> Option<(&mut Stream, u64)> {
-        let mut streams = self.streams.iter();
-        if let Some(position) = streams.position(|stream| stream.id == message.stream) {
-            self.streams.get_mut(..=position)?.rotate_right(1);
-        } else {
-            // What was sent in earlier sessions may have reached an earlier run of this node.
-            let stream = Stream {
-                id: message.stream,
-                next: message.start,
-                missed: 0,
-            };
-            self.streams.truncate(STREAMS_MAX - 1);
-            self.streams.insert(0, stream);
-        }
-        let stream = self.streams.first_mut()?;
-        let gap = message.index.saturating_sub(stream.next);
-        stream.next = message.index.saturating_add(1);
-        add(&mut stream.missed, gap);
-        Some((stream, gap))
+        is_late
     }
 
     pub(super) fn note_delivered(&mut self) {
@@ -216,8 +196,8 @@ impl Inflow {
         }
     }
 
-    /// A listener has dropped a message that counted as delivered.
-    pub(super) fn note_overrun(&mut self) {
+    /// Every listener has dropped a message that counted as delivered.
+    pub(super) fn note_undelivered(&mut self) {
         if let Some(session) = self.sessions.front_mut() {
             session.delivered = session.delivered.saturating_sub(1);
         }

@@ -8,11 +8,14 @@ use overlane_core::e2e::live::LiveData;
 /// A frame that has taken this much longer than the quickest is dropped.
 const LATE_MS: i64 = 1_000;
 
+/// A frame that answers an acknowledgement within this time shows the path's own transit time.
+const ROUND_TRIP_MAX_MS: u64 = 3_000;
+
 #[derive(Debug)]
 pub(super) struct Lateness {
     quickest_ms: i64,
-    /// The number of a late frame, since which none has been in time.
-    late_since: Option<u64>,
+    /// The number and the arrival of a late frame, since which none has been in time.
+    late_since: Option<(u64, u64)>,
 }
 
 fn transit_ms(sent_ms: u64, arrived_ms: u64) -> i64 {
@@ -29,6 +32,11 @@ impl Lateness {
         }
     }
 
+    /// The number of the late frame whose acknowledgement the sender must answer at once, if there is one.
+    pub(super) fn in_doubt(&self) -> Option<u64> {
+        self.late_since.map(|(number, _)| number)
+    }
+
     pub(super) fn is_late(&mut self, number: u64, data: &LiveData<'_>, arrived_ms: u64) -> bool {
         let transit_ms = transit_ms(data.sent_ms, arrived_ms);
         self.quickest_ms = self.quickest_ms.min(transit_ms);
@@ -37,12 +45,20 @@ impl Lateness {
             self.late_since = None;
             return false;
         }
-        // A frame that was sent after the acknowledgement of a late one belongs to no backlog, so the path itself has become
-        // slower. The standard follows by one step at a time, because a second outage looks the same.
-        if data.acked > *self.late_since.get_or_insert(number) {
-            self.quickest_ms = limit_ms;
-            self.late_since = Some(number);
+        let (late_number, late_ms) = *self.late_since.get_or_insert((number, arrived_ms));
+        if data.acked <= late_number {
+            return true;
         }
+        // A frame that was sent after the acknowledgement of a late one belongs to no backlog. So the path has become
+        // slower, or the sender's clock has stood still.
+        if arrived_ms.saturating_sub(late_ms) <= ROUND_TRIP_MAX_MS {
+            self.quickest_ms = transit_ms;
+            self.late_since = None;
+            return false;
+        }
+        // After so long, a second outage looks the same. The standard therefore follows by one step at a time.
+        self.quickest_ms = limit_ms;
+        self.late_since = Some((number, arrived_ms));
         true
     }
 }
@@ -57,6 +73,7 @@ mod tests {
             acked,
             messages: 0,
             wants_ack: false,
+            probed: "",
             message: None,
         }
     }
@@ -77,5 +94,16 @@ mod tests {
             lateness.is_late(number, &data(sent_ms, number), OFFSET_MS + sent_ms + 2_500)
         }));
         assert_eq!(late, [true, true, true, false, false, false]);
+    }
+
+    #[test]
+    fn law_a_pause_of_the_senders_clock_costs_one_round_trip() {
+        const PAUSE_MS: u64 = 60_000;
+        let mut lateness = Lateness::new(0, 0);
+        assert!(lateness.is_late(0, &data(1_000, 0), PAUSE_MS + 1_000));
+        assert_eq!(lateness.in_doubt(), Some(0));
+        assert!(!lateness.is_late(1, &data(1_200, 1), PAUSE_MS + 1_200));
+        assert!(!lateness.is_late(2, &data(61_000, 2), PAUSE_MS + 61_000));
+        assert!(lateness.is_late(3, &data(62_000, 3), PAUSE_MS + 64_000));
     }
 }

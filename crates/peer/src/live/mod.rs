@@ -9,22 +9,28 @@
 //!   session the numbers ascend, and the first frame of a session erases all earlier ones.
 //! - **No backlog.** Each place where a message can wait drops the oldest: the sender's queue (`backlog`), the path
 //!   (`window`, `lateness`) and a listener (`listener`).
-//! - **Every drop is counted**, and shows as a gap in its stream.
+//! - **Every stream gets its turn** (`backlog`), so the order holds within a stream, and not between streams.
+//! - **Every drop is counted**, and shows as a gap in its stream (`gaps`, `listener`). A gap that cannot be measured is
+//!   reported as unknown.
 //!
 //! The application's threads reach only the [`LivePort`]. `sending` and `receiving` connect it to the peer.
 
 mod backlog;
 mod counts;
 mod error;
+mod gaps;
 mod inflow;
 mod lateness;
 mod listener;
 mod outflow;
 mod port;
 mod receiving;
+mod recent;
+mod seen;
 mod sending;
 mod timers;
 mod unread;
+mod verdicts;
 mod window;
 
 use overlane_core::e2e::keys::Prologue;
@@ -45,8 +51,10 @@ pub use overlane_core::e2e::live::BODY_MAX_BYTES;
 pub use port::{DESTINATIONS_MAX, LISTENERS_MAX, LivePort, Skip, WAITING_MAX_BYTES};
 pub use receiving::SENDERS_MAX;
 
-/// The most streams whose position each end remembers for one peer. A further one replaces the least recently used.
-const STREAMS_MAX: usize = 64;
+/// The most recently used streams to one destination, whose numbering the sender remembers. A forgotten one starts anew.
+const STREAMS_MAX: usize = 4_096;
+
+const _: () = assert!(STREAMS_MAX >= LISTENERS_MAX);
 
 /// The longest that the receiver delays an acknowledgement.
 const ACK_DELAY_MS: u64 = 500;
@@ -67,6 +75,7 @@ pub(crate) struct LiveState {
     frames_sent: u64,
     sender: sending::Sender,
     receiver: receiving::Receiver,
+    seen: seen::Seen,
     pub(crate) unread: unread::Unread,
 }
 
@@ -116,6 +125,11 @@ impl Peer {
     /// The application's end of live messages.
     pub fn live(&self) -> &LivePort {
         &self.live.port
+    }
+
+    /// An account from which live traffic has arrived. Frames are not admitted, so no event shows that it is online.
+    pub fn poll_seen(&mut self) -> Option<Did> {
+        self.live.seen.poll()
     }
 
     /// Takes what the application has given to the [port](Self::live).

@@ -1,9 +1,11 @@
 //! The sender's state for one destination: its handshake, its session and what is in flight.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
+use overlane_core::Did;
 use overlane_core::e2e::bounds::{REKEY_MESSAGES, REKEY_MS, SESSION_LIFE_MS};
-use overlane_core::e2e::keys::{Handshake, Second, SessionKeys};
+use overlane_core::e2e::keys::{Handshake, SessionKeys};
 use overlane_core::e2e::live::{LiveAck, LiveData, LiveFrame, LiveHandshake};
 use overlane_core::e2e::{SessionId, SessionRefusal};
 use overlane_core::ring::RequestId;
@@ -11,11 +13,13 @@ use overlane_core::wire::cbor::{from_slice, to_vec};
 use zeroize::Zeroizing;
 
 use super::backlog::{Backlog, Waiting, Waits};
+use super::verdicts::Verdicts;
 use super::window::{Flight, WINDOW_MAX_BYTES, Window, cost};
 use super::{LiveCounts, LiveError};
 use crate::Now;
 
-/// How long a message waits for a session, or for room in the window.
+/// How long a message waits for a session, or for room in the window. On a long path, the newest of each stream waits
+/// for two round trips, up to [`PATIENCE_MS`], because no room can appear in less than one.
 const WAIT_MS: u64 = 1_000;
 
 /// The same during an outage, so that its end releases no backlog.
@@ -31,9 +35,6 @@ const PATIENCE_MS: u64 = 3_000;
 
 /// The longest wait for a destination's answer.
 pub const REACH_MS: u64 = 6_000;
-
-/// An answer that is more recent than this needs no probe.
-const RECENT_MS: u64 = 1_000;
 
 /// An unanswered Open is sent again after this long.
 const OPEN_AGAIN_MS: u64 = 2_000;
@@ -65,15 +66,15 @@ pub(super) struct Outflow {
     patience_ends_ms: u64,
     /// Until when a caller waits for an answer.
     reach_ends_ms: u64,
-    wants_probe: bool,
+    pub(super) verdicts: Verdicts,
     /// When the destination last answered.
     heard_ms: u64,
 }
 
 #[derive(Debug)]
-struct Opening {
-    handshake: Handshake,
-    began: Now,
+pub(super) struct Opening {
+    pub(super) handshake: Handshake,
+    pub(super) began: Now,
     /// The latest request that carries it.
     request: Option<RequestId>,
 }
@@ -122,15 +123,21 @@ impl Outflow {
 
     /// Whether its next Open follows a failed or unanswered one.
     pub(super) fn is_retrying(&self) -> bool {
-        self.obstacle.is_some() || self.opening.is_some()
+        let is_asked = |opening: &Opening| opening.request.is_some();
+        self.obstacle.is_some() || self.opening.as_ref().is_some_and(is_asked)
     }
 
     fn waits(&self) -> Waits {
         let is_outage = self.is_silent() || self.obstacle.is_some();
-        let newest_ms = if is_outage { OUTAGE_WAIT_MS } else { WAIT_MS };
+        let (superseded_ms, newest_ms) = if is_outage {
+            (OUTAGE_WAIT_MS, OUTAGE_WAIT_MS)
+        } else {
+            let round_trips_ms = self.window.round_trip_ms().saturating_mul(2);
+            (WAIT_MS, round_trips_ms.clamp(WAIT_MS, PATIENCE_MS))
+        };
         let is_slow = self.usable().is_some() && self.window.bytes() < WINDOW_MAX_BYTES;
         Waits {
-            superseded_ms: if is_slow { SLOW_WAIT_MS } else { newest_ms },
+            superseded_ms: if is_slow { SLOW_WAIT_MS } else { superseded_ms },
             newest_ms,
             patience_ends_ms: self.patience_ends_ms,
         }
@@ -162,34 +169,55 @@ impl Outflow {
         }
     }
 
-    /// Keeps what fits the window's free part and one more window, within `budget_bytes`.
+    /// Keeps the newest of each stream, and the others that fit the window's free part and one more window. All stay
+    /// within `budget_bytes`.
     pub(super) fn trim(&mut self, budget_bytes: u64, counts: &mut LiveCounts) {
         let in_flight_bytes = self.usable().map_or(0, |session| session.in_flight_bytes);
         let room_bytes = self.window.bytes().saturating_sub(in_flight_bytes);
         let max_bytes = self.window.bytes() + room_bytes;
-        let mut dropped = self.backlog.trim(max_bytes.min(budget_bytes));
-        while self.backlog.bytes() > budget_bytes {
-            dropped += u64::from(self.backlog.pop().is_some());
-        }
+        let dropped = self.backlog.trim(max_bytes, budget_bytes);
         self.count_dropped(dropped, counts);
     }
 
-    /// A caller wants to know whether the destination answers now, whatever it did before.
-    pub(super) fn begin_reach(&mut self, now_ms: u64) {
+    /// Why the destination would refuse a message, if that is known.
+    pub(super) fn refusal(&mut self, to: Did, namespace: &str, now_ms: u64) -> Option<LiveError> {
+        let obstacle = self.obstacle.clone().filter(LiveError::is_answer);
+        obstacle.or_else(|| {
+            let is_refused = self.verdicts.refuses(namespace, now_ms);
+            is_refused.then(|| excluded(to, namespace))
+        })
+    }
+
+    /// A refusal of this node, or one of a namespace that has come since `since_ms`.
+    pub(super) fn last_refusal(&self, to: Did, since_ms: u64) -> Option<LiveError> {
+        let obstacle = self.obstacle.clone().filter(LiveError::is_answer);
+        obstacle.or_else(|| Some(excluded(to, self.verdicts.refused_since(since_ms)?)))
+    }
+
+    /// A caller wants to know whether the destination takes messages in a namespace now, whatever it did before.
+    pub(super) fn begin_reach(&mut self, to: Did, namespace: &str, now_ms: u64) {
         self.keep(now_ms);
         self.reach_ends_ms = now_ms + REACH_MS;
-        self.wants_probe = self.reached(now_ms).is_none_or(|result| result.is_err());
+        if self.reached(to, namespace, now_ms) != Some(Ok(())) {
+            self.verdicts.ask(namespace.into());
+        }
         if self.obstacle.take().is_some() {
             self.retry_ms = 0;
         }
     }
 
     /// The answer for a caller that has waited since `since_ms`, if there is one.
-    pub(super) fn reached(&self, since_ms: u64) -> Option<Result<(), LiveError>> {
-        if self.usable().is_some() && self.heard_ms + RECENT_MS >= since_ms {
-            return Some(Ok(()));
+    pub(super) fn reached(
+        &self,
+        to: Did,
+        namespace: &str,
+        since_ms: u64,
+    ) -> Option<Result<(), LiveError>> {
+        match self.usable().and(self.verdicts.allows(namespace, since_ms)) {
+            Some(true) => Some(Ok(())),
+            Some(false) => Some(Err(excluded(to, namespace))),
+            None => self.obstacle.clone().map(Err),
         }
-        self.obstacle.clone().map(Err)
     }
 
     // Sending.
@@ -211,7 +239,7 @@ impl Outflow {
             && let Some(session) = &mut self.session
         {
             session.is_silent = true;
-            self.window.handle_silence();
+            self.window.handle_silence(session.in_flight_bytes);
         }
         let expired = self.backlog.expire(self.waits(), now_ms);
         self.count_dropped(expired, counts);
@@ -221,24 +249,31 @@ impl Outflow {
             .usable()
             .is_some_and(|session| session.in_flight_bytes < self.window.bytes())
         {
-            let waiting = self.backlog.pop();
-            if waiting.is_none() && !self.wants_probe {
+            if let Some(namespace) = self.verdicts.pop_question() {
+                frames.extend(self.seal(namespace, None, now_ms));
+            } else if let Some(waiting) = self.backlog.pop() {
+                counts.sent += 1;
+                frames.extend(self.seal(Arc::clone(&waiting.namespace), Some(&waiting), now_ms));
+            } else {
                 break;
             }
-            counts.sent += u64::from(waiting.is_some());
-            frames.extend(self.seal(waiting.as_ref(), now_ms));
         }
         self.trim(u64::MAX, counts);
         frames
     }
 
-    fn seal(&mut self, waiting: Option<&Waiting>, now_ms: u64) -> Option<Vec<u8>> {
+    /// Without a message, the frame is a probe.
+    fn seal(
+        &mut self,
+        namespace: Arc<str>,
+        waiting: Option<&Waiting>,
+        now_ms: u64,
+    ) -> Option<Vec<u8>> {
         let session = self.session.as_mut()?;
-        let bytes = waiting.map_or(cost(0), Waiting::cost);
+        let bytes = waiting.map_or(cost(namespace.len()), Waiting::cost);
         session.messages += u64::from(waiting.is_some());
         session.unasked_bytes += bytes;
-        let wants_ack = std::mem::take(&mut self.wants_probe)
-            || session.unasked_bytes >= self.window.bytes() / 4;
+        let wants_ack = waiting.is_none() || session.unasked_bytes >= self.window.bytes() / 4;
         if wants_ack {
             session.unasked_bytes = 0;
         }
@@ -247,7 +282,8 @@ impl Outflow {
             acked: session.acked,
             messages: session.messages,
             wants_ack,
-            message: waiting.map(|waiting| self.backlog.number(waiting)),
+            probed: if waiting.is_none() { &namespace } else { "" },
+            message: waiting.map(Waiting::numbered),
         }));
         let (number, sealed) = session.keys.seal(&plain);
         session.in_flight.push_back(Flight {
@@ -255,6 +291,8 @@ impl Outflow {
             sent_ms: now_ms,
             bytes,
             ahead_bytes: session.in_flight_bytes,
+            has_filled_window: session.in_flight_bytes + bytes >= self.window.bytes() * 3 / 4,
+            namespace,
             has_message: waiting.is_some(),
         });
         session.in_flight_bytes += bytes;
@@ -278,11 +316,17 @@ impl Outflow {
         let session = session.ok_or(SessionRefusal::Unknown(frame.session))?;
         let ack: LiveAck = from_slice(&session.keys.open(frame.number, frame.sealed)?)?;
         let mut newest = None;
-        while let Some(flight) = session.in_flight.front().copied()
-            && flight.number <= ack.number
+        while session
+            .in_flight
+            .front()
+            .is_some_and(|flight| flight.number <= ack.number)
+            && let Some(flight) = session.in_flight.pop_front()
         {
-            session.in_flight.pop_front();
             session.in_flight_bytes -= flight.bytes;
+            // Each probe gets an acknowledgement of its own, unless one of the two is lost.
+            if !flight.has_message && flight.number < ack.number {
+                self.verdicts.ask(Arc::clone(&flight.namespace));
+            }
             newest = Some(flight);
         }
         // A repeated acknowledgement covers nothing new, and must not pass for a sign of life.
@@ -296,6 +340,10 @@ impl Outflow {
         session.undelivered = undelivered;
 
         self.window.handle_ack(&newest, ack.held_ms, now_ms);
+        if ack.wants_frame && self.backlog.bytes() == 0 {
+            self.verdicts.ask(Arc::clone(&newest.namespace));
+        }
+        self.verdicts.note(newest.namespace, ack.is_refused, now_ms);
         let is_current = self
             .usable()
             .is_some_and(|current| current.id == frame.session);
@@ -312,7 +360,6 @@ impl Outflow {
         self.heard_ms = now_ms;
         self.obstacle = None;
         self.failures = 0;
-        self.wants_probe = false;
     }
 
     /// When the session counts as silent, unless an acknowledgement comes.
@@ -328,7 +375,7 @@ impl Outflow {
         let has_session = self.usable().is_some_and(|session| !session.is_old(now_ms));
         let due_ms = self.retry_ms.max(now_ms);
         // A destination that has restarted or begun to refuse ignores a probe, but answers an Open.
-        let is_unanswered = self.wants_probe || self.is_silent();
+        let is_unanswered = self.verdicts.has_questions() || self.is_silent();
         let is_wanted = self.backlog.bytes() > 0
             || (is_unanswered && due_ms < self.reach_ends_ms)
             || self
@@ -337,19 +384,16 @@ impl Outflow {
         (is_wanted && !has_session && !self.is_queued).then_some(due_ms)
     }
 
-    /// The bytes of an Open. `start` begins a handshake, unless one is waiting for its answer.
-    pub(super) fn open(
-        &mut self,
-        start: impl FnOnce() -> Option<Handshake>,
-        now: Now,
-    ) -> Option<Vec<u8>> {
-        if self.opening.is_none() {
-            self.opening = Some(Opening {
-                handshake: start()?,
-                began: now,
-                request: None,
-            });
-        }
+    pub(super) fn begin_handshake(&mut self, handshake: Handshake, now: Now) {
+        self.opening = Some(Opening {
+            handshake,
+            began: now,
+            request: None,
+        });
+    }
+
+    /// The bytes of an Open, if a handshake has begun.
+    pub(super) fn open(&self, now: Now) -> Option<Vec<u8>> {
         let opening = self.opening.as_ref()?;
         let open = LiveHandshake::Open {
             first: *opening.handshake.first(),
@@ -375,17 +419,24 @@ impl Outflow {
             .is_some_and(|opening| opening.request == Some(request))
     }
 
-    pub(super) fn handle_accept(
+    /// Takes a handshake that has been answered, so that the caller can finish it.
+    pub(super) fn take_opening(&mut self, handshake: SessionId) -> Option<Opening> {
+        let is_answered =
+            |opening: &mut Opening| SessionId::of(opening.handshake.first()) == handshake;
+        self.opening.take_if(is_answered)
+    }
+
+    pub(super) fn begin_session(
         &mut self,
-        second: &Second,
+        (id, keys): (SessionId, SessionKeys),
+        began: Now,
         counts: &mut LiveCounts,
         now_ms: u64,
-    ) -> Result<(), SessionRefusal> {
-        let opening = self.opening.take().ok_or(SessionRefusal::Handshake)?;
+    ) {
         let session = Session {
-            id: SessionId::of(second),
-            keys: opening.handshake.finish(second)?,
-            began: opening.began,
+            id,
+            keys,
+            began,
             in_flight: VecDeque::new(),
             in_flight_bytes: 0,
             unasked_bytes: 0,
@@ -396,17 +447,23 @@ impl Outflow {
         };
         self.retire_session(counts);
         self.session = Some(session);
-        self.backlog.begin_session();
         self.retry_ms = 0;
         self.note_answer(now_ms);
-        Ok(())
     }
 
     /// Nothing more is sent in the session.
     pub(super) fn retire_session(&mut self, counts: &mut LiveCounts) {
-        if let Some(session) = self.session.take()
-            && let Some(oldest) = self.previous.replace(session)
+        let Some(session) = self.session.take() else {
+            return;
+        };
+        for probe in session
+            .in_flight
+            .iter()
+            .filter(|flight| !flight.has_message)
         {
+            self.verdicts.ask(Arc::clone(&probe.namespace));
+        }
+        if let Some(oldest) = self.previous.replace(session) {
             oldest.end(counts);
         }
     }
@@ -429,7 +486,7 @@ impl Outflow {
         self.retry_ms = now_ms + (RETRY_MIN_MS << self.failures.min(8)).min(backoff_max_ms);
         self.failures = self.failures.saturating_add(1);
         self.opening = None;
-        self.wants_probe = false;
+        while self.verdicts.pop_question().is_some() {}
         self.obstacle = Some(error);
     }
 
@@ -437,6 +494,7 @@ impl Outflow {
     pub(super) fn restart(&mut self, counts: &mut LiveCounts) {
         self.retire_session(counts);
         self.window = Window::default();
+        self.verdicts.forget();
         self.obstacle = None;
         self.failures = 0;
         self.retry_ms = 0;
@@ -444,14 +502,18 @@ impl Outflow {
 
     // Its lifetime.
 
-    /// When it is forgotten, unless the application uses it again.
+    /// When it [ends](Self::end), unless the application uses it again.
     pub(super) fn ends_ms(&self) -> u64 {
         self.used_ms + SESSION_LIFE_MS
     }
 
-    pub(super) fn end(mut self, counts: &mut LiveCounts) {
+    /// Keeps only the numbering of its streams, so that a listener of a rare sender still knows what it has missed.
+    pub(super) fn end(&mut self, counts: &mut LiveCounts) {
         counts.offline += self.backlog.clear();
-        for session in self.session.into_iter().chain(self.previous) {
+        let ended = std::mem::take(self);
+        self.backlog = ended.backlog;
+        self.used_ms = ended.used_ms;
+        for session in ended.session.into_iter().chain(ended.previous) {
             session.end(counts);
         }
     }
@@ -466,4 +528,9 @@ impl Outflow {
         ];
         timers.into_iter().flatten().fold(self.ends_ms(), u64::min)
     }
+}
+
+fn excluded(to: Did, namespace: &str) -> LiveError {
+    let namespace = namespace.to_owned();
+    LiveError::Excluded { to, namespace }
 }

@@ -4,17 +4,20 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use overlane_core::Did;
+use overlane_core::e2e::SessionId;
+use overlane_core::e2e::live::Numbered;
 use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_delivery::{AppRules, Grant};
 
+use super::backlog::Backlog;
 use super::counts::add;
-use super::listener::Mailbox;
-use super::outflow::Outflow;
+use super::listener::{Displaced, Fate, Mailbox};
+use super::outflow::{Opening, Outflow};
 use super::timers::Timers;
 use super::{BODY_MAX_BYTES, LiveCounts, LiveError, LiveListener, LiveMessage};
 use crate::Now;
 
-/// The most destinations with a session or waiting messages. A further one replaces the least recently used.
+/// The most destinations that the node remembers. A further one replaces the least recently used.
 pub const DESTINATIONS_MAX: usize = 4_096;
 
 /// The most bytes that wait for all destinations together.
@@ -49,6 +52,8 @@ pub(super) struct Shared {
     pub(super) apps: Option<AppRules>,
 
     outflows: OrderedMap<Did, Box<Outflow>>,
+    /// Numbers the node's messages to itself.
+    own_streams: Backlog,
     waiting_bytes: u64,
     next_stream: u64,
     pub(super) timers: Timers,
@@ -86,7 +91,7 @@ impl LivePort {
     /// Queues a message, which may displace older ones.
     ///
     /// # Errors
-    /// Those of [`check`](Self::check), and a refusal with which the destination answered the last handshake.
+    /// Those of [`check`](Self::check), and a refusal with which the destination has answered an earlier message.
     pub fn send(
         &self,
         to: Did,
@@ -97,30 +102,7 @@ impl LivePort {
     ) -> Result<(), LiveError> {
         let mut shared = self.lock();
         shared.check(namespace, body.len(), grant)?;
-        if shared.own == Some(to) {
-            let message = LiveMessage {
-                from: to,
-                body: Bytes::copy_from_slice(body),
-                missed: 0,
-            };
-            shared.counts.sent += 1;
-            let overrun = shared.deliver(namespace, &message);
-            shared.counts.undelivered += overrun.map_or(1, |overrun| overrun.len() as u64);
-            return Ok(());
-        }
-        shared.use_outflow(to, |flow, shared| {
-            flow.note_send(now.steady_ms);
-            if let Some(error) = flow.obstacle.clone().filter(LiveError::is_answer) {
-                flow.backlog.skip(namespace, 1, &mut shared.next_stream);
-                shared.counts.refused += 1;
-                return Err(error);
-            }
-            flow.backlog
-                .push(namespace, body, &mut shared.next_stream, now.steady_ms);
-            let budget_bytes = WAITING_MAX_BYTES.saturating_sub(shared.waiting_bytes);
-            flow.trim(budget_bytes, &mut shared.counts);
-            Ok(())
-        })
+        shared.push(to, namespace, body, now)
     }
 
     /// Counts messages that the caller has dropped. A listener at `to` learns of them with the next one.
@@ -134,38 +116,32 @@ impl LivePort {
             // The count is a client's, so it must leave room for the node's own.
             Skip::Congested => shared.counts.congested += messages.min(u32::MAX.into()),
         }
-        let Some((to, own)) = to.zip(shared.own) else {
-            return;
-        };
-        let messages = messages.min(u32::MAX.into());
-        if to == own {
-            for mailbox in shared.mailboxes.get_mut(namespace).into_iter().flatten() {
-                mailbox.skip(own, messages);
-            }
-            return;
+        if let Some(to) = to {
+            shared.skip(to, namespace, messages, now);
         }
-        shared.use_outflow(to, |flow, shared| {
-            flow.keep(now.steady_ms);
-            flow.backlog
-                .skip(namespace, messages, &mut shared.next_stream);
-        });
     }
 
-    /// Asks a destination for an answer, unless it has just given one. [`reached`](Self::reached) gives the result.
-    pub fn begin_reach(&self, to: Did, now: Now) {
+    /// Asks a destination whether it takes messages in a namespace, unless it has just said so.
+    /// [`reached`](Self::reached) gives the result.
+    pub fn begin_reach(&self, to: Did, namespace: &str, now: Now) {
         let mut shared = self.lock();
         if shared.own != Some(to) {
-            shared.use_outflow(to, |flow, _| flow.begin_reach(now.steady_ms));
+            shared.use_outflow(to, |flow, _| flow.begin_reach(to, namespace, now.steady_ms));
         }
     }
 
     /// The result of a [`begin_reach`](Self::begin_reach) at this monotonic time, once there is one.
-    pub fn reached(&self, to: Did, since_ms: u64) -> Option<Result<(), LiveError>> {
+    pub fn reached(
+        &self,
+        to: Did,
+        namespace: &str,
+        since_ms: u64,
+    ) -> Option<Result<(), LiveError>> {
         let shared = self.lock();
         if shared.own == Some(to) {
             return Some(Ok(()));
         }
-        shared.outflows.get(&to)?.reached(since_ms)
+        shared.outflows.get(&to)?.reached(to, namespace, since_ms)
     }
 
     /// Whether the driver must be asked for a turn. It returns `true` once for each turn.
@@ -186,18 +162,7 @@ impl LivePort {
     ) -> Result<LiveListener, LiveError> {
         let mut shared = self.lock();
         shared.check(namespace, 0, grant)?;
-        // The receive queue reads this as a pattern. Here it would silently match nothing.
-        if namespace == "*" || namespace.ends_with(".*") {
-            return Err(LiveError::Wildcard);
-        }
-        if shared.listeners >= LISTENERS_MAX {
-            return Err(LiveError::Full);
-        }
-        shared.listeners += 1;
-        shared.next_listener += 1;
-        let id = shared.next_listener;
-        let mailboxes = shared.mailboxes.entry(namespace.to_owned()).or_default();
-        mailboxes.push(Mailbox::new(id, grant.cloned()));
+        let id = shared.listen(namespace, grant)?;
         Ok(LiveListener {
             port: self.clone(),
             namespace: namespace.to_owned(),
@@ -225,13 +190,15 @@ impl LivePort {
         self.lock().counts
     }
 
-    /// The destinations that are in use, and that refuse live messages or run an older release.
+    /// The destinations that are in use, and that refuse this node or one of its namespaces.
     pub fn obstacles(&self, now: Now) -> Vec<(Did, LiveError)> {
         let shared = self.lock();
         let flows = shared.outflows.iter();
         let in_use = flows.filter(|(_, flow)| now.steady_ms < flow.used_ms() + IN_USE_MS);
-        let obstacles = in_use.filter_map(|(to, flow)| Some((*to, flow.obstacle.clone()?)));
-        obstacles.filter(|(_, error)| error.is_answer()).collect()
+        let since_ms = now.steady_ms.saturating_sub(IN_USE_MS);
+        in_use
+            .filter_map(|(&to, flow)| Some((to, flow.last_refusal(to, since_ms)?)))
+            .collect()
     }
 
     /// Whether a message from this monotonic time or before is waiting for a destination that may still answer.
@@ -245,7 +212,16 @@ impl LivePort {
     /// Whether the application sends or listens.
     pub(super) fn is_in_use(&self) -> bool {
         let shared = self.lock();
-        shared.listeners > 0 || !shared.outflows.is_empty()
+        shared.listeners > 0 || !shared.changed.is_empty() || shared.timers.due_ms().is_some()
+    }
+
+    /// Whether the applications' lists of senders allow a message, once the queues have reported them.
+    pub(super) fn is_app_sender(&self, from: Did, namespace: &str) -> Option<bool> {
+        Some(self.lock().apps.as_ref()?.allows(from, namespace))
+    }
+
+    pub(super) fn take_opening(&self, to: Did, handshake: SessionId) -> Option<Opening> {
+        self.lock().outflows.get_mut(&to)?.take_opening(handshake)
     }
 
     pub(super) fn open(&self, own: Did, first_stream: u64) {
@@ -258,7 +234,7 @@ impl LivePort {
     pub(super) fn close(&self) {
         let shared = &mut *self.lock();
         shared.own = None;
-        for flow in std::mem::take(&mut shared.outflows).into_values() {
+        for mut flow in std::mem::take(&mut shared.outflows).into_values() {
             flow.end(&mut shared.counts);
         }
         for mailbox in shared.mailboxes.values_mut().flatten() {
@@ -309,6 +285,79 @@ impl Shared {
         Ok(())
     }
 
+    /// Queues a message that has been checked.
+    pub(super) fn push(
+        &mut self,
+        to: Did,
+        namespace: &str,
+        body: &[u8],
+        now: Now,
+    ) -> Result<(), LiveError> {
+        let now_ms = now.steady_ms;
+        if self.own == Some(to) {
+            self.own_streams
+                .push(namespace, body, &mut self.next_stream, now_ms);
+            let waiting = self.own_streams.pop();
+            let undelivered = waiting.and_then(|waiting| {
+                let message = waiting.numbered();
+                self.deliver(to, &message, message.index.checked_sub(message.start))
+            });
+            self.counts.sent += 1;
+            self.counts.undelivered += undelivered.map_or(1, |senders| {
+                senders.iter().filter(|&&sender| sender == to).count() as u64
+            });
+            return Ok(());
+        }
+        self.use_outflow(to, |flow, shared| {
+            flow.note_send(now_ms);
+            if let Some(error) = flow.refusal(to, namespace, now_ms) {
+                flow.backlog.skip(namespace, 1, &mut shared.next_stream);
+                shared.counts.refused += 1;
+                return Err(error);
+            }
+            flow.backlog
+                .push(namespace, body, &mut shared.next_stream, now_ms);
+            let budget_bytes = WAITING_MAX_BYTES.saturating_sub(shared.waiting_bytes);
+            flow.trim(budget_bytes, &mut shared.counts);
+            Ok(())
+        })
+    }
+
+    /// Leaves a gap in a stream for messages that have been counted.
+    pub(super) fn skip(&mut self, to: Did, namespace: &str, messages: u64, now: Now) {
+        let messages = messages.min(u32::MAX.into());
+        if self.own == Some(to) {
+            self.own_streams
+                .skip(namespace, messages, &mut self.next_stream);
+        } else if self.own.is_some() {
+            self.use_outflow(to, |flow, shared| {
+                flow.keep(now.steady_ms);
+                flow.backlog
+                    .skip(namespace, messages, &mut shared.next_stream);
+            });
+        }
+    }
+
+    /// Adds a mailbox in a namespace that has been checked, and returns its ID.
+    pub(super) fn listen(
+        &mut self,
+        namespace: &str,
+        grant: Option<&Grant>,
+    ) -> Result<u64, LiveError> {
+        // The receive queue reads this as a pattern. Here it would silently match nothing.
+        if namespace == "*" || namespace.ends_with(".*") {
+            return Err(LiveError::Wildcard);
+        }
+        if self.listeners >= LISTENERS_MAX {
+            return Err(LiveError::Full);
+        }
+        self.listeners += 1;
+        self.next_listener += 1;
+        let mailboxes = self.mailboxes.entry(namespace.to_owned()).or_default();
+        mailboxes.push(Mailbox::new(self.next_listener, grant.cloned()));
+        Ok(self.next_listener)
+    }
+
     /// Takes a flow out of the table, so that it can be changed beside the counts. Put it back or end it.
     pub(super) fn take_outflow(&mut self, to: Did) -> Option<Box<Outflow>> {
         let flow = self.outflows.remove(&to)?;
@@ -342,27 +391,43 @@ impl Shared {
         Some(())
     }
 
-    /// Gives a message to its namespace's listeners. Returns the senders of the messages that it has displaced, or `None`
-    /// if nobody listens.
-    pub(super) fn deliver(&mut self, namespace: &str, message: &LiveMessage) -> Option<Vec<Did>> {
-        let mailboxes = self.mailboxes.get_mut(namespace).into_iter().flatten();
-        let mut overrun = None;
-        for mailbox in mailboxes.filter(|mailbox| mailbox.is_open()) {
-            mailbox.push(message.clone(), overrun.get_or_insert_default());
-        }
-        match &overrun {
-            Some(overrun) => {
-                self.counts.received += 1;
-                self.counts.overrun += overrun.len() as u64;
+    /// Gives a message to its namespace's listeners. Returns the senders of the messages that it has displaced from all
+    /// of them, or `None` if nobody listens.
+    pub(super) fn deliver(
+        &mut self,
+        from: Did,
+        numbered: &Numbered<'_>,
+        missed: Option<u64>,
+    ) -> Option<Vec<Did>> {
+        let mailboxes = self
+            .mailboxes
+            .get_mut(numbered.namespace)
+            .into_iter()
+            .flatten();
+        let mut mailboxes = mailboxes.filter(|mailbox| mailbox.is_open()).peekable();
+        if mailboxes.peek().is_none() {
+            self.counts.no_listener += 1;
+            if self.unheard.as_deref() != Some(numbered.namespace) {
+                self.unheard = Some(numbered.namespace.to_owned());
             }
-            None => {
-                self.counts.no_listener += 1;
-                if self.unheard.as_deref() != Some(namespace) {
-                    self.unheard = Some(namespace.to_owned());
-                }
-            }
+            return None;
         }
-        overrun
+        let message = LiveMessage {
+            from,
+            body: Bytes::copy_from_slice(numbered.body),
+            missed,
+            stream: numbered.stream,
+            index: numbered.index,
+        };
+        let fate = Arc::<Fate>::default();
+        let mut displaced = Displaced::default();
+        for mailbox in mailboxes {
+            mailbox.push(message.clone(), Arc::clone(&fate), &mut displaced);
+        }
+        displaced.release(from, fate);
+        self.counts.received += 1;
+        self.counts.overrun += displaced.overrun;
+        Some(displaced.undelivered)
     }
 
     pub(super) fn mailbox(&mut self, namespace: &str, id: u64) -> Option<&mut Mailbox> {

@@ -3,10 +3,9 @@
 //! Invariant (**paid for**): only an admitted Open whose handshake is valid creates state. A frame of an unknown session
 //! gets no reply, because that would need a stream and a lease. A stranger displaces only a stranger that has fallen idle.
 
-use bytes::Bytes;
 use overlane_core::e2e::SessionRefusal;
 use overlane_core::e2e::keys::{First, Second, SessionKeys};
-use overlane_core::e2e::live::{LiveData, LiveFrame, LiveHandshake, Numbered};
+use overlane_core::e2e::live::{LiveData, LiveFrame, LiveHandshake};
 use overlane_core::identity::Verified;
 use overlane_core::ordered::OrderedMap;
 use overlane_core::transaction::Payload;
@@ -15,10 +14,11 @@ use overlane_core::{Coded, Defect, Did};
 use overlane_policy::Arriving;
 use overlane_signal::LEAVES_MAX;
 
+use super::LiveError;
 use super::counts::add;
+use super::gaps::Gaps;
 use super::inflow::{Inflow, Opened};
 use super::timers::Timers;
-use super::{LiveError, LiveMessage};
 use crate::counters::count;
 use crate::inbound::reorder::InboundLane;
 use crate::inbound::slot_bytes;
@@ -36,6 +36,7 @@ const IDLE_MS: u64 = 60_000;
 #[derive(Debug, Default)]
 pub(super) struct Receiver {
     inflows: OrderedMap<Did, Box<Inflow>>,
+    gaps: Gaps,
     timers: Timers,
     pub(super) takes_repeats: Defect,
 }
@@ -158,8 +159,9 @@ impl Peer {
             Err(error) => Err(error.into()),
         };
         match taken {
+            Ok(()) => self.live.seen.note(from, now.steady_ms),
             // These follow each restart and each change of route. They show as a gap, unless they are repeats.
-            Ok(()) | Err(SessionRefusal::Unknown(_) | SessionRefusal::Again { .. }) => {}
+            Err(SessionRefusal::Unknown(_) | SessionRefusal::Again { .. }) => {}
             Err(refusal) => self.refuse(link, lane, Refusal::Session(refusal)),
         }
         let class = lane.1;
@@ -201,49 +203,42 @@ impl Peer {
     ) -> Option<()> {
         let from = payload.origin();
         let is_accepted = self.accepts(from).is_ok();
+        let namespace = data
+            .message
+            .map_or(data.probed, |message| message.namespace);
+        let is_app_sender = self.live.port.is_app_sender(from, namespace);
+        // A queue store that has never opened may hold a list of senders.
         let is_allowed = is_accepted
-            && data
-                .message
-                .is_some_and(|message| self.allows_live(neighbour, payload, &message, now));
-        let inflows = &mut self.live.receiver.inflows;
+            && is_app_sender.unwrap_or(!self.services.delivery.attached)
+            && data.message.is_some()
+            && self.allows_live(neighbour, payload, now);
+        let Receiver { inflows, gaps, .. } = &mut self.live.receiver;
         let flow = inflows.get_mut(&from)?;
-        let is_late = flow.note_data(number, data, now.steady_ms);
+        let is_late = flow.note_data(number, data, is_app_sender == Some(false), now.steady_ms);
         if !is_accepted {
             flow.end_sessions();
         }
         let message = data.message?;
-        let (stream, gap) = flow.advance_stream(&message)?;
+        let gap = gaps.advance(from, &message, is_late || !is_allowed);
         let mut shared = self.live.port.lock();
-        add(&mut shared.counts.lost, gap);
+        add(&mut shared.counts.lost, gap.lost);
         if is_late || !is_allowed {
             shared.counts.rejected += u64::from(!is_allowed);
             shared.counts.late += u64::from(is_allowed);
-            add(&mut stream.missed, 1);
             return None;
         }
-        let delivery = LiveMessage {
-            from,
-            body: Bytes::copy_from_slice(message.body),
-            missed: std::mem::take(&mut stream.missed),
-        };
-        let overrun = shared.deliver(message.namespace, &delivery)?;
+        let undelivered = shared.deliver(from, &message, gap.missed)?;
         flow.note_delivered();
-        for sender in overrun {
+        for sender in undelivered {
             if let Some(flow) = inflows.get_mut(&sender) {
-                flow.note_overrun();
+                flow.note_undelivered();
             }
         }
         Some(())
     }
 
-    /// Applies the rules that an ordinary message meets between its verification and the receive queue.
-    fn allows_live(
-        &mut self,
-        neighbour: Did,
-        payload: &Verified<Payload>,
-        message: &Numbered<'_>,
-        now: Now,
-    ) -> bool {
+    /// Applies the policy and the quota, which an ordinary message meets between its verification and the receive queue.
+    fn allows_live(&mut self, neighbour: Did, payload: &Verified<Payload>, now: Now) -> bool {
         let stream = payload.stream();
         let from = stream.origin;
         let arriving = Arriving {
@@ -255,12 +250,7 @@ impl Peer {
             namespace: None,
             is_sealed: true,
         };
-        let is_app_sender = match &self.live.port.lock().apps {
-            Some(apps) => apps.allows(from, message.namespace),
-            // A queue store that has never opened may hold a list of senders.
-            None => !self.services.delivery.attached,
-        };
-        if self.policies.admit(&arriving).is_err() || !is_app_sender {
+        if self.policies.admit(&arriving).is_err() {
             return false;
         }
         if from == neighbour && self.quota.has_direct_quota() {

@@ -3,12 +3,13 @@
 use std::collections::VecDeque;
 
 use overlane_core::Did;
-use overlane_core::e2e::keys::Handshake;
+use overlane_core::e2e::keys::{Handshake, Second};
 use overlane_core::e2e::live::{LiveFrame, LiveHandshake};
 use overlane_core::e2e::{SessionId, SessionRefusal};
 use overlane_core::ordered::OrderedMap;
 use overlane_core::ring::bounds::REQUESTS_MAX;
 use overlane_core::ring::{RequestId, RingAnswer, RingError};
+use overlane_core::seal::SealingKey;
 
 use super::outflow::Outflow;
 use super::{LiveCounts, LiveError};
@@ -89,30 +90,63 @@ impl Peer {
         let mut shared = port.lock();
         let mut flow = shared.take_outflow(to)?;
         let result = change(&mut flow, &mut shared.counts);
-        let frames = self.advance_outflow(to, &mut flow, &mut shared.counts, now);
+        let (frames, handshake_key) = self.advance_outflow(to, &mut flow, &mut shared.counts, now);
         if now.steady_ms < flow.ends_ms() {
             shared.timers.set(to, Some(flow.due_ms(now.steady_ms)));
-            shared.put_outflow(to, flow);
         } else {
             shared.timers.set(to, None);
             flow.end(&mut shared.counts);
         }
+        shared.put_outflow(to, flow);
         self.live.sender.due_ms = shared.timers.due_ms();
         drop(shared);
         for frame in frames {
             self.send_live_frame(to, &frame, now);
         }
+        if let Some(key) = handshake_key {
+            self.begin_handshake(to, &key, now);
+        }
         Some(result)
     }
 
-    /// The port is locked, so nothing here may emit an event.
+    /// Both halves of a handshake run while the port is unlocked, so that no `send` waits for their cryptography.
+    fn begin_handshake(&mut self, to: Did, key: &SealingKey, now: Now) {
+        let secrets = self.account_secret().zip(self.draw_live_ephemeral());
+        let prologue = self.live_prologue(self.did, to);
+        let handshake = secrets
+            .and_then(|(secret, ephemeral)| Handshake::start(&secret, key, &prologue, ephemeral));
+        self.with_outflow(to, now, |flow, counts| match handshake {
+            Some(handshake) => flow.begin_handshake(handshake, now),
+            None => {
+                let error = offline(to, &"no session can be opened with its key");
+                flow.fail(error, counts, now.steady_ms);
+            }
+        });
+    }
+
+    fn finish_handshake(&mut self, to: Did, handshake: SessionId, second: &Second, now: Now) {
+        let Some(opening) = self.live.port.take_opening(to, handshake) else {
+            return;
+        };
+        let finished = opening.handshake.finish(second);
+        self.with_outflow(to, now, |flow, counts| match finished {
+            Ok(keys) => {
+                let session = (SessionId::of(second), keys);
+                flow.begin_session(session, opening.began, counts, now.steady_ms);
+            }
+            Err(refusal) => flow.fail(offline(to, &refusal), counts, now.steady_ms),
+        });
+    }
+
+    /// Returns the frames to send, and the destination's key if a handshake must begin. The port is locked, so nothing
+    /// here may emit an event.
     fn advance_outflow(
         &mut self,
         to: Did,
         flow: &mut Outflow,
         counts: &mut LiveCounts,
         now: Now,
-    ) -> Vec<Vec<u8>> {
+    ) -> (Vec<Vec<u8>>, Option<SealingKey>) {
         let now_ms = now.steady_ms;
         let is_open_due = |flow: &Outflow| flow.open_due_ms(now_ms) == Some(now_ms);
         // A member that has been removed gets nothing more, although it still has the session's keys.
@@ -133,35 +167,53 @@ impl Peer {
             flow.postpone(now_ms + LOOK_AGAIN_MS);
         }
         let frames = flow.advance(counts, now);
-        if is_open_due(flow) {
-            self.send_open(to, flow, counts, now);
+        if !is_open_due(flow) {
+            return (frames, None);
         }
-        frames
+        let Some(key) = self.prepare_open(to, flow, counts, now) else {
+            return (frames, None);
+        };
+        let Some(open) = flow.open(now) else {
+            return (frames, Some(key));
+        };
+        self.send_open(to, open, flow, counts, now.steady_ms);
+        (frames, None)
     }
 
-    fn send_open(&mut self, to: Did, flow: &mut Outflow, counts: &mut LiveCounts, now: Now) {
+    /// The destination's key, unless the flow must wait for that or for a ring request.
+    fn prepare_open(
+        &mut self,
+        to: Did,
+        flow: &mut Outflow,
+        counts: &mut LiveCounts,
+        now: Now,
+    ) -> Option<SealingKey> {
         let now_ms = now.steady_ms;
         let is_retry = flow.is_retrying();
         if !self.live.sender.has_room(is_retry) {
             flow.is_queued = true;
-            return self.live.sender.queue(is_retry).push_back(to);
+            self.live.sender.queue(is_retry).push_back(to);
+            return None;
         }
-        let Some(key) = self.sealing.sealing_key(to, now.wall_ms) else {
-            return match self.ask_key(to, now) {
+        let key = self.sealing.sealing_key(to, now.wall_ms);
+        if key.is_none() {
+            match self.ask_key(to, now) {
                 Ok(()) => flow.postpone(now_ms + LOOK_AGAIN_MS),
                 Err(SendError::KeysAsked) => flow.postpone(now_ms + TRY_AGAIN_MS),
                 Err(error) => flow.fail(offline(to, &error), counts, now_ms),
-            };
-        };
-        let start = || {
-            let ephemeral = self.draw_live_ephemeral()?;
-            let prologue = self.live_prologue(self.did, to);
-            Handshake::start(&*self.account_secret()?, &key, &prologue, ephemeral)
-        };
-        let Some(open) = flow.open(start, now) else {
-            let error = offline(to, &"no session can be opened with its key");
-            return flow.fail(error, counts, now_ms);
-        };
+            }
+        }
+        key
+    }
+
+    fn send_open(
+        &mut self,
+        to: Did,
+        open: Vec<u8>,
+        flow: &mut Outflow,
+        counts: &mut LiveCounts,
+        now_ms: u64,
+    ) {
         let ring = self.ring.chord_mut().ok_or(RingError::NotJoined);
         match ring.and_then(|ring| ring.offer(to, open, now_ms)) {
             Ok(request) => {
@@ -191,11 +243,17 @@ impl Peer {
         let Some((to, handshake)) = self.live.sender.requests.remove(&request) else {
             return false;
         };
-        self.with_outflow(to, now, |flow, counts| {
-            if flow.handshake_id() == Some(handshake) {
-                take_answer(to, flow, request, result, counts, now.steady_ms);
-            }
-        });
+        if let Ok(RingAnswer::Answered(bytes)) = result
+            && let Ok(LiveHandshake::Accept(second)) = LiveHandshake::from_bytes(bytes)
+        {
+            self.finish_handshake(to, handshake, &second, now);
+        } else {
+            self.with_outflow(to, now, |flow, counts| {
+                if flow.handshake_id() == Some(handshake) {
+                    take_failure(to, flow, request, result, counts, now.steady_ms);
+                }
+            });
+        }
         for is_retry in [false, true] {
             while self.live.sender.has_room(is_retry)
                 && let Some(next) = self.live.sender.queue(is_retry).pop_front()
@@ -224,7 +282,7 @@ fn offline(to: Did, cause: &dyn std::fmt::Display) -> LiveError {
     LiveError::Offline { to, cause }
 }
 
-fn take_answer(
+fn take_failure(
     to: Did,
     flow: &mut Outflow,
     request: RequestId,
@@ -233,15 +291,6 @@ fn take_answer(
     now_ms: u64,
 ) {
     let error = match result {
-        Ok(RingAnswer::Answered(bytes)) => match LiveHandshake::from_bytes(bytes) {
-            Ok(LiveHandshake::Accept(second)) => {
-                match flow.handle_accept(&second, counts, now_ms) {
-                    Ok(()) => return,
-                    Err(refusal) => offline(to, &refusal),
-                }
-            }
-            _ => offline(to, &SessionRefusal::Handshake),
-        },
         Ok(_) => offline(to, &SessionRefusal::Handshake),
         Err(RingError::Declined { code, .. }) => match code.as_str() {
             "live/refused" => LiveError::Refused { to },

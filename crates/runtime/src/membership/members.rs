@@ -119,7 +119,12 @@ impl Members {
         seen.insert(self.0.did(), own);
         // An owner that dials another node may be reachable only through that.
         let is_hub = membership.owner() == self.0.did() && self.0.peers().is_empty();
-        Ok(statuses(&membership, &self.0.contacts().list(), seen, is_hub))
+        Ok(statuses(
+            &membership,
+            &self.0.contacts().list(),
+            seen,
+            is_hub,
+        ))
     }
 
     /// The nodes that this one has refused since it started and has not accepted since: those that
@@ -259,7 +264,10 @@ fn statuses(
         });
         let is_online = if is_removed {
             Some(false)
-        } else if seen.as_ref().is_some_and(|seen| seen.is_linked || seen.is_active) {
+        } else if seen
+            .as_ref()
+            .is_some_and(|seen| seen.is_linked || seen.is_active)
+        {
             Some(true)
         } else {
             (is_hub && would_dial).then_some(false)

@@ -772,6 +772,7 @@ impl Driver {
             Notice::Block(event) => self.refs.handle_block(event),
             Notice::Charter(from, charter) => self.registrar.receive_charter(from, &charter),
             Notice::Roster(from, roster) => self.registrar.receive(from, *roster),
+            Notice::Seen(account) => self.registrar.note_traffic(account),
             Notice::Event(event) => self.tell(event),
         }
     }

@@ -179,7 +179,7 @@ impl Run<'_, '_> {
         let is_promised =
             calls_reach && !is_blocked && self.has_quick_line(from) && self.has_quick_line(to);
         if calls_reach {
-            let reached = self.await_host(from, LiveWait::new(account))?;
+            let reached = self.await_host(from, LiveWait::new(account, NAMESPACE))?;
             if is_promised {
                 self.check(LIVE, reached.is_ok(), |_| {
                     format!("{from} does not reach {to}: {reached:?}")
@@ -258,14 +258,14 @@ impl Run<'_, '_> {
                 earlier.run_ms == sent.run_ms && sent.at_ms < earlier.at_ms + 600_000
             })
         });
-        let missed = message.missed as usize;
+        let missed = message.missed.map(|missed| missed as usize);
         let latest = self.streams.latest.insert((from, to), position);
         self.check(LIVE, latest < Some(position), |_| {
             format!("{to} gets message {position} of {from} after {latest:?}")
         });
         if let Some(before) = before {
-            self.check(LIVE, position == before + 1 + missed, |_| {
-                format!("{to} gets {position} of {from} after {before}, but has missed {missed}")
+            self.check(LIVE, position.checked_sub(before + 1) == missed, |_| {
+                format!("{to} gets {position} of {from} after {before}, but has missed {missed:?}")
             });
         }
         let age_ms = self.world.now_ms - sent.at_ms;

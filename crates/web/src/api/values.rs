@@ -209,7 +209,9 @@ pub(super) fn live_message(node: &Node, message: &LiveMessage) -> JsValue {
         "from": did(message.from),
         "fromPublishedName": node.published_name(message.from),
         "body": bytes(&message.body),
-        "missed": number(message.missed),
+        "missed": message.missed.map_or(JsValue::NULL, number),
+        "stream": number(message.stream),
+        "index": number(message.index),
     }
 }
 

@@ -330,6 +330,8 @@ impl Driver {
             Notice::Charter(from, charter) => node.links.adopt_charter(from, &charter),
             Notice::Roster(from, roster) => node.links.adopt_roster(from, *roster),
             Notice::Event(event) => self.observe(event),
+            // A tab keeps no member list.
+            Notice::Seen(_) => {}
             // These answer calls that a tab does not make.
             Notice::Sent(..) | Notice::Mail(_) | Notice::Block(_) => {}
         }

@@ -51,7 +51,7 @@ impl Node {
     pub(crate) async fn reach_live(&self, to: &Destination, namespace: &str) -> Result<Did> {
         self.shared.live.check(namespace, 0, None)?;
         let did = self.resolve(to).await?;
-        let (_, answer) = self.run(LiveWait::new(did)).await?;
+        let (_, answer) = self.run(LiveWait::new(did, namespace)).await?;
         answer?;
         Ok(did)
     }

@@ -350,7 +350,7 @@ impl Mesh {
                 }
                 node.events.push(event);
             }
-            Notice::Block(_) | Notice::Charter(..) => {}
+            Notice::Block(_) | Notice::Charter(..) | Notice::Seen(_) => {}
         }
     }
 }

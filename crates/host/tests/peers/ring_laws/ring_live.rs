@@ -30,7 +30,7 @@ struct Stream {
     listener: LiveListener,
     sent: u32,
     /// The number of each reading, and how many were missed before it.
-    read: Vec<(u32, u64)>,
+    read: Vec<(u32, Option<u64>)>,
 }
 
 impl Stream {
@@ -84,7 +84,12 @@ impl Stream {
     fn assert_accounted(&self) {
         let mut next = 0;
         for &(number, missed) in &self.read {
-            assert_eq!(u64::from(number), next + missed, "{:?}", self.read);
+            assert_eq!(
+                u64::from(number).checked_sub(next),
+                missed,
+                "{:?}",
+                self.read
+            );
             next = u64::from(number) + 1;
         }
         assert_eq!(next, u64::from(self.sent), "{:?}", self.read);
@@ -95,7 +100,7 @@ impl Stream {
     }
 
     fn reach(&mut self) -> Result<(), LiveError> {
-        let mut wait = LiveWait::new(self.mesh.nodes[RECEIVER].did);
+        let mut wait = LiveWait::new(self.mesh.nodes[RECEIVER].did, "pose");
         loop {
             if let Some(result) = self.mesh.poll_wait(self.from, &mut wait) {
                 return result;
@@ -223,7 +228,7 @@ fn law_a_slow_or_absent_reader_loses_the_oldest_and_both_ends_count_them() {
     stream.read();
     stream.assert_accounted();
     let overrun = 100 - LISTENER_MESSAGES_MAX as u64;
-    assert_eq!(stream.read[0], (overrun as u32, overrun));
+    assert_eq!(stream.read[0], (overrun as u32, Some(overrun)));
     let receiver = stream.counts(RECEIVER);
     assert_eq!((receiver.overrun, receiver.no_listener), (overrun, 1));
     assert_eq!(stream.counts(SENDER).undelivered, overrun + 1);
@@ -252,6 +257,61 @@ fn law_a_burst_keeps_its_newest_and_displaces_no_other_namespace() {
     assert_eq!(port.listen("", None).unwrap_err(), LiveError::Full);
     drop(listeners);
     port.listen("", None).unwrap();
+}
+
+#[test]
+fn law_a_stalled_listener_beside_a_reader_leaves_nothing_undelivered() {
+    let mut stream = Stream::relayed(15);
+    let port = stream.mesh.peer(RECEIVER).live();
+    let _stalled = port.listen("pose", None).unwrap();
+    let mut latest = port.listen("pose", None).unwrap().latest();
+    stream.run(100);
+    stream.mesh.run_for(1_000);
+    assert_eq!(stream.counts(SENDER).undelivered, 0);
+    let receiver = stream.counts(RECEIVER);
+    assert_eq!((receiver.received, receiver.overrun), (100, 99));
+    let newest = latest.try_recv().unwrap();
+    assert_eq!((newest.index, newest.missed), (99, Some(99)));
+    assert_eq!(latest.try_recv(), None);
+}
+
+#[test]
+fn law_every_stream_of_a_burst_arrives_and_knows_what_it_has_missed() {
+    let mut stream = Stream::relayed(16);
+    let names = Vec::from_iter((1..LISTENERS_MAX).map(|number| format!("sensor{number}")));
+    let port = stream.mesh.peer(RECEIVER).live().clone();
+    let listeners = Vec::from_iter(names.iter().map(|name| port.listen(name, None).unwrap()));
+    for round in 0..3 {
+        if round == 1 {
+            stream.mesh.deaf.insert(RECEIVER);
+        }
+        for (number, name) in names.iter().enumerate() {
+            let bytes = if number < 4 { BODY_MAX_BYTES } else { 1 };
+            stream.offer(name, &vec![round; bytes]).unwrap();
+        }
+        stream.mesh.run_for(4_000);
+        stream.mesh.deaf.clear();
+    }
+    for mut listener in listeners {
+        let read = std::iter::from_fn(|| listener.try_recv());
+        let read = Vec::from_iter(read.map(|message| (message.body[0], message.missed)));
+        assert_eq!(read, [(0, Some(0)), (2, Some(1))]);
+    }
+}
+
+#[test]
+fn law_after_a_restart_of_either_end_the_missed_messages_are_unknown() {
+    for restarted in [SENDER, RECEIVER] {
+        let mut stream = Stream::relayed(17);
+        stream.run(3);
+        stream.restart(restarted);
+        if restarted == RECEIVER {
+            stream = Stream::new(stream.mesh, SENDER);
+        }
+        stream.read.clear();
+        stream.run(150);
+        assert_eq!([stream.read[0].1, stream.read[1].1], [None, Some(0)]);
+    }
 }
 
 struct Switch {
@@ -385,7 +445,7 @@ fn law_a_clock_step_or_another_kind_of_account_only_costs_a_handshake() {
 
 #[test]
 #[ignore = "slow"]
-fn law_a_new_key_loses_no_live_message_and_an_idle_node_keeps_nothing() {
+fn law_a_new_key_loses_no_live_message_and_an_idle_node_keeps_only_its_numbering() {
     let mut stream = Stream::relayed(14);
     stream.run(1);
     stream.mesh.run_for(REKEY_MS - 500);
@@ -405,5 +465,7 @@ fn law_a_new_key_loses_no_live_message_and_an_idle_node_keeps_nothing() {
     let counts = stream.counts(SENDER);
     assert_eq!((counts.unconfirmed, counts.undelivered), (0, 0));
     let to = stream.mesh.nodes[RECEIVER].did;
-    assert_eq!(stream.mesh.peer(SENDER).live().reached(to, 0), None);
+    assert_eq!(stream.mesh.peer(SENDER).live().reached(to, "pose", 0), None);
+    stream.run(1);
+    stream.assert_accounted();
 }

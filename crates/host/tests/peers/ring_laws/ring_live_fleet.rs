@@ -160,7 +160,7 @@ fn law_a_collector_exchanges_live_messages_with_all_of_its_leaves() {
         let senders = BTreeSet::from_iter(readings.map(|reading| reading.from));
         assert_eq!(senders.len(), LEAVES);
         for listener in &mut listeners[1..] {
-            assert_eq!(listener.try_recv().unwrap().missed, 0);
+            assert_eq!(listener.try_recv().unwrap().missed, Some(0));
         }
     }
 }

@@ -54,11 +54,14 @@ pub(in crate::cli) struct Recv {
     /// Print live messages instead of the receive queue, in one namespace [default: text]
     ///
     /// They are never stored, so only those that arrive while this runs are printed. A slow reader gets
-    /// the newest of each sender. The number of missed messages goes to standard error, or with --json
+    /// the newest 64 of each sender. The number of missed messages goes to standard error, or with --json
     /// into `missed`. With --verbose, a line on standard error says when the listener is in effect.
     #[arg(long, conflicts_with_all = ["save", "no_ack", "lease", "prefetch", "unordered", "name"])]
     #[arg(conflicts_with_all = ["exec", "reply", "error_exit", "concurrency", "time_limit"])]
     pub(in crate::cli) live: bool,
+    /// With --live: give a slow reader only the newest message of each sender
+    #[arg(long, requires = "live")]
+    pub(in crate::cli) latest: bool,
     /// Save each body in DIR, under its file name or as ID.body, and print the path
     #[arg(long, value_name = "DIR")]
     pub(in crate::cli) save: Option<PathBuf>,

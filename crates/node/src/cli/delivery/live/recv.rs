@@ -6,6 +6,7 @@
 use std::collections::{HashMap, VecDeque};
 use std::future::pending;
 use std::io::{self, IsTerminal, Write};
+use std::pin::pin;
 use std::time::{Duration, Instant};
 
 use overlane_core::Fault;
@@ -13,7 +14,7 @@ use overlane_daemon::api::{Call, Client, ClientError, Lines, LiveLine, counted};
 use overlane_node::home::Home;
 use overlane_node::live::LISTENER_MESSAGES_MAX;
 use overlane_node::logs::escape_json;
-use overlane_os::unread_stdout_bytes;
+use overlane_os::{stdout_has_unread, stdout_is_closed};
 use tokio::time::sleep;
 
 use super::{PATH, failed};
@@ -38,9 +39,8 @@ const BATCH_TIME: Duration = Duration::from_millis(10);
 const POLL_MIN: Duration = Duration::from_millis(1);
 const POLL_MAX: Duration = Duration::from_millis(50);
 
-/// Only a write finds out that the reader has exited. A pipe that stays occupied gets one line after this time, which
-/// then doubles.
-const PROBE_AFTER: Duration = Duration::from_secs(4);
+/// The interval at which the command checks whether its reader has exited.
+const READER_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Missed messages are reported at most this often.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
@@ -60,6 +60,7 @@ pub(in crate::cli) fn recv_live(
         output,
         namespace: args.selection.namespace.as_deref().unwrap_or("text"),
         unreported: 0,
+        has_unknown_gap: false,
         reported_at: None,
     };
     let done = ask_within(args.timeout, async {
@@ -87,8 +88,13 @@ async fn listen(
     stop: &Stop,
 ) -> Result<Done, Failure> {
     let mut left = args.count.unwrap_or(u64::MAX);
-    let mut waiting = Newest::default();
+    let mut waiting = Newest::keeping(if args.latest {
+        1
+    } else {
+        LISTENER_MESSAGES_MAX
+    });
     let mut pipe = Pipe::new();
+    let mut reader_gone = pin!(reader_gone());
     while left > 0 {
         let lines = pipe.room(waiting.len).min(left);
         if lines > 0 {
@@ -101,6 +107,7 @@ async fn listen(
         tokio::select! {
             biased;
             () = stop.requested() => break,
+            failure = &mut reader_gone => return Err(failure),
             message = stream.next(), if waiting.len < WAITING_MAX => match message {
                 Ok(Some(message)) => waiting.push(message),
                 Ok(None) | Err(ClientError::Broken { .. }) => {
@@ -119,6 +126,14 @@ async fn listen(
     Ok(Done::Yes)
 }
 
+/// Without this, only the next message would find the pipe closed, and that may never come.
+async fn reader_gone() -> Failure {
+    while !stdout_is_closed() {
+        sleep(READER_INTERVAL).await;
+    }
+    Failure::of_output(&io::ErrorKind::BrokenPipe.into())
+}
+
 async fn idle(limit: Option<Duration>) {
     match limit {
         Some(limit) => sleep(limit).await,
@@ -127,8 +142,9 @@ async fn idle(limit: Option<Duration>) {
 }
 
 /// The newest messages of each sender. Senders take turns.
-#[derive(Default)]
 struct Newest {
+    /// How many of each sender it keeps.
+    kept: usize,
     /// No queue is empty.
     by_sender: HashMap<String, VecDeque<LiveLine>>,
     turns: VecDeque<String>,
@@ -136,6 +152,15 @@ struct Newest {
 }
 
 impl Newest {
+    fn keeping(kept: usize) -> Self {
+        Self {
+            kept,
+            by_sender: HashMap::new(),
+            turns: VecDeque::new(),
+            len: 0,
+        }
+    }
+
     fn push(&mut self, message: LiveLine) {
         let queue = self.by_sender.entry(message.from.clone()).or_default();
         if queue.is_empty() {
@@ -143,11 +168,12 @@ impl Newest {
         }
         queue.push_back(message);
         self.len += 1;
-        if queue.len() > LISTENER_MESSAGES_MAX
+        if queue.len() > self.kept
             && let Some(oldest) = queue.pop_front()
             && let Some(next) = queue.front_mut()
         {
-            next.missed = next.missed.saturating_add(oldest.missed).saturating_add(1);
+            let both = next.missed.zip(oldest.missed);
+            next.missed = both.map(|(own, earlier)| own.saturating_add(earlier).saturating_add(1));
             self.len -= 1;
         }
     }
@@ -166,12 +192,11 @@ impl Newest {
     }
 }
 
-/// Follows the pace of the reader. Any output but a pipe on Linux always counts as empty.
+/// Follows the pace of the reader. Any output but a pipe or a socket on Linux always counts as empty.
 struct Pipe {
     batch: u64,
     /// Since when messages have waited for the reader.
     blocked_since: Option<Instant>,
-    probe_after: Duration,
 }
 
 impl Pipe {
@@ -179,7 +204,6 @@ impl Pipe {
         Self {
             batch: 1,
             blocked_since: None,
-            probe_after: PROBE_AFTER,
         }
     }
 
@@ -190,15 +214,13 @@ impl Pipe {
         }
         let blocked = self.blocked_since.get_or_insert_with(Instant::now);
         let blocked = blocked.elapsed();
-        if unread_stdout_bytes() == 0 {
-            self.probe_after = PROBE_AFTER;
-            return if blocked < BATCH_TIME { self.batch } else { 1 };
+        if stdout_has_unread() {
+            0
+        } else if blocked < BATCH_TIME {
+            self.batch
+        } else {
+            1
         }
-        if blocked < self.probe_after {
-            return 0;
-        }
-        self.probe_after = self.probe_after.saturating_mul(2);
-        1
     }
 
     fn wrote(&mut self, lines: u64) {
@@ -217,6 +239,7 @@ struct Printer<'a> {
     namespace: &'a str,
     /// Missed messages that bare bodies do not show.
     unreported: u64,
+    has_unknown_gap: bool,
     reported_at: Option<Instant>,
 }
 
@@ -262,11 +285,20 @@ impl Printer<'_> {
         if !body.ends_with(b"\n") {
             batch.push(b'\n');
         }
-        self.unreported = self.unreported.saturating_add(message.missed);
+        match message.missed {
+            Some(missed) => self.unreported = self.unreported.saturating_add(missed),
+            None => self.has_unknown_gap = true,
+        }
         Ok(())
     }
 
     fn report_missed(&mut self) {
+        if std::mem::take(&mut self.has_unknown_gap) {
+            notice(
+                "note: missed an unknown number of live messages, as after a restart of either node",
+            );
+            self.reported_at = Some(Instant::now());
+        }
         if self.unreported > 0 {
             let missed = counted(std::mem::take(&mut self.unreported), "live message");
             notice(format_args!("note: missed {missed}"));
@@ -278,8 +310,10 @@ impl Printer<'_> {
 /// A message for a terminal.
 fn describe(message: &LiveLine, namespace: &str) -> Text {
     let mut sender = heading(&names::label(&message.from), true, namespace);
-    if message.missed > 0 {
-        sender += &format!(" ({} missed)", message.missed);
+    match message.missed {
+        Some(0) => {}
+        Some(missed) => sender += &format!(" ({missed} missed)"),
+        None => sender += " (unknown number missed)",
     }
     let body = match &message.text {
         Some(text) => text.replace('\t', "    "),
@@ -294,14 +328,14 @@ mod tests {
 
     use super::*;
 
-    fn message(from: &str, text: &str, missed: u64) -> LiveLine {
-        let line = json!({"from": from, "bytes": text.len(), "text": text, "missed": missed});
+    fn message(from: &str, text: &str, missed: impl Into<Option<u64>>) -> LiveLine {
+        let line = json!({"from": from, "bytes": text.len(), "text": text, "missed": missed.into(), "stream": 1, "index": 0});
         serde_json::from_value(line).expect("a line")
     }
 
     #[test]
     fn a_fast_sender_displaces_only_its_own_messages() {
-        let mut waiting = Newest::default();
+        let mut waiting = Newest::keeping(LISTENER_MESSAGES_MAX);
         for number in 0..100 {
             waiting.push(message("fast", &number.to_string(), 1));
         }
@@ -310,5 +344,14 @@ mod tests {
         assert_eq!(waiting.pop(), Some(message("fast", "36", 2 * 36 + 1)));
         assert_eq!(waiting.pop(), Some(message("slow", "only", 0)));
         assert_eq!(waiting.pop(), Some(message("fast", "37", 1)));
+    }
+
+    #[test]
+    fn an_unknown_gap_stays_unknown_when_its_message_is_replaced() {
+        let mut waiting = Newest::keeping(1);
+        waiting.push(message("ann", "old", None));
+        waiting.push(message("ann", "new", 0));
+        assert_eq!(waiting.pop(), Some(message("ann", "new", None)));
+        assert_eq!(waiting.pop(), None);
     }
 }
