@@ -271,9 +271,10 @@ await test("a node that knows nobody says what to do", async () => {
   const alone = await (await new Daemon("alone", 7490).init()).run();
   const page = await diagnostics(await alone.dashboard(), { width: 360, height: 740 });
   await state(page, "live");
+  assert.equal(await text(page, "state"), "1 warning, 0 links", "a node that cannot send is not green");
   assert.match(await text(page, "ring-caption"), /alone in its ring/);
-  assert.match(await text(page, "ring-nodes"), /overlane join TICKET/);
-  assert.match(await text(page, "links"), /overlane peer add URL/);
+  assert.match(await text(page, "ring-nodes"), /overlane --home \S+ join TICKET/);
+  assert.match(await text(page, "links"), /overlane --home \S+ peer add URL/);
   assert.match(await text(page, "mail"), /No mail is waiting/);
   assert.match(await text(page, "events"), /Nothing has happened/);
   await accessible(page, "alone");

@@ -234,9 +234,9 @@ await test("invitations are listed and revoked", async () => {
 
 await test("the other views suit a collector", async () => {
   await press("Overview");
-  await shows("#problems", /doctor peer sensor-500/);
+  await shows("#problems", /sensor-500.*doctor peer [0-9a-f]{40}/);
   assert.doesNotMatch(await page.textContent("#problems") ?? "", /mail holders/);
-  await shows("#unread", /8 more: overlane queue list/);
+  await shows("#unread", /Show more.*8 more/);
   await shows("#contacts", /989 more/);
   await inspect("overview");
   await press("999 contacts");
