@@ -445,7 +445,7 @@ export class OverlaneNode {
    * Lets running handlers finish, hands pending messages and posts to a peer that is answering, closes the links and
    * lets another tab open the node. It waits
    * for a handler at most a second, and `closed` then tells of the end. A shared node goes on in the other tabs.
-   * Afterwards, `status().left` counts the messages and posts that no other node has confirmed.
+   * Afterwards, `status().left` counts the messages and posts that no other node has confirmed. A count is `null` if it is unknown.
    */
   async close() {
     const workers = [...this.#workers], stopped = workers.map((worker) => worker.stop());

@@ -372,7 +372,7 @@ export interface Status {
   refused: Record<string, number>;
   /** Live messages since the node started, counted by outcome. Absent while a tab of an older release runs a shared node. */
   live?: { outgoing: Record<string, number>; incoming: Record<string, number> };
-  /** Present once the node has closed, if it could not hand over everything. */
+  /** Present once the node has closed, if it could not hand over everything or cannot tell. */
   left?: Leftovers;
   /** The failure that stopped the node. */
   error?: CodedError;
@@ -380,8 +380,10 @@ export interface Status {
 
 /** The data that no other node had confirmed when the node closed. It stays stored, and the next `open` tries again. */
 export interface Leftovers {
-  messages: number;
-  posts: number;
+  /** `null` if the node could not count them, because it has failed or its storage does not answer. */
+  messages: number | null;
+  /** `null` as for `messages`. */
+  posts: number | null;
   /** Whether the node was still dialling its server. To wait longer, await `ready` or `outcome` before `close`. */
   dialling: boolean;
 }

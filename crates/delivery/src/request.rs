@@ -161,9 +161,6 @@ pub enum Request {
     /// `Done` once holders have them or have refused them, and a node that has only just linked has
     /// had time to hand off the mail that it holds for itself.
     MailAcks,
-    /// Count the pending messages that no other node has confirmed. Answered with `Count`.
-    #[doc(hidden)]
-    CountUnshared,
     /// Add, remove or find an application.
     App(crate::AppRequest),
     /// A request that reaches only one application's messages.
@@ -221,9 +218,6 @@ pub enum Response {
     Stats(Box<QueueStats>),
     /// Counts of messages.
     Tally(Tally),
-    /// A number of messages.
-    #[doc(hidden)]
-    Count(u64),
     /// What a consumer is waiting for.
     Outlook(Outlook),
     /// Consumers and leased messages.

@@ -23,6 +23,18 @@ pub struct GroupDrain {
     pub unshared: Vec<(GroupId, String, Unshared)>,
     /// The nodes that lack something, each with the monotonic time since which it is that node's turn.
     pub awaited: Vec<(Did, u64)>,
+    /// Whether the store has failed, so that the other fields say nothing.
+    pub is_unknown: bool,
+}
+
+impl GroupDrain {
+    /// The state of groups whose store has failed.
+    pub fn unknown() -> Self {
+        Self {
+            is_unknown: true,
+            ..Self::default()
+        }
+    }
 }
 
 /// The monotonic times of a drain.
@@ -157,10 +169,12 @@ impl<S: LogStore> Groups<S> {
         let began_ms = self.draining?.since_ms;
         let mut state = GroupDrain::default();
         if self.failure.is_some() {
-            return Some(state);
+            return Some(GroupDrain::unknown());
         }
         for log in Vec::from_iter(self.groups.keys().copied()) {
-            let unsent = self.unsent(&log).unwrap_or(0);
+            let Ok(unsent) = self.unsent(&log) else {
+                return Some(GroupDrain::unknown());
+            };
             let (host, seeks_spare) = (self.primary_host(&log), self.seeks_spare(&log));
             let Some(group) = self.groups.get(&log).filter(|group| !group.is_removed) else {
                 continue;

@@ -18,10 +18,7 @@
 //! 3. Carry out every [`poll_output`](Host::poll_output), in order. Inputs may be given meanwhile.
 //! 4. Repeat step 3 while [`read_frame`](Host::read_frame) or `advance` returns `true`, then go to step 2. The module
 //!    `lifecycle` explains the latter.
-//! 5. To stop, call `begin_drain` and go on until `is_drained`. Then call
-//!    [`Peer::leave_ring`], close the links, and continue until [`is_idle`](Host::is_idle). To confirm
-//!    all that is stored, first call [`Peer::pause_intake`] and wait for [`Peer::has_confirmed`]; then call
-//!    [`Peer::finish_intake`] once the links are closing.
+//! 5. To stop, call `begin_stop`, and go on until `leftovers` returns the report. The module `lifecycle::stop` has the steps.
 
 mod crypto;
 mod exclusion;
@@ -174,8 +171,9 @@ impl Host {
         self.frames.is_empty() && self.verifying < self.verifying_max
     }
 
-    /// Every link has closed, so the remaining frames are read without a limit.
-    pub fn links_closed(&mut self) {
+    /// Every link has closed after [`LinkCommand::CloseAll`], so the remaining frames are read without a limit.
+    pub fn links_closed(&mut self, now: Now) {
+        self.lifecycle.stop.handle_links_closed(now);
         self.verifying_max = usize::MAX;
     }
 

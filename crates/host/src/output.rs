@@ -44,6 +44,11 @@ pub enum LinkCommand {
     AwaitDrain(LinkId, Class),
     /// Close a link gracefully.
     Close(LinkId),
+    /// Close every link gracefully and accept no more, then call [`Host::links_closed`].
+    CloseAll {
+        /// The links that are still open after this long are cut.
+        within_ms: u64,
+    },
     /// Abort a link after the protocol violation with this code.
     Cut(LinkId, &'static str),
     /// Dial a node through the ring. Report a failure with `handle_connect_failed`.
@@ -113,8 +118,11 @@ impl Host {
         } else {
             let input = peer
                 .poll_queue_input()
-                .or_else(|| self.lifecycle.poll_queue_input())?;
-            Some(Output::Store(StoreInput::Queues(input)))
+                .or_else(|| self.lifecycle.poll_queue_input());
+            // A step of the stop follows all that was due before it.
+            input
+                .map(|input| Output::Store(StoreInput::Queues(input)))
+                .or_else(|| self.lifecycle.stop.outputs.pop_front())
         }
     }
 }

@@ -149,6 +149,8 @@ impl Host {
         let mut peer = Peer::new(keys.signer, stores.replay, now);
         peer.name_own_messages(seed("own messages"));
 
+        let gate = policy.hooks.gate().clone();
+        let has_queues = queues.is_some();
         peer.ask_policy(policy.hooks);
         peer.set_limits(&policy.limits);
         peer.set_leaves_max(policy.leaves_max);
@@ -193,6 +195,11 @@ impl Host {
             Role::Leaf => peer.join_as_leaf(seed("ring"), now),
             Role::Unrouted => {}
         }
-        Self::new(peer)
+        let mut host = Self::new(peer);
+        let stop = &mut host.lifecycle.stop;
+        stop.has_queues = has_queues;
+        stop.has_groups = stores.groups;
+        stop.gate = gate;
+        host
     }
 }

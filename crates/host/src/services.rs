@@ -2,13 +2,14 @@
 
 use overlane_core::replay::{Batch, BatchId};
 use overlane_core::store::StoreError;
-use overlane_delivery::{self as delivery, Action, OutboxDrain};
-use overlane_peer::groups::{self, GroupDrain};
+use overlane_delivery::{self as delivery, Action};
+use overlane_peer::groups;
 use overlane_peer::inbox::{Told, Work};
 use overlane_peer::refs::{Commit, CommitId};
 use overlane_peer::{Heard, Keeper, Now};
 
 use crate::Host;
+use crate::lifecycle::{StopAnswer, StopRequest};
 use crate::rounds::QueueRound;
 
 /// An input for a store or its service. Each service must get its inputs in order.
@@ -24,6 +25,10 @@ pub enum StoreInput {
     Groups(Heard),
     /// For the [`QueueMachine`](crate::rounds::QueueMachine).
     Queues(delivery::Input),
+    /// A step of the stop, for the same machine.
+    StopQueues(StopRequest),
+    /// A step of the stop, for the [`GroupMachine`](crate::rounds::GroupMachine).
+    StopGroups(StopRequest),
 }
 
 /// An output of a store or its service. Report it only once the writes before it are durable.
@@ -39,16 +44,14 @@ pub enum Report {
     Groups(groups::Effect),
     /// The groups have stopped for good.
     GroupsEnded,
-    /// What the groups of a stopping node have yet to hand over.
-    GroupDrain(GroupDrain),
     /// A bundle whose messages are being written, so that it can be signed meanwhile.
     Announced(Action),
     /// A round of the outbox and the receive queue.
     QueueRound(QueueRound),
     /// One action of such a round, for a driver that must keep its steps short.
     Queues(Action),
-    /// What the outbox of a stopping node has yet to hand over.
-    OutboxDrain(OutboxDrain),
+    /// An answer of the queues or the groups to the stop.
+    Stop(StopAnswer),
 }
 
 impl Report {
@@ -72,8 +75,10 @@ impl Host {
             }
             Report::Groups(groups::Effect::Taken) => peer.handle_keeper_took(Keeper::Groups, now),
             Report::Groups(_) => {}
-            Report::GroupsEnded => peer.detach_keeper(Keeper::Groups, now),
-            Report::GroupDrain(state) => self.handle_group_drain(state),
+            Report::GroupsEnded => {
+                peer.detach_keeper(Keeper::Groups, now);
+                self.lifecycle.stop.handle_groups_ended();
+            }
             Report::Announced(action) => peer.prepare_queue_action(action, now),
             Report::QueueRound(round) => {
                 if let Some(cause) = round.failure {
@@ -86,7 +91,7 @@ impl Host {
                 peer.handle_queue_actions(round.actions, now);
             }
             Report::Queues(action) => peer.handle_queue_action(action, now),
-            Report::OutboxDrain(state) => self.handle_outbox_drain(state),
+            Report::Stop(answer) => self.lifecycle.stop.handle_answer(answer),
         }
     }
 }

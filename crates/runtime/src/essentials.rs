@@ -144,7 +144,7 @@ impl Node {
     ///
     /// Before the links close, the node hands its pending messages, replies, posts and changes of membership to their
     /// recipients or to a server. It waits only for nodes that are answering, and for at most 8 seconds, unless replies
-    /// have a longer grace period. The rest is logged, and leaves after the next start.
+    /// have a longer grace period. The rest leaves after the next start, and [`leftovers`](Self::leftovers) reports it.
     /// [`flush`](crate::delivery::Outbox::flush) waits until the recipients themselves have every message.
     ///
     /// ```

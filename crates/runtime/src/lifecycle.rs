@@ -1,18 +1,18 @@
 //! How a node ends: by `shutdown`, or when the program drops its last handle.
 
-mod drain;
-
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, OptionFuture};
+use overlane_host::Host;
+use overlane_host::lifecycle::{GRACE_MS, HUNG_MS};
 
 use crate::delivery::QueueClient;
-use crate::home::{Claim, Hosted, Tenancy};
+use crate::home::{Claim, Hosted, Leftovers, Tenancy};
 use crate::{Node, NodeBuilder, NodeError};
 
 /// How long a shutdown waits for running handlers by default.
-pub const SHUTDOWN_GRACE_DEFAULT: Duration = Duration::from_secs(5);
+pub const SHUTDOWN_GRACE_DEFAULT: Duration = Duration::from_millis(GRACE_MS);
 
 /// Starts a service beside a node, and returns the future that stops it.
 type StartService = fn(Node, Hosted) -> Result<BoxFuture<'static, ()>, NodeError>;
@@ -47,7 +47,7 @@ impl Plan {
             grace: self.grace,
             tenancy,
             stop_service: None,
-            delay: Duration::ZERO,
+            ..State::default()
         };
         let Some(start) = self.service else {
             return Ok(node);
@@ -93,6 +93,7 @@ struct State {
     stop_service: Option<BoxFuture<'static, ()>>,
     /// How long the stop has waited for something other than a handler.
     delay: Duration,
+    left: Option<Leftovers>,
 }
 
 impl Lifecycle {
@@ -129,7 +130,52 @@ impl Drop for Shutdown {
     }
 }
 
+fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
 impl Node {
+    /// What the node could not hand over to other nodes; `None` until [`shutdown`](Self::shutdown) has ended.
+    ///
+    /// ```
+    /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let [ann, _ben] = overlane_runtime::testing::linked(["ann", "ben"]).await?;
+    /// ann.shutdown().await;
+    /// assert!(ann.leftovers().is_some_and(|left| left.is_empty()));
+    /// # Ok(()) }
+    /// ```
+    pub fn leftovers(&self) -> Option<Leftovers> {
+        self.lifecycle().state().left.clone()
+    }
+
+    /// Waits while the host hands over what only this node has. Handlers have taken `spent` of the grace period.
+    async fn hand_over(&self, grace: Duration, spent: Duration) {
+        let parts = self.parts();
+        // The drain's limits bound a whole stop without handlers, so they count from before that delay.
+        let delay_ms = millis(self.lifecycle().state().delay);
+        let spent_ms = millis(spent).saturating_sub(delay_ms);
+        let begun = parts.waits.on_host(move |host, mut now| {
+            now.steady_ms = now.steady_ms.saturating_sub(delay_ms);
+            host.begin_stop(millis(grace), spent_ms, now);
+        });
+        begun.await;
+        // A send that waits for room in a hung store keeps its place in the line.
+        let given_up = async {
+            parts.waits.until(Host::has_handed_over).await;
+            tokio::time::sleep(Duration::from_millis(HUNG_MS)).await;
+        };
+        tokio::select! {
+            () = parts.queues.turns().passed() => {}
+            () = given_up => {}
+        }
+        parts.waits.on_host(|host, _| host.handle_last_send()).await;
+        parts.waits.until(Host::has_handed_over).await;
+        let missed = parts.waits.on_host(|host, _| host.missed_dials()).await;
+        if missed.flatten().is_some() {
+            parts.links.note_unfinished_dials();
+        }
+    }
+
     /// The local API has delayed a stop for this long, by waiting for its slow clients.
     pub(crate) fn note_stop_delay(&self, delay: Duration) {
         self.lifecycle().state().delay = delay;
@@ -156,8 +202,9 @@ impl Node {
         queues.runtime().spawn(async move {
             let began = tokio::time::Instant::now();
             tokio::join!(drained, answered, OptionFuture::from(stop_service));
-            drain::hand_over(&node, grace, began.elapsed()).await;
-            node.close().await;
+            node.hand_over(grace, began.elapsed()).await;
+            let left = node.close().await;
+            node.lifecycle().state().left = Some(left);
             // A service's tasks share the home's lock, and end a moment after it.
             OptionFuture::from(vacancy).await;
             drop((node, shutdown));

@@ -370,18 +370,13 @@ impl Node {
     }
 
     /// The last part of a [`shutdown`](Self::shutdown): closes the links and the stores.
-    pub(crate) async fn close(&self) {
+    pub(crate) async fn close(&self) -> crate::home::Leftovers {
         self.parts.stop();
         let (reply, done) = oneshot::channel();
-        if self
-            .parts()
-            .commands
-            .send(Command::Shutdown(reply))
-            .await
-            .is_ok()
-        {
-            let _ = done.await;
-        }
+        // A driver that has ended drops the reply, and has counted nothing.
+        let _ = self.parts().commands.send(Command::Shutdown(reply)).await;
+        done.await
+            .unwrap_or_else(|_| crate::home::Leftovers::unknown())
     }
 
     /// Sends a command to the driver.

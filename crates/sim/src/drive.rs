@@ -7,6 +7,7 @@ use overlane_core::ring::WhyUnreachable;
 use overlane_core::seal::SealError;
 use overlane_core::transaction::{Payload, RelayFields};
 use overlane_core::{Class, Coded, TxId};
+use overlane_host::rounds::{GroupInput, QueueInput};
 use overlane_host::{Job, JobResult, LinkCommand, Notice, Output, Report, StoreInput};
 use overlane_peer::LinkId;
 use overlane_peer::driver::registry::EndReason;
@@ -31,6 +32,7 @@ impl World<'_> {
     /// Drains a host, resumes its links if it has room again, and schedules its timer.
     pub(super) fn drain(&mut self, node: usize) {
         self.read_frames(node);
+        self.note_leave(node);
         let full = self.running(node).filter(|it| it.is_full);
         if let Some(running) = full.filter(|it| it.host.wants_frames()) {
             running.is_full = false;
@@ -56,6 +58,12 @@ impl World<'_> {
                     }
                     Output::Store(StoreInput::Groups(heard)) => self.queue_group_input(node, heard),
                     Output::Store(StoreInput::Queues(input)) => self.feed_queues(node, input),
+                    Output::Store(StoreInput::StopQueues(request)) => {
+                        self.give_work(node, QueueInput::Stop(request))
+                    }
+                    Output::Store(StoreInput::StopGroups(request)) => {
+                        self.give_group_input(node, GroupInput::Stop(request))
+                    }
                     Output::DailyKeys(keys) => self.save_daily_keys(node, keys),
                     Output::Names(page) => _ = self.receive_names(node, *page),
                     Output::Notice(notice) => self.notify(node, notice),
@@ -84,6 +92,7 @@ impl World<'_> {
         let incarnation = self.incarnation(node);
         match command {
             LinkCommand::Send(link, class, frame) => self.queue_frame(node, link, class, frame),
+            LinkCommand::CloseAll { within_ms } => _ = self.close_links(node, within_ms),
             LinkCommand::Credit(link, class) => {
                 let lost = self.is_broken(Broken::LostCredit) && self.permille(500);
                 if !lost && !self.withhold(node, link, class) {

@@ -389,7 +389,7 @@ impl World<'_> {
         let mut missing = Vec::new();
         for node in self.nodes.iter().filter(|it| !self.is_retired(it.number)) {
             let process = node.running.as_ref();
-            if process.is_none_or(|running| running.handover.is_some()) {
+            if process.is_none_or(|running| running.stopping.is_some()) {
                 missing.push(format!("node {} is down", node.number));
             }
             let linked = node.linked();

@@ -357,6 +357,10 @@ impl World<'_> {
             Some((from, body)) => GroupInput::Message(from, body, None),
             None => GroupInput::Peer(heard),
         };
+        self.give_group_input(node, input);
+    }
+
+    pub(super) fn give_group_input(&mut self, node: usize, input: GroupInput) {
         let Some(worker) = self.running(node).and_then(|it| it.groups.as_mut()) else {
             return self.record_violation("one keeper of groups", format!("node {node} has none"));
         };

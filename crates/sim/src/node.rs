@@ -33,7 +33,7 @@ use super::groups::GroupWorker;
 use super::mailbox::{LogsDisk, MailWorker};
 use super::refs::{RefsWorker, SharedObject};
 use super::signalling::RingDial;
-use super::stopping::Handover;
+use super::stopping::Stopping;
 use super::store::SimStore;
 
 /// The network of every simulation.
@@ -135,7 +135,7 @@ pub(super) struct Running {
     /// When its timer is scheduled.
     pub(super) wake_ms: Option<u64>,
     /// Set from the beginning of a graceful stop.
-    pub(super) handover: Option<Handover>,
+    pub(super) stopping: Option<Stopping>,
     /// Its handover has ended, and it takes no new work.
     pub(super) leaving: bool,
     pub(super) next_send: u64,
@@ -277,7 +277,7 @@ impl SimNode {
             writing: VecDeque::new(),
             waiting: Default::default(),
             wake_ms: None,
-            handover: None,
+            stopping: None,
             leaving: false,
             next_send: 0,
             asked: BTreeMap::new(),

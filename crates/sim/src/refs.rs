@@ -199,7 +199,7 @@ impl World<'_> {
             return;
         }
         self.references_later(node);
-        let up = self.running(node).filter(|it| !it.leaving);
+        let up = self.running(node).filter(|it| !it.host.is_drained());
         let Some(held) = up.and_then(|it| Some(it.refs.as_ref()?.held.len())) else {
             return;
         };

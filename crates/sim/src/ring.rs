@@ -154,7 +154,7 @@ impl World<'_> {
             .lengths
             .insert(number, length)
             .unwrap_or(0);
-        let is_leaving = node.is_some_and(|running| running.leaving);
+        let is_leaving = node.is_some_and(|running| running.host.is_leaving());
         if length == 0
             && !is_leaving
             && before.is_some_and(|before| changes.saturating_sub(before) < had as u64)
@@ -263,7 +263,7 @@ fn member(node: &SimNode) -> Option<Member> {
     let running = node
         .running
         .as_ref()
-        .filter(|running| !running.leaving && !running.host.peer().is_leaf())?;
+        .filter(|running| !running.host.is_leaving() && !running.host.peer().is_leaf())?;
     let members = running.host.peer().ring()?.members();
     Some(Member {
         did: node.did,

@@ -1,146 +1,111 @@
-//! A graceful stop, like `runtime::lifecycle` and `runtime::driver::closing`. The host decides when the drain ends.
+//! The driver's part of a graceful stop: it closes the links and the stores. The host decides the rest.
 
-use overlane_delivery::OutboxDrain;
-use overlane_peer::groups::GroupDrain;
+use overlane_host::lifecycle::GRACE_MS;
 
 use crate::world::{Event, Incarnation, World};
 
-/// The default grace period of a shutdown.
-pub(crate) const GRACE_MS: u64 = 5_000;
-
-/// The part of a stop's time that mailed acknowledgements leave for closing the links.
-const CLOSING_MS: u64 = 750;
-
-/// How long a shutdown keeps the links open to notify the neighbours.
-const LEAVE_WITHIN_MS: u64 = 100;
-
 /// The interval at which a stopping node checks its progress.
-const POLL_MS: u64 = 50;
+const POLL_MS: u64 = 20;
 
-/// How far a node has handed over what only it has.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Handover {
-    Draining,
-    MailingAcks,
-    Done,
+#[derive(Debug, Default)]
+pub(crate) struct Stopping {
+    /// Whether the process outlasts its stop, so that a life can compare the report with the outbox.
+    is_held: bool,
+    has_left_ring: bool,
+    is_unlinking: bool,
 }
 
 impl World<'_> {
-    /// Begins a graceful shutdown.
+    /// Begins a graceful stop.
     pub(crate) fn leave(&mut self, node: usize) {
-        if self.begin_drain(node, GRACE_MS).is_some() {
-            self.after(0, Event::Handover(self.incarnation(node)));
-        }
+        self.begin_stop(node, GRACE_MS, false);
     }
 
-    /// `None` if the node is off, or is stopping already.
-    pub(crate) fn begin_drain(&mut self, node: usize, grace_ms: u64) -> Option<()> {
+    /// A process that `is_held` ends only with [`exit`](Self::exit). `None` if the node is off, or is stopping already.
+    pub(crate) fn begin_stop(&mut self, node: usize, grace_ms: u64, is_held: bool) -> Option<()> {
         let now = self.now_at(node);
         let running = self
             .running(node)
-            .filter(|running| running.handover.is_none())?;
-        running.handover = Some(Handover::Draining);
-        running.host.begin_drain(grace_ms, 0, now);
-        if running.queues.is_none() {
-            running.host.handle_outbox_drain(OutboxDrain::default());
-        }
-        match &mut running.groups {
-            Some(worker) => worker.machine.groups.begin_drain(now),
-            None => running.host.handle_group_drain(GroupDrain::default()),
-        }
-        // Each worker reports its state after a round.
-        self.schedule_group_round(node);
-        self.drain_queues(node);
+            .filter(|running| running.stopping.is_none())?;
+        running.stopping = Some(Stopping {
+            is_held,
+            ..Stopping::default()
+        });
+        running.host.begin_stop(grace_ms, 0, now);
+        running.host.handle_last_send();
         self.dirty_nodes.insert(node);
         self.note_fault("drain", || format!("node {node} drains"));
+        self.after(0, Event::Stop(self.incarnation(node)));
         Some(())
     }
 
-    /// Advances the handover of a draining node, and returns whether it has ended.
-    pub(crate) fn has_handed_over(&mut self, node: usize) -> bool {
-        let now_ms = self.now_at(node).steady_ms;
-        let Some(running) = self.running(node) else {
-            return true;
-        };
-        let Some(stop_by_ms) = running.host.stop_by_ms() else {
-            return false;
-        };
-        if running.queues.is_none() || now_ms + CLOSING_MS >= stop_by_ms {
-            running.handover = Some(Handover::Done);
+    /// Answers the host's stop, until that has ended.
+    pub(super) fn continue_stop(&mut self, incarnation: Incarnation) -> Option<()> {
+        let node = incarnation.node;
+        let now = self.now_at(node);
+        let running = self.process_of(incarnation)?;
+        let stopping = running.stopping.as_mut()?;
+        if running.host.leftovers().is_some() {
+            return if stopping.is_held {
+                None
+            } else {
+                self.exit(node)
+            };
         }
-        match running.handover {
-            Some(Handover::Draining) => {
-                running.handover = Some(Handover::MailingAcks);
-                self.mail_acks(node);
-                false
-            }
-            handover => handover == Some(Handover::Done),
+        if running.host.has_handed_over() {
+            running.leaving = true;
+            running.host.begin_close(now);
         }
+        if stopping.is_unlinking && running.links.is_empty() {
+            running.host.links_closed(now);
+        }
+        self.dirty_nodes.insert(node);
+        self.after(POLL_MS, Event::Stop(incarnation));
+        Some(())
     }
 
-    pub(crate) fn continue_handover(&mut self, incarnation: Incarnation) {
-        if self.process_of(incarnation).is_none() {
-            return;
+    /// Tells the ring's checker of a node that has just left.
+    pub(super) fn note_leave(&mut self, node: usize) -> Option<()> {
+        let running = self
+            .running(node)
+            .filter(|running| running.host.is_leaving())?;
+        if !std::mem::replace(&mut running.stopping.as_mut()?.has_left_ring, true) {
+            self.ring_lost_a_node();
+            self.note_fault("leave", || format!("node {node} stops"));
         }
-        if self.has_handed_over(incarnation.node) {
-            self.leave_ring(incarnation.node);
-        } else {
-            self.after(POLL_MS, Event::Handover(incarnation));
-        }
+        Some(())
     }
 
-    /// Continues a shutdown after the handover.
-    pub(crate) fn leave_ring(&mut self, number: usize) {
-        let (incarnation, now) = (self.incarnation(number), self.now_at(number));
-        let Some(running) = self.running(number).filter(|it| !it.leaving) else {
-            return;
-        };
-        running.leaving = true;
-        running
-            .host
-            .peer_mut()
-            .update_references(now, |references| references.close(now));
-        running.host.peer_mut().pause_intake();
-        running.host.peer_mut().leave_ring(now);
-        self.dirty_nodes.insert(number);
-        self.ring_lost_a_node();
-        self.note_fault("leave", || format!("node {number} stops"));
-        self.after(LEAVE_WITHIN_MS, Event::EndLinks(incarnation));
-    }
-
-    /// Closes the links of a node that is shutting down.
-    pub(super) fn end_links(&mut self, incarnation: Incarnation) {
-        let now = self.now_at(incarnation.node);
-        let Some(running) = self.process_of(incarnation) else {
-            return;
-        };
+    pub(super) fn close_links(&mut self, node: usize, within_ms: u64) -> Option<()> {
+        self.note_leave(node);
+        let running = self.running(node)?;
+        running.stopping.as_mut()?.is_unlinking = true;
         running.registry.shut_down();
-        running.host.peer_mut().finish_intake(now);
-        self.dirty_nodes.insert(incarnation.node);
-        self.apply_registry(incarnation.node);
-        self.after(100, Event::Stop(incarnation));
+        self.apply_registry(node);
+        self.after(within_ms, Event::CutLinks(self.incarnation(node)));
+        Some(())
     }
 
-    /// Finishes a shutdown once the links are down and the host is idle.
-    pub(super) fn stop(&mut self, incarnation: Incarnation) {
-        let steady_ms = self.now_at(incarnation.node).steady_ms;
-        let Some(running) = self.process_of(incarnation) else {
-            return;
-        };
-        if !running.links.is_empty() || !running.host.is_idle() {
-            if running.host.stop_by_ms() <= Some(steady_ms) {
-                for end in Vec::from_iter(running.links.values().copied()) {
-                    self.transport_over(end, "the stop has run out of time");
-                }
-            }
-            return self.after(100, Event::Stop(incarnation));
+    pub(super) fn cut_links(&mut self, incarnation: Incarnation) -> Option<()> {
+        for end in Vec::from_iter(self.process_of(incarnation)?.links.values().copied()) {
+            self.transport_over(end, "the stop has run out of time");
+        }
+        Some(())
+    }
+
+    /// Ends the process of a node whose stop has ended.
+    pub(crate) fn exit(&mut self, number: usize) -> Option<()> {
+        let running = self.running(number)?;
+        if running.host.leftovers()?.has_hung_store {
+            self.kill(number);
+            return Some(());
         }
         let unsaved_keys = running.host.peer().unsaved_daily_keys();
-        self.collect_rollback_reports(incarnation.node);
+        self.collect_rollback_reports(number);
         self.counts.stops += 1;
         let now_ms = self.now_ms;
-        self.mail_ended(incarnation.node, true);
-        if let Some(node) = self.nodes.get_mut(incarnation.node) {
+        self.mail_ended(number, true);
+        if let Some(node) = self.nodes.get_mut(number) {
             let running = node.running.take();
             node.down_since_ms = Some(now_ms);
             node.store.close();
@@ -158,6 +123,7 @@ impl World<'_> {
             }
         }
         let away_ms = self.between(500, 60_000);
-        self.after(away_ms, Event::Start(incarnation.node));
+        self.after(away_ms, Event::Start(number));
+        Some(())
     }
 }

@@ -80,7 +80,7 @@ pub(super) enum Event {
     Take(Incarnation, Class),
     /// A node starts.
     Start(usize),
-    /// A leaving node checks whether it can exit.
+    /// A stopping node checks its progress.
     Stop(Incarnation),
     /// A node dials another.
     Dial(Incarnation, usize),
@@ -92,10 +92,8 @@ pub(super) enum Event {
     RoutedOfferArrives(Incarnation, Box<RoutedOffer>),
     /// A dial that waits for another link checks for it.
     ContinueDial(Incarnation, Did, Box<Dial>),
-    /// A stopping node checks whether its handover has ended.
-    Handover(Incarnation),
-    /// A leaving node closes its links.
-    EndLinks(Incarnation),
+    /// A stopping node cuts the links that are still open.
+    CutLinks(Incarnation),
     /// A hostile node acts.
     Act(usize),
     /// A hostile node stops withholding credit.
@@ -374,7 +372,7 @@ impl<'t> World<'t> {
             // In a life, only a step starts a node.
             Event::Start(_) if self.life.is_some() => {}
             Event::Start(node) => self.start(node),
-            Event::Stop(incarnation) => self.stop(incarnation),
+            Event::Stop(incarnation) => _ = self.continue_stop(incarnation),
             Event::Dial(incarnation, to) => self.dial(incarnation, to),
             Event::DialFails(incarnation, id, to) => self.dial_fails(incarnation, id, to),
             Event::Connect(incarnation, peer) => self.connect(incarnation, peer),
@@ -382,8 +380,7 @@ impl<'t> World<'t> {
             Event::ContinueDial(incarnation, peer, policy) => {
                 self.continue_dial(incarnation, peer, policy)
             }
-            Event::Handover(incarnation) => self.continue_handover(incarnation),
-            Event::EndLinks(incarnation) => self.end_links(incarnation),
+            Event::CutLinks(incarnation) => _ = self.cut_links(incarnation),
             Event::Act(node) => self.act(node),
             Event::Unmute(incarnation) => self.unmute(incarnation),
             Event::OfferArrives(offered) => self.offered(*offered),

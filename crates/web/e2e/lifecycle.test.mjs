@@ -54,6 +54,25 @@ export default [
     },
   },
   {
+    name: "lifecycle: close mails the confirmation of a message whose sender is offline",
+    async run(world) {
+      const { ben, tab } = await returningMember(world);
+      const { id, state } = await ben.json("send", "ann", "hello", "--wait", "60s");
+      assert.equal(state, "held");
+      await ben.kill();
+      await tab.run(async () => {
+        const node = await window.overlane.open("ann");
+        for await (const message of node.messages()) {
+          await message.ack();
+          break;
+        }
+        await node.close();
+      });
+      await ben.start();
+      assert.equal((await ben.json("outbox", "show", id, "--wait", "60s")).state, "delivered");
+    },
+  },
+  {
     name: "lifecycle: a silent server holds up neither saved names, reads nor close",
     async run(world) {
       const { hub, ben, tab } = await returningMember(world);

@@ -175,7 +175,6 @@ impl Queues {
             Request::ReadBacklog { to, after } => {
                 Some(Response::Backlog(outbox.read_backlog(cx, to, after)?))
             }
-            Request::CountUnshared => Some(Response::Count(outbox.count_unshared(cx)?)),
             Request::MailAcks => {
                 self.stopping.push(id);
                 None
@@ -301,6 +300,16 @@ impl Queues {
                 crate::OutboxDrain::default()
             }
         }
+    }
+
+    /// What a stop leaves; `None` if the store has failed. Call it after a [`flush`](Self::flush).
+    #[doc(hidden)]
+    pub fn count_unshared(&mut self) -> Option<crate::UnsharedMessages> {
+        if self.failure.is_some() {
+            return None;
+        }
+        let count = self.outbox.count_unshared(&mut self.cx);
+        count.map_err(|error| self.fail(error)).ok()
     }
 
     /// The statistics of both queues, uncommitted changes included.

@@ -25,6 +25,15 @@ pub struct OutboxDrain {
     pub has_leftovers: bool,
 }
 
+/// The pending messages that cannot arrive without this node.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct UnsharedMessages {
+    /// All of them.
+    pub all: u64,
+    /// Those to a removed member.
+    pub to_removed: u64,
+}
+
 impl Outbox {
     fn remote_pending(&self) -> impl Iterator<Item = &Conversation> {
         let all = self.conversations.values();
@@ -60,19 +69,22 @@ impl Outbox {
     }
 
     /// Counts the pending messages that cannot arrive without this node.
-    pub(crate) fn count_unshared(&self, cx: &mut Context) -> Stored<u64> {
-        let mut count = 0;
+    pub(crate) fn count_unshared(&self, cx: &mut Context) -> Stored<UnsharedMessages> {
+        let mut count = UnsharedMessages::default();
         for conversation in self.remote_pending() {
             let progress = conversation.progress();
             // Holders deliver no mail from or to a removed member.
-            if cx.removed_end(conversation.head.to).is_some() {
-                count += progress.messages;
+            if let Some(removed) = cx.removed_end(conversation.head.to) {
+                count.all += progress.messages;
+                if removed != cx.own {
+                    count.to_removed += progress.messages;
+                }
                 continue;
             }
             let Some(first) = conversation.first_unshared(cx)? else {
                 continue;
             };
-            count += if progress.next - progress.low == progress.messages {
+            count.all += if progress.next - progress.low == progress.messages {
                 // Each offset is one message.
                 progress.next - first
             } else if progress.next - first < first - progress.low {

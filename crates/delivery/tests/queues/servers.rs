@@ -193,10 +193,7 @@ fn a_body_for_many_is_held_within_a_bound_on_all_its_copies() {
 }
 
 fn unshared(pair: &mut Pair) -> u64 {
-    match pair.a.ask(Request::CountUnshared) {
-        Ok(Response::Count(count)) => count,
-        other => panic!("{other:?}"),
-    }
+    pair.a.queues.count_unshared().unwrap().all
 }
 
 #[test]

@@ -18,10 +18,10 @@ use super::{ANSWER_MS, READY_MS, Turn};
 const DRAIN_MS: u64 = 5_000;
 
 /// The longest drain that includes a dial.
-const DIAL_AND_DRAIN_MS: u64 = 8_000;
+pub(super) const DIAL_AND_DRAIN_MS: u64 = 8_000;
 
 /// The time that is kept for closing the links. With it, a stop ends before a container's default of 10 seconds.
-const CLOSE_MS: u64 = 1_000;
+pub(super) const CLOSE_MS: u64 = 1_000;
 
 /// The line counts as dead after this long without a frame. A ping at half of it tells a dead line from an idle one.
 const SILENCE_MS: u64 = 2_000;
@@ -50,8 +50,6 @@ pub(super) struct Drain {
     pub(super) groups: Option<GroupDrain>,
     pinged: Vec<(Did, Ping)>,
     line_check: Option<Ping>,
-    /// Set once it has ended.
-    pub(super) stop_by_ms: Option<u64>,
 }
 
 impl Drain {
@@ -68,21 +66,18 @@ impl Drain {
             groups: None,
             pinged: Vec::new(),
             line_check: None,
-            stop_by_ms: None,
         }
     }
 
-    /// `linked_ms` is when the node last went from no link to one.
+    /// `linked_ms` is when the node last went from no link to one. If the drain has ended, returns the time after which
+    /// the stop must wait for no other node.
     pub(super) fn advance(
         &mut self,
         turn: &mut Turn<'_>,
         sources: &Sources,
         changes: &Changes,
         linked_ms: u64,
-    ) {
-        if self.stop_by_ms.is_some() {
-            return;
-        }
+    ) -> Option<u64> {
         let linked_ms = linked_ms.max(sources.linked_ms);
         self.has_leftovers |= self.outbox.is_some_and(|outbox| outbox.has_leftovers);
         // Trying every route to an absent recipient can take all the time that a slow dial has left, in every run. While the
@@ -96,15 +91,18 @@ impl Drain {
                 .is_some_and(|ends_ms| turn.is_before(ends_ms));
         self.is_extended |= awaits_slow_dial;
         let awaits_dial = awaits_slow_dial || sources.readiness.dials.is_opening;
-        if !turn.is_before(self.deadline_ms(sources))
-            || !self.goes_on(turn, sources, changes, linked_ms, awaits_dial)
-        {
-            self.stop_by_ms =
-                Some(turn.now.steady_ms.max(self.began_ms + DIAL_AND_DRAIN_MS) + CLOSE_MS);
-        }
+        let goes_on = turn.is_before(self.deadline_ms(sources))
+            && self.goes_on(turn, sources, changes, linked_ms, awaits_dial);
+        (!goes_on).then(|| turn.now.steady_ms.max(self.began_ms + DIAL_AND_DRAIN_MS) + CLOSE_MS)
     }
 
-    pub(super) fn has_work(&self) -> bool {
+    /// Whether it last saw messages, posts or a roster that only another node can take.
+    pub(super) fn needs_link(&self) -> bool {
+        let is_left = |groups: &GroupDrain| groups.posts > 0 || !groups.unshared.is_empty();
+        self.has_work() || self.groups.as_ref().is_some_and(is_left)
+    }
+
+    fn has_work(&self) -> bool {
         self.outbox
             .is_some_and(|outbox| outbox.is_moving || outbox.is_stalled)
             || self

@@ -11,6 +11,7 @@
 //! | `inbox` | When the waiting mail has been read, so that an idle limit may begin |
 //! | `changes` | Whether another node has this node's own changes of membership |
 //! | `drain` | When a stop has handed over all that it can |
+//! | `stop` | The stages of a stop, which ends with the [`Leftovers`] |
 //!
 //! A driver reports its dials with [`Host::handle_dial`], and calls [`Host::advance`] at the end of each turn and at
 //! [`Host::advance_due_ms`]. A caller that needs the current state calls [`Host::want_ready`], and waits until
@@ -20,26 +21,27 @@ mod changes;
 mod drain;
 mod first_sync;
 mod inbox;
+mod leftovers;
 mod line;
 mod live;
 mod names;
 mod ping;
 mod ready;
+mod stop;
 mod wait;
 
 use overlane_core::Did;
-use overlane_delivery::{Input, OutboxDrain};
-use overlane_peer::groups::GroupDrain;
+use overlane_delivery::Input;
 use overlane_peer::membership::Membership;
 use overlane_peer::{Now, Peer};
 
 use crate::Host;
 use changes::Changes;
 pub use changes::SharedMark;
-use drain::Drain;
 pub use first_sync::{FirstSync, FirstSyncs, SyncStep};
 use inbox::Inbox;
 pub use inbox::InboxWait;
+pub use leftovers::Leftovers;
 pub use line::{Place, SendLine, unsent_request};
 pub use live::LiveWait;
 pub use names::NameWait;
@@ -47,6 +49,8 @@ pub use overlane_delivery::Dials;
 use ping::Pings;
 use ready::Sources;
 pub use ready::{Dial, Readiness};
+use stop::Stop;
+pub use stop::{GRACE_MS, HUNG_MS, StopAnswer, StopRequest};
 pub use wait::{Freshness, Wait};
 
 /// A peer that has not answered for this long counts as absent. With less, a lost packet would give a stale name.
@@ -72,7 +76,7 @@ pub(crate) struct Lifecycle {
     sources: Sources,
     inbox: Inbox,
     changes: Changes,
-    drain: Option<Drain>,
+    pub(crate) stop: Stop,
     /// Whether the driver knows that the last run left something.
     has_leftovers: bool,
     /// A configured time above the default asks the node to wait for a group's host, and not to turn to another.
@@ -137,30 +141,35 @@ impl Host {
         self.lifecycle.sources.is_wanted = true;
     }
 
-    /// Updates the readiness and the drain, once every output has been carried out. Returns whether there are new outputs.
+    /// Updates the readiness and the stop, once every output has been carried out. Returns whether there are new outputs.
     pub fn advance(&mut self, now: Now) -> bool {
         let state = &mut self.lifecycle;
         state.sources.is_wanted |= self.peer.take_live_wants_ready();
+        // The stop needs the rest of the state, and the turn borrows the pings.
+        let mut pings = std::mem::take(&mut state.pings);
         let mut turn = Turn {
             peer: &mut self.peer,
-            pings: &mut state.pings,
+            pings: &mut pings,
             now,
             heard_ms: state.heard_ms,
             due_ms: None,
             has_pinged: false,
         };
-        state
-            .sources
-            .advance(&mut turn, state.inbox.freshness.is_none());
-        let is_dialling = state.sources.readiness.dials.is_opening;
-        turn.peer.set_live_dialling(is_dialling);
-        state.inbox.advance(&mut turn, &state.sources);
-        state.changes.advance(&mut turn, &state.sources);
-        if let Some(drain) = &mut state.drain {
-            drain.advance(&mut turn, &state.sources, &state.changes, state.linked_ms);
+        if !state.stop.is_closing() {
+            state
+                .sources
+                .advance(&mut turn, state.inbox.freshness.is_none());
+            let is_dialling = state.sources.readiness.dials.is_opening;
+            turn.peer.set_live_dialling(is_dialling);
+            state.inbox.advance(&mut turn, &state.sources);
+            state.changes.advance(&mut turn, &state.sources);
         }
+        let has_outputs = state.advance_stop(&mut turn, self.verifying > 0) || turn.has_pinged;
         state.due_ms = turn.due_ms;
-        turn.has_pinged || state.reported != state.sources.readiness.dials
+        state.pings = pings;
+        has_outputs
+            || !state.stop.outputs.is_empty()
+            || state.reported != state.sources.readiness.dials
     }
 
     /// When [`advance`](Self::advance) is next due, on the monotonic clock.
@@ -196,66 +205,6 @@ impl Host {
     /// The latest of this node's own changes of membership that another node has confirmed. Save it when it changes.
     pub fn shared_mark(&self) -> Option<SharedMark> {
         self.lifecycle.changes.shared
-    }
-
-    /// `Some` if no other node has confirmed a change of membership. It has the accounts that such changes have removed.
-    pub fn unshared_removals(&self) -> Option<Vec<Did>> {
-        self.lifecycle.changes.unshared_removals()
-    }
-
-    /// Begins to hand over what only this node has. Handlers have already taken `spent_ms` of the grace period.
-    ///
-    /// The drain needs the state of the outbox and of the groups, now and after each of their flushes.
-    pub fn begin_drain(&mut self, grace_ms: u64, spent_ms: u64, now: Now) {
-        self.lifecycle.changes.retry();
-        let drain = Drain::new(grace_ms, spent_ms, self.lifecycle.has_leftovers, now);
-        self.lifecycle.drain.get_or_insert(drain);
-    }
-
-    /// The last run could not hand over everything, so this run's drain waits longer for a dial. The outbox knows that
-    /// of its own messages.
-    pub fn note_leftovers(&mut self) {
-        self.lifecycle.has_leftovers = true;
-    }
-
-    /// Whether no source is linked, and a dial to one is under way. A stop that leaves something says so.
-    pub fn has_unfinished_dial(&self, now: Now) -> bool {
-        self.lifecycle.sources.dial_ends_ms() > Some(now.steady_ms)
-    }
-
-    /// The sources that have answered such a dial.
-    pub fn answered_dials(&self) -> Vec<String> {
-        let sources = self.lifecycle.sources.answered();
-        sources.map(str::to_owned).collect()
-    }
-
-    /// Takes the result of [`Queues::drain_state`](overlane_delivery::Queues::drain_state).
-    pub fn handle_outbox_drain(&mut self, state: OutboxDrain) {
-        if let Some(drain) = &mut self.lifecycle.drain {
-            drain.outbox = Some(state);
-        }
-    }
-
-    /// Takes the result of [`Groups::drain_state`](overlane_peer::groups::Groups::drain_state).
-    pub fn handle_group_drain(&mut self, state: GroupDrain) {
-        if let Some(drain) = &mut self.lifecycle.drain {
-            drain.groups = Some(state);
-        }
-    }
-
-    /// Whether the drain has ended.
-    pub fn is_drained(&self) -> bool {
-        self.stop_by_ms().is_some()
-    }
-
-    /// Whether the drain last saw messages or posts that a link could take.
-    pub fn has_undrained(&self) -> bool {
-        self.lifecycle.drain.as_ref().is_some_and(Drain::has_work)
-    }
-
-    /// Once the drain has ended, the monotonic time after which the stop must wait for no other node.
-    pub fn stop_by_ms(&self) -> Option<u64> {
-        self.lifecycle.drain.as_ref()?.stop_by_ms
     }
 }
 

@@ -11,6 +11,7 @@ use overlane_peer::{Heard, Now};
 
 use super::{Failure, Machine};
 use crate::Report;
+use crate::lifecycle::{StopAnswer, StopRequest};
 
 /// An input of the groups, other than a caller's request.
 #[derive(Debug)]
@@ -23,8 +24,8 @@ pub enum GroupInput {
     Signer(Arc<Signer>),
     /// The overlay's membership has changed.
     Membership,
-    /// The node is stopping, so every round reports what is left to hand over.
-    Drain,
+    /// A step of the stop.
+    Stop(StopRequest),
 }
 
 /// The groups on their store. Its reports include the answers and events that are for the application.
@@ -35,6 +36,7 @@ pub struct GroupMachine<S: LogStore> {
     removals: Removals,
     /// Reported after the effects of its round.
     drain: Option<GroupDrain>,
+    is_count_due: bool,
 }
 
 impl<S: LogStore> GroupMachine<S> {
@@ -43,6 +45,7 @@ impl<S: LogStore> GroupMachine<S> {
             groups,
             removals: Removals::new(gate),
             drain: None,
+            is_count_due: false,
         }
     }
 
@@ -78,7 +81,10 @@ impl<S: LogStore> Machine for GroupMachine<S> {
             }
             GroupInput::Signer(signer) => groups.sign_with(signer),
             GroupInput::Membership => {}
-            GroupInput::Drain => groups.begin_drain(now),
+            GroupInput::Stop(request) => {
+                groups.begin_drain(now);
+                self.is_count_due |= request == StopRequest::Count;
+            }
         }
     }
 
@@ -93,7 +99,14 @@ impl<S: LogStore> Machine for GroupMachine<S> {
 
     fn poll_output(&mut self) -> Option<Report> {
         let effect = self.groups.poll_effect().map(Report::Groups);
-        effect.or_else(|| self.drain.take().map(Report::GroupDrain))
+        effect.or_else(|| {
+            let state = self.drain.take()?;
+            Some(Report::Stop(if std::mem::take(&mut self.is_count_due) {
+                StopAnswer::Posts(state)
+            } else {
+                StopAnswer::Groups(state)
+            }))
+        })
     }
 
     fn poll_timeout(&self) -> Option<u64> {

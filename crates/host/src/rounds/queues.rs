@@ -12,6 +12,10 @@ use overlane_peer::Now;
 
 use super::{Carryover, Failure, Machine};
 use crate::Report;
+use crate::lifecycle::{StopAnswer, StopRequest};
+
+/// The id of the stop's request to mail the acknowledgements. No caller uses it.
+const MAIL_ACKS: RequestId = RequestId(u64::MAX - 1);
 
 /// An input of the queues.
 #[derive(Debug)]
@@ -20,8 +24,8 @@ pub enum QueueInput {
     Peer(Input),
     /// From a caller.
     Request(RequestId, Request),
-    /// The node is stopping, so every round reports what is left to hand over.
-    Drain,
+    /// A step of the stop.
+    Stop(StopRequest),
 }
 
 /// An output of the queues.
@@ -64,6 +68,7 @@ pub struct QueueMachine {
     is_round_due: bool,
     is_drain_due: bool,
     is_draining: bool,
+    is_count_due: bool,
 }
 
 impl QueueMachine {
@@ -78,6 +83,7 @@ impl QueueMachine {
             is_round_due: false,
             is_drain_due: false,
             is_draining: false,
+            is_count_due: false,
         }
     }
 
@@ -137,7 +143,12 @@ impl Machine for QueueMachine {
                 self.queues.handle(input, now);
             }
             QueueInput::Request(id, request) => self.queues.request(id, request, now),
-            QueueInput::Drain => self.is_draining = true,
+            QueueInput::Stop(StopRequest::Drain) => self.is_draining = true,
+            QueueInput::Stop(StopRequest::MailAcks) => {
+                self.is_draining = false;
+                self.queues.request(MAIL_ACKS, Request::MailAcks, now);
+            }
+            QueueInput::Stop(StopRequest::Count) => self.is_count_due = true,
         }
     }
 
@@ -154,15 +165,19 @@ impl Machine for QueueMachine {
     }
 
     fn poll_output(&mut self) -> Option<QueueOutput> {
+        let answer = |answer| Some(QueueOutput::Report(Report::Stop(answer)));
         if take(&mut self.is_round_due)
             && let Some(round) = self.end_round()
         {
             Some(QueueOutput::Report(Report::QueueRound(round)))
         } else if take(&mut self.is_drain_due) {
-            Some(QueueOutput::Report(Report::OutboxDrain(
-                self.queues.drain_state(),
-            )))
+            answer(StopAnswer::Outbox(self.queues.drain_state()))
+        } else if take(&mut self.is_count_due) {
+            answer(StopAnswer::Messages(self.queues.count_unshared()))
         } else if let Some((id, response)) = self.responses.pop_front() {
+            if id == MAIL_ACKS {
+                return answer(StopAnswer::AcksMailed);
+            }
             Some(QueueOutput::Response(id, response))
         } else {
             self.queues.poll_aside().map(QueueOutput::Aside)

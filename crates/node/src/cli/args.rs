@@ -103,7 +103,8 @@ pub(super) enum Command {
     Run(Run),
     /// Stop the running node and wait until it has shut down
     ///
-    /// Queued messages stay on disk. Exits 0 also if the node is not running.
+    /// Queued messages stay on disk. Exits 0 also if the node is not running, and 1 if it has stopped
+    /// but cannot tell what it has left, as after the failure of a store.
     #[command(after_help = "Example: overlane stop")]
     Stop {
         /// How long to wait for the shutdown

@@ -13,7 +13,7 @@ use super::{ask, on_demand, only_if_running};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Succeeds if no node runs, so that scripts can call it unconditionally.
+/// Succeeds if no node runs, so that scripts can call it unconditionally. Fails if the node cannot tell what it has left.
 pub(super) fn stop(home: &Home, wait: Duration, output: &Output) -> Result<Done, Failure> {
     let was_running = ask(async {
         let Some(pid) = only_if_running(Client::of(home).process_id().await)? else {
@@ -39,7 +39,7 @@ pub(super) fn stop(home: &Home, wait: Duration, output: &Output) -> Result<Done,
         Leftovers::default()
     };
     let mut report = json!({"up": false, "was_running": was_running});
-    if left != Leftovers::default()
+    if !left.is_empty()
         && let Some(fields) = report.as_object_mut()
     {
         fields.insert("left".to_owned(), json!(left));
@@ -53,19 +53,37 @@ pub(super) fn stop(home: &Home, wait: Duration, output: &Output) -> Result<Done,
         text.to_owned()
     })?;
     report_leftovers(home, &left, output);
-    Ok(Done::Yes)
+    Ok(if left.is_unknown() {
+        Done::No
+    } else {
+        Done::Yes
+    })
 }
 
 fn report_leftovers(home: &Home, left: &Leftovers, output: &Output) {
     let overlane = &output.overlane;
+    let start = format!("run `{overlane} start`");
+    for (count, data) in [
+        (left.messages, "messages"),
+        (left.posts, "posts or changes of groups"),
+    ] {
+        if count.is_none() {
+            notice(format_args!(
+                "warning: it is unknown whether the node has left {data} that no other node has, because a store has failed or \
+                 the node did not finish its stop; to deliver them, {start}, and then `{overlane} doctor`"
+            ));
+        }
+    }
     if left.is_removed {
+        let some = |count: Option<u64>, noun| {
+            count.map_or_else(|| format!("{noun}s"), |count| counted(count, noun))
+        };
         return notice(format_args!(
             "note: the overlay has removed this node, so its {} and {} cannot leave unless it is readmitted",
-            counted(left.messages, "message"),
-            counted(left.posts, "post")
+            some(left.messages, "message"),
+            some(left.posts, "post")
         ));
     }
-    let start = format!("run `{overlane} start`");
     for did in &left.removals {
         let contacts = names::load(home).ok();
         let name = contacts.and_then(|contacts| contacts.list().display_name(did.parse().ok()?));
@@ -86,7 +104,7 @@ fn report_leftovers(home: &Home, left: &Leftovers, output: &Output) {
         (left.deliverable_messages(), "the outbox has", "message"),
         (left.posts, "the groups have", "post"),
     ] {
-        if count > 0 {
+        if let Some(count @ 1..) = count {
             notice(format_args!(
                 "note: {place} {} that no other node has confirmed; to deliver, {start}",
                 counted(count, noun)
@@ -100,7 +118,8 @@ fn report_leftovers(home: &Home, left: &Leftovers, output: &Output) {
         ));
     }
     if left.dialling {
-        let is_for_groups = left.messages == 0 && (left.posts > 0 || !left.groups.is_empty());
+        let is_for_groups =
+            left.messages == Some(0) && (left.posts > Some(0) || !left.groups.is_empty());
         let wait = if is_for_groups {
             "group sync GROUP"
         } else {

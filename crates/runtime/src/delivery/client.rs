@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::{Context, Poll};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use futures_util::future::BoxFuture;
 use overlane_core::{Coded, Did};
@@ -31,9 +31,6 @@ const SUBMITTED_MAX_BYTES: u32 = 32 << 20;
 
 /// The overhead that each message counts towards that budget.
 const MESSAGE_BYTES: usize = 256;
-
-/// How long a shutdown waits for holders to take the acknowledgements that are owed.
-const MAIL_ACKS_WAIT: Duration = Duration::from_secs(5);
 
 /// What these messages count towards the budget of submissions.
 pub(super) fn submitted_bytes(messages: &[NewMessage]) -> usize {
@@ -63,7 +60,6 @@ macro_rules! from_response {
     )*};
 }
 
-from_response!(Count: u64);
 from_response!(Excerpts: Vec<Option<overlane_delivery::Excerpt>>);
 from_response!(Backlog: Vec<overlane_delivery::BacklogMessage>);
 from_response!(Subscriptions: Vec<overlane_delivery::SubscriptionState>);
@@ -360,28 +356,6 @@ impl QueueClient {
     async fn answer<R>(&self, pending: Pending<R>) -> Answer<R> {
         let answer = pending.await;
         answer.inspect_err(|error| *self.refused().entry(error.code()).or_default() += 1)
-    }
-
-    /// Makes the worker report what a stop has to hand over. Returns `false` if there is none.
-    pub(crate) fn begin_drain(&self) -> bool {
-        self.0
-            .worker
-            .as_ref()
-            .is_some_and(|worker| worker.send(QueueInput::Drain))
-    }
-
-    /// The pending messages that no other node has confirmed.
-    pub(crate) async fn count_unshared(&self) -> Answer<u64> {
-        self.ask(Request::CountUnshared).await
-    }
-
-    /// Mails the acknowledgements that are owed to offline senders. They are durable, so those that
-    /// do not leave now do so after the next start.
-    pub(crate) async fn mail_acks(&self) {
-        let mailed = tokio::time::timeout(MAIL_ACKS_WAIT, self.ask::<()>(Request::MailAcks));
-        if mailed.await.is_err() {
-            tracing::info!("acknowledgements are still owed; they are mailed after the next start");
-        }
     }
 
     pub(crate) async fn subscriptions(

@@ -1,7 +1,10 @@
 //! What a stop could not hand over. The node saves it, because `stop` reports it after the process has ended.
+//!
+//! Invariant: the file is absent only if nothing is left. A start saves an unknown report, so that a node which is killed, or
+//! whose disk fails, cannot pass for one that has handed over everything.
 
 use overlane_core::Did;
-use overlane_peer::groups::GroupDrain;
+use overlane_host::lifecycle;
 use serde::{Deserialize, Serialize};
 
 use super::{HomeDir, HomeError};
@@ -9,14 +12,15 @@ use super::{HomeDir, HomeError};
 const FILE: &str = "leftovers.json";
 const VERSION: u32 = 1;
 
-/// What no other node had confirmed when a node stopped. Its next start sends it.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// What no other node had confirmed when a node stopped. Its next start sends it. The default is that nothing is left.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Leftovers {
-    /// Pending messages and replies.
-    pub messages: u64,
-    /// The node's own posts.
-    pub posts: u64,
+    /// Pending messages and replies. `None` if that is unknown, because their store has failed or hung, or the node has
+    /// ended without counting.
+    pub messages: Option<u64>,
+    /// The node's own posts. `None` if that is unknown, and then so are the [`groups`](Self::groups).
+    pub posts: Option<u64>,
     /// Whether there are changes of membership.
     pub membership: bool,
     /// The DIDs of the members that those changes remove.
@@ -58,21 +62,8 @@ pub struct GroupLeftovers {
 }
 
 impl GroupLeftovers {
-    pub(crate) fn all(drain: GroupDrain) -> Vec<Self> {
-        let groups = drain.unshared.into_iter();
-        let groups = groups.map(|(group, name, unshared)| Self {
-            group: group.to_string(),
-            name,
-            posts: unshared.posts,
-            member_posts: unshared.member_posts,
-            roster: unshared.roster,
-            removals: unshared.removals.iter().map(Did::to_string).collect(),
-        });
-        groups.collect()
-    }
-
     /// Logs all but the node's own posts, which the stop logs as a sum.
-    pub(crate) fn log(&self) {
+    fn log(&self) {
         let group = &self.name;
         for member in &self.removals {
             tracing::warn!(group, %member, "no other host has confirmed this removal, so the member may read new posts until this node runs again");
@@ -99,27 +90,117 @@ struct Saved {
     left: Leftovers,
 }
 
+impl Default for Leftovers {
+    fn default() -> Self {
+        Self::of(&lifecycle::Leftovers::default())
+    }
+}
+
 impl Leftovers {
-    /// The messages that the next start sends.
-    pub fn deliverable_messages(&self) -> u64 {
-        self.messages.saturating_sub(self.removed_messages)
+    pub(crate) fn of(left: &lifecycle::Leftovers) -> Self {
+        let groups = left
+            .groups
+            .iter()
+            .map(|(group, name, unshared)| GroupLeftovers {
+                group: group.to_string(),
+                name: name.clone(),
+                posts: unshared.posts,
+                member_posts: unshared.member_posts,
+                roster: unshared.roster,
+                removals: unshared.removals.iter().map(Did::to_string).collect(),
+            });
+        Self {
+            messages: left.messages,
+            posts: left.posts,
+            membership: left.has_membership,
+            removals: left.removals.iter().map(Did::to_string).collect(),
+            groups: groups.collect(),
+            removed_messages: left.removed_messages,
+            is_removed: left.is_removed,
+            dialling: left.is_dialling,
+        }
     }
 
-    /// Those of the home's last stop. A start deletes them.
+    pub(crate) fn unknown() -> Self {
+        Self::of(&lifecycle::Leftovers::unknown())
+    }
+
+    /// Whether the node is known to have handed over everything.
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// Whether the node could not count its messages or its posts.
+    pub fn is_unknown(&self) -> bool {
+        self.messages.is_none() || self.posts.is_none()
+    }
+
+    /// The messages that the next start sends, if they were counted.
+    pub fn deliverable_messages(&self) -> Option<u64> {
+        Some(self.messages?.saturating_sub(self.removed_messages))
+    }
+
+    /// Those of the home's last stop. They are unknown while its node runs, and after a crash.
     pub fn read(home: &HomeDir) -> Self {
-        let bytes = std::fs::read(home.dir().join(FILE));
-        match bytes.map(|bytes| serde_json::from_slice(&bytes)) {
+        match std::fs::read(home.dir().join(FILE)).map(|bytes| serde_json::from_slice(&bytes)) {
             Ok(Ok(Saved {
                 version: VERSION,
                 left,
             })) => left,
-            _ => Self::default(),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Self::default(),
+            _ => Self::unknown(),
+        }
+    }
+
+    pub(crate) fn log(&self) {
+        let messages = self.deliverable_messages();
+        for (count, store) in [(messages, "queues"), (self.posts, "groups")] {
+            if count.is_none() {
+                tracing::warn!(
+                    store,
+                    "a store has failed or does not answer, so the stop cannot tell what it leaves there; its next start sends that"
+                );
+            }
+        }
+        if self.is_removed {
+            return tracing::warn!(
+                messages = self.messages,
+                posts = self.posts,
+                "the overlay has removed this node, so its messages and posts cannot leave unless it is readmitted"
+            );
+        }
+        for member in &self.removals {
+            tracing::warn!(%member, "no other node has confirmed this removal, so the others may accept the member until this node runs again");
+        }
+        self.groups.iter().for_each(GroupLeftovers::log);
+        if messages > Some(0) || self.posts > Some(0) {
+            tracing::warn!(
+                messages,
+                posts = self.posts,
+                "the node stops with messages or posts that no other node has confirmed; its next start sends them"
+            );
+        }
+        if self.removed_messages > 0 {
+            tracing::warn!(
+                messages = self.removed_messages,
+                "the outbox has messages to removed members, which no start sends; cancel or move them"
+            );
+        }
+        if self.dialling {
+            tracing::warn!(
+                "the node was still dialling its server; to wait longer, call `flush` in Rust, or send with a `wait`, before stopping"
+            );
+        }
+        if self.membership && self.removals.is_empty() {
+            tracing::info!(
+                "no other node has confirmed the latest change of membership; the next start sends it"
+            );
         }
     }
 
     /// Deletes the file if nothing is left.
     pub(crate) fn save(self, home: &HomeDir) -> Result<(), HomeError> {
-        let saved = (self != Self::default()).then_some(Saved {
+        let saved = (!self.is_empty()).then_some(Saved {
             version: VERSION,
             left: self,
         });

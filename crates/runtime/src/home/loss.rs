@@ -34,7 +34,8 @@ pub(crate) fn end_with_home(node: &Node, home: Home) {
                 node.queues().note_lost_home(home.0);
                 // Nothing can be recorded any more, so even a shutdown that has begun must not wait for its work.
                 node.begin_shutdown(Duration::ZERO);
-                return node.close().await;
+                node.close().await;
+                return;
             }
         }
     });

@@ -20,7 +20,7 @@
 //!   closed-1.marker          shows that only the setting `open` opens this home
 //!   founder-1.marker         shows that the home founds a team, or has only that one
 //!   membership-shared.json   which of its own changes of membership another node has confirmed
-//!   leftovers.json     0600  what the last stop could not hand over
+//!   leftovers.json     0600  what the last stop could not hand over; unknown while the node runs
 //!   contacts.json      0600  contact names, tags and blocks
 //!   last-seen.json     0600  when each member was last seen, and its version
 //!   overrides.json     0600  the settings that a service was last given, and those that they displaced

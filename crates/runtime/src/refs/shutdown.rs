@@ -6,9 +6,6 @@ use tokio::time::{Duration, sleep, timeout};
 use super::CallContext;
 use crate::Node;
 
-/// How long a shutdown waits for reachable peers to acknowledge its last frames. The next start sends the rest.
-const FLUSH_MAX: Duration = Duration::from_secs(2);
-
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 impl Node {
@@ -30,17 +27,6 @@ impl Node {
                      NodeBuilder::shutdown_grace gives them more time"
                 );
             }
-        }
-    }
-
-    /// Releases the references that are not stored, and notifies the reachable peers.
-    pub(crate) async fn close_references(&self, grace: Duration) {
-        let _ = self.update_references(References::close).await;
-        let flushed = timeout(grace.min(FLUSH_MAX), self.until(References::is_flushed)).await;
-        if flushed.is_err() && !grace.is_zero() {
-            tracing::info!(
-                "a peer has not acknowledged the last calls and drops; the next start sends them again"
-            );
         }
     }
 

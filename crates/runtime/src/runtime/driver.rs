@@ -44,13 +44,14 @@ use super::verify::{CryptoPool, INLINE_MAX};
 use super::worker::Output;
 use crate::diagnosis::Observer;
 use crate::error::NodeError;
+use crate::home::Leftovers;
 use crate::membership::Registrar;
 use crate::messages::Messages;
 use crate::permits::SendPermit;
 use crate::refs::{HandleInput, SendBlocks};
 use crate::store_times::StoreWatch;
 use crate::watch::WatchPublisher;
-use closing::{Closing, links_down};
+use closing::Closing;
 
 /// How often to check whether the delegatee is due for rotation.
 const ROTATION_CHECK: Duration = Duration::from_secs(60);
@@ -131,7 +132,7 @@ pub(crate) enum Command {
     /// Installs a signer that an offline account has delegated to.
     Renew(Box<Signer>, oneshot::Sender<Result<(), NodeError>>),
     /// Shuts down gracefully.
-    Shutdown(oneshot::Sender<()>),
+    Shutdown(oneshot::Sender<Leftovers>),
 }
 
 type HostCall = Box<dyn FnOnce(&mut Host, Now) + Send>;
@@ -195,6 +196,7 @@ pub(crate) struct Driver {
     pub(crate) taken: BTreeMap<(LinkId, Class), usize>,
     pub(crate) waiters: super::waits::Waiters,
     pub(crate) mark_saver: super::shared_mark::MarkSaver,
+    pub(crate) closing: Closing,
 }
 
 impl Driver {
@@ -204,23 +206,20 @@ impl Driver {
         rotation.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut clock_check = interval(Duration::from_millis(CLOCK_CHECK_MS));
         clock_check.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut closing: Option<Closing> = None;
         let mut asked = true;
         let mut timer = std::pin::pin!(sleep_until(Instant::now()));
-        loop {
-            self.take_ready(&mut inbox, closing.is_none());
+        let (left, has_hung_store) = loop {
+            let is_open = !self.host.is_closing();
+            self.take_ready(&mut inbox, is_open);
             let waiting = self.host.queued_frames() + inbox.links.len() + inbox.posted.len();
             self.workers.begin_turn(waiting > INLINE_MAX);
             self.drain();
             self.publisher.publish(self.host.peer());
-            match &mut closing {
-                Some(closing) => self.advance_closing(closing),
-                None => self.advance_lifecycle(),
+            self.advance_lifecycle();
+            if let Some(left) = self.host.leftovers() {
+                break (Leftovers::of(left), left.has_hung_store);
             }
-            if closing.as_ref().is_some_and(|it| self.may_end(it)) {
-                break;
-            }
-            let deadline = self.deadline(closing.as_ref());
+            let deadline = self.deadline();
             // Moving a timer takes the runtime's lock, and may cost a system call.
             if deadline < timer.deadline() || timer.is_elapsed() {
                 timer.as_mut().reset(deadline);
@@ -234,21 +233,18 @@ impl Driver {
                     self.handle_stored(output);
                 }
                 Some(worked) = inbox.worked.recv() => self.handle_worked(worked, self.clock.now()),
-                Some(input) = inbox.handles.recv() => self.handle_reference(input, closing.is_none()),
+                Some(input) = inbox.handles.recv() => self.handle_reference(input, is_open),
                 Some(taken) = inbox.taken.recv() => self.handle_taken(taken),
-                Some(posted) = inbox.posted.recv(), if closing.is_none() => {
+                Some(posted) = inbox.posted.recv(), if is_open => {
                     self.handle_posted(posted);
                 }
                 Some(event) = inbox.links.recv(), if self.host.wants_frames() => self.handle_link(event),
                 command = inbox.commands.recv(), if asked => {
                     asked = command.is_some();
-                    match &mut closing {
-                        Some(closing) => closing.handle_command(command),
-                        None => closing = self.handle_command_or_drop(command, &mut inbox),
-                    }
+                    self.handle_command_or_drop(command, &mut inbox);
                 }
-                () = links_down(&mut closing) => {
-                    self.host.links_closed();
+                () = self.closing.links_down() => {
+                    self.host.links_closed(self.clock.now());
                     self.drain();
                     while let Ok(event) = inbox.links.try_recv() {
                         self.handle_link(event);
@@ -274,8 +270,8 @@ impl Driver {
                     self.host.handle_timeout(now);
                 }
             }
-        }
-        self.finish(closing, inbox.commands).await;
+        };
+        self.finish(left, has_hung_store, inbox.commands).await;
     }
 
     fn advance_lifecycle(&mut self) {
@@ -302,13 +298,15 @@ impl Driver {
         }
     }
 
-    /// Handles a command, or with `None` the drop of the last handle. Returns the shutdown that this
-    /// starts, if any.
-    fn handle_command_or_drop(
-        &mut self,
-        command: Option<Command>,
-        inbox: &mut Inbox,
-    ) -> Option<Closing> {
+    /// Handles a command, or with `None` the drop of the last handle.
+    fn handle_command_or_drop(&mut self, command: Option<Command>, inbox: &mut Inbox) {
+        if self.host.is_closing() {
+            // Other commands are dropped at once: closing the links waits for the tasks that sent them.
+            if let Some(Command::Shutdown(reply)) = command {
+                self.closing.replies.push(reply);
+            }
+            return;
+        }
         // The answer must reflect earlier acknowledgements, sends and store reports.
         while let Ok(taken) = inbox.taken.try_recv() {
             self.handle_taken(taken);
@@ -320,19 +318,14 @@ impl Driver {
             self.handle_stored(output);
         }
         ready(&mut inbox.handles).for_each(|input| self.handle_reference(input, true));
-        let stop_by = self.host.stop_by_ms().map(|at_ms| self.clock.at(at_ms));
-        let closing = match command {
-            Some(Command::Shutdown(reply)) => Closing::begin(Some(reply), stop_by),
-            Some(command) => {
-                self.handle_command(command);
-                return None;
-            }
-            None => Closing::begin(None, stop_by),
-        };
+        match command {
+            Some(Command::Shutdown(reply)) => self.closing.replies.push(reply),
+            Some(command) => return self.handle_command(command),
+            None => {}
+        }
         self.questions.clear();
         self.waiters.waiting.clear();
-        self.host.peer_mut().pause_intake();
-        Some(closing)
+        self.host.begin_close(self.clock.now());
     }
 
     fn handle_stored(&mut self, output: Output) {
@@ -631,16 +624,10 @@ impl Driver {
             .note(servers.chain(needed.chain(listening.values()).copied()));
     }
 
-    fn deadline(&self, closing: Option<&Closing>) -> Instant {
-        let deadline = self.clock.at(self.host.poll_timeout().unwrap_or(u64::MAX));
-        let due = match closing {
-            Some(closing) => closing.due(),
-            None => self
-                .host
-                .advance_due_ms()
-                .map(|due_ms| self.clock.at(due_ms)),
-        };
-        due.map_or(deadline, |due| deadline.min(due))
+    fn deadline(&self) -> Instant {
+        let due = [self.host.poll_timeout(), self.host.advance_due_ms()];
+        self.clock
+            .at(due.into_iter().flatten().fold(u64::MAX, u64::min))
     }
 
     /// Carries out the host's outputs, except that it only collects the verifications.
@@ -712,6 +699,7 @@ impl Driver {
                 let links = self.links.clone();
                 tokio::spawn(async move { links.close(link).await });
             }
+            LinkCommand::CloseAll { within_ms } => self.close_links(within_ms),
             LinkCommand::Cut(link, code) => {
                 tracing::warn!(%link, code, "closing a link after a payload protocol violation");
                 self.links.cut(link, code);

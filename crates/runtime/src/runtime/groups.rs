@@ -7,13 +7,14 @@ use std::time::Duration;
 use overlane_core::group::GroupId;
 use overlane_core::identity::Signer;
 use overlane_host::Report;
+use overlane_host::lifecycle::StopRequest;
 use overlane_host::rounds::{self, Failure, GroupMachine, Machine};
 use overlane_host::setup::{GroupParts, Setup};
 use overlane_logs::{EnvelopeId, LogStore, Retention};
 use overlane_peer::groups::{
     ASKS_WAITING_MAX, Admissions, Ask, AskId, Backlog, CursorPage, Effect, FetchFrom, GONE_MS,
-    GroupCursor, GroupDrain, GroupRetention, GroupStatus, GroupTicket, GroupView, Groups,
-    GroupsError, Own, RefusedPost, Reply, TicketSearch, UnsentPost, Workers,
+    GroupCursor, GroupRetention, GroupStatus, GroupTicket, GroupView, Groups, GroupsError, Own,
+    RefusedPost, Reply, TicketSearch, UnsentPost, Workers,
 };
 use overlane_peer::membership::Gate;
 use overlane_peer::{Heard, Now};
@@ -36,6 +37,8 @@ pub(crate) enum GroupInput {
     Signer(Arc<Signer>),
     /// The overlay's membership changed.
     Membership,
+    /// A step of the stop.
+    Stop(StopRequest),
     /// A request from an API caller.
     Command(GroupCommand, Answer<Reply>),
     /// A request that the groups answer at once.
@@ -64,8 +67,6 @@ pub(crate) enum GroupQuery {
     Refused(GroupId, Answer<Vec<RefusedPost>>),
     /// At most this many of this node's unsent posts, after the one with this id.
     Unsent(GroupId, Option<EnvelopeId>, usize, Answer<Vec<UnsentPost>>),
-    /// What a stop has to hand over. From then on, every round reports that to the driver.
-    Drain(Answer<GroupDrain>),
 }
 
 /// A request that is answered once it is durable.
@@ -228,6 +229,11 @@ pub(super) fn stand_in(failure: &Failure) -> BoxMachine<GroupInput> {
             GroupInput::Heard(Heard::Message { .. }) => {
                 return Some(Output::Report(Report::Groups(Effect::Taken)));
             }
+            GroupInput::Stop(request) => {
+                return Some(Output::Report(Report::Stop(
+                    request.answer_of_failed_groups(),
+                )));
+            }
             GroupInput::Command(_, reply) => refuse(reply, &cause),
             GroupInput::Query(query) => query.refuse(&cause),
             GroupInput::Heard(_) | GroupInput::Signer(_) | GroupInput::Membership => {}
@@ -249,7 +255,6 @@ impl GroupQuery {
             Self::ReadAfter(.., reply) => refuse(reply, cause),
             Self::Refused(_, reply) => refuse(reply, cause),
             Self::Unsent(.., reply) => refuse(reply, cause),
-            Self::Drain(reply) => refuse(reply, cause),
         }
     }
 }
@@ -324,10 +329,6 @@ impl GroupCallers {
             GroupQuery::ReadAfter(group, cursor, most, reply) => {
                 let _ = reply.send(groups.read_after(group, cursor, most, now));
             }
-            GroupQuery::Drain(reply) => {
-                groups.begin_drain(now);
-                let _ = reply.send(groups.drain_state(now).ok_or(GroupsError::Closed));
-            }
             GroupQuery::Unsent(group, after, most, reply) => {
                 let _ = reply.send(groups.unsent_posts_after(group, after, most, now));
             }
@@ -342,6 +343,7 @@ impl<S: LogStore> Callers<GroupMachine<S>> for GroupCallers {
     fn submit(&mut self, machine: &mut GroupMachine<S>, input: GroupInput, now: Now) {
         match input {
             GroupInput::Membership => machine.handle(rounds::GroupInput::Membership, now),
+            GroupInput::Stop(request) => machine.handle(rounds::GroupInput::Stop(request), now),
             GroupInput::Heard(heard) => machine.handle(rounds::GroupInput::Peer(heard), now),
             GroupInput::Signer(signer) => machine.handle(rounds::GroupInput::Signer(signer), now),
             GroupInput::Command(command, reply) => {

@@ -302,11 +302,11 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     let queues = QueueClient::new(stores.queues.clone(), turns);
     let mark_saver = shared_mark::MarkSaver::open(contacts.home().cloned(), &mut host);
     if let Some(home) = contacts.home() {
-        if Leftovers::read(home) != Leftovers::default() {
+        if !Leftovers::read(home).is_empty() {
             host.note_leftovers();
         }
-        if let Err(error) = Leftovers::default().save(home) {
-            tracing::warn!(%error, "cannot delete the report of the last stop");
+        if let Err(error) = Leftovers::unknown().save(home) {
+            tracing::warn!(%error, "cannot replace the report of the last stop");
         }
     }
     let messages = Messages::new(taken_out).over(HandOver::new(&queues));
@@ -362,6 +362,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         store_watch: StoreWatch::default(),
         waiters,
         mark_saver,
+        closing: Default::default(),
     };
     outages.into_iter().for_each(|it| driver.handle_outage(it));
     driver.publisher.publish(driver.host.peer());

@@ -210,6 +210,11 @@ impl Stores {
             }
             StoreInput::Mail(work) => self.send(self.mail.as_ref(), work, Report::mail_ended),
             StoreInput::Groups(heard) => self.send_groups(GroupInput::Heard(heard)),
+            StoreInput::StopGroups(request) => self.send_groups(GroupInput::Stop(request)),
+            StoreInput::StopQueues(request) => {
+                let failure = || Report::Stop(request.answer_of_failed_queues());
+                self.send(self.queues.as_ref(), QueueInput::Stop(request), failure);
+            }
             // If the worker has ended, arrivals are never confirmed or released, which holds their senders back.
             StoreInput::Queues(input) => {
                 if let Some(worker) = &self.queues {

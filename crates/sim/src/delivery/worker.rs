@@ -13,7 +13,6 @@ use overlane_host::setup::QueueParts;
 use super::Step;
 use crate::check::queues::{FULL_MEANS_WAIT, Observed, PROGRESS, Serial};
 use crate::node::{has_queues, seed_of};
-use crate::stopping::Handover;
 use crate::world::World;
 use crate::{BrokenDelivery, Fault, Phase};
 
@@ -40,8 +39,6 @@ pub(super) enum Purpose {
     Stats,
     /// The call of a life with this number.
     Life(u64),
-    /// The last step of a handover.
-    MailAcks,
     /// The answer is not needed.
     Other,
 }
@@ -194,15 +191,7 @@ impl World<'_> {
         self.request(node, request, Purpose::Life(call));
     }
 
-    pub(crate) fn drain_queues(&mut self, node: usize) {
-        self.give_work(node, QueueInput::Drain);
-    }
-
-    pub(crate) fn mail_acks(&mut self, node: usize) {
-        self.request(node, Request::MailAcks, Purpose::MailAcks);
-    }
-
-    pub(super) fn give_work(&mut self, node: usize, work: QueueInput) {
+    pub(crate) fn give_work(&mut self, node: usize, work: QueueInput) {
         if let Some(worker) = self.worker(node) {
             worker.work.push_back(work);
             self.schedule_worker(node);
@@ -391,11 +380,6 @@ impl World<'_> {
             (Purpose::Life(call), response) => {
                 if let Some(life) = &mut self.life {
                     life.responses.insert(call, response);
-                }
-            }
-            (Purpose::MailAcks, _) => {
-                if let Some(running) = self.running(node) {
-                    running.handover = Some(Handover::Done);
                 }
             }
             (Purpose::Call(number), response) => self.call_answered(number, response),

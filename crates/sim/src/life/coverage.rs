@@ -65,7 +65,6 @@ const CALLS: &[&str] = &[
     "nack",
     "close",
     "release",
-    "count unshared",
     "statistics",
     "application",
     "create group",
@@ -111,7 +110,6 @@ pub(super) const fn of_request(request: &Request) -> Use {
         Request::Nack(..) => Use::Drawn("nack"),
         Request::Close(..) => Use::Drawn("close"),
         Request::Release(..) => Use::Drawn("release"),
-        Request::CountUnshared => Use::Drawn("count unshared"),
         Request::Stats => Use::Drawn("statistics"),
         Request::App(..) => Use::Drawn("application"),
         Request::ListOutbox { .. }

@@ -1,7 +1,7 @@
 //! The team's machines and lines: starts, stops and crashes.
 
-use overlane_delivery::{QueueLimits, Request, Response};
-use overlane_host::lifecycle::{ANSWER_MS, READY_MS};
+use overlane_delivery::QueueLimits;
+use overlane_host::lifecycle::{ANSWER_MS, GRACE_MS, READY_MS};
 
 use super::conditions::{MOMENT_MS, PATIENCE_MS};
 use super::coverage::{BOUNDED, HANDED_OVER};
@@ -9,11 +9,13 @@ use super::run::{CALL_MS, Run};
 use super::steps::{Verb, Who};
 use crate::lifecycle::LINK_DEAD_WITHIN_MS;
 use crate::net::Uplink;
-use crate::stopping::GRACE_MS;
 use crate::world::{Event, World};
 
 /// The most that a stop may wait for other nodes.
 const STOP_MS: u64 = 9_000;
+
+/// The time that a container runtime allows for a whole stop.
+const WHOLE_STOP_MS: u64 = 10_000;
 
 /// The time for which the team runs before its first step, so that every member has met every server.
 const FOUNDING_MS: u64 = 6_000;
@@ -34,7 +36,7 @@ pub(super) struct Machine {
     pub(super) has_application: bool,
     /// The messages that its last stop has named.
     pub(super) left_messages: u64,
-    /// Whether that stop has named anything.
+    /// Whether that stop has named anything, or the run has ended without a report.
     has_leftovers: bool,
 }
 
@@ -256,28 +258,50 @@ impl<'t> Run<'_, 't> {
         let posts_leeway = self.leeway(self.group_handover_spare_ms(who));
         let could_leave = self.may_leave(who);
         let began_ms = self.world.now_ms;
-        self.world
-            .begin_drain(node, if self.is_hasty() { 0 } else { GRACE_MS })?;
-        self.world
-            .wait_for(CALL_MS, |world| world.has_handed_over(node).then_some(()))?;
-        let took_ms = self.world.now_ms - began_ms;
-        self.check(BOUNDED, took_ms <= STOP_MS, |_| {
-            format!("the stop of {who} has waited for {took_ms} ms")
-        });
-        let left = self.report_of(who)?;
-        self.refresh(who)?;
+        let grace_ms = if self.is_hasty() { 0 } else { GRACE_MS };
+        self.world.begin_stop(node, grace_ms, true)?;
+        self.world.wait_for(CALL_MS, |world| {
+            world.running(node)?.host.has_handed_over().then_some(())
+        })?;
+        // Later losses excuse nothing.
         let has_time = self.is_within(leeway);
         let can_send_all = self.is_within(messages_leeway);
         let can_share_posts = self.is_within(posts_leeway);
+        self.world.wait_for(CALL_MS, |world| {
+            let running = world.running(node)?;
+            (running.host.is_leaving() && running.links.is_empty()).then_some(())
+        })?;
+        let unlinked_ms = self.world.now_ms - began_ms;
+        let report = self.world.wait_for(CALL_MS, |world| {
+            world.running(node)?.host.leftovers().cloned()
+        })?;
+        let took_ms = self.world.now_ms - began_ms;
+        self.check(BOUNDED, unlinked_ms <= STOP_MS + MOMENT_MS && took_ms <= WHOLE_STOP_MS, |_| {
+            format!("the stop of {who} has waited {unlinked_ms} ms for other nodes, and {took_ms} ms in all")
+        });
+        // No store fails in a life.
+        self.check(
+            HANDED_OVER,
+            report.messages.and(report.posts).is_some(),
+            |_| format!("the stop of {who} cannot tell what it leaves: {report:?}"),
+        );
+        let left = Left {
+            messages: report.messages?,
+            posts: report.posts?,
+            has_roster: report
+                .groups
+                .iter()
+                .any(|(.., unshared)| !unshared.removals.is_empty()),
+            has_membership: report.has_membership,
+        };
+        self.refresh(who)?;
         if has_time {
             self.note_confirmations(who);
         }
-        self.world.leave_ring(node);
-        self.world
-            .wait_for(CALL_MS, |world| world.running(node).is_none().then_some(()))?;
+        self.world.exit(node)?;
         self.note_end(who);
         self.machine_mut(who).left_messages = left.messages;
-        self.machine_mut(who).has_leftovers = left != Left::default();
+        self.machine_mut(who).has_leftovers = !report.is_empty();
         if who.is_server() {
             self.upset_ms = Some(self.world.now_ms);
         }
@@ -313,33 +337,11 @@ impl<'t> Run<'_, 't> {
         }
     }
 
-    /// What `overlane stop` would print.
-    fn report_of(&mut self, who: Who) -> Option<Left> {
-        let Response::Count(messages) = self.call(who, Request::CountUnshared)?.ok()? else {
-            return None;
-        };
-        let now = self.world.now_at(who.node());
-        let running = self.world.running(who.node())?;
-        let groups = running
-            .groups
-            .as_mut()
-            .and_then(|worker| worker.machine.groups.drain_state(now));
-        let groups = groups.unwrap_or_default();
-        Some(Left {
-            messages,
-            posts: groups.posts,
-            has_roster: groups
-                .unshared
-                .iter()
-                .any(|(.., unshared)| !unshared.removals.is_empty()),
-            has_membership: running.host.unshared_removals().is_some(),
-        })
-    }
-
     pub(super) fn crash(&mut self, who: Who, end: fn(&mut World<'t>, usize)) -> Option<()> {
         self.await_restart(who)?;
         if self.is_on(who) {
             end(self.world, who.node());
+            self.machine_mut(who).has_leftovers = true;
             self.note_end(who);
             self.upset_ms = Some(self.world.now_ms);
         }

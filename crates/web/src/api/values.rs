@@ -176,10 +176,11 @@ pub(super) fn status(node: &Node) -> JsValue {
             )
         })
         .unwrap_or_default();
+    let count = |count: Option<u64>| count.map_or(JsValue::NULL, number);
     let left = node.leftovers().map(|left| {
         object! {
-            "messages": number(left.messages),
-            "posts": number(left.posts),
+            "messages": count(left.messages),
+            "posts": count(left.posts),
             "dialling": left.is_dialling,
         }
     });

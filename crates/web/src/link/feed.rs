@@ -36,6 +36,8 @@ pub(super) enum Input {
     Answered(OfferId, Result<Vec<u8>, &'static str>),
     ConnectFailed(Did, &'static str),
     MembershipChanged,
+    /// Every link has closed for a stop.
+    Closed,
     /// Signalled when every earlier input has been fed.
     Barrier(oneshot::Sender<()>),
 }
@@ -100,6 +102,7 @@ impl Links {
             Input::ConnectFailed(did, code) => {
                 host.peer_mut().handle_connect_failed(did, code, now)
             }
+            Input::Closed => host.links_closed(now),
             Input::MembershipChanged => host.peer_mut().handle_membership_changed(now),
             Input::Barrier(fed) => {
                 let _ = fed.send(());
@@ -128,6 +131,15 @@ impl Links {
             LinkCommand::Close(link) => {
                 let mut registry = self.0.registry.borrow_mut();
                 registry.leave(link, CloseReason::Local.into());
+            }
+            LinkCommand::CloseAll { within_ms } => {
+                // The shutdown would cancel a task of the links.
+                let links = self.clone();
+                wasm_bindgen_futures::spawn_local(async move {
+                    super::platform::timeout(within_ms, links.shutdown()).await;
+                    links.cut_all("the node has closed");
+                    links.push(Input::Closed);
+                });
             }
             LinkCommand::Cut(link, code) => {
                 let mut registry = self.0.registry.borrow_mut();

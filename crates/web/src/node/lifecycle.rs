@@ -6,8 +6,9 @@ use futures_channel::oneshot;
 use futures_util::FutureExt;
 use futures_util::future::{Either, Fuse, Shared};
 use overlane_core::group::GroupId;
-use overlane_delivery::{Request, Response};
-use overlane_host::lifecycle::{Dials, FirstSync, Freshness, InboxWait, Readiness, SyncStep, Wait};
+use overlane_host::lifecycle::{
+    Dials, FirstSync, Freshness, GRACE_MS, InboxWait, Leftovers, Readiness, SyncStep, Wait,
+};
 use overlane_peer::groups::Ask;
 use overlane_storage_web::now;
 use wasm_bindgen::prelude::wasm_bindgen;
@@ -25,28 +26,8 @@ extern "C" {
     fn warn(text: &str);
 }
 
-/// The grace period of `close`, which equals a daemon's default.
-const GRACE_MS: u64 = 5_000;
-
 /// Resolves when a group's first sync has ended.
 pub(super) type SharedSync = Shared<oneshot::Receiver<()>>;
-
-/// The data that a closed node could not hand over.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Leftovers {
-    pub(crate) messages: u64,
-    pub(crate) posts: u64,
-    /// Whether the drain ended during a dial that could have taken them.
-    pub(crate) is_dialling: bool,
-}
-
-/// The end of a drain.
-#[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Drained {
-    /// The monotonic time after which closing must wait for no other node.
-    pub(super) stop_by_ms: u64,
-    is_dialling: bool,
-}
 
 impl Node {
     pub(super) fn readiness(&self) -> Readiness {
@@ -158,67 +139,66 @@ impl Node {
         }
     }
 
-    /// Hands over what only this node has.
-    pub(super) async fn drain(&self) -> Result<Drained> {
+    /// Waits while the host hands over what only this node has.
+    pub(super) async fn hand_over(&self) -> Result {
         self.shared.post(|driver| {
             driver.abandon_receives();
-            driver.host.begin_drain(GRACE_MS, 0, now());
+            driver.host.begin_stop(GRACE_MS, 0, now());
         });
-        // The outbox must not look empty while sends still wait for their names.
         self.await_line().await;
         self.shared.post(|driver| {
             driver.abandon_receives();
-            driver.stores.push(Input::Drain);
+            driver.host.handle_last_send();
         });
-        let stop_by_ms = self.until(|driver| driver.host.stop_by_ms()).await?;
-        let slow_dials = self.until(|driver| {
-            let is_missed = driver.host.has_undrained() && driver.host.has_unfinished_dial(now());
-            Some(is_missed.then(|| driver.host.answered_dials()))
+        let missed = self.until(|driver| {
+            driver
+                .host
+                .has_handed_over()
+                .then(|| driver.host.missed_dials())
         });
-        let answered = slow_dials.await?;
-        for source in answered.iter().flatten() {
+        for source in missed.await?.iter().flatten() {
             self.links.note_path(|paths| paths.note_unfinished(source));
         }
-        Ok(Drained {
-            stop_by_ms,
-            is_dialling: answered.is_some(),
-        })
+        Ok(())
     }
 
-    /// Records the messages and posts that no other node has confirmed, and warns of them on the console.
-    pub(super) async fn report_leftovers(&self, drained: Drained) -> Result {
-        let messages = match self.request(Request::CountUnshared, None).await? {
-            Response::Count(messages) => messages,
-            _ => 0,
-        };
-        let groups = self.query_groups(|groups, now| Ok(groups.drain_state(now)));
-        let posts = groups.await?.map_or(0, |groups| groups.posts);
-        if messages == 0 && posts == 0 {
-            return Ok(());
+    /// Waits while the host closes, and returns its report.
+    pub(super) async fn close_host(&self) -> Leftovers {
+        self.shared.post(|driver| {
+            driver.stores.push(Input::Close);
+            driver.host.begin_close(now());
+        });
+        let left = self.until(|driver| driver.host.leftovers().cloned()).await;
+        // A node that has failed has counted nothing.
+        left.unwrap_or_else(|_| Leftovers::unknown())
+    }
+
+    /// Records the report of a stop, and warns of it on the console.
+    pub(super) fn report_leftovers(&self, left: Leftovers) {
+        if left.messages == Some(0) && left.posts == Some(0) {
+            return;
         }
-        if posts > 0 {
+        if left.posts != Some(0) {
             // The outbox keeps that record of its own messages.
             drop(self.shared.save(LEFT_POSTS.to_owned(), Some(Vec::new())));
         }
-        let advice = if drained.is_dialling {
+        let advice = if left.is_dialling {
             " It was still dialling its server. To wait longer, await `ready` or `outcome` before `close`."
         } else {
             ""
         };
+        let [messages, posts] = [left.messages, left.posts]
+            .map(|count| count.map_or_else(|| "unknown".to_owned(), |count| count.to_string()));
         warn(&format!(
             "overlane: the node has closed with data that no other node has confirmed \
              (messages: {messages}, posts: {posts}); the next `open` tries again.{advice}"
         ));
-        self.shared.leftovers.set(Some(Leftovers {
-            messages,
-            posts,
-            is_dialling: drained.is_dialling,
-        }));
-        Ok(())
+        self.shared.leftovers.replace(Some(left));
     }
 
-    /// `None` until the node has closed, and if it has handed over everything.
+    /// `None` until the node has stopped, and if it has handed over everything.
     pub(crate) fn leftovers(&self) -> Option<Leftovers> {
-        self.shared.leftovers.get()
+        let left = self.shared.leftovers.borrow().clone();
+        left.or_else(|| self.failure().map(|_| Leftovers::unknown()))
     }
 }

@@ -42,7 +42,7 @@ use wasm_bindgen_futures::spawn_local;
 
 use crate::error::{Error, Result};
 use crate::identity::Identity;
-use crate::link::platform::{self, timeout};
+use crate::link::platform;
 use crate::link::{Host, JoinError, Links};
 use crate::scheduler::Scheduler;
 use crate::stores::{CallId, Input};
@@ -52,9 +52,6 @@ pub(crate) use line::Draft;
 pub(crate) use names::Destination;
 pub(crate) use open::Options;
 pub(crate) use transfer::import;
-
-/// How long closing waits for neighbours to be notified, and then for writes in flight.
-const CLOSE_STEP_MS: u64 = 2_000;
 
 /// An event for the application.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -108,7 +105,7 @@ struct Shared {
     readiness: Cell<(Readiness, overlane_peer::Now)>,
     first_syncs: RefCell<FirstSyncs<lifecycle::SharedSync>>,
     line: RefCell<SendLine<oneshot::Sender<()>>>,
-    leftovers: Cell<Option<lifecycle::Leftovers>>,
+    leftovers: RefCell<Option<overlane_host::lifecycle::Leftovers>>,
     on_event: Box<dyn Fn(Event)>,
     /// Asked before each turn. After a refusal, the node waits for [`Node::proceed`].
     may_run: Box<dyn Fn() -> bool>,
@@ -246,28 +243,20 @@ impl Node {
     /// A tab that `has_successor` leaves the handing over, and the calls that wait for names, to that one.
     pub(crate) async fn close(&self, has_successor: bool) {
         if !self.shared.is_closing.replace(true) {
-            let drained = if has_successor {
-                None
-            } else {
-                Some(self.drain().await.unwrap_or_default())
-            };
-            let stop_by_ms = drained.map_or(u64::MAX, |drained| drained.stop_by_ms);
-            let left_ms = || stop_by_ms.saturating_sub(now().steady_ms);
-            self.shared.post(|driver| driver.stores.push(Input::Close));
-            let is_durable = |it: &Driver| it.is_durable().then_some(());
-            timeout(CLOSE_STEP_MS.min(left_ms()), self.until(is_durable)).await;
-            self.shared
-                .post(|driver| driver.host.peer_mut().leave_ring(now()));
-            let has_left = self.until(|it| it.host.peer().has_left().then_some(()));
-            timeout(CLOSE_STEP_MS.min(left_ms()), has_left).await;
-            timeout(left_ms(), self.links.shutdown()).await;
-            self.links.cut_all("the node has closed");
-            // Nothing arrives any more, so only the disk can delay this.
-            if let Some(drained) = drained {
-                // A node that has failed reports that instead.
-                let _ = self.report_leftovers(drained).await;
+            if !has_successor {
+                // The report tells of a failure.
+                let _ = self.hand_over().await;
             }
-            let _ = self.until(is_durable).await;
+            let left = self.close_host().await;
+            let has_hung_store = left.has_hung_store;
+            if !has_successor {
+                self.report_leftovers(left);
+            }
+            if has_hung_store {
+                // The writers release the stores if their write ever ends.
+                return self.stop(Error::closed());
+            }
+            let _ = self.until(|driver| driver.is_durable().then_some(())).await;
             self.stop(Error::closed());
         }
         let (reply, released) = oneshot::channel();

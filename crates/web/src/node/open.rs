@@ -138,7 +138,7 @@ impl Node {
             readiness: Cell::default(),
             first_syncs: RefCell::default(),
             line: RefCell::default(),
-            leftovers: Cell::default(),
+            leftovers: RefCell::default(),
             on_event: options.on_event,
             may_run: options.holds_lock.unwrap_or_else(|| Box::new(|| true)),
         });

@@ -94,8 +94,6 @@ pub(crate) enum Input {
     ForgetCalls(CallId),
     /// Saves or deletes a setting, and is answered with [`Output::Saved`] and this number.
     Setting(u64, String, Option<Vec<u8>>),
-    /// From now on each round reports what is left to hand over.
-    Drain,
     /// From now on the queues defer no commit.
     Close,
 }
@@ -241,6 +239,8 @@ impl Stores {
     fn handle_host(&mut self, input: StoreInput, now: Now) {
         match input {
             StoreInput::Queues(input) => self.queues.handle(QueueInput::Peer(input), now),
+            StoreInput::StopQueues(request) => self.queues.handle(QueueInput::Stop(request), now),
+            StoreInput::StopGroups(request) => self.groups.handle(GroupInput::Stop(request), now),
             StoreInput::Mail(work) => self.mail.handle(work, now),
             StoreInput::Groups(heard) => {
                 if let Heard::Message { delivery, .. } = &heard
@@ -353,10 +353,6 @@ impl Machine for Stores {
                 None => self.handle(*input, now),
             },
             Input::ForgetCalls(call) => self.calls.forget_before(&call),
-            Input::Drain => {
-                self.queues.handle(QueueInput::Drain, now);
-                self.groups.handle(GroupInput::Drain, now);
-            }
             Input::Close => self.is_closing = true,
             Input::Setting(id, name, value) => {
                 self.journal.record(Table::Settings, [(name, value)]);

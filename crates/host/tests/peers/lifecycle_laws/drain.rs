@@ -1,13 +1,11 @@
 //! A stop waits for a peer that is answering, never for an absent one, and never beyond its limits.
 
 use overlane_delivery::OutboxDrain;
-use overlane_host::lifecycle::{ANSWER_MS, Dial, READY_MS};
-use overlane_peer::groups::GroupDrain;
+use overlane_host::Report;
+use overlane_host::lifecycle::{ANSWER_MS, Dial, GRACE_MS, READY_MS, StopAnswer};
 
 use super::{LAPTOP, SERVER, answer, connect, dialling};
 use crate::mesh::Mesh;
-
-const GRACE_MS: u64 = 5_000;
 
 const IDLE: OutboxDrain = OutboxDrain {
     is_moving: false,
@@ -30,11 +28,14 @@ const LEFT_OVER: OutboxDrain = OutboxDrain {
 
 fn begin(mesh: &mut Mesh, grace_ms: u64, outbox: OutboxDrain) {
     let now = mesh.now(LAPTOP);
-    let host = mesh.host(LAPTOP);
-    host.begin_drain(grace_ms, 0, now);
-    host.handle_outbox_drain(outbox);
-    host.handle_group_drain(GroupDrain::default());
-    mesh.drain(LAPTOP);
+    mesh.host(LAPTOP).begin_stop(grace_ms, 0, now);
+    report(mesh, outbox);
+}
+
+/// Answers in place of the services, which are not asked before the last send.
+fn report(mesh: &mut Mesh, outbox: OutboxDrain) {
+    mesh.report(LAPTOP, Report::Stop(StopAnswer::Outbox(outbox)));
+    mesh.report(LAPTOP, Report::Stop(StopAnswer::Groups(Default::default())));
 }
 
 fn time_to_end(mesh: &mut Mesh) -> u64 {
@@ -71,9 +72,12 @@ fn long_linked() -> Mesh {
     mesh
 }
 
-fn has_unfinished_dial(mesh: &mut Mesh) -> bool {
-    let now = mesh.now(LAPTOP);
-    mesh.host(LAPTOP).has_unfinished_dial(now)
+/// The number of answered dials that the handover has missed; `None` if it has missed no dial at all.
+fn missed_dials(mesh: &mut Mesh) -> Option<usize> {
+    mesh.time(|mesh| mesh.host(LAPTOP).has_handed_over().then_some(()));
+    mesh.host(LAPTOP)
+        .missed_dials()
+        .map(|sources| sources.len())
 }
 
 #[test]
@@ -99,7 +103,7 @@ fn law_a_stop_does_not_wait_for_an_absent_peer() {
         let mut retrying = refused();
         retrying.report_dial(LAPTOP, Dial::Began);
         assert_eq!(time_to_drain(&mut retrying, outbox), 0);
-        assert!(!has_unfinished_dial(&mut retrying));
+        assert_eq!(missed_dials(&mut retrying), None);
 
         let mut dead_line = long_linked();
         dead_line.deaf.extend([LAPTOP, SERVER]);
@@ -146,8 +150,7 @@ fn law_a_short_grace_period_limits_every_drain_and_a_long_one_helps_only_replies
 fn law_after_leftovers_a_running_dial_gets_the_whole_drain() {
     let mut unanswered = dialling(2);
     assert_eq!(time_to_drain(&mut unanswered, LEFT_OVER), 8_000);
-    assert!(has_unfinished_dial(&mut unanswered));
-    assert!(unanswered.host(LAPTOP).answered_dials().is_empty());
+    assert_eq!(missed_dials(&mut unanswered), Some(0));
 
     // The program has already waited for names, for as long as any caller does.
     for (has_leftovers, drain_ms) in [(false, 0), (true, 8_000)] {
@@ -157,8 +160,7 @@ fn law_after_leftovers_a_running_dial_gets_the_whole_drain() {
             mesh.host(LAPTOP).note_leftovers();
         }
         assert_eq!(time_to_drain(&mut mesh, MOVING), drain_ms);
-        assert!(has_unfinished_dial(&mut mesh));
-        assert_eq!(mesh.host(LAPTOP).answered_dials().len(), 1);
+        assert_eq!(missed_dials(&mut mesh), Some(1));
     }
 }
 
@@ -170,8 +172,8 @@ fn law_a_late_link_is_used_until_everything_is_handed_over() {
     mesh.run_for(6_000);
     mesh.link(LAPTOP, SERVER);
     mesh.run_for(1_000);
-    assert!(!mesh.host(LAPTOP).is_drained() && !has_unfinished_dial(&mut mesh));
-    mesh.host(LAPTOP).handle_outbox_drain(IDLE);
-    mesh.drain(LAPTOP);
+    assert!(!mesh.host(LAPTOP).is_drained());
+    report(&mut mesh, IDLE);
     assert_eq!(time_to_end(&mut mesh), 0);
+    assert_eq!(missed_dials(&mut mesh), None);
 }

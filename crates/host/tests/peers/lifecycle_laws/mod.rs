@@ -6,6 +6,7 @@ mod inbox;
 mod line;
 mod names;
 mod ready;
+mod stop;
 
 use overlane_core::overlay::OverlayId;
 use overlane_host::lifecycle::Dial;

@@ -82,6 +82,22 @@ fn only_its_recipient_discards_mail() {
 }
 
 #[test]
+fn law_a_stop_mails_the_confirmations_that_it_owes() {
+    let mut mesh = ring_of(3, 1, INBOX_MAILS);
+    mesh.crash(RECIPIENT, true);
+    mesh.enqueue(SENDER, RECIPIENT, b"as mail");
+    mesh.run_for(MINUTE_MS);
+    assert_ne!(mesh.held(HOLDER, RECIPIENT), 0);
+    mesh.crash(SENDER, true);
+    mesh.run_for(MINUTE_MS);
+    comes_back(&mut mesh, RECIPIENT, HOLDER);
+    mesh.time(|mesh| mesh.nodes[RECIPIENT].mail.queued.first().map(drop));
+    assert_eq!(mesh.held(HOLDER, SENDER), 0, "it is still owed");
+    assert!(mesh.stop(RECIPIENT).0.is_empty());
+    assert_ne!(mesh.held(HOLDER, SENDER), 0);
+}
+
+#[test]
 fn law_a_graceful_stop_confirms_what_it_stores() {
     let mut mesh = ring_of(2, 1, INBOX_MAILS);
     let mut ids = Vec::new();

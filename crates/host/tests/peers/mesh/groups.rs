@@ -9,6 +9,7 @@ use overlane_core::identity::Signer;
 use overlane_core::replay::Now;
 use overlane_core::seal::SealingSecret;
 use overlane_host::Report;
+use overlane_host::lifecycle::StopRequest;
 use overlane_host::rounds::{GroupInput, GroupMachine, Machine};
 use overlane_logs::testkit::MemoryLogs;
 use overlane_peer::Heard;
@@ -157,6 +158,13 @@ impl Mesh {
             self.group_machine(index)
                 .handle(GroupInput::Peer(input), now);
         }
+    }
+
+    pub(super) fn ask_groups_to_stop(&mut self, index: usize, request: StopRequest) {
+        let now = self.groups_now(index);
+        self.group_machine(index)
+            .handle(GroupInput::Stop(request), now);
+        self.nodes[index].groups.is_dirty = true;
     }
 
     /// Gives a node's groups the next message from another node, unless it is lost.

@@ -80,6 +80,8 @@ impl Mesh {
             }
             LinkCommand::Close(link) if self.may_close => self.close(index, link),
             LinkCommand::Close(link) => panic!("no slot for {link}"),
+            // `Mesh::stop` closes them, once their frames have arrived.
+            LinkCommand::CloseAll { .. } => node.is_unlinking = true,
             LinkCommand::Cut(link, _) => self.cut(link),
             LinkCommand::Connect(peer) => self.offer_link(index, peer),
             LinkCommand::Answer {

@@ -82,6 +82,8 @@ pub(crate) struct SimNode {
     pub(crate) sealing: Option<SealingSecret>,
     pub(crate) daily_keys: Option<daily_keys::KeyFile>,
     starts: u8,
+    /// Its stop has asked to close every link.
+    is_unlinking: bool,
     writing: Option<Batch>,
     waiting: VecDeque<(PlaceId, Taken)>,
     /// Frames that a slow driver has not yet put in a lane.
@@ -203,6 +205,7 @@ impl Mesh {
                 sealing: None,
                 daily_keys: None,
                 starts: 0,
+                is_unlinking: false,
                 writing: None,
                 waiting: VecDeque::new(),
                 placing: VecDeque::new(),

@@ -11,6 +11,7 @@ use overlane_delivery::{
     Changes, ConsumerId, Disposition, Filter, Input, NewMessage, QueueStore, Request, RequestId,
     Response, Row,
 };
+use overlane_host::lifecycle::StopRequest;
 use overlane_host::parts::StoredQueues;
 use overlane_host::rounds::{Machine, QueueInput, QueueMachine, QueueOutput, run_round};
 use overlane_host::setup::QueueParts;
@@ -120,6 +121,14 @@ impl QueueWorker {
 impl Mesh {
     pub(crate) fn last_arrival_ms(&self, index: usize) -> Option<u64> {
         self.nodes[index].queues.last_arrival_ms
+    }
+
+    pub(super) fn ask_queues_to_stop(&mut self, index: usize, request: StopRequest) {
+        let now = self.now(index);
+        let worker = &mut self.nodes[index].queues;
+        let queues = worker.queues.as_mut().expect("the node has queues");
+        queues.handle(QueueInput::Stop(request), now);
+        worker.due_ms = Some(0);
     }
 
     /// Puts a message in a node's outbox.

@@ -306,6 +306,8 @@ impl Mesh {
                 assert!(earlier.is_none(), "one commit is in flight at a time");
             }
             StoreInput::Mail(work) => node.mail.note_work(work, node.did, self.broken),
+            StoreInput::StopQueues(request) => self.ask_queues_to_stop(index, request),
+            StoreInput::StopGroups(request) => self.ask_groups_to_stop(index, request),
             StoreInput::Groups(input) => self.handle_group_input(index, input),
             StoreInput::Queues(Input::Arrival(arrival)) => {
                 let (ticket, source) = (arrival.ticket, &arrival.source);

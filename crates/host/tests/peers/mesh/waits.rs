@@ -1,6 +1,6 @@
 //! Runs the lifecycle's waits on virtual time, with no timer but the host's own.
 
-use overlane_host::lifecycle::{Dial, Wait};
+use overlane_host::lifecycle::{Dial, GRACE_MS, Leftovers, Wait};
 
 use super::Mesh;
 
@@ -17,6 +17,34 @@ impl Mesh {
         let now = self.now(index);
         self.host(index).handle_dial(SOURCE, dial, now);
         self.drain(index);
+    }
+
+    /// Stops a node gracefully. Returns its report, and the time that the stop took.
+    pub(crate) fn stop(&mut self, index: usize) -> (Leftovers, u64) {
+        let now = self.now(index);
+        self.host(index).begin_stop(GRACE_MS, 0, now);
+        self.host(index).handle_last_send();
+        self.drain(index);
+        let ended = self.time(|mesh| {
+            let now = mesh.now(index);
+            mesh.run_steps();
+            if mesh.host(index).has_handed_over() {
+                mesh.host(index).begin_close(now);
+                mesh.drain(index);
+                mesh.run_steps();
+            }
+            if std::mem::take(&mut mesh.nodes[index].is_unlinking) {
+                (0..mesh.nodes.len())
+                    .filter(|&other| other != index)
+                    .for_each(|other| mesh.unlink(index, other));
+                mesh.host(index).links_closed(now);
+                mesh.drain(index);
+                mesh.run_steps();
+            }
+            mesh.host(index).leftovers().cloned()
+        });
+        self.crash(index, true);
+        ended
     }
 
     /// Polls a wait once, as after a turn of the driver.

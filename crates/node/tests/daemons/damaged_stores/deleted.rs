@@ -2,6 +2,8 @@
 
 use std::fs;
 
+use serde_json::json;
+
 use super::{assert_delivers, init, run, stop, store, until};
 use crate::support::Place;
 
@@ -61,6 +63,27 @@ fn cli_a_running_node_stops_using_deleted_queues() {
     fs::remove_dir_all(place.home().join("queues")).expect("removed");
     assert_reported(&place, "health");
     until(|| run(&place, &["status"])["delivery"]["failed"].is_object());
+}
+
+#[test]
+fn cli_a_stop_with_a_failed_store_says_that_it_cannot_tell_what_is_left() {
+    for (folder, counts) in [("queues", json!([null, 0])), ("groups", json!([0, null]))] {
+        let place = Place::with_node();
+        stop(place.daemon());
+        fs::remove_dir_all(place.home().join(folder)).expect("removed");
+        let _daemon = place.daemon();
+        let stopped = place.overlane(["stop", "--json"]);
+        assert!(
+            stopped.code == 1 && stopped.err.contains("it is unknown"),
+            "{stopped:?}"
+        );
+        let left = &stopped.json()["left"];
+        assert_eq!(
+            json!([left["messages"], left["posts"]]),
+            counts,
+            "{stopped:?}"
+        );
+    }
 }
 
 #[test]

@@ -4,6 +4,7 @@ mod cancellation;
 mod ended;
 #[cfg(all(unix, feature = "daemon"))]
 mod examples;
+mod leftovers;
 mod life_cycle;
 mod messaging;
 mod rules;

@@ -299,7 +299,11 @@ async fn a_silent_server_is_awaited_once_and_the_stop_says_what_is_left() -> Res
         .await?;
     ann.shutdown().await;
     let left = Leftovers::read(&Home::at(dir.path().join("ann")));
-    assert_eq!((left.messages, left.posts, left.membership), (1, 2, false));
+    assert_eq!(
+        (left.messages, left.posts, left.membership),
+        (Some(1), Some(2), false)
+    );
+    assert_eq!(ann.leftovers(), Some(left));
     Ok(())
 }
 
@@ -391,7 +395,7 @@ async fn a_stop_tells_an_unfinished_dial_from_a_removed_recipient() -> Result<()
     let left = left_by("hub");
     assert_eq!(
         (left.messages, left.removed_messages, left.dialling),
-        (1, 1, false)
+        (Some(1), 1, false)
     );
 
     let _never_answers =
@@ -401,6 +405,9 @@ async fn a_stop_tells_an_unfinished_dial_from_a_removed_recipient() -> Result<()
     ann.message(hub.did(), "reading").await?;
     ann.shutdown().await;
     let left = left_by("ann");
-    assert_eq!((left.deliverable_messages(), left.dialling), (1, true));
+    assert_eq!(
+        (left.deliverable_messages(), left.dialling),
+        (Some(1), true)
+    );
     Ok(())
 }

@@ -106,6 +106,7 @@ impl TestDriver {
             store_watch: StoreWatch::default(),
             waiters: Default::default(),
             mark_saver: Default::default(),
+            closing: Default::default(),
         };
         tokio::spawn(driver.run(Inbox {
             commands,
@@ -238,6 +239,6 @@ async fn requests_fail_during_a_shutdown() {
     assert!(answer.await.is_err());
     driven.answer(|| Err(Refusal::VerifierStopped)).await;
     for end in [end, end_too] {
-        assert_eq!(end.await, Ok(()));
+        assert_eq!(end.await, Ok(Leftovers::default()));
     }
 }
