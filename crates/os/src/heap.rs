@@ -8,7 +8,7 @@ pub fn trim_heap() {
 }
 
 /// Limits the free memory at the end of each thread's heap, which [`trim_heap`] cannot return. glibc's own limit grows
-/// with the largest block, up to 64 MiB. A limit that the environment gives to glibc stays in force.
+/// with the largest block, up to 64 MiB. A threshold that the environment gives to glibc stays in force.
 pub fn limit_heap_slack(max_bytes: u32) {
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     glibc::set_trim_threshold(max_bytes);
@@ -38,14 +38,19 @@ mod glibc {
         safe fn mallopt(parameter: c_int, value: c_int) -> c_int;
     }
 
+    fn is_tuned(variable: &str, tunable: &str) -> bool {
+        std::env::var_os(variable).is_some()
+            || std::env::var("GLIBC_TUNABLES").is_ok_and(|all| all.contains(tunable))
+    }
+
     pub(super) fn set_trim_threshold(bytes: u32) {
-        let is_tuned = std::env::var_os("MALLOC_TRIM_THRESHOLD_").is_some()
-            || std::env::var("GLIBC_TUNABLES").is_ok_and(|all| all.contains("trim_threshold"));
-        if is_tuned {
+        if is_tuned("MALLOC_TRIM_THRESHOLD_", "trim_threshold") {
             return;
         }
         // Setting either threshold stops glibc's adjustment of both. Each block above 128 KiB would then be mapped anew.
-        mallopt(M_MMAP_THRESHOLD, MMAP_THRESHOLD_MAX_BYTES);
+        if !is_tuned("MALLOC_MMAP_THRESHOLD_", "mmap_threshold") {
+            mallopt(M_MMAP_THRESHOLD, MMAP_THRESHOLD_MAX_BYTES);
+        }
         mallopt(M_TRIM_THRESHOLD, bytes.try_into().unwrap_or(c_int::MAX));
     }
 }

@@ -17,6 +17,9 @@ const BUSY_PARTS: u32 = 4;
 /// The CPU time after which there may be memory to return.
 const WORK_MIN: Duration = Duration::from_millis(500);
 
+/// The same within one interval. A single message of a few megabytes takes that long, and an idle daemon a tenth of it.
+const BURST_MIN: Duration = Duration::from_millis(40);
+
 /// How long after that work the daemon goes on returning memory. Timers free some late, such as key tables.
 const AFTERMATH: Duration = Duration::from_secs(60);
 
@@ -49,7 +52,7 @@ fn cpu_time() -> Duration {
 struct Schedule {
     checked_at: Instant,
     cpu_at_check: Duration,
-    /// When the process last completed [`WORK_MIN`].
+    /// When the process last completed [`WORK_MIN`] or [`BURST_MIN`].
     worked_at: Option<Instant>,
     cpu_at_work: Duration,
 }
@@ -71,10 +74,11 @@ impl Schedule {
             return false;
         }
         let cpu = read_cpu();
-        let is_busy = cpu.saturating_sub(self.cpu_at_check) > elapsed / BUSY_PARTS;
+        let used = cpu.saturating_sub(self.cpu_at_check);
+        let is_busy = used > elapsed / BUSY_PARTS;
         self.checked_at = now;
         self.cpu_at_check = cpu;
-        if cpu.saturating_sub(self.cpu_at_work) >= WORK_MIN {
+        if used >= BURST_MIN || cpu.saturating_sub(self.cpu_at_work) >= WORK_MIN {
             self.worked_at = Some(now);
             self.cpu_at_work = cpu;
         }
@@ -114,6 +118,11 @@ mod tests {
     fn memory_is_returned_for_a_minute_after_a_burst() {
         let burst = [9_000, 9_000, 5, 5, 5, 5, 5, 5, 5, 5, 5];
         assert_eq!(returns(&burst), [2, 3, 4, 5, 6, 7]);
+    }
+
+    #[test]
+    fn one_large_message_is_a_burst() {
+        assert_eq!(returns(&[5, 100, 5]), [1, 2]);
     }
 
     #[test]
