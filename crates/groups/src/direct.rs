@@ -1,7 +1,7 @@
-//! Lets a leaf post without a sync: one SEND, and its acknowledgement.
+//! Lets a member post without a sync: one SEND, and its acknowledgement.
 //!
-//! A sync around a post costs several times the post. A leaf that is up to date, and whose host
-//! [notifies it of every change](super::quiet), would learn nothing from it.
+//! A sync around a post costs several times the post. A member that is up to date would learn nothing from it, because
+//! its host [answers with News](super::quiet) if it has a newer roster.
 //!
 //! Invariant: anything but the expected acknowledgements, in order and in time, starts an ordinary sync.
 
@@ -9,8 +9,9 @@ use std::collections::VecDeque;
 
 use overlane_core::Did;
 use overlane_logs::bounds::{IN_FLIGHT_FEW, TOMBSTONES_KEPT};
-use overlane_logs::{EnvelopeId, Frame, LogId, LogStore};
+use overlane_logs::{EnvelopeId, Frame, LogId, LogStore, Refused};
 
+use super::feed::FED_POSTS_MAX;
 use super::state::Stage;
 use super::{GREETING_MS, Groups, Now, Posted};
 
@@ -21,7 +22,7 @@ const DIRECT_POSTS_MAX: usize = 256;
 const DIRECT_ACK_MS: u64 = GREETING_MS / 2;
 
 const _: () = assert!(
-    DIRECT_POSTS_MAX < TOMBSTONES_KEPT,
+    DIRECT_POSTS_MAX + FED_POSTS_MAX < TOMBSTONES_KEPT,
     "the next sync knows what was evicted"
 );
 
@@ -54,6 +55,19 @@ impl Direct {
         !std::mem::take(&mut self.unanswered).is_empty()
     }
 
+    /// A sync begins, and takes over the unanswered posts. Returns whether there were any. A follower's outbox keeps
+    /// later posts in order during the sync, so those need no further one.
+    pub(super) fn hand_over(&mut self, follows: bool) -> bool {
+        if !follows {
+            self.allowed = 0;
+        }
+        !std::mem::take(&mut self.unanswered).is_empty()
+    }
+
+    pub(super) fn unanswered(&self) -> usize {
+        self.unanswered.len()
+    }
+
     /// When a sync must take over.
     pub(super) fn due_ms(&self) -> u64 {
         self.unanswered.front().map_or(u64::MAX, |post| post.due_ms)
@@ -64,15 +78,25 @@ impl<S: LogStore> Groups<S> {
     /// Sends a member's new posts to its host. Returns `None` if they need a sync.
     pub(super) fn send_direct(&mut self, log: LogId, posted: &[Posted], now: Now) -> Option<()> {
         let host = self.primary_host(&log)?;
+        let follows = self.follows(&log, &host);
         let group = self.groups.get_mut(&log)?;
-        let is_quiet = group.quiet.is_notified_by(&host) && !group.audit.awaits_sync(now);
         let sync = group.syncs.get_mut(&host)?;
-        let rests = sync.stage == Stage::Idle && now.steady_ms < sync.due_ms;
+        let is_sent = if follows {
+            !self.logs.is_outbox_paused(&log)
+        } else {
+            // Without an outbox, a sync that is due or running would send the same posts in another order.
+            sync.stage == Stage::Idle
+                && now.steady_ms < sync.due_ms
+                && !group.audit.awaits_sync(now)
+        };
         let direct = &mut sync.direct;
-        if !is_quiet || !rests || direct.unanswered.len() + posted.len() > IN_FLIGHT_FEW {
+        let has_room = direct.unanswered.len() + posted.len() <= IN_FLIGHT_FEW;
+        if !is_sent || !has_room || direct.allowed < posted.len() {
+            // No later post may be confirmed before these.
+            direct.allowed = 0;
             return None;
         }
-        direct.allowed = direct.allowed.checked_sub(posted.len())?;
+        direct.allowed -= posted.len();
         let due_ms = now.steady_ms.saturating_add(DIRECT_ACK_MS);
         let ids: Vec<_> = posted.iter().map(|post| post.id).collect();
         direct
@@ -87,39 +111,59 @@ impl<S: LogStore> Groups<S> {
         &mut self,
         log: LogId,
         host: Did,
-        frame: &[u8],
+        frame: Frame<'_>,
         now: Now,
     ) -> Option<()> {
-        let is_leaf = self.leaf;
-        let sync = self.sync(&log, &host).filter(|_| is_leaf)?;
-        let (direct, (entries, _)) = (&mut sync.direct, sync.there);
-        let awaited = direct.unanswered.pop_front().map(|post| post.id);
-        let is_confirmed = match Frame::from_bytes(frame) {
-            Ok(Frame::SendAck { id, seq, .. }) => {
-                let is_new = std::mem::replace(&mut direct.last_seq, seq).max(entries) < seq;
-                awaited == Some(id) && is_new && self.confirm_direct(log, host, &id, seq).is_some()
-            }
-            _ => false,
+        let is_expected = match frame {
+            Frame::SendAck { id, seq, .. } => self.confirm_direct(log, host, &id, seq, now)?,
+            Frame::Refuse {
+                what: Refused::Envelope(_),
+                ..
+            } => false,
+            _ => true,
         };
-        if awaited.is_some() && !is_confirmed {
-            self.sync(&log, &host)?.direct.stop();
+        if !is_expected && self.sync(&log, &host)?.direct.stop() {
             self.sync_soon(&log, now);
         }
         Some(())
     }
 
-    /// Records an acknowledged post as a settled sync would. Returns `None` if other posts may precede it.
-    fn confirm_direct(&mut self, log: LogId, host: Did, id: &EnvelopeId, seq: u64) -> Option<()> {
-        if self.part(&log).only_publishes() {
-            return Some(());
+    /// Records an acknowledged post as a settled sync would. Returns `false` if it was sent directly, and other posts
+    /// may precede it.
+    fn confirm_direct(
+        &mut self,
+        log: LogId,
+        host: Did,
+        id: &EnvelopeId,
+        seq: u64,
+        now: Now,
+    ) -> Option<bool> {
+        let sync = self.sync(&log, &host)?;
+        let direct = &mut sync.direct;
+        let position = direct.unanswered.iter().position(|post| post.id == *id);
+        // During a sync, the size in the host's greeting may include this post.
+        let is_new = std::mem::replace(&mut direct.last_seq, seq) < seq
+            && (sync.there.0 < seq || sync.stage != Stage::Idle);
+        let is_in_order = position == Some(0) && is_new;
+        let is_confirmed = if self.part(&log).only_publishes() {
+            is_in_order
+        } else if self.follows(&log, &host) {
+            // The feed leaves out a post that a sync has sent, too.
+            self.complete_with(log, host, id, seq) && is_in_order
+        } else if is_in_order {
+            let entry = self.logs.entry_of(&log, id);
+            let entry = self.check(entry).ok()?;
+            if let Some(entry) = entry {
+                self.set_complete_to(log, entry.seq + 1);
+            }
+            entry.is_some()
+        } else {
+            false
+        };
+        if is_confirmed {
+            self.sync(&log, &host)?.direct.unanswered.pop_front();
+            self.groups.get_mut(&log)?.order.unsent_since_ms = now.wall_ms;
         }
-        let entry = self.logs.entry_of(&log, id);
-        let entry = self.check(entry).ok()??;
-        if self.follows(&log, &host) {
-            let is_next = entry.seq == seq && self.groups.get(&log)?.complete_to == seq;
-            return is_next.then(|| self.complete_below(log, seq + 1));
-        }
-        self.set_complete_to(log, entry.seq + 1);
-        Some(())
+        Some(is_confirmed || position.is_none())
     }
 }

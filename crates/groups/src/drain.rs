@@ -85,6 +85,11 @@ impl Unfetched {
         follows && matches!(before, Some((Fetch::Syncing, _)))
     }
 
+    /// A follower has confirmed its whole feed, which ends at any change that is no post.
+    pub(super) fn note_fed(&mut self, follower: Did, now: Now) {
+        self.fetches.insert(follower, (Fetch::Ended, now.steady_ms));
+    }
+
     /// Since when it is a follower's turn; `None` if it has every change.
     pub(super) fn awaits(&self, follower: Did) -> Option<u64> {
         let changed_ms = self.changed_ms?;
@@ -289,7 +294,8 @@ impl<S: LogStore> Groups<S> {
             let has_work = has_unsent || !group.pending.is_empty();
             for sync in group.syncs.values_mut().filter(|_| has_work) {
                 sync.regreetings.is_wanted = true;
-                if sync.failures > 0 || group.pending.has_roster() {
+                // Unlike a greeting, a direct post is not repeated until its timeout.
+                if sync.failures > 0 || group.pending.has_roster() || sync.direct.unanswered() > 0 {
                     sync.due_ms = now.steady_ms;
                 }
             }

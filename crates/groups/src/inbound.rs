@@ -2,7 +2,7 @@
 
 use overlane_core::Did;
 use overlane_core::wire::cbor::Reader;
-use overlane_logs::{Access, Event, LogId, LogStore, LogsError, Peer, Rules};
+use overlane_logs::{Access, Event, Frame, LogId, LogStore, LogsError, Peer, Rules};
 
 use super::keys::AskedPost;
 use super::state::Follower;
@@ -33,9 +33,10 @@ impl<S: LogStore> Groups<S> {
             Ok(WireMessage::History { roster, history }) => {
                 self.handle_roster(from, roster, Some(history), now);
             }
-            Ok(WireMessage::News(log)) => {
-                self.handle_news(from, log, now);
-                self.handle_other_news(from, log);
+            Ok(WireMessage::News(log)) => self.handle_news(from, log, now),
+            Ok(WireMessage::Follow(log, seq)) => self.handle_follow(from, log, seq, now),
+            Ok(WireMessage::Fetched(log, below)) => {
+                self.handle_fetched(from, log, below, now);
             }
             Ok(WireMessage::AskTickets(name)) => self.serve_tickets(from, name),
             Ok(WireMessage::Tickets(name, tickets)) => {
@@ -120,14 +121,11 @@ impl<S: LogStore> Groups<S> {
 
     /// Handles log frames, which only accounts on the log's roster may send.
     fn handle_frames(&mut self, from: Did, frames: &[FrameBytes<'_>], now: Now) {
-        // A group's log is divided among authors, and a member brings only its own posts, so its
-        // connection does not matter. Connection slots are for inboxes, which strangers write to.
-        let peer = Peer {
-            account: from,
-            slot: 0,
-        };
         self.verify_ahead(&from, frames, now);
+        // The last log for which this message has caused each kind of notification.
         let mut forwarded_to = None;
+        let mut posted_to = None;
+        let mut missed_in = None;
         for FrameBytes(frame) in frames {
             let Some(log) = log_of(frame) else {
                 self.counters.malformed += 1;
@@ -144,34 +142,64 @@ impl<S: LogStore> Groups<S> {
             if self.failure.is_some() {
                 return;
             }
+            let decoded = Frame::from_bytes(frame).ok();
+            // The feed is no sign that a sync is advancing.
+            if let Some(Frame::Feed { seq, envelope, .. }) = decoded {
+                if !self.handle_feed(log, from, (seq, envelope), frame, now)
+                    && missed_in.replace(log) != Some(log)
+                {
+                    self.handle_news(from, log, now);
+                }
+                continue;
+            }
             self.rearm_follower(log, from);
             self.note_sync_frame(log, from, now);
             self.note_host_fetching(log, from, now);
             if let Some(sync) = self.sync(&log, &from) {
                 sync.regreetings.note_progress(now);
             }
-            self.remind_at_once(log, from);
+            let is_post = matches!(decoded, Some(Frame::Send { .. }));
+            self.remind_at_once(log, from, is_post && posted_to.replace(log) != Some(log));
             if self.handle_offer_answer(log, from, frame, now) {
                 continue;
             }
             let events = self.logs.staged().len();
-            match self.logs.handle_frame(peer, frame, now.wall_ms) {
-                Ok(()) => {
-                    let is_forwarded = |event: &Event| matches!(event, Event::Kept { entry, .. } if entry.author != from);
-                    // The post's author is notified too, because it may take the post for lost.
-                    if self.logs.staged().iter().skip(events).any(is_forwarded)
-                        && forwarded_to.replace(log) != Some(log)
-                    {
-                        self.notify_followers(log, &from, now);
-                    }
-                    self.note_regained(frame, events, now);
-                    self.redate_refused(now);
-                    self.handle_direct_answer(log, from, frame, now);
-                }
-                Err(LogsError::Peer(_)) => self.counters.malformed += 1,
-                Err(error) => return self.fail(&error),
+            if !self.handle_log_frame(from, frame, now) {
+                continue;
+            }
+            let is_forwarded =
+                |event: &Event| matches!(event, Event::Kept { entry, .. } if entry.author != from);
+            // The post's author is notified too, because it may take the post for lost.
+            if self.logs.staged().iter().skip(events).any(is_forwarded)
+                && forwarded_to.replace(log) != Some(log)
+            {
+                self.notify_unfed(log, &from, now);
+            }
+            if let Some(answer) = decoded {
+                self.handle_direct_answer(log, from, answer, now);
             }
         }
+    }
+
+    /// Passes a frame to the logs, and returns whether they have processed it.
+    pub(super) fn handle_log_frame(&mut self, from: Did, frame: &[u8], now: Now) -> bool {
+        // A group's log is divided among authors, and a member brings only its own posts, so its
+        // connection does not matter. Connection slots are for inboxes, which strangers write to.
+        let peer = Peer {
+            account: from,
+            slot: 0,
+        };
+        let events = self.logs.staged().len();
+        match self.logs.handle_frame(peer, frame, now.wall_ms) {
+            Ok(()) => {
+                self.note_regained(frame, events, now);
+                self.redate_refused(now);
+                return true;
+            }
+            Err(LogsError::Peer(_)) => self.counters.malformed += 1,
+            Err(error) => self.fail(&error),
+        }
+        false
     }
 
     fn handle_greeting(&mut self, from: Did, log: LogId, revision: u64, follows: bool, now: Now) {
@@ -193,6 +221,7 @@ impl<S: LogStore> Groups<S> {
             return;
         };
         group.keyring.search.note_reachable(from, now);
+        group.quiet.note_greeting(&from);
         if revision == 0 {
             // It has no roster, or it is about to compare this node's.
             group.compared.insert(from);
@@ -232,8 +261,17 @@ impl<S: LogStore> Groups<S> {
         self.send(from, &greeted);
     }
 
-    /// Notifies the followers of new posts, each once until it syncs again.
-    pub(super) fn notify_followers(&mut self, log: LogId, author: &Did, now: Now) {
+    /// Makes every follower greet this host, to learn of a change that is no post.
+    pub(super) fn notify_followers(&mut self, log: LogId, now: Now) {
+        if let Some(group) = self.groups.get_mut(&log) {
+            group.await_greetings();
+        }
+        let own = self.did;
+        self.notify_unfed(log, &own, now);
+    }
+
+    /// Notifies the followers that get no feed of a change, each once until it syncs again.
+    pub(super) fn notify_unfed(&mut self, log: LogId, author: &Did, now: Now) {
         self.expect_greetings(log, author, now);
         let own = self.did;
         let Some(group) = self.groups.get_mut(&log).filter(|it| it.is_host(&own)) else {
@@ -247,7 +285,7 @@ impl<S: LogStore> Groups<S> {
             .retain(|_, follower| follower.until_ms > now.steady_ms);
         let mut told = Vec::new();
         for (did, follower) in &mut group.followers {
-            if did != author && !follower.told {
+            if did != author && !follower.told && !group.feeds.contains_key(did) {
                 follower.told = true;
                 told.push(*did);
             }

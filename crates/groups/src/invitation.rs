@@ -114,8 +114,7 @@ impl<S: LogStore> Groups<S> {
         }
         if shares && joiners.len() < asked.members.len() {
             // A member that has already joined gets the keys with its next sync.
-            let own = self.did;
-            self.notify_followers(log, &own, now);
+            self.notify_followers(log, now);
         }
         Ok(true)
     }

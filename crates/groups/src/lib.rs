@@ -23,8 +23,8 @@
 //!
 //! A node greets a host before reconciling. Each side names its roster, and the one with the newer
 //! roster sends it. A roster change thus travels from the owner to the hosts, and from them to all
-//! members. A host notifies each follower of new posts once, until that follower has asked for
-//! them.
+//! members. Between reconciliations, members send their posts directly and a host feeds new posts to its
+//! followers. It notifies any other node of them once, until that node has asked for them.
 //!
 //! # Driving it
 //!
@@ -104,6 +104,7 @@
 //! | `restored` | The mark of a restore from a backup | `restored` | Loaded |
 //! | `group.syncs` | Stage, backoff and waiting requests for each host | `sync` | Begun anew |
 //! | `group.followers` | At a host, the members to notify | `state` | Rebuilt from greetings |
+//! | `group.feeds` | At a host, the followers that get each new post | `feed` | Requested again after News |
 //! | `lines` | Outgoing messages for each node | `send_queue` | Lost |
 //! | `held`, `out` | Effects before and after their commit | The crate's root | Lost |
 
@@ -118,6 +119,7 @@ mod effect;
 mod error;
 mod exchange;
 mod failover;
+mod feed;
 mod give_back;
 mod history;
 mod idempotency;
@@ -178,6 +180,7 @@ pub use effect::{
 };
 pub use error::GroupsError;
 pub use exchange::BRANCHES_MAX;
+pub use feed::FEED_WINDOW;
 #[doc(hidden)]
 pub use history::History;
 pub use history::{HISTORY_ACCOUNTS_MAX, HISTORY_ROSTERS_MAX};
@@ -391,6 +394,7 @@ impl<S: LogStore> Groups<S> {
                 sync.regreetings.is_wanted = true;
                 sync.search.answered_ms = None;
                 sync.progress.interrupt();
+                sync.rely_on_syncs();
                 sync.due_ms = now.steady_ms;
             }
         }
@@ -493,6 +497,7 @@ impl<S: LogStore> Groups<S> {
         if self.start_due_work(now) || self.is_order_behind() {
             self.commit(now);
         }
+        self.confirm_feeds(now);
         self.continue_key_searches(now);
         self.report_withheld_syncs(now);
         self.correct_posted();
@@ -549,6 +554,7 @@ impl<S: LogStore> Groups<S> {
             return;
         }
         self.record_staged_posts(now);
+        self.feed_staged_posts(now);
         if let Err(error) = self.logs.flush(now.wall_ms) {
             return self.fail(&error);
         }
@@ -567,7 +573,7 @@ impl<S: LogStore> Groups<S> {
         match event {
             Event::Kept { log, entry } => {
                 self.counters.kept += 1;
-                self.notify_followers(log, &entry.author, now);
+                self.notify_unfed(log, &entry.author, now);
                 let seq = self.kept_number(&log, &entry.id, entry.seq);
                 self.out.push_back(Effect::Event(GroupEvent::Kept {
                     group: GroupId(log.0),

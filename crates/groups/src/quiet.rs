@@ -1,7 +1,7 @@
 //! Lets a leaf stop polling a quiet group.
 //!
-//! A host repeats its notification of a change until the follower greets it. It stores nothing for
-//! this: after a start, it assumes that every account has missed a change. A leaf therefore syncs
+//! A host repeats its notification of a change until the follower greets it, or confirms the post that it was
+//! [fed](super::feed). It stores nothing for this: after a start, it assumes that every account has missed a change. A leaf therefore syncs
 //! only when it is notified or gets a new link, and once in [`QUIET_SYNC_MS`]. A leaf that is a host
 //! itself also asks the other hosts not to poll it, and polls them until they have agreed.
 //!
@@ -53,6 +53,8 @@ pub(super) struct Quiet {
 struct Account {
     /// Whether it may rely on this host's notifications.
     follows: bool,
+    /// Whether it has greeted this host since the last change that is no post.
+    has_greeted: bool,
     /// Set until it answers.
     reminder: Option<Reminder>,
 }
@@ -75,6 +77,29 @@ impl Quiet {
             .map(|(did, _)| *did)
     }
 
+    /// At a host: whether an account knows of every change that is no post, or `None` if it is not on the roster.
+    pub(super) fn has_greeted(&self, account: &Did) -> Option<bool> {
+        self.accounts
+            .get(account)
+            .map(|account| account.has_greeted)
+    }
+
+    pub(super) fn note_greeting(&mut self, account: &Did) {
+        if let Some(account) = self.accounts.get_mut(account) {
+            account.has_greeted = true;
+        }
+    }
+
+    /// A follower has confirmed posts of its feed. The wait for any others begins anew.
+    pub(super) fn note_confirmed(&mut self, follower: &Did, has_all: bool, now: Now) {
+        if let Some(account) = self.accounts.get_mut(follower) {
+            account.reminder = None;
+            if !has_all {
+                account.remind_after(GREETING_MS, now);
+            }
+        }
+    }
+
     /// Whether this node relies on the host's notifications.
     pub(super) fn is_notified_by(&self, host: &Did) -> bool {
         self.hosts.contains(host)
@@ -92,6 +117,14 @@ impl Account {
 }
 
 impl Group {
+    /// Something has changed that only a greeting reveals. The feeds end, so the next post causes one.
+    pub(super) fn await_greetings(&mut self) {
+        self.feeds.clear();
+        for account in self.quiet.accounts.values_mut() {
+            account.has_greeted = false;
+        }
+    }
+
     /// Brings forward the syncs that do not poll to `pause_ms` after their last end.
     fn wake(&mut self, pause_ms: u64) {
         for (host, sync) in &mut self.syncs {
@@ -122,6 +155,7 @@ impl<S: LogStore> Groups<S> {
         let Some(group) = self.groups.get_mut(&log) else {
             return;
         };
+        group.await_greetings();
         let hosts = group.hosts().to_vec();
         group.quiet.hosts.retain(|host| hosts.contains(host));
         let roster = group.roster.iter().filter(|_| hosts.contains(&own));
@@ -156,7 +190,8 @@ impl<S: LogStore> Groups<S> {
                 continue;
             }
             let reminder = account.remind_after(GREETING_MS, now);
-            if !std::mem::replace(&mut reminder.is_notified, true) {
+            if !group.feeds.contains_key(did) && !std::mem::replace(&mut reminder.is_notified, true)
+            {
                 let follower = group.followers.get(did);
                 let polls = follower.is_some_and(|follower| follower.until_ms > now.steady_ms);
                 resting.extend((!polls).then_some(*did));
@@ -169,20 +204,28 @@ impl<S: LogStore> Groups<S> {
 
     /// An account has greeted this host, or has said that it follows another.
     pub(super) fn note_follower(&mut self, from: Did, log: LogId, follows: bool) {
-        let group = self.groups.get_mut(&log);
-        if let Some(account) = group.and_then(|group| group.quiet.accounts.get_mut(&from)) {
+        let Some(group) = self.groups.get_mut(&log) else {
+            return;
+        };
+        if let Some(account) = group.quiet.accounts.get_mut(&from) {
             (account.follows, account.reminder) = (follows, None);
+        }
+        if !follows {
+            group.feeds.remove(&from);
         }
     }
 
-    /// A member posts without having greeted this host since its start or its last roster, and must not go on so.
-    pub(super) fn remind_at_once(&mut self, log: LogId, member: Did) -> Option<()> {
-        let group = self
-            .groups
-            .get_mut(&log)
-            .filter(|group| !group.is_host(&member))?;
-        let reminder = group.quiet.accounts.get_mut(&member)?.reminder.as_mut()?;
-        if !std::mem::replace(&mut reminder.is_notified, true) {
+    /// A member sends a frame without having greeted this host since its start or its last roster, and must not go on
+    /// so. Each message with posts gets News, because the earlier ones may be lost while it uses an old key.
+    pub(super) fn remind_at_once(&mut self, log: LogId, member: Did, posts: bool) -> Option<()> {
+        let group = self.groups.get_mut(&log);
+        let group = group.filter(|group| !group.is_host(&member))?;
+        let account = group.quiet.accounts.get_mut(&member);
+        let account = account.filter(|account| !account.has_greeted)?;
+        let reminder = account.reminder.as_mut();
+        let is_first =
+            reminder.is_some_and(|reminder| !std::mem::replace(&mut reminder.is_notified, true));
+        if is_first || posts {
             self.send(member, &WireMessage::News(log));
         }
         Some(())

@@ -47,8 +47,11 @@ impl<S: LogStore> Groups<S> {
             return;
         };
         if entry.author == self.did
-            && let Ok(Frame::Push { envelope, .. } | Frame::Send { envelope, .. }) =
-                Frame::from_bytes(frame)
+            && let Ok(
+                Frame::Push { envelope, .. }
+                | Frame::Feed { envelope, .. }
+                | Frame::Send { envelope, .. },
+            ) = Frame::from_bytes(frame)
             && let Ok(post) = StoredPost::read(envelope)
             && let Some(tail) = post.nonce().last_chunk::<{ size_of::<NonceTail>() }>()
         {

@@ -80,8 +80,7 @@ impl<S: LogStore> Groups<S> {
                 .put_row(key(RETENTION_ROWS, &log, &[]), Some(to_vec(&retention)));
             self.maintain_ms = now.steady_ms;
             // Members learn with their next greeting whether the last posts are spared.
-            let own = self.did;
-            self.notify_followers(log, &own, now);
+            self.notify_followers(log, now);
         }
         self.held.push(Effect::Answer(
             id,

@@ -80,7 +80,7 @@ impl<S: LogStore> Groups<S> {
         self.track_accounts(log, false, now);
         if has_new_key {
             // Followers post under the old key until they have the roster.
-            self.notify_followers(log, &own, now);
+            self.notify_followers(log, now);
         }
         // A removed host gets the roster too, so that it stops serving removed members.
         let tells = |it: &Group| it.row.owner == own || it.is_host(&own);

@@ -12,6 +12,7 @@ use super::audit::{Audit, Doubts};
 use super::direct::Direct;
 use super::drain::Unfetched;
 use super::exchange::Histories;
+use super::feed::{Feed, Following};
 use super::give_back::GiveBack;
 use super::keys::{Keyring, RosterFetch};
 use super::order::{Order, ProgressSync};
@@ -43,6 +44,8 @@ pub(super) struct Group {
     pub(super) syncs: OrderedMap<Did, HostSync>,
     /// At a host: the members to notify of new posts.
     pub(super) followers: OrderedMap<Did, Follower>,
+    /// At a host: the followers that are sent the new posts themselves.
+    pub(super) feeds: OrderedMap<Did, Feed>,
     pub(super) unfetched: Unfetched,
     /// At a host: what no other host has confirmed. It is stored in a row.
     pub(super) pending: Pending,
@@ -102,6 +105,7 @@ pub(super) struct HostSync {
     pub(super) withheld: Option<Withheld>,
     pub(super) regreetings: Regreetings,
     pub(super) direct: Direct,
+    pub(super) following: Following,
     pub(super) give_back: GiveBack,
     pub(super) search: Search,
     pub(super) progress: ProgressSync,
@@ -113,6 +117,8 @@ pub(super) struct HostSync {
     pub(super) lacks_room: bool,
     /// The number and bytes of the posts that the host reported.
     pub(super) there: (u64, u64),
+    /// The revision of the roster that the host reported.
+    pub(super) revision_there: u64,
     /// When the next sync was due before a plan was requested, on the monotonic clock.
     pub(super) resumes_ms: Option<u64>,
     /// The progress of fetching past rosters from this host.
@@ -172,6 +178,7 @@ impl Group {
             members: OrderedMap::new(),
             syncs: OrderedMap::new(),
             followers: OrderedMap::new(),
+            feeds: OrderedMap::new(),
             unfetched: Unfetched::default(),
             pending: Pending::default(),
             home: None,

@@ -49,7 +49,12 @@ impl Group {
             .syncs
             .values()
             .filter_map(|sync| sync.withheld.as_ref());
+        let confirmations = self
+            .syncs
+            .values()
+            .filter_map(|sync| sync.following.confirm_due_ms());
         syncs
+            .chain(confirmations)
             .chain(regreetings)
             .chain(withheld.map(|withheld| withheld.due_ms))
             .chain(self.keyring.search.due_ms())
@@ -132,6 +137,7 @@ impl<S: LogStore> Groups<S> {
         self.ask_progress(log, host, now);
         self.ask_start(log, host, now);
         let said = self.send_greeting(log, host);
+        let follows = self.follows(&log, &host);
         if let Some(sync) = self.sync(&log, &host) {
             sync.stage = Stage::Greeting(now.steady_ms);
             sync.regreetings = Regreetings::default();
@@ -139,7 +145,7 @@ impl<S: LogStore> Groups<S> {
             if !sync.plans() {
                 sync.confirm_ms = None;
             }
-            if sync.direct.stop() {
+            if sync.direct.hand_over(follows) {
                 sync.resumes_ms = None;
             }
         }
@@ -234,6 +240,7 @@ impl<S: LogStore> Groups<S> {
             return;
         };
         sync.there = there;
+        sync.revision_there = revision;
         if own == 0 || !(reconciles || sync.plans()) {
             sync.go_idle(
                 now,
@@ -270,11 +277,13 @@ impl<S: LogStore> Groups<S> {
 
     pub(super) fn handle_news(&mut self, from: Did, log: LogId, now: Now) {
         self.note_news(log, from, now);
+        self.handle_other_news(from, log);
         let pause_ms = self.news_pause_ms(&log, &from);
         let Some(sync) = self.sync(&log, &from).filter(|sync| !sync.lacks_room) else {
             return;
         };
         let due_ms = sync.ended_ms.saturating_add(pause_ms).max(now.steady_ms);
+        sync.following.note_news();
         sync.news = sync.stage != Stage::Idle;
         sync.resumes_ms = None;
         sync.due_ms = sync.due_ms.min(due_ms);
@@ -292,6 +301,12 @@ impl<S: LogStore> Groups<S> {
             .sync(&log, &from)
             .is_some_and(|it| it.stage != Stage::Idle);
         self.failed(log, from, "group/not_here", now);
+        // That may be the answer to a direct post, and only a greeting records the failure.
+        if let Some(sync) = self.sync(&log, &from)
+            && sync.rely_on_syncs()
+        {
+            sync.due_ms = now.steady_ms;
+        }
         self.note_not_listed(log, from);
         // A restored owner may lack this roster's removals. A removed node offers it ever more rarely.
         let failures = self.sync(&log, &from).map_or(0, |it| it.failures);
@@ -348,8 +363,11 @@ impl<S: LogStore> Groups<S> {
                 group.order.unsent_since_ms = now.wall_ms;
             }
         }
-        // The host refused posts for now.
-        let retries = self.logs.waiting(&log).is_ok_and(|posts| posts > 0)
+        // The host refused posts for now. Those that were sent directly during the sync have their own timeout.
+        let direct = self
+            .sync(&log, &with)
+            .map_or(0, |sync| sync.direct.unanswered());
+        let retries = self.logs.waiting(&log).is_ok_and(|posts| posts > direct)
             || report
                 .refused_by_peer
                 .iter()
@@ -369,6 +387,8 @@ impl<S: LogStore> Groups<S> {
         self.note_locked_arrivals(now);
         let group = self.groups.get(&log);
         let is_searching = group.is_some_and(|group| group.keyring.search.awaits(&with));
+        let revision = group.map_or(0, Group::revision);
+        let follows = self.follows(&log, &with);
         let Some(sync) = self.sync(&log, &with) else {
             return;
         };
@@ -414,14 +434,22 @@ impl<S: LogStore> Groups<S> {
             }
             sync.go_idle(now, pause_ms);
             let has_delivered = !retries && !sync.returns.is_due();
-            if end == End::Settled && has_delivered && !anew && pause_ms >= EVERY_MS {
+            let is_current =
+                end == End::Settled && !anew && !behind && revision >= sync.revision_there;
+            // A busy follower always has a reason for another sync, unless it posts and is fed between them.
+            if is_current && (follows || (has_delivered && pause_ms >= EVERY_MS)) {
                 sync.direct.allow();
+            } else if sync.rely_on_syncs() {
+                sync.due_ms = sync.due_ms.min(now.steady_ms.saturating_add(PAUSE_MS));
             }
             self.counters.settled += u64::from(!lacks_room && !is_busy);
             if anew {
                 self.fail_over(log, with, now);
             } else if end == End::Settled && !behind {
                 self.complete(log, with);
+                if is_current && follows && !self.part(&log).only_publishes() {
+                    self.follow_feed(log, with);
+                }
                 if let Some(group) = self.groups.get_mut(&log) {
                     group.audit.is_log_confirmed = has_delivered;
                 }
@@ -500,12 +528,11 @@ impl<S: LogStore> Groups<S> {
             queue.clear();
         }
         self.logs.handle_disconnected(&node);
-        for sync in self
-            .groups
-            .values_mut()
-            .filter_map(|group| group.syncs.get_mut(&node))
-        {
-            if sync.direct.stop() {
+        for group in self.groups.values_mut() {
+            group.feeds.remove(&node);
+            if let Some(sync) = group.syncs.get_mut(&node)
+                && sync.rely_on_syncs()
+            {
                 sync.due_ms = now.steady_ms;
             }
         }
@@ -551,6 +578,7 @@ impl<S: LogStore> Groups<S> {
         sync.failing_since_ms.get_or_insert(now.steady_ms);
         sync.error = Some(code.to_owned());
         sync.give_back.due_ms = 0;
+        sync.rely_on_syncs();
         sync.progress.interrupt();
         let requests = std::mem::take(&mut sync.requests);
         self.counters.failed += 1;
@@ -643,6 +671,12 @@ impl<S: LogStore> Groups<S> {
 }
 
 impl HostSync {
+    /// Ends the direct posts and the feed until a sync has settled. Returns whether any post was unanswered.
+    pub(super) fn rely_on_syncs(&mut self) -> bool {
+        self.following.interrupt();
+        self.direct.stop()
+    }
+
     /// How long the host may take to answer a greeting.
     fn greeting_ms(&self) -> u64 {
         GREETING_MS << self.late_answers

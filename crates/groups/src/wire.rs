@@ -4,7 +4,7 @@ use overlane_core::transaction::{Data, Message, Namespace};
 use overlane_core::wire::bounds::DATA_MAX_BYTES;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
 use overlane_logs::bounds::FRAME_MAX_BYTES;
-use overlane_logs::{Located, LogId, Wanted};
+use overlane_logs::{Frame, Located, LogId, Wanted};
 
 use super::audit::{AUDIT_POSTS_MAX, EvictedPost};
 use super::keys::{MaskedPostKey, POST_KEYS_MAX};
@@ -62,6 +62,10 @@ pub enum WireMessage<'a> {
     Roster(&'a [u8]),
     /// `[4, log]`: there are new posts since your last sync.
     News(LogId),
+    /// `[10, log, from]`: I have your posts below this number, so feed me the later ones.
+    Follow(LogId, u64),
+    /// `[11, log, below]`: I have stored your posts below this number.
+    Fetched(LogId, u64),
     /// `[90, name]`: to which of the groups that you host am I invited?
     AskTickets(&'a str),
     /// `[91, name, tickets]`: to these, starting with the one of that name.
@@ -187,6 +191,21 @@ impl<'a> WireMessage<'a> {
         from_slice(body)
     }
 
+    /// Whether a second copy does no harm, at any later time. A post has an id, a number belongs to one post, and a
+    /// position counts only with a host that has met its sender. A reconciliation would take an old answer for a new one.
+    pub fn is_repeatable(&self) -> bool {
+        match self {
+            Self::Frames(frames) => frames.iter().all(|frame| {
+                matches!(
+                    Frame::from_bytes(frame.0),
+                    Ok(Frame::Send { .. } | Frame::SendAck { .. } | Frame::Feed { .. })
+                )
+            }),
+            Self::News(_) | Self::Follow(..) | Self::Fetched(..) => true,
+            _ => false,
+        }
+    }
+
     /// Encodes it as the data of a transaction.
     pub fn to_data(&self) -> Result<Data, CborError> {
         let body = to_vec(self);
@@ -235,6 +254,8 @@ impl Encode for WireMessage<'_> {
             Self::AskTickets(name) => writer.array(2).uint(90).text(name),
             Self::Tickets(name, tickets) => writer.array(3).uint(91).text(name).list(tickets),
             Self::News(log) => writer.array(2).uint(4).value(&log.0),
+            Self::Follow(log, from) => writer.array(3).uint(10).value(&log.0).uint(*from),
+            Self::Fetched(log, below) => writer.array(3).uint(11).value(&log.0).uint(*below),
             Self::Keys(bundle) => writer.array(2).uint(50).bytes(bundle),
             Self::Watch(log) => writer.array(2).uint(51).value(&log.0),
             Self::Watching(log) => writer.array(2).uint(52).value(&log.0),
@@ -338,6 +359,8 @@ impl<'a> Decode<'a> for WireMessage<'a> {
             },
             (3, 2) => Self::Roster(reader.bytes()?),
             (4, 2) => Self::News(log(reader)?),
+            (10, 3) => Self::Follow(log(reader)?, reader.uint()?),
+            (11, 3) => Self::Fetched(log(reader)?, reader.uint()?),
             (90, 2) => Self::AskTickets(reader.text()?),
             (91, 3) => Self::Tickets(reader.text()?, reader.list(super::discovery::TICKETS_MAX)?),
             (5, 2) => Self::Leave(log(reader)?),
@@ -442,6 +465,8 @@ mod tests {
             },
             WireMessage::Roster(&small),
             WireMessage::News(log),
+            WireMessage::Follow(log, 1),
+            WireMessage::Fetched(log, u64::MAX),
             WireMessage::Keys(&small),
             WireMessage::SignedPeriods(&small),
             WireMessage::Watch(log),

@@ -131,6 +131,15 @@ pub enum Frame<'a> {
         /// Concatenated [`Named`] items.
         items: &'a [u8],
     },
+    /// `[6, log, seq, envelope]`: a new envelope, which a host sends its follower outside a reconciliation.
+    Feed {
+        /// The log.
+        log: LogId,
+        /// Its sequence number at the sender.
+        seq: u64,
+        /// The envelope.
+        envelope: &'a [u8],
+    },
 }
 
 impl<'a> Frame<'a> {
@@ -158,7 +167,8 @@ impl<'a> Frame<'a> {
             | Self::Push { log, .. }
             | Self::Recon { log, .. }
             | Self::Refuse { log, .. }
-            | Self::Named { log, .. } => *log,
+            | Self::Named { log, .. }
+            | Self::Feed { log, .. } => *log,
         }
     }
 }
@@ -208,6 +218,10 @@ impl Encode for Frame<'_> {
             Self::Named { log, items } => {
                 writer.array(3).uint(5).value(&log.0).bytes(items);
             }
+            Self::Feed { log, seq, envelope } => {
+                let writer = writer.array(4).uint(6).value(&log.0);
+                writer.uint(*seq).bytes(envelope);
+            }
         }
     }
 }
@@ -256,6 +270,11 @@ impl<'a> Decode<'a> for Frame<'a> {
             (5, 3) => Self::Named {
                 log,
                 items: items(reader)?,
+            },
+            (6, 4) => Self::Feed {
+                log,
+                seq: reader.uint()?,
+                envelope: envelope(reader)?,
             },
             _ => return Err(Reader::invalid(at, "log frame")),
         })

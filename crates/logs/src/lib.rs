@@ -34,6 +34,7 @@ mod differences;
 mod evicted;
 mod exchange;
 mod expiry;
+mod feed;
 mod frame;
 pub mod group;
 mod id;

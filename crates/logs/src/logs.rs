@@ -428,6 +428,9 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
                 }
                 self.handle_refused(peer.account, log, what, code, now_ms)
             }
+            Frame::Feed { log, seq, envelope } => {
+                self.handle_feed(peer.account, log, seq, envelope, now_ms)
+            }
             Frame::Named { log, items } => self.handle_named(peer.account, log, items, now_ms),
         }
     }

@@ -196,6 +196,11 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(self.outbox(log)?.waiting.len())
     }
 
+    /// Whether the outbox waits for the next reconciliation, instead of sending new envelopes at once.
+    pub fn is_outbox_paused(&self, log: &LogId) -> bool {
+        self.outboxes.get(log).is_some_and(|outbox| outbox.paused)
+    }
+
     /// The committed envelopes of a log's outbox with their ids, in the order in which they were written.
     ///
     /// # Errors

@@ -160,6 +160,7 @@ impl<E> Coded for LogsError<E> {
 pub(super) enum QueuedFrame {
     Ack(LogId, EnvelopeId, u64),
     Push(LogId, u64),
+    Feed(LogId, u64),
     /// A dry run's list of envelopes, already encoded.
     Named(LogId, Vec<u8>),
     Send(LogId, EnvelopeId),

@@ -177,6 +177,10 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
                         envelope,
                     )
                 }
+                Ok(Frame::Feed { log, envelope, .. }) => {
+                    let numbering = self.metas.get(&log).map(|meta| meta.numbering);
+                    (numbering == Some(Numbering::Of(*account)), envelope)
+                }
                 Ok(Frame::Send { log, envelope }) => {
                     let numbers = self
                         .metas

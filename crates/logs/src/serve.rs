@@ -201,7 +201,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
                 }
                 .to_bytes()
             }
-            QueuedFrame::Push(log, seq) => {
+            QueuedFrame::Push(log, seq) | QueuedFrame::Feed(log, seq) => {
                 if self.is_withheld(&log, seq)? {
                     return Ok(None);
                 }
@@ -217,7 +217,11 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
                     peer.budget.charge(0, envelope.len() as u64);
                 }
                 let envelope = envelope.as_slice();
-                Frame::Push { log, seq, envelope }.to_bytes()
+                if matches!(owed, QueuedFrame::Feed(..)) {
+                    Frame::Feed { log, seq, envelope }.to_bytes()
+                } else {
+                    Frame::Push { log, seq, envelope }.to_bytes()
+                }
             }
             QueuedFrame::Named(log, items) => {
                 if self.rules.access(&log, &to) == Access::None {

@@ -20,7 +20,8 @@ impl Forged {
             return;
         };
         for bytes in frames {
-            if let Ok(Frame::Push { log, seq, envelope }) = Frame::from_bytes(bytes.0)
+            if let Ok(Frame::Push { log, seq, envelope } | Frame::Feed { log, seq, envelope }) =
+                Frame::from_bytes(bytes.0)
                 && let Ok(post) = from_slice::<Post>(envelope)
                 && is_forged(&log, envelope, rules)
             {

@@ -257,7 +257,11 @@ impl World<'_> {
             (Some(Attack::Numbers), Frame::Push { log, envelope, .. }) => {
                 vec![self.push(log, envelope)]
             }
-            (Some(Attack::Keeps), Frame::Push { .. }) => Vec::new(),
+            (Some(Attack::Numbers), Frame::Feed { log, envelope, .. }) => {
+                let seq = self.any_number();
+                vec![Frame::Feed { log, seq, envelope }.to_bytes()]
+            }
+            (Some(Attack::Keeps), Frame::Push { .. } | Frame::Feed { .. }) => Vec::new(),
             (Some(Attack::Old), _) => vec![frame.to_bytes(); 2],
             _ => return vec![frame.to_bytes()],
         };
@@ -347,7 +351,9 @@ impl World<'_> {
     fn remember(&mut self, node: usize, frame: &Frame<'_>) {
         let post = match *frame {
             Frame::Send { log, envelope } => (log, 0, envelope.to_vec()),
-            Frame::Push { log, seq, envelope } => (log, seq, envelope.to_vec()),
+            Frame::Push { log, seq, envelope } | Frame::Feed { log, seq, envelope } => {
+                (log, seq, envelope.to_vec())
+            }
             _ => return,
         };
         let posts = &mut self.hostile_hosts.entry(node).or_default().posts;

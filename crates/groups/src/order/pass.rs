@@ -97,7 +97,7 @@ impl<'a, S: LogStore> Pass<'a, S> {
     /// Runs the pass. `staged` are the posts that the next commit adds, by their place in the log.
     pub(super) fn run(mut self, staged: &[Arrival]) -> Passed<Outcome, S> {
         self.release_followers()?;
-        let mut is_current = self.scan()?;
+        let mut is_current = self.scan(staged)?;
         for arrival in staged {
             let is_late = arrival.seq < self.order.scanned;
             if !is_late && arrival.seq >= self.context.limit {
@@ -132,7 +132,7 @@ impl<'a, S: LogStore> Pass<'a, S> {
     }
 
     /// Takes the next stored posts. Returns whether those were all below the limit.
-    fn scan(&mut self) -> Passed<bool, S> {
+    fn scan(&mut self, staged: &[Arrival]) -> Passed<bool, S> {
         let (log, from, to) = (self.context.log, self.order.scanned, self.context.limit);
         if from >= to || !self.order.unblocked.is_empty() {
             return Ok(from >= to);
@@ -140,6 +140,11 @@ impl<'a, S: LogStore> Pass<'a, S> {
         let entries = self.store.entries(&log, from, POSTS_PER_PASS);
         let mut entries = entries.map_err(LogsError::Store)?;
         entries.retain(|entry| entry.seq < to);
+        // A follower may store its own post before the feed brings earlier ones. It waits until those are stored too.
+        let first_staged = staged.iter().find(|arrival| arrival.seq >= from);
+        let in_turn = entries.partition_point(|entry| first_staged.is_none_or(|first| entry.seq <= first.seq));
+        let is_cut = in_turn < entries.len();
+        entries.truncate(in_turn);
         let mut arrivals = Vec::with_capacity(entries.len());
         for entry in &entries {
             let envelope = self.store.envelope(&log, entry.seq);
@@ -154,7 +159,7 @@ impl<'a, S: LogStore> Pass<'a, S> {
             self.outcome.has_released |= self.take(arrival, later)?.is_some();
             rest = later;
         }
-        Ok(arrivals.len() < POSTS_PER_PASS)
+        Ok(!is_cut && arrivals.len() < POSTS_PER_PASS)
     }
 
     /// Numbers a post, or holds it and returns `None`. `later` are the posts that come next in the log.

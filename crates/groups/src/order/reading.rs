@@ -3,7 +3,8 @@
 //! Invariant: from its first use on, a cursor counts every post that is evicted before it is read.
 
 use overlane_core::group::GroupId;
-use overlane_logs::{LogId, LogStore, LogsError};
+use overlane_core::identity::CLOCK_SKEW_MS;
+use overlane_logs::{LogId, LogStore, LogsError, Wanted};
 use overlane_recon::Storage;
 
 use super::cursor::UNRESOLVED;
@@ -157,7 +158,12 @@ impl<S: LogStore> Groups<S> {
         let has_begun = known.is_host(&own) || known.complete_to > 0 || known.order.end() > 1;
         if cursor.next == 0 && has_begun {
             let end = self.number_up_to(group, u64::MAX, now)?.order.end();
-            let first = self.numbered_entries(&LogId::group(group), 0, 1)?.pop();
+            let log = LogId::group(group);
+            let from = match cursor.start.as_ref().and_then(Start::since_ms) {
+                Some(since_ms) => self.first_number_since(&log, since_ms, now)?.unwrap_or(end),
+                None => 0,
+            };
+            let first = self.numbered_entries(&log, from, 1)?.pop();
             cursor.next = first.map_or(end, |(number, _)| number);
             match cursor.latest_below {
                 UNRESOLVED => cursor.latest_below = end,
@@ -176,6 +182,40 @@ impl<S: LogStore> Groups<S> {
             is_renumbered,
             is_current: false,
         })
+    }
+
+    /// The lowest number that a post of this time or later can have, or `None` if there is no such post.
+    fn first_number_since(
+        &mut self,
+        log: &LogId,
+        since_ms: u64,
+        now: Now,
+    ) -> Result<Option<u64>, GroupsError> {
+        // An author whose clock is ahead dates a post after its arrival here.
+        let wanted = Wanted::Recent {
+            after: None,
+            age_ms: now
+                .wall_ms
+                .saturating_sub(since_ms)
+                .saturating_add(CLOCK_SKEW_MS),
+            from: 0,
+        };
+        let located = self.logs.locate(log, &self.did, wanted, now.wall_ms);
+        let start = self.check(located)?.start.seq;
+        // A post that was held has a higher number than some that the log stores after it.
+        let mut from = 0;
+        while let runs = self.runs_from(log, from)?
+            && let Some(end) = runs.last().map(Run::end)
+        {
+            let first = runs
+                .iter()
+                .find_map(|run| run.number_of(start.max(run.seq)));
+            if first.is_some() {
+                return Ok(first);
+            }
+            from = end;
+        }
+        Ok(None)
     }
 
     /// Puts a new cursor before this many of the last posts.

@@ -68,6 +68,11 @@ impl Start {
         }
     }
 
+    /// The time from which a reader by dates reads.
+    pub(super) fn since_ms(&self) -> Option<u64> {
+        (self.kind == Kind::Since).then_some(self.at_ms)
+    }
+
     pub(super) fn set_floor(&mut self, author: &Did, last: Rank) {
         let author = author.0.first_chunk().copied().unwrap_or_default();
         self.floors.retain(|floor| floor.author != author);

@@ -45,6 +45,14 @@ fn golden_log_frames() {
             },
         ),
         (
+            "06",
+            Frame::Feed {
+                log,
+                seq: 1,
+                envelope: &envelope,
+            },
+        ),
+        (
             "05",
             Frame::Named {
                 log,

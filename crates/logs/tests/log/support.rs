@@ -159,6 +159,7 @@ pub(crate) fn words(frames: &[Transmit]) -> Vec<String> {
     let word = |it: &Transmit| match Frame::from_bytes(&it.frame).unwrap() {
         Frame::Send { .. } => "send".to_owned(),
         Frame::SendAck { seq, .. } => format!("ack {seq}"),
+        Frame::Feed { seq, .. } => format!("feed {seq}"),
         Frame::Push { seq, .. } => format!("push {seq}"),
         Frame::Recon { .. } => "recon".to_owned(),
         Frame::Refuse { code, .. } => code.to_owned(),

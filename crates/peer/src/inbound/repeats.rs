@@ -11,6 +11,7 @@ use overlane_core::overlay::{ROSTER_MARKER, RosterMessage};
 use overlane_core::ring::{LeafMessage, RenewalMessage, RingMessage, RoutingMessage};
 use overlane_core::transaction::Message;
 use overlane_core::wire::cbor::from_slice;
+use overlane_groups::{GROUPS_NAMESPACE, WireMessage};
 use overlane_relay::inbox::CopyFrame;
 use overlane_signal::spares::SpareMessage;
 
@@ -34,6 +35,11 @@ impl Peer {
             // The tables store the frame numbers of an epoch. The Begin that could revive an evicted epoch is recorded.
             _ if namespace_of(message) == Some(REFERENCES_NAMESPACE) => {
                 self.references().is_some() && refs::is_repeatable(message.body())
+            }
+            _ if namespace_of(message) == Some(GROUPS_NAMESPACE) => {
+                self.carries_groups()
+                    && WireMessage::read(message.body())
+                        .is_ok_and(|message| message.is_repeatable())
             }
             _ => false,
         }

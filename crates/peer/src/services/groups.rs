@@ -108,6 +108,11 @@ impl Peer {
         self.settle(now);
     }
 
+    /// Whether the messages of groups go to their worker.
+    pub(crate) fn carries_groups(&self) -> bool {
+        self.services.groups.slots.is_some()
+    }
+
     fn worker_slots(&mut self, keeper: Keeper) -> &mut Option<VecDeque<InboundLane>> {
         match keeper {
             Keeper::Groups => &mut self.services.groups.slots,

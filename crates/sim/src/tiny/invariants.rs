@@ -48,8 +48,11 @@ impl World<'_> {
     pub(crate) fn note_log_frame(&mut self, node: usize, frame: &[u8], what: &'static str) {
         let accepted_to_ms = self.true_ms() + CLOCK_SKEW_MS;
         if let Some(tiny) = &mut self.tiny
-            && let Ok(Frame::Send { envelope, .. } | Frame::Push { envelope, .. }) =
-                Frame::from_bytes(frame)
+            && let Ok(
+                Frame::Send { envelope, .. }
+                | Frame::Push { envelope, .. }
+                | Frame::Feed { envelope, .. },
+            ) = Frame::from_bytes(frame)
         {
             let post = from_slice::<Post>(envelope);
             if let Ok(post) = &post {

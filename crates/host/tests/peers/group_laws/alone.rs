@@ -22,6 +22,7 @@ pub(crate) fn frames_in(body: &[u8]) -> Vec<&'static str> {
             Frame::Send { .. } => "send",
             Frame::SendAck { .. } => "ack",
             Frame::Push { .. } => "push",
+            Frame::Feed { .. } => "feed",
             Frame::Recon { .. } => "recon",
             Frame::Refuse { .. } => "refuse",
             Frame::Named { .. } => "named",

@@ -223,6 +223,7 @@ fn group_page_lists_every_limit() {
         EARLIER_MAX,
         EARLIER_MAX_BYTES,
         FOLLOW_MS,
+        FEED_WINDOW,
         LEAVING_MAX,
         LEAVING_MS,
         HISTORY_ACCOUNTS_MAX,

@@ -6,6 +6,7 @@ mod audits;
 mod bounds;
 mod clocks;
 mod durable;
+mod feed;
 mod first_sync;
 mod fixture;
 mod homes;

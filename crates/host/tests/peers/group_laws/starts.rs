@@ -226,3 +226,21 @@ fn group_cursors_start_at_a_count_or_a_time_and_the_status_shows_the_excess() {
         assert_eq!(status(&mut net, ANN, group).excess, excess);
     }
 }
+
+#[test]
+#[ignore = "slow"]
+fn law_a_reader_from_a_time_does_not_read_the_whole_log() {
+    let mut net = Net::linked(1, 6);
+    let group = net.team();
+    post(&mut net, ANN, group, 0..9_000);
+    net.run_for(10 * EVERY_MS);
+    let mut since = GroupCursor::since(net.now().wall_ms);
+    post(&mut net, ANN, group, 9_000..9_003);
+    let before = net.groups(ANN).logs().store().envelopes_read;
+    assert_eq!(
+        drain(&mut net, ANN, group, &mut since),
+        (list(9_000..9_003), 0)
+    );
+    let read = net.groups(ANN).logs().store().envelopes_read - before;
+    assert!(read < 4_500, "{read} posts were read");
+}

@@ -14,6 +14,8 @@ use overlane_core::store::RecordStore;
 use overlane_core::transaction::{Data, Draft, Namespace, Payload, RelayFields, Transaction};
 use overlane_core::wire::cbor::to_vec;
 use overlane_core::{Class, Did, TransactionDigest, TxId};
+use overlane_logs::{Frame, LogId, Space, Turn};
+use overlane_peer::groups::{FrameBytes, WireMessage};
 use overlane_peer::inbox::Said;
 use overlane_peer::membership::{Gate, Membership};
 use overlane_peer::policy::Policies;
@@ -100,6 +102,26 @@ fn ring_kinds() -> Vec<Kind> {
 }
 
 #[rustfmt::skip]
+fn group_kinds() -> Vec<Kind> {
+    let (log, envelope) = (LogId([7; 32]), &b"post"[..]);
+    let [send, ack, feed, answer] = [
+        Frame::Send { log, envelope },
+        Frame::SendAck { log, id: overlane_logs::address(envelope), seq: 1 },
+        Frame::Feed { log, seq: 1, envelope },
+        Frame::Recon { log, space: Space::Numbered, turn: Turn::Answer, payload: b"x" },
+    ].map(|frame| frame.to_bytes());
+    let table = [
+        (SurvivesRepeats, "posts and their numbers", WireMessage::Frames(vec![FrameBytes(&send), FrameBytes(&ack), FrameBytes(&feed)])),
+        (SurvivesRepeats, "News", WireMessage::News(log)),
+        (SurvivesRepeats, "Follow", WireMessage::Follow(log, 1)),
+        (SurvivesRepeats, "Fetched", WireMessage::Fetched(log, 1)),
+        (Recorded, "a reconciliation", WireMessage::Frames(vec![FrameBytes(&ack), FrameBytes(&answer)])),
+        (Recorded, "Leave", WireMessage::Leave(log)),
+    ];
+    table.map(|(rule, name, message)| kind(rule, name, message.to_data().unwrap())).into()
+}
+
+#[rustfmt::skip]
 fn kinds() -> Vec<Kind> {
     let digest = TransactionDigest([9; 32]);
     let epoch = |tag| data_in(REFERENCES_NAMESPACE, &[vec![0x83, tag, 7], to_vec(&refs::limits())].concat());
@@ -144,6 +166,7 @@ fn kinds() -> Vec<Kind> {
     kinds.extend(reserved.map(|name| kind(Recorded, name, data_in(&format!("overlane/{name}"), b"body"))));
     kinds.extend(Class::ALL.map(|class| kind(Recorded, &format!("a plain {class} message"), data(class, b"body"))));
     kinds.extend(ring_kinds());
+    kinds.extend(group_kinds());
     kinds
 }
 
@@ -178,6 +201,7 @@ impl Scene {
         mesh.idle.extend([ORIGIN, RELAY]);
         mesh.nodes[RECEIVER].delegating = vec![SELF_GUARDED];
         mesh.with_references(RECEIVER);
+        mesh.with_groups(RECEIVER);
         let destination = mesh.nodes[RECEIVER].did;
         let draft = Draft {
             destination,
