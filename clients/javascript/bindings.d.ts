@@ -84,7 +84,7 @@ export interface WebNode {
   sendLive(to: string, namespace: string, body: Uint8Array): Promise<void>;
   skipLive(to: string, namespace: string, messages: number): Promise<void>;
   reachLive(to: string, namespace: string, signal?: AbortSignal): Promise<string>;
-  receiveLive(options: { listener: number; namespace: string; wait: boolean }, signal?: AbortSignal): Promise<Omit<LiveMessage, "text">[]>;
+  receiveLive(options: { listener: number; namespace: string; wait: boolean }, signal?: AbortSignal): Promise<(Omit<LiveMessage, "text"> & { stream: number; index: number })[]>;
   closeListener(listener: number): Promise<void>;
   groups(): Promise<GroupInfo[]>;
   joinGroup(

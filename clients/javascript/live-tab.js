@@ -1,9 +1,10 @@
 // A tab's live messages.
 import { call, callUnlessClosed } from "./errors.js";
-import { liveBody, startListener } from "./live.js";
+import { LiveBuffer, liveBody, startListener } from "./live.js";
 import { refuseUnknown } from "./options.js";
 
 /** @import { WebNode } from "./bindings.js" */
+/** @import { LiveReport, Sink } from "./live.js" */
 /** @import { Live } from "./records.js" */
 
 /** The most pairs of a destination and a namespace whose dropped messages are counted while the node is out of reach. */
@@ -26,9 +27,9 @@ export function liveOf(node, namespace) {
       refuseUnknown("reach", unknown);
       return call(() => node.reachLive(peer(to), namespace, signal));
     },
-    listen({ signal, ...unknown } = {}) {
+    listen({ latest, signal, ...unknown } = {}) {
       refuseUnknown("listen", unknown);
-      return startListener((sink) => feed(node, namespace, sink), signal);
+      return startListener(new LiveBuffer(latest), (sink) => feed(node, namespace, sink), signal);
     },
   };
 }
@@ -37,7 +38,7 @@ export function liveOf(node, namespace) {
  * Asks for one batch at a time. So if this page stops, the messages wait in the node, which drops the oldest.
  * @param {WebNode} node
  * @param {string} namespace
- * @param {Parameters<Parameters<typeof startListener>[0]>[0]} sink
+ * @param {Sink<LiveReport>} sink
  */
 async function feed(node, namespace, { push, listening, signal }) {
   const listener = ++lastListener;

@@ -227,23 +227,34 @@ export interface LiveMessage {
   /** The name that the overlay's owner has published for the sender. It grants nothing. */
   fromPublishedName?: string;
   body: Uint8Array<ArrayBuffer>;
-  /** How many messages of this sender in this namespace were dropped since the previous one that this listener got. */
-  missed: number;
+  /**
+   * How many messages of this sender in this namespace were dropped since the previous one that this listener got.
+   * It is null if that is unknown, as after a restart of the sender.
+   */
+  missed: number | null;
   /** Decodes the body as UTF-8. */
   text(): string;
 }
 
-/** Yields live messages until it or its node is closed. It keeps the newest 64 of each sender, and senders take turns. */
-export interface LiveListener {
-  /** Resolves once the listener is in effect. It gets no message that arrived before that. */
+/** Yields items in `for await`, until it or its node is closed. */
+export interface Listener<Item> {
+  /** Resolves once the listener is in effect. It gets nothing that arrived before that. */
   readonly ready: Promise<void>;
   /** Stops listening, as leaving a `for await` loop does. */
   close(): void;
-  /** Waits for the next message. */
-  next(): Promise<IteratorResult<LiveMessage, undefined>>;
+  /** Waits for the next item. */
+  next(): Promise<IteratorResult<Item, undefined>>;
   /** Like `close`. */
-  return(): Promise<IteratorResult<LiveMessage, undefined>>;
-  [Symbol.asyncIterator](): LiveListener;
+  return(): Promise<IteratorResult<Item, undefined>>;
+  [Symbol.asyncIterator](): Listener<Item>;
+}
+
+/** Yields live messages. It keeps the newest 64 of each sender, and senders take turns. */
+export type LiveListener = Listener<LiveMessage>;
+
+export interface ListenOptions extends Abortable {
+  /** Keep only the newest unread message of each sender, instead of 64. */
+  latest?: boolean | undefined;
 }
 
 /** The live messages of one namespace. Each arrives at most once and in order, or is dropped and counted. */
@@ -251,13 +262,13 @@ export interface Live {
   readonly namespace: string;
   /**
    * Sends up to 16 KiB, and never waits for the destination. Calls keep their order without being awaited.
-   * Rejects for bad input, or if the destination is known to refuse (`live/refused`).
+   * Rejects for bad input, or if the destination is known to refuse this node or this namespace (`live/refused`).
    */
   send(to: string, body: string | ArrayBuffer | ArrayBufferView): Promise<void>;
   /** Resolves to the destination's DID once it has answered. Rejects with `live/offline` or `live/refused`. */
   reach(to: string, options?: Abortable): Promise<string>;
   /** Starts a listener. Every listener gets every message. */
-  listen(options?: Abortable): LiveListener;
+  listen(options?: ListenOptions): LiveListener;
 }
 
 export interface GroupInfo {

@@ -1,13 +1,15 @@
 // Live messages through a daemon.
 import { OverlaneError } from "../errors.js";
-import { LISTENER_MESSAGES_MAX, liveBody, startListener } from "../live.js";
+import { LISTENER_MESSAGES_MAX, LiveBuffer, liveBody, startListener } from "../live.js";
 import { refuseUnknown } from "../options.js";
 import { hasCode, isGone } from "./api.js";
 import { liveMessage } from "./reports.js";
 
-/** @import { Live, LiveListener } from "../records.js" */
+/** @import { Unread } from "../live.js" */
+/** @import { Abortable, Listener, ListenOptions, Live } from "../records.js" */
 /** @import { Session } from "./session.js" */
-/** @typedef {{ query: { to: string, namespace: string }, waiting: Send[], skipped: number }} Route */
+/** @typedef {{ path: string, query: Record<string, string> }} Target An HTTP route, with the parameters that select a stream. */
+/** @typedef {{ target: Target, waiting: Send[], skipped: number }} Route */
 /** @typedef {{ key: string, route: Route, body: Uint8Array, calledAt: number, resolve(): void, reject(error: unknown): void }} Send */
 
 const PATH = "/v1/live";
@@ -29,7 +31,7 @@ export class LiveMessages {
   #routes = new Map();
   /** @type {Promise<void> | undefined} */
   #draining;
-  /** @type {Set<LiveListener>} */
+  /** @type {Set<Listener<unknown>>} */
   #listeners = new Set();
   #closed = false;
 
@@ -44,32 +46,37 @@ export class LiveMessages {
    */
   of(namespace) {
     if (typeof namespace !== "string") throw new TypeError('live takes a namespace, as in live("pose")');
+    const target = (/** @type {string} */ to) => {
+      if (typeof to !== "string") throw new TypeError("the destination must be a name or a DID");
+      return { path: PATH, query: { to, namespace } };
+    };
     return {
       namespace,
-      send: async (to, body) => this.#send({ to, namespace }, liveBody(body)),
-      reach: async (to, { signal, ...unknown } = {}) => {
-        refuseUnknown("reach", unknown);
-        const call = { query: { to, namespace, reach: true }, signal, workMs: REACH_MS };
-        return (await this.#session.api.call("POST", PATH, call)).reached;
-      },
-      listen: ({ signal, ...unknown } = {}) => {
-        refuseUnknown("listen", unknown);
-        return this.#listen(namespace, signal);
-      },
+      send: async (to, body) => this.#send(target(to), liveBody(body)),
+      reach: async (to, options) => (await this.#reach(target(to), options)).reached,
+      listen: (options) => this.#listen({ path: PATH, query: { namespace } }, options),
     };
   }
 
   /**
-   * @param {Route["query"]} query
+   * @param {Target} target
+   * @param {Abortable} [options]
+   */
+  #reach({ path, query }, { signal, ...unknown } = {}) {
+    refuseUnknown("reach", unknown);
+    return this.#session.api.call("POST", path, { query: { ...query, reach: true }, signal, workMs: REACH_MS });
+  }
+
+  /**
+   * @param {Target} target
    * @param {Uint8Array} body
    * @returns {Promise<void>}
    */
-  #send(query, body) {
+  #send(target, body) {
     return new Promise((resolve, reject) => {
       if (this.#closed) throw closedError();
-      if (typeof query.to !== "string") throw new TypeError("the destination must be a name or a DID");
-      const key = JSON.stringify(query);
-      const route = this.#routes.get(key) ?? { query, waiting: [], skipped: 0 };
+      const key = JSON.stringify(target);
+      const route = this.#routes.get(key) ?? { target, waiting: [], skipped: 0 };
       const send = { key, route, body, calledAt: performance.now(), resolve, reject };
       this.#routes.set(key, route);
       this.#sends.add(send);
@@ -107,7 +114,7 @@ export class LiveMessages {
     this.#remove(send);
     route.skipped = 0;
     try {
-      await this.#session.api.call("POST", PATH, { query: { ...route.query, skipped: skipped || undefined }, body });
+      await this.#session.api.call("POST", route.target.path, { query: { ...route.target.query, skipped: skipped || undefined }, body });
       send.resolve();
     } catch (error) {
       // The daemon has not learnt the count.
@@ -118,19 +125,33 @@ export class LiveMessages {
   }
 
   /**
-   * @param {string} namespace
-   * @param {AbortSignal | undefined} signal
+   * @param {Target} target
+   * @param {ListenOptions} [options]
    */
-  #listen(namespace, signal) {
-    const listener = startListener(async (sink) => {
+  #listen(target, { latest, signal, ...unknown } = {}) {
+    refuseUnknown("listen", unknown);
+    return this.#stream(target, new LiveBuffer(latest), liveMessage, signal);
+  }
+
+  /**
+   * Reads the lines of a route into a buffer, across restarts of the daemon.
+   * @template Report, Item
+   * @param {Target} target
+   * @param {Unread<Report, Item>} buffer
+   * @param {(line: any) => Report} parse
+   * @param {AbortSignal | undefined} signal
+   * @returns {Listener<Item>}
+   */
+  #stream({ path, query }, buffer, parse, signal) {
+    const listener = startListener(buffer, async (sink) => {
       let hasListened = false;
       const read = async () => {
         if (this.#closed) throw closedError();
-        const call = { query: { namespace, heartbeat: HEARTBEAT }, signal: sink.signal };
-        const { ended } = await this.#session.api.stream("GET", PATH, call, (report) => sink.push(liveMessage(report)));
+        const call = { query: { ...query, heartbeat: HEARTBEAT }, signal: sink.signal };
+        const { ended } = await this.#session.api.stream("GET", path, call, (line) => sink.push(parse(line)));
         hasListened = true;
         sink.listening();
-        await ended;
+        await ended.finally(sink.interrupt);
         // The daemon has stopped, or the token was replaced. The next call finds out which.
         throw new OverlaneError("api/stopping", "unreachable", "the node is stopping");
       };

@@ -1,6 +1,7 @@
 // Converts the daemon's JSON to the objects that a tab returns.
 
-/** @import { LiveMessage, SendStatus } from "../records.js" */
+/** @import { LiveReport } from "../live.js" */
+/** @import { SendStatus } from "../records.js" */
 /** @import { Contact, MessageInfo, ShareStatus } from "./records.js" */
 
 const encoder = new TextEncoder();
@@ -67,14 +68,14 @@ export const message = (report) => present({
 
 /**
  * @param {any} report
- * @returns {Omit<LiveMessage, "text">}
+ * @returns {LiveReport}
  */
-export const liveMessage = (report) => present({
-  from: report.from,
-  fromName: report.from_name,
-  fromPublishedName: report.from_published_name,
+export const liveMessage = (report) => ({
+  ...present({ from: report.from, fromName: report.from_name, fromPublishedName: report.from_published_name }),
   body: body(report),
   missed: report.missed,
+  stream: report.stream,
+  index: report.index,
 });
 
 /**

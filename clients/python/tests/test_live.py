@@ -1,8 +1,10 @@
 """Live messages, with the blocking client and with asyncio."""
 
 import asyncio
+import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from itertools import count
 from pathlib import Path
 
 import pytest
@@ -22,7 +24,7 @@ def check_gaps(messages: list[LiveMessage]) -> None:
     """The messages are numbered from 0, and each gap is counted."""
     expected = 0
     for message in messages:
-        assert int(message.text) == expected + message.missed
+        assert message.missed == int(message.text) - expected
         expected = int(message.text) + 1
 
 
@@ -79,10 +81,40 @@ def test_a_slow_reader_gets_the_newest(home: Path) -> None:
     assert len(messages) < 2 * MESSAGES_MAX
 
 
+def test_a_reader_that_blocks_its_loop_gets_the_latest(home: Path) -> None:
+    async def main() -> LiveMessage | None:
+        async with AsyncNode(home) as node, node.live("busy").listen(latest=True) as listener:
+            with Node(home) as other:
+                for number in range(200):
+                    other.live("busy").send("self", str(number))
+            time.sleep(1)  # noqa: ASYNC251
+            return await listener.receive()
+
+    message = asyncio.run(main())
+    assert message and int(message.text) == message.missed
+    # A busy machine can keep the daemon from passing on the very last ones in time.
+    assert int(message.text) > 0
+
+
+def line(sender: str, stream: int, index: int, missed: int | None, text: str = "") -> dict[str, object]:
+    return {"from": sender, "stream": stream, "index": index, "missed": missed, "text": text}
+
+
+def test_missed_is_exact_or_unknown_across_connections() -> None:
+    newest = Newest(latest=True)
+    newest.push(line("ann", 1, 4, 0))
+    newest.push(line("cem", 7, 0, 0))
+    assert [message.missed for message in iter(newest.pop, None)] == [0, 0]
+    newest.interrupt()
+    for report in line("ann", 1, 9, None), line("ann", 1, 10, 0), line("cem", 8, 0, 0), line("dan", 3, 5, 0):
+        newest.push(report)
+    assert [message.missed for message in iter(newest.pop, None)] == [5, None, None]
+
+
 def test_a_listeners_memory_is_bounded() -> None:
-    newest, body = Newest(), bytes(BODY_MAX_BYTES)
+    newest = Newest()
     for sender in range(5000):
-        newest.push(LiveMessage(body, str(sender), 0))
+        newest.push(line(str(sender), 1, 0, 0, "x" * BODY_MAX_BYTES))
     assert LISTENER_MAX_BYTES / 2 < sum(BODY_MAX_BYTES for _ in iter(newest.pop, None)) <= LISTENER_MAX_BYTES
 
 
@@ -111,6 +143,24 @@ def test_a_listener_outlasts_the_daemon_and_ends_with_its_client(tmp_path: Path)
             rest = pool.submit(list, listener)
             node.close()
             assert {message.text for message in rest.result()} <= {"again"}
+
+
+def test_a_listener_counts_what_it_missed_while_its_daemon_was_down(tmp_path: Path) -> None:
+    home, numbers = tmp_path / "ben", count()
+    with Node(tmp_path / "ann") as ann, daemon(home) as first, Node(home, start=False) as ben:
+        ben.join(ann.invite())
+        listener, live = ben.live("pose").listen(), ann.live("pose")
+        live.reach(ben.did)
+        live.send(ben.did, str(next(numbers)))
+        messages = [next(listener)]
+        first.kill()
+        first.wait()
+        live.send(ben.did, str(next(numbers)))
+        with daemon(home):
+            while not (message := listener.receive(wait=0.05)):
+                live.send(ben.did, str(next(numbers)))
+    check_gaps([*messages, message])
+    assert message.missed
 
 
 def test_a_listener_ends_with_its_token(home: Path) -> None:

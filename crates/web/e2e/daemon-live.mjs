@@ -19,7 +19,7 @@ async function readUpTo(listener, last) {
   const messages = [];
   for (let expected = 0; expected <= last; expected += 1) {
     const message = await next(listener);
-    assert.equal(Number(message.text()), (expected += message.missed));
+    assert.equal(Number(message.text()), (expected += message.missed ?? NaN));
     messages.push(message);
   }
   return messages;
@@ -92,10 +92,40 @@ export async function testLive(context, root, daemon) {
     for (const listener of [slow, fast]) listener.close();
   });
 
+  await context.test("a reader that does synchronous work lets newer messages in", async () => {
+    const latest = ben.live("busy").listen({ latest: true });
+    const all = ben.live("busy").listen();
+    await Promise.all([latest.ready, all.ready]);
+    for (let number = 0; number < 10; number += 1) await ben.live("busy").send("self", String(number));
+    while ((await next(all)).text() !== "0");
+    let hasTimerRun = false;
+    setTimeout(() => (hasTimerRun = true));
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 300);
+    await next(all);
+    assert.ok(hasTimerRun);
+    const newest = await next(latest);
+    assert.deepEqual([newest.text(), newest.missed], ["9", 9]);
+    for (const listener of [latest, all]) listener.close();
+  });
+
+  await context.test("missed is exact or unknown across connections", () => {
+    const buffer = new LiveBuffer(true);
+    /** @param {[string, number, number, number | null][]} reports */
+    const missedAfter = (...reports) => {
+      for (const [from, stream, index, missed] of reports) buffer.push({ from, stream, index, missed, body: new Uint8Array() });
+      const counts = [];
+      for (let message; (message = buffer.shift());) counts.push(message.missed);
+      return counts;
+    };
+    assert.deepEqual(missedAfter(["ann", 1, 4, 0], ["cem", 7, 0, 0]), [0, 0]);
+    buffer.interrupt();
+    assert.deepEqual(missedAfter(["ann", 1, 9, null], ["ann", 1, 10, 0], ["cem", 8, 0, 0], ["dan", 3, 5, 0]), [5, null, null]);
+  });
+
   await context.test("a listener's memory is bounded", () => {
     const buffer = new LiveBuffer();
     const body = new Uint8Array(LIVE_BODY_MAX_BYTES);
-    for (let sender = 0; sender < 10_000; sender += 1) buffer.push({ from: String(sender), body, missed: 0 });
+    for (let sender = 0; sender < 10_000; sender += 1) buffer.push({ from: String(sender), body, missed: 0, stream: 1, index: 0 });
     let bytes = 0;
     while (buffer.shift()) bytes += body.length;
     assert.ok(bytes > LISTENER_MAX_BYTES / 2 && bytes <= LISTENER_MAX_BYTES);

@@ -10,7 +10,7 @@ import { numbered, until } from "./support.mjs";
 /** @import { Tab } from "./browser.mjs" */
 /** @import { Daemon } from "./daemon.mjs" */
 /** @import { Test, World } from "./world.mjs" */
-/** @typedef {{ from: string, fromPublishedName?: string, text: string, missed: number }} Seen */
+/** @typedef {{ from: string, fromPublishedName?: string, text: string, missed: number | null }} Seen */
 
 /** A listener keeps this many messages of each sender. */
 const KEPT = 64;
@@ -158,6 +158,7 @@ export default [
       await sender.join(daemon.url);
       const [quick, texts] = [await listen(tab), numbered("", KEPT + 6)];
       await tab.run((node) => (window.kept.slow = node.live("pose").listen()).ready);
+      await tab.run((node) => (window.kept.latest = node.live("pose").listen({ latest: true })).ready);
       await reach(sender, tab.did);
       for (const text of texts) await send(sender, tab.did, text).then(() => arrival(quick, text));
       const slow = await tab.run(async (_, count) => {
@@ -165,6 +166,11 @@ export default [
         for await (const { text, missed } of window.kept.slow) if (messages.push([text(), missed]) === count) return messages;
       }, KEPT);
       assert.deepEqual(slow, texts.slice(-KEPT).map((text, index) => [text, index === 0 ? 6 : 0]));
+      const latest = await tab.run(async () => {
+        const { text, missed } = (await window.kept.latest.next()).value;
+        return [text(), missed];
+      });
+      assert.deepEqual(latest, [texts.at(-1), texts.length - 1]);
     },
   },
   {

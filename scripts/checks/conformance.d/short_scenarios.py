@@ -152,7 +152,7 @@ def short_live_listen(team: Team) -> None:
     lines = [json.loads(line) for line in program.result().splitlines()]
     messages = [(int(line["text"]), line["missed"]) for line in lines]
     assert len(messages) == BURST_MESSAGES, messages
-    assert all(later == earlier + 1 + missed for (earlier, _), (later, missed) in pairwise(messages)), messages
+    assert all(missed == later - earlier - 1 for (earlier, _), (later, missed) in pairwise(messages)), messages
     assert any(missed for _, missed in messages), f"nothing was dropped: {messages}"
 
 

@@ -274,11 +274,11 @@ class Live:
     def __init__(self, node: Node, live: AsyncLive) -> None:
         self._node, self._handle, self.namespace = node, live, live.namespace
 
-    def listen(self) -> "LiveListener":
-        """Returns a listener that is in effect. Every listener gets every message."""
+    def listen(self, *, latest: bool = False) -> "LiveListener":
+        """Returns a listener that is in effect. With `latest`, a slow one gets only each sender's newest message."""
 
         async def start() -> AsyncLiveListener:
-            return await self._handle.listen()
+            return await self._handle.listen(latest=latest)
 
         return LiveListener(self._node, self._node._run(start()))
 
