@@ -22,6 +22,9 @@ const QUEUE_DELAY_MAX: Duration = Duration::from_millis(400);
 /// A packet leaves while less than the limit is in flight, so this allows two, and half of it one.
 const QUEUE_LIMIT_MIN_BYTES: f64 = 1.5 * PACKET_BYTES;
 
+/// A longer path shows in packets that were sent over at least this time, and all took equally long.
+const PLATEAU_MIN: Duration = Duration::from_millis(200);
+
 /// Assumed until it is measured.
 const RTT_INITIAL: Duration = Duration::from_millis(100);
 
@@ -75,6 +78,7 @@ enum Phase {
 pub(super) struct Stamp {
     pub(super) sent_at: Instant,
     delivered: Delivered,
+    flight_bytes: usize,
     /// The sender had too little to send, so the rate says little about the path.
     app_limited: bool,
 }
@@ -115,6 +119,10 @@ pub(super) struct Model {
     queue_limit_bytes: f64,
     /// The bytes that had been delivered when that queue was last seen.
     queued_at_bytes: u64,
+    /// That limit after the last round trip that showed no queue.
+    unqueued_limit_bytes: f64,
+    /// The first of the latest packets whose round trips were equally long, and long enough to be a queue.
+    plateau: Option<(Stamp, Duration)>,
     min_rtt: Duration,
     min_rtt_at: Option<Instant>,
     latest_rtt: Duration,
@@ -147,6 +155,8 @@ impl Model {
             backed_off_at: now,
             queue_limit_bytes: f64::INFINITY,
             queued_at_bytes: 0,
+            unqueued_limit_bytes: f64::INFINITY,
+            plateau: None,
             min_rtt: RTT_INITIAL,
             min_rtt_at: None,
             latest_rtt: RTT_INITIAL,
@@ -242,6 +252,7 @@ impl Model {
         Stamp {
             sent_at: now,
             delivered: self.delivered,
+            flight_bytes,
             app_limited: !overfull && self.delivered.bytes <= self.app_limited_until_bytes,
         }
     }
@@ -252,6 +263,7 @@ impl Model {
     }
 
     pub(super) fn on_lost(&mut self, sent_at: Instant) {
+        self.plateau = None;
         // Earlier packets were sent at the rate that was already given up.
         self.lost_packets += u64::from(sent_at >= self.backed_off_at);
     }
@@ -267,6 +279,36 @@ impl Model {
         let [bunched, ..] = &mut self.bunched_bytes;
         *bunched = bunched.max(ahead.max(0.0) + bytes as f64);
         self.delivered.bytes += bytes as u64;
+    }
+
+    /// Tells a path that has become longer from a queue, which would cut the sender to two packets per round trip.
+    ///
+    /// In this sender's own queue, a packet waits longer the more is in flight before it. A full queue is the exception,
+    /// but it drops packets, so an acknowledgement with gaps proves nothing.
+    pub(super) fn detect_longer_path(&mut self, stamp: Stamp, has_gaps: bool, now: Instant) {
+        let rtt = now - stamp.sent_at;
+        let plateau = self.plateau.take();
+        if has_gaps || self.min_rtt_at.is_none() || rtt <= self.min_rtt + QUEUE_DELAY_MAX {
+            return;
+        }
+        self.plateau = Some((stamp, rtt));
+        let Some((first, first_rtt)) = plateau else {
+            return;
+        };
+        let span = stamp.sent_at - first.sent_at;
+        let added_bytes = stamp.flight_bytes.saturating_sub(first.flight_bytes) as f64;
+        let left_bytes = stamp.delivered.bytes.saturating_sub(first.delivered.bytes) as f64;
+        // While acknowledgements pace the sender, its own queue also keeps its length.
+        if rtt.abs_diff(first_rtt) > span.max(PLATEAU_MIN) / 4 || added_bytes < 2.0 * left_bytes {
+            return;
+        }
+        self.plateau = plateau;
+        if span >= PLATEAU_MIN && added_bytes >= QUEUE_LIMIT_MIN_BYTES {
+            self.min_rtt = rtt;
+            self.min_rtt_at = Some(now);
+            self.smoothed_rtt = rtt;
+            self.queue_limit_bytes = self.unqueued_limit_bytes;
+        }
     }
 
     pub(super) fn on_round_trip(&mut self, sent_at: Instant, now: Instant) {
@@ -334,6 +376,7 @@ impl Model {
             let unqueued_bytes = (self.delivered.bytes - self.queued_at_bytes) as f64;
             let proven = fitting.min(unqueued_bytes / 2.0);
             self.queue_limit_bytes = proven.max(self.queue_limit_bytes);
+            self.unqueued_limit_bytes = self.queue_limit_bytes;
         }
     }
 

@@ -423,6 +423,26 @@ fn sim_single_packets_measure_a_round_trip_that_has_grown() {
 }
 
 #[test]
+fn sim_a_path_that_has_become_longer_is_not_taken_for_a_queue() {
+    for (before_ms, after_ms) in [(40, 1_540), (1_200, 2_400)] {
+        let path = |rtt_ms| Path { rtt_ms, ..NARROW };
+        let mut simulation = Simulation::new(path(before_ms), 1);
+        simulation.records = 0;
+        let mut stream = |rtt_ms, records| {
+            simulation.path = path(rtt_ms);
+            let delays = (0..records).map(|_| {
+                simulation.records += 1;
+                simulation.run(100).longest_delay_ms
+            });
+            delays.max().unwrap()
+        };
+        stream(before_ms, 50);
+        let added_ms = stream(after_ms, 150) - u128::from(after_ms / 2);
+        assert!(added_ms < 2_500, "{before_ms}: {added_ms}");
+    }
+}
+
+#[test]
 fn sim_one_lost_packet_is_no_stall_on_a_path_that_has_become_slow() {
     let mut simulation = newly_shaped();
     simulation.records += 3;
