@@ -197,7 +197,7 @@ pub use keys::SHARED_KEYS_MAX;
 pub use keys::{EARLIER_MAX, EARLIER_MAX_BYTES};
 pub use leaving::{LEAVING_MAX, LEAVING_MS};
 pub use open::{OpenError, Own, Settings};
-pub use order::{AuthorProgress, AuthorStart};
+pub use order::{AuthorProgress, AuthorStart, rename_copy};
 pub use order::{
     Backlog, BadGroupCursor, CURSOR_SPANS_MAX, CursorPage, GAP_WAIT_MAX_MS, GAP_WAIT_MS, Gap,
     GroupCursor,

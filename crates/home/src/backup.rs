@@ -73,7 +73,7 @@ const FORM: u32 = 1;
 #[derive(Debug, Clone, Default)]
 pub struct Stillness {
     calls: Arc<RwLock<Option<Arc<HomeLock>>>>,
-    /// Held by the queue store's checkpoints. A call may wait for one, so a backup takes it second.
+    /// Held by the queue store's checkpoints, and while a database closes. A call may wait for one, so a backup takes it second.
     checkpoints: Arc<Mutex<()>>,
 }
 
@@ -95,7 +95,7 @@ impl Stillness {
         }
     }
 
-    /// The lock that the queue store's checkpoints must hold.
+    /// The lock that a store must hold for the checkpoints outside its calls.
     #[doc(hidden)]
     pub fn checkpoints(&self) -> Arc<Mutex<()>> {
         Arc::clone(&self.checkpoints)

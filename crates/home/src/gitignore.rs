@@ -26,13 +26,13 @@ const ENTRIES: &str = "overlane.lock overlane.log overlane.log.1 overlane.sock p
     from-0.2.0.marker replay.marker replay.marker.tmp backup.tmp/ repair.tmp/ migrated-<13>/ damaged/*-<13>/ \
     shares/<32>/ share-indexes/<32><32>-<16> \
     replay/kind replay/kind.tmp replay/lock replay/segment-[0-9]* replay/snapshot-<16>* replay/damaged-*-<16>* \
-    replay/<40>* queues/segment-[0-9] queues/segment-[0-9].tmp queues/draft-[01] queues/draft-[01].tmp \
-    queues/watermark queues/reserve queues/encrypted queues/encrypted.new queues/encrypting.tmp/";
+    replay/<40>* queues/segment-[0-9].tmp queues/draft-[01].tmp \
+    queues/reserve queues/encrypted queues/encrypted.new queues/encrypting.tmp/";
 
 const DATABASES: [&str; 4] = ["groups", "inbox", "queues", "references"];
 
-const DATABASE_FILES: &str =
-    "clean clean.tmp damaged damaged.tmp database database.tmp kind kind.tmp lock";
+const DATABASE_FILES: &str = "clean clean.tmp damaged damaged.tmp database database.tmp kind kind.tmp lock \
+    segment-[0-9] draft-[01] watermark";
 
 impl HomeDir {
     /// Whether Overlane is known to have created the directory. Any other may hold the user's files.

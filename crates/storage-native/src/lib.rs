@@ -18,6 +18,7 @@ pub mod repair;
 #[cfg(any(test, feature = "suites"))]
 pub mod testkit;
 pub mod vfs;
+mod wal;
 
 use std::path::Path;
 use std::sync::Arc;

@@ -6,14 +6,14 @@ use std::sync::Arc;
 
 use overlane_core::store::StoreError;
 use overlane_relay::refs::store::Store as _;
-use redb::TableDefinition;
+use redb::{ReadableTableMetadata as _, TableDefinition};
 
 use crate::database::pages::{self, CORRECTION_MAX_BYTES, Damage, Gap};
 use crate::database::{CLEAN_FILE, Check, DATABASE_FILE, Database, Form, stored_version};
 use crate::folder::KIND_FILE;
 use crate::journal::segment;
 use crate::vfs::{OpenMode, Vfs, failed};
-use crate::{LogsStore, QueuesStore, RefsStore, logs, queues, refs};
+use crate::{LogsStore, QueuesStore, RefsStore, logs, queues, refs, wal};
 
 /// Salvaged rows that share a transaction.
 const BATCH_BYTES: usize = 8 << 20;
@@ -34,8 +34,8 @@ impl DatabaseKind {
     /// The format of a new store.
     fn form(self) -> Form {
         match self {
-            Self::Logs => logs::FORM,
-            Self::References => refs::FORM,
+            Self::Logs => logs::LOGGED_FORM,
+            Self::References => refs::LOGGED_FORM,
             Self::Queues => queues::FORM,
         }
     }
@@ -44,17 +44,22 @@ impl DatabaseKind {
     fn form_in(self, vfs: &dyn Vfs, path: &Path) -> Form {
         match self {
             Self::Queues => queues::form_in(vfs, path),
-            _ => self.form(),
+            Self::Logs => logs::form_in(vfs, path),
+            Self::References => refs::form_in(vfs, path),
         }
     }
 
-    /// Whether a table holds data, as opposed to an index that can be rebuilt.
-    fn is_data(self, table: &str) -> bool {
-        self != Self::Logs || logs::is_data(table)
+    /// The tables that hold data, as opposed to indexes that can be rebuilt.
+    fn tables(self) -> &'static [&'static str] {
+        match self {
+            Self::Logs => &logs::DATA_TABLES,
+            Self::References => &[refs::ROWS_TABLE],
+            Self::Queues => &[queues::ROWS_TABLE],
+        }
     }
 }
 
-/// Verifies every page of the database in `path`, the indexes of its logs, and the queues' log.
+/// Verifies every page of the database in `path`, its write-ahead log, and the indexes of its logs.
 ///
 /// Damage is recorded in the folder, so that a later open fails at once.
 ///
@@ -68,7 +73,7 @@ pub fn verify(vfs: Arc<dyn Vfs>, path: &Path, kind: DatabaseKind) -> Result<(), 
             let mut store = LogsStore::of(database)?;
             store.logs()?.iter().try_for_each(|log| store.verify(log))
         }
-        DatabaseKind::References => RefsStore(database).rows().map(drop),
+        DatabaseKind::References => RefsStore::of(database)?.rows().map(drop),
         DatabaseKind::Queues => QueuesStore::verify(database),
     }
 }
@@ -107,7 +112,7 @@ impl Salvaged {
         self.damage.outdated
     }
 
-    /// The keys whose latest value was in a lost frame of the queues' log, in order.
+    /// The keys whose latest value was in a lost frame of the write-ahead log, in order.
     pub fn lost_keys(&self) -> &[Vec<u8>] {
         &self.damage.lost_keys
     }
@@ -133,7 +138,7 @@ pub fn salvage(
     salvage_with_older(vfs, from, to, kind, |_| false)
 }
 
-/// Like [`salvage`], but those of the [lost keys](Salvaged::lost_keys) that `keeps_older` selects
+/// Like [`salvage`], but those of a queue store's [lost keys](Salvaged::lost_keys) that `keeps_older` selects
 /// keep their previous value.
 ///
 /// # Errors
@@ -148,14 +153,13 @@ pub fn salvage_with_older(
     refuse_later_format(vfs.as_ref(), from, kind.form_in(vfs.as_ref(), from))?;
     let mut copy = Database::open(Arc::clone(&vfs), to, kind.form())?;
     let path = from.join(DATABASE_FILE);
-    let (mut batch, mut batch_bytes, mut rows) = (Vec::new(), 0, 0);
+    let (mut batch, mut batch_bytes) = (Vec::new(), 0);
     let mut log_position = None;
     let visit = |table: &str, key: &[u8], value: &[u8]| {
-        if kind == DatabaseKind::Queues && table == queues::LOG_TABLE {
+        if table == wal::LOG_TABLE {
             log_position = Some(value.to_vec());
             return Ok(());
         }
-        rows += 1;
         batch_bytes += key.len() + value.len();
         batch.push((table.to_owned(), key.to_vec(), value.to_vec()));
         if batch_bytes < BATCH_BYTES {
@@ -166,7 +170,7 @@ pub fn salvage_with_older(
     };
     let mut damage = match vfs.open(&path, OpenMode::Read) {
         Ok(mut file) => {
-            let wanted = |table: &str| kind.is_data(table);
+            let wanted = |table: &str| table == wal::LOG_TABLE || kind.tables().contains(&table);
             pages::walk(file.as_mut(), &path, CORRECTION_MAX_BYTES, wanted, visit)?
         }
         Err(error) if error.kind() == ErrorKind::NotFound => Damage {
@@ -176,19 +180,38 @@ pub fn salvage_with_older(
         Err(error) => return Err(failed("open", &path)(error)),
     };
     insert(&mut copy, &batch)?;
-    if kind == DatabaseKind::Logs {
-        copy.write(logs::rebuild_indexes)?;
-    } else if kind == DatabaseKind::Queues {
+    let mut logged = |table: &str, keeps_older: fn(&[u8]) -> bool| {
         let position = log_position.as_deref();
-        rows = queues::salvage_log(
+        wal::salvage::salvage(
             vfs.as_ref(),
             from,
             position,
-            keeps_older,
-            &mut copy,
+            (table, keeps_older),
             &mut damage,
-        )?;
+        )
+    };
+    match kind {
+        DatabaseKind::Logs => {
+            // Its owners treat a repaired store like a restored one, so an older row is better than none.
+            logs::write_salvaged(&mut copy, &logged(wal::LOG_TABLE, |_| true)?)?;
+            copy.write(logs::rebuild_indexes)?;
+        }
+        DatabaseKind::References => {
+            // An older row could undo a revocation.
+            let rows = logged(refs::ROWS_TABLE, |_| false)?;
+            refs::write(&mut copy, wal::borrowed(&rows), None)?;
+        }
+        DatabaseKind::Queues => {
+            queues::write_salvaged(&mut copy, &logged(queues::ROWS_TABLE, keeps_older)?)?;
+        }
     }
+    let rows = copy.read(|transaction| {
+        let rows = kind.tables().iter().map(|name| {
+            let table = transaction.open_table(TableDefinition::<&[u8], &[u8]>::new(name))?;
+            Ok(table.len()?)
+        });
+        rows.sum()
+    })?;
     Ok(Salvaged { rows, damage })
 }
 

@@ -49,6 +49,7 @@ use pass::{Arrival, Context, Pass};
 pub use progress::{AuthorProgress, AuthorStart};
 pub(super) use progress::{PROGRESS_AUTHORS_MAX, ProgressSync};
 pub use reading::Backlog;
+pub use rows::rename_copy;
 pub(super) use upkeep::rebuild;
 
 /// How long posts wait for an earlier post of their author, in milliseconds. It outlasts the retry

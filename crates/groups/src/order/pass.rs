@@ -142,7 +142,8 @@ impl<'a, S: LogStore> Pass<'a, S> {
         entries.retain(|entry| entry.seq < to);
         // A follower may store its own post before the feed brings earlier ones. It waits until those are stored too.
         let first_staged = staged.iter().find(|arrival| arrival.seq >= from);
-        let in_turn = entries.partition_point(|entry| first_staged.is_none_or(|first| entry.seq <= first.seq));
+        let in_turn = entries
+            .partition_point(|entry| first_staged.is_none_or(|first| entry.seq <= first.seq));
         let is_cut = in_turn < entries.len();
         entries.truncate(in_turn);
         let mut arrivals = Vec::with_capacity(entries.len());

@@ -2,7 +2,7 @@
 
 use overlane_core::Did;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
-use overlane_logs::{LogId, LogStore, LogsError, Row};
+use overlane_logs::{Change, LogId, LogStore, LogsError, Row};
 
 use super::author::{Author, Latest, STREAMS_MAX};
 use super::mark::{Mark, Marker, Place};
@@ -155,6 +155,25 @@ impl Order {
         }
         rows
     }
+}
+
+/// Records that the copy of the store that was known as `from` is now known as `to`, and so is no other copy.
+///
+/// # Errors
+/// The store fails.
+#[doc(hidden)]
+pub fn rename_copy<S: LogStore>(store: &mut S, from: u64, to: u64) -> Result<(), S::Error> {
+    let mut changes = Vec::new();
+    for (key, head) in store.rows(&[ORDER_ROWS])? {
+        // A row that does not decode is reported when the groups open.
+        if let Ok(order) = from_slice::<Order>(&head)
+            && order.copy == from
+        {
+            let value = Some(to_vec(&Order { copy: to, ..order }));
+            changes.push(Change::Row { key, value });
+        }
+    }
+    store.commit(changes)
 }
 
 /// Reads the head of a row that has `fields` after its version.

@@ -37,17 +37,20 @@ impl Home {
                 Ok(Box::new(still.keep(store)) as Box<dyn RecordStore>)
             }),
             references: self.opener(StoreName::References, still, |home, still| {
-                Ok(Box::new(still.keep(home.open_references()?)) as _)
+                let store = home.open_references()?.closing_under(still.checkpoints());
+                Ok(Box::new(still.keep(store)) as _)
             }),
             mail: self.opener(StoreName::Mail, still, |home, still| {
-                let store = Box::new(still.keep(home.open_inbox()?));
+                let store =
+                    Box::new(still.keep(home.open_inbox()?.closing_under(still.checkpoints())));
                 Ok(InboxStore::new(HomeLogs::Embedded(store)))
             }),
             groups: self.opener(StoreName::Groups, still, |home, still| {
-                let store = Box::new(still.keep(home.open_groups()?));
+                let mut store = home.open_groups()?.closing_under(still.checkpoints());
+                let copy = upgrade_groups(&mut store, &home.groups_path())?;
                 Ok(opens_copy(
-                    HomeLogs::Embedded(store),
-                    copy_of(&home.groups_path()),
+                    HomeLogs::Embedded(Box::new(still.keep(store))),
+                    copy,
                 ))
             }),
             queues: self.opener(StoreName::Queues, still, move |home, still| {
@@ -76,6 +79,18 @@ impl Home {
         });
         Some(opener.checking(move || checked.check_present(store)))
     }
+}
+
+/// Gives a group store of an earlier release the current format, and returns its [identity](copy_of). The upgrade
+/// changes that identity, and readers must not take it for a store that went back in time.
+fn upgrade_groups(store: &mut LogsStore, path: &Path) -> Result<Option<u64>, StoreError> {
+    let before = copy_of(path);
+    store.upgrade()?;
+    let after = copy_of(path);
+    if let Some((before, after)) = before.zip(after).filter(|(before, after)| before != after) {
+        overlane_peer::groups::rename_copy(store, before, after)?;
+    }
+    Ok(after)
 }
 
 /// Tells a store from its copies, by its database's creation time or else its inode. Both survive a rename.

@@ -31,7 +31,7 @@
 //! - Reads continue while a transaction is written.
 //! - It is pure Rust.
 //!
-//! Its drawbacks are slow single-row transactions (so callers batch their changes), larger files,
+//! Its drawbacks are slow single-row transactions (so the stores put a log in front of it), larger files,
 //! and a scan of the whole file after a kill.
 
 mod backend;
@@ -158,6 +158,11 @@ impl Database {
         let done = transact(self.redb()?, change);
         self.upkeep.committed();
         done.map_err(|error| self.poison(&error))
+    }
+
+    /// Poisons the database if a call on its log has failed.
+    pub(crate) fn poison_on<T>(&mut self, result: Result<T, StoreError>) -> Result<T, StoreError> {
+        result.inspect_err(|error| self.poisoned = Some(error.to_string()))
     }
 
     fn poison(&mut self, error: &redb::Error) -> StoreError {

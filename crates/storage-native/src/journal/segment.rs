@@ -3,7 +3,7 @@
 //! A full disk is then detected at creation instead of during an admission, and later flushes
 //! change no file metadata. A segment is reused once a durable snapshot covers all its frames.
 //!
-//! The queue log's segments start empty instead, and are zero-filled a little ahead of its frames.
+//! The segments of a database's log start empty instead, and are zero-filled a little ahead of its frames.
 
 use std::path::PathBuf;
 
@@ -274,6 +274,15 @@ impl Segments {
         }
         let left = (self.blocks * BLOCK_BYTES).saturating_sub(end);
         end.clamp(GROWTH_MIN_BYTES, GROWTH_MAX_BYTES).min(left)
+    }
+
+    /// The length of the active segment's file beyond its last frame.
+    pub(crate) fn allocated_bytes(&self) -> usize {
+        let file_bytes = self
+            .list
+            .get(self.active)
+            .map_or(0, |segment| segment.file_bytes);
+        file_bytes.saturating_sub(self.at_block * BLOCK_BYTES)
     }
 
     /// Empties the segments that are covered, and cuts off the others after their last frame.

@@ -103,6 +103,14 @@ impl Storage for LogIndex<'_> {
         each: &mut dyn FnMut(&[Record]),
     ) -> Result<(), StoreError> {
         self.work_bytes += (range.len() * RECORD_BYTES) as u64;
+        // A new log may be wholly in the write-ahead log.
+        if self.directory.len() == 0 {
+            let added = self.unfiled.added();
+            if let Some(asked @ [_, ..]) = added.get(range.start..range.end.min(added.len())) {
+                each(asked);
+            }
+            return Ok(());
+        }
         let mut position = range.start;
         while position < range.end {
             let Some(span) = self.directory.span_at(position, self.unfiled) else {

@@ -1,5 +1,5 @@
 //! The store for logs and mail: envelopes by number, in an embedded database, with an index that
-//! reconciliation can use without reading them.
+//! reconciliation can use without reading them. Small commits go to a [write-ahead log](crate::wal) first.
 //!
 //! Invariants:
 //!
@@ -9,8 +9,8 @@
 //!   ordered by number and, together with the recent names, once by name. They change in the same
 //!   transaction as the envelopes.
 //! - **Small memory.** Besides the database's bounded cache, memory holds one entry per leaf of a
-//!   bounded number of logs, and bounded sets of fingerprints and recent names. It never holds an
-//!   envelope or a whole index.
+//!   bounded number of logs, bounded sets of fingerprints and recent names, and the rows of the
+//!   write-ahead log. It never holds a whole index.
 //!
 //! | table | key | value |
 //! |---|---|---|
@@ -26,19 +26,20 @@
 //! A leaf's key is a lower bound of its numbers or names, and the first leaf's is zero. An empty
 //! leaf is deleted. Leaves are never merged.
 //!
-//! Format 2 had no recent names, and format 1 had no `name-` tables either. Both could have records
+//! Format 3 had no write-ahead log. Format 2 had no recent names, and format 1 had no `name-` tables either. Both could have records
 //! in the wrong leaves, so opening such a store rebuilds both indexes in one transaction.
 
 mod directory;
 mod index;
 mod order;
+mod pending;
 mod recent;
 mod upgrade;
 mod write;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use overlane_core::store::StoreError;
 use overlane_core::wire::cbor::Reader;
@@ -47,25 +48,44 @@ use redb::{ReadTransaction, ReadableTable as _, TableDefinition, WriteTransactio
 
 use crate::database::{Bytes, Database, Form, ReadOnlyBytes};
 use crate::vfs::{RealVfs, Vfs};
+use crate::wal::front::{self, Front, Logged};
+use crate::wal::overlay::Overlay;
 use directory::Directory;
 pub use index::LogIndex;
 pub use order::{LEAF_RECORDS, NAME_LEAF_RECORDS};
 use order::{Order, TOP_RECORD, floor};
+pub(crate) use pending::write_salvaged;
+use pending::{ENVELOPE_TAG, Pending, ROW_TAG, envelope_key};
 pub use recent::{LARGE_LOG_ENVELOPES, RECENT_NAMES_MAX};
-use recent::{RECENT, Recent, Unfiled};
+use recent::{RECENT, Recent};
 pub(crate) use upgrade::rebuild_indexes;
+
+/// The tables that hold data. All others are derived from the envelopes.
+pub(crate) const DATA_TABLES: [&str; 2] = ["envelopes", "rows"];
 
 const ENVELOPES: Bytes = TableDefinition::new("envelopes");
 const NAMES: Bytes = TableDefinition::new("names");
 const ROWS: Bytes = TableDefinition::new("rows");
 
-pub(crate) const FORM: Form = Form {
+/// The format that earlier releases stored, which has no write-ahead log.
+const FORM: Form = Form {
     kind: "logs",
     rows: 3,
     cache_bytes: LOGS_CACHE_BYTES,
     make,
     older: Some((&[1, 2], upgrade::index_anew)),
 };
+
+pub(crate) const LOGGED_FORM: Form = Form {
+    rows: 4,
+    older: None,
+    ..FORM
+};
+
+/// The format of the store in this folder.
+pub(crate) fn form_in(vfs: &dyn Vfs, path: &Path) -> Form {
+    front::form_in(vfs, path, FORM, LOGGED_FORM)
+}
 
 /// The size of the page cache: enough for the index of a million envelopes, and a margin.
 pub const LOGS_CACHE_BYTES: usize = 48 * 1024 * 1024;
@@ -89,6 +109,8 @@ pub const FINGERPRINTS_KEPT: usize = 65_536;
 pub struct LogsStore {
     // Dropped before each write transaction, and before the database is closed.
     reading: Option<Reading>,
+    front: Front,
+    pending: Pending,
     database: Database,
     directories: BTreeMap<(LogId, Order), Directory>,
     /// The use counter for LRU eviction of directories.
@@ -101,6 +123,7 @@ pub struct LogsStore {
 struct Reading {
     envelopes: ReadOnlyBytes,
     names: ReadOnlyBytes,
+    rows: ReadOnlyBytes,
 }
 
 impl LogsStore {
@@ -118,19 +141,48 @@ impl LogsStore {
     /// # Errors
     /// As [`LogsStore::open`].
     pub fn open_on(vfs: Arc<dyn Vfs>, path: &Path) -> Result<Self, StoreError> {
-        Self::of(Database::open(vfs, path, FORM)?)
+        let form = form_in(vfs.as_ref(), path);
+        Self::of(Database::open(vfs, path, form)?)
     }
 
     pub(crate) fn of(database: Database) -> Result<Self, StoreError> {
         let recent = database.read(Recent::read)?;
         database.read(|transaction| warm(transaction, LOGS_WARMED_BYTES))?;
-        Ok(Self {
+        let mut store = Self {
             reading: None,
+            front: Front::open(&database, LOGGED_FORM)?,
+            pending: Pending::default(),
             database,
             directories: BTreeMap::new(),
             uses: 0,
             recent,
-        })
+        };
+        let indexed = store.index_recovered();
+        store.database.poison_on(indexed)?;
+        Ok(store)
+    }
+
+    /// Makes the store hold `pause` while it closes, so that a copy of the open store can hold it too.
+    #[must_use]
+    pub fn closing_under(mut self, pause: Arc<Mutex<()>>) -> Self {
+        self.front.pause = Some(pause);
+        self
+    }
+
+    /// Gives a store of an earlier release the current format version now, instead of at its first small commit.
+    ///
+    /// # Errors
+    /// The version cannot be written.
+    pub fn upgrade(&mut self) -> Result<(), StoreError> {
+        self.database.relabel(LOGGED_FORM)
+    }
+
+    /// Sends every commit to the database, for the tests of that layer.
+    #[cfg(any(test, feature = "suites"))]
+    #[must_use]
+    pub fn without_log(mut self) -> Self {
+        self.front.is_used = false;
+        self
     }
 
     /// Overrides [`LARGE_LOG_ENVELOPES`] and [`RECENT_NAMES_MAX`], so that tests can cross them
@@ -153,19 +205,27 @@ impl LogsStore {
     /// # Errors
     /// They cannot be read.
     pub fn logs(&mut self) -> Result<Vec<LogId>, StoreError> {
+        let mut known = BTreeSet::from_iter(self.pending.logs());
         self.database.read(|transaction| {
             let table = transaction.open_table(ENVELOPES)?;
-            let (mut logs, mut from) = (Vec::new(), Vec::new());
+            let mut from = Vec::new();
             loop {
                 let next = table.range(&from[..]..)?.next().transpose()?;
                 let log = next.and_then(|(key, _)| key.value().first_chunk().copied());
                 let Some(log) = log.map(LogId) else {
-                    return Ok(logs);
+                    return Ok(());
                 };
                 from = [&numbered(&log, u64::MAX)[..], &[0]].concat();
+                known.insert(log);
+            }
+        })?;
+        let mut logs = Vec::new();
+        for log in known {
+            if !self.entries(&log, 0, 1)?.is_empty() {
                 logs.push(log);
             }
-        })
+        }
+        Ok(logs)
     }
 
     /// Checks both indexes of a log against its envelopes.
@@ -251,17 +311,14 @@ impl LogsStore {
             cause: "an index directory is missing".into(),
         };
         let directory = self.directories.get_mut(&key).ok_or(gone)?;
-        let unfiled = match order {
-            Order::Numbers => Unfiled::NONE,
-            Order::Names => self.recent.unfiled(log),
-        };
+        let unfiled = self.pending.unfiled(log, order, &self.recent);
         let database = &self.database;
         Ok(LogIndex::new(key, database, leaves, directory, unfiled))
     }
 
     fn look_up<T>(
         &mut self,
-        look: impl FnOnce(&Reading) -> Result<T, redb::Error>,
+        look: impl FnOnce(&Reading, &Overlay) -> Result<T, redb::Error>,
     ) -> Result<T, StoreError> {
         self.database.check()?;
         let reading = match &mut self.reading {
@@ -269,9 +326,10 @@ impl LogsStore {
             none => none.insert(Reading {
                 envelopes: self.database.begin(ENVELOPES)?,
                 names: self.database.begin(NAMES)?,
+                rows: self.database.begin(ROWS)?,
             }),
         };
-        look(reading).map_err(|error| self.database.named(&error))
+        look(reading, &self.front.overlay).map_err(|error| self.database.named(&error))
     }
 
     fn read_envelope<T>(
@@ -280,7 +338,10 @@ impl LogsStore {
         seq: u64,
         read: impl Fn(u64, &[u8]) -> Option<T>,
     ) -> Result<Option<T>, StoreError> {
-        let found = self.look_up(|tables| {
+        let found = self.look_up(|tables, overlay| {
+            if let Some(logged) = overlay.get(&envelope_key(log, seq)) {
+                return Ok(logged.map(|value| read(seq, value)));
+            }
             let row = tables.envelopes.get(&numbered(log, seq)[..])?;
             Ok(row.map(|row| read(seq, row.value())))
         })?;
@@ -305,10 +366,14 @@ impl LogStore for LogsStore {
     }
 
     fn seq_of(&mut self, log: &LogId, id: &EnvelopeId) -> Result<Option<u64>, StoreError> {
-        if let Some(seq) = self.recent.seq_of(log, id) {
+        if let Some(seq) = self
+            .pending
+            .seq_of(log, id)
+            .or_else(|| self.recent.seq_of(log, id))
+        {
             return self.database.check().map(|()| seq);
         }
-        self.look_up(|tables| {
+        self.look_up(|tables, _| {
             let seq = tables.names.get(&named(log, id)[..])?;
             Ok(seq.map(|seq| number_of(seq.value())))
         })
@@ -319,26 +384,16 @@ impl LogStore for LogsStore {
     }
 
     fn envelope(&mut self, log: &LogId, seq: u64) -> Result<Option<Vec<u8>>, StoreError> {
-        self.read_envelope(log, seq, |_, value| {
-            let mut reader = Reader::new(value);
-            reader.expect_array(2).ok()?;
-            reader.value::<Entry>().ok()?;
-            reader.bytes().ok().map(<[u8]>::to_vec)
-        })
+        self.read_envelope(log, seq, |_, value| envelope_in(value))
     }
 
     fn entries(&mut self, log: &LogId, from: u64, most: usize) -> Result<Vec<Entry>, StoreError> {
-        let entries = self.database.read(|transaction| {
-            let table = transaction.open_table(ENVELOPES)?;
-            let rows = table
-                .range(&numbered(log, from)[..]..=&numbered(log, u64::MAX)[..])?
-                .take(most)
-                .map(|row| {
-                    let (key, value) = row?;
-                    Ok(entry_in(number_of(key.value()), value.value()))
-                });
-            rows.collect::<Result<Option<Vec<Entry>>, redb::Error>>()
+        let entries = self.look_up(|tables, overlay| {
+            let range = (&log.0[..], &numbered(log, from)[..]);
+            let entry = |key: &[u8], value: &[u8]| entry_in(number_of(key), value);
+            overlay.scan((&tables.envelopes, &ENVELOPE_TAG), range, most, entry)
         })?;
+        let entries: Option<Vec<Entry>> = entries.into_iter().collect();
         entries.ok_or_else(|| self.damaged(format!("cannot decode an envelope of log {log}")))
     }
 
@@ -352,38 +407,45 @@ impl LogStore for LogsStore {
         from: &[u8],
         most: usize,
     ) -> Result<Vec<Row>, StoreError> {
-        self.database.read(|transaction| {
-            let table = transaction.open_table(ROWS)?;
-            let mut rows = Vec::new();
-            for row in table.range(prefix.max(from)..)?.take(most) {
-                let (key, value) = row?;
-                if !key.value().starts_with(prefix) {
-                    break;
-                }
-                rows.push((key.value().to_vec(), value.value().to_vec()));
-            }
-            Ok(rows)
+        self.look_up(|tables, overlay| {
+            let owned = |key: &[u8], value: &[u8]| (key.to_vec(), value.to_vec());
+            overlay.scan((&tables.rows, &ROW_TAG), (prefix, from), most, owned)
         })
     }
 
     fn commit(&mut self, changes: Vec<Change>) -> Result<(), StoreError> {
-        self.write(changes)
+        if changes.is_empty() || self.append(&changes)? {
+            return self.database.check();
+        }
+        self.write_through(changes)
     }
 
     fn room(&mut self) -> Option<u64> {
-        Some(self.database.free_bytes()?.saturating_sub(HEADROOM_BYTES))
+        let kept_bytes = HEADROOM_BYTES + self.front.overlay.bytes() as u64;
+        Some(self.database.free_bytes()?.saturating_sub(kept_bytes))
     }
 
     fn maintain(&mut self) -> Result<bool, StoreError> {
-        self.reading = None;
-        self.database.maintain()
+        self.maintain_all()
     }
 }
 
-/// Whether a table holds data. All others are derived from the envelopes.
-pub(crate) fn is_data(table: &str) -> bool {
-    use redb::TableHandle as _;
-    table == ENVELOPES.name() || table == ROWS.name()
+impl Logged for LogsStore {
+    fn parts(&mut self) -> (&mut Front, &mut Database) {
+        self.reading = None;
+        (&mut self.front, &mut self.database)
+    }
+
+    fn checkpoint(&mut self) -> Result<(), StoreError> {
+        self.write_through(Vec::new())
+    }
+}
+
+impl Drop for LogsStore {
+    fn drop(&mut self) {
+        // After a failure the log stays, and the next open recovers it.
+        let _ = self.close();
+    }
 }
 
 fn make(transaction: &WriteTransaction) -> Result<(), redb::Error> {
@@ -432,6 +494,13 @@ fn entry_in(seq: u64, value: &[u8]) -> Option<Entry> {
     reader.expect_array(2).ok()?;
     let entry: Entry = reader.value().ok()?;
     Some(Entry { seq, ..entry })
+}
+
+fn envelope_in(value: &[u8]) -> Option<Vec<u8>> {
+    let mut reader = Reader::new(value);
+    reader.expect_array(2).ok()?;
+    reader.value::<Entry>().ok()?;
+    reader.bytes().ok().map(<[u8]>::to_vec)
 }
 
 const KEY_BYTES: usize = 40;
@@ -489,7 +558,9 @@ mod tests {
     }
 
     fn open() -> LogsStore {
-        LogsStore::open_on(Disk::new().vfs(), Path::new("/home/logs")).unwrap()
+        LogsStore::open_on(Disk::new().vfs(), Path::new("/home/logs"))
+            .unwrap()
+            .without_log()
     }
 
     /// A transaction uses each log's own directory, however many logs it changes. The cache shrinks

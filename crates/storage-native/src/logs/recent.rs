@@ -216,7 +216,7 @@ fn look_up(
 }
 
 /// How an index differs from its leaves.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Unfiled {
     /// Added records that are in no leaf yet, ascending.
     added_records: Vec<Record>,
@@ -229,6 +229,25 @@ impl Unfiled {
         added_records: Vec::new(),
         went: Vec::new(),
     };
+
+    /// Adds a record that the index lacks, or removes one that it has.
+    pub(super) fn apply(&mut self, record: Record, is_added: bool) {
+        let (same, opposite) = if is_added {
+            (&mut self.added_records, &mut self.went)
+        } else {
+            (&mut self.went, &mut self.added_records)
+        };
+        if let Ok(at) = opposite.binary_search(&record) {
+            opposite.remove(at);
+        } else if let Err(at) = same.binary_search(&record) {
+            same.insert(at, record);
+        }
+    }
+
+    /// The records of an index that has no leaves.
+    pub(super) fn added(&self) -> &[Record] {
+        &self.added_records
+    }
 
     /// The number of index records below `bound`, given that the leaves have `filed` of them.
     pub(super) fn below(&self, bound: &Record, filed: usize) -> usize {

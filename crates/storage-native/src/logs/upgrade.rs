@@ -188,7 +188,7 @@ mod tests {
     /// Writes a format 1 store with this many envelopes in each log.
     fn first_form(disk: &Disk, envelopes: [u64; 3]) {
         let database = Database::open(disk.vfs(), Path::new(FOLDER), FIRST).unwrap();
-        let mut store = LogsStore::of(database).unwrap();
+        let mut store = LogsStore::of(database).unwrap().without_log();
         for (log, count) in LOGS.into_iter().zip(envelopes) {
             let changes = (1..=count).map(|seq| append(log, seq)).collect();
             store.commit(changes).unwrap();
@@ -227,7 +227,7 @@ mod tests {
             drop(again);
             // The older release refuses a format that it cannot maintain.
             let older = Database::open(disk.vfs(), Path::new(FOLDER), FIRST).unwrap_err();
-            assert!(older.to_string().contains("version 3"), "{older}");
+            assert!(older.to_string().contains("version 4"), "{older}");
         }
     }
 
@@ -235,7 +235,7 @@ mod tests {
     fn law_logs_a_store_without_recent_names_is_taken_over() {
         let (disk, second) = (Disk::new(), Form { rows: 2, ..FIRST });
         let old = || Database::open(disk.vfs(), Path::new(FOLDER), second);
-        let mut store = LogsStore::of(old().unwrap()).unwrap();
+        let mut store = LogsStore::of(old().unwrap()).unwrap().without_log();
         let changes = (1..=3_000).map(|seq| append(LOGS[1], seq));
         store.commit(changes.collect()).unwrap();
         let forget = |it: &WriteTransaction| Ok(it.delete_table(super::super::RECENT)?);
@@ -244,7 +244,7 @@ mod tests {
         check(&disk, [0, 3_000, 0]).unwrap();
         assert!(open(&disk).unwrap().recent_names() > 0);
         // The older release would miss the recent names, so it must refuse the store.
-        assert!(old().unwrap_err().to_string().contains("version 3"));
+        assert!(old().unwrap_err().to_string().contains("version 4"));
     }
 
     /// The index includes what an older release changed after an interrupted migration.

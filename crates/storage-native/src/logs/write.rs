@@ -10,9 +10,11 @@ use redb::{ReadableTable as _, WriteTransaction};
 
 use super::directory::Directory;
 use super::order::{Order, TOP_RECORD, floor};
+use super::pending::Pending;
 use super::recent::NameChange;
 use super::{ENVELOPES, LogsStore, NAMES, ROWS, named, numbered};
 use crate::mutant::broken;
+use crate::wal;
 
 /// The changes to one index, in order: each record, and whether it is added or removed.
 type IndexChange = Vec<(Record, bool)>;
@@ -32,11 +34,11 @@ struct Plan {
 }
 
 impl LogsStore {
-    pub(super) fn write(&mut self, changes: Vec<Change>) -> Result<(), StoreError> {
-        if changes.is_empty() {
-            return self.database.check();
-        }
+    /// Commits to the database, together with everything in the write-ahead log.
+    pub(super) fn write_through(&mut self, mut changes: Vec<Change>) -> Result<(), StoreError> {
         self.reading = None;
+        changes.splice(..0, self.logged_changes()?);
+        let position = self.front.position();
         let plan = self.plan(&changes)?;
         if broken!(IndexApart) {
             self.database.write(|it| write_envelopes(it, &changes))?;
@@ -44,6 +46,7 @@ impl LogsStore {
         let (directories, recent) = (&self.directories, &self.recent);
         let (mut changed, mut late) = (Vec::new(), Vec::new());
         let (deleted, written) = self.database.write(|transaction| {
+            wal::set_position(transaction, position)?;
             let bytes = write_envelopes(transaction, &changes)?;
             for (log, namings) in &plan.late {
                 late.push((*log, recent.write(transaction, log, namings)?));
@@ -64,6 +67,8 @@ impl LogsStore {
             Ok(bytes)
         })?;
         self.database.account(deleted, written);
+        self.front.cover();
+        self.pending = Pending::default();
         for (key, leaves) in changed {
             if let Some(directory) = self.directories.get_mut(&key) {
                 directory.take_over(&leaves);
@@ -120,7 +125,12 @@ impl LogsStore {
         Ok(plan)
     }
 
-    fn note_changed(&mut self, log: LogId, order: Order, records: impl Iterator<Item = Record>) {
+    pub(super) fn note_changed(
+        &mut self,
+        log: LogId,
+        order: Order,
+        records: impl Iterator<Item = Record>,
+    ) {
         if let Some(directory) = self.directories.get_mut(&(log, order)) {
             directory.note_changed(records);
         }
@@ -176,7 +186,7 @@ pub(super) fn write_envelopes(
     Ok((deleted, written))
 }
 
-fn value_of(entry: &Entry, envelope: &[u8]) -> Vec<u8> {
+pub(super) fn value_of(entry: &Entry, envelope: &[u8]) -> Vec<u8> {
     let mut writer = Writer::append(Vec::with_capacity(envelope.len() + 96));
     writer.array(2).value(entry).bytes(envelope);
     writer.into_bytes()

@@ -6,20 +6,16 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 
 use overlane_core::store::StoreError;
-use overlane_core::store::queue::Row;
-use redb::{TableDefinition, TableError, WriteTransaction};
+use overlane_core::store::queue::{Changes, Row};
+use redb::{TableDefinition, WriteTransaction};
 
-use super::log::Position;
-use super::overlay::{Batch, Change};
 use crate::database::{Bytes, Database, ReadOnlyBytes};
+use crate::wal;
+use crate::wal::log::Position;
+use crate::wal::overlay::{Batch, Change};
 
-pub(super) const ROWS_TABLE: &str = "queues";
-pub(super) const ROWS: Bytes = TableDefinition::new(ROWS_TABLE);
-
-/// Exists while the store has a log, and holds its position.
-pub(crate) const LOG_TABLE: &str = "log";
-const LOG: Bytes = TableDefinition::new(LOG_TABLE);
-const POSITION_KEY: &[u8] = b"position";
+pub(crate) const ROWS_TABLE: &str = "queues";
+const ROWS: Bytes = TableDefinition::new(ROWS_TABLE);
 
 const CHECKSUM_BYTES: usize = 8;
 
@@ -44,12 +40,7 @@ pub(super) fn write<'a>(
     position: Option<Position>,
 ) -> Result<(), StoreError> {
     let deleted_bytes = database.write(|transaction| {
-        if let Some(position) = position {
-            let mut table = transaction.open_table(LOG)?;
-            table.insert(POSITION_KEY, &position.encode()[..])?;
-        } else {
-            transaction.delete_table(LOG)?;
-        }
+        wal::set_position(transaction, position)?;
         let (mut table, mut deleted_bytes) = (transaction.open_table(ROWS)?, 0);
         for (key, value) in changes {
             if let Some(value) = value {
@@ -65,19 +56,9 @@ pub(super) fn write<'a>(
     Ok(())
 }
 
-/// The position of the database's log, if it has one.
-pub(super) fn position(database: &Database) -> Result<Option<Position>, StoreError> {
-    let stored = database.read(|transaction| {
-        let table = match transaction.open_table(LOG) {
-            Err(TableError::TableDoesNotExist(_)) => return Ok(None),
-            table => table?,
-        };
-        let mut rows = table.range(POSITION_KEY..=POSITION_KEY)?;
-        let row = rows.next().transpose()?;
-        Ok(Some(row.and_then(|(_, it)| Position::decode(it.value()))))
-    })?;
-    let invalid = || database.damaged(&"the position of its log is invalid");
-    stored.map(|it| it.ok_or_else(invalid)).transpose()
+/// Applies the rows of a salvaged log to the salvaged copy of its database.
+pub(crate) fn write_salvaged(copy: &mut Database, rows: &Changes) -> Result<(), StoreError> {
+    write(copy, wal::borrowed(rows), None)
 }
 
 pub(super) struct Table {

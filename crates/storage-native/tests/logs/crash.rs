@@ -26,6 +26,10 @@ type Expected = (BTreeMap<(LogId, u64), Vec<u8>>, BTreeMap<Vec<u8>, Vec<u8>>);
 enum Step {
     Commit(Vec<Change>),
     Kill,
+    /// Closes the store cleanly and reopens it.
+    Reopen,
+    /// Does all background work.
+    Rest,
 }
 
 const LOGS: [LogId; 2] = [LogId([1; 32]), LogId([2; 32])];
@@ -105,8 +109,12 @@ fn after(step: &Step, held: &Expected) -> Expected {
 
 type Open = fn(&Disk) -> Result<LogsStore, StoreError>;
 
-fn open(disk: &Disk) -> Result<LogsStore, StoreError> {
+fn open_logged(disk: &Disk) -> Result<LogsStore, StoreError> {
     LogsStore::open_on(disk.vfs(), Path::new(FOLDER))
+}
+
+fn open(disk: &Disk) -> Result<LogsStore, StoreError> {
+    open_logged(disk).map(LogsStore::without_log)
 }
 
 /// Verifies the store's index, and returns its contents.
@@ -141,6 +149,11 @@ fn run(disk: &Disk, open: Open, steps: &[Step]) -> Result<Vec<Span>, String> {
         let from = disk.position();
         let done = match (step, &mut store) {
             (Step::Commit(changes), Some(store)) => store.commit(changes.clone()),
+            (Step::Rest, Some(store)) => (0..4).try_for_each(|_| store.maintain().map(drop)),
+            (Step::Reopen, _) => {
+                store = None;
+                open(disk).map(|opened| store = Some(opened))
+            }
             _ => {
                 if let Some(store) = store.take() {
                     disk.cut_off(|| drop(store));
@@ -211,6 +224,39 @@ fn crash_logs_transactions_are_atomic() {
     let images = enumerate(open, &steps()).unwrap_or_else(|why| panic!("{why}"));
     println!("logs: {images} distinct crash images, 0 violations");
     assert!(images > 300, "{images}");
+}
+
+/// The write-ahead log is created, recovered, sealed, covered by a large commit and by an idle store, and ended.
+fn enumerate_with_the_log() -> Result<usize, String> {
+    let steps = [
+        Step::Commit(vec![append(0, 1, 300), row(1, Some(1))]),
+        Step::Commit((2..40).map(|seq| append(0, seq, 60)).collect()),
+        Step::Kill,
+        Step::Commit(vec![remove(0, 3), row(1, Some(2)), append(1, 1, 9_000)]),
+        Step::Rest,
+        Step::Commit((2..5).map(|seq| append(1, seq, 45_000)).collect()),
+        Step::Commit((4..40).map(|seq| remove(0, seq)).collect()),
+        Step::Rest,
+        Step::Commit(vec![remove(1, 1), row(1, None), append(0, 40, 1)]),
+        Step::Reopen,
+        Step::Commit(vec![append(1, 5, 40)]),
+    ];
+    enumerate(open_logged, &steps)
+}
+
+#[test]
+#[ignore = "slow"]
+fn crash_logs_commits_through_the_write_ahead_log_are_atomic() {
+    let images = enumerate_with_the_log().unwrap_or_else(|why| panic!("{why}"));
+    println!("write-ahead log: {images} distinct crash images, 0 violations");
+    assert!(images > 100, "{images}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn law_logs_a_write_ahead_log_that_does_not_flush_is_caught_by_a_crash() {
+    let caught = Mutant::NoFrameFlush.run(enumerate_with_the_log);
+    assert!(caught.is_err(), "{caught:?}");
 }
 
 /// A crash between separate transactions leaves the index inconsistent with the envelopes.

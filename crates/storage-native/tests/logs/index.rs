@@ -12,16 +12,16 @@ use overlane_storage_native::{
 };
 
 const FOLDER: &str = "/home/logs";
-const LOG: LogId = LogId([3; 32]);
+pub(crate) const LOG: LogId = LogId([3; 32]);
 
-fn id(seq: u64) -> EnvelopeId {
+pub(crate) fn id(seq: u64) -> EnvelopeId {
     let mut id = [0; 32];
     id[..8].copy_from_slice(&seq.wrapping_mul(0x9e37_79b9_7f4a_7c15).to_be_bytes());
     id[24..].copy_from_slice(&seq.to_be_bytes());
     overlane_recon::Id(id)
 }
 
-fn append(log: LogId, seq: u64) -> Change {
+pub(crate) fn append(log: LogId, seq: u64) -> Change {
     let entry = Entry {
         seq,
         id: id(seq),
@@ -45,7 +45,9 @@ fn remove(log: LogId, seq: u64) -> Change {
 }
 
 fn open(disk: &Disk) -> LogsStore {
-    LogsStore::open_on(disk.vfs(), Path::new(FOLDER)).unwrap()
+    LogsStore::open_on(disk.vfs(), Path::new(FOLDER))
+        .unwrap()
+        .without_log()
 }
 
 /// An item at its position in the name order that all holders share.
@@ -55,7 +57,7 @@ fn shared(item: Item) -> Item {
 }
 
 /// Both orders.
-fn compare(store: &mut LogsStore, set: &mut ItemSet, rng: &mut Seeded) {
+pub(crate) fn compare(store: &mut LogsStore, set: &mut ItemSet, rng: &mut Seeded) {
     store.verify(&LOG).unwrap();
     compare_one(store.index(&LOG).unwrap(), set, rng);
     let mut by_name: Vec<_> = set.iter().map(shared).collect();

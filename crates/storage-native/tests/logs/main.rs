@@ -11,3 +11,4 @@
 mod crash;
 mod index;
 mod recovery;
+mod write_ahead;

@@ -1,4 +1,4 @@
-//! Clean starts, damage found while running, salvage and compaction.
+//! The database behind the write-ahead log: clean starts, damage found while running, salvage and compaction.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -54,7 +54,7 @@ fn remove(seq: u64) -> Change {
 }
 
 fn open(vfs: Arc<dyn Vfs>) -> Result<LogsStore, StoreError> {
-    LogsStore::open_on(vfs, Path::new(FOLDER))
+    LogsStore::open_on(vfs, Path::new(FOLDER)).map(LogsStore::without_log)
 }
 
 fn filled(disk: &Disk, envelopes: u64, bytes: usize) -> LogsStore {

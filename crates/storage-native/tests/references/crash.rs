@@ -124,6 +124,7 @@ fn crash_references_commits_are_atomic() {
 fn law_references_every_broken_variant_is_caught_by_a_crash() {
     for mutant in [
         Mutant::NoDatabaseFlush,
+        Mutant::NoFrameFlush,
         Mutant::NoFolderFlush,
         Mutant::KindFirst,
     ] {

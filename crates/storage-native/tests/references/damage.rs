@@ -5,6 +5,8 @@ use std::path::Path;
 use overlane_core::Coded as _;
 use overlane_relay::refs::store::Store as _;
 use overlane_relay::refs::table::Change;
+use overlane_storage_native::RefsStore;
+use overlane_storage_native::repair::{DatabaseKind, salvage};
 use overlane_storage_native::testkit::{Disk, Image};
 
 use super::script::{FOLDER, Rows, open, rows};
@@ -67,6 +69,30 @@ fn law_a_damaged_file_is_refused_or_shows_what_was_written() {
     let mut without = image.clone();
     without.take(&database);
     assert_eq!(shown(&without), Err("store/damaged"));
+}
+
+#[test]
+fn law_a_lost_frame_is_reported_and_revives_no_earlier_value() {
+    let disk = Disk::new();
+    let put = |key: u8, value: u8| Change {
+        key: vec![key],
+        value: Some(vec![value]),
+    };
+    let mut store = open(&disk).unwrap();
+    for change in [put(1, 1), put(1, 2), put(2, 3)] {
+        store.commit(vec![change]).unwrap();
+    }
+    let (mut image, segment) = (disk.image(), Path::new(FOLDER).join("segment-0"));
+    let mut bytes = image.take(&segment).unwrap();
+    bytes[4_096..8_192].fill(0);
+    image.put(&segment, bytes);
+    assert_eq!(shown(&image), Err("store/damaged"));
+
+    let (disk, to) = (Disk::from_image(&image), Path::new("/home/copy"));
+    let report = salvage(disk.vfs(), Path::new(FOLDER), to, DatabaseKind::References).unwrap();
+    assert_eq!(report.lost_rows(), Some(1));
+    let mut copy = RefsStore::open_on(disk.vfs(), to).unwrap();
+    assert_eq!(copy.rows().unwrap(), [(vec![2], vec![3])]);
 }
 
 fn shown(image: &Image) -> Result<Rows, &'static str> {

@@ -67,7 +67,7 @@ fn law_rows_of_a_newer_form_are_refused_and_stay_as_they_are() {
     let database = home.path().join("database");
     let before = std::fs::read(&database).unwrap();
     for (settings, says) in [
-        ("rows 2\n", "it has format version 2"),
+        ("rows 3\n", "it has format version 3"),
         ("", "has no valid format version"),
         ("rows 1\nmore\n", "has no valid format version"),
     ] {
@@ -83,6 +83,20 @@ fn law_rows_of_a_newer_form_are_refused_and_stay_as_they_are() {
         RefsStore::open(home.path()).unwrap().rows().unwrap().len(),
         200
     );
+}
+
+#[test]
+fn law_a_store_of_an_earlier_release_is_upgraded_by_a_commit_and_not_by_a_read() {
+    let home = tempfile::tempdir().unwrap();
+    made(home.path());
+    let kind = home.path().join("kind");
+    std::fs::write(&kind, "overlane references\nrows 1\n").unwrap();
+    let mut store = RefsStore::open(home.path()).unwrap();
+    assert_eq!(store.rows().unwrap().len(), 200);
+    assert!(std::fs::read(&kind).unwrap().ends_with(b"rows 1\n"));
+    store.commit(vec![put(200, b"new")]).unwrap();
+    assert!(std::fs::read(&kind).unwrap().ends_with(b"rows 2\n"));
+    assert_eq!(store.rows().unwrap().len(), 201);
 }
 
 #[cfg(unix)]

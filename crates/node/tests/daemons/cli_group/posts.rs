@@ -297,8 +297,9 @@ fn cli_readers_outlast_a_group_store_that_is_overwritten_in_place() {
     out(&host, "group subscribe team all");
     import(&host, &lines(0..2), "");
     up.running.kill();
-    let files = ["database", "kind"].map(|name| host.home().join("groups").join(name));
-    let saved = files.clone().map(|file| std::fs::read(file).expect("read"));
+    let files = host.home().join("groups").read_dir().expect("a folder");
+    let files = Vec::from_iter(files.map(|file| file.expect("an entry").path()));
+    let saved = Vec::from_iter(files.iter().map(|file| std::fs::read(file).expect("read")));
     up = host.daemon();
     import(&host, &lines(2..6), "");
     assert_eq!(

@@ -1,4 +1,4 @@
-//! The log of the queue store: commits that the database does not have yet, in reused segments.
+//! The files of the log: commits that the database does not have yet, in reused segments.
 //!
 //! Invariants:
 //!
@@ -27,7 +27,7 @@ use crate::vfs::{DIRECT_BYTES, OpenMode, Vfs, failed};
 
 /// The oldest is checkpointed when the last is begun, so a row has two whole segments' time to be
 /// deleted.
-pub(super) const SEGMENTS: usize = 4;
+pub(crate) const SEGMENTS: usize = 4;
 
 /// Zeros ahead of a frame save the next ones a file extension, which costs about as much as writing
 /// this many bytes. So only a run of frames up to this size gets them, in proportion to its length.
@@ -36,21 +36,21 @@ const ZEROS_PER_SMALL_BYTE: usize = 4;
 
 /// What the database knows of its log.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Position {
-    pub(super) id: LogId,
+pub(crate) struct Position {
+    pub(crate) id: LogId,
     /// The frames up to this one are not needed any more.
-    pub(super) covered: u64,
+    pub(crate) covered: u64,
     /// The frames up to this one were durable.
-    pub(super) reached: u64,
+    pub(crate) reached: u64,
 }
 
 impl Position {
-    pub(super) fn encode(&self) -> Vec<u8> {
+    pub(crate) fn encode(&self) -> Vec<u8> {
         let (covered, reached) = (self.covered.to_be_bytes(), self.reached.to_be_bytes());
         [&self.id[..], &covered[..], &reached[..]].concat()
     }
 
-    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
+    pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         let mut take = FieldReader(bytes);
         let position = Self {
             id: take.array()?,
@@ -62,14 +62,14 @@ impl Position {
 }
 
 /// A frame and its place.
-pub(super) struct Found<'a> {
-    pub(super) frame: Frame<'a>,
+pub(crate) struct Found<'a> {
+    pub(crate) frame: Frame<'a>,
     segment: usize,
     block: usize,
 }
 
 /// Every valid frame of log `id`, by number.
-pub(super) fn scan(segments: &[SegmentBytes], id: LogId) -> BTreeMap<u64, Found<'_>> {
+pub(crate) fn scan(segments: &[SegmentBytes], id: LogId) -> BTreeMap<u64, Found<'_>> {
     let mut frames = BTreeMap::new();
     for (segment, contents) in segments.iter().enumerate() {
         let mut block = 0;
@@ -91,7 +91,7 @@ pub(super) fn scan(segments: &[SegmentBytes], id: LogId) -> BTreeMap<u64, Found<
 }
 
 /// The contents of a segment; `None` if its file is missing.
-pub(super) fn read(
+pub(crate) fn read(
     vfs: &dyn Vfs,
     folder: &Path,
     index: usize,
@@ -99,7 +99,7 @@ pub(super) fn read(
     read_file(vfs, &folder.join(file_name(index)))
 }
 
-pub(super) fn read_file(vfs: &dyn Vfs, path: &Path) -> Result<Option<SegmentBytes>, StoreError> {
+pub(crate) fn read_file(vfs: &dyn Vfs, path: &Path) -> Result<Option<SegmentBytes>, StoreError> {
     let mut file = match vfs.open(path, OpenMode::Read) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         file => file.map_err(failed("open", path))?,
@@ -115,28 +115,28 @@ fn file_names() -> impl Iterator<Item = String> {
 }
 
 /// Removes the files of a log that has ended.
-pub(super) fn remove(folder: &Folder) -> Result<(), StoreError> {
+pub(crate) fn remove(folder: &Folder) -> Result<(), StoreError> {
     folder.remove_if_there(watermark::FILE_NAME)?;
     file_names().try_for_each(|name| folder.remove_if_there(&name))
 }
 
-pub(super) struct Log {
+pub(crate) struct Log {
     id: LogId,
     segments: Segments,
     encoder: Encoder,
-    pub(super) drafts: Drafts,
-    pub(super) watermark: Watermark,
+    pub(crate) drafts: Drafts,
+    pub(crate) watermark: Watermark,
     /// The size of the frames since the last large one.
     small_run_bytes: usize,
     /// The number of the latest frame.
-    pub(super) last: u64,
+    pub(crate) last: u64,
     /// The frames up to this one are covered by a durable checkpoint.
-    pub(super) covered: u64,
+    pub(crate) covered: u64,
 }
 
 impl Log {
     /// Creates an empty log. It exists once the database holds its position.
-    pub(super) fn create(folder: &Folder, segment_bytes: usize) -> Result<Self, StoreError> {
+    pub(crate) fn create(folder: &Folder, segment_bytes: usize) -> Result<Self, StoreError> {
         for name in file_names() {
             let path = folder.path.join(name);
             let created = folder.vfs.open(&path, OpenMode::Create);
@@ -169,7 +169,7 @@ impl Log {
 
     /// Passes the frames that are not covered to `apply` with their numbers, in order, and then a
     /// draft of the next. It needs no free space.
-    pub(super) fn recover(
+    pub(crate) fn recover(
         folder: &Folder,
         segment_bytes: usize,
         position: Position,
@@ -226,7 +226,7 @@ impl Log {
     }
 
     /// The position after a checkpoint that covers the frames up to `covered`.
-    pub(super) fn position(&self, covered: u64) -> Position {
+    pub(crate) fn position(&self, covered: u64) -> Position {
         Position {
             id: self.id,
             covered: covered.max(self.covered),
@@ -236,7 +236,7 @@ impl Log {
 
     /// Makes a commit durable, unless no segment has room for it. With `grows`, small frames extend
     /// their segment by more than they need.
-    pub(super) fn append(&mut self, changes: &Changes, grows: bool) -> Result<bool, StoreError> {
+    pub(crate) fn append(&mut self, changes: &Changes, grows: bool) -> Result<bool, StoreError> {
         let frame_bytes = self.encoder.frame_bytes(changes);
         let (segments, blocks) = (&mut self.segments, frame_bytes / DIRECT_BYTES);
         let fits = segments.has_room(blocks)
@@ -264,13 +264,13 @@ impl Log {
     }
 
     /// Adds a commit to the draft of the next frame, unless that would then exceed `max_bytes`.
-    pub(super) fn draft(&mut self, changes: &Changes, max_bytes: usize) -> Option<Flush> {
+    pub(crate) fn draft(&mut self, changes: &Changes, max_bytes: usize) -> Option<Flush> {
         let next = (self.id, self.last + 1);
         self.drafts.add(next, changes, max_bytes)
     }
 
     /// Appends an empty frame, so that damage to the last commit cannot pass for a torn write.
-    pub(super) fn seal(&mut self) -> Result<(), StoreError> {
+    pub(crate) fn seal(&mut self) -> Result<(), StoreError> {
         if self.last > self.covered && !self.encoder.is_sealed() {
             self.append(&Changes::new(), false)?;
         }
@@ -278,25 +278,30 @@ impl Log {
     }
 
     /// If no segment is free, the frame up to which a checkpoint frees one.
-    pub(super) fn must_cover(&self) -> Option<u64> {
+    pub(crate) fn must_cover(&self) -> Option<u64> {
         let is_full = self.segments.free(self.covered) == 0;
         self.segments.oldest(self.covered).filter(|_| is_full)
     }
 
     /// Starts the next frame in another segment, so that this one can be erased.
-    pub(super) fn end_segment(&mut self) {
+    pub(crate) fn end_segment(&mut self) {
         self.segments.end();
     }
 
     /// Removes from the disk the segments that are covered, and old frames in the others.
-    pub(super) fn erase(&mut self) -> Result<(), StoreError> {
+    pub(crate) fn erase(&mut self) -> Result<(), StoreError> {
         self.encoder.shrink();
         self.drafts.erase()?;
         self.segments.trim(self.covered)
     }
 
+    /// How much the next frames can take without extending a file.
+    pub(crate) fn allocated_bytes(&self) -> usize {
+        self.segments.allocated_bytes()
+    }
+
     /// Whether its files are empty.
-    pub(super) fn is_blank(&self) -> bool {
+    pub(crate) fn is_blank(&self) -> bool {
         self.segments.is_blank() && self.drafts.is_blank()
     }
 }

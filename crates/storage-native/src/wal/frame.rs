@@ -1,4 +1,4 @@
-//! The frames of the queue log. Each holds one commit, and is padded to whole blocks so that no
+//! The frames of the log. Each holds one commit, and is padded to whole blocks so that no
 //! write touches an earlier frame. `docs/internals/store-format.md` has the layout.
 
 use overlane_core::store::queue::Changes;
@@ -8,7 +8,7 @@ use crate::journal::fields::{FieldReader, Put as _};
 use crate::vfs::DIRECT_BYTES;
 
 /// Random, and known only to the store. A body in a reused segment therefore cannot pose as a frame.
-pub(super) type LogId = [u8; 16];
+pub(crate) type LogId = [u8; 16];
 
 /// The magic, the version, the cipher (none) and two unused bytes.
 const TAG: [u8; 8] = *b"OVQL\x01\0\0\0";
@@ -19,27 +19,27 @@ const CHECKED_AT: usize = 24;
 /// Zeros, where an encrypted frame would have its nonce.
 const NONCE_BYTES: usize = 24;
 
-pub(super) const HEADER_BYTES: usize = CHECKED_AT + 16 + 8 + 3 * 4 + NONCE_BYTES;
+pub(crate) const HEADER_BYTES: usize = CHECKED_AT + 16 + 8 + 3 * 4 + NONCE_BYTES;
 
 /// Stands for the length of a deleted row's value.
 const DELETED: u32 = u32::MAX;
 
 /// A frame whose checksum is valid.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Frame<'a> {
-    pub(super) number: u64,
+pub(crate) struct Frame<'a> {
+    pub(crate) number: u64,
     /// The encoded keys, each with the length of its value.
-    pub(super) keys: &'a [u8],
+    pub(crate) keys: &'a [u8],
     /// Those of the previous frame. They say which rows are lost if that frame is damaged.
-    pub(super) previous_keys: &'a [u8],
+    pub(crate) previous_keys: &'a [u8],
     values: &'a [u8],
     /// All of it but the padding.
-    pub(super) bytes: &'a [u8],
+    pub(crate) bytes: &'a [u8],
 }
 
 impl<'a> Frame<'a> {
     /// The frame of log `id` that starts `bytes`.
-    pub(super) fn parse(bytes: &'a [u8], id: LogId) -> Option<Self> {
+    pub(crate) fn parse(bytes: &'a [u8], id: LogId) -> Option<Self> {
         let (frame, check) = Self::unchecked(bytes).filter(|_| id_of(bytes) == Some(id))?;
         let valid = check == checksum(frame.bytes)
             && values_bytes(frame.keys) == Some(frame.values.len())
@@ -63,19 +63,19 @@ impl<'a> Frame<'a> {
     }
 
     /// Its new values by key. `None` deletes the row.
-    pub(super) fn changes(&self) -> impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)> + use<'a> {
+    pub(crate) fn changes(&self) -> impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)> + use<'a> {
         let mut values = FieldReader(self.values);
         entries(self.keys).map(move |(key, bytes)| (key, bytes.and_then(|it| values.raw(it))))
     }
 }
 
 /// The id in a frame that may be damaged.
-pub(super) fn id_of(bytes: &[u8]) -> Option<LogId> {
+pub(crate) fn id_of(bytes: &[u8]) -> Option<LogId> {
     bytes.get(CHECKED_AT..)?.first_chunk().copied()
 }
 
 /// The length that a frame which may be damaged claims.
-pub(super) fn claimed_bytes(bytes: &[u8]) -> Option<usize> {
+pub(crate) fn claimed_bytes(bytes: &[u8]) -> Option<usize> {
     Frame::unchecked(bytes).map(|(frame, _)| frame.bytes.len())
 }
 
@@ -90,7 +90,7 @@ fn entry<'a>(take: &mut FieldReader<'a>) -> Option<(&'a [u8], Option<usize>)> {
 }
 
 /// Each key with the length of its value, or `None` if the row is deleted.
-pub(super) fn entries(keys: &[u8]) -> impl Iterator<Item = (&[u8], Option<usize>)> {
+pub(crate) fn entries(keys: &[u8]) -> impl Iterator<Item = (&[u8], Option<usize>)> {
     let mut take = FieldReader(keys);
     std::iter::from_fn(move || entry(&mut take))
 }
@@ -106,7 +106,7 @@ fn values_bytes(keys: &[u8]) -> Option<usize> {
 
 /// Encodes the consecutive frames of one log.
 #[derive(Default)]
-pub(super) struct Encoder {
+pub(crate) struct Encoder {
     buffer: Vec<u8>,
     /// The keys of the latest frame.
     keys: Vec<u8>,
@@ -114,19 +114,19 @@ pub(super) struct Encoder {
 
 impl Encoder {
     /// The padded length of the next frame.
-    pub(super) fn frame_bytes(&self, changes: &Changes) -> usize {
+    pub(crate) fn frame_bytes(&self, changes: &Changes) -> usize {
         let rows = changes.iter();
         let rows = rows.map(|(key, value)| 8 + key.len() + value.as_ref().map_or(0, Vec::len));
         (HEADER_BYTES + self.keys.len() + rows.sum::<usize>()).next_multiple_of(DIRECT_BYTES)
     }
 
     /// Whether the latest frame has no rows.
-    pub(super) fn is_sealed(&self) -> bool {
+    pub(crate) fn is_sealed(&self) -> bool {
         self.keys.is_empty()
     }
 
     /// The next frame, padded with zeros to `padded_bytes`. It must be shorter than 4 GiB.
-    pub(super) fn encode(
+    pub(crate) fn encode(
         &mut self,
         (id, number): (LogId, u64),
         changes: &Changes,
@@ -160,7 +160,7 @@ impl Encoder {
     }
 
     /// A padded copy of a recovered frame, which becomes the latest.
-    pub(super) fn repeat(&mut self, frame: &Frame<'_>) -> &[u8] {
+    pub(crate) fn repeat(&mut self, frame: &Frame<'_>) -> &[u8] {
         self.keys = frame.keys.to_vec();
         let padded_bytes = frame.bytes.len().next_multiple_of(DIRECT_BYTES);
         let start = self.begin(padded_bytes);
@@ -169,7 +169,7 @@ impl Encoder {
     }
 
     /// Frees the buffer, which has the size of the largest frame.
-    pub(super) fn shrink(&mut self) {
+    pub(crate) fn shrink(&mut self) {
         self.buffer = Vec::new();
     }
 

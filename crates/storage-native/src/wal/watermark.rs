@@ -15,25 +15,25 @@ use crate::folder::Folder;
 use crate::vfs::{OpenMode, Vfs, VfsFile, read_whole, write_all_at};
 
 /// The file holds an empty frame with that number.
-pub(super) const FILE_NAME: &str = "watermark";
+pub(crate) const FILE_NAME: &str = "watermark";
 
 /// The number of a frame of log `id` that was durable; zero if none is known.
-pub(super) fn read(vfs: &dyn Vfs, folder: &Path, id: LogId) -> u64 {
+pub(crate) fn read(vfs: &dyn Vfs, folder: &Path, id: LogId) -> u64 {
     let bytes = read_whole(vfs, &folder.join(FILE_NAME), HEADER_BYTES).unwrap_or_default();
     Frame::parse(&bytes, id).map_or(0, |frame| frame.number)
 }
 
-pub(super) struct Watermark {
+pub(crate) struct Watermark {
     vfs: Arc<dyn Vfs>,
     path: PathBuf,
     file: Option<Box<dyn VfsFile>>,
     encoder: Encoder,
     /// A durable frame that the file does not name yet.
-    pub(super) pending: Option<(LogId, u64)>,
+    pub(crate) pending: Option<(LogId, u64)>,
 }
 
 impl Watermark {
-    pub(super) fn new(folder: &Folder) -> Self {
+    pub(crate) fn new(folder: &Folder) -> Self {
         Self {
             vfs: Arc::clone(&folder.vfs),
             path: folder.path.join(FILE_NAME),
@@ -44,10 +44,10 @@ impl Watermark {
     }
 
     /// A failure loses no commit, so it is only logged, and the next call tries again.
-    pub(super) fn save(&mut self) {
+    pub(crate) fn save(&mut self) {
         match self.pending.map_or(Ok(()), |frame| self.write(frame)) {
             Ok(()) => self.pending = None,
-            Err(error) => tracing::debug!(%error, "cannot update the queue log's watermark"),
+            Err(error) => tracing::debug!(%error, "cannot update the watermark of a store's log"),
         }
     }
 

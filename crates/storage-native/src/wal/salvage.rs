@@ -1,32 +1,32 @@
-//! Applies what is left of a log to the salvaged copy of its database.
+//! Reads what is left of a log, for the salvaged copy of its database.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use overlane_core::store::StoreError;
-use redb::ReadableTableMetadata as _;
+use overlane_core::store::queue::Changes;
 
 use super::drafts::DraftBytes;
 use super::frame::{self, Frame, LogId};
 use super::log::{self, Position, SEGMENTS};
-use super::table::{self, ROWS, ROWS_TABLE};
-use super::watermark;
-use crate::database::Database;
+use super::{LOG_TABLE, watermark};
 use crate::database::pages::{CORRECTION_MAX_BYTES, Damage, Gap, correct};
 use crate::journal::segment::SegmentBytes;
 use crate::vfs::{DIRECT_BYTES, Vfs};
 
-/// Applies the log in `folder` to `copy`, adds its losses to `damage`, and returns the number of rows
-/// in `copy`. `position` is the database's row about the log, if it has one that reads.
-pub(crate) fn salvage_log(
+type Losses<'a> = (&'a str, fn(&[u8]) -> bool);
+
+/// Returns the changes of the log in `folder`, and adds its losses to `damage` as rows of `table`. `position` is the
+/// database's row about the log, if it has one that reads. `keeps_older` selects the lost rows that are not deleted.
+pub(crate) fn salvage(
     vfs: &dyn Vfs,
     folder: &Path,
     position: Option<&[u8]>,
-    keeps_older: fn(&[u8]) -> bool,
-    copy: &mut Database,
+    (table, keeps_older): Losses<'_>,
     damage: &mut Damage,
-) -> Result<u64, StoreError> {
-    let elsewhere = |gap: &Gap| gap.table.as_deref() != Some(ROWS_TABLE);
+) -> Result<Changes, StoreError> {
+    // The position may be among the lost rows.
+    let elsewhere = |gap: &Gap| gap.table.as_deref().is_none_or(|table| table == LOG_TABLE);
     if position.is_some() || damage.gaps.iter().any(elsewhere) {
         let segments = (0..SEGMENTS).map(|index| log::read(vfs, folder, index));
         let segments = segments.collect::<Result<Vec<_>, _>>()?;
@@ -43,10 +43,15 @@ pub(crate) fn salvage_log(
                 .max(watermark::read(vfs, folder, position.id));
             damage.corrected_pages += correct_frames(&mut segments, position.id);
             let drafts = DraftBytes::read(vfs, folder)?;
-            replay((&segments, &drafts), position, keeps_older, copy, damage)?;
+            return Ok(replay(
+                (&segments, &drafts),
+                position,
+                (table, keeps_older),
+                damage,
+            ));
         }
     }
-    copy.read(|transaction| Ok(transaction.open_table(ROWS)?.len()?))
+    Ok(Changes::new())
 }
 
 /// Records that commits are lost without a trace of their keys.
@@ -97,10 +102,9 @@ fn correct_frames(segments: &mut [SegmentBytes], id: LogId) -> u64 {
 fn replay(
     (segments, drafts): (&[SegmentBytes], &DraftBytes),
     position: Position,
-    keeps_older: fn(&[u8]) -> bool,
-    copy: &mut Database,
+    (table, keeps_older): Losses<'_>,
     damage: &mut Damage,
-) -> Result<(), StoreError> {
+) -> Changes {
     // Each key's last known value, and the keys whose latest value is lost.
     let (mut rows, mut lost) = (BTreeMap::<&[u8], Option<&[u8]>>::new(), BTreeSet::new());
     let mut last = position.covered;
@@ -139,8 +143,9 @@ fn replay(
     }
     for key in lost {
         damage.lost_keys.push(key.to_vec());
-        damage.gaps.push(Gap::of_key(ROWS_TABLE, key));
+        damage.gaps.push(Gap::of_key(table, key));
         damage.lost_rows += 1;
     }
-    table::write(copy, rows.into_iter(), None)
+    let owned = |(key, value): (&[u8], Option<&[u8]>)| (key.to_vec(), value.map(<[u8]>::to_vec));
+    rows.into_iter().map(owned).collect()
 }

@@ -22,7 +22,7 @@ use crate::journal::segment::SegmentBytes;
 use crate::mutant::broken;
 use crate::vfs::{OpenMode, Vfs, VfsFile, failed, write_all_at};
 
-pub(super) const FILE_NAMES: [&str; 2] = ["draft-0", "draft-1"];
+pub(crate) const FILE_NAMES: [&str; 2] = ["draft-0", "draft-1"];
 
 /// The id of the drafts of frame `number` of a log.
 fn id_for(log: LogId, number: u64) -> LogId {
@@ -34,21 +34,21 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 /// The contents of the draft files.
-pub(super) struct DraftBytes(Vec<SegmentBytes>);
+pub(crate) struct DraftBytes(Vec<SegmentBytes>);
 
 impl DraftBytes {
-    pub(super) fn read(vfs: &dyn Vfs, folder: &Path) -> Result<Self, StoreError> {
+    pub(crate) fn read(vfs: &dyn Vfs, folder: &Path) -> Result<Self, StoreError> {
         let files = FILE_NAMES.map(|name| read_file(vfs, &folder.join(name)));
         let files = files.into_iter().filter_map(Result::transpose);
         files.collect::<Result<_, _>>().map(Self)
     }
 
-    pub(super) fn is_readable(&self) -> bool {
+    pub(crate) fn is_readable(&self) -> bool {
         self.0.iter().all(|file| file.unreadable.is_empty())
     }
 
     /// The latest draft of frame `number` of a log.
-    pub(super) fn latest(&self, log: LogId, number: u64) -> Option<Frame<'_>> {
+    pub(crate) fn latest(&self, log: LogId, number: u64) -> Option<Frame<'_>> {
         let (id, files) = (id_for(log, number), self.0.iter());
         let drafts = files.filter_map(|file| Frame::parse(&file.bytes, id));
         drafts.max_by_key(|draft| draft.number)
@@ -117,7 +117,7 @@ impl Shared {
     }
 }
 
-pub(super) struct Drafts {
+pub(crate) struct Drafts {
     shared: Arc<Shared>,
     /// Whether it has its files.
     usable: bool,
@@ -126,7 +126,7 @@ pub(super) struct Drafts {
 }
 
 impl Drafts {
-    pub(super) fn open(folder: &Folder) -> Result<Self, StoreError> {
+    pub(crate) fn open(folder: &Folder) -> Result<Self, StoreError> {
         let (mut open, mut blank) = (Vec::new(), true);
         for name in FILE_NAMES {
             let path = folder.path.join(name);
@@ -149,7 +149,7 @@ impl Drafts {
 
     /// Continues from a recovered draft. After a failed flush it may be only in the page cache, so
     /// it is written again.
-    pub(super) fn resume(&mut self, draft: &Frame<'_>) -> Result<(), StoreError> {
+    pub(crate) fn resume(&mut self, draft: &Frame<'_>) -> Result<(), StoreError> {
         let mut files = lock(&self.shared.files);
         files.latest = draft.number;
         if self.usable && !broken!(TrustCache) {
@@ -162,7 +162,7 @@ impl Drafts {
     }
 
     /// Adds a commit to the draft of frame `number`, unless that would then exceed `max_bytes`.
-    pub(super) fn add(
+    pub(crate) fn add(
         &mut self,
         (log, number): (LogId, u64),
         changes: &Changes,
@@ -170,7 +170,10 @@ impl Drafts {
     ) -> Option<Flush> {
         let mut state = lock(&self.shared.state);
         let all = state.changes.iter().chain([changes]);
-        let bytes: usize = all.flat_map(super::borrowed).map(super::bytes_of).sum();
+        let bytes: usize = all
+            .flat_map(super::borrowed)
+            .map(super::overlay::bytes_of)
+            .sum();
         if !self.usable || bytes > max_bytes {
             return None;
         }
@@ -182,17 +185,17 @@ impl Drafts {
     }
 
     /// Whether a draft has changes that the log does not have.
-    pub(super) fn is_pending(&self) -> bool {
+    pub(crate) fn is_pending(&self) -> bool {
         lock(&self.shared.state).changes.is_some()
     }
 
     /// Fails if the write of a draft has failed.
-    pub(super) fn check(&self) -> Result<(), StoreError> {
+    pub(crate) fn check(&self) -> Result<(), StoreError> {
         lock(&self.shared.state).failure.clone().map_or(Ok(()), Err)
     }
 
     /// Adds the draft's changes beneath these.
-    pub(super) fn merge_into(&self, changes: &mut Changes) {
+    pub(crate) fn merge_into(&self, changes: &mut Changes) {
         if let Some(mut merged) = lock(&self.shared.state).changes.clone() {
             merged.append(changes);
             *changes = merged;
@@ -200,13 +203,13 @@ impl Drafts {
     }
 
     /// The draft's changes are durable elsewhere.
-    pub(super) fn supersede(&mut self) {
+    pub(crate) fn supersede(&mut self) {
         let mut state = lock(&self.shared.state);
         (state.changes, state.durable) = (None, state.added);
     }
 
     /// Empties the files if their drafts are obsolete.
-    pub(super) fn erase(&mut self) -> Result<(), StoreError> {
+    pub(crate) fn erase(&mut self) -> Result<(), StoreError> {
         if !self.blank && !self.is_pending() {
             for (path, file) in &mut lock(&self.shared.files).open {
                 file.resize(0).map_err(failed("resize", path))?;
@@ -216,7 +219,7 @@ impl Drafts {
         Ok(())
     }
 
-    pub(super) fn is_blank(&self) -> bool {
+    pub(crate) fn is_blank(&self) -> bool {
         self.blank
     }
 }
