@@ -55,25 +55,25 @@ groups:
         labels: { severity: page }
         annotations:
           summary: The replay store failed; all sends and admissions are refused.
-          what_to_do: "`overlane status` shows the cause. After a full disk the node resumes by itself; for damage, see docs/guides/recovery.md."
+          what_to_do: "`overlane status` shows the cause. After a full disk the node resumes by itself; for damage, see docs/guides/backups.md."
       - alert: OverlaneReferencesFailed
         expr: overlane_references_durable == 0
         labels: { severity: page }
         annotations:
           summary: The reference store failed; references and shared files are unavailable.
-          what_to_do: "`overlane status` shows the cause. After a full disk the node resumes by itself; for damage, see docs/guides/recovery.md."
+          what_to_do: "`overlane status` shows the cause. After a full disk the node resumes by itself; for damage, see docs/guides/backups.md."
       - alert: OverlaneGroupsFailed
         expr: overlane_groups_durable == 0
         labels: { severity: page }
         annotations:
           summary: The group store failed; groups are unavailable.
-          what_to_do: "`overlane status` shows the cause. After a full disk the node resumes by itself; for damage, see docs/guides/recovery.md."
+          what_to_do: "`overlane status` shows the cause. After a full disk the node resumes by itself; for damage, see docs/guides/backups.md."
       - alert: OverlaneMailFailed
         expr: overlane_mail_durable == 0
         labels: { severity: page }
         annotations:
           summary: The mail store failed; mail cannot be held or fetched.
-          what_to_do: "`overlane status` shows the cause. After a full disk the node resumes by itself; for damage, see docs/guides/recovery.md."
+          what_to_do: "`overlane status` shows the cause. After a full disk the node resumes by itself; for damage, see docs/guides/backups.md."
       - alert: OverlaneStoreSlow
         expr: histogram_quantile(0.9, sum by (instance, le) (rate(overlane_durable_wait_seconds_bucket[5m]))) > 1
         for: 10m
@@ -150,7 +150,7 @@ groups:
         labels: { severity: page }
         annotations:
           summary: The queue store failed; no message is accepted, received or consumed.
-          what_to_do: "`overlane status` shows the cause. After a full disk the node resumes by itself; for damage, see docs/guides/recovery.md."
+          what_to_do: "`overlane status` shows the cause. After a full disk the node resumes by itself; for damage, see docs/guides/backups.md."
       - alert: OverlaneReceiveQueueFull
         expr: overlane_queue_blocked_senders > 0 unless on (instance) overlane_problems{check="room"}
         for: 10m

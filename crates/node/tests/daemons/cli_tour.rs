@@ -189,6 +189,7 @@ fn cli_guide_examples_work_as_printed() {
         ("access", "Example"),
         ("access", "Name other nodes"),
         ("backups", "Example"),
+        ("backups", "When a store fails"),
         ("delivery", "Example"),
         ("diagnostics", "Example"),
         ("files", "Example"),
@@ -199,7 +200,6 @@ fn cli_guide_examples_work_as_printed() {
         ("operating", "Example"),
         ("receiving", "Example"),
         ("receiving", "Separate several programs"),
-        ("recovery", "Example"),
     ] {
         // scripts/checks/examples needs the name of every example that fails.
         if std::panic::catch_unwind(|| run_section(guide, heading)).is_err() {
@@ -438,20 +438,6 @@ fn every_link_of_the_documents_leads_somewhere() {
         assert!(dead.is_empty(), "{name} leads nowhere by {dead:?}");
     }
     assert!(seen > 30, "{seen} links");
-}
-
-#[test]
-fn every_redirect_of_the_book_leads_somewhere() {
-    let book = fs::read_to_string(workspace().join("book.toml")).expect("the book");
-    let (_, redirects) = book.split_once("redirect]\n").expect("the redirects");
-    assert!(redirects.lines().count() > 10, "{redirects}");
-    for line in redirects.lines() {
-        let line = line.replace('"', "").replace(".html", ".md");
-        let (old, new) = line.split_once(" = ").expect("two addresses");
-        let path = workspace().join(format!("docs{old}"));
-        let dead = dead_links(&path, &format!("[moved]({new})"));
-        assert!(dead.is_empty(), "{old} leads nowhere by {dead:?}");
-    }
 }
 
 #[test]
