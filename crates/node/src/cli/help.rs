@@ -107,7 +107,12 @@ pub(super) fn suggest(mut error: clap::Error, typed: &[OsString]) -> clap::Error
             ContextValue::StyledStrs(vec![tip.into()]),
         );
     }
-    if let Some(tip) = tip_for_live(&error).or_else(|| tip_for_other_command(&error, typed)) {
+    let live_tip = tip_for_live(&error);
+    if live_tip.is_some() {
+        // That line is built from the conflicting arguments, so it shows a form that does not exist.
+        error.remove(ContextKind::Usage);
+    }
+    if let Some(tip) = live_tip.or_else(|| tip_for_other_command(&error, typed)) {
         error.remove(ContextKind::SuggestedArg);
         error.remove(ContextKind::SuggestedSubcommand);
         error.insert(

@@ -321,3 +321,9 @@ fn cli_a_taken_port_of_the_api_or_the_metrics_is_replaced_for_good() {
     }
     ann.gets(&ann, &["kept"]);
 }
+
+#[test]
+fn a_conflict_with_live_shows_no_impossible_usage() {
+    let said = User::new().refused("send --tag sensor --live hello", "omit --live");
+    assert!(!said.contains("Usage"), "{said}");
+}
