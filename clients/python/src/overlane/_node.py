@@ -398,7 +398,7 @@ class AsyncNode:
         return parse(Contact, (await self._api.call(method, f"/v1/contacts{path}", None, body))["contact"])
 
     async def members(self, *, ping: bool = False) -> list[Member]:
-        """The private overlay's members and removed members, after its owner unless that is this node.
+        """The private overlay's members, including removed ones. On other nodes, the owner comes first.
 
         `ping` also finds out who answers through a relay, which takes up to 20 seconds.
         """
