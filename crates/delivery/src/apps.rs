@@ -213,6 +213,33 @@ impl AppRules {
         }
         grant.check_namespace(namespace)
     }
+
+    /// Like [`check`](Self::check), for a group's presence or one of its namespaces. A grant for a group reaches all of those.
+    ///
+    /// # Errors
+    /// The namespace is invalid, or the grant has ended or does not reach the group.
+    pub fn check_group(
+        rules: Option<&Self>,
+        group: GroupId,
+        namespace: Option<&str>,
+        grant: Option<&Grant>,
+    ) -> Result<(), DeliveryError> {
+        check_namespace(namespace.unwrap_or_default().as_bytes())?;
+        let Some(grant) = grant else {
+            return Ok(());
+        };
+        let mut is_granted = grant.groups.contains(&group);
+        if let Some(rules) = rules {
+            let declared = rules.0.iter().find(|(app, _)| app.name == grant.app);
+            let (app, token) = declared.ok_or_else(|| unknown(&grant.app))?;
+            grant.check_token(token)?;
+            is_granted &= app.groups.contains(&group);
+        }
+        if !is_granted {
+            return Err(grant.forbid(format!("use the group {group}")));
+        }
+        Ok(())
+    }
 }
 
 fn unknown(name: &str) -> DeliveryError {

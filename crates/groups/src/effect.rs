@@ -288,6 +288,8 @@ pub enum Effect {
     },
     /// The oldest received message has been durably processed.
     Taken,
+    /// The rosters of all groups, for the peer's `handle_rosters`.
+    Rosters(Vec<std::sync::Arc<super::RoomRoster>>),
     /// The reply to a request.
     Answer(AskId, Result<Reply, GroupsError>),
     /// An event for observers.

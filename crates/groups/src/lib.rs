@@ -53,6 +53,7 @@
 //!             // With a link, the other node's `handle_message` would get the body.
 //!             Effect::Say { to, .. } => groups.handle_said(to, Err("send/unreachable"), now),
 //!             Effect::Taken => {} // The transport may dispatch another message.
+//!             Effect::Rosters(_) => {} // The peer needs them for presence.
 //!             Effect::Answer(_, result) => answer = Some(result),
 //!             Effect::Event(event) => println!("{event:?}"),
 //!             Effect::Failed { cause } => return Err(GroupsError::StoreFailed { cause }),
@@ -144,6 +145,7 @@ mod restored;
 mod retention;
 mod returns;
 mod room;
+mod room_rosters;
 mod rosters;
 mod rows;
 mod send_queue;
@@ -210,6 +212,7 @@ pub use repair::repair;
 #[doc(hidden)]
 pub use restored::{compares_rosters, grants_access, mark_restored};
 pub use retention::GroupRetention;
+pub use room_rosters::RoomRoster;
 pub use signatures::{Task, Workers};
 pub use status::GroupStatus;
 pub use ticket::{BadGroupTicket, GROUP_TICKET_URL_MAX_BYTES, GroupTicket};
@@ -360,6 +363,8 @@ pub struct Groups<S: LogStore> {
     excluded: BTreeSet<Did>,
     /// Where the pruning of each kind of rows continues.
     pruned_to: OrderedMap<u8, Vec<u8>>,
+    /// Whether a roster has changed, or a group has come or gone, since the last [`Effect::Rosters`].
+    has_unreported_rosters: bool,
     /// The latest reading of both clocks.
     last: Now,
     failure: Option<String>,
@@ -501,6 +506,7 @@ impl<S: LogStore> Groups<S> {
         self.continue_key_searches(now);
         self.report_withheld_syncs(now);
         self.correct_posted();
+        self.report_rosters();
         self.out.extend(std::mem::take(&mut self.held));
         self.pump();
         self.has_filled = false;

@@ -157,6 +157,7 @@ impl<S: LogStore> Groups<S> {
             losing: OrderedSet::new(),
             excluded: BTreeSet::new(),
             pruned_to: OrderedMap::new(),
+            has_unreported_rosters: true,
             last: now,
             failure: None,
             counters: GroupCounters::default(),

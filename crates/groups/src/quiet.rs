@@ -126,7 +126,7 @@ impl Group {
     }
 
     /// Brings forward the syncs that do not poll to `pause_ms` after their last end.
-    fn wake(&mut self, pause_ms: u64) {
+    pub(super) fn wake(&mut self, pause_ms: u64) {
         for (host, sync) in &mut self.syncs {
             if self.quiet.is_notified_by(host) && sync.stage == Stage::Idle {
                 sync.due_ms = sync.due_ms.min(sync.ended_ms.saturating_add(pause_ms));

@@ -167,6 +167,7 @@ impl<S: LogStore> Groups<S> {
         group.joining.push(id);
         self.waiting += 1;
         self.groups.insert(log, group);
+        self.has_unreported_rosters = true;
         // A group that was left may be joined again. Its posts that are not deleted yet remain.
         self.stop_leaving(log);
         if self.left.remove(&log) {

@@ -40,6 +40,7 @@ impl<S: LogStore> Groups<S> {
         if before.iter().flatten().any(is_dropped) {
             self.audit_only_later_posts(&log, now)?;
         }
+        self.has_unreported_rosters = true;
         self.take_key(log, &roster);
         self.take_members(log, &roster);
         if let Some(group) = self.groups.get_mut(&log) {
@@ -181,6 +182,7 @@ impl<S: LogStore> Groups<S> {
         let Some(group) = self.groups.remove(&log) else {
             return;
         };
+        self.has_unreported_rosters = true;
         self.logs.rules().forget(&log);
         self.forget_all_refused(&log);
         self.logs.put_row(key(GROUP_ROWS, &log, &[]), None);

@@ -242,6 +242,7 @@ impl<S: LogStore> Groups<S> {
             return;
         };
         group.is_removed = is_removed;
+        self.has_unreported_rosters = true;
         if is_removed {
             tracing::warn!(group = %GroupId(log.0), "this node is no longer on the group's roster");
         }

@@ -74,6 +74,7 @@ impl Host {
                 peer.say_for(Keeper::Groups, to, data, now);
             }
             Report::Groups(groups::Effect::Taken) => peer.handle_keeper_took(Keeper::Groups, now),
+            Report::Groups(groups::Effect::Rosters(rosters)) => peer.handle_rosters(rosters, now),
             Report::Groups(_) => {}
             Report::GroupsEnded => {
                 peer.detach_keeper(Keeper::Groups, now);

@@ -94,6 +94,17 @@ pub const ENTRIES: &[Entry] = &[
          destination, which prefers contacts to strangers",
     ),
     entry(
+        "live/no_host",
+        "No host of the group answers. Its presence is unknown, and live messages go only to the \
+         listeners that this node already knows.",
+        "check the group's hosts with `{overlane} group list`, and start one of them",
+    ),
+    entry(
+        "live/not_a_member",
+        "This node is no member of the group, so it has no part in its presence and live messages.",
+        "ask the group's owner for an invitation, and then run `{overlane} group join GROUP`",
+    ),
+    entry(
         "live/offline",
         "The destination does not answer, so live messages to it are dropped.",
         "check it with `{overlane} peer ping DID`, or send an ordinary message, which waits for it",
@@ -109,6 +120,18 @@ pub const ENTRIES: &[Entry] = &[
         "live/too_large",
         "The body of a live message is larger than 16 KiB.",
         "send it as an ordinary message",
+    ),
+    entry(
+        "live/too_many_listeners",
+        "A live message to a group takes one copy for each listener, and these copies would exceed \
+         256 KiB.",
+        "send smaller messages, spread the listeners over namespaces, or post to the group",
+    ),
+    entry(
+        "live/too_many_namespaces",
+        "In one group, a node listens in at most 32 namespaces, and sends in at most 32 within two \
+         minutes.",
+        "use fewer namespaces, and put the distinction into the body",
     ),
     entry(
         "live/wildcard",

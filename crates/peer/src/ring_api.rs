@@ -64,6 +64,7 @@ impl Peer {
 
     /// Leaves the ring: notifies the neighbours, and makes no more requests.
     pub fn leave_ring(&mut self, now: Now) {
+        self.leave_rooms(now);
         self.ring.leave();
         self.settle(now);
     }

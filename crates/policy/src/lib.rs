@@ -182,6 +182,8 @@ pub struct Policies {
     hooks: Option<Arc<dyn Policy>>,
     contacts: Option<Arc<dyn Policy>>,
     is_contact: Option<Arc<dyn Fn(Did) -> bool + Send + Sync>>,
+    /// If a confinement does not apply in groups, the authors that the node accepts there.
+    unconfined_authors: Option<Arc<dyn Fn(Did) -> bool + Send + Sync>>,
     overlay: Gate,
     holding_off: bool,
 }
@@ -205,6 +207,30 @@ impl Policies {
     #[doc(hidden)]
     pub fn know_contacts(&mut self, is_contact: impl Fn(Did) -> bool + Send + Sync + 'static) {
         self.is_contact = Some(Arc::new(is_contact));
+    }
+
+    /// Lifts a confinement in groups, for the members that `is_welcome` accepts.
+    #[doc(hidden)]
+    pub fn unconfine_groups(&mut self, is_welcome: impl Fn(Did) -> bool + Send + Sync + 'static) {
+        self.unconfined_authors = Some(Arc::new(is_welcome));
+    }
+
+    /// Whether the node hears and sees only the overlay's owner and administrators in its groups.
+    #[doc(hidden)]
+    pub fn confines_groups(&self) -> bool {
+        let membership = self.overlay.current();
+        self.unconfined_authors.is_none() && membership.is_some_and(|membership| membership.is_confined())
+    }
+
+    /// Like [`accept`](Self::accept), for a live message to a group.
+    #[doc(hidden)]
+    pub fn accept_author(&self, sender: Did) -> Result<(), PolicyRefusal> {
+        match &self.unconfined_authors {
+            Some(is_welcome) if is_welcome(sender) => {
+                self.ask(PolicyRefusal::Sender { sender }, |policy| policy.before_accept(sender))
+            }
+            _ => self.accept(sender),
+        }
     }
 
     /// Whether an account is neither a contact nor a member of this node's private overlay.

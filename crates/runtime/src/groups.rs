@@ -9,6 +9,7 @@
 //! |---|---|---|
 //! | Post | [`Group::post_one`] | [`post_with`](Group::post_with) for batches and idempotency keys |
 //! | Read | [`Group::follow`] | [`subscribe`](Group::subscribe) to handle each post once across restarts, [`read_after`](Group::read_after) to store the position yourself |
+//! | Send values that are never stored | [`Group::live`] | [`presence`](Group::presence) shows who is here |
 //! | Invite | [`Group::invite_all`] | [`invite`](Group::invite) and [`invite_host`](Group::invite_host) are its short forms |
 //!
 //! `docs/reference/security.md` describes what hosts and removed members can see.
@@ -18,6 +19,7 @@ mod follow;
 mod invitation;
 mod joining;
 mod posting;
+mod rooms;
 mod subscriptions;
 
 use overlane_core::Did;
@@ -46,6 +48,8 @@ pub use overlane_peer::groups::{
     UnsentPost, Unshared,
 };
 pub use posting::{PostOptions, PostedBatch};
+pub use rooms::GroupLive;
+pub(crate) use rooms::driver_waker;
 pub use subscriptions::{
     Start, Subscription, SubscriptionError, SubscriptionStatus, Subscriptions,
 };

@@ -7,6 +7,7 @@ use overlane_core::Did;
 use overlane_host::lifecycle::LiveWait;
 use overlane_peer::live::Skip;
 pub use overlane_peer::live::{
+    FAN_OUT_MAX_BYTES, Presence, PresenceChange,
     BODY_MAX_BYTES, LISTENER_MESSAGES_MAX, LiveCounts, LiveError, LiveListener, LiveMessage,
 };
 
@@ -144,6 +145,13 @@ impl Live {
     pub fn obstacles(&self) -> Vec<(Did, LiveError)> {
         let parts = self.node.parts();
         parts.live.obstacles(parts.clock.now())
+    }
+
+    /// The names of the groups that a program uses, and whose presence or live messages are stuck.
+    #[doc(hidden)]
+    pub fn stuck_rooms(&self) -> Vec<(String, LiveError)> {
+        let parts = self.node.parts();
+        parts.live.stuck_rooms(parts.clock.now())
     }
 
     fn resolve(&self, to: Destination<'_>) -> Result<Resolved, DeliveryError> {

@@ -494,7 +494,7 @@ impl World<'_> {
         let node = incarnation.node;
         match effect {
             Effect::Say { to, data } => self.send_group_message(node, to, data),
-            Effect::Taken => self.report_store(node, Report::Groups(effect)),
+            Effect::Taken | Effect::Rosters(_) => self.report_store(node, Report::Groups(effect)),
             Effect::Answer(id, result) => {
                 let worker = self.running(node).and_then(|it| it.groups.as_mut());
                 match worker.and_then(|worker| worker.requested.remove(&id)) {

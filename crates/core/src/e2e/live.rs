@@ -170,6 +170,8 @@ pub struct LiveData<'a> {
     pub probed: &'a str,
     /// `None` in a probe.
     pub message: Option<Numbered<'a>>,
+    /// A note about who is here in a group, which a probe can carry. Otherwise it is empty.
+    pub note: &'a [u8],
 }
 
 /// A live message with its place in a stream, which is what one sender gives to one namespace of one destination.
@@ -189,15 +191,15 @@ pub struct Numbered<'a> {
 
 impl Encode for LiveData<'_> {
     fn encode(&self, writer: &mut Writer) {
-        writer.array(6).uint(self.sent_ms).uint(self.acked);
+        writer.array(7).uint(self.sent_ms).uint(self.acked);
         writer.uint(self.messages).boolean(self.wants_ack);
-        writer.text(self.probed).value(&self.message);
+        writer.text(self.probed).value(&self.message).bytes(self.note);
     }
 }
 
 impl<'a> Decode<'a> for LiveData<'a> {
     fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(6)?;
+        reader.expect_array(7)?;
         Ok(Self {
             sent_ms: reader.uint()?,
             acked: reader.uint()?,
@@ -205,6 +207,7 @@ impl<'a> Decode<'a> for LiveData<'a> {
             wants_ack: reader.boolean()?,
             probed: reader.text()?,
             message: reader.value()?,
+            note: reader.bytes()?,
         })
     }
 }
@@ -299,7 +302,7 @@ mod tests {
         assert!(LiveFrame::is_claimed_by(&Message::E2e(&bytes)));
         assert!(!LiveFrame::is_claimed_by(&Message::E2e(b"OvEs\x84\x02")));
 
-        let bytes = b"\x86\x01\x02\x03\xf5\x60\x85\x61n\x04\x05\x06\x41b";
+        let bytes = b"\x87\x01\x02\x03\xf5\x60\x85\x61n\x04\x05\x06\x41b\x40";
         let data: LiveData<'_> = from_slice(bytes).unwrap();
         assert_eq!((data.sent_ms, data.acked, data.messages), (1, 2, 3));
         let message = data.message.unwrap();

@@ -26,6 +26,8 @@ pub enum LinkFrame<'a> {
     Ack(&'a [u8]),
     /// Kind 2: the body of a file block.
     Block(&'a [u8]),
+    /// Kind 3: a note about who is here in a group.
+    Presence(&'a [u8]),
 }
 
 impl<'a> LinkFrame<'a> {
@@ -34,6 +36,7 @@ impl<'a> LinkFrame<'a> {
         let (kind, bytes) = match self {
             Self::Ack(bytes) => (0, bytes),
             Self::Block(bytes) => (2, bytes),
+            Self::Presence(bytes) => (3, bytes),
         };
         let mut frame = Vec::with_capacity(OVERHEAD_BYTES + bytes.len());
         frame.extend_from_slice(&PAYLOAD_MARKER);
@@ -57,6 +60,7 @@ impl<'a> LinkFrame<'a> {
             }
             (0, bytes) => Self::Ack(bytes),
             (2, bytes) => Self::Block(bytes),
+            (3, bytes) => Self::Presence(bytes),
             _ => return Err(Reader::invalid(1, "kind of link frame")),
         };
         reader.finish()?;
@@ -73,12 +77,13 @@ mod tests {
         for (frame, bytes) in [
             (LinkFrame::Ack(b"a"), b"OvPy\x82\x00\x41a"),
             (LinkFrame::Block(b"c"), b"OvPy\x82\x02\x41c"),
+            (LinkFrame::Presence(b"d"), b"OvPy\x82\x03\x41d"),
         ] {
             assert_eq!(frame.to_frame(), bytes);
             assert_eq!(LinkFrame::parse(bytes), Some(Ok(frame)));
         }
         assert_eq!(LinkFrame::parse(b"OvPy\x83"), None);
-        let unknown = LinkFrame::parse(b"OvPy\x82\x03\x40");
+        let unknown = LinkFrame::parse(b"OvPy\x82\x04\x40");
         assert!(matches!(unknown, Some(Err(_))));
     }
 

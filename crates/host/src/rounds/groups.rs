@@ -71,6 +71,7 @@ impl<S: LogStore> Machine for GroupMachine<S> {
                 groups.learn_key(payload.origin_delegation().account(), payload.origin(), now);
             }
             GroupInput::Peer(Heard::Linked(remote)) => groups.handle_linked(remote, now),
+            GroupInput::Peer(Heard::Behind(group)) => groups.handle_behind(group, now),
             GroupInput::Peer(Heard::Unlinked(remote)) => groups.handle_unlinked(remote, now),
             GroupInput::Peer(Heard::Said { to, result }) => groups.handle_said(to, result, now),
             GroupInput::Message(from, body, account) => {

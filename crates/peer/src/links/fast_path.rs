@@ -111,6 +111,11 @@ impl Peer {
             LinkFrame::Block(body) => {
                 self.report_block(BlockEvent::Received(peer, body.to_vec().into()));
             }
+            LinkFrame::Presence(note) if !is_visit => {
+                self.take_note(peer, note, None, now)
+                    .map_err(VerifyError::from)?;
+                self.settle(now);
+            }
             _ => self.counters.unclaimed = self.counters.unclaimed.saturating_add(1),
         }
         Ok(())

@@ -75,6 +75,7 @@ mod tests {
             wants_ack: false,
             probed: "",
             message: None,
+            note: &[],
         }
     }
 

@@ -14,6 +14,7 @@
 //!   reported as unknown.
 //!
 //! The application's threads reach only the [`LivePort`]. `sending` and `receiving` connect it to the peer.
+//! `rooms` adds presence, and live messages to a group.
 
 mod backlog;
 mod counts;
@@ -26,6 +27,7 @@ mod outflow;
 mod port;
 mod receiving;
 mod recent;
+mod rooms;
 mod seen;
 mod sending;
 mod timers;
@@ -50,6 +52,7 @@ pub use outflow::REACH_MS;
 pub use overlane_core::e2e::live::BODY_MAX_BYTES;
 pub use port::{DESTINATIONS_MAX, LISTENERS_MAX, LivePort, Skip, WAITING_MAX_BYTES};
 pub use receiving::SENDERS_MAX;
+pub use rooms::{Channel, FAN_OUT_MAX_BYTES, Presence, PresenceChange, ROOM_NAMESPACES_MAX};
 
 /// The most recently used streams to one destination, whose numbering the sender remembers. A forgotten one starts anew.
 const STREAMS_MAX: usize = 4_096;
@@ -76,6 +79,8 @@ pub(crate) struct LiveState {
     sender: sending::Sender,
     receiver: receiving::Receiver,
     seen: seen::Seen,
+    /// The first of the rooms' timers, so that a turn without them takes no lock.
+    rooms_due_ms: Option<u64>,
     pub(crate) unread: unread::Unread,
 }
 
@@ -87,7 +92,7 @@ impl Drop for LiveState {
 
 impl LiveState {
     pub(crate) fn due_ms(&self) -> Option<u64> {
-        let due = [self.sender.due_ms, self.receiver.due_ms()];
+        let due = [self.sender.due_ms, self.receiver.due_ms(), self.rooms_due_ms];
         due.into_iter().flatten().min()
     }
 
@@ -134,6 +139,7 @@ impl Peer {
 
     /// Takes what the application has given to the [port](Self::live).
     pub fn handle_live(&mut self, now: Now) {
+        self.advance_rooms(now);
         self.advance_outflows(now);
         self.settle(now);
     }
@@ -142,6 +148,9 @@ impl Peer {
 impl Peer {
     pub(crate) fn live_timeout(&mut self, now: Now) {
         let is_due = |due_ms: Option<u64>| due_ms.is_some_and(|due_ms| due_ms <= now.steady_ms);
+        if is_due(self.live.rooms_due_ms) {
+            self.advance_rooms(now);
+        }
         if is_due(self.live.sender.due_ms) {
             self.advance_outflows(now);
         }
@@ -156,6 +165,7 @@ impl Peer {
         if self.live.port.restart(remote) {
             self.advance_outflows(now);
         }
+        self.rooms_link_changed(remote, now);
     }
 
     fn live_prologue(&self, initiator: Did, responder: Did) -> Prologue {

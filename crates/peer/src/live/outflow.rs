@@ -13,6 +13,7 @@ use overlane_core::wire::cbor::{from_slice, to_vec};
 use zeroize::Zeroizing;
 
 use super::backlog::{Backlog, Waiting, Waits};
+use super::rooms::NOTES;
 use super::verdicts::Verdicts;
 use super::window::{Flight, WINDOW_MAX_BYTES, Window, cost};
 use super::{LiveCounts, LiveError};
@@ -44,9 +45,14 @@ const RETRY_MIN_MS: u64 = 250;
 const RETRY_OFFLINE_MAX_MS: u64 = 2_000;
 const RETRY_ANSWERED_MAX_MS: u64 = 16_000;
 
+/// The most presence notes that wait for a session. A further one replaces the oldest.
+const NOTES_MAX: usize = 64;
+
 #[derive(Debug, Default)]
 pub(super) struct Outflow {
     pub(super) backlog: Backlog,
+    /// Presence notes, and until when each waits. They belong to no stream and no count.
+    notes: VecDeque<(u64, Vec<u8>)>,
     window: Window,
     session: Option<Session>,
     /// The session before it, until its last acknowledgement has arrived.
@@ -169,6 +175,14 @@ impl Outflow {
         }
     }
 
+    pub(super) fn push_note(&mut self, note: Vec<u8>, now_ms: u64) {
+        self.keep(now_ms);
+        if self.notes.len() >= NOTES_MAX {
+            self.notes.pop_front();
+        }
+        self.notes.push_back((now_ms + REACH_MS, note));
+    }
+
     /// Keeps the newest of each stream, and the others that fit the window's free part and one more window. All stay
     /// within `budget_bytes`.
     pub(super) fn trim(&mut self, budget_bytes: u64, counts: &mut LiveCounts) {
@@ -243,17 +257,20 @@ impl Outflow {
         }
         let expired = self.backlog.expire(self.waits(), now_ms);
         self.count_dropped(expired, counts);
+        self.notes.retain(|(ends_ms, _)| now_ms < *ends_ms);
 
         let mut frames = Vec::new();
         while self
             .usable()
             .is_some_and(|session| session.in_flight_bytes < self.window.bytes())
         {
-            if let Some(namespace) = self.verdicts.pop_question() {
-                frames.extend(self.seal(namespace, None, now_ms));
+            if let Some((_, note)) = self.notes.pop_front() {
+                frames.extend(self.seal(NOTES.into(), None, &note, now_ms));
+            } else if let Some(namespace) = self.verdicts.pop_question() {
+                frames.extend(self.seal(namespace, None, &[], now_ms));
             } else if let Some(waiting) = self.backlog.pop() {
                 counts.sent += 1;
-                frames.extend(self.seal(Arc::clone(&waiting.namespace), Some(&waiting), now_ms));
+                frames.extend(self.seal(Arc::clone(&waiting.namespace), Some(&waiting), &[], now_ms));
             } else {
                 break;
             }
@@ -263,14 +280,9 @@ impl Outflow {
     }
 
     /// Without a message, the frame is a probe.
-    fn seal(
-        &mut self,
-        namespace: Arc<str>,
-        waiting: Option<&Waiting>,
-        now_ms: u64,
-    ) -> Option<Vec<u8>> {
+    fn seal(&mut self, namespace: Arc<str>, waiting: Option<&Waiting>, note: &[u8], now_ms: u64) -> Option<Vec<u8>> {
         let session = self.session.as_mut()?;
-        let bytes = waiting.map_or(cost(namespace.len()), Waiting::cost);
+        let bytes = waiting.map_or(cost(namespace.len() + note.len()), Waiting::cost);
         session.messages += u64::from(waiting.is_some());
         session.unasked_bytes += bytes;
         let wants_ack = waiting.is_none() || session.unasked_bytes >= self.window.bytes() / 4;
@@ -284,6 +296,7 @@ impl Outflow {
             wants_ack,
             probed: if waiting.is_none() { &namespace } else { "" },
             message: waiting.map(Waiting::numbered),
+            note,
         }));
         let (number, sealed) = session.keys.seal(&plain);
         session.in_flight.push_back(Flight {
@@ -377,6 +390,7 @@ impl Outflow {
         // A destination that has restarted or begun to refuse ignores a probe, but answers an Open.
         let is_unanswered = self.verdicts.has_questions() || self.is_silent();
         let is_wanted = self.backlog.bytes() > 0
+            || self.notes.back().is_some_and(|(ends_ms, _)| due_ms < *ends_ms)
             || (is_unanswered && due_ms < self.reach_ends_ms)
             || self
                 .sent_ms

@@ -13,6 +13,7 @@ use super::backlog::Backlog;
 use super::counts::add;
 use super::listener::{Displaced, Fate, Mailbox};
 use super::outflow::{Opening, Outflow};
+use super::rooms::{Rooms, check_grant};
 use super::timers::Timers;
 use super::{BODY_MAX_BYTES, LiveCounts, LiveError, LiveListener, LiveMessage};
 use crate::Now;
@@ -46,7 +47,7 @@ pub struct LivePort(Arc<Mutex<Shared>>);
 #[derive(Debug, Default)]
 pub(super) struct Shared {
     /// `None` unless the node is running.
-    own: Option<Did>,
+    pub(super) own: Option<Did>,
     pub(super) counts: LiveCounts,
     /// `None` until the queues have reported them.
     pub(super) apps: Option<AppRules>,
@@ -68,6 +69,8 @@ pub(super) struct Shared {
     next_listener: u64,
     /// The namespace of the latest message that found no listener.
     unheard: Option<String>,
+
+    pub(super) rooms: Rooms,
 }
 
 impl LivePort {
@@ -203,7 +206,8 @@ impl LivePort {
 
     /// Whether a message from this monotonic time or before is waiting for a destination that may still answer.
     pub fn has_waiting(&self, since_ms: u64) -> bool {
-        self.lock().outflows.values().any(|flow| {
+        let shared = self.lock();
+        shared.rooms.has_waiting(since_ms) || shared.outflows.values().any(|flow| {
             let oldest_ms = flow.backlog.oldest_ms();
             flow.obstacle.is_none() && oldest_ms.is_some_and(|oldest_ms| oldest_ms <= since_ms)
         })
@@ -240,6 +244,7 @@ impl LivePort {
         for mailbox in shared.mailboxes.values_mut().flatten() {
             mailbox.close(LiveError::Closed);
         }
+        shared.rooms.wake_handles();
     }
 
     pub(super) fn set_apps(&self, apps: &AppRules) {
@@ -248,9 +253,10 @@ impl LivePort {
             return;
         }
         shared.apps = Some(apps.clone());
+        shared.rooms.wake_handles();
         for (namespace, mailboxes) in shared.mailboxes.iter_mut() {
             for mailbox in mailboxes {
-                if let Err(error) = AppRules::check(Some(apps), namespace, mailbox.grant.as_ref()) {
+                if let Err(error) = check_grant(apps, namespace, mailbox.grant.as_ref()) {
                     mailbox.revoke(error.into());
                 }
             }
@@ -323,6 +329,18 @@ impl Shared {
         })
     }
 
+    /// Queues a presence note for a node that has no link to this one.
+    pub(super) fn push_note(&mut self, to: Did, note: Vec<u8>, now: Now) {
+        self.use_outflow(to, |flow, _| flow.push_note(note, now.steady_ms));
+    }
+
+    /// Ends the listeners of a namespace.
+    pub(super) fn revoke_listeners(&mut self, namespace: &str, error: &LiveError) {
+        for mailbox in self.mailboxes.get_mut(namespace).into_iter().flatten() {
+            mailbox.revoke(error.clone());
+        }
+    }
+
     /// Leaves a gap in a stream for messages that have been counted.
     pub(super) fn skip(&mut self, to: Did, namespace: &str, messages: u64, now: Now) {
         let messages = messages.min(u32::MAX.into());
@@ -339,13 +357,8 @@ impl Shared {
     }
 
     /// Adds a mailbox in a namespace that has been checked, and returns its ID.
-    pub(super) fn listen(
-        &mut self,
-        namespace: &str,
-        grant: Option<&Grant>,
-    ) -> Result<u64, LiveError> {
-        // The receive queue reads this as a pattern. Here it would silently match nothing.
-        if namespace == "*" || namespace.ends_with(".*") {
+    pub(super) fn listen(&mut self, namespace: &str, grant: Option<&Grant>) -> Result<u64, LiveError> {
+        if is_wildcard(namespace) {
             return Err(LiveError::Wildcard);
         }
         if self.listeners >= LISTENERS_MAX {
@@ -441,8 +454,14 @@ impl Shared {
         };
         mailboxes.retain(|mailbox| mailbox.id != id);
         self.listeners -= 1;
+        self.rooms.unlisten(namespace);
         if mailboxes.is_empty() {
             self.mailboxes.remove(namespace);
         }
     }
+}
+
+/// The receive queue reads such a namespace as a pattern. Here it would silently match nothing.
+pub(super) fn is_wildcard(namespace: &str) -> bool {
+    namespace == "*" || namespace.ends_with(".*")
 }

@@ -97,7 +97,9 @@ impl Peer {
     ) -> Result<Second, &'static str> {
         let now_ms = now.steady_ms;
         let refused = LiveError::Refused { to: self.did };
-        self.accepts(from).map_err(|_| refused.code())?;
+        if !self.accepts_session(from) {
+            return Err(refused.code());
+        }
         if self.is_suspended_for(from) {
             return Err(crate::policy::PolicyRefusal::Suspended.code());
         }
@@ -190,7 +192,11 @@ impl Peer {
             self.take_plaintext(neighbour, payload, frame.number, data, now);
         }
         self.advance_inflow(from, now);
-        Ok(data.map(drop)?)
+        let note = data?.note;
+        if !note.is_empty() {
+            self.take_note(from, note, Some(frame.number), now)?;
+        }
+        Ok(())
     }
 
     fn take_plaintext(
@@ -202,20 +208,20 @@ impl Peer {
         now: Now,
     ) -> Option<()> {
         let from = payload.origin();
-        let is_accepted = self.accepts(from).is_ok();
-        let namespace = data
-            .message
-            .map_or(data.probed, |message| message.namespace);
+        let has_session = self.accepts_session(from);
+        let namespace = data.message.map_or(data.probed, |message| message.namespace);
+        let is_accepted = self.accepts_stream(from, namespace);
         let is_app_sender = self.live.port.is_app_sender(from, namespace);
         // A queue store that has never opened may hold a list of senders.
         let is_allowed = is_accepted
             && is_app_sender.unwrap_or(!self.services.delivery.attached)
             && data.message.is_some()
             && self.allows_live(neighbour, payload, now);
+        let is_refused = !is_accepted || is_app_sender == Some(false);
         let Receiver { inflows, gaps, .. } = &mut self.live.receiver;
         let flow = inflows.get_mut(&from)?;
-        let is_late = flow.note_data(number, data, is_app_sender == Some(false), now.steady_ms);
-        if !is_accepted {
+        let is_late = flow.note_data(number, data, is_refused, now.steady_ms);
+        if !has_session {
             flow.end_sessions();
         }
         let message = data.message?;

@@ -34,7 +34,7 @@ pub(super) struct Sender {
     queued: [VecDeque<Did>; 2],
     /// The first of the port's timers, so that a turn without live messages takes no lock.
     pub(super) due_ms: Option<u64>,
-    is_dialling: bool,
+    pub(super) is_dialling: bool,
     wants_ready: bool,
 }
 

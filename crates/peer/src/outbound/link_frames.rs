@@ -28,7 +28,11 @@ pub(super) struct Waiting {
 impl Peer {
     /// The lane to `to`, if it can take link frames.
     pub(crate) fn fast_lane(&self, to: Did, class: Class) -> Option<LaneKey> {
-        let lane = (self.links.fast_to(to)?, class);
+        self.lane_with_room((self.links.fast_to(to)?, class))
+    }
+
+    /// `lane`, if it has room for another link frame.
+    pub(crate) fn lane_with_room(&self, lane: LaneKey) -> Option<LaneKey> {
         let waiting = self.outbound.link_frames.get(&lane);
         let has_room = waiting.is_none_or(|it| it.frames.len() < LINK_FRAMES_MAX);
         has_room.then_some(lane)

@@ -10,6 +10,7 @@
 
 use std::collections::VecDeque;
 
+use overlane_core::group::GroupId;
 use overlane_core::replay::Now;
 use overlane_core::transaction::{Data, Message};
 use overlane_core::{Coded, Did};
@@ -59,6 +60,8 @@ pub enum Heard {
     Linked(Did),
     /// The last link to this node went down.
     Unlinked(Did),
+    /// A host's presence has shown that it has another roster of this group.
+    Behind(GroupId),
     /// One of the worker's sends finished.
     Said {
         /// The destination.
@@ -111,6 +114,10 @@ impl Peer {
     /// Whether the messages of groups go to their worker.
     pub(crate) fn carries_groups(&self) -> bool {
         self.services.groups.slots.is_some()
+    }
+
+    pub(crate) fn request_group_sync(&mut self, group: GroupId, now: Now) {
+        notify(&mut Context::new(self, now), Heard::Behind(group));
     }
 
     fn worker_slots(&mut self, keeper: Keeper) -> &mut Option<VecDeque<InboundLane>> {

@@ -119,6 +119,10 @@ impl ContactList {
         self.accepts(did) || self.has_unconfined_posts && self.is_welcome(did)
     }
 
+    pub(crate) fn has_unconfined_posts(&self) -> bool {
+        self.has_unconfined_posts
+    }
+
     /// Whether the node hides this account's posts only because it is confined.
     pub fn confines_posts(&self, did: Did) -> bool {
         self.is_welcome(did) && !self.shows_posts(did)

@@ -140,6 +140,11 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     builder
         .policies
         .know_contacts(move |account| known.list().get(account).is_some());
+    if contacts.list().has_unconfined_posts() {
+        let contacts = contacts.clone();
+        let is_welcome = move |author| contacts.list().shows_posts(author);
+        builder.policies.unconfine_groups(is_welcome);
+    }
     // Fallible steps come first, so that a failed start leaves nothing running.
     let delegating = Delegating::new(std::mem::take(&mut builder.delegating))
         .map_err(|namespace| NodeError::DelegatingFull { namespace })?;
@@ -330,6 +335,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     let groups = stores.groups.clone();
     let (publisher, watches) = WatchPublisher::new(host.peer());
     let live = host.peer().live().clone();
+    live.wake_rooms_with(crate::groups::driver_waker(posts.downgrade()));
     let mut driver = Driver {
         host,
         publisher,

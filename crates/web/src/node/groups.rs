@@ -23,7 +23,7 @@ use crate::stores::{CallId, Carrier, GROUPS_MAX, Handover, Input, POSTS_PER_STEP
 impl Driver {
     pub(super) fn do_group_effect(&mut self, effect: Effect, now: Now) {
         match effect {
-            Effect::Say { .. } | Effect::Taken => {
+            Effect::Say { .. } | Effect::Taken | Effect::Rosters(_) => {
                 self.host.handle_report(Report::Groups(effect), now)
             }
             Effect::Answer(id, answer) => {

@@ -21,6 +21,7 @@ mod order;
 mod parts;
 mod plans;
 mod posts;
+mod presence;
 mod restores;
 mod retention;
 mod room;
