@@ -144,6 +144,10 @@ named! {
         AssumedAnswer = "assumed-answer",
         /// A removal from a group lasts only until the owner's next start.
         UnsavedRemoval = "unsaved-removal",
+        /// A host keeps a member in the room whose link has failed.
+        SilentMembers = "silent-members",
+        /// A room ignores a roster that removes a member.
+        OpenRoom = "open-room",
     }
 }
 

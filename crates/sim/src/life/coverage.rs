@@ -24,8 +24,10 @@ pub(super) const BOUNDED: &str = "nobody waits for an absent peer";
 pub(super) const REMOVED: &str = "a removed member reads nothing new";
 pub(super) const LIVE: &str = "live messages are fresh, and never repeated";
 pub(super) const BACK_IN_TIME: &str = "a home may go back in time";
+pub(super) const PRESENT: &str = "presence shows who is here";
+pub(super) const MEMBERS_ONLY: &str = "a room is for its members";
 
-const PROMISES: [&str; 18] = [
+const PROMISES: [&str; 20] = [
     DURABLE,
     STORED,
     ORDERED,
@@ -44,9 +46,11 @@ const PROMISES: [&str; 18] = [
     REMOVED,
     LIVE,
     BACK_IN_TIME,
+    PRESENT,
+    MEMBERS_ONLY,
 ];
 
-/// Every name that [`of_request`] and [`of_ask`] give to a drawn call.
+/// Every name that [`of_request`] and [`of_ask`] give to a drawn call, and those of a room.
 const CALLS: &[&str] = &[
     "send",
     "send to many",
@@ -75,6 +79,8 @@ const CALLS: &[&str] = &[
     "read",
     "sync",
     "leave",
+    "presence",
+    "live to group",
 ];
 
 /// Whether lives make a public call.

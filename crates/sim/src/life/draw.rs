@@ -152,6 +152,7 @@ pub(super) fn steps(seed: u64) -> Vec<Step> {
     }
     draw.ending(&verbs);
     draw.go_back();
+    draw.meet();
     draw.steps
 }
 
@@ -551,6 +552,35 @@ impl Draw {
             self.step(Verb::Send);
         }
         self.add(Verb::Start, server, [0; 2]);
+    }
+
+    /// Some lives end with a meeting in the group's room, on the lines that they have drawn.
+    fn meet(&mut self) {
+        if !self.permille(120) {
+            return;
+        }
+        for who in [self.recipient, self.sender] {
+            self.add(Verb::Enter, who, [0; 2]);
+        }
+        for _ in 0..self.logarithmic(2, 6) {
+            let (laptop, server) = (self.laptop(), self.server());
+            let end = self.any(&[Verb::Stop, Verb::Kill]).unwrap_or(Verb::Kill);
+            let amounts = [self.logarithmic(2, 40), 0];
+            match self.rng.below(9) {
+                0 => self.add(Verb::Exit, laptop, amounts),
+                1 => self.add(end, laptop, amounts),
+                2 => self.add(Verb::CutOff, laptop, amounts),
+                3 => self.add(Verb::Remove, laptop, amounts),
+                4 => {
+                    self.add(end, server, amounts);
+                    self.add(Verb::Start, server, amounts);
+                }
+                5 | 6 => self.add(Verb::Broadcast, laptop, amounts),
+                _ => self.add(Verb::Enter, laptop, amounts),
+            }
+        }
+        self.add(Verb::Watch, self.sender, [0; 2]);
+        self.add(Verb::Broadcast, self.sender, [5, 0]);
     }
 
     /// In some lives, a laptop of the pair goes back in time before one of the steps.

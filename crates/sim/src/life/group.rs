@@ -17,7 +17,11 @@ use super::steps::{Verb, Who};
 use crate::BrokenLife;
 
 /// A life with none of these has no group.
-pub(super) const VERBS: [Verb; 5] = [
+pub(super) const VERBS: [Verb; 9] = [
+    Verb::Enter,
+    Verb::Exit,
+    Verb::Watch,
+    Verb::Broadcast,
     Verb::Post,
     Verb::ReadGroup,
     Verb::Remove,
@@ -30,10 +34,10 @@ const POST_BYTES: u64 = 600;
 
 #[derive(Debug)]
 pub(super) struct Group {
-    id: GroupId,
-    owner: Who,
+    pub(super) id: GroupId,
+    pub(super) owner: Who,
     /// The members that have never left, or been removed.
-    founders: BTreeSet<Who>,
+    pub(super) founders: BTreeSet<Who>,
     /// The posts of founders that no other host is known to have, with their authors and simulated times.
     unshared: Vec<(Who, EnvelopeId, u64)>,
     /// The removals that the server is not known to have.
@@ -197,7 +201,7 @@ impl Run<'_, '_> {
     }
 
     /// What `group show` prints. `None` if the node is off, or not in the group.
-    fn view(&mut self, who: Who) -> Option<GroupView> {
+    pub(super) fn view(&mut self, who: Who) -> Option<GroupView> {
         let group = self.group.as_ref()?.id;
         let worker = self.world.running(who.node())?.groups.as_mut()?;
         worker.machine.groups.view_of(group).ok()

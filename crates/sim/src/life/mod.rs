@@ -12,7 +12,7 @@
 //! | `machines`, `restarts` | Lines, starts and stops, also in the middle of a step |
 //! | `conditions`, `room` | Whether a promise applies: its time, and the room at the servers |
 //! | `letters` | What users were told about their messages |
-//! | `sending`, `receiving`, `progress`, `job`, `group`, `team`, `live`, `history` | The other steps, each with its checks |
+//! | `sending`, `receiving`, `progress`, `job`, `group`, `team`, `live`, `presence`, `history` | The other steps, each with its checks |
 
 mod conditions;
 mod coverage;
@@ -23,6 +23,7 @@ mod job;
 mod letters;
 mod live;
 mod machines;
+mod presence;
 mod progress;
 mod receiving;
 mod restarts;

@@ -14,6 +14,7 @@ use super::group::Group;
 use super::letters::Letters;
 use super::live::Streams;
 use super::machines::Machine;
+use super::presence::Rooms;
 use super::stage::{HOUR_MS, LateMail, Stage};
 use super::steps::{Step, Verb, Who};
 use super::team::Team;
@@ -34,6 +35,7 @@ pub(super) struct Run<'w, 't> {
     pub(super) group: Option<Group>,
     pub(super) team: Team,
     pub(super) streams: Streams,
+    pub(super) rooms: Rooms,
     /// When a machine last vanished or a line last returned, in simulated time. Links take a while to notice.
     pub(super) upset_ms: Option<u64>,
     /// A broken variant has left out the drain of this stop.
@@ -53,6 +55,7 @@ impl<'w, 't> Run<'w, 't> {
             group: None,
             team: Team::default(),
             streams: Streams::default(),
+            rooms: Rooms::default(),
             upset_ms: None,
             skips_drain: false,
             calls: 0,
@@ -156,6 +159,10 @@ impl<'w, 't> Run<'w, 't> {
             Verb::Remove => self.remove_from_group(who)?,
             Verb::Invite => self.invite_to_group(who)?,
             Verb::Leave => self.leave_group(who)?,
+            Verb::Enter => self.enter_room(who)?,
+            Verb::Exit => self.leave_room(who)?,
+            Verb::Watch => self.watch_room()?,
+            Verb::Broadcast => self.send_to_room(who, amount)?,
             Verb::Rename => self.as_program(Who::Server, |run| run.rename(who))?,
             Verb::Admit => self.as_program(Who::Server, |run| run.admit_guests(amount))?,
             Verb::Expel => self.as_program(who, |run| run.expel_guest(who))?,
@@ -208,10 +215,15 @@ impl<'w, 't> Run<'w, 't> {
         }
     }
 
+    pub(super) fn count_call(&mut self, name: &str) -> Option<()> {
+        *self.stage()?.coverage.calls.get_mut(name)? += 1;
+        Some(())
+    }
+
     /// Counts a call, and returns its number.
     fn number_call(&mut self, usage: Use) -> Option<u64> {
         match usage {
-            Use::Drawn(name) => *self.stage()?.coverage.calls.get_mut(name)? += 1,
+            Use::Drawn(name) => self.count_call(name)?,
             Use::Excluded(reason) => {
                 let words = format!("a step has made a call that is excluded because {reason}");
                 self.world.record_violation(ANSWERED, words);

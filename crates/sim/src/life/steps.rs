@@ -136,6 +136,11 @@ verbs! {
     Invite = "A is invited to the group";
     Leave = "A leaves the group";
 
+    Enter = "A enters the room";
+    Exit = "A leaves the room";
+    Watch = "the room settles";
+    Broadcast = "A sends the room N live messages", 1_000;
+
     Rename = "A is renamed";
     Admit = "N guests join the team", 200;
     Expel = "A removes a guest";

@@ -49,6 +49,23 @@ fn sim_a_home_goes_back_in_time_without_a_command() {
     }
 }
 
+#[test]
+#[ignore = "slow"]
+fn sim_a_room_outlasts_its_hosts_restart_and_a_failover() {
+    for trouble in [
+        "server is killed; server starts",
+        "server stops; 20 seconds pass; server starts",
+        "cat owns the group; cat enters the room; cat is killed",
+        "the team has 2 servers; ann leaves the room; ann enters the room",
+    ] {
+        let steps = format!(
+            "ann enters the room; ben enters the room; {trouble}; the room settles; ann sends the room 5 live messages; \
+             ben leaves the room"
+        );
+        assert_keeps("presence shows who is here", &steps);
+    }
+}
+
 /// Each of these lives has once broken its promise.
 const REGRESSIONS: &[(&str, &str)] = &[
     (
@@ -222,6 +239,15 @@ fn sim_a_life_catches_each_broken_variant() {
             BrokenLife::UnsavedRemoval => (
                 "a removed member reads nothing new",
                 "cat is removed from the group; server stops; server starts; server posts 1 times; cat reads the group",
+            ),
+            BrokenLife::SilentMembers => (
+                "presence shows who is here",
+                "ann enters the room; ben enters the room; ben is killed; the room settles",
+            ),
+            BrokenLife::OpenRoom => (
+                "a room is for its members",
+                "ann enters the room; ben enters the room; ben is removed from the group; 5 seconds pass; \
+                 ann sends the room 5 live messages",
             ),
             other => panic!("no life is known to catch {other}"),
         };
