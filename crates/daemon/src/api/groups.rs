@@ -6,6 +6,7 @@ pub(super) mod posts;
 pub(super) mod problems;
 pub(super) mod refused;
 pub(super) mod retention;
+pub(super) mod rooms;
 pub(super) mod subscriptions;
 pub(super) mod unsent;
 

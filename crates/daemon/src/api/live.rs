@@ -31,7 +31,7 @@ use super::types::Cause;
 pub(super) const PATH: &str = "/v1/live";
 
 /// The namespace of a send that names none, as for other messages.
-const NAMESPACE_DEFAULT: &str = "text";
+pub(super) const NAMESPACE_DEFAULT: &str = "text";
 
 /// A live message, as one line of `GET /v1/live`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -108,6 +108,19 @@ pub struct LiveReport {
     /// The destinations of the last minute that cannot get live messages.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub obstacles: Vec<LiveObstacleReport>,
+    /// The groups that a program uses, and whose presence or live messages are stuck.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stuck_rooms: Vec<StuckRoomReport>,
+}
+
+/// A group whose presence or live messages are stuck.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct StuckRoomReport {
+    /// The group's local name.
+    pub group: String,
+    /// The reason.
+    pub cause: Cause,
 }
 
 /// A destination that cannot get live messages.
@@ -130,7 +143,13 @@ impl LiveReport {
             to: to.to_string(),
             cause: Cause::of(&error),
         });
+        let stuck_rooms = live.stuck_rooms().into_iter();
+        let stuck_rooms = stuck_rooms.map(|(group, error)| StuckRoomReport {
+            group,
+            cause: Cause::of(&error),
+        });
         let report = Self {
+            stuck_rooms: stuck_rooms.collect(),
             outgoing: above_zero(&counts.outgoing()),
             incoming: above_zero(&counts.incoming()),
             obstacles: obstacles.collect(),
@@ -206,7 +225,7 @@ pub(super) async fn send_live(
 }
 
 /// A body that is too large is read to its end but not kept. A client that is cut off while it sends misses the error.
-async fn read_body(body: Body) -> Result<Vec<u8>, ApiError> {
+pub(super) async fn read_body(body: Body) -> Result<Vec<u8>, ApiError> {
     let mut chunks = body.into_data_stream();
     let mut kept = Vec::new();
     let mut bytes = 0;
@@ -340,7 +359,7 @@ async fn next_from(listener: &mut LiveListener, from: Option<Did>) -> Option<Liv
     }
 }
 
-async fn silence(heartbeat: Option<Duration>) {
+pub(super) async fn silence(heartbeat: Option<Duration>) {
     match heartbeat {
         Some(interval) => tokio::time::sleep(interval).await,
         None => pending().await,

@@ -59,6 +59,10 @@
 //! | `POST /v1/groups/post` with [`PostRequest`] | [`PostedReport`], once all is durable |
 //! | `POST /v1/groups/read` with [`ReadGroupRequest`] | [`PageReport`] |
 //! | `POST /v1/groups/follow` with [`ReadGroupRequest`] | a [`FollowLine`] per line, in order and without a gap |
+//! | `POST /v1/groups/live` with the body | [`GroupLiveAccepted`], at once |
+//! | `GET /v1/groups/live` | a [`LiveLine`] per line |
+//! | `GET /v1/groups/presence` | a [`PresenceLine`] per line |
+//! | `GET /v1/groups/who` | [`WhoReport`] |
 //! | `POST /v1/groups/subscribe`, `POST /v1/groups/unsubscribe` | [`SubscriptionReport`] |
 //! | `GET /v1/groups/subscriptions` | [`SubscriptionsReport`] |
 //! | `POST /v1/groups/retention` with [`RetentionRequest`] | [`RetentionReport`] |
@@ -188,9 +192,10 @@ pub use inbox::{
     EndedReport, HeldInboxReport, HeldReport, HolderReport, InboxReport, ProbeReport, ProbedReport,
     WaitingReport,
 };
+pub use groups::rooms::{GroupLiveAccepted, PresenceLine, PresentMember, WhoReport};
 pub use join_status::JoinStatusReport;
 pub use json::to_json;
-pub use live::{LiveAccepted, LiveLine, LiveObstacleReport, LiveReport};
+pub use live::{LiveAccepted, LiveLine, LiveObstacleReport, LiveReport, StuckRoomReport};
 pub use metrics::STANDBY_METRICS;
 pub use metrics::{METRICS_CONTENT_TYPE, metrics_page};
 pub use mode::{ModeName, ModeReport};

@@ -16,6 +16,7 @@ use axum::serve::Listener;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpListener;
 
+use super::groups::rooms::LIVE_PATH;
 use super::live::{PATH, names_namespace};
 use super::socket::LocalListener;
 
@@ -79,7 +80,8 @@ impl Shrink {
     /// The request of a listener gets this handle as an extension.
     pub(super) fn if_listening(&self, request: &mut Request) {
         let uri = request.uri();
-        if request.method() == Method::GET && uri.path() == PATH && names_namespace(uri) {
+        let is_listener = uri.path() == LIVE_PATH || (uri.path() == PATH && names_namespace(uri));
+        if request.method() == Method::GET && is_listener {
             self.0.shrinks.store(true, Ordering::Relaxed);
             request.extensions_mut().insert(self.clone());
         }

@@ -15,7 +15,15 @@ use super::output::{Done, Failure, Output};
 use super::{files, shell_word};
 
 /// Runs `send`.
-pub(super) fn send(home: &Home, send: Send, output: &Output) -> Result<Done, Failure> {
+pub(super) fn send(home: &Home, mut send: Send, output: &Output) -> Result<Done, Failure> {
+    // Without a recipient, the first argument is the body.
+    if send.group.is_some()
+        && let Some(text) = send.did.take()
+        && (send.text.replace(text).is_some() || send.file.is_some() || send.lines)
+    {
+        let message = "--group takes the place of the recipient, so give no recipient and only one body";
+        return Err(Failure::new("cli/usage", Fault::Usage, message));
+    }
     warn_of_text_after_receipt(send.text.as_deref());
     check_file_is_no_folder(send.file.as_deref(), output)?;
     check_receipt_file(&send.receipt)?;

@@ -2,6 +2,7 @@
 
 mod parts;
 mod posts;
+mod rooms;
 mod teams;
 
 use crate::support::{Daemon, Place, run_json, run_text, text};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::words::{list, meaning, shell_word, span, to_do};
 use super::{Facts, Running, Severity, Step};
-use crate::api::{LiveActivityReport, counted};
+use crate::api::{LiveActivityReport, StuckRoomReport, counted};
 
 /// Live messages may be lost, so fewer drops than this are no problem.
 const DROPS_MIN: u64 = 3;
@@ -33,14 +33,25 @@ const DROPPED_INCOMING: [(&str, &str); 3] = [
     ),
 ];
 
-/// None raises an alert: a sensor may stream while nobody watches, and a member may refuse another.
+/// Only a stuck room raises an alert: a sensor may stream while nobody watches, and a member may refuse another.
 pub(super) fn steps(facts: &Facts, running: &Running) -> Vec<Step> {
     let mut steps = obstacles(facts, running);
+    let rooms = running.status.live.iter().flat_map(|live| &live.stuck_rooms);
+    steps.extend(rooms.map(|room| stuck_room(room, &facts.overlane)));
     if let Some(activity) = &running.status.live_activity {
         steps.extend(unheard(activity, &facts.overlane));
         steps.extend(dropped(activity, &facts.overlane));
     }
     steps
+}
+
+fn stuck_room(room: &StuckRoomReport, overlane: &str) -> Step {
+    let code = room.cause.error.as_str();
+    let found = format!("the presence or the live messages of the group {} are stuck ({code})", shell_word(&room.group));
+    let cause = meaning(code).unwrap_or(code);
+    Step::good("live", "check the rooms that programs use", &found)
+        .but(Severity::Warning, cause, to_do(code, overlane))
+        .in_brief(found)
 }
 
 fn count(counts: &BTreeMap<String, u64>, name: &str) -> u64 {
@@ -51,7 +62,7 @@ fn unheard(activity: &LiveActivityReport, overlane: &str) -> Option<Step> {
     let namespace = activity.unheard.as_deref()?;
     let drops = count(&activity.incoming, "no_listener");
     // The sender chooses the namespace, and must not be able to write into a command that a person pastes.
-    let is_plain = shell_word(namespace) == namespace && !namespace.starts_with('-');
+    let is_plain = shell_word(namespace) == namespace && !namespace.starts_with('-') && !namespace.starts_with("overlane/");
     let namespace = if is_plain { namespace } else { "NAME" };
     let found = format!(
         "{} found no listener in the last {}",

@@ -15,6 +15,7 @@ Example: overlane recv                            print messages until Ctrl-C
          overlane recv --save downloads           one file per message
          overlane recv --no-ack --count 1 --json  later: overlane ack ID
          overlane recv --live --namespace pose    print what `send --live` sends from now on
+         overlane recv --live --group fleet       the same for `send --live --group`
 
 A terminal shows who wrote, and leaves files queued for --save. A pipe gets only the bodies, and a
 message is acknowledged once the pipe's reader has read it. Without --namespace, the messages of
@@ -59,6 +60,9 @@ pub(in crate::cli) struct Recv {
     #[arg(long, conflicts_with_all = ["save", "no_ack", "lease", "prefetch", "unordered", "name"])]
     #[arg(conflicts_with_all = ["exec", "reply", "error_exit", "concurrency", "time_limit"])]
     pub(in crate::cli) live: bool,
+    /// With --live: listen in this group, whose members then see this node as here
+    #[arg(long, value_name = "GROUP", requires = "live")]
+    pub(in crate::cli) group: Option<String>,
     /// With --live: give a slow reader only the newest message of each sender
     #[arg(long, requires = "live")]
     pub(in crate::cli) latest: bool,

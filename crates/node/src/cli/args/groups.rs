@@ -117,6 +117,20 @@ pub(in crate::cli) enum Groups {
         #[arg(long, value_name = "DID")]
         host: Option<String>,
     },
+    /// List the members that are here now
+    ///
+    /// A member is here while one of its programs follows the presence or listens for the group's live messages, and
+    /// for ten seconds after it has sent one. Exit code 5 if no host answers.
+    #[command(
+        after_help = "Example: overlane group who team\n         overlane group who team --follow --json"
+    )]
+    Who {
+        /// The group's local name or ID
+        group: String,
+        /// Be here too, and print each change: here, current, joined, left or unknown
+        #[arg(long)]
+        follow: bool,
+    },
     /// Show what a sync would transfer, without transferring posts
     ///
     /// The comparison itself downloads 44 bytes for each missing post.

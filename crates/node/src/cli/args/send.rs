@@ -21,7 +21,8 @@ Example: overlane send ben \"hello\"
          overlane send ben \"hello\" --receipt-file r     save a signed proof of delivery
          overlane send ben \"hello\" --wait 0             do not wait; the outbox delivers it
          overlane send ben --live \"21.5 C\"              never stored; for `recv --live`
-         ./sensor | overlane send ben --live --lines    a stream in which only the newest counts";
+         ./sensor | overlane send ben --live --lines    a stream in which only the newest counts
+         overlane send --live --group fleet \"21.5 C\"    to the members that listen now";
 
 pub(super) const TRANSACTION_HELP: &str = "\
 Without TEXT or --file, the body is read from standard input.
@@ -33,7 +34,7 @@ Example: overlane transaction ben \"hello\" --keep hello.signed
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Send {
     /// The recipient: a contact name, a DID or a unique prefix of one, a did:key, a peer ID, or self
-    #[arg(required_unless_present_any = ["all", "tag"])]
+    #[arg(required_unless_present_any = ["all", "tag", "group"])]
     pub(in crate::cli) did: Option<String>,
     /// The message body, or - for standard input
     #[arg(conflicts_with = "file")]
@@ -60,6 +61,11 @@ pub(in crate::cli) struct Send {
     /// network is too slow, and the recipient learns how many it has missed.
     #[arg(long, conflicts_with_all = ["all", "tag", "id", "ttl", "header", "wait", "receipt", "receipt_file"])]
     pub(in crate::cli) live: bool,
+    /// With --live: instead of one recipient, the members of this group that listen now
+    ///
+    /// The command first waits until a host has named them, and exits with 5 if none answers.
+    #[arg(long, value_name = "GROUP", requires = "live")]
+    pub(in crate::cli) group: Option<String>,
     /// With --lines: how long to wait for a node that stops or restarts meanwhile; 0 does not wait
     #[arg(long, value_name = "DURATION", value_parser = parse_duration, default_value = "60s", requires = "lines")]
     pub(in crate::cli) reconnect: Duration,

@@ -29,7 +29,7 @@ pub(super) use consumer::{interrupted, stopped};
 pub(super) use fanout::send_many;
 pub(super) use import::{Destination, Import};
 pub(super) use lines::send_lines;
-pub(super) use live::{recv_live, send_live};
+pub(super) use live::{recv_live, send_live, stream_ended};
 pub(super) use outbox::outbox;
 pub(super) use queue::{ack, nack, queue};
 pub(super) use recv::recv;

@@ -254,6 +254,10 @@ fn a_token_that_is_limited_to_a_group_reaches_nothing_else() {
         ),
         ("POST /v1/groups/read", other),
         ("POST /v1/groups/follow", other),
+        ("POST /v1/groups/live?group=board", "hi"),
+        ("GET /v1/groups/live?group=board", ""),
+        ("GET /v1/groups/presence?group=board", ""),
+        ("GET /v1/groups/who?group=board", ""),
         ("POST /v1/groups/refused", other),
         ("POST /v1/groups/unsent", other),
         ("POST /v1/groups/read", r#"{"group":"nobody"}"#),
@@ -279,6 +283,12 @@ fn a_token_that_is_limited_to_a_group_reaches_nothing_else() {
     // A new declaration takes effect at once, and ends a stream of the former group.
     let mut stream = BufReader::new(feed.open("POST /v1/groups/follow", own)).lines();
     assert!(stream.any(|line| line.is_ok_and(|line| line.contains("\"hi\""))));
+    let mut presence = BufReader::new(feed.open("GET /v1/groups/presence?group=team", "")).lines();
+    assert!(presence.any(|line| line.is_ok_and(|line| line.contains("\"current\""))));
+    let mut live = BufReader::new(feed.open("GET /v1/groups/live?group=team", "")).lines();
+    assert!(live.any(|line| line.is_ok_and(|line| line.is_empty())));
+    feed.ok("POST /v1/groups/live?group=team", "now");
+    assert!(live.any(|line| line.is_ok_and(|line| line.contains("\"now\""))));
     assert!(out(&place, "app add feed --group board --messages").contains("feed.all"));
     assert!(
         place
@@ -290,4 +300,5 @@ fn a_token_that_is_limited_to_a_group_reaches_nothing_else() {
     feed.ok("POST /v1/groups/read", other);
     feed.ok("POST /v1/messages?to=self", "hi");
     assert!(stream.all(|line| line.is_ok_and(|line| !line.contains("\"hi\""))));
+    assert!(presence.chain(live).all(|line| line.is_ok()));
 }

@@ -17,7 +17,7 @@ use overlane_node::logs::escape_json;
 use overlane_os::{stdout_has_unread, stdout_is_closed};
 use tokio::time::sleep;
 
-use super::{PATH, failed};
+use super::{failed, path, stream_ended};
 use crate::cli::args::Recv;
 use crate::cli::delivery::notice;
 use crate::cli::delivery::reading::heading;
@@ -64,7 +64,8 @@ pub(in crate::cli) fn recv_live(
         reported_at: None,
     };
     let done = ask_within(args.timeout, async {
-        let call = Call::get(PATH)
+        let call = Call::get(path(args.group.as_ref()))
+            .optional("group", args.group.as_ref())
             .param("namespace", printer.namespace)
             .optional("from", args.selection.from.as_ref());
         let stream = Client::of(home).lines(call.target()).await;
@@ -75,18 +76,22 @@ pub(in crate::cli) fn recv_live(
                 "listening for live messages in the namespace {namespace}"
             ));
         }
-        listen(stream, &mut printer, args, &stop).await
+        match listen(stream, &mut printer, args, &stop).await? {
+            Some(done) => Ok(done),
+            None => Err(stream_ended(home, &call).await),
+        }
     });
     printer.report_missed();
     done
 }
 
+/// `None` if the node has ended the stream.
 async fn listen(
     mut stream: Lines,
     printer: &mut Printer<'_>,
     args: &Recv,
     stop: &Stop,
-) -> Result<Done, Failure> {
+) -> Result<Option<Done>, Failure> {
     let mut left = args.count.unwrap_or(u64::MAX);
     let mut waiting = Newest::keeping(if args.latest {
         1
@@ -110,10 +115,7 @@ async fn listen(
             failure = &mut reader_gone => return Err(failure),
             message = stream.next(), if waiting.len < WAITING_MAX => match message {
                 Ok(Some(message)) => waiting.push(message),
-                Ok(None) | Err(ClientError::Broken { .. }) => {
-                    let message = "the node has stopped";
-                    return Err(Failure::new("cli/node_stopped", Fault::Unreachable, message));
-                }
+                Ok(None) | Err(ClientError::Broken { .. }) => return Ok(None),
                 Err(error) => return Err(failed(error)),
             },
             () = sleep(pipe.poll_interval()), if waiting.len > 0 => {}
@@ -121,9 +123,9 @@ async fn listen(
         }
     }
     if left > 0 && args.count.is_some() {
-        return Ok(Done::No);
+        return Ok(Some(Done::No));
     }
-    Ok(Done::Yes)
+    Ok(Some(Done::Yes))
 }
 
 /// Without this, only the next message would find the pipe closed, and that may never come.

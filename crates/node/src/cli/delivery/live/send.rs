@@ -4,12 +4,12 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use axum::body::Bytes;
-use overlane_daemon::api::{Call, Client, ClientError, Connection, LiveAccepted, counted};
+use overlane_daemon::api::{Call, Client, ClientError, Connection, counted};
 use overlane_node::home::Home;
 use overlane_node::live::{BODY_MAX_BYTES, LISTENER_MESSAGES_MAX, LiveError};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
-use super::{PATH, failed};
+use super::{failed, path};
 use crate::cli::args::Send;
 use crate::cli::ask;
 use crate::cli::delivery::import::NODE_AWAY;
@@ -22,8 +22,18 @@ const LINE_AGE_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Serialize)]
 struct Sent {
+    #[serde(skip_serializing_if = "Option::is_none")]
     to: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    listeners: Option<Vec<String>>,
     bytes: usize,
+}
+
+/// The answer of either route.
+#[derive(Deserialize)]
+struct Accepted {
+    reached: Option<String>,
+    listeners: Option<Vec<String>>,
 }
 
 #[derive(Default, Serialize)]
@@ -60,13 +70,14 @@ pub(in crate::cli) fn send_live(
     let body = Bytes::from(body(args)?);
     let bytes = body.len();
     check_size(bytes)?;
-    let to = ask(async {
+    let Accepted { reached: to, listeners } = ask(async {
         let reached = sender.reach().await.map_err(failed)?;
         sender.submit(body).await.map_err(failed)?;
         Ok(reached)
     })?;
-    output.answer(&Sent { to, bytes }, |_| {
-        "sent live; only a listener that is running gets it".to_owned()
+    output.answer(&Sent { to, listeners, bytes }, |sent| match &sent.listeners {
+        Some(listeners) => format!("sent live to {}", counted(listeners.len(), "listener")),
+        None => "sent live; only a listener that is running gets it".to_owned(),
     })?;
     Ok(Done::Yes)
 }
@@ -91,21 +102,21 @@ struct Sender<'a> {
 
 impl Sender<'_> {
     fn call(&self) -> Call {
-        Call::post(PATH)
+        Call::post(path(self.args.group.as_ref()))
+            .optional("group", self.args.group.as_ref())
             .optional("to", self.args.did.as_ref())
             .param("namespace", &self.args.namespace)
     }
 
-    async fn reach(&mut self) -> Result<Option<String>, ClientError> {
+    async fn reach(&mut self) -> Result<Accepted, ClientError> {
         let call = self.call().param("reach", true);
-        let accepted: LiveAccepted = self.connection.send(call).await?;
-        Ok(accepted.reached)
+        self.connection.send(call).await
     }
 
     async fn submit(&mut self, body: Bytes) -> Result<(), ClientError> {
         let skipped = (self.unreported > 0).then_some(self.unreported);
         let call = self.call().optional("skipped", skipped).body(body);
-        let _: LiveAccepted = self.connection.send(call).await?;
+        let _: Accepted = self.connection.send(call).await?;
         self.unreported = 0;
         self.totals.accepted += 1;
         Ok(())
@@ -120,7 +131,7 @@ impl Sender<'_> {
         let started = Instant::now();
         match self.reach().await {
             Ok(_) => {}
-            Err(error) if error.code() == "live/offline" => notice(format_args!(
+            Err(error) if matches!(error.code(), "live/offline" | "live/no_host") => notice(format_args!(
                 "warning: {error}; lines are dropped until it answers"
             )),
             Err(error) => return Err(failed(error)),
@@ -138,6 +149,11 @@ impl Sender<'_> {
                     .with("accepted", self.totals.accepted)
                     .with("skipped", self.totals.skipped)
             })?;
+        }
+        if self.args.group.is_some() {
+            // Otherwise the node stays here for a few more seconds, so a failure does no harm.
+            let call = self.call().param("end", true);
+            let _: Result<Accepted, _> = self.connection.send(call).await;
         }
         if self.totals.skipped > 0 {
             notice("note: to deliver every line, omit --live");

@@ -1,0 +1,257 @@
+//! A group's live messages and presence.
+
+use axum::Extension;
+use axum::body::{Body, Bytes};
+use axum::extract::{Query, State};
+use axum::http::HeaderMap;
+use axum::response::Response;
+use futures_util::stream::{StreamExt, unfold};
+use overlane_core::Did;
+use overlane_runtime::Node;
+use overlane_runtime::groups::Group;
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+use crate::api::LiveLine;
+use crate::api::error::{ApiError, Refused};
+use crate::api::extract::{Answer, Params, Period, bad_request};
+use crate::api::json::Json;
+use crate::api::live::{NAMESPACE_DEFAULT, Reading, read_body, silence, stream_messages};
+use crate::api::send_buffer::Shrink;
+use crate::api::state::{Daemon, Shared, stopped};
+use crate::api::streams::{accepts_events, heartbeat_interval, line, lines, server_sent};
+
+pub(in crate::api) const LIVE_PATH: &str = "/v1/groups/live";
+
+/// The node has taken a live message for a group. That does not prove its delivery.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct GroupLiveAccepted {
+    /// With `reach`, the members that listen.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub listeners: Option<Vec<String>>,
+}
+
+/// One line of `GET /v1/groups/presence`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct PresenceLine {
+    /// `here` for each member of the first list, `current` after that list, and then `joined` and `left`. `unknown` says
+    /// that no host answers, and lasts until the next `current`.
+    pub change: String,
+    /// The member, unless the change is `current` or `unknown`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub member: Option<String>,
+    /// Its contact name, or else its published name, which grants nothing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+}
+
+/// Who is here in a group.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct WhoReport {
+    /// The group's id.
+    pub group: String,
+    /// The members that are here. It is null if no host answers.
+    #[schema(required)]
+    pub here: Option<Vec<PresentMember>>,
+}
+
+/// A member that is here.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[non_exhaustive]
+pub struct PresentMember {
+    /// Its DID.
+    pub member: String,
+    /// Its contact name, or else its published name, which grants nothing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+}
+
+/// Finds a group without waiting for its store, unless it is new or unknown.
+async fn named(node: &Node, text: &str) -> Result<Group, ApiError> {
+    match Group::find_for_live(node, text) {
+        Some(group) => Ok(group),
+        None => super::named(node, text).await,
+    }
+}
+
+fn name_of(daemon: &Daemon, member: Did) -> Option<String> {
+    daemon.name_of(member).or_else(|| daemon.published_name(member))
+}
+
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(in crate::api) struct SendGroupLiveParams {
+    /// The group's local name or id.
+    group: String,
+    /// The namespace in which the members listen. The default is `text`.
+    namespace: Option<String>,
+    /// Send nothing, and wait until a host has named the listeners. The request has no body.
+    reach: Option<bool>,
+    /// Send nothing. The earlier sends in this namespace no longer keep the node here. The request has no body.
+    end: Option<bool>,
+    /// How many messages the caller has dropped since its previous one. Listeners get them in `missed`.
+    skipped: Option<u64>,
+}
+
+/// Sends the request body, of at most 16 KiB, as a live message to each member of a group that listens.
+///
+/// The call never waits, and the node counts as here for ten seconds after it. With `reach` it waits, and can fail with
+/// `live/no_host`.
+#[utoipa::path(post, path = "/v1/groups/live", params(SendGroupLiveParams),
+    request_body(content = String, content_type = "application/octet-stream"),
+    responses((status = 200, description = "the copies are in flight, or were dropped and counted", body = GroupLiveAccepted), Refused))]
+pub(in crate::api) async fn send_group_live(
+    State(daemon): Shared,
+    params: Params<SendGroupLiveParams>,
+    body: Body,
+) -> Answer<GroupLiveAccepted> {
+    let body = read_body(body).await?;
+    let Query(params) = params?;
+    let reaches = params.reach == Some(true);
+    let ends = params.end == Some(true);
+    if (reaches || ends) && !body.is_empty() {
+        return Err(bad_request(
+            "a call with `reach` or `end` sends nothing: omit the body, and send it in another call",
+        ));
+    }
+    let namespace = params.namespace.as_deref().unwrap_or(NAMESPACE_DEFAULT);
+    let live = named(&daemon.node, &params.group).await?.live(namespace.trim());
+    if let Some(skipped @ 1..) = params.skipped {
+        live.skip(skipped);
+    }
+    let mut listeners = None;
+    if reaches {
+        let reached = tokio::select! {
+            reached = live.reach() => reached?,
+            () = stopped(daemon.stopping.clone()) => return Err(ApiError::Stopping),
+        };
+        listeners = Some(reached.iter().map(Did::to_string).collect());
+    } else if ends {
+        live.end_sends();
+    } else {
+        live.send(body)?;
+    }
+    Ok(Json(GroupLiveAccepted { listeners }))
+}
+
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(in crate::api) struct ListenGroupLiveParams {
+    /// The group's local name or id.
+    group: String,
+    /// The one namespace to listen in. The default is `text`.
+    namespace: Option<String>,
+    /// Only this sender's messages.
+    from: Option<String>,
+    /// Keep only the newest unread message of each sender, instead of 64.
+    latest: Option<bool>,
+    /// After this long without a message, from 1 s to 1 h, send an empty line.
+    #[param(value_type = Option<String>)]
+    heartbeat: Option<Period>,
+}
+
+/// Streams a group's live messages in one namespace, as `GET /v1/live` does. The node is here while the stream is open.
+#[utoipa::path(get, path = "/v1/groups/live", params(ListenGroupLiveParams),
+    responses((status = 200, description = "a line for each message; the stream ends when the node stops or is removed, or the token no longer reaches the group", content(
+        (LiveLine = "application/x-ndjson"), (LiveLine = "text/event-stream"))), Refused))]
+pub(in crate::api) async fn listen_group_live(
+    State(daemon): Shared,
+    params: Params<ListenGroupLiveParams>,
+    connection: Option<Extension<Shrink>>,
+    headers: HeaderMap,
+) -> Result<Response, ApiError> {
+    let Query(params) = params?;
+    let heartbeat = heartbeat_interval(params.heartbeat)?;
+    let namespace = params.namespace.as_deref().unwrap_or(NAMESPACE_DEFAULT);
+    let group = named(&daemon.node, &params.group).await?;
+    let listener = group.live(namespace.trim()).listen()?;
+    let reading = Reading {
+        from: daemon.resolve_optional(params.from.as_deref()).await?,
+        heartbeat,
+        is_latest: params.latest == Some(true),
+        connection: connection.map(|Extension(connection)| connection),
+    };
+    Ok(stream_messages(daemon, listener, reading, &headers))
+}
+
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(in crate::api) struct PresenceParams {
+    /// The group's local name or id.
+    group: String,
+    /// After this long without a change, from 1 s to 1 h, send an empty line.
+    #[param(value_type = Option<String>)]
+    heartbeat: Option<Period>,
+}
+
+/// Streams who is here in a group, a marker, and then who joins and leaves. The node is here while the stream is open.
+#[utoipa::path(get, path = "/v1/groups/presence", params(PresenceParams),
+    responses((status = 200, description = "a line for each change; the stream ends when the node stops or is removed, or the token no longer reaches the group", content(
+        (PresenceLine = "application/x-ndjson"), (PresenceLine = "text/event-stream"))), Refused))]
+pub(in crate::api) async fn presence(
+    State(daemon): Shared,
+    params: Params<PresenceParams>,
+    headers: HeaderMap,
+) -> Result<Response, ApiError> {
+    let Query(params) = params?;
+    let heartbeat = heartbeat_interval(params.heartbeat)?;
+    let presence = named(&daemon.node, &params.group).await?.presence()?;
+    let end = stopped(daemon.stopping.clone());
+    let changes = unfold(presence, move |mut presence| {
+        let daemon = daemon.clone();
+        async move {
+            let change = tokio::select! {
+                change = presence.next() => Some(change.ok()?),
+                () = silence(heartbeat) => None,
+            };
+            let line = change.map(|change| PresenceLine {
+                change: change.name().to_owned(),
+                member: change.member().map(|member| member.to_string()),
+                name: change.member().and_then(|member| name_of(&daemon, member)),
+            });
+            Some((line, presence))
+        }
+    });
+    let changes = changes.take_until(end);
+    if accepts_events(&headers) {
+        return Ok(server_sent(changes));
+    }
+    Ok(lines(changes.map(|change| match change {
+        Some(change) => line(&change),
+        None => Ok(Bytes::from_static(b"\n")),
+    })))
+}
+
+#[derive(Deserialize, IntoParams)]
+#[serde(deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(in crate::api) struct WhoParams {
+    /// The group's local name or id.
+    group: String,
+}
+
+/// Asks a host who is here in a group. The call does not make this node one of them.
+#[utoipa::path(get, path = "/v1/groups/who", params(WhoParams),
+    responses((status = 200, description = "the members that are here", body = WhoReport), Refused))]
+pub(in crate::api) async fn who(State(daemon): Shared, params: Params<WhoParams>) -> Answer<WhoReport> {
+    let Query(params) = params?;
+    let group = named(&daemon.node, &params.group).await?;
+    let here = tokio::select! {
+        here = group.who() => here?,
+        () = stopped(daemon.stopping.clone()) => return Err(ApiError::Stopping),
+    };
+    let present = |member: Did| PresentMember {
+        member: member.to_string(),
+        name: name_of(&daemon, member),
+    };
+    Ok(Json(WhoReport {
+        group: group.id().to_string(),
+        here: here.map(|members| members.into_iter().map(present).collect()),
+    }))
+}
