@@ -219,16 +219,18 @@ impl Policies {
     #[doc(hidden)]
     pub fn confines_groups(&self) -> bool {
         let membership = self.overlay.current();
-        self.unconfined_authors.is_none() && membership.is_some_and(|membership| membership.is_confined())
+        self.unconfined_authors.is_none()
+            && membership.is_some_and(|membership| membership.is_confined())
     }
 
     /// Like [`accept`](Self::accept), for a live message to a group.
     #[doc(hidden)]
     pub fn accept_author(&self, sender: Did) -> Result<(), PolicyRefusal> {
         match &self.unconfined_authors {
-            Some(is_welcome) if is_welcome(sender) => {
-                self.ask(PolicyRefusal::Sender { sender }, |policy| policy.before_accept(sender))
-            }
+            Some(is_welcome) if is_welcome(sender) => self
+                .ask(PolicyRefusal::Sender { sender }, |policy| {
+                    policy.before_accept(sender)
+                }),
             _ => self.accept(sender),
         }
     }

@@ -7,8 +7,8 @@ use overlane_core::Did;
 use overlane_host::lifecycle::LiveWait;
 use overlane_peer::live::Skip;
 pub use overlane_peer::live::{
-    FAN_OUT_MAX_BYTES, Presence, PresenceChange,
-    BODY_MAX_BYTES, LISTENER_MESSAGES_MAX, LiveCounts, LiveError, LiveListener, LiveMessage,
+    BODY_MAX_BYTES, FAN_OUT_MAX_BYTES, LISTENER_MESSAGES_MAX, LiveCounts, LiveError, LiveListener,
+    LiveMessage, Presence, PresenceChange,
 };
 
 use crate::Node;

@@ -193,7 +193,10 @@ impl Encode for LiveData<'_> {
     fn encode(&self, writer: &mut Writer) {
         writer.array(7).uint(self.sent_ms).uint(self.acked);
         writer.uint(self.messages).boolean(self.wants_ack);
-        writer.text(self.probed).value(&self.message).bytes(self.note);
+        writer
+            .text(self.probed)
+            .value(&self.message)
+            .bytes(self.note);
     }
 }
 

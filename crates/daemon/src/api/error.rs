@@ -399,9 +399,14 @@ impl ApiError {
             ) => StatusCode::NOT_FOUND,
             (Self::Delivery(DeliveryError::Forbidden { .. }), _) => StatusCode::FORBIDDEN,
             (Self::Live(LiveError::TooLarge { .. }), _) => StatusCode::PAYLOAD_TOO_LARGE,
-            (Self::Live(LiveError::Refused { .. } | LiveError::Excluded { .. } | LiveError::NotMember { .. }), _) => {
-                StatusCode::FORBIDDEN
-            }
+            (
+                Self::Live(
+                    LiveError::Refused { .. }
+                    | LiveError::Excluded { .. }
+                    | LiveError::NotMember { .. },
+                ),
+                _,
+            ) => StatusCode::FORBIDDEN,
             (Self::NoToken, _) => StatusCode::UNAUTHORIZED,
             (Self::HostNotAllowed | Self::OriginNotAllowed, _) => StatusCode::FORBIDDEN,
             (

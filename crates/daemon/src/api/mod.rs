@@ -181,6 +181,7 @@ pub use groups::refused::{
     SettledPostsReport,
 };
 pub use groups::retention::{RetentionReport, RetentionRequest};
+pub use groups::rooms::{GroupLiveAccepted, PresenceLine, PresentMember, WhoReport};
 pub use groups::subscriptions::{SubscriptionReport, SubscriptionsReport};
 pub use groups::unsent::{UnsentPostReport, UnsentPostsReport, UnsentPostsRequest};
 pub use groups::{
@@ -192,7 +193,6 @@ pub use inbox::{
     EndedReport, HeldInboxReport, HeldReport, HolderReport, InboxReport, ProbeReport, ProbedReport,
     WaitingReport,
 };
-pub use groups::rooms::{GroupLiveAccepted, PresenceLine, PresentMember, WhoReport};
 pub use join_status::JoinStatusReport;
 pub use json::to_json;
 pub use live::{LiveAccepted, LiveLine, LiveObstacleReport, LiveReport, StuckRoomReport};

@@ -289,7 +289,10 @@ fn routes() -> OpenApiRouter<Arc<Daemon>> {
         .routes(routes!(groups::subscriptions::list_subscriptions))
         .routes(routes!(groups::subscriptions::unsubscribe))
         .routes(routes!(groups::follow))
-        .routes(routes!(groups::rooms::send_group_live, groups::rooms::listen_group_live))
+        .routes(routes!(
+            groups::rooms::send_group_live,
+            groups::rooms::listen_group_live
+        ))
         .routes(routes!(groups::rooms::presence))
         .routes(routes!(groups::rooms::who))
         .routes(routes!(groups::sync))

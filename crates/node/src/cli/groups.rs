@@ -132,7 +132,10 @@ fn run(home: &Home, asked: Groups, output: &Output) -> Result<Done, Failure> {
             output.answer(&synced, synced_in_words)?;
             return Ok(if synced.settled { Done::Yes } else { Done::No });
         }
-        Groups::Who { group, follow: true } => return who::follow(home, &group, output),
+        Groups::Who {
+            group,
+            follow: true,
+        } => return who::follow(home, &group, output),
         Groups::Who { group, .. } => return who::who(home, &group, output),
         Groups::Plan { group, host } => {
             let asked = GroupRequest { group, host };

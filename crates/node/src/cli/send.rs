@@ -21,7 +21,8 @@ pub(super) fn send(home: &Home, mut send: Send, output: &Output) -> Result<Done,
         && let Some(text) = send.did.take()
         && (send.text.replace(text).is_some() || send.file.is_some() || send.lines)
     {
-        let message = "--group takes the place of the recipient, so give no recipient and only one body";
+        let message =
+            "--group takes the place of the recipient, so give no recipient and only one body";
         return Err(Failure::new("cli/usage", Fault::Usage, message));
     }
     warn_of_text_after_receipt(send.text.as_deref());

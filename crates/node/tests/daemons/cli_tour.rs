@@ -105,11 +105,18 @@ fn cli_fleet_recipe_works_as_printed() {
     // The rest of the page needs systemd.
     let page = example_page("docs/tutorial/fleet.md");
     let (trial, _) = page.split_once("## Real devices").expect("the section");
+    let (trial, laptop) = trial
+        .split_once("## An operator's laptop")
+        .expect("the section");
     let mut blocks = blocks(trial);
-    for block in &mut blocks {
+    let first_of_laptop = blocks.len();
+    blocks.extend(self::blocks(laptop));
+    for (position, block) in blocks.iter_mut().enumerate() {
         let (place, commands) = block.commands.split_once('\n').expect("a comment");
         let homes = match place {
             "# On the collector" => "collector",
+            "# On the laptop" => "laptop",
+            "# On each device" if position >= first_of_laptop => "first third",
             "# On each device" => "first second",
             "# On one device" => "second",
             other => panic!("{other}"),
@@ -128,13 +135,16 @@ fn cli_fleet_recipe_works_as_printed() {
         block.commands =
             format!("for home in {homes}; do export OVERLANE_HOME=$home\n{commands}\ndone");
     }
-    blocks.push(Block {
-        commands: "overlane start --home third --leaf $ticket >/dev/null; overlane member list"
-            .to_owned(),
-        printed: Some(
-            "…  removed  …\nsensor-…  online  …\ninvitation …  3 of 1000 uses…".to_owned(),
-        ),
-    });
+    blocks.insert(
+        first_of_laptop,
+        Block {
+            commands: "overlane start --home third --leaf $ticket >/dev/null; overlane member list"
+                .to_owned(),
+            printed: Some(
+                "…  removed  …\nsensor-…  online  …\ninvitation …  3 of 1000 uses…".to_owned(),
+            ),
+        },
+    );
     run(&blocks);
 }
 
@@ -200,6 +210,7 @@ fn cli_guide_examples_work_as_printed() {
         ("operating", "Example"),
         ("receiving", "Example"),
         ("receiving", "Separate several programs"),
+        ("rooms", "Example"),
     ] {
         // scripts/checks/examples needs the name of every example that fails.
         if std::panic::catch_unwind(|| run_section(guide, heading)).is_err() {

@@ -55,7 +55,9 @@ pub enum LiveError {
         group: GroupId,
     },
     /// No host of the group answers, so its listeners are unknown.
-    #[error("no host of the group {group} answers, so this node cannot tell who is here: start one")]
+    #[error(
+        "no host of the group {group} answers, so this node cannot tell who is here: start one"
+    )]
     NoHost {
         /// The group.
         group: GroupId,
@@ -116,7 +118,9 @@ impl Coded for LiveError {
         match self {
             Self::TooLarge { .. } | Self::Wildcard | Self::Closed => Fault::Usage,
             Self::Refused { .. } | Self::Excluded { .. } | Self::Full => Fault::RefusedByBound,
-            Self::NotMember { .. } | Self::TooManyListeners { .. } | Self::TooManyNamespaces => Fault::Usage,
+            Self::NotMember { .. } | Self::TooManyListeners { .. } | Self::TooManyNamespaces => {
+                Fault::Usage
+            }
             Self::Offline { .. } | Self::NoHost { .. } => Fault::Unreachable,
             Self::Invalid(error) => error.fault(),
         }

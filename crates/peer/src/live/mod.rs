@@ -92,7 +92,11 @@ impl Drop for LiveState {
 
 impl LiveState {
     pub(crate) fn due_ms(&self) -> Option<u64> {
-        let due = [self.sender.due_ms, self.receiver.due_ms(), self.rooms_due_ms];
+        let due = [
+            self.sender.due_ms,
+            self.receiver.due_ms(),
+            self.rooms_due_ms,
+        ];
         due.into_iter().flatten().min()
     }
 

@@ -270,7 +270,12 @@ impl Outflow {
                 frames.extend(self.seal(namespace, None, &[], now_ms));
             } else if let Some(waiting) = self.backlog.pop() {
                 counts.sent += 1;
-                frames.extend(self.seal(Arc::clone(&waiting.namespace), Some(&waiting), &[], now_ms));
+                frames.extend(self.seal(
+                    Arc::clone(&waiting.namespace),
+                    Some(&waiting),
+                    &[],
+                    now_ms,
+                ));
             } else {
                 break;
             }
@@ -280,7 +285,13 @@ impl Outflow {
     }
 
     /// Without a message, the frame is a probe.
-    fn seal(&mut self, namespace: Arc<str>, waiting: Option<&Waiting>, note: &[u8], now_ms: u64) -> Option<Vec<u8>> {
+    fn seal(
+        &mut self,
+        namespace: Arc<str>,
+        waiting: Option<&Waiting>,
+        note: &[u8],
+        now_ms: u64,
+    ) -> Option<Vec<u8>> {
         let session = self.session.as_mut()?;
         let bytes = waiting.map_or(cost(namespace.len() + note.len()), Waiting::cost);
         session.messages += u64::from(waiting.is_some());
@@ -390,7 +401,10 @@ impl Outflow {
         // A destination that has restarted or begun to refuse ignores a probe, but answers an Open.
         let is_unanswered = self.verdicts.has_questions() || self.is_silent();
         let is_wanted = self.backlog.bytes() > 0
-            || self.notes.back().is_some_and(|(ends_ms, _)| due_ms < *ends_ms)
+            || self
+                .notes
+                .back()
+                .is_some_and(|(ends_ms, _)| due_ms < *ends_ms)
             || (is_unanswered && due_ms < self.reach_ends_ms)
             || self
                 .sent_ms

@@ -207,10 +207,11 @@ impl LivePort {
     /// Whether a message from this monotonic time or before is waiting for a destination that may still answer.
     pub fn has_waiting(&self, since_ms: u64) -> bool {
         let shared = self.lock();
-        shared.rooms.has_waiting(since_ms) || shared.outflows.values().any(|flow| {
-            let oldest_ms = flow.backlog.oldest_ms();
-            flow.obstacle.is_none() && oldest_ms.is_some_and(|oldest_ms| oldest_ms <= since_ms)
-        })
+        shared.rooms.has_waiting(since_ms)
+            || shared.outflows.values().any(|flow| {
+                let oldest_ms = flow.backlog.oldest_ms();
+                flow.obstacle.is_none() && oldest_ms.is_some_and(|oldest_ms| oldest_ms <= since_ms)
+            })
     }
 
     /// Whether the application sends or listens.
@@ -357,7 +358,11 @@ impl Shared {
     }
 
     /// Adds a mailbox in a namespace that has been checked, and returns its ID.
-    pub(super) fn listen(&mut self, namespace: &str, grant: Option<&Grant>) -> Result<u64, LiveError> {
+    pub(super) fn listen(
+        &mut self,
+        namespace: &str,
+        grant: Option<&Grant>,
+    ) -> Result<u64, LiveError> {
         if is_wildcard(namespace) {
             return Err(LiveError::Wildcard);
         }

@@ -209,7 +209,9 @@ impl Peer {
     ) -> Option<()> {
         let from = payload.origin();
         let has_session = self.accepts_session(from);
-        let namespace = data.message.map_or(data.probed, |message| message.namespace);
+        let namespace = data
+            .message
+            .map_or(data.probed, |message| message.namespace);
         let is_accepted = self.accepts_stream(from, namespace);
         let is_app_sender = self.live.port.is_app_sender(from, namespace);
         // A queue store that has never opened may hold a list of senders.

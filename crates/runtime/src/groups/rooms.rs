@@ -109,9 +109,15 @@ impl GroupLive {
     /// No host answers, the namespace is invalid, or this node is no member.
     pub async fn reach(&self) -> Result<Vec<Did>, LiveError> {
         let parts = self.group.node.parts();
-        let listeners = poll_fn(|cx| parts.live.poll_listeners(self.channel(), cx, parts.clock.now()));
+        let listeners = poll_fn(|cx| {
+            parts
+                .live
+                .poll_listeners(self.channel(), cx, parts.clock.now())
+        });
         let group = self.group.id;
-        bounded(listeners).await.unwrap_or(Err(LiveError::NoHost { group }))
+        bounded(listeners)
+            .await
+            .unwrap_or(Err(LiveError::NoHost { group }))
     }
 
     /// Starts a listener. The senders learn of it from a host, and it gets their messages from then on.
@@ -126,14 +132,18 @@ impl GroupLive {
     #[doc(hidden)]
     pub fn skip(&self, messages: u64) {
         let parts = self.group.node.parts();
-        parts.live.skip_in_group(self.channel(), messages, parts.clock.now());
+        parts
+            .live
+            .skip_in_group(self.channel(), messages, parts.clock.now());
     }
 
     /// A client has sent its last message, so its sends no longer keep this node here.
     #[doc(hidden)]
     pub fn end_sends(&self) {
         let parts = self.group.node.parts();
-        parts.live.end_sends_to_group(self.channel(), parts.clock.now());
+        parts
+            .live
+            .end_sends_to_group(self.channel(), parts.clock.now());
     }
 
     fn channel(&self) -> Channel<'_> {

@@ -54,13 +54,20 @@ impl Run<'_, '_> {
             namespace: "tele",
             grant: None,
         };
-        Some((self.world.running(who.node())?.host.peer().live().clone(), channel))
+        Some((
+            self.world.running(who.node())?.host.peer().live().clone(),
+            channel,
+        ))
     }
 
     /// Gives a node the turn that its port has asked for.
     fn wake(&mut self, who: Who) -> Option<()> {
         let now = self.world.now_at(who.node());
-        self.world.running(who.node())?.host.peer_mut().handle_live(now);
+        self.world
+            .running(who.node())?
+            .host
+            .peer_mut()
+            .handle_live(now);
         self.world.dirty_nodes.insert(who.node());
         self.world.settle();
         Some(())
@@ -74,7 +81,9 @@ impl Run<'_, '_> {
     /// The programs of nodes that still run. The others have ended with their nodes.
     fn visitors(&mut self) -> Vec<Who> {
         let mut visitors = std::mem::take(&mut self.rooms.visitors);
-        visitors.retain(|&who, visitor| self.is_on(who) && self.machine(who).started_ms == visitor.run_ms);
+        visitors.retain(|&who, visitor| {
+            self.is_on(who) && self.machine(who).started_ms == visitor.run_ms
+        });
         self.rooms.visitors = visitors;
         Vec::from_iter(self.rooms.visitors.keys().copied())
     }
@@ -88,7 +97,10 @@ impl Run<'_, '_> {
                 && machine.bytes_per_second.is_none()
                 && self.world.net.uplink(end.node()).loss_permille == 0
         };
-        let is_founder = self.group.as_ref().is_some_and(|group| group.founders.contains(&who));
+        let is_founder = self
+            .group
+            .as_ref()
+            .is_some_and(|group| group.founders.contains(&who));
         is_founder && ends.into_iter().all(is_good) && self.link_ms(who) <= 2_000
     }
 
@@ -168,8 +180,16 @@ impl Run<'_, '_> {
         self.watch_for(KILL_MS);
         for &watcher in &visitors {
             let entered_ms = self.rooms.visitors.get(&watcher)?.entered_ms;
-            if has_one_host && is_server_steady && server.started_ms < entered_ms && self.is_steady(watcher) {
-                for absent in self.everybody().into_iter().filter(|who| !visitors.contains(who)) {
+            if has_one_host
+                && is_server_steady
+                && server.started_ms < entered_ms
+                && self.is_steady(watcher)
+            {
+                for absent in self
+                    .everybody()
+                    .into_iter()
+                    .filter(|who| !visitors.contains(who))
+                {
                     self.check_shown(watcher, absent, false);
                 }
             }
@@ -182,7 +202,10 @@ impl Run<'_, '_> {
                 let was_cut_off = self.machine(member).cut_until_ms > began_ms;
                 if !visitors.contains(&member) || is_cut_off {
                     self.check_shown(watcher, member, false);
-                } else if !was_cut_off && self.has_quick_line(member) && self.group.as_ref()?.founders.contains(&member) {
+                } else if !was_cut_off
+                    && self.has_quick_line(member)
+                    && self.group.as_ref()?.founders.contains(&member)
+                {
                     self.check_shown(watcher, member, true);
                 }
             }
@@ -195,11 +218,15 @@ impl Run<'_, '_> {
             return;
         };
         let (here, is_current) = (visitor.here.clone(), visitor.is_current);
-        self.check(PRESENT, is_current && here.contains(&member) == is_here, |_| {
-            let list = if is_current { "current" } else { "unknown" };
-            let truth = if is_here { "here" } else { "not here" };
-            format!("{member} is {truth}, but the {list} list of {watcher} is {here:?}")
-        });
+        self.check(
+            PRESENT,
+            is_current && here.contains(&member) == is_here,
+            |_| {
+                let list = if is_current { "current" } else { "unknown" };
+                let truth = if is_here { "here" } else { "not here" };
+                format!("{member} is {truth}, but the {list} list of {watcher} is {here:?}")
+            },
+        );
     }
 
     /// Lets time pass, while every program reads all that it gets.
@@ -215,7 +242,13 @@ impl Run<'_, '_> {
 
     fn read_presence(&mut self, watcher: Who) -> Option<()> {
         let mut context = Context::from_waker(Waker::noop());
-        while let Poll::Ready(Ok(change)) = self.rooms.visitors.get_mut(&watcher)?.presence.poll_next(&mut context) {
+        while let Poll::Ready(Ok(change)) = self
+            .rooms
+            .visitors
+            .get_mut(&watcher)?
+            .presence
+            .poll_next(&mut context)
+        {
             let member = change.member().and_then(|account| self.who_is(account));
             let visitor = self.rooms.visitors.get_mut(&watcher)?;
             match change {
@@ -239,8 +272,15 @@ impl Run<'_, '_> {
         // The only server is also the only route, so a host that outlives it sees everybody leave.
         let owner = self.group.as_ref()?.owner;
         let has_route = owner == Who::Server || self.machine(Who::Server).stopped_ms <= entered_ms;
-        if has_stayed && has_route && self.servers().len() == 1 && self.is_steady(member) && self.is_steady(watcher) {
-            self.check(PRESENT, false, |_| format!("{watcher} sees {member} leave, who has stayed"));
+        if has_stayed
+            && has_route
+            && self.servers().len() == 1
+            && self.is_steady(member)
+            && self.is_steady(watcher)
+        {
+            self.check(PRESENT, false, |_| {
+                format!("{watcher} sees {member} leave, who has stayed")
+            });
         }
         Some(())
     }
@@ -249,7 +289,11 @@ impl Run<'_, '_> {
     fn known_removed(&mut self, who: Who) -> BTreeSet<Who> {
         let view = self.view(who).filter(|view| view.member);
         let members = view.map_or(Vec::new(), |view| view.members);
-        let is_listed = |who: &Who| self.world.account_of(who.node()).is_some_and(|account| members.contains(&account));
+        let is_listed = |who: &Who| {
+            self.world
+                .account_of(who.node())
+                .is_some_and(|account| members.contains(&account))
+        };
         BTreeSet::from_iter(self.everybody().into_iter().filter(|who| !is_listed(who)))
     }
 
@@ -257,10 +301,15 @@ impl Run<'_, '_> {
         self.watch_for(PERIOD_MS);
         let first = self.rooms.sent.len();
         let visitors = self.visitors();
-        let excluded = Vec::from_iter(visitors.into_iter().filter(|&who| self.known_removed(who).contains(&from)));
+        let excluded = Vec::from_iter(
+            visitors
+                .into_iter()
+                .filter(|&who| self.known_removed(who).contains(&from)),
+        );
         self.as_program(from, |run| {
             run.watch_for(run.link_ms(from) + MOMENT_MS);
-            let is_sender_quick = run.has_quick_line(from) && run.is_steady(from) && run.servers().len() == 1;
+            let is_sender_quick =
+                run.has_quick_line(from) && run.is_steady(from) && run.servers().len() == 1;
             let mut promised = run.prompt_visitors();
             promised.retain(|&to| is_sender_quick && !run.is_blocked(from, to));
             let (port, channel) = run.port(from)?;
@@ -282,9 +331,14 @@ impl Run<'_, '_> {
                 let latest = run.rooms.visitors.get(&to)?.latest.get(&from).copied();
                 if excluded.contains(&to) && run.known_removed(to).contains(&from) {
                     run.check(MEMBERS_ONLY, latest < Some(first), |_| {
-                        format!("{to} knows that it or {from} is removed, but gets message {latest:?}")
+                        format!(
+                            "{to} knows that it or {from} is removed, but gets message {latest:?}"
+                        )
                     });
-                } else if promised.contains(&to) && last.is_some() && run.prompt_visitors().contains(&to) {
+                } else if promised.contains(&to)
+                    && last.is_some()
+                    && run.prompt_visitors().contains(&to)
+                {
                     run.check(MEMBERS_ONLY, latest == last, |_| {
                         format!("the last message of {from} is {last:?}, but {to} has {latest:?}")
                     });
@@ -298,7 +352,12 @@ impl Run<'_, '_> {
         while let Some(message) = self.rooms.visitors.get_mut(&to)?.listener.try_recv() {
             let position = u64::from_be_bytes(message.body.as_ref().try_into().ok()?) as usize;
             let (from, removed) = self.rooms.sent.get(position)?.clone();
-            let before = self.rooms.visitors.get_mut(&to)?.latest.insert(from, position);
+            let before = self
+                .rooms
+                .visitors
+                .get_mut(&to)?
+                .latest
+                .insert(from, position);
             let is_sender = self.who_is(message.from) == Some(from);
             self.check(MEMBERS_ONLY, is_sender && before < Some(position), |_| {
                 format!("{to} gets message {position} of {from} after {before:?}")

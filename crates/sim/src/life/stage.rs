@@ -71,8 +71,10 @@ impl Stage {
         }
         setup.repeats_live =
             Defect::injected_if(self.life.broken == Some(BrokenLife::RepeatedLive));
-        setup.keeps_silent_members = Defect::injected_if(self.life.broken == Some(BrokenLife::SilentMembers));
-        setup.ignores_removals_in_rooms = Defect::injected_if(self.life.broken == Some(BrokenLife::OpenRoom));
+        setup.keeps_silent_members =
+            Defect::injected_if(self.life.broken == Some(BrokenLife::SilentMembers));
+        setup.ignores_removals_in_rooms =
+            Defect::injected_if(self.life.broken == Some(BrokenLife::OpenRoom));
         setup
     }
 }

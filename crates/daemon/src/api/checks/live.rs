@@ -36,7 +36,11 @@ const DROPPED_INCOMING: [(&str, &str); 3] = [
 /// Only a stuck room raises an alert: a sensor may stream while nobody watches, and a member may refuse another.
 pub(super) fn steps(facts: &Facts, running: &Running) -> Vec<Step> {
     let mut steps = obstacles(facts, running);
-    let rooms = running.status.live.iter().flat_map(|live| &live.stuck_rooms);
+    let rooms = running
+        .status
+        .live
+        .iter()
+        .flat_map(|live| &live.stuck_rooms);
     steps.extend(rooms.map(|room| stuck_room(room, &facts.overlane)));
     if let Some(activity) = &running.status.live_activity {
         steps.extend(unheard(activity, &facts.overlane));
@@ -47,7 +51,10 @@ pub(super) fn steps(facts: &Facts, running: &Running) -> Vec<Step> {
 
 fn stuck_room(room: &StuckRoomReport, overlane: &str) -> Step {
     let code = room.cause.error.as_str();
-    let found = format!("the presence or the live messages of the group {} are stuck ({code})", shell_word(&room.group));
+    let found = format!(
+        "the presence or the live messages of the group {} are stuck ({code})",
+        shell_word(&room.group)
+    );
     let cause = meaning(code).unwrap_or(code);
     Step::good("live", "check the rooms that programs use", &found)
         .but(Severity::Warning, cause, to_do(code, overlane))
@@ -62,7 +69,9 @@ fn unheard(activity: &LiveActivityReport, overlane: &str) -> Option<Step> {
     let namespace = activity.unheard.as_deref()?;
     let drops = count(&activity.incoming, "no_listener");
     // The sender chooses the namespace, and must not be able to write into a command that a person pastes.
-    let is_plain = shell_word(namespace) == namespace && !namespace.starts_with('-') && !namespace.starts_with("overlane/");
+    let is_plain = shell_word(namespace) == namespace
+        && !namespace.starts_with('-')
+        && !namespace.starts_with("overlane/");
     let namespace = if is_plain { namespace } else { "NAME" };
     let found = format!(
         "{} found no listener in the last {}",

@@ -78,7 +78,9 @@ async fn named(node: &Node, text: &str) -> Result<Group, ApiError> {
 }
 
 fn name_of(daemon: &Daemon, member: Did) -> Option<String> {
-    daemon.name_of(member).or_else(|| daemon.published_name(member))
+    daemon
+        .name_of(member)
+        .or_else(|| daemon.published_name(member))
 }
 
 #[derive(Deserialize, IntoParams)]
@@ -119,7 +121,9 @@ pub(in crate::api) async fn send_group_live(
         ));
     }
     let namespace = params.namespace.as_deref().unwrap_or(NAMESPACE_DEFAULT);
-    let live = named(&daemon.node, &params.group).await?.live(namespace.trim());
+    let live = named(&daemon.node, &params.group)
+        .await?
+        .live(namespace.trim());
     if let Some(skipped @ 1..) = params.skipped {
         live.skip(skipped);
     }
@@ -239,7 +243,10 @@ pub(in crate::api) struct WhoParams {
 /// Asks a host who is here in a group. The call does not make this node one of them.
 #[utoipa::path(get, path = "/v1/groups/who", params(WhoParams),
     responses((status = 200, description = "the members that are here", body = WhoReport), Refused))]
-pub(in crate::api) async fn who(State(daemon): Shared, params: Params<WhoParams>) -> Answer<WhoReport> {
+pub(in crate::api) async fn who(
+    State(daemon): Shared,
+    params: Params<WhoParams>,
+) -> Answer<WhoReport> {
     let Query(params) = params?;
     let group = named(&daemon.node, &params.group).await?;
     let here = tokio::select! {

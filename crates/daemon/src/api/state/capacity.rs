@@ -114,7 +114,11 @@ impl Capacity {
             ("/v1/consumer" | "/v1/attach" | "/v1/events" | "/v1/groups/follow", _) => {
                 &self.streams
             }
-            ("/v1/live" | "/v1/groups/live" | "/v1/groups/presence", _) if method == Method::GET => &self.streams,
+            ("/v1/live" | "/v1/groups/live" | "/v1/groups/presence", _)
+                if method == Method::GET =>
+            {
+                &self.streams
+            }
             ("/v1/live" | "/v1/groups/live", _) if reaches() => &self.polls,
             ("/v1/groups/who", _) => &self.polls,
             ("/v1/receive" | "/v1/request", None) | (_, Some(true)) => &self.polls,

@@ -50,7 +50,11 @@ impl Room {
 
     /// One host, to which every other node is linked.
     fn star(count: usize) -> Self {
-        Self::new(count, 1, &Vec::from_iter((1..count).map(|node| [HOST, node])))
+        Self::new(
+            count,
+            1,
+            &Vec::from_iter((1..count).map(|node| [HOST, node])),
+        )
     }
 
     fn admit(&mut self, node: usize, hosts: bool) {
@@ -101,13 +105,21 @@ impl Room {
         let mut presence = self.open(node);
         self.run(1_000);
         let first = self.read(&mut presence);
-        assert_eq!(first.last().map(String::as_str), Some("current"), "{first:?}");
+        assert_eq!(
+            first.last().map(String::as_str),
+            Some("current"),
+            "{first:?}"
+        );
         presence
     }
 
     fn open(&mut self, node: usize) -> Presence {
         let group = self.group;
-        self.net.peer(node).live().presence(group, true, None).unwrap()
+        self.net
+            .peer(node)
+            .live()
+            .presence(group, true, None)
+            .unwrap()
     }
 
     fn listen(&mut self, node: usize) -> LiveListener {
@@ -117,7 +129,11 @@ impl Room {
 
     fn send(&mut self, node: usize, body: &str) -> Result<(), LiveError> {
         let (channel, now) = (self.channel(), self.net.now());
-        let sent = self.net.peer(node).live().send_to_group(channel, body.as_bytes(), now);
+        let sent = self
+            .net
+            .peer(node)
+            .live()
+            .send_to_group(channel, body.as_bytes(), now);
         self.run(500);
         sent
     }
@@ -125,13 +141,20 @@ impl Room {
     /// The waiting changes, such as `left 2`, or else the code that ends them.
     fn read(&self, presence: &mut Presence) -> Vec<String> {
         let mut changes = Vec::new();
-        while let Poll::Ready(change) = presence.poll_next(&mut Context::from_waker(Waker::noop())) {
+        while let Poll::Ready(change) = presence.poll_next(&mut Context::from_waker(Waker::noop()))
+        {
             let change: PresenceChange = match change {
                 Ok(change) => change,
                 Err(error) => return vec![error.code().to_owned()],
             };
-            let node = self.net.nodes.iter().position(|node| Some(node.did) == change.member());
-            changes.push(node.map_or(change.name().to_owned(), |node| format!("{} {node}", change.name())));
+            let node = self
+                .net
+                .nodes
+                .iter()
+                .position(|node| Some(node.did) == change.member());
+            changes.push(node.map_or(change.name().to_owned(), |node| {
+                format!("{} {node}", change.name())
+            }));
         }
         changes
     }
@@ -158,7 +181,9 @@ impl Room {
         };
         let mut founded = Membership::new(overlay, owner.did);
         for member in &self.net.nodes[1..] {
-            founded.readmit(member.did, &owner.signer, self.net.now_ms).unwrap();
+            founded
+                .readmit(member.did, &owner.signer, self.net.now_ms)
+                .unwrap();
         }
         let mut membership = Membership::new(overlay, device.did);
         let roster = founded.signed_roster().unwrap().clone();
@@ -199,7 +224,10 @@ fn law_presence_shows_who_is_here_and_then_each_close_and_kill() {
     room.run(1_000);
     let mut presence = room.open(1);
     room.run(0);
-    assert_eq!(room.read_set(&mut presence), set(["here 1", "here 2", "current"]));
+    assert_eq!(
+        room.read_set(&mut presence),
+        set(["here 1", "here 2", "current"])
+    );
 
     let _other = room.open(3);
     assert_eq!(room.follow(&mut presence, 500), ["joined 3"]);
@@ -235,12 +263,21 @@ fn law_a_message_reaches_exactly_the_members_that_listen() {
         ..room.channel()
     };
     let port = room.net.peer(3).live().clone();
-    let mut others = [port.listen_in_group(channel).unwrap(), port.listen("tele", None).unwrap()];
+    let mut others = [
+        port.listen_in_group(channel).unwrap(),
+        port.listen("tele", None).unwrap(),
+    ];
     room.run(1_000);
     room.send(1, "first").unwrap();
     room.send(1, "second").unwrap();
     for listener in &mut listeners {
-        assert_eq!(heard(listener), [("first".to_owned(), Some(0)), ("second".to_owned(), Some(0))]);
+        assert_eq!(
+            heard(listener),
+            [
+                ("first".to_owned(), Some(0)),
+                ("second".to_owned(), Some(0))
+            ]
+        );
     }
     assert_eq!(others.each_mut().map(bodies), [NOTHING; 2]);
     assert_eq!(room.net.peer(1).live().counts().sent, 6);
@@ -277,7 +314,10 @@ fn law_a_hosts_restart_shows_nobody_leaving_and_stops_no_message() {
     assert_eq!(room.follow(&mut presence, 3_500), ["unknown"]);
     let now = room.net.now();
     let stuck = room.net.peer(1).live().stuck_rooms(now);
-    assert_eq!(stuck, [("team".to_owned(), LiveError::NoHost { group: room.group })]);
+    assert_eq!(
+        stuck,
+        [("team".to_owned(), LiveError::NoHost { group: room.group })]
+    );
     room.send(1, "during").unwrap();
     assert_eq!(bodies(&mut listener), ["before", "during"]);
 
@@ -296,13 +336,20 @@ fn law_a_hosts_restart_shows_nobody_leaving_and_stops_no_message() {
 
 #[test]
 fn law_hosts_share_one_room_and_a_failover_shows_nobody_leaving() {
-    let mut room = Room::new(5, 2, &[[HOST, 1], [HOST, 2], [1, 2], [1, 3], [HOST, 4], [1, 4]]);
+    let mut room = Room::new(
+        5,
+        2,
+        &[[HOST, 1], [HOST, 2], [1, 2], [1, 3], [HOST, 4], [1, 4]],
+    );
     let mut listener = room.listen(2);
     let on_host = room.watch(HOST);
     let mut moved = room.watch(4);
     let mut stayed = room.open(3);
     room.run(1_000);
-    assert_eq!(room.read_set(&mut stayed), set(["here 0", "here 2", "here 3", "here 4", "current"]));
+    assert_eq!(
+        room.read_set(&mut stayed),
+        set(["here 0", "here 2", "here 3", "here 4", "current"])
+    );
     assert_eq!(room.read(&mut moved), ["joined 3"]);
 
     room.net.crash(HOST);
@@ -321,7 +368,10 @@ fn law_hosts_share_one_room_and_a_failover_shows_nobody_leaving() {
     room.run(5_000);
     let mut newcomer = room.open(HOST);
     room.run(1_000);
-    assert_eq!(room.read_set(&mut newcomer), set(["here 0", "here 2", "here 3", "here 4", "current"]));
+    assert_eq!(
+        room.read_set(&mut newcomer),
+        set(["here 0", "here 2", "here 3", "here 4", "current"])
+    );
     drop(listener);
     assert_eq!(room.follow(&mut newcomer, 500), ["left 2"]);
 }
@@ -352,7 +402,10 @@ fn law_a_removed_member_gets_and_gives_nothing() {
     let mut presence = room.watch(3);
     room.send(2, "of the member").unwrap();
     room.send(3, "for the member").unwrap();
-    assert_eq!(listeners.each_mut().map(|listener| bodies(listener).len()), [2, 2]);
+    assert_eq!(
+        listeners.each_mut().map(|listener| bodies(listener).len()),
+        [2, 2]
+    );
 
     // The member does not learn of its removal, and goes on sending to the listeners that it knows.
     room.net.nodes[2].groups.is_deaf = true;
@@ -372,7 +425,10 @@ fn law_a_removed_member_gets_and_gives_nothing() {
     assert_eq!(room.read(&mut removed), ["live/not_a_member"]);
     assert_eq!(room.send(2, "x").unwrap_err().code(), "live/not_a_member");
     let ended = listeners[1].poll_recv(&mut Context::from_waker(Waker::noop()));
-    assert!(matches!(ended, Poll::Ready(Err(LiveError::NotMember { .. }))), "{ended:?}");
+    assert!(
+        matches!(ended, Poll::Ready(Err(LiveError::NotMember { .. }))),
+        "{ended:?}"
+    );
 }
 
 #[test]
@@ -403,7 +459,9 @@ fn law_a_confined_device_sends_to_any_watcher_and_hears_only_administrators() {
         room.send(device, "reading").unwrap();
         room.send(HOST, "of the owner").unwrap();
         room.send(other, "of a member").unwrap();
-        let [at_device, at_watcher] = listeners.each_mut().map(|listener| BTreeSet::from_iter(bodies(listener)));
+        let [at_device, at_watcher] = listeners
+            .each_mut()
+            .map(|listener| BTreeSet::from_iter(bodies(listener)));
         assert_eq!(at_watcher, set(["reading", "of the owner", "of a member"]));
         let seen = room.read_set(&mut presence);
         if is_confined_in_groups {
@@ -411,14 +469,21 @@ fn law_a_confined_device_sends_to_any_watcher_and_hears_only_administrators() {
             assert_eq!(seen, set(["here 0", "here 1", "current"]));
         } else {
             assert_eq!(at_device, at_watcher);
-            assert_eq!(seen, set(["here 0", "here 1", "here 2", "here 3", "current"]));
+            assert_eq!(
+                seen,
+                set(["here 0", "here 1", "here 2", "here 3", "current"])
+            );
         }
 
         // Either way, it refuses the member's pairwise messages.
         let mut pairwise = room.net.peer(device).live().listen("tele", None).unwrap();
         let results = [(); 4].map(|()| {
             let (to, now) = (room.did(device), room.net.now());
-            let sent = room.net.peer(other).live().send(to, "tele", b"command", None, now);
+            let sent = room
+                .net
+                .peer(other)
+                .live()
+                .send(to, "tele", b"command", None, now);
             room.run(600);
             sent.map_err(|error| error.code())
         });
@@ -430,7 +495,11 @@ fn law_a_confined_device_sends_to_any_watcher_and_hears_only_administrators() {
 /// The presence notes that a node has sent or received on its links.
 fn notes(room: &Room) -> Vec<&Vec<u8>> {
     let (_, frames) = room.net.overheard.as_ref().unwrap();
-    Vec::from_iter(frames.iter().filter(|frame| frame.starts_with(b"OvPy\x82\x03")))
+    Vec::from_iter(
+        frames
+            .iter()
+            .filter(|frame| frame.starts_with(b"OvPy\x82\x03")),
+    )
 }
 
 #[test]
@@ -440,7 +509,11 @@ fn law_a_sender_learns_only_the_listeners_of_its_namespaces() {
     let _presence = room.watch(3);
     room.net.overheard = Some((1, Vec::new()));
     room.send(1, "reading").unwrap();
-    let is_named = |node| notes(&room).iter().any(|note| note.windows(20).any(|bytes| bytes == room.did(node).0));
+    let is_named = |node| {
+        notes(&room)
+            .iter()
+            .any(|note| note.windows(20).any(|bytes| bytes == room.did(node).0))
+    };
     assert_eq!([is_named(2), is_named(3)], [true, false]);
 }
 
@@ -475,9 +548,16 @@ fn a_room_refuses_other_groups_grants_and_too_many_namespaces() {
         namespace,
         ..room.channel()
     });
-    let mut listeners = Vec::from_iter(channels.clone().map(|channel| port.listen_in_group(channel)));
+    let mut listeners = Vec::from_iter(
+        channels
+            .clone()
+            .map(|channel| port.listen_in_group(channel)),
+    );
     let mut sends = Vec::from_iter(channels.map(|channel| port.send_to_group(channel, b"", now)));
-    assert_eq!(listeners.pop().unwrap().unwrap_err(), LiveError::TooManyNamespaces);
+    assert_eq!(
+        listeners.pop().unwrap().unwrap_err(),
+        LiveError::TooManyNamespaces
+    );
     assert_eq!(sends.pop(), Some(Err(LiveError::TooManyNamespaces)));
     assert!(listeners.iter().all(Result::is_ok) && sends.iter().all(Result::is_ok));
 

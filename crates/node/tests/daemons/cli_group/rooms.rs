@@ -25,11 +25,22 @@ fn follow(place: &Place) -> (Running, BTreeSet<String>) {
 #[track_caller]
 fn assert_change(who: &mut Running, change: &str, member: Option<&str>) {
     let line = who.line();
-    assert_eq!((text(&line["change"]), line["member"].as_str()), (change, member));
+    assert_eq!(
+        (text(&line["change"]), line["member"].as_str()),
+        (change, member)
+    );
 }
 
 fn listen(place: &Place) -> Running {
-    place.start(["recv", "--live", "--group", "team", "--namespace", "heat", "--json"])
+    place.start([
+        "recv",
+        "--live",
+        "--group",
+        "team",
+        "--namespace",
+        "heat",
+        "--json",
+    ])
 }
 
 #[test]
@@ -46,11 +57,29 @@ fn cli_a_room_shows_who_is_here_and_carries_live_messages_until_a_removal() {
     assert_change(&mut who, "joined", Some(at_ben.did()));
     let mut at_host = listen(&host);
     assert_change(&mut who, "joined", Some(up.did()));
-    let sent = run_json(ann, &["send", "--live", "--group", "team", "--namespace", "heat", "21.5"]);
-    assert_eq!(sent["listeners"].as_array().map(Vec::len), Some(2), "{sent}");
+    let sent = run_json(
+        ann,
+        &[
+            "send",
+            "--live",
+            "--group",
+            "team",
+            "--namespace",
+            "heat",
+            "21.5",
+        ],
+    );
+    assert_eq!(
+        sent["listeners"].as_array().map(Vec::len),
+        Some(2),
+        "{sent}"
+    );
     for listener in [&mut at_member, &mut at_host] {
         let message = listener.line();
-        assert_eq!((text(&message["from"]), text(&message["text"])), (at_ann.did(), "21.5"));
+        assert_eq!(
+            (text(&message["from"]), text(&message["text"])),
+            (at_ann.did(), "21.5")
+        );
     }
     drop(at_host);
     assert_change(&mut who, "left", Some(up.did()));
@@ -61,7 +90,11 @@ fn cli_a_room_shows_who_is_here_and_carries_live_messages_until_a_removal() {
     let refused = ben.overlane(["--json", "send", "--live", "--group", "team", "x"]);
     refused.is_refused(2, "live/not_a_member");
 
-    for wrong in ["send --group team x", "send --live --group team ann x", "recv --group team"] {
+    for wrong in [
+        "send --group team x",
+        "send --live --group team ann x",
+        "recv --group team",
+    ] {
         assert_eq!(ann.overlane(wrong.split(' ')).code, 2, "{wrong}");
     }
 }
@@ -82,12 +115,19 @@ fn cli_a_killed_host_makes_presence_unknown_and_health_says_so() {
     unknown.is_refused(5, "live/no_host");
     for command in ["health", "doctor"] {
         let report = ann.overlane([command, "--json"]).out;
-        assert!(report.contains("group team are stuck (live/no_host)"), "{report}");
+        assert!(
+            report.contains("group team are stuck (live/no_host)"),
+            "{report}"
+        );
     }
 
     let _up = host.daemon();
     assert_change(&mut who, "current", None);
     at_ben.running.kill();
     assert_change(&mut who, "left", Some(at_ben.did()));
-    assert!(!ann.overlane(["health", "--json"]).out.contains("live/no_host"));
+    assert!(
+        !ann.overlane(["health", "--json"])
+            .out
+            .contains("live/no_host")
+    );
 }

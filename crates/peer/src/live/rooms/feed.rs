@@ -38,7 +38,9 @@ impl Awaited {
 
     pub(super) fn table(&self) -> Table {
         let seats = self.0.iter();
-        seats.map(|(member, (seat, _))| (*member, seat.clone())).collect()
+        seats
+            .map(|(member, (seat, _))| (*member, seat.clone()))
+            .collect()
     }
 }
 
@@ -154,7 +156,10 @@ impl Feed {
             self.hosts.iter().partition(|host| turn.is_linked(**host));
         order.extend(relayed);
         let host: Option<Did> = order.into_iter().cycle().nth(self.attempts);
-        if let Some(former) = self.host.filter(|former| Some(*former) != host && !self.is_waiting) {
+        if let Some(former) = self
+            .host
+            .filter(|former| Some(*former) != host && !self.is_waiting)
+        {
             self.former = Some((former, turn.now_ms + RELINK_MS));
         }
         self.former.take_if(|(former, _)| Some(*former) == host);
@@ -242,7 +247,9 @@ impl Feed {
                 _ => RETURN_MS,
             };
             if age_ms < return_ms {
-                awaited.0.insert(member, (seat, now_ms + return_ms - age_ms));
+                awaited
+                    .0
+                    .insert(member, (seat, now_ms + return_ms - age_ms));
             }
         }
     }

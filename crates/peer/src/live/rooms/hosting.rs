@@ -43,7 +43,8 @@ impl Subscriber {
     fn sees(&self, member: Did, seat: Option<&Seat>, turn: &Turn<'_>) -> Option<Seat> {
         let mut seat = seat?.clone();
         if self.request.scope != Scope::Mirror {
-            seat.topics.retain(|topic| self.request.topics.contains(topic));
+            seat.topics
+                .retain(|topic| self.request.topics.contains(topic));
         }
         let is_in_scope = match self.request.scope {
             Scope::Listeners => false,
@@ -68,13 +69,18 @@ impl Hosting {
     /// The members that are here through this host.
     pub(super) fn seats(&self) -> Table {
         let subscribers = self.subscribers.iter();
-        let seats = subscribers.filter_map(|(member, subscriber)| Some((*member, subscriber.request.seat.clone()?)));
+        let seats = subscribers
+            .filter_map(|(member, subscriber)| Some((*member, subscriber.request.seat.clone()?)));
         seats.collect()
     }
 
     pub(super) fn due_ms(&self) -> Option<u64> {
-        let ends = self.subscribers.values().filter_map(|subscriber| subscriber.ends_ms);
-        ends.chain(self.is_behind.then_some(self.next_publish_ms)).min()
+        let ends = self
+            .subscribers
+            .values()
+            .filter_map(|subscriber| subscriber.ends_ms);
+        ends.chain(self.is_behind.then_some(self.next_publish_ms))
+            .min()
     }
 
     pub(super) fn subscribe(
@@ -86,7 +92,10 @@ impl Hosting {
         now_ms: u64,
     ) {
         // If several fell silent and no linked one stayed, it was probably this host's line that failed.
-        let has_link = self.subscribers.values().any(|subscriber| subscriber.ends_ms.is_none());
+        let has_link = self
+            .subscribers
+            .values()
+            .any(|subscriber| subscriber.ends_ms.is_none());
         if std::mem::take(&mut self.losses) > 1 && !has_link {
             self.since_ms = now_ms;
         }
@@ -102,7 +111,11 @@ impl Hosting {
             request,
             ends_ms: (!is_on_link).then_some(now_ms + SILENCE_MS),
             updates: known.map_or(0, |known| known.updates),
-            owed: Some(if is_renewal { Reason::Renewal } else { Reason::Table }),
+            owed: Some(if is_renewal {
+                Reason::Renewal
+            } else {
+                Reason::Table
+            }),
         };
         self.subscribers.insert(from, subscriber);
     }
@@ -117,10 +130,18 @@ impl Hosting {
             return;
         };
         let is_linked = turn.is_linked(remote);
-        let is_metered = subscriber.request.seat.as_ref().is_some_and(|seat| seat.is_slow);
+        let is_metered = subscriber
+            .request
+            .seat
+            .as_ref()
+            .is_some_and(|seat| seat.is_slow);
         if is_linked || subscriber.ends_ms.is_none() {
             // A metered link has used up its member's time before it closes, and that member has no other route.
-            let wait_ms = if is_metered && !is_linked { 0 } else { RELINK_MS };
+            let wait_ms = if is_metered && !is_linked {
+                0
+            } else {
+                RELINK_MS
+            };
             subscriber.ends_ms = Some(turn.now_ms + wait_ms);
         }
     }
@@ -133,7 +154,9 @@ impl Hosting {
                 turn.send(*node, Body::Refusal);
                 return false;
             }
-            let is_silent = subscriber.ends_ms.is_some_and(|ends_ms| ends_ms <= turn.now_ms);
+            let is_silent = subscriber
+                .ends_ms
+                .is_some_and(|ends_ms| ends_ms <= turn.now_ms);
             self.losses += usize::from(is_silent);
             !is_silent
         });
@@ -164,11 +187,14 @@ impl Hosting {
             let rows: Vec<_> = if reason != Reason::Table {
                 let row = |member: &Did| {
                     let seat = subscriber.sees(*member, after.get(member), turn);
-                    (seat != subscriber.sees(*member, before.get(member), turn)).then_some(Row(*member, seat))
+                    (seat != subscriber.sees(*member, before.get(member), turn))
+                        .then_some(Row(*member, seat))
                 };
                 changed.iter().filter_map(row).collect()
             } else if is_complete || is_mirror {
-                let rows = after.iter().map(|(member, seat)| Row(*member, subscriber.sees(*member, Some(seat), turn)));
+                let rows = after
+                    .iter()
+                    .map(|(member, seat)| Row(*member, subscriber.sees(*member, Some(seat), turn)));
                 rows.filter(|row| row.1.is_some()).collect()
             } else {
                 continue;
@@ -198,13 +224,21 @@ impl Hosting {
 
 /// Whether the node `own` serves this request of `node`.
 pub(super) fn serves(roster: &RoomRoster, own: Did, node: Did, request: &Request) -> bool {
-    let list = if request.scope == Scope::Mirror { &roster.hosts } else { &roster.members };
+    let list = if request.scope == Scope::Mirror {
+        &roster.hosts
+    } else {
+        &roster.members
+    };
     roster.hosts.contains(&own) && list.contains(&node)
 }
 
 /// The members whose seats differ.
 fn changes(before: &Table, after: &Table) -> Vec<Did> {
     let left = before.keys().filter(|member| !after.contains_key(*member));
-    let changed = after.iter().filter(|(member, seat)| before.get(*member) != Some(*seat));
-    left.chain(changed.map(|(member, _)| member)).copied().collect()
+    let changed = after
+        .iter()
+        .filter(|(member, seat)| before.get(*member) != Some(*seat));
+    left.chain(changed.map(|(member, _)| member))
+        .copied()
+        .collect()
 }

@@ -76,9 +76,15 @@ fn split_stream(stream: &str) -> Option<(GroupId, &str)> {
 }
 
 /// Checks that a grant still reaches a listener's stream.
-pub(super) fn check_grant(apps: &AppRules, stream: &str, grant: Option<&Grant>) -> Result<(), DeliveryError> {
+pub(super) fn check_grant(
+    apps: &AppRules,
+    stream: &str,
+    grant: Option<&Grant>,
+) -> Result<(), DeliveryError> {
     match split_stream(stream) {
-        Some((group, namespace)) => AppRules::check_group(Some(apps), group, Some(namespace), grant),
+        Some((group, namespace)) => {
+            AppRules::check_group(Some(apps), group, Some(namespace), grant)
+        }
         None => AppRules::check(Some(apps), stream, grant),
     }
 }
@@ -126,14 +132,18 @@ impl Rooms {
 
     /// Makes every waiting handle check again whether it may go on.
     pub(super) fn wake_handles(&mut self) {
-        let wakers = self.rooms.values_mut().flat_map(|room| room.wakers.drain(..));
+        let wakers = self
+            .rooms
+            .values_mut()
+            .flat_map(|room| room.wakers.drain(..));
         wakers.for_each(Waker::wake);
     }
 
     /// Whether a message from this monotonic time or before waits for a host to name its listeners.
     pub(super) fn has_waiting(&self, since_ms: u64) -> bool {
         let rooms = self.rooms.values().filter(|room| !room.is_cut_off());
-        let mut oldest = rooms.flat_map(|room| room.outlets.values().filter_map(outlet::Outlet::oldest_ms));
+        let mut oldest =
+            rooms.flat_map(|room| room.outlets.values().filter_map(outlet::Outlet::oldest_ms));
         oldest.any(|oldest_ms| oldest_ms <= since_ms)
     }
 }
@@ -205,8 +215,11 @@ impl Peer {
         }
         for roster in rosters {
             let room = rooms.rooms.entry(roster.group).or_default();
-            let removes = |known: &Arc<RoomRoster>| !roster.is_member || roster.members.len() < known.members.len();
-            let is_ignored = rooms.ignores_removals.is_injected() && room.roster.as_ref().is_some_and(removes);
+            let removes = |known: &Arc<RoomRoster>| {
+                !roster.is_member || roster.members.len() < known.members.len()
+            };
+            let is_ignored =
+                rooms.ignores_removals.is_injected() && room.roster.as_ref().is_some_and(removes);
             if room.roster.as_ref() == Some(&roster) || is_ignored {
                 continue;
             }
@@ -231,7 +244,11 @@ impl Peer {
         let mut groups = std::mem::take(&mut shared.rooms.changed);
         let is_due = |due_ms: Option<u64>| due_ms.is_some_and(|due_ms| due_ms <= now.steady_ms);
         if is_due(self.live.rooms_due_ms) {
-            let due = shared.rooms.rooms.iter().filter(|(_, room)| is_due(room.due_ms));
+            let due = shared
+                .rooms
+                .rooms
+                .iter()
+                .filter(|(_, room)| is_due(room.due_ms));
             groups.extend(due.map(|(group, _)| *group));
         }
         drop(shared);
@@ -244,11 +261,15 @@ impl Peer {
         let shared = self.live.port.lock();
         let is_deaf = shared.rooms.keeps_silent_members.is_injected();
         let rooms = shared.rooms.rooms.iter().filter(|(_, room)| {
-            room.is_active() && !(is_deaf && room.has_host(self.did)) && (is_only || room.has_member(remote) || room.has_host(remote))
+            room.is_active()
+                && !(is_deaf && room.has_host(self.did))
+                && (is_only || room.has_member(remote) || room.has_host(remote))
         });
         let groups = rooms.map(|(group, _)| *group).collect();
         drop(shared);
-        self.with_rooms(groups, now, |room, turn| room.handle_link(remote, is_only, turn));
+        self.with_rooms(groups, now, |room, turn| {
+            room.handle_link(remote, is_only, turn)
+        });
     }
 
     /// Tells the hosts that this node is stopping. Its own subscribers notice the end of their links.
@@ -261,10 +282,24 @@ impl Peer {
     }
 
     /// Takes a note from the frame with this number in a live session, or else from a link frame.
-    pub(crate) fn take_note(&mut self, from: Did, bytes: &[u8], number: Option<u64>, now: Now) -> Result<(), CborError> {
+    pub(crate) fn take_note(
+        &mut self,
+        from: Did,
+        bytes: &[u8],
+        number: Option<u64>,
+        now: Now,
+    ) -> Result<(), CborError> {
         let Note { group, body } = from_slice(bytes)?;
         // That node may have restarted. It could not read an answer in the session that this one has had with it.
-        if number == Some(0) && matches!(body, Body::Subscribe { wants_table: true, .. }) {
+        if number == Some(0)
+            && matches!(
+                body,
+                Body::Subscribe {
+                    wants_table: true,
+                    ..
+                }
+            )
+        {
             self.live.port.restart(from);
         }
         // The last frames of a link can be read after it has closed.
@@ -291,7 +326,8 @@ impl Peer {
         let is_author = self.policies.accept_author(from).is_ok();
         let shared = self.live.port.lock();
         shared.rooms.rooms.values().any(|room| {
-            room.expects(self.did, from) || is_author && !room.listeners.is_empty() && room.has_member(from)
+            room.expects(self.did, from)
+                || is_author && !room.listeners.is_empty() && room.has_member(from)
         })
     }
 
@@ -345,7 +381,10 @@ impl Peer {
             let is_forgotten = room.roster.is_none() && !room.is_used(now.steady_ms);
             let refusal = room.check(group, self.did, false).err();
             let listened = Vec::from_iter(room.listeners.keys().cloned());
-            for (error, namespace) in refusal.iter().flat_map(|error| listened.iter().map(move |name| (error, name))) {
+            for (error, namespace) in refusal
+                .iter()
+                .flat_map(|error| listened.iter().map(move |name| (error, name)))
+            {
                 shared.revoke_listeners(&stream_name(group, namespace), error);
             }
             shared.advance_outlets(group, now);
@@ -353,7 +392,12 @@ impl Peer {
                 shared.rooms.rooms.remove(&group);
             }
         }
-        self.live.rooms_due_ms = shared.rooms.rooms.values().filter_map(|room| room.due_ms).min();
+        self.live.rooms_due_ms = shared
+            .rooms
+            .rooms
+            .values()
+            .filter_map(|room| room.due_ms)
+            .min();
         drop(shared);
         for group in syncs {
             self.request_group_sync(group, now);

@@ -217,8 +217,16 @@ mod tests {
             rows: vec![Row(Did([b'd'; 20]), None)],
         });
         let cases: [(Body, &[u8], &[u8]); 4] = [
-            (subscribe, b"\x87\x00", b"\x09\xf4\x82\xf5\x81\x05\x02\x81\x06"),
-            (update, b"\x88\x01", b"\x09\x08\x01\x07\x06\x81\x82\x54dddddddddddddddddddd\xf6"),
+            (
+                subscribe,
+                b"\x87\x00",
+                b"\x09\xf4\x82\xf5\x81\x05\x02\x81\x06",
+            ),
+            (
+                update,
+                b"\x88\x01",
+                b"\x09\x08\x01\x07\x06\x81\x82\x54dddddddddddddddddddd\xf6",
+            ),
             (Body::Unsubscribe, b"\x82\x02", b""),
             (Body::Refusal, b"\x82\x03", b""),
         ];

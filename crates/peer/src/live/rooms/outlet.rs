@@ -61,7 +61,9 @@ impl Outlet {
     /// Drops the messages whose time is over, and returns their number.
     pub(super) fn expire(&mut self, now_ms: u64) -> u64 {
         let waiting = self.waiting.iter();
-        let over = waiting.take_while(|(since_ms, _)| since_ms + WAIT_MS <= now_ms).count();
+        let over = waiting
+            .take_while(|(since_ms, _)| since_ms + WAIT_MS <= now_ms)
+            .count();
         self.drop_oldest(over)
     }
 
@@ -109,7 +111,8 @@ impl Outlet {
     pub(super) fn due_ms(&self, now_ms: u64) -> Option<u64> {
         let ends = [self.here_until_ms, self.follows_until_ms].into_iter();
         let ends = ends.filter(|ends_ms| *ends_ms > now_ms);
-        ends.chain(self.oldest_ms().map(|since_ms| since_ms + WAIT_MS)).min()
+        ends.chain(self.oldest_ms().map(|since_ms| since_ms + WAIT_MS))
+            .min()
     }
 }
 
@@ -139,7 +142,9 @@ mod tests {
     #[test]
     fn only_the_newest_messages_wait_for_the_listeners() {
         let mut outlet = Outlet::default();
-        let displaced: u64 = (0..20).map(|number| outlet.hold(&[number], number.into())).sum();
+        let displaced: u64 = (0..20)
+            .map(|number| outlet.hold(&[number], number.into()))
+            .sum();
         assert_eq!((displaced, outlet.release()), (4, None));
         assert_eq!(outlet.expire(WAIT_MS + 5), 2);
         let listener = Did([1; 20]);

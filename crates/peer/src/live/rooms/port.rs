@@ -34,7 +34,12 @@ impl LivePort {
     ///
     /// # Errors
     /// The body or the namespace is invalid, the node may not use the group, or the copies exceed the budget.
-    pub fn send_to_group(&self, channel: Channel<'_>, body: &[u8], now: Now) -> Result<(), LiveError> {
+    pub fn send_to_group(
+        &self,
+        channel: Channel<'_>,
+        body: &[u8],
+        now: Now,
+    ) -> Result<(), LiveError> {
         let mut shared = self.lock();
         if body.len() > BODY_MAX_BYTES {
             return Err(LiveError::TooLarge { bytes: body.len() });
@@ -100,7 +105,11 @@ impl LivePort {
     /// # Errors
     /// The namespace is invalid, the node may not use the group, or it has too many listeners.
     pub fn listen_in_group(&self, channel: Channel<'_>) -> Result<LiveListener, LiveError> {
-        let Channel { group, namespace, grant } = channel;
+        let Channel {
+            group,
+            namespace,
+            grant,
+        } = channel;
         let mut shared = self.lock();
         shared.check_room(group, Some(namespace), grant)?;
         let listeners = &shared.rooms.room(group).listeners;
@@ -112,16 +121,40 @@ impl LivePort {
         }
         let stream = stream_name(group, namespace);
         let id = shared.listen(&stream, grant)?;
-        *shared.rooms.change(group).listeners.entry(namespace.to_owned()).or_default() += 1;
-        Ok(LiveListener { port: self.clone(), namespace: stream, id })
+        *shared
+            .rooms
+            .change(group)
+            .listeners
+            .entry(namespace.to_owned())
+            .or_default() += 1;
+        Ok(LiveListener {
+            port: self.clone(),
+            namespace: stream,
+            id,
+        })
     }
 
     /// The group with this local name or this id, among those whose rosters the peer has.
     pub fn find_room(&self, name: &str) -> Option<GroupId> {
         let shared = self.lock();
-        let rosters = shared.rooms.rooms.values().filter_map(|room| room.roster.as_ref());
-        let named = rosters.filter(|roster| roster.name == name).map(|roster| roster.group).next();
-        named.or_else(|| shared.rooms.rooms.get(&name.parse().ok()?)?.roster.as_ref().map(|roster| roster.group))
+        let rosters = shared
+            .rooms
+            .rooms
+            .values()
+            .filter_map(|room| room.roster.as_ref());
+        let named = rosters
+            .filter(|roster| roster.name == name)
+            .map(|roster| roster.group)
+            .next();
+        named.or_else(|| {
+            shared
+                .rooms
+                .rooms
+                .get(&name.parse().ok()?)?
+                .roster
+                .as_ref()
+                .map(|roster| roster.group)
+        })
     }
 
     /// The names of the groups that a program uses, and whose presence or live messages are stuck.
@@ -156,7 +189,11 @@ impl Shared {
 
     /// The outlet of a channel, which follows its listeners from now on.
     fn outlet(&mut self, channel: Channel<'_>, now: Now) -> Result<&mut Outlet, LiveError> {
-        let Channel { group, namespace, grant } = channel;
+        let Channel {
+            group,
+            namespace,
+            grant,
+        } = channel;
         self.check_room(group, Some(namespace), grant)?;
         let is_idle = |outlet: &Outlet| outlet.follows_until_ms <= now.steady_ms;
         let outlets = &mut self.rooms.room(group).outlets;
@@ -166,13 +203,23 @@ impl Shared {
             let idle = idle.ok_or(LiveError::TooManyNamespaces)?.0.clone();
             outlets.remove(&idle);
         }
-        let room = if is_new { self.rooms.change(group) } else { self.rooms.room(group) };
+        let room = if is_new {
+            self.rooms.change(group)
+        } else {
+            self.rooms.room(group)
+        };
         let outlet = room.outlets.entry(namespace.to_owned()).or_default();
         outlet.follow(now.steady_ms);
         Ok(outlet)
     }
 
-    fn fan_out(&mut self, group: GroupId, namespace: &str, body: &[u8], now: Now) -> Result<(), LiveError> {
+    fn fan_out(
+        &mut self,
+        group: GroupId,
+        namespace: &str,
+        body: &[u8],
+        now: Now,
+    ) -> Result<(), LiveError> {
         let Some(outlet) = self.rooms.room(group).outlets.get_mut(namespace) else {
             return Ok(());
         };
@@ -195,8 +242,14 @@ impl Shared {
         let mut released = Vec::new();
         for (namespace, outlet) in room.outlets.iter_mut() {
             self.counts.not_ready += outlet.expire(now.steady_ms);
-            released.extend(std::iter::from_fn(|| outlet.release()).map(|body| (namespace.clone(), body)));
-            room.due_ms = room.due_ms.into_iter().chain(outlet.due_ms(now.steady_ms)).min();
+            released.extend(
+                std::iter::from_fn(|| outlet.release()).map(|body| (namespace.clone(), body)),
+            );
+            room.due_ms = room
+                .due_ms
+                .into_iter()
+                .chain(outlet.due_ms(now.steady_ms))
+                .min();
         }
         for (namespace, body) in released {
             // The next send gets the error, and the health check shows it.

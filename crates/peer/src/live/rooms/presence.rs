@@ -115,16 +115,19 @@ impl Presence {
             (View::Pending, _) => {}
             (View::Unknown, _) => {
                 let is_new = !std::mem::replace(&mut self.is_unknown, true);
-                self.changes.extend(is_new.then_some(PresenceChange::Unknown));
+                self.changes
+                    .extend(is_new.then_some(PresenceChange::Unknown));
             }
             (View::Known(here), shown) => {
                 if let Some(shown) = shown {
                     let left = shown.iter().filter(|member| !here.contains(*member));
                     self.changes.extend(left.copied().map(PresenceChange::Left));
                     let joined = here.iter().filter(|member| !shown.contains(*member));
-                    self.changes.extend(joined.copied().map(PresenceChange::Joined));
+                    self.changes
+                        .extend(joined.copied().map(PresenceChange::Joined));
                 } else {
-                    self.changes.extend(here.iter().copied().map(PresenceChange::Here));
+                    self.changes
+                        .extend(here.iter().copied().map(PresenceChange::Here));
                 }
                 let is_first = self.shown.replace(here.clone()).is_none();
                 if std::mem::take(&mut self.is_unknown) || is_first {

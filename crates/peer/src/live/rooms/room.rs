@@ -63,7 +63,12 @@ pub(super) struct Room {
 
 impl Room {
     /// Fails unless this node may use the room. A host that is no member may only read the presence.
-    pub(super) fn check(&self, group: GroupId, own: Did, only_reads: bool) -> Result<(), LiveError> {
+    pub(super) fn check(
+        &self,
+        group: GroupId,
+        own: Did,
+        only_reads: bool,
+    ) -> Result<(), LiveError> {
         let is_excluded = self.roster.as_ref().map_or(self.is_missing, |roster| {
             !(roster.is_member || only_reads && roster.hosts.contains(&own))
         });
@@ -74,11 +79,15 @@ impl Room {
     }
 
     pub(super) fn has_member(&self, node: Did) -> bool {
-        self.roster.as_ref().is_some_and(|roster| roster.members.contains(&node))
+        self.roster
+            .as_ref()
+            .is_some_and(|roster| roster.members.contains(&node))
     }
 
     pub(super) fn has_host(&self, node: Did) -> bool {
-        self.roster.as_ref().is_some_and(|roster| roster.hosts.contains(&node))
+        self.roster
+            .as_ref()
+            .is_some_and(|roster| roster.hosts.contains(&node))
     }
 
     /// Whether a program uses it.
@@ -100,20 +109,42 @@ impl Room {
         is_subscriber || self.feeds.iter().any(|feed| feed.uses(node))
     }
 
-    pub(super) fn handle_note(&mut self, from: Did, body: Body, is_on_link: bool, turn: &mut Turn<'_>) {
+    pub(super) fn handle_note(
+        &mut self,
+        from: Did,
+        body: Body,
+        is_on_link: bool,
+        turn: &mut Turn<'_>,
+    ) {
         let feed = self.feeds.iter_mut().find(|feed| feed.uses(from));
         match (body, feed) {
-            (Body::Subscribe { version, wants_table, request }, _) => {
-                if !self.roster.as_ref().is_some_and(|roster| serves(roster, turn.own, from, &request)) {
+            (
+                Body::Subscribe {
+                    version,
+                    wants_table,
+                    request,
+                },
+                _,
+            ) => {
+                if !self
+                    .roster
+                    .as_ref()
+                    .is_some_and(|roster| serves(roster, turn.own, from, &request))
+                {
                     return turn.send(from, Body::Refusal);
                 }
                 if request.scope != Scope::Mirror {
                     self.awaited.forget(from);
                 }
                 let asked = (version, wants_table);
-                self.hosting.subscribe(from, asked, request, is_on_link, turn.now_ms);
+                self.hosting
+                    .subscribe(from, asked, request, is_on_link, turn.now_ms);
                 // A host that has returned may be reachable only through a relay, so that no link shows it.
-                for feed in self.feeds.iter_mut().filter(|feed| feed.is_lost && feed.uses(from)) {
+                for feed in self
+                    .feeds
+                    .iter_mut()
+                    .filter(|feed| feed.is_lost && feed.uses(from))
+                {
                     feed.retry(turn);
                 }
             }
@@ -161,7 +192,8 @@ impl Room {
         let roster = self.roster.clone();
         let roster = roster.as_deref();
         if roster.is_none() && turn.has_rosters {
-            self.is_missing |= now_ms >= *self.missing_since_ms.get_or_insert(now_ms) + ROSTER_WAIT_MS;
+            self.is_missing |=
+                now_ms >= *self.missing_since_ms.get_or_insert(now_ms) + ROSTER_WAIT_MS;
         }
         self.awaited.expire(now_ms);
         self.hosting.expire(roster, turn);
@@ -188,7 +220,8 @@ impl Room {
         };
         self.show(&all, served.as_ref(), turn);
         if let Some(roster) = roster.filter(|_| is_host) {
-            self.hosting.publish((local, &all), roster.revision, is_complete, turn);
+            self.hosting
+                .publish((local, &all), roster.revision, is_complete, turn);
         }
 
         let is_awaiting_roster = roster.is_none() && !self.is_missing;
@@ -216,7 +249,11 @@ impl Room {
             || outlets().any(|(_, outlet)| turn.now_ms < outlet.here_until_ms);
         let seat = Seat {
             is_slow: turn.is_metered,
-            topics: self.listeners.keys().map(|namespace| topic(namespace)).collect(),
+            topics: self
+                .listeners
+                .keys()
+                .map(|namespace| topic(namespace))
+                .collect(),
         };
         let scope = match self.watchers {
             0 => Scope::Listeners,
@@ -233,7 +270,10 @@ impl Room {
 
     fn advance_feeds(&mut self, request: Option<&Request>, turn: &mut Turn<'_>) {
         let is_host = self.has_host(turn.own);
-        let mut hosts = self.roster.as_ref().map_or(Vec::new(), |roster| roster.hosts.clone());
+        let mut hosts = self
+            .roster
+            .as_ref()
+            .map_or(Vec::new(), |roster| roster.hosts.clone());
         hosts.retain(|host| *host != turn.own);
         let mirror = Request {
             seat: None,
@@ -241,7 +281,11 @@ impl Room {
             topics: Vec::new(),
         };
         let is_needed = request.is_some() || self.hosting.has_members();
-        let request = if is_host { is_needed.then_some(&mirror) } else { request };
+        let request = if is_host {
+            is_needed.then_some(&mirror)
+        } else {
+            request
+        };
 
         // A host drops its own feeds only once nobody reads them, or when the roster changes its role or the hosts.
         let had_feeds = !self.feeds.is_empty();
@@ -260,7 +304,8 @@ impl Room {
         };
         if is_host {
             hosts.retain(|host| !self.feeds.iter().any(|feed| feed.hosts() == [*host]));
-            self.feeds.extend(hosts.into_iter().map(|host| Feed::new(vec![host])));
+            self.feeds
+                .extend(hosts.into_iter().map(|host| Feed::new(vec![host])));
             if !had_feeds {
                 self.complete_ms = turn.now_ms + MIRRORS_WAIT_MS;
             }
@@ -272,7 +317,8 @@ impl Room {
         for feed in &mut self.feeds {
             // Until the other host's first answer, its members may be on their way here.
             let was_lost = feed.is_lost;
-            let is_unanswered = !was_lost && feed.served().is_none() && turn.now_ms >= self.complete_ms;
+            let is_unanswered =
+                !was_lost && feed.served().is_none() && turn.now_ms >= self.complete_ms;
             feed.advance(request.clone(), turn);
             if is_host && (is_unanswered || feed.is_lost && !was_lost) {
                 feed.await_members(None, 0, &mut self.awaited, turn.now_ms);
@@ -295,7 +341,9 @@ impl Room {
         for (namespace, outlet) in self.outlets.iter_mut() {
             let topic = topic(namespace);
             let is_served = served.is_some_and(|served| served.topics.contains(&topic));
-            let listeners = table.iter().filter(|(_, seat)| seat.topics.contains(&topic));
+            let listeners = table
+                .iter()
+                .filter(|(_, seat)| seat.topics.contains(&topic));
             outlet.listeners = is_served.then(|| listeners.map(|(member, _)| *member).collect());
         }
     }

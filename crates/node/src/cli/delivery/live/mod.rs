@@ -14,7 +14,11 @@ pub(in crate::cli) use send::send_live;
 
 /// The route for a group's live messages, or without one for pairwise ones.
 fn path(group: Option<&String>) -> &'static str {
-    if group.is_some() { "/v1/groups/live" } else { "/v1/live" }
+    if group.is_some() {
+        "/v1/groups/live"
+    } else {
+        "/v1/live"
+    }
 }
 
 /// Why the node has ended the stream that `call` opened. A refusal of the same call says so, and otherwise it is stopping.

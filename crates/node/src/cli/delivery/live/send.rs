@@ -70,15 +70,25 @@ pub(in crate::cli) fn send_live(
     let body = Bytes::from(body(args)?);
     let bytes = body.len();
     check_size(bytes)?;
-    let Accepted { reached: to, listeners } = ask(async {
+    let Accepted {
+        reached: to,
+        listeners,
+    } = ask(async {
         let reached = sender.reach().await.map_err(failed)?;
         sender.submit(body).await.map_err(failed)?;
         Ok(reached)
     })?;
-    output.answer(&Sent { to, listeners, bytes }, |sent| match &sent.listeners {
-        Some(listeners) => format!("sent live to {}", counted(listeners.len(), "listener")),
-        None => "sent live; only a listener that is running gets it".to_owned(),
-    })?;
+    output.answer(
+        &Sent {
+            to,
+            listeners,
+            bytes,
+        },
+        |sent| match &sent.listeners {
+            Some(listeners) => format!("sent live to {}", counted(listeners.len(), "listener")),
+            None => "sent live; only a listener that is running gets it".to_owned(),
+        },
+    )?;
     Ok(Done::Yes)
 }
 
@@ -131,9 +141,9 @@ impl Sender<'_> {
         let started = Instant::now();
         match self.reach().await {
             Ok(_) => {}
-            Err(error) if matches!(error.code(), "live/offline" | "live/no_host") => notice(format_args!(
-                "warning: {error}; lines are dropped until it answers"
-            )),
+            Err(error) if matches!(error.code(), "live/offline" | "live/no_host") => notice(
+                format_args!("warning: {error}; lines are dropped until it answers"),
+            ),
             Err(error) => return Err(failed(error)),
         }
         // The first lines may have waited in the pipe meanwhile.
