@@ -9,7 +9,7 @@ use overlane_core::transaction::{Message, Payload, VerifyError};
 use overlane_core::{Class, Did};
 use overlane_host::lifecycle::LiveWait;
 use overlane_peer::Refusal;
-use overlane_peer::live::{LiveListener, LiveMessage};
+use overlane_peer::live::{BODY_MAX_BYTES, LiveListener, LiveMessage};
 
 use super::coverage::LIVE;
 use super::run::Run;
@@ -23,6 +23,13 @@ const PERIOD_MS: u64 = 20;
 
 /// The most that a message may wait at its sender, and be delayed beyond the quickest.
 const AGE_MAX_MS: u64 = 3_000 + 1_000;
+
+/// So many full bodies at once exceed the window and as much again, which is all that superseded messages may take.
+const CAMERAS: usize = 4;
+
+/// Each round lets at least one more camera through, even if the window is at its smallest. Two more allow for lateness.
+const CAMERA_ROUNDS: usize = CAMERAS + 2;
+const CAMERA_PERIOD_MS: u64 = 2_000;
 
 /// How many of the frames that it has relayed a server remembers.
 const RELAYED_MAX: usize = 128;
@@ -195,16 +202,7 @@ impl Run<'_, '_> {
             let all = self.streams.sent.get_mut(&(from, to))?;
             let body = (all.len() as u64).to_be_bytes();
             all.push(sent);
-            let now = self.world.now_at(from.node());
-            let host = &mut self.world.running(from.node())?.host;
-            // It fails once the destination has refused.
-            let _ = host
-                .peer()
-                .live()
-                .send(account, NAMESPACE, &body, None, now);
-            host.peer_mut().handle_live(now);
-            self.world.dirty_nodes.insert(from.node());
-            self.world.settle();
+            self.send_live(from, account, NAMESPACE, &body)?;
             self.pass(PERIOD_MS);
             if self.stage()?.relayed.are_repeated && number % REPEATED == 0 {
                 self.repeat_live_frames(REPEATED as usize)?;
@@ -227,7 +225,44 @@ impl Run<'_, '_> {
             self.check(LIVE, latest == last, |_| {
                 format!("the last message of {from} is {last:?}, but {to} has {latest:?}")
             });
+            self.send_pictures(from, to)?;
         }
+        Some(())
+    }
+
+    /// A periodic sender with several namespaces, each of which must get its turn.
+    fn send_pictures(&mut self, from: Who, to: Who) -> Option<()> {
+        let account = self.world.account_of(to.node())?;
+        let cameras = Vec::from_iter((0..CAMERAS).map(|camera| format!("camera{camera}")));
+        let port = self.world.running(to.node())?.host.peer().live();
+        let mut waiting = BTreeMap::new();
+        for camera in &cameras {
+            waiting.insert(camera, port.listen(camera, None).ok()?);
+        }
+        for _ in 0..CAMERA_ROUNDS {
+            for camera in &cameras {
+                self.send_live(from, account, camera, &[0; BODY_MAX_BYTES])?;
+            }
+            self.pass(CAMERA_PERIOD_MS);
+            waiting.retain(|_, listener| listener.try_recv().is_none());
+            if waiting.is_empty() {
+                break;
+            }
+        }
+        self.check(LIVE, waiting.is_empty(), |_| {
+            format!("{to} never gets a message of {from} in {:?}", waiting.keys().collect::<Vec<_>>())
+        });
+        Some(())
+    }
+
+    fn send_live(&mut self, from: Who, to: Did, namespace: &str, body: &[u8]) -> Option<()> {
+        let now = self.world.now_at(from.node());
+        let host = &mut self.world.running(from.node())?.host;
+        // It fails once the destination has refused.
+        let _ = host.peer().live().send(to, namespace, body, None, now);
+        host.peer_mut().handle_live(now);
+        self.world.dirty_nodes.insert(from.node());
+        self.world.settle();
         Some(())
     }
 
@@ -251,21 +286,21 @@ impl Run<'_, '_> {
         let all = self.streams.sent.get(&(from, to))?;
         let sent = *all.get(position)?;
 
-        // A sender forgets its stream when it restarts, and after it has been idle for long.
         let listener = self.streams.listeners.get_mut(&to)?;
-        let before = listener.latest.insert(from, position).filter(|&before| {
-            all.get(before).is_some_and(|earlier| {
-                earlier.run_ms == sent.run_ms && sent.at_ms < earlier.at_ms + 600_000
-            })
+        let before = listener.latest.insert(from, position);
+        // The count is exact within one run of the sender, and unknown across its restart.
+        let expected = before.map(|before| {
+            let is_same_run = all.get(before).is_some_and(|earlier| earlier.run_ms == sent.run_ms);
+            position.checked_sub(before + 1).filter(|_| is_same_run)
         });
         let missed = message.missed.map(|missed| missed as usize);
         let latest = self.streams.latest.insert((from, to), position);
         self.check(LIVE, latest < Some(position), |_| {
             format!("{to} gets message {position} of {from} after {latest:?}")
         });
-        if let Some(before) = before {
-            self.check(LIVE, position.checked_sub(before + 1) == missed, |_| {
-                format!("{to} gets {position} of {from} after {before}, but has missed {missed:?}")
+        if let Some(expected) = expected {
+            self.check(LIVE, missed == expected, |_| {
+                format!("{to} gets {position} of {from} after {before:?}, but has missed {missed:?}")
             });
         }
         let age_ms = self.world.now_ms - sent.at_ms;
