@@ -111,10 +111,10 @@ pub const ENTRIES: &[Entry] = &[
     ),
     entry(
         "live/refused",
-        "The destination does not accept messages from this node, or it is no member of this \
-         node's private overlay.",
-        "ask its operator to unblock this node or to add it as a contact, and check \
-         `{overlane} member list`",
+        "The destination does not accept messages from this node, in general or in this namespace, \
+         or it is no member of this node's private overlay.",
+        "ask its operator to unblock this node, to add it as a contact, or to allow it in the \
+         namespace's application, and check `{overlane} member list`",
     ),
     entry(
         "live/too_large",

@@ -250,7 +250,10 @@ impl Run<'_, '_> {
             }
         }
         self.check(LIVE, waiting.is_empty(), |_| {
-            format!("{to} never gets a message of {from} in {:?}", waiting.keys().collect::<Vec<_>>())
+            format!(
+                "{to} never gets a message of {from} in {:?}",
+                waiting.keys().collect::<Vec<_>>()
+            )
         });
         Some(())
     }
@@ -290,7 +293,9 @@ impl Run<'_, '_> {
         let before = listener.latest.insert(from, position);
         // The count is exact within one run of the sender, and unknown across its restart.
         let expected = before.map(|before| {
-            let is_same_run = all.get(before).is_some_and(|earlier| earlier.run_ms == sent.run_ms);
+            let is_same_run = all
+                .get(before)
+                .is_some_and(|earlier| earlier.run_ms == sent.run_ms);
             position.checked_sub(before + 1).filter(|_| is_same_run)
         });
         let missed = message.missed.map(|missed| missed as usize);
@@ -300,7 +305,9 @@ impl Run<'_, '_> {
         });
         if let Some(expected) = expected {
             self.check(LIVE, missed == expected, |_| {
-                format!("{to} gets {position} of {from} after {before:?}, but has missed {missed:?}")
+                format!(
+                    "{to} gets {position} of {from} after {before:?}, but has missed {missed:?}"
+                )
             });
         }
         let age_ms = self.world.now_ms - sent.at_ms;
