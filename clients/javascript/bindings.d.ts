@@ -1,6 +1,6 @@
 // The interface of bindings.js, which wasm-bindgen generates from the overlane-web crate.
 import type {
-  GroupInfo, LiveMessage, MessageInfo, NackOptions, NodeEvent, NodeOptions, Page, Post, ReceiveOptions, RefusedPost, Reply,
+  GroupInfo, LiveMessage, MessageInfo, NackOptions, NodeEvent, NodeOptions, Page, Post, PresenceChange, ReceiveOptions, RefusedPost, Reply,
   PublishedName, Selection, SendOptions, SendStatus, Status, TicketInfo, UnsentPost, Usage,
 } from "./records.js";
 
@@ -9,6 +9,10 @@ type Outgoing = Omit<SendOptions, "receipt"> & { body: string | Uint8Array; alon
 type Listed = MessageInfo & { body: Bytes };
 /** Identifies a call of a sharing tab, and its repeats. */
 export type CallId = { caller: string; number: number };
+/** A peer, or the members of a group that listen. */
+export type LiveTarget = string | { group: string };
+/** The live messages of a namespace, or a group's presence. */
+export type LiveSource = { group?: string; namespace: string } | { group: string; isHere: boolean };
 export type Received = Listed & { lease: string };
 
 interface StartOptions extends NodeOptions {
@@ -81,10 +85,13 @@ export interface WebNode {
   ready(signal?: AbortSignal): Promise<boolean>;
   nextRetry(options: Selection): Promise<number | undefined>;
   listQueue(options: Selection & { parked?: boolean; limit?: number; bodies?: boolean }): Promise<Listed[]>;
-  sendLive(to: string, namespace: string, body: Uint8Array): Promise<void>;
-  skipLive(to: string, namespace: string, messages: number): Promise<void>;
+  sendLive(to: LiveTarget, namespace: string, body: Uint8Array): Promise<void>;
+  skipLive(to: LiveTarget, namespace: string, messages: number): Promise<void>;
   reachLive(to: string, namespace: string, signal?: AbortSignal): Promise<string>;
-  receiveLive(options: { listener: number; namespace: string; wait: boolean }, signal?: AbortSignal): Promise<(Omit<LiveMessage, "text"> & { stream: number; index: number })[]>;
+  reachGroup(group: string, namespace: string, signal?: AbortSignal): Promise<string[]>;
+  receiveLive(
+    options: LiveSource & { listener: number; wait: boolean }, signal?: AbortSignal,
+  ): Promise<(Omit<LiveMessage, "text"> & { stream: number; index: number })[] | PresenceChange[]>;
   closeListener(listener: number): Promise<void>;
   groups(): Promise<GroupInfo[]>;
   joinGroup(

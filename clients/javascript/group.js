@@ -1,10 +1,11 @@
 import { call, OverlaneError } from "./errors.js";
+import { groupLiveOf, presenceOf, whoIn } from "./live-tab.js";
 import { refuseUnknown } from "./options.js";
 import { GroupReader, withText } from "./posts.js";
 
 /** @import { WebNode } from "./bindings.js" */
 /** @import { BodyReader } from "./bodies.js" */
-/** @import { Body, GroupInfo, PostOptions, RefusedPost, UnsentPost } from "./records.js" */
+/** @import { Abortable, Body, GroupInfo, GroupLive, PostOptions, Presence, RefusedPost, UnsentPost } from "./records.js" */
 
 /** An encrypted log that this node is a member of. `joinGroup`, `group` and `groups` return these. */
 export class Group extends GroupReader {
@@ -41,6 +42,35 @@ export class Group extends GroupReader {
     const info = (await call(() => this.#node.groups())).find((group) => group.id === this.id);
     if (!info) throw new OverlaneError("api/no_such_group", "usage", `this node has left the group ${this.name}`);
     return info;
+  }
+
+  /**
+   * Sends messages that are never stored to the members that listen now, and listens to them.
+   * @param {string} namespace
+   * @returns {GroupLive}
+   */
+  live(namespace) {
+    return groupLiveOf(this.#node, this.id, namespace);
+  }
+
+  /**
+   * Follows who is here. A member is here while it follows this or listens, and for ten seconds after a send.
+   * @param {Abortable} [options]
+   * @returns {Presence}
+   */
+  presence({ signal, ...unknown } = {}) {
+    refuseUnknown("presence", unknown);
+    return presenceOf(this.#node, { group: this.id, isHere: true }, signal);
+  }
+
+  /**
+   * Resolves to the DIDs of the members that are here, or to null if no host answers. It does not make this node one of them.
+   * @param {Abortable} [options]
+   * @returns {Promise<string[] | null>}
+   */
+  async who({ signal, ...unknown } = {}) {
+    refuseUnknown("who", unknown);
+    return whoIn(this.#node, this.id, signal);
   }
 
   /**

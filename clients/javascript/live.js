@@ -35,6 +35,11 @@ const encoder = new TextEncoder();
 /** @param {LiveFields} message */
 const cost = (message) => message.body.length + MESSAGE_OVERHEAD_BYTES;
 
+/** @param {unknown} namespace */
+export function requireNamespace(namespace) {
+  if (typeof namespace !== "string") throw new TypeError('live takes a namespace, as in live("pose")');
+}
+
 /**
  * Checks a body, and returns a copy of its bytes.
  * @param {Exclude<Body, Blob>} body
@@ -150,6 +155,8 @@ export function startListener(buffer, feed, signal) {
   const readers = [];
   /** @type {{ error?: unknown } | undefined} */
   let end;
+  /** Whether the application has ended it, and wants no buffered items. */
+  let isStopped = false;
   /** When the event loop last ran the feed, and how many reports that has brought. */
   let ranAt = performance.now(), reports = 0;
   let listening = () => {};
@@ -172,7 +179,7 @@ export function startListener(buffer, feed, signal) {
     wake();
   };
   const stop = (/** @type {{ error?: unknown }} */ result) => {
-    while (buffer.shift());
+    isStopped = true;
     finish(result);
   };
   const abort = () => stop({ error: signal?.reason });
@@ -213,7 +220,7 @@ export function startListener(buffer, feed, signal) {
     async next() {
       await (catchingUp ??= catchUp().finally(() => (catchingUp = undefined)));
       for (;;) {
-        const value = buffer.shift();
+        const value = isStopped ? undefined : buffer.shift();
         if (value) return { done: false, value };
         if (end && "error" in end) throw end.error;
         if (end) return { done: true, value: undefined };

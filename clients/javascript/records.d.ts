@@ -250,7 +250,7 @@ export interface Listener<Item> {
 }
 
 /** Yields live messages. It keeps the newest 64 of each sender, and senders take turns. */
-export type LiveListener = Listener<LiveMessage>;
+export interface LiveListener extends Listener<LiveMessage> {}
 
 export interface ListenOptions extends Abortable {
   /** Keep only the newest unread message of each sender, instead of 64. */
@@ -270,6 +270,36 @@ export interface Live {
   /** Starts a listener. Every listener gets every message. */
   listen(options?: ListenOptions): LiveListener;
 }
+
+/** The live messages of one namespace of a group. They go to the members that listen now. */
+export interface GroupLive {
+  readonly namespace: string;
+  /**
+   * Sends up to 16 KiB to each member that listens, including this node, and never waits for them. This node is here
+   * for ten seconds afterwards. Rejects for bad input, or if the copies exceed the node's budget.
+   */
+  send(body: string | ArrayBuffer | ArrayBufferView): Promise<void>;
+  /** Resolves to the DIDs of the members that listen, once a host has named them. Rejects with `live/no_host`. */
+  reach(options?: Abortable): Promise<string[]>;
+  /** Starts a listener, which keeps this node here. */
+  listen(options?: ListenOptions): LiveListener;
+}
+
+/** One step of a group's presence. */
+export interface PresenceChange {
+  /** `here` names each member of the first list, and `current` ends it. `unknown` lasts until the next `current`. */
+  change: "here" | "current" | "joined" | "left" | "unknown";
+  /** The member's DID, unless the change is `current` or `unknown`. */
+  member?: string;
+  /** Its contact name, or else its published name, which grants nothing. */
+  name?: string;
+}
+
+/**
+ * Yields who is here in a group, a marker, and then who joins and leaves. This node is here until it is closed.
+ * A slow reader gets the difference between what it has read and the present.
+ */
+export interface Presence extends Listener<PresenceChange> {}
 
 export interface GroupInfo {
   id: string;

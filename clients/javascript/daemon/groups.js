@@ -6,8 +6,9 @@ import { GroupReader, withText } from "../posts.js";
 import { present } from "./reports.js";
 
 /** @import { PostSource, Reading, StoredPost } from "../posts.js" */
-/** @import { Body, ConsumeOptions, Consumer, RefusedPost, UnsentPost } from "../records.js" */
+/** @import { Abortable, Body, ConsumeOptions, Consumer, GroupLive, Presence, RefusedPost, UnsentPost } from "../records.js" */
 /** @import { Api } from "./api.js" */
+/** @import { LiveMessages } from "./live.js" */
 /** @import { GroupInfo, GroupInviteOptions, Handler, Invitation, PostOptions, Retention, RetentionOptions, SubscriptionStatus } from "./records.js" */
 
 const POST_WAIT_DEFAULT_MS = 30_000;
@@ -38,8 +39,10 @@ export class Groups {
    * @param {Api} api
    * @param {(handler: Handler, options: ConsumeOptions) => Promise<Consumer>} consume
    * @param {(operation: () => Promise<any>, signal?: AbortSignal) => Promise<any>} persist Outlasts restarts of the daemon.
+   * @param {LiveMessages} live
    */
-  constructor(api, consume, persist) {
+  constructor(api, consume, persist, live) {
+    this.live = live;
     this.api = api;
     this.consume = consume;
     this.persist = persist;
@@ -155,6 +158,35 @@ export class Group extends GroupReader {
   async info() {
     const { name, owner, members, hosts, member, posts, waiting, no_room: noRoom } = await this.#groups.find(this.id);
     return { id: this.id, name, owner, members, hosts, member, posts, waiting, ...(noRoom && { noRoom }) };
+  }
+
+  /**
+   * Sends messages that are never stored to the members that listen now, and listens to them.
+   * @param {string} namespace
+   * @returns {GroupLive}
+   */
+  live(namespace) {
+    return this.#groups.live.ofGroup(this.id, namespace);
+  }
+
+  /**
+   * Follows who is here. A member is here while it follows this or listens, and for ten seconds after a send.
+   * @param {Abortable} [options]
+   * @returns {Presence}
+   */
+  presence({ signal, ...unknown } = {}) {
+    refuseUnknown("presence", unknown);
+    return this.#groups.live.presence(this.id, signal);
+  }
+
+  /**
+   * Resolves to the DIDs of the members that are here, or to null if no host answers. It does not make this node one of them.
+   * @param {Abortable} [options]
+   * @returns {Promise<string[] | null>}
+   */
+  async who({ signal, ...unknown } = {}) {
+    refuseUnknown("who", unknown);
+    return this.#groups.live.who(this.id, signal);
   }
 
   /**

@@ -16,13 +16,17 @@ export { OverlaneError, OverlaneNode };
  * @typedef {import("../records.js").ConsumeOptions} ConsumeOptions
  * @typedef {import("../records.js").Consumer} Consumer
  * @typedef {import("../records.js").Fault} Fault
+ * @typedef {import("../records.js").GroupLive} GroupLive
  * @typedef {import("../records.js").JoinGroupOptions} JoinGroupOptions
+ * @typedef {import("../records.js").ListenOptions} ListenOptions
  * @typedef {import("../records.js").Live} Live
  * @typedef {import("../records.js").LiveListener} LiveListener
  * @typedef {import("../records.js").LiveMessage} LiveMessage
  * @typedef {import("../records.js").NackOptions} NackOptions
  * @typedef {import("../records.js").Page} Page
  * @typedef {import("../records.js").Post} Post
+ * @typedef {import("../records.js").Presence} Presence
+ * @typedef {import("../records.js").PresenceChange} PresenceChange
  * @typedef {import("../records.js").ReadAfterOptions} ReadAfterOptions
  * @typedef {import("../records.js").ReadOptions} ReadOptions
  * @typedef {import("../records.js").PublishedName} PublishedName

@@ -1,12 +1,13 @@
 // Live messages through a daemon.
 import { OverlaneError } from "../errors.js";
-import { LISTENER_MESSAGES_MAX, LiveBuffer, liveBody, startListener } from "../live.js";
+import { LISTENER_MESSAGES_MAX, LiveBuffer, liveBody, requireNamespace, startListener } from "../live.js";
 import { refuseUnknown } from "../options.js";
+import { PresenceBuffer } from "../presence.js";
 import { hasCode, isGone } from "./api.js";
 import { liveMessage } from "./reports.js";
 
 /** @import { Unread } from "../live.js" */
-/** @import { Abortable, Listener, ListenOptions, Live } from "../records.js" */
+/** @import { Abortable, GroupLive, Listener, ListenOptions, Live } from "../records.js" */
 /** @import { Session } from "./session.js" */
 /** @typedef {{ path: string, query: Record<string, string> }} Target An HTTP route, with the parameters that select a stream. */
 /** @typedef {{ target: Target, waiting: Send[], skipped: number }} Route */
@@ -45,7 +46,7 @@ export class LiveMessages {
    * @returns {Live}
    */
   of(namespace) {
-    if (typeof namespace !== "string") throw new TypeError('live takes a namespace, as in live("pose")');
+    requireNamespace(namespace);
     const target = (/** @type {string} */ to) => {
       if (typeof to !== "string") throw new TypeError("the destination must be a name or a DID");
       return { path: PATH, query: { to, namespace } };
@@ -56,6 +57,40 @@ export class LiveMessages {
       reach: async (to, options) => (await this.#reach(target(to), options)).reached,
       listen: (options) => this.#listen({ path: PATH, query: { namespace } }, options),
     };
+  }
+
+  /**
+   * @param {string} group
+   * @param {string} namespace
+   * @returns {GroupLive}
+   */
+  ofGroup(group, namespace) {
+    requireNamespace(namespace);
+    const target = { path: "/v1/groups/live", query: { group, namespace } };
+    return {
+      namespace,
+      send: async (body) => this.#send(target, liveBody(body)),
+      reach: async (options) => (await this.#reach(target, options)).listeners,
+      listen: (options) => this.#listen(target, options),
+    };
+  }
+
+  /**
+   * @param {string} group
+   * @param {AbortSignal | undefined} signal
+   */
+  presence(group, signal) {
+    return this.#stream({ path: "/v1/groups/presence", query: { group } }, new PresenceBuffer(), (line) => line, signal);
+  }
+
+  /**
+   * @param {string} group
+   * @param {AbortSignal | undefined} signal
+   * @returns {Promise<string[] | null>}
+   */
+  async who(group, signal) {
+    const { here } = await this.#session.api.call("GET", "/v1/groups/who", { query: { group }, signal, workMs: REACH_MS });
+    return here?.map((/** @type {{ member: string }} */ { member }) => member) ?? null;
   }
 
   /**

@@ -78,8 +78,10 @@ export class OverlaneNode {
     const { api, home } = (this.#session = session);
     this.#api = api;
     this.#sends = new Sends(api);
-    this.#groups = new Groups(api, (handler, options) => this.consume(handler, options), (operation, signal) => this.#persist(operation, signal));
     this.#live = new LiveMessages(session);
+    this.#groups = new Groups(
+      api, (handler, options) => this.consume(handler, options), (operation, signal) => this.#persist(operation, signal), this.#live,
+    );
     this.#home = home;
     this.#bridge = new Bridge(session, makeProxy);
     /** @readonly Publishes and calls remote objects. */

@@ -131,12 +131,34 @@ export async function testLive(context, root, daemon) {
     assert.ok(bytes > LISTENER_MAX_BYTES / 2 && bytes <= LISTENER_MAX_BYTES);
   });
 
+  await context.test("a group's members see and hear each other", async () => {
+    const group = await ben.createGroup("room");
+    const atAnn = await ann.joinGroup(await group.invite(ann.didKey));
+    assert.deepEqual(await group.who(), []);
+    const presence = group.presence();
+    const change = async () => (await presence.next()).value;
+    assert.deepEqual([(await change())?.member, await change()], [ben.did, { change: "current" }]);
+    const listener = atAnn.live("pose").listen();
+    assert.deepEqual(await change(), { change: "joined", member: ann.did, name: "ann" });
+    assert.deepEqual(await group.live("pose").reach(), [ann.did]);
+    await group.live("pose").send("up");
+    assert.equal((await next(listener)).text(), "up");
+    listener.close();
+    assert.deepEqual(await change(), { change: "left", member: ann.did, name: "ann" });
+    presence.close();
+  });
+
   await context.test("a listener outlasts the daemon, and ends with its client", async () => {
+    const presence = (await ben.group("room")).presence();
+    const change = async () => (await presence.next()).value?.change;
+    assert.deepEqual([await change(), await change()], ["here", "current"]);
     const listener = ben.live("restart").listen();
     await listener.ready;
     await signalDaemon("SIGKILL");
     await assert.rejects(ben.live("restart").send("self", "lost"), { fault: "unreachable" });
+    assert.equal(await change(), "unknown");
     signalDaemon = await daemon(home);
+    assert.equal(await change(), "current");
     const received = next(listener);
     do await ben.live("restart").send("self", "again");
     while (!await Promise.race([received, sleep(50)]));

@@ -2,10 +2,11 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:http";
+import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { cacheableTab, fire } from "./pages.test.mjs";
 import { crash, leaderOf, sharedTab, stop } from "./shared.test.mjs";
-import { numbered, until } from "./support.mjs";
+import { numbered, required, until } from "./support.mjs";
 
 /** @import { Tab } from "./browser.mjs" */
 /** @import { Daemon } from "./daemon.mjs" */
@@ -245,6 +246,45 @@ export default [
         await end?.(leader);
       }
       assertAscending(await atOther());
+    },
+  },
+  {
+    name: "live: a tab of a shared node stays in a group's room through a takeover",
+    async run(world) {
+      const [daemon, leader, tab] = [await world.daemon(), await sharedTab(world), await sharedTab(world)];
+      await leader.join(daemon.url);
+      /** @type {typeof import("../../../clients/javascript/daemon/index.js")} */
+      const { open } = await import(join(required("PACKAGE"), "daemon/index.js"));
+      const client = await open(daemon.home, { start: false });
+      world.defer(() => client.close());
+      const group = await client.createGroup("room"), atDaemon = group.live("pose").listen();
+      await atDaemon.ready;
+      const first = await tab.run(async (node, ticket) => {
+        const group = await node.joinGroup(ticket), who = await group.who(), members = new Set();
+        window.kept = { group, members, listener: group.live("pose").listen() };
+        void (async () => {
+          for await (const { change, member } of group.presence()) if (member) members[change === "left" ? "delete" : "add"](member);
+        })().catch(() => {});
+        return who;
+      }, await group.invite(tab.didKey));
+      assert.deepEqual(first, [daemon.did]);
+      const both = [daemon.did, tab.did].sort();
+      /** @type {(members: string[]) => Promise<unknown>} */
+      const shown = (members) => until(`the tab shows ${members}`, async () => (
+        String(await tab.run(() => [...window.kept.members].sort())) === String(members)
+      ));
+      await shown(both);
+
+      await crash(leader);
+      await until("the tab's new node listens", async () => (
+        String((await tab.run(() => window.kept.group.live("pose").reach().catch(() => []))).sort()) === String(both)
+      ));
+      await tab.run(() => window.kept.group.live("pose").send("up"));
+      assert.equal((await atDaemon.next()).value?.text(), "up");
+      assert.equal(await tab.run(async () => (await window.kept.listener.next()).value.text()), "up");
+      await shown(both);
+      atDaemon.close();
+      await shown([tab.did]);
     },
   },
   {

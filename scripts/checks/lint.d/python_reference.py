@@ -10,6 +10,7 @@ SOURCES = Path(__file__).parents[3] / "clients/python/src/overlane"
 FIRST = ["Node", "AsyncNode", "NodeOptions", "ConsumeOptions", "Consumer", "AsyncConsumer", "Message"]
 FIRST += ["Group", "AsyncGroup", "Subscription", "AsyncSubscription"]
 FIRST += ["Live", "AsyncLive", "LiveListener", "AsyncLiveListener", "LiveMessage"]
+FIRST += ["GroupLive", "AsyncGroupLive", "Presence", "AsyncPresence", "PresenceChange"]
 FIRST += ["Object", "Call", "Objects", "AsyncObjects", "Remote", "AsyncRemote", "Method", "AsyncMethod"]
 # Only the client creates these.
 HANDLES = ("Consumer", "Group", "Subscription", "Live", "LiveListener", "Objects", "Remote", "Method")

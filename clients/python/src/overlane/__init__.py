@@ -1,6 +1,6 @@
 """A client of the Overlane daemon: `Node` blocks, and `AsyncNode` has the same methods for asyncio."""
 
-from ._blocking import Consumer, Group, Live, LiveListener, Node, Subscription
+from ._blocking import Consumer, Group, GroupLive, Live, LiveListener, Node, Presence, Subscription
 from ._consumer import AsyncConsumer, ErrorReply, Park, Retry
 from ._files import Fetched, Share, ShareStatus
 from ._groups import (
@@ -39,15 +39,18 @@ from ._records import (
     SendStatus,
     Tally,
 )
+from ._rooms import AsyncGroupLive, AsyncPresence, PresenceChange
 
 __all__ = [
     "AsyncConsumer",
     "AsyncGroup",
+    "AsyncGroupLive",
     "AsyncLive",
     "AsyncLiveListener",
     "AsyncMethod",
     "AsyncNode",
     "AsyncObjects",
+    "AsyncPresence",
     "AsyncRemote",
     "AsyncSubscription",
     "Batch",
@@ -60,6 +63,7 @@ __all__ = [
     "Fetched",
     "Group",
     "GroupInfo",
+    "GroupLive",
     "Invitation",
     "JoinStart",
     "Live",
@@ -77,6 +81,8 @@ __all__ = [
     "Park",
     "Post",
     "Posts",
+    "Presence",
+    "PresenceChange",
     "QueuedMessage",
     "Recipient",
     "RefusedPost",

@@ -6,22 +6,24 @@ import inspect
 import os
 from collections.abc import Callable, Coroutine
 from concurrent.futures import FIRST_COMPLETED, Future, wait
-from typing import Any, Concatenate, ParamSpec, Self, TypeVar, Unpack
+from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeAlias, TypeVar, Unpack
 
 from . import _fork
 from ._api import closed
 from ._consumer import AsyncConsumer, ConsumeOptions, running
 from ._groups import AsyncGroup, AsyncSubscription, JoinStart, Start
 from ._handlers import Handler
-from ._live import AsyncLive, AsyncLiveListener, LiveMessage
+from ._live import AsyncLive, AsyncLiveListener, LiveMessage, Reader
 from ._node import AsyncNode
 from ._objects import Objects
 from ._records import OverlaneError
+from ._rooms import AsyncGroupLive, AsyncPresence, PresenceChange
 from ._session import NodeOptions
 from ._threads import outside_loop, require_threads, run_on_thread
 
 P = ParamSpec("P")
 T = TypeVar("T")
+Handle: TypeAlias = "Group | Subscription | Live | GroupLive | LiveListener | Presence"
 
 
 def _blocking(
@@ -36,9 +38,9 @@ def _blocking(
 
 def _blocking_handle(
     method: Callable[Concatenate[Any, P], Coroutine[Any, Any, T]],
-) -> Callable[Concatenate["Group | Subscription | Live | LiveListener", P], T]:
+) -> Callable[Concatenate[Handle, P], T]:
     @functools.wraps(method)
-    def call(self: "Group | Subscription | Live | LiveListener", /, *args: P.args, **kwargs: P.kwargs) -> T:
+    def call(self: Handle, /, *args: P.args, **kwargs: P.kwargs) -> T:
         return self._node._run(method(self._handle, *args, **kwargs))
 
     return call
@@ -236,6 +238,15 @@ class Group:
         """Lists this node's subscriptions to the group."""
         return [Subscription(self._node, handle) for handle in self._node._run(self._handle.subscriptions())]
 
+    def live(self, namespace: str) -> "GroupLive":
+        """Sends messages that are never stored to the members that listen now, and listens to them."""
+        return GroupLive(self._node, self._handle.live(namespace))
+
+    def presence(self) -> "Presence":
+        """Follows who is here. A member is here while it follows this or listens, and for ten seconds after a send."""
+        return Presence(self._node, self._handle.presence)
+
+    who = _blocking_handle(AsyncGroup.who)
     info = _blocking_handle(AsyncGroup.info)
     invite = _blocking_handle(AsyncGroup.invite)
     invite_all = _blocking_handle(AsyncGroup.invite_all)
@@ -276,48 +287,78 @@ class Live:
 
     def listen(self, *, latest: bool = False) -> "LiveListener":
         """Returns a listener that is in effect. With `latest`, a slow one gets only each sender's newest message."""
-
-        async def start() -> AsyncLiveListener:
-            return await self._handle.listen(latest=latest)
-
-        return LiveListener(self._node, self._node._run(start()))
+        return LiveListener(self._node, lambda: self._handle.listen(latest=latest))
 
     send = _blocking_handle(AsyncLive.send)
     reach = _blocking_handle(AsyncLive.reach)
 
 
-class LiveListener:
-    """Yields live messages in a `for` loop, until it or its node is closed. Leaving its `with` block closes it.
+class GroupLive:
+    """A `Node`'s live messages of one namespace of a group. It has every field and method of `AsyncGroupLive`."""
 
-    It has the method `receive` of `AsyncLiveListener`, and the same buffer.
-    """
+    def __init__(self, node: Node, live: AsyncGroupLive) -> None:
+        self._node, self._handle, self.namespace = node, live, live.namespace
 
-    def __init__(self, node: Node, listener: AsyncLiveListener) -> None:
-        self._node, self._handle = node, listener
+    def listen(self, *, latest: bool = False) -> "LiveListener":
+        """Returns a listener, which keeps this node here. With `latest`, a slow one gets only each sender's newest."""
+        return LiveListener(self._node, lambda: self._handle.listen(latest=latest))
 
-    def close(self) -> None:
-        """Stops listening. Any thread may call this."""
-        self._handle.close()
+    send = _blocking_handle(AsyncGroupLive.send)
+    reach = _blocking_handle(AsyncGroupLive.reach)
+
+
+class BlockingReader(Generic[T]):
+    """Starts a reader on the node's thread, and iterates over it."""
+
+    def __init__(self, node: Node, reader: Callable[[], Reader[T]]) -> None:
+        async def start() -> Reader[T]:
+            return await reader()
+
+        self._node, self._handle = node, node._run(start())
 
     def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: Any) -> None:
-        self.close()
+        self._handle._stream.close_from_any_thread()
 
     def __iter__(self) -> Self:
         return self
 
-    def __next__(self) -> LiveMessage:
+    def __next__(self) -> T:
         try:
-            if message := self.receive():
-                return message
+            if item := self._node._run(self._handle._stream.receive(None)):
+                return item
         except OverlaneError:
             if not self._node._closed:
                 raise
         raise StopIteration
 
+
+class LiveListener(BlockingReader[LiveMessage]):
+    """Yields live messages in a `for` loop, until it or its node is closed. Leaving its `with` block closes it.
+
+    It has the method `receive` of `AsyncLiveListener`, and the same buffer.
+    """
+
+    def close(self) -> None:
+        """Stops listening. Any thread may call this."""
+        self.__exit__()
+
     receive = _blocking_handle(AsyncLiveListener.receive)
+
+
+class Presence(BlockingReader[PresenceChange]):
+    """Yields the changes of `AsyncPresence` in a `for` loop, and has its method `receive`.
+
+    This node is here until it is closed, which leaving its `with` block does.
+    """
+
+    def close(self) -> None:
+        """Stops following. Any thread may call this."""
+        self.__exit__()
+
+    receive = _blocking_handle(AsyncPresence.receive)
 
 
 class Consumer:

@@ -9,7 +9,9 @@ from typing import TYPE_CHECKING, Any, Literal, Unpack
 from ._api import log
 from ._consumer import AsyncConsumer, ConsumeOptions
 from ._handlers import Handler
+from ._live import REACH_SECONDS
 from ._records import Body, OverlaneError, encode, parse
+from ._rooms import AsyncGroupLive, AsyncPresence, follow
 
 if TYPE_CHECKING:
     from ._node import AsyncNode
@@ -224,6 +226,21 @@ class AsyncGroup:
     async def info(self) -> GroupInfo:
         """The current members, hosts and numbers of posts."""
         return parse(GroupInfo, {**await find_group(self._node, self.id), "id": self.id})
+
+    def live(self, namespace: str) -> AsyncGroupLive:
+        """Sends messages that are never stored to the members that listen now, and listens to them."""
+        return AsyncGroupLive(lambda: self._node._session, self.id, namespace)
+
+    def presence(self) -> AsyncPresence:
+        """Follows who is here. A member is here while it follows this or listens, and for ten seconds after a send."""
+        return follow(self._node._session, self.id)
+
+    async def who(self) -> list[str] | None:
+        """The DIDs of the members that are here, or None if no host answers. It does not make this node one of them."""
+        # The route has no `wait`, but the call's time limit must allow for it.
+        query = {"group": self.id, "wait": None}
+        here = (await self._node._api.call("GET", "/v1/groups/who", query, wait=REACH_SECONDS))["here"]
+        return None if here is None else [present["member"] for present in here]
 
     async def invite(self, peer: str, *, history: bool = False, host: bool = False, member: bool = True) -> str:
         """Adds an account to a group that this node owns, and returns a ticket for `join_group`.

@@ -361,22 +361,43 @@ class Stream(Generic[T]):
                 self.task.get_loop().call_soon_threadsafe(self.close)
 
 
-class AsyncLiveListener:
+class Reader(Generic[T]):
+    """The application's end of a stream."""
+
+    def __init__(self, stream: Stream[T]) -> None:
+        self._stream = stream
+        # A loop that ends with `break` need not close its reader.
+        weakref.finalize(self, stream.close_from_any_thread).atexit = False
+
+    def __await__(self) -> Generator[Any, None, Self]:
+        return self.__aenter__().__await__()
+
+    async def __aenter__(self) -> Self:
+        await self._stream.ready()
+        return self
+
+    async def __aexit__(self, *_: Any) -> None:
+        self._stream.close()
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> T:
+        if item := await self._stream.receive(None):
+            return item
+        raise StopAsyncIteration
+
+
+class AsyncLiveListener(Reader[LiveMessage]):
     """Yields live messages in `async for`, until it or its node is closed. It outlasts restarts of the daemon.
 
     It keeps the newest 64 messages of each sender, or with `latest` only one, and senders take turns. Awaiting it, or
     entering it with `async with`, waits as `ready` does.
     """
 
-    def __init__(self, stream: Stream[LiveMessage]) -> None:
-        self._stream = stream
-        # A loop that ends with `break` need not close its listener.
-        weakref.finalize(self, stream.close_from_any_thread).atexit = False
-
     async def ready(self) -> Self:
         """Waits until the listener is in effect. It gets no message that arrived before that."""
-        await self._stream.ready()
-        return self
+        return await self
 
     async def receive(self, *, wait: float | None = None) -> LiveMessage | None:
         """Returns the next message, or None after `wait` or once the listener is closed. By default it has no limit."""
@@ -385,23 +406,6 @@ class AsyncLiveListener:
     def close(self) -> None:
         """Stops listening."""
         self._stream.close_from_any_thread()
-
-    def __await__(self) -> Generator[Any, None, Self]:
-        return self.ready().__await__()
-
-    async def __aenter__(self) -> Self:
-        return await self.ready()
-
-    async def __aexit__(self, *_: Any) -> None:
-        self._stream.close()
-
-    def __aiter__(self) -> Self:
-        return self
-
-    async def __anext__(self) -> LiveMessage:
-        if message := await self.receive():
-            return message
-        raise StopAsyncIteration
 
 
 class AsyncLive:

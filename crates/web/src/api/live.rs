@@ -6,6 +6,26 @@ use wasm_bindgen::prelude::*;
 use super::WebNode;
 use super::args::Arg;
 use super::values::{self, text};
+use crate::error::Result;
+use crate::node::{LiveBatch, LiveSource, LiveTarget};
+
+/// A peer, or an object that names a group.
+fn target(to: JsValue) -> Result<LiveTarget> {
+    let to = Arg("to", to);
+    match to.get("group").optional(Arg::group)? {
+        Some(group) => Ok(LiveTarget::Group(group)),
+        None => to.peer().map(LiveTarget::Peer),
+    }
+}
+
+fn source(options: &Arg) -> Result<LiveSource> {
+    let group = options.get("group");
+    if let Some(is_here) = options.get("isHere").optional(Arg::flag)? {
+        return Ok(LiveSource::Presence(group.group()?, is_here));
+    }
+    let namespace = options.get("namespace").text()?;
+    Ok(LiveSource::Messages(group.optional(Arg::group)?, namespace))
+}
 
 #[wasm_bindgen]
 impl WebNode {
@@ -13,7 +33,7 @@ impl WebNode {
     #[wasm_bindgen(js_name = sendLive)]
     pub fn send_live(&self, to: JsValue, namespace: JsValue, body: JsValue) -> Promise {
         let args = || {
-            let to = Arg("to", to).peer()?;
+            let to = target(to)?;
             let namespace = Arg("namespace", namespace).text()?;
             Ok((to, namespace, Arg("body", body).bytes()?))
         };
@@ -30,7 +50,7 @@ impl WebNode {
     #[wasm_bindgen(js_name = skipLive)]
     pub fn skip_live(&self, to: JsValue, namespace: JsValue, messages: JsValue) -> Promise {
         let args = || {
-            let to = Arg("to", to).peer()?;
+            let to = target(to)?;
             let namespace = Arg("namespace", namespace).text()?;
             Ok((to, namespace, Arg("messages", messages).number()?))
         };
@@ -52,28 +72,42 @@ impl WebNode {
         })
     }
 
-    /// Takes a listener's messages. The first call with its number starts the listener, so a repeat at another node
+    /// Resolves to the DIDs of a group's members that listen, once a host has named them.
+    #[wasm_bindgen(js_name = reachGroup)]
+    pub fn reach_group(&self, group: JsValue, namespace: JsValue, signal: JsValue) -> Promise {
+        let args = || Ok((Arg("group", group).group()?, Arg("namespace", namespace).text()?));
+        self.promise((args(), signal), async |node, (group, namespace)| {
+            Ok(values::list(node.reach_group(group, &namespace).await?, text))
+        })
+    }
+
+    /// Takes a listener's messages, or the changes of a group's presence.
+    /// The first call with its number starts the listener, so a repeat at another node
     /// continues there. Without `wait`, the call does only that.
     #[wasm_bindgen(js_name = receiveLive)]
     pub fn receive_live(&self, options: JsValue, signal: JsValue) -> Promise {
         let options = Arg("options", options);
         let args = || {
             let listener = options.get("listener").number()?;
-            let namespace = options.get("namespace").text()?;
-            Ok((listener, namespace, options.get("wait").flag()?))
+            Ok((listener, source(&options)?, options.get("wait").flag()?))
         };
         self.promise(
             (args(), signal),
-            async |node, (listener, namespace, waits)| {
-                node.listen_live(listener, &namespace)?;
-                let messages = if waits {
+            async |node, (listener, source, waits)| {
+                node.listen_live(listener, &source)?;
+                let batch = if waits {
                     node.receive_live(listener).await?
                 } else {
-                    Vec::new()
+                    LiveBatch::Messages(Vec::new())
                 };
-                Ok(values::list(messages, |message| {
-                    values::live_message(node, &message)
-                }))
+                Ok(match batch {
+                    LiveBatch::Messages(messages) => {
+                        values::list(messages, |message| values::live_message(node, &message))
+                    }
+                    LiveBatch::Changes(changes) => {
+                        values::list(changes, |change| values::presence_change(node, change))
+                    }
+                })
             },
         )
     }

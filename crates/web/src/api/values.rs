@@ -13,7 +13,7 @@ use overlane_delivery::{
 use overlane_peer::groups::{
     CursorPage, GroupView, Page, PostView, RefusedPost, Reply, UnsentPost,
 };
-use overlane_peer::live::{LiveCounts, LiveMessage};
+use overlane_peer::live::{LiveCounts, LiveMessage, PresenceChange};
 use wasm_bindgen::prelude::*;
 
 use crate::error::{Error, Result};
@@ -213,6 +213,14 @@ pub(super) fn live_message(node: &Node, message: &LiveMessage) -> JsValue {
         "missed": message.missed.map_or(JsValue::NULL, number),
         "stream": number(message.stream),
         "index": number(message.index),
+    }
+}
+
+pub(super) fn presence_change(node: &Node, change: PresenceChange) -> JsValue {
+    object! {
+        "change": change.name(),
+        "member": change.member().map(did),
+        "name": change.member().and_then(|member| node.published_name(member)),
     }
 }
 

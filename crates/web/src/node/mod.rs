@@ -35,7 +35,7 @@ use overlane_core::{Did, Fault};
 use overlane_host::lifecycle::{Dial, FirstSyncs, Readiness, SendLine};
 use overlane_peer::Peer;
 use overlane_peer::driver::is_rotation_due;
-use overlane_peer::live::{LiveListener, LivePort};
+use overlane_peer::live::LivePort;
 use overlane_peer::membership::Gate;
 use overlane_storage_web::now;
 use wasm_bindgen_futures::spawn_local;
@@ -49,6 +49,7 @@ use crate::stores::{CallId, Input};
 use driver::Driver;
 pub(crate) use fetch::Fetch;
 pub(crate) use line::Draft;
+pub(crate) use live::{LiveBatch, LiveSource, LiveTarget};
 pub(crate) use names::Destination;
 pub(crate) use open::Options;
 pub(crate) use transfer::import;
@@ -83,8 +84,8 @@ struct Shared {
     signer: RefCell<Arc<Signer>>,
     gate: Gate,
     live: LivePort,
-    /// The listeners for live messages, by the numbers that the page has given them.
-    listeners: RefCell<OrderedMap<u64, LiveListener>>,
+    /// The listeners for live messages and presence, by the numbers that the page has given them.
+    listeners: RefCell<OrderedMap<u64, live::Listener>>,
     /// `None` once the node has stopped.
     driver: RefCell<Option<Driver>>,
     commands: RefCell<VecDeque<Command>>,

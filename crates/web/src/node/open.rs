@@ -155,6 +155,7 @@ impl Node {
             node.shared.post(|driver| driver.host.note_leftovers());
             drop(node.shared.save(LEFT_POSTS.to_owned(), None));
         }
+        node.watch_rooms();
         node.redial_saved(saved_peers);
         Ok((node, saved.is_none()))
     }
