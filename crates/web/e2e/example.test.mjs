@@ -186,7 +186,7 @@ export default [
     },
   },
   {
-    name: "the example: who is typing",
+    name: "the example: who is here and who is typing",
     async run(world) {
       const { url } = await startExample(world, { port: 7461 });
       const { page: ann } = await world.page(url);
@@ -208,6 +208,7 @@ export default [
 
       await ben.click("#toggle");
       await ben.click("#rooms button");
+      await shows(ben, "here", "Ann");
       assert.match(await typeUntilShown(ben, ann), /^<b>Ben<\/b> [0-9a-f]{8} is typing…$/);
       assert.equal(await ann.$("b"), null);
       await ann.bringToFront();
@@ -230,6 +231,11 @@ export default [
       assert.equal(await ben.$eval("#rooms button", (room) => (room.click(), document.getElementById("typing")?.textContent)), "");
       await writeTo(ben, ann, "Ann");
       await until("the notice has expired", async () => (await notice(ben)) === "");
+
+      await ann.$eval("#rooms button", (room) => room.click());
+      await shows(ann, "here", "Ben");
+      await ben.close();
+      await shows(ann, "here", "Nobody else is here");
     },
   },
   {

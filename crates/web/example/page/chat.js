@@ -49,7 +49,7 @@ const otherTabs = new BroadcastChannel(`overlane-chat/${node.did}`);
 otherTabs.addEventListener("message", ({ data: entry }) => showEntry(entry, !entry.own));
 /** @type {Map<string, Room>} */
 const rooms = new Map();
-const typing = new Typing(node, (conversation) => rooms.get(conversation)?.members);
+const typing = new Typing(node);
 
 /** @param {Entry} entry */
 async function record(entry) {
@@ -61,7 +61,10 @@ async function record(entry) {
 /** @param {string} [id] The group that has changed; all by default. */
 async function updateRooms(id) {
   for (const group of await node.groups()) {
-    if (!rooms.has(group.id)) rooms.set(group.id, new Room(group, node.did));
+    if (!rooms.has(group.id)) {
+      rooms.set(group.id, new Room(group, node.did));
+      typing.addRoom(group);
+    }
     // A first read waits for the room's host, which must not hold up the rest of the page.
     if (group.id === (id ?? group.id)) void rooms.get(group.id)?.update();
   }
@@ -294,7 +297,6 @@ else if (!firstLink.has("join")) selectFirst();
 if (!selectedPeer() && !firstLink.has("join")) settings.showModal();
 void updateNames();
 void receive();
-void typing.watch();
 void follow(firstLink);
 
 // The page's Content Security Policy accepts a script's URL only from a policy.

@@ -1,6 +1,6 @@
 // A group as a chat room. The node keeps its posts, so the room needs no history of its own and no network.
 import { decodePost, encodePost, ownName } from "./names.js";
-import { showRoom } from "./view.js";
+import { showHere, showRoom } from "./view.js";
 
 /** @import { Group, Post, UnsentPost } from "/package/index.js" */
 /** @import { Entry } from "./history.js" */
@@ -8,8 +8,6 @@ import { showRoom } from "./view.js";
 const PAGE_POSTS = 50;
 
 export class Room {
-  /** @type {string[]} */
-  members = [];
   #group;
   #did;
   /** @type {Post[]} */
@@ -31,6 +29,18 @@ export class Room {
       this.#isLoading = false;
       return this.update();
     });
+    this.#followPresence().catch(() => showHere(group.id, undefined));
+  }
+
+  /** Keeps this user in the room, and shows who else is. It fails once the owner has removed this node. */
+  async #followPresence() {
+    /** @type {Set<string>} */
+    const others = new Set();
+    for await (const { change, member } of this.#group.presence()) {
+      if (member && change === "left") others.delete(member);
+      else if (member && member !== this.#did) others.add(member);
+      showHere(this.#group.id, change === "unknown" ? undefined : [...others]);
+    }
   }
 
   /** @param {string} text */
@@ -46,7 +56,6 @@ export class Room {
   /** @param {boolean} earlier */
   async #update(earlier) {
     const group = this.#group;
-    this.members = (await group.info()).members;
     // In this order, a post that a host accepts meanwhile is in at least one of the lists.
     const [unsent, refused] = await Promise.all([group.unsent(), group.refused()]);
     if (earlier || this.#posts.length === 0) {

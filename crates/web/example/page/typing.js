@@ -2,32 +2,37 @@
 import { cleanName, ownName } from "./names.js";
 import { showTyping } from "./view.js";
 
-/** @import { OverlaneNode } from "/package/index.js" */
+/** @import { Group, GroupLive, LiveListener, OverlaneNode } from "/package/index.js" */
 
 /** A notice may be dropped, so it is repeated while the user types. */
 const REPEAT_MS = 1500;
 /** A notice ends by itself, because its sender may close the page. */
 const SHOWN_MS = 5000;
-/** Each member costs a message, so a larger room gets no notices. */
-const MEMBERS_MAX = 64;
+const NAMESPACE = "chat.typing";
 
 export class Typing {
   #live;
   #did;
-  #membersOf;
+  /** @type {Map<string, GroupLive>} By the room's id. */
+  #rooms = new Map();
   /** @type {{ conversation: string, timeMs: number } | undefined} The last notice that this user is typing. */
   #sent;
   /** @type {Map<string, { conversation: string, name: string, timer: ReturnType<typeof setTimeout> }>} By DID. */
   #typists = new Map();
 
-  /**
-   * @param {OverlaneNode} node
-   * @param {(conversation: string) => string[] | undefined} membersOf Returns the members if the conversation is a room.
-   */
-  constructor(node, membersOf) {
-    this.#live = node.live("chat.typing");
+  /** @param {OverlaneNode} node */
+  constructor(node) {
+    this.#live = node.live(NAMESPACE);
     this.#did = node.did;
-    this.#membersOf = membersOf;
+    void this.#watch(this.#live.listen());
+  }
+
+  /** @param {Group} group */
+  addRoom(group) {
+    const live = group.live(NAMESPACE);
+    this.#rooms.set(group.id, live);
+    // It fails once the owner has removed this node, which then has nothing to show.
+    this.#watch(live.listen(), group.id).catch(() => {});
   }
 
   /** @param {string} conversation A room's id or a person's DID. */
@@ -48,21 +53,21 @@ export class Typing {
    * @param {boolean} typing
    */
   #notify(conversation, typing) {
-    const members = this.#membersOf(conversation), recipients = members ?? [conversation];
-    if (recipients.length > MEMBERS_MAX) return;
-    const body = JSON.stringify({ typing, room: members && conversation, name: ownName(this.#did) });
-    // A recipient that runs an older release, or refuses this sender, shows nothing.
-    for (const did of recipients) if (did !== this.#did) this.#live.send(did, body).catch(() => {});
+    const body = JSON.stringify({ typing, name: ownName(this.#did) });
+    // A recipient that refuses this sender shows nothing.
+    (this.#rooms.get(conversation)?.send(body) ?? this.#live.send(conversation, body)).catch(() => {});
   }
 
-  /** Shows the others' notices until the node stops. Every tab of the node gets each of them. */
-  async watch() {
-    for await (const message of this.#live.listen()) {
-      const { from } = message, { typing, room, name } = parse(message.text());
+  /**
+   * Shows the others' notices until the node stops. Every tab of the node gets each of them.
+   * @param {LiveListener} listener
+   * @param {string} [room]
+   */
+  async #watch(listener, room) {
+    for await (const message of listener) {
+      const { from } = message, { typing, name } = parse(message.text());
       clearTimeout(this.#typists.get(from)?.timer);
-      // This tab's list of members may lack a newcomer, so knowing a room's id is enough.
-      const isKnown = room === undefined || this.#membersOf(room) !== undefined;
-      if (typing === true && isKnown) {
+      if (typing === true && from !== this.#did) {
         const timer = setTimeout(() => this.#hide(from), SHOWN_MS);
         this.#typists.set(from, { conversation: room ?? from, name: cleanName(name), timer });
         showTyping(this.#typists);

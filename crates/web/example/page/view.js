@@ -53,6 +53,7 @@ function downloadLink(file) {
  * @property {number} unread
  * @property {string} [room]
  * @property {boolean} [isLoading]
+ * @property {string[] | undefined} [here] The others who are in the room, if that is known.
  */
 
 /** @type {Map<string, Conversation>} */
@@ -116,6 +117,22 @@ export function showTyping(current) {
   renderTyping();
 }
 
+/** The most people that the heading names. */
+const HERE_MAX = 3;
+
+function renderHere() {
+  const here = conversations.get(selected)?.here;
+  if (!here?.length) return element("here").replaceChildren(here ? "Nobody else is here" : "");
+  const rest = here.length > HERE_MAX ? [`and ${here.length - HERE_MAX} more`] : [];
+  element("here").replaceChildren("Here:", ...here.slice(0, HERE_MAX).map((did) => person(did, latest.get(did)?.name)), ...rest);
+}
+
+/** @type {(room: string, others: string[] | undefined) => void} */
+export function showHere(room, others) {
+  conversationWith(room).here = others;
+  renderHere();
+}
+
 function renderLabels() {
   let total = 0;
   for (const [peer, { button, unread }] of conversations) {
@@ -125,6 +142,7 @@ function renderLabels() {
     total += unread;
   }
   if (selected) element("title").replaceChildren(label(selected));
+  renderHere();
   document.body.classList.toggle("loading", Boolean(conversations.get(selected)?.isLoading));
   element("toggle").textContent = total ? `Chats (${total})` : "Chats";
   document.title = total ? `(${total}) Overlane chat` : "Overlane chat";
