@@ -67,6 +67,21 @@ def take(step: str) -> None:
             with connect() as connection:
                 connection.request("GET", f"/v1/live?namespace={text}")
                 sys.stdout.buffer.writelines(islice(connection.getresponse(), int(count)))
+        case ["to-group", group]:
+            post("groups/live", b"", group=group, namespace=text, reach="true")
+            post("groups/live", text.encode(), group=group, namespace=text)
+        case ["from-group", group]:
+            with connect() as connection:
+                connection.request("GET", f"/v1/groups/live?group={group}&namespace={text}")
+                sys.stdout.buffer.write(connection.getresponse().readline())
+        case ["watch", group]:
+            with connect() as connection:
+                connection.request("GET", f"/v1/groups/presence?group={group}")
+                markers = 0
+                for line in connection.getresponse():
+                    sys.stdout.buffer.write(line)
+                    if (markers := markers + (json.loads(line)["change"] == "current")) == 2:
+                        break
         case _:
             sys.exit(f"unknown step {step}")
 

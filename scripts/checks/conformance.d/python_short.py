@@ -38,5 +38,18 @@ with overlane.Node(home, program=os.environ["PROGRAM"]) as node:
             case ["listen", count]:
                 for message in islice(node.live(text).listen(), int(count)):
                     print(json.dumps({"text": message.text, "missed": message.missed}))
+            case ["to-group", group]:
+                live = node.group(group).live(text)
+                live.reach()
+                live.send(text)
+            case ["from-group", group]:
+                message = next(node.group(group).live(text).listen())
+                print(json.dumps({"text": message.text, "missed": message.missed}))
+            case ["watch", group]:
+                markers = 0
+                for change in node.group(group).presence():
+                    print(json.dumps({"change": change.change, "member": change.member}))
+                    if (markers := markers + (change.change == "current")) == 2:
+                        break
             case _:
                 sys.exit(f"unknown step {step}")

@@ -39,6 +39,23 @@ export async function takeSteps(node, text, steps) {
         if (--left === 0) break;
       }
     },
+    async "to-group"(group) {
+      const live = (await node.group(group)).live(text);
+      await live.reach();
+      await live.send(text);
+    },
+    async "from-group"(group) {
+      for await (const message of (await node.group(group)).live(text).listen()) {
+        return lines.push(JSON.stringify({ text: message.text(), missed: message.missed }));
+      }
+    },
+    async watch(group) {
+      let markers = 0;
+      for await (const change of (await node.group(group)).presence()) {
+        lines.push(JSON.stringify(change));
+        if (change.change === "current" && ++markers === 2) break;
+      }
+    },
   };
   try {
     for (const step of steps) {

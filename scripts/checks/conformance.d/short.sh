@@ -4,6 +4,15 @@ set -euo pipefail
 export OVERLANE_HOME=$1
 text=$2
 
+watch() {
+  local line markers=0
+  while ((markers < 2)) && read -r line; do
+    echo "$line"
+    [[ $line != *'"current"'* ]] || markers=$((markers + 1))
+  done < <(exec "$PROGRAM" group who "$1" --follow --json)
+  kill $!
+}
+
 "$PROGRAM" start --listen 127.0.0.1:0 >&2
 for step in "${@:3}"; do
   argument=${step#*=}
@@ -20,6 +29,9 @@ for step in "${@:3}"; do
     reach) ;; # `send --live` does this by itself.
     live) "$PROGRAM" send --live "${argument%%:*}" "${argument#*:}" --namespace "$text" --json || true ;;
     listen) "$PROGRAM" recv --live --namespace "$text" --count "$argument" --json ;;
+    to-group) "$PROGRAM" send --live --group "$argument" "$text" --namespace "$text" >&2 ;;
+    from-group) "$PROGRAM" recv --live --group "$argument" --namespace "$text" --count 1 --json ;;
+    watch) watch "$argument" ;;
     *) echo "unknown step $step" >&2; exit 2 ;;
   esac
 done

@@ -21,6 +21,8 @@ LIVE_BODY_MAX_BYTES = 16 << 10
 # One burst is more than a sender has in flight and waiting, so some of it is dropped.
 BURST_MESSAGES = 40
 BURST_BODY_BYTES = 4000
+# A killed member or host shows within this time, which allows for a busy machine.
+KILL_SECONDS = 15 + 3
 
 
 def expect_message(node: overlane.Node, text: str) -> None:
@@ -156,6 +158,62 @@ def short_live_listen(team: Team) -> None:
     assert any(missed for _, missed in messages), f"nothing was dropped: {messages}"
 
 
+def join_as(team: Team, group: overlane.Group, name: str) -> tuple[str, overlane.Group]:
+    """Starts a member of the group beside the server, and returns its DID and its handle."""
+    node = team.admit(name)
+    return node.did, node.join_group(group.invite(name))
+
+
+def expect_change(presence: overlane.Presence, wanted: str, name: str | None, within: float) -> str | None:
+    """Skips the changes before the wanted one, in which nobody may leave. Returns its member."""
+    deadline = time.monotonic() + within
+    while change := presence.receive(wait=max(0, deadline - time.monotonic())):
+        if (change.change, change.name) == (wanted, name):
+            return change.member
+        assert change.change != "left", f"{change} came before {wanted} {name}"
+    raise AssertionError(f"no {wanted} {name} within {within} s")
+
+
+def short_group_live(team: Team) -> None:
+    group = join_group(team)
+    _, at_ann = join_as(team, group, "ann")
+    with group.live("hello").listen() as first, at_ann.live("hello").listen() as second:
+        until(lambda: len(group.live("hello").reach()) == 2, "both listeners")
+        team.run("hello", "to-group=news")
+        for listener in first, second:
+            assert [(each.sender_published_name, each.missed) for each in live_until(listener, "hello")] == [("app", 0)]
+    with ThreadPoolExecutor() as pool:
+        program = pool.submit(team.run, "hello", "from-group=news")
+        while not program.done():
+            at_ann.live("hello").send("from ann")
+            time.sleep(0.1)
+    assert json.loads(program.result())["text"] == "from ann"
+
+
+def short_group_presence(team: Team) -> None:
+    """The program watches a member being killed, and then the host, whose restart shows nobody leaving."""
+    group = join_group(team)
+    (ann, at_ann), (ben, at_ben) = (join_as(team, group, name) for name in ("ann", "ben"))
+    with at_ben.presence(), at_ann.presence() as presence, ThreadPoolExecutor() as pool:
+        until(lambda: sorted(group.who() or []) == sorted([ann, ben]), "both members")
+        expect_change(presence, "current", None, PATIENCE_SECONDS)
+        program = pool.submit(team.run, "hello", "watch=news")
+        app = expect_change(presence, "joined", "app", PATIENCE_SECONDS)
+        team.kill("ben")
+        expect_change(presence, "left", "ben", KILL_SECONDS)
+        # The same change is still on its way to the program.
+        time.sleep(1)
+        team.kill("hub")
+        killed = time.monotonic()
+        expect_change(presence, "unknown", None, KILL_SECONDS)
+        time.sleep(max(0, killed + KILL_SECONDS - time.monotonic()))
+        team.restart("hub")
+        changes = [(line["change"], line.get("member")) for line in map(json.loads, program.result().splitlines())]
+        assert sorted(changes[:3]) == sorted(("here", member) for member in (ann, ben, app)), changes
+        assert changes[3:] == [("current", None), ("left", ben), ("unknown", None), ("current", None)], changes
+        expect_change(presence, "left", "app", PATIENCE_SECONDS)
+
+
 INTERFACES = ["command", "HTTP", "Rust", "Python", "Node.js", "tab"]
 # Each scenario, with the interfaces that have its call.
 SHORT_PROGRAMS: dict[ShortScenario, list[str]] = {
@@ -170,4 +228,6 @@ SHORT_PROGRAMS: dict[ShortScenario, list[str]] = {
     short_live_send: INTERFACES,
     short_live_send_at_once: INTERFACES,
     short_live_listen: INTERFACES,
+    short_group_live: INTERFACES,
+    short_group_presence: INTERFACES,
 }

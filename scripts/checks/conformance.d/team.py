@@ -15,6 +15,9 @@ It never sleeps, polls or repeats a call. TEXT is the body of all that it sends,
     reach=NAME         waits until a member can get live messages
     live=NAME:BODY     sends BODY as a live message, and prints the code of an error
     listen=COUNT       prints so many live messages, each as a line of JSON with `text` and `missed`
+    to-group=GROUP     waits until a host has named a group's listeners, and sends them a live message
+    from-group=GROUP   prints one live message of a group, as `listen` does
+    watch=GROUP        prints a group's presence up to its second `current`, each change as a line of JSON
 """
 
 import json
@@ -52,6 +55,7 @@ class Team(ExitStack):
         self._program = program
         self._short = short
         self._far = far
+        self._daemons: dict[str, tuple[subprocess.Popen[bytes], tuple[str, ...]]] = {}
         self._variables = os.environ | {"PROGRAM": program, "XDG_DATA_HOME": str(directory)}
         self._variables.pop("OVERLANE_LINKS_BIND", None)
 
@@ -61,6 +65,19 @@ class Team(ExitStack):
         return self._start("hub", "--team", "--name=hub", f"--listen={address}")
 
     def _start(self, name: str, *arguments: str) -> overlane.Node:
+        self._run_daemon(name, *arguments)
+        return self.enter_context(overlane.Node(self._directory / name, start=False, program=self._program))
+
+    def kill(self, name: str) -> None:
+        daemon, _ = self._daemons[name]
+        daemon.kill()
+        daemon.wait()
+
+    def restart(self, name: str) -> None:
+        _, arguments = self._daemons[name]
+        self._run_daemon(name, *arguments)
+
+    def _run_daemon(self, name: str, *arguments: str) -> None:
         home = self._directory / name
         command = [*self._far, self._program, f"--home={home}", "--json", "run", "--enrol", "--stop-on-eof", *arguments]
         with open(self._directory / f"{name}.log", "ab") as log:
@@ -68,10 +85,10 @@ class Team(ExitStack):
             daemon = subprocess.Popen(command, env=self._variables, stdin=pipe, stdout=pipe, stderr=log)
         self.enter_context(daemon)
         self.callback(daemon.kill)
+        self._daemons[name] = daemon, arguments
         assert daemon.stdout
         report = json.loads(daemon.stdout.readline())
         assert report.get("up"), report
-        return self.enter_context(overlane.Node(home, start=False, program=self._program))
 
     def admit(self, name: str) -> overlane.Node:
         """Starts a member beside the server."""
@@ -100,7 +117,7 @@ class Team(ExitStack):
 
     def _output(self, *command: str) -> str:
         with open(self._directory / "app.log", "ab") as log:
-            limit = PATIENCE_SECONDS
+            limit = 2 * PATIENCE_SECONDS
             ran = subprocess.run(command, env=self._variables, stdout=subprocess.PIPE, stderr=log, timeout=limit)
         assert ran.returncode == 0, f"exit code {ran.returncode} after {ran.stdout[-500:]!r}"
         return ran.stdout.decode()

@@ -72,6 +72,30 @@ async fn take(node: &Node, text: &str, step: &str) -> MethodResult<()> {
                 writeln!(io::stdout(), "{line}")?;
             }
         }
+        Some(("to-group", name)) => {
+            let group = node.find_group(name).await?.ok_or("no such group")?;
+            let live = group.live(text);
+            live.reach().await?;
+            live.send(text)?;
+        }
+        Some(("from-group", name)) => {
+            let group = node.find_group(name).await?.ok_or("no such group")?;
+            let message = group.live(text).listen()?.recv().await?;
+            let line = json!({"text": message.text(), "missed": message.missed});
+            writeln!(io::stdout(), "{line}")?;
+        }
+        Some(("watch", name)) => {
+            let group = node.find_group(name).await?.ok_or("no such group")?;
+            let mut presence = group.presence()?;
+            let mut markers = 0;
+            while markers < 2 {
+                let change = presence.next().await?;
+                markers += usize::from(change.name() == "current");
+                let member = change.member().map(|member| member.to_string());
+                let line = json!({"change": change.name(), "member": member});
+                writeln!(io::stdout(), "{line}")?;
+            }
+        }
         _ => return Err(format!("unknown step {step}").into()),
     }
     Ok(())

@@ -75,9 +75,17 @@ impl WebNode {
     /// Resolves to the DIDs of a group's members that listen, once a host has named them.
     #[wasm_bindgen(js_name = reachGroup)]
     pub fn reach_group(&self, group: JsValue, namespace: JsValue, signal: JsValue) -> Promise {
-        let args = || Ok((Arg("group", group).group()?, Arg("namespace", namespace).text()?));
+        let args = || {
+            Ok((
+                Arg("group", group).group()?,
+                Arg("namespace", namespace).text()?,
+            ))
+        };
         self.promise((args(), signal), async |node, (group, namespace)| {
-            Ok(values::list(node.reach_group(group, &namespace).await?, text))
+            Ok(values::list(
+                node.reach_group(group, &namespace).await?,
+                text,
+            ))
         })
     }
 
@@ -91,25 +99,22 @@ impl WebNode {
             let listener = options.get("listener").number()?;
             Ok((listener, source(&options)?, options.get("wait").flag()?))
         };
-        self.promise(
-            (args(), signal),
-            async |node, (listener, source, waits)| {
-                node.listen_live(listener, &source)?;
-                let batch = if waits {
-                    node.receive_live(listener).await?
-                } else {
-                    LiveBatch::Messages(Vec::new())
-                };
-                Ok(match batch {
-                    LiveBatch::Messages(messages) => {
-                        values::list(messages, |message| values::live_message(node, &message))
-                    }
-                    LiveBatch::Changes(changes) => {
-                        values::list(changes, |change| values::presence_change(node, change))
-                    }
-                })
-            },
-        )
+        self.promise((args(), signal), async |node, (listener, source, waits)| {
+            node.listen_live(listener, &source)?;
+            let batch = if waits {
+                node.receive_live(listener).await?
+            } else {
+                LiveBatch::Messages(Vec::new())
+            };
+            Ok(match batch {
+                LiveBatch::Messages(messages) => {
+                    values::list(messages, |message| values::live_message(node, &message))
+                }
+                LiveBatch::Changes(changes) => {
+                    values::list(changes, |change| values::presence_change(node, change))
+                }
+            })
+        })
     }
 
     /// Ends a listener. Abort its waiting call first.

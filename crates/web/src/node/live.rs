@@ -7,7 +7,9 @@ use std::task::{Context, Poll, Waker};
 use overlane_core::Did;
 use overlane_core::group::GroupId;
 use overlane_host::lifecycle::LiveWait;
-use overlane_peer::live::{Channel, LiveCounts, LiveError, LiveListener, LiveMessage, Presence, PresenceChange, Skip};
+use overlane_peer::live::{
+    Channel, LiveCounts, LiveError, LiveListener, LiveMessage, Presence, PresenceChange, Skip,
+};
 use overlane_storage_web::now;
 use wasm_bindgen_futures::spawn_local;
 
@@ -41,7 +43,10 @@ pub(super) enum Listener {
 }
 
 impl Listener {
-    fn poll_batch(&mut self, cx: &mut Context<'_>) -> Poll<std::result::Result<LiveBatch, LiveError>> {
+    fn poll_batch(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<std::result::Result<LiveBatch, LiveError>> {
         match self {
             Self::Messages(listener) => listener.poll_recv(cx).map_ok(|first| {
                 let mut messages = vec![first];
@@ -51,7 +56,9 @@ impl Listener {
             Self::Presence(presence) => presence.poll_next(cx).map_ok(|first| {
                 let mut changes = vec![first];
                 // A takeover must not cut a first list short. An error comes again with the next call.
-                while let Poll::Ready(Ok(change)) = presence.poll_next(&mut Context::from_waker(Waker::noop())) {
+                while let Poll::Ready(Ok(change)) =
+                    presence.poll_next(&mut Context::from_waker(Waker::noop()))
+                {
                     changes.push(change);
                 }
                 LiveBatch::Changes(changes)
@@ -161,11 +168,15 @@ impl Node {
             return Ok(());
         }
         let listener = match source {
-            LiveSource::Messages(None, namespace) => Listener::Messages(port.listen(namespace, None)?),
+            LiveSource::Messages(None, namespace) => {
+                Listener::Messages(port.listen(namespace, None)?)
+            }
             LiveSource::Messages(Some(group), namespace) => {
                 Listener::Messages(port.listen_in_group(channel(*group, namespace))?)
             }
-            LiveSource::Presence(group, is_here) => Listener::Presence(port.presence(*group, *is_here, None)?),
+            LiveSource::Presence(group, is_here) => {
+                Listener::Presence(port.presence(*group, *is_here, None)?)
+            }
         };
         listeners.insert(number, listener);
         Ok(())
@@ -178,7 +189,9 @@ impl Node {
             let Some(listener) = listeners.get_mut(&number) else {
                 return Poll::Ready(self.check_open().map(|()| LiveBatch::Messages(Vec::new())));
             };
-            listener.poll_batch(cx).map_err(|error| self.live_error(error))
+            listener
+                .poll_batch(cx)
+                .map_err(|error| self.live_error(error))
         })
         .await
     }
