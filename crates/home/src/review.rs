@@ -3,9 +3,10 @@
 //! A home cannot know what was revoked later, so `restore-review.json` stays until the operator
 //! confirms the current state. If the backup had granted any access, the node honours none until then.
 
-use std::fs;
+use std::fs::{self, File, TryLockError};
 use std::io::ErrorKind;
 use std::path::PathBuf;
+use std::time::{Duration, Instant};
 
 use overlane_core::Did;
 use overlane_peer::Now;
@@ -20,6 +21,10 @@ use crate::clock::wall_ms;
 use crate::contacts::Accept;
 
 const VERSION: u32 = 1;
+
+/// How long a confirmation waits for a running node, and how often it looks.
+const RESUMES_WITHIN: Duration = Duration::from_secs(10);
+const RESUMPTION_POLL: Duration = Duration::from_millis(20);
 
 /// A restore that the operator has not confirmed.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,8 +74,10 @@ impl HomeDir {
             .restored_ms
     }
 
-    /// Accepts the access that the restored home grants. Returns whether a review was open. The node
-    /// may be running, and then resumes within a moment.
+    /// Accepts the access that the restored home grants. Returns whether a review was open.
+    ///
+    /// If the node is running, this blocks until it has resumed, for up to 10 seconds. In async code, call it through
+    /// `spawn_blocking`.
     ///
     /// # Errors
     /// The home has no account, or cannot be written.
@@ -88,8 +95,20 @@ impl HomeDir {
                 .map_err(HomeError::io("write", &self.groups_path()))?;
         }
         let was_open = files::exists(&self.review_path())?;
+        let record = File::open(self.review_path());
         save_locally(&self.review_path(), None)?;
+        if let Ok(record) = record {
+            await_resumption(&record);
+        }
         Ok(was_open)
+    }
+
+    /// Locks the record of a restore, which makes a confirmation wait. A suspended node holds this until it has resumed.
+    #[doc(hidden)]
+    pub fn lock_review(&self) -> Option<File> {
+        let record = File::open(self.review_path()).ok()?;
+        overlane_os::try_lock(&record).ok()?;
+        Some(record)
     }
 
     /// The numbers of the references that a stopped node would serve; `None` if its store is in use,
@@ -165,5 +184,15 @@ impl HomeDir {
 
     fn review_path(&self) -> PathBuf {
         self.dir().join("restore-review.json")
+    }
+}
+
+/// Waits until no node has the lock on the record of a restore.
+fn await_resumption(record: &File) {
+    let began = Instant::now();
+    while matches!(overlane_os::try_lock(record), Err(TryLockError::WouldBlock))
+        && began.elapsed() < RESUMES_WITHIN
+    {
+        std::thread::sleep(RESUMPTION_POLL);
     }
 }

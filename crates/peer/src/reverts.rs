@@ -7,7 +7,7 @@ use overlane_core::Did;
 use overlane_core::overlay::InvitationId;
 use overlane_delivery::{Allowance, Input};
 
-use crate::refs::{GrantKind, References};
+use crate::refs::{GrantKind, References, Restrictions, WITNESSES_MAX};
 use crate::{Now, Peer};
 
 impl Peer {
@@ -17,11 +17,17 @@ impl Peer {
         Some(InvitationId::of(&key))
     }
 
+    /// Blocks and uses of invitations that this node had before its home went back in time. The driver applies them again.
+    pub fn poll_forgotten_restrictions(&mut self) -> Option<Restrictions> {
+        self.references_mut()?.poll_restrictions()
+    }
+
     pub(crate) fn share_invitations_with_references(&mut self) {
         if let Some(membership) = self.policies.gate().current()
             && let Some(references) = self.references_mut()
         {
             references.set_grants(GrantKind::Invitation, membership.unspent_invitations());
+            references.set_uses_left(membership.partly_used_invitations());
         }
     }
 
@@ -39,6 +45,25 @@ impl Peer {
     pub(crate) fn note_single(&mut self, neighbour: Did, now: Now) {
         if let Some(references) = self.references_mut() {
             references.handle_single(neighbour, now);
+        }
+    }
+
+    /// This node has taken a frame of an outbox that `neighbour` brought.
+    pub(crate) fn note_exchange(&mut self, neighbour: Did, now: Now) {
+        let mut witnesses = Vec::new();
+        // The neighbour may never link again. Leaves get no mark unasked, because an idle one must stay idle.
+        if self
+            .references()
+            .is_some_and(|references| references.is_mark_due(now))
+        {
+            let linked = self.links.iter().map(|(_, remote)| remote);
+            let ring_nodes = linked.filter(|&remote| !self.is_leaf_link(remote));
+            witnesses.extend(ring_nodes.take(WITNESSES_MAX));
+        }
+        if let Some(references) = self.references_mut() {
+            for witness in witnesses.into_iter().chain([neighbour]) {
+                references.handle_exchange(witness, now);
+            }
         }
     }
 

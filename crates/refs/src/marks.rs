@@ -1,37 +1,42 @@
-//! Lets a node learn from its peers that it has forgotten the admission of single transactions.
+//! Lets a node learn from its peers that its home has gone back in time, and which restrictions it has forgotten.
 //!
-//! Nothing but the replay store stops a repeat of such a transaction. A node that admits one therefore gives the
-//! neighbour that brought it a **mark**: the time, under a key that derives from the node's account. The neighbour returns
-//! the latest mark on every new link, for as long as the transaction could be repeated. An idle node sends no mark.
+//! A node that takes a message gives some neighbours a **mark**: the time and its [`Restrictions`], under keys that derive
+//! from its account. A neighbour returns the latest mark on every new link. An idle node without restrictions sends no mark.
 //!
 //! Invariants:
 //!
 //! - A mark is stored before it is sent, so a node that does not know its own mark has gone back in time. A moved home
 //!   knows them all.
-//! - A peer cannot invent a mark, and each mark proves a revert only once.
+//! - A peer can neither invent a mark nor read its restrictions, and each mark acts only once.
 
 use overlane_core::Did;
 use overlane_core::identity::CLOCK_SKEW_MS;
 use overlane_core::ordered::OrderedMap;
 use overlane_core::transaction::PROOF_TTL_MAX_MS;
-use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
+use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
 
-use super::notice::{Mark, Notice};
+use super::notice::{Mark, Notice, RESTRICTIONS_MAX, Restrictions, Tag};
 use super::rows::Key;
 use super::{Now, References, WITNESSED_MAX};
 
-/// While single transactions keep arriving, a node makes a new mark this often.
+/// While single transactions keep arriving, a node makes a new mark this often. Only the replay store stops their repeats.
 pub const MARK_EVERY_MS: u64 = 30_000;
 
-/// After this time, every transaction that a mark stands for has expired.
-const MARK_LIFE_MS: u64 = MARK_EVERY_MS + PROOF_TTL_MAX_MS + 2 * CLOCK_SKEW_MS;
+/// The same for messages of outboxes, whose senders notice a loss anyway.
+const RARE_MARK_EVERY_MS: u64 = 3_600_000;
 
-/// The most of its own marks that a node remembers. Each start can add one, and a forgotten one only causes a fence.
+/// How long a peer keeps a mark.
+const MARK_LIFE_MS: u64 = 30 * 86_400_000;
+
+/// The most of its own marks that a node remembers. One that is older than all of those proves nothing.
 const OWN_MARKS_MAX: usize = 512;
 
-const _: () = assert!(MARK_LIFE_MS / MARK_EVERY_MS < OWN_MARKS_MAX as u64);
+// A node remembers the marks of all single transactions that could still be repeated.
+const _: () =
+    assert!((PROOF_TTL_MAX_MS + 2 * CLOCK_SKEW_MS) / MARK_EVERY_MS < OWN_MARKS_MAX as u64);
 
 const TAG_CONTEXT: &str = "overlane history mark";
+const CIPHER_CONTEXT: &str = "overlane history restrictions";
 const ROW_VERSION: u8 = 1;
 
 /// `[1, reverted_ms, [at_ms, …]]`, in Unix milliseconds.
@@ -39,7 +44,7 @@ const ROW_VERSION: u8 = 1;
 pub(super) struct History {
     /// When this node last learned of a revert; zero if it never has.
     reverted_ms: u64,
-    /// The times of its marks, oldest first.
+    /// The times of its marks, in ascending order.
     marks: Vec<u64>,
 }
 
@@ -48,14 +53,30 @@ pub(super) struct Marks {
     pub(super) history: History,
     /// The latest mark of each peer. The oldest is evicted beyond [`WITNESSED_MAX`].
     pub(super) held: OrderedMap<Did, Mark>,
-    /// The latest mark of this process, and when it is replaced, on the monotonic clock.
+    /// The latest mark of this process, and when it was made, on the monotonic clock.
     current: Option<(Mark, u64)>,
     /// The time of the mark that each linked peer was last given.
     pub(super) given: OrderedMap<Did, u64>,
+    restrictions: Restrictions,
+    /// Whether this process has had any restriction. The witnesses then get each change, also the end of the last.
+    has_had_restrictions: bool,
+    /// The restrictions of forgotten marks, which the node has yet to apply.
+    returned: Vec<Restrictions>,
 }
 
-fn has_expired(at_ms: u64, now: Now) -> bool {
-    now.wall_ms.saturating_sub(at_ms) > MARK_LIFE_MS
+impl History {
+    /// Whether a mark with this time may be one that the node has made or seen.
+    fn may_know(&self, at_ms: u64) -> bool {
+        let is_too_old = self.marks.len() == OWN_MARKS_MAX && Some(&at_ms) < self.marks.first();
+        is_too_old || self.marks.contains(&at_ms)
+    }
+
+    fn remember(&mut self, at_ms: u64) {
+        let position = self.marks.partition_point(|&known_ms| known_ms < at_ms);
+        self.marks.insert(position, at_ms);
+        self.marks
+            .drain(..self.marks.len().saturating_sub(OWN_MARKS_MAX));
+    }
 }
 
 impl References {
@@ -66,41 +87,129 @@ impl References {
 
     /// This node has admitted a single transaction that `neighbour` brought.
     pub fn handle_single(&mut self, neighbour: Did, now: Now) {
-        if self.failure.is_none()
-            && self.linked.contains(&neighbour)
-            && let Some(mark) = self.current_mark(now)
-            && self.marks.given.insert(neighbour, mark.at_ms) != Some(mark.at_ms)
-        {
-            self.send_notice(neighbour, &Notice::Mark(mark));
+        self.give_mark(neighbour, MARK_EVERY_MS, now);
+    }
+
+    /// Whether the next message of an outbox leads to a new mark.
+    pub fn is_mark_due(&self, now: Now) -> bool {
+        !self.has_mark_within(RARE_MARK_EVERY_MS, now)
+    }
+
+    /// This node has taken a message of an outbox, of which `neighbour` is to know.
+    pub fn handle_exchange(&mut self, neighbour: Did, now: Now) {
+        self.give_mark(neighbour, RARE_MARK_EVERY_MS, now);
+    }
+
+    /// Sets all the accounts that this node blocks.
+    pub fn set_blocks(&mut self, blocks: impl Iterator<Item = Did>) {
+        self.set_restrictions(Restrictions {
+            blocks: blocks.take(RESTRICTIONS_MAX).collect(),
+            uses_left: self.marks.restrictions.uses_left.clone(),
+        });
+    }
+
+    /// Sets the uses that each partly used invitation has left, by its public key.
+    pub fn set_uses_left(&mut self, uses_left: impl Iterator<Item = ([u8; 32], u32)>) {
+        self.set_restrictions(Restrictions {
+            blocks: self.marks.restrictions.blocks.clone(),
+            uses_left: uses_left.take(RESTRICTIONS_MAX).collect(),
+        });
+    }
+
+    fn set_restrictions(&mut self, restrictions: Restrictions) {
+        if self.marks.restrictions != restrictions {
+            self.marks.restrictions = restrictions;
+            self.marks.has_had_restrictions = true;
+            self.marks.current = None;
         }
     }
 
-    fn current_mark(&mut self, now: Now) -> Option<Mark> {
-        if let Some((mark, until_ms)) = self.marks.current
-            && now.steady_ms < until_ms
-        {
-            return Some(mark);
+    /// Gives the current restrictions to the witnesses that lack them. Call it before polling the effects.
+    pub fn share_restrictions(&mut self, now: Now) {
+        if !self.marks.has_had_restrictions {
+            return;
         }
-        // A mark from before the last revert proves nothing.
-        let after_ms = self.marks.history.reverted_ms.saturating_add(1);
-        let mark = self.mark_at(now.wall_ms.max(after_ms))?;
-        self.marks.current = Some((mark, now.steady_ms.saturating_add(MARK_EVERY_MS)));
-        let marks = &mut self.marks.history.marks;
-        marks.retain(|&at_ms| !has_expired(at_ms, now));
-        marks.push(mark.at_ms);
-        marks.drain(..marks.len().saturating_sub(OWN_MARKS_MAX));
+        let current_ms = self.marks.current.as_ref().map(|(mark, _)| mark.at_ms);
+        let lacks = |witness: &Did| {
+            current_ms.is_none() || self.marks.given.get(witness).copied() != current_ms
+        };
+        for witness in Vec::from_iter(self.witnesses.chosen.iter().copied().filter(lacks)) {
+            self.give_mark(witness, u64::MAX, now);
+        }
+    }
+
+    /// Restrictions that this node had before its home went back in time. They must be applied again.
+    pub fn poll_restrictions(&mut self) -> Option<Restrictions> {
+        self.marks.returned.pop()
+    }
+
+    fn has_mark_within(&self, age_max_ms: u64, now: Now) -> bool {
+        let current = self.marks.current.as_ref();
+        current.is_some_and(|(_, made_ms)| now.steady_ms.saturating_sub(*made_ms) < age_max_ms)
+    }
+
+    fn give_mark(&mut self, peer: Did, age_max_ms: u64, now: Now) {
+        if self.failure.is_some() || !self.linked.contains(&peer) {
+            return;
+        }
+        if !self.has_mark_within(age_max_ms, now) {
+            self.marks.current = self.make_mark(now).map(|mark| (mark, now.steady_ms));
+        }
+        let Some((mark, _)) = &self.marks.current else {
+            return;
+        };
+        let at_ms = mark.at_ms;
+        if self.marks.given.get(&peer) != Some(&at_ms) {
+            let notice = Notice::Mark(mark.clone());
+            if self.send_notice(peer, &notice) {
+                self.marks.given.insert(peer, at_ms);
+            }
+        }
+    }
+
+    fn make_mark(&mut self, now: Now) -> Option<Mark> {
+        let history = &self.marks.history;
+        // A mark from before the last revert proves nothing, and its time names it.
+        let earliest_ms = now.wall_ms.max(history.reverted_ms.saturating_add(1));
+        let at_ms = (earliest_ms..u64::MAX).find(|at_ms| !history.marks.contains(at_ms))?;
+        let mut sealed = to_vec(&self.marks.restrictions);
+        let tag = self.tag_of_mark(at_ms, &sealed)?;
+        self.apply_cipher(&tag, &mut sealed)?;
+        self.marks.history.remember(at_ms);
         self.change(Key::History.holds(&self.marks.history));
-        Some(mark)
+        Some(Mark { at_ms, tag, sealed })
     }
 
-    fn mark_at(&self, at_ms: u64) -> Option<Mark> {
-        let tag = self.witnesses.tagger(TAG_CONTEXT)?(&at_ms.to_be_bytes());
-        Some(Mark { at_ms, tag })
+    fn tag_of_mark(&self, at_ms: u64, restrictions: &[u8]) -> Option<Tag> {
+        let subject = [&at_ms.to_be_bytes()[..], restrictions].concat();
+        Some(self.witnesses.tagger(TAG_CONTEXT)?(&subject))
+    }
+
+    /// Encrypts or decrypts. The tag of the plaintext is the nonce, as in SIV, so a reverted home reuses none.
+    fn apply_cipher(&self, tag: &Tag, bytes: &mut [u8]) -> Option<()> {
+        let key = self.witnesses.secret.as_ref()?.derive_key(CIPHER_CONTEXT);
+        let mut stream = vec![0; bytes.len()];
+        let mut hasher = blake3::Hasher::new_keyed(&key);
+        hasher.update(tag).finalize_xof().fill(&mut stream);
+        for (byte, mask) in bytes.iter_mut().zip(stream) {
+            *byte ^= mask;
+        }
+        Some(())
+    }
+
+    /// The restrictions in a mark, if this node's account has made it.
+    fn open_mark(&self, mark: Mark) -> Option<Restrictions> {
+        let mut plain = mark.sealed;
+        self.apply_cipher(&mark.tag, &mut plain)?;
+        if self.tag_of_mark(mark.at_ms, &plain)? != mark.tag {
+            return None;
+        }
+        from_slice(&plain).ok()
     }
 
     pub(super) fn keep_mark(&mut self, owner: Did, mark: Mark) {
-        self.marks.held.insert(owner, mark);
         self.change(Key::Mark(owner).holds(&mark));
+        self.marks.held.insert(owner, mark);
         let held = &self.marks.held;
         if held.len() > WITNESSED_MAX
             && let Some((&oldest, _)) = held.iter().min_by_key(|(_, mark)| mark.at_ms)
@@ -115,22 +224,33 @@ impl References {
     }
 
     pub(super) fn return_mark(&mut self, owner: Did, now: Now) {
-        match self.marks.held.get(&owner) {
-            _ if self.failure.is_some() => {}
-            Some(mark) if has_expired(mark.at_ms, now) => self.drop_mark(owner),
-            Some(&mark) => self.send_notice(owner, &Notice::Returned(mark)),
-            None => {}
+        let held = self.marks.held.get(&owner).cloned();
+        let Some(mark) = held.filter(|_| self.failure.is_none()) else {
+            return;
+        };
+        if now.wall_ms.saturating_sub(mark.at_ms) > MARK_LIFE_MS {
+            self.drop_mark(owner);
+        } else {
+            self.send_notice(owner, &Notice::Returned(mark));
         }
     }
 
     pub(super) fn check_mark(&mut self, mark: Mark, now: Now) {
-        let history = &self.marks.history;
-        if mark.at_ms > history.reverted_ms
-            && !has_expired(mark.at_ms, now)
-            && !history.marks.contains(&mark.at_ms)
-            && self.mark_at(mark.at_ms) == Some(mark)
-        {
-            self.note_revert(now.wall_ms.max(mark.at_ms));
+        let at_ms = mark.at_ms;
+        if self.marks.history.may_know(at_ms) {
+            return;
+        }
+        let Some(restrictions) = self.open_mark(mark) else {
+            return;
+        };
+        self.marks.history.remember(at_ms);
+        self.change(Key::History.holds(&self.marks.history));
+        if restrictions != Restrictions::default() {
+            self.marks.returned.push(restrictions);
+        }
+        // Another peer may have proved the same revert with an earlier mark.
+        if at_ms > self.marks.history.reverted_ms {
+            self.note_revert(now.wall_ms.max(at_ms));
         }
     }
 
@@ -139,6 +259,7 @@ impl References {
         tracing::warn!(
             "a peer has proved that this home went back in time; refusing transactions that it may have admitted already"
         );
+        self.counters.reverts += 1;
         let history = &mut self.marks.history;
         history.reverted_ms = history.reverted_ms.max(at_ms);
         self.marks.current = None;
@@ -164,5 +285,23 @@ impl<'a> Decode<'a> for History {
             }),
             _ => Err(Reader::invalid(at, "history: version")),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_mark_that_was_dropped_at_the_limit_proves_nothing() {
+        let mut history = History::default();
+        history.remember(10);
+        assert!(!history.may_know(4));
+        for number in 0..OWN_MARKS_MAX as u64 {
+            history.remember(20 + 2 * number);
+        }
+        assert_eq!(history.marks.len(), OWN_MARKS_MAX);
+        let known = [10, 20, 21, 5_000].map(|at_ms| history.may_know(at_ms));
+        assert_eq!(known, [true, true, false, false]);
     }
 }

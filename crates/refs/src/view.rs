@@ -44,6 +44,8 @@ pub struct ReferenceCounters {
     pub gaps: u64,
     /// Frames from another session.
     pub stale: u64,
+    /// Proofs from peers that this node's home has gone back in time.
+    pub reverts: u64,
     /// Sessions ended, by error code.
     pub ends: BTreeMap<&'static str, u64>,
 }

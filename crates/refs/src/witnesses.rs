@@ -11,8 +11,8 @@ use std::sync::Arc;
 
 use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::seal::SealingSecret;
-use overlane_core::transaction::{Data, Message, Namespace};
-use overlane_core::wire::cbor::{from_slice, to_vec};
+use overlane_core::transaction::{Data, Message};
+use overlane_core::wire::cbor::{Encode, Reader, Writer, from_slice, to_vec};
 use overlane_core::{Backoff, Did};
 use overlane_relay::refs::wire::{Hardness, Reason};
 
@@ -20,7 +20,7 @@ use super::notice::{Notice, REVOCATIONS_MAX, Tag, Tags};
 use super::rows::{KeptRow, Key};
 use super::{Effect, IN_HAND_MAX, Now, References, Token};
 
-/// The namespace of the notices.
+/// A notice is the storage message `[namespace, notice]`, so that it uses no sequence number of the applications' class.
 pub const REVOCATIONS_NAMESPACE: &str = "overlane/refs/revoked/1";
 
 /// The most linked peers that an owner reports its revocations to.
@@ -37,13 +37,26 @@ const TAG_CONTEXT: &str = "overlane reference revocation tag";
 
 const REVOKED_EARLIER: &str = "it was revoked before its owner's home went back in time";
 
+/// The encoded notice in a message, if the message is one.
+pub fn notice_in<'a>(message: &Message<'a>) -> Option<&'a [u8]> {
+    let Message::Storage(body) = *message else {
+        return None;
+    };
+    let mut reader = Reader::new(body);
+    reader.expect_array(2).ok()?;
+    if reader.text().ok()? != REVOCATIONS_NAMESPACE {
+        return None;
+    }
+    body.get(reader.at()..)
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Witnesses {
-    secret: Option<Arc<SealingSecret>>,
+    pub(super) secret: Option<Arc<SealingSecret>>,
     /// The revocations of each owner, including this node.
     pub(super) tags: OrderedMap<Did, Tags>,
     /// The linked peers that this node reports its own to.
-    chosen: OrderedSet<Did>,
+    pub(super) chosen: OrderedSet<Did>,
     /// Counts the changes of its own.
     serial: u64,
     unacknowledged: OrderedMap<Did, Retry>,
@@ -108,7 +121,7 @@ impl References {
         tag.is_some_and(|tag| witness.witnesses.has(&self.did, &tag))
     }
 
-    /// Like [`handle_message`](Self::handle_message), for a message in [`REVOCATIONS_NAMESPACE`].
+    /// Like [`handle_message`](Self::handle_message), for the result of [`notice_in`].
     #[doc(hidden)]
     pub fn handle_notice(&mut self, from: Did, body: &[u8], now: Now) {
         if self.failure.is_some() {
@@ -274,15 +287,19 @@ impl References {
         true
     }
 
-    pub(super) fn send_notice(&mut self, peer: Did, notice: &Notice) {
-        let namespace = Namespace::new(REVOCATIONS_NAMESPACE).unwrap_or_default();
-        let body = &to_vec(notice);
-        if let Ok(data) = Data::parse(to_vec(&Message::Application { namespace, body }))
-            && let in_flight = self.witnesses.in_flight.entry(peer).or_default()
-            && *in_flight < IN_HAND_MAX
-        {
-            *in_flight += 1;
-            self.hold(Effect::Say { peer, data });
+    /// Returns `false` if too many notices are in flight to that peer.
+    pub(super) fn send_notice(&mut self, peer: Did, notice: &Notice) -> bool {
+        let in_flight = self.witnesses.in_flight.entry(peer).or_default();
+        if *in_flight >= IN_HAND_MAX {
+            return false;
         }
+        let mut body = Writer::new();
+        notice.encode(body.array(2).text(REVOCATIONS_NAMESPACE));
+        let Ok(data) = Data::parse(to_vec(&Message::Storage(body.as_bytes()))) else {
+            return false;
+        };
+        *in_flight += 1;
+        self.hold(Effect::Say { peer, data });
+        true
     }
 }

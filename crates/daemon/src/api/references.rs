@@ -432,6 +432,7 @@ pub(super) fn numbers(status: &ReferenceStatus) -> (Option<String>, BTreeMap<Str
         duplicates,
         gaps,
         stale,
+        reverts,
         ends,
     } = &status.counters;
     let count = |number: usize| u64::try_from(number).unwrap_or(u64::MAX);
@@ -458,6 +459,7 @@ pub(super) fn numbers(status: &ReferenceStatus) -> (Option<String>, BTreeMap<Str
         ("duplicates", *duplicates),
         ("gaps", *gaps),
         ("stale", *stale),
+        ("reverts", *reverts),
     ];
     let named = numbers.into_iter();
     let named = named.map(|(name, number)| (name.to_owned(), number));

@@ -4,21 +4,15 @@
 //! file system.
 
 use std::path::Path;
-use std::time::{Duration, Instant};
 
 use overlane_core::Fault;
-use overlane_daemon::api::checks::{ChecksReport, SUSPENSION};
 use overlane_daemon::api::{BackupLine, BackupReport, Client, Nothing};
 use overlane_runtime::home::{self, BackupError, BackupWriter, Home, Piece};
 use serde_json::json;
 
 use super::output::{Done, Failure, Output, Text};
 use super::progress::Progress;
-use super::{ask, depths, request};
-
-/// How long `restore --confirm` waits for a running node, and how often it asks.
-const RESUMES_WITHIN: Duration = Duration::from_secs(10);
-const RESUMPTION_POLL: Duration = Duration::from_millis(100);
+use super::{ask, depths};
 
 pub(super) fn backup(home: &Home, to: &Path, output: &Output) -> Result<Done, Failure> {
     let to = std::path::absolute(to).map_err(|cause| {
@@ -113,9 +107,6 @@ pub(super) fn restore(home: &Home, from: &Path, output: &Output) -> Result<Done,
 
 pub(super) fn confirm(home: &Home, output: &Output) -> Result<Done, Failure> {
     let confirmed = home.confirm_restore()?;
-    if confirmed {
-        await_resumption(home);
-    }
     output.answer(&json!({"confirmed": confirmed}), |_| {
         Text::new(match confirmed {
             true => "confirmed the restored shares, contacts, tokens and members",
@@ -123,15 +114,4 @@ pub(super) fn confirm(home: &Home, output: &Output) -> Result<Done, Failure> {
         })
     })?;
     Ok(Done::Yes)
-}
-
-/// Waits until a running node has noticed the confirmation, so that the next command finds it serving.
-fn await_resumption(home: &Home) {
-    let began = Instant::now();
-    while began.elapsed() < RESUMES_WITHIN
-        && let Ok(report) = request::get::<ChecksReport>(home, "/v1/checks")
-        && report.checks.iter().any(|check| check.step == SUSPENSION)
-    {
-        std::thread::sleep(RESUMPTION_POLL);
-    }
 }

@@ -28,7 +28,7 @@ use crate::positions::PositionSubsystem;
 use crate::queues::QueuePort;
 use crate::quota::QuotaSubsystem;
 use crate::receipts::Receipts;
-use crate::refs::RESERVED_NAMESPACES;
+use crate::refs::{RESERVED_NAMESPACES, notice_in};
 use crate::ring_glue::RelaySubsystem;
 use crate::{Delivery, Effect, LinkId, Now, Outgoing, Peer, Receipt, SendError, SendId};
 use blocks::BlockService;
@@ -301,5 +301,5 @@ fn in_reserved_namespace(message: &Message<'_>) -> bool {
 
 /// Whether only the node itself may send this message.
 pub fn is_reserved(message: &Message<'_>) -> bool {
-    is_mail_protocol(message) || in_reserved_namespace(message)
+    is_mail_protocol(message) || in_reserved_namespace(message) || notice_in(message).is_some()
 }

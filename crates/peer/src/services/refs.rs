@@ -23,8 +23,8 @@ use super::context::{Context, Service};
 use super::{Inbound, SendResult, Services, namespace_of};
 use crate::inbound::reorder::InboundLane;
 use crate::refs::{
-    self, Ask, AskId, CommitId, REFERENCES_NAMESPACE, REVOCATIONS_NAMESPACE, ReferenceError,
-    References, SEALED_REFERENCES_NAMESPACE,
+    self, Ask, AskId, CommitId, REFERENCES_NAMESPACE, ReferenceError, References,
+    SEALED_REFERENCES_NAMESPACE,
 };
 use crate::{Effect, Peer, SendId};
 
@@ -34,6 +34,8 @@ const PRESENCE_PINGS_MAX: usize = 64;
 /// The peer's state for references.
 #[derive(Debug, Default)]
 pub(super) struct ReferenceService {
+    /// The accounts that the node blocks, which reopened references must learn again.
+    blocks: Vec<Did>,
     machine: Option<References>,
     /// The lanes whose messages hold a dispatch slot until their changes are durable, oldest first.
     slots: VecDeque<InboundLane>,
@@ -82,7 +84,22 @@ impl Peer {
         }
         self.share_invitations_with_references();
         self.share_tokens_with_references();
+        self.share_blocks_with_references();
         self.follow_witnesses();
+    }
+
+    /// Sets the accounts that the node's contacts block, so that peers can return them after a revert.
+    pub fn set_blocks(&mut self, blocks: Vec<Did>, now: Now) {
+        self.services.references.blocks = blocks;
+        self.share_blocks_with_references();
+        self.settle(now);
+    }
+
+    fn share_blocks_with_references(&mut self) {
+        let service = &mut self.services.references;
+        if let Some(references) = &mut service.machine {
+            references.set_blocks(service.blocks.iter().copied());
+        }
     }
 
     pub(crate) fn share_policy_with_references(&mut self) {
@@ -258,11 +275,12 @@ impl Service for ReferenceService {
     }
 
     fn claims(&self, _: &Gate, message: &Message<'_>) -> bool {
-        self.machine.is_some()
-            && matches!(
-                namespace_of(message),
-                Some(REFERENCES_NAMESPACE | SEALED_REFERENCES_NAMESPACE | REVOCATIONS_NAMESPACE)
-            )
+        let is_frame = matches!(
+            namespace_of(message),
+            Some(REFERENCES_NAMESPACE | SEALED_REFERENCES_NAMESPACE)
+        );
+        // A node without references drops a notice, which is not for its application either.
+        (is_frame && self.machine.is_some()) || refs::notice_in(message).is_some()
     }
 
     fn receive(cx: &mut Context<'_, Self>, inbound: Inbound) {
@@ -271,16 +289,17 @@ impl Service for ReferenceService {
         let sealed = namespace_of(&message) == Some(SEALED_REFERENCES_NAMESPACE);
         let opened = sealed.then(|| cx.open(from, message.body())).flatten();
         let message = opened.as_ref().map_or(message, Data::message);
-        let is_notice = namespace_of(&message) == Some(REVOCATIONS_NAMESPACE);
-        if !is_notice && namespace_of(&message) != Some(REFERENCES_NAMESPACE) {
+        let notice = refs::notice_in(&message);
+        let is_known = notice.is_some() || namespace_of(&message) == Some(REFERENCES_NAMESPACE);
+        if !is_known || cx.state().machine.is_none() {
             // It did not open, or held something else.
             cx.count_unclaimed();
             return cx.release(inbound.lane);
         }
         cx.state().slots.push_back(inbound.lane);
         if let Some(references) = &mut cx.state().machine {
-            if is_notice {
-                references.handle_notice(from, message.body(), now);
+            if let Some(notice) = notice {
+                references.handle_notice(from, notice, now);
                 return cx.follow_witnesses();
             }
             references.handle_message(from, payload.sequence(), message.body(), now);
@@ -324,6 +343,10 @@ impl Service for ReferenceService {
         let has_shared = state.machine.as_ref().is_some_and(References::has_shared);
         if std::mem::replace(&mut state.has_shared, has_shared) != has_shared {
             cx.gate().note_shared(has_shared);
+        }
+        let now = cx.now();
+        if let Some(references) = &mut cx.state().machine {
+            references.share_restrictions(now);
         }
         let mut any = send_pings(cx);
         while let Some(references) = &mut cx.state().machine

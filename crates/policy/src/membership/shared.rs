@@ -96,6 +96,30 @@ impl Membership {
         Ok(())
     }
 
+    /// The public keys of this node's open invitations that have admitted somebody, and the uses that each has left.
+    pub fn partly_used_invitations(&self) -> impl Iterator<Item = ([u8; 32], u32)> {
+        let open = self.invitations().iter();
+        let open = open.filter(|issued| issued.has_uses() && !issued.is_closed());
+        let used = open.filter(|issued| !issued.admitted.is_empty());
+        used.map(|issued| (issued.key, issued.uses - issued.admitted.len() as u32))
+    }
+
+    /// Takes from an invitation the uses that a rollback has given back. Returns whether it had more than `uses_left`.
+    ///
+    /// # Errors
+    /// This node has no such invitation.
+    pub fn limit_uses(
+        &mut self,
+        id: InvitationId,
+        uses_left: u32,
+    ) -> Result<bool, MembershipError> {
+        let issued = self.invitations.find(id)?;
+        let uses = (issued.admitted.len() as u32).saturating_add(uses_left);
+        let is_revived = uses < issued.uses;
+        issued.uses = issued.uses.min(uses);
+        Ok(is_revived)
+    }
+
     /// Gives an open, expired or closed invitation a new expiry, and optionally a new total of uses. Accounts that were
     /// removed since it was issued stay out.
     ///

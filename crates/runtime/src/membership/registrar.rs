@@ -20,6 +20,7 @@ use overlane_core::{Coded, Did};
 use overlane_link::Admission;
 use overlane_peer::Event;
 use overlane_peer::membership::{AcceptedOffer, Gate, OtherProtocol};
+use overlane_peer::refs::Restrictions;
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
@@ -199,6 +200,33 @@ impl Registrar {
         {
             tracing::warn!(%id, "this home has gone back in time; revoked an invitation again");
         }
+    }
+
+    /// Applies the blocks and the uses of invitations that a witness has returned.
+    pub(crate) fn restrict_again(&self, restrictions: Restrictions) {
+        for (key, uses_left) in restrictions.uses_left {
+            let id = InvitationId::of(&key);
+            let limited = self
+                .0
+                .apply(|membership, _| membership.limit_uses(id, uses_left));
+            if let Ok((true, _)) = limited {
+                tracing::warn!(%id, uses_left, "this home has gone back in time; lowered an invitation's uses again");
+            }
+        }
+        let contacts = self.contacts().clone();
+        tokio::spawn(async move {
+            for account in restrictions.blocks {
+                match contacts.block(account).await {
+                    Ok(true) => {
+                        tracing::warn!(%account, "this home has gone back in time; blocked an account again")
+                    }
+                    Ok(false) => {}
+                    Err(error) => {
+                        tracing::error!(%account, %error, "cannot block an account again")
+                    }
+                }
+            }
+        });
     }
 
     /// Merges a neighbour's page of names.

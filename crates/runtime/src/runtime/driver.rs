@@ -177,6 +177,8 @@ pub(crate) struct Driver {
     pub(crate) courier: Signalling,
     pub(crate) observer: Observer,
     pub(crate) registrar: Registrar,
+    /// The contacts whose blocks the peer has.
+    pub(crate) shared_contacts: std::sync::Weak<crate::contacts::ContactList>,
     pub(crate) questions: BTreeMap<AskId, RingReply>,
     pub(crate) receipts: BTreeMap<Admission, ReceiptReply>,
     pub(crate) next_ask: u64,
@@ -284,7 +286,24 @@ impl Driver {
         while let Some(id) = self.host.peer_mut().poll_revived_invitation() {
             self.registrar.revoke_again(id);
         }
+        while let Some(restrictions) = self.host.peer_mut().poll_forgotten_restrictions() {
+            self.registrar.restrict_again(restrictions);
+        }
+        self.share_blocks();
         self.mark_saver.update(self.host.shared_mark());
+    }
+
+    /// Tells the peer of the blocks after a change of the contacts.
+    fn share_blocks(&mut self) {
+        let contacts = self.registrar.contacts().list();
+        if self.shared_contacts.as_ptr() == Arc::as_ptr(&contacts) {
+            return;
+        }
+        self.shared_contacts = Arc::downgrade(&contacts);
+        let blocked = contacts.iter().filter(|contact| contact.blocked);
+        let blocks = blocked.map(|contact| contact.did).collect();
+        self.host.peer_mut().set_blocks(blocks, self.clock.now());
+        self.drain();
     }
 
     /// Takes the results and sends that are already waiting, so that they share one turn and one batch.

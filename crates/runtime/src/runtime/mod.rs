@@ -162,9 +162,9 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     let registrar = Registrar::open(overlay, Arc::clone(&identity), contacts.clone()).await?;
     let policies = builder.policies.clone().holding_mail(builder.holds_mail);
     builder.policies = policies.in_overlay(registrar.gate().clone());
-    if let Some(home) = contacts.home() {
-        suspension::begin(home, registrar.gate());
-    }
+    let suspension = contacts
+        .home()
+        .and_then(|home| suspension::begin(home, registrar.gate()));
     let (worked_out, worked) = mpsc::unbounded_channel();
     let workers = CryptoPool::start(&worked_out).map_err(|error| NodeError::Thread {
         cause: error.to_string(),
@@ -351,6 +351,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         courier: Signalling::new(links.clone(), commands.downgrade(), observer.clone()),
         observer,
         registrar: registrar.clone(),
+        shared_contacts: std::sync::Weak::new(),
         questions: BTreeMap::new(),
         receipts: BTreeMap::new(),
         next_ask: 0,
@@ -404,11 +405,8 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         }
     };
     tokio::spawn(registrar.clone().run(commands.downgrade(), wake_groups));
-    if registrar.gate().is_suspended()
-        && let Some(home) = contacts.home()
-    {
-        let (dir, driver) = (home.dir().to_owned(), commands.downgrade());
-        tokio::spawn(suspension::await_confirmation(dir, driver));
+    if let Some(suspension) = suspension {
+        tokio::spawn(suspension.await_confirmation(commands.downgrade()));
     }
     let node = Node::new(Parts {
         identity,

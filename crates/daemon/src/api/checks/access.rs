@@ -8,14 +8,11 @@ use crate::home::RestoreReview;
 /// An owner renews a roster half a year before its end, so one this close is overdue.
 const ROSTER_OVERDUE_MS: u64 = 30 * DAY_MS;
 
-/// The name of the check that fails while access is suspended.
-pub const SUSPENSION: &str = "suspension";
-
 pub(super) fn suspension(facts: &Facts) -> Option<Step> {
     facts.is_suspended.then(|| {
         let confirm = format!("`{} restore --confirm`", facts.overlane);
         let found = "access is suspended after a restore (policy/suspended)";
-        Step::good(SUSPENSION, "check that the node serves others", found)
+        Step::good("suspension", "check that the node serves others", found)
             .but(
                 Severity::Unhealthy,
                 "messages and posts wait, and shares, objects and applications' tokens do not work",

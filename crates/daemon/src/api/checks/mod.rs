@@ -39,7 +39,6 @@ use super::{
     GroupWarning, InboxReport, OverlayReport, ReferenceReport, StatusReport,
 };
 use crate::home::Home;
-pub use access::SUSPENSION;
 pub use delivery::of_peer;
 pub(super) use fleet::{members_by_state, recently_refused};
 pub(super) use gather::Purpose;

@@ -14,6 +14,15 @@ pub(super) fn steps(facts: &Facts, running: &Running) -> Vec<Step> {
     let status = &running.status;
     let number = |name: &str| status.references.get(name).copied().unwrap_or_default();
     let (overlane, mut steps) = (&facts.overlane, Vec::new());
+    if number("reverts") > 0 {
+        let found = "a peer has proved that this home went back in time";
+        let meaning = "it has lost what it stored after the copy; it has set the fence, and revoked again the access that its peers know of";
+        let next = format!(
+            "check its access with `{overlane} contact list` and `{overlane} ref list`, and give each device a home of its own"
+        );
+        let step = Step::good("rollback", "look for reverted or copied homes", found);
+        steps.push(step.but(Severity::Past, meaning, next));
+    }
     if number("unattached") > 0
         && let Some(numbers) = unattached(facts)
     {

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use overlane_core::wire::cbor::Writer;
 use overlane_core::{Class, Did};
-use overlane_peer::SendId;
 use overlane_peer::refs::{
-    Ask, GrantKind, REVOCATIONS_MAX, REVOCATIONS_NAMESPACE, WITNESSED_MAX, WITNESSES_MAX,
-    ticket_digest,
+    Ask, GrantKind, RESTRICTIONS_MAX, REVOCATIONS_MAX, REVOCATIONS_NAMESPACE, WITNESSED_MAX,
+    WITNESSES_MAX, ticket_digest,
 };
+use overlane_peer::{Event, SendId};
 use overlane_relay::refs::table::Local;
 use overlane_relay::refs::wire::{Hardness, Reason};
 use overlane_storage_native::testkit::MemoryStore;
@@ -25,6 +25,14 @@ pub(super) fn revoke(net: &mut Net, local: Local) {
         text: String::new(),
     };
     net.asked(0, ask).unwrap();
+}
+
+/// Sends an encoded notice from node 1 to node 0.
+fn send_notice(net: &mut Net, notice: &[u8]) {
+    let mut head = Writer::new();
+    head.array(2).text(REVOCATIONS_NAMESPACE);
+    let body = [head.as_bytes(), notice].concat();
+    net.send(1, did(0), Class::Storage, &body);
 }
 
 /// A report with these tags for both nodes.
@@ -112,7 +120,7 @@ fn law_a_reverted_node_learns_it_once_and_admits_no_repeat() {
     let mut net = Net::new(2, 0);
     let snapshot = net.nodes[0].refs.rows.clone();
     // The marks travel in another class, so only the fence can refuse a repeat in this one.
-    let single = net.send(1, did(0), Class::Storage, b"once");
+    let single = net.send(1, did(0), Class::E2e, b"once");
     net.run_for(1_000);
     // Both ends have stored the mark, so a restart proves nothing.
     for node in [1, 0] {
@@ -143,12 +151,43 @@ fn law_a_reverted_node_learns_it_once_and_admits_no_repeat() {
 }
 
 #[test]
+fn law_a_reverted_node_gets_its_latest_restrictions_back_once() {
+    let set_blocks = |net: &mut Net, blocks: &[Did]| {
+        let now = net.now(0);
+        net.peer(0).set_blocks(blocks.to_vec(), now);
+        net.drain(0);
+        net.run_for(1_000);
+    };
+    let mut net = Net::new(2, 0);
+    let snapshot = net.nodes[0].refs.rows.clone();
+    let blocks = Vec::from_iter((0..=RESTRICTIONS_MAX).map(|number| Did([number as u8; 20])));
+    set_blocks(&mut net, &[Did([200; 20])]);
+    set_blocks(&mut net, &blocks);
+    let is_admission = |event: &Event| matches!(event, Event::Admitted { .. });
+    assert!(!net.nodes[1].events.iter().any(is_admission));
+    net.crash(0, false);
+    net.run_for(1_000);
+    assert_eq!(net.peer(0).poll_forgotten_restrictions(), None);
+
+    net.nodes[0].refs.rows = snapshot;
+    net.crash(0, false);
+    net.run_for(1_000);
+    let returned = net.peer(0).poll_forgotten_restrictions().unwrap();
+    assert_eq!(returned.blocks, blocks[..RESTRICTIONS_MAX]);
+    assert_eq!(net.references(0).counters().reverts, 1);
+    net.crash(0, false);
+    net.run_for(1_000);
+    assert_eq!(net.peer(0).poll_forgotten_restrictions(), None);
+    assert_eq!(net.references(0).counters().reverts, 0);
+}
+
+#[test]
 fn law_a_peer_cannot_invent_a_mark() {
     let mut net = Net::new(2, 0);
     let mut returned = Writer::new();
-    returned.array(2).uint(3).array(3).uint(1);
-    returned.uint(net.now_ms).value(&[7_u8; 16]);
-    net.send_in(1, did(0), REVOCATIONS_NAMESPACE, returned.as_bytes());
+    returned.array(2).uint(3).array(4).uint(1);
+    returned.uint(net.now_ms).value(&[7_u8; 16]).bytes(&[0; 3]);
+    send_notice(&mut net, returned.as_bytes());
     net.run_for(1_000);
     assert_eq!(net.references(0).counters().stale, 0, "it was decoded");
     assert_eq!(net.references(0).reverted_ms(), None);
@@ -191,7 +230,7 @@ fn law_a_holder_of_a_ticket_cannot_report_it_as_revoked() {
     let mut net = Net::new(2, 0);
     net.share(0, SECRET);
     let guesses = [SECRET, ticket_digest(&SECRET)].map(|known| *known.first_chunk().unwrap());
-    net.send_in(1, did(0), REVOCATIONS_NAMESPACE, &report(&guesses));
+    send_notice(&mut net, &report(&guesses));
     // Its own revocation of the same ticket has another tag.
     let (_, token) = net.share(1, SECRET);
     net.asked(1, Ask::Forget(token)).unwrap();

@@ -141,6 +141,81 @@ fn law_a_restored_owner_serves_nobody_until_it_is_confirmed() {
     assert_eq!(output(&owner, "recv --timeout 1"), "");
 }
 
+/// Copies the home of a node, which runs again afterwards.
+fn snapshot_of(host: &mut Host) -> std::path::PathBuf {
+    host.stop();
+    let snapshot = host.place.dir.path().join("snapshot");
+    copy(&host.place.home(), &snapshot);
+    host.start(&[]);
+    snapshot
+}
+
+fn revert(host: &mut Host, snapshot: &std::path::Path) {
+    host.stop();
+    copy(snapshot, &host.place.home());
+    host.start(&[]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn cli_doctor_reports_a_revert_that_forgot_only_a_message() {
+    let warns = |host: &Host| {
+        let doctor = host.place.overlane(["doctor"]);
+        doctor.out.contains("this home went back in time")
+    };
+    let owner = Host::running(&["--private"]);
+    let mut ann = Host::member_of(&owner);
+    let snapshot = snapshot_of(&mut ann);
+    owner.tells(&ann, "one");
+    owner.tells(&ann, "two");
+    revert(&mut ann, &snapshot);
+    until("doctor warns", || warns(&ann));
+    ann.stop();
+    ann.start(&[]);
+    owner.tells(&ann, "three");
+    assert!(!warns(&ann));
+}
+
+#[test]
+#[ignore = "slow"]
+fn law_a_reverted_owner_revives_no_blocked_account_and_no_use_of_a_ticket() {
+    let mut owner = Host::running(&["--private"]);
+    let ann = Host::member_of(&owner);
+    let ticket = owner.invite(&["--uses", "2"]);
+    let snapshot = snapshot_of(&mut owner);
+    let stranger = overlane_core::Did([7; 20]).to_string();
+    owner.ok(&["contact", "block", &stranger]);
+    Host::running(&[]).ok(&["join", &ticket]);
+    owner.tells(&ann, "one");
+    owner.tells(&ann, "two");
+
+    revert(&mut owner, &snapshot);
+    until("the block is back", || {
+        let contacts = owner.ok(&["contact", "list"]);
+        contacts.to_string().contains(&stranger)
+    });
+    Host::running(&[]).ok(&["join", &ticket]);
+    Host::running(&[]).cannot_join(&ticket, "overlay/invitation_used");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_confirmation_returns_only_once_the_node_has_resumed() {
+    let mut owner = Host::running(&["--private"]);
+    owner.invite(&[]);
+    owner.ok(&["backup", "copy"]);
+    restore(&mut owner);
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let node = runtime
+        .block_on(Node::open(owner.place.home()))
+        .expect("a node");
+    assert!(node.members().is_suspended());
+    let confirmed = Home::at(owner.place.home()).confirm_restore();
+    assert!(confirmed.expect("confirmed"));
+    assert!(!node.members().is_suspended());
+    runtime.block_on(node.shutdown());
+}
+
 #[test]
 #[ignore = "slow"]
 fn law_a_reverted_owner_revives_no_ticket_and_no_token() {
@@ -159,7 +234,7 @@ fn law_a_reverted_owner_revives_no_ticket_and_no_token() {
     owner.ok(&["member", "revoke", &revoked]);
     owner.ok(&["member", "revoke", &shared]);
     Host::running(&[]).ok(&["join", &used]);
-    // The reports to the witness precede this message on their link.
+    // The reports to the witness leave before these messages.
     owner.tells(&ann, "one");
     owner.tells(&ann, "two");
     owner.stop();

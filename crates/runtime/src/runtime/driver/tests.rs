@@ -71,6 +71,7 @@ impl TestDriver {
         let peer = Peer::new(identity.signer(), None, clock.now());
         let driver = Driver {
             saved_servers: Vec::new(),
+            shared_contacts: std::sync::Weak::new(),
             publisher: WatchPublisher::new(&peer).0,
             host: Host::new(peer),
             clock,

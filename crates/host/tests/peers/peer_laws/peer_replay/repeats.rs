@@ -160,7 +160,7 @@ fn kinds() -> Vec<Kind> {
         bundle,
     ];
     let reserved = [
-        "refs/sealed/1", "refs/revoked/1", "refs/block/1", "groups", "receipts", "quota", "relay", "clock", "position",
+        "refs/sealed/1", "refs/block/1", "groups", "receipts", "quota", "relay", "clock", "position",
         "of-a-later-release",
     ];
     kinds.extend(reserved.map(|name| kind(Recorded, name, data_in(&format!("overlane/{name}"), b"body"))));
