@@ -120,6 +120,17 @@ impl World<'_> {
         }
     }
 
+    /// Dials each configured peer whose link, by the host's verdict, has not survived a suspend.
+    pub(super) fn replace_dead_links(&mut self, node: usize) -> Option<()> {
+        loop {
+            let to = self.running(node)?.host.poll_redial()?.parse().ok()?;
+            if let Some(wanted) = self.nodes.get_mut(node)?.wanted.get_mut(&to) {
+                wanted.is_link_dead = true;
+                self.dial_after(node, to, 0);
+            }
+        }
+    }
+
     /// Resets the dial state of a configured peer once it is linked.
     pub(super) fn linked(&mut self, node: usize, to: usize) {
         let wanted = self
@@ -165,11 +176,9 @@ impl World<'_> {
         else {
             return;
         };
-        if self
-            .nodes
-            .get(node)
-            .is_some_and(|it| it.linked().contains(&did))
-        {
+        let wanted = self.nodes.get_mut(node).and_then(|state| state.wanted.get_mut(&to));
+        let is_link_dead = wanted.is_some_and(|wanted| std::mem::take(&mut wanted.is_link_dead));
+        if !is_link_dead && self.nodes.get(node).is_some_and(|it| it.linked().contains(&did)) {
             return self.linked(node, to);
         }
         self.report_dial(node, to, Dial::Began);

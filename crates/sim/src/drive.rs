@@ -39,6 +39,7 @@ impl World<'_> {
             let ends: Vec<_> = running.links.values().copied().collect();
             self.dirty_ends.extend(ends);
         }
+        self.replace_dead_links(node);
         self.check_neighbours(node);
         self.check_departures(node);
         self.schedule_node(node);

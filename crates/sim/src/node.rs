@@ -101,6 +101,8 @@ pub(super) struct Wanted {
     pub(super) backoff: Redial,
     /// A dial is running or scheduled.
     pub(super) dialling: bool,
+    /// The next dial replaces a link that still looks open.
+    pub(super) is_link_dead: bool,
 }
 
 impl Default for Wanted {
@@ -108,6 +110,7 @@ impl Default for Wanted {
         Self {
             backoff: Redial::for_member(),
             dialling: false,
+            is_link_dead: false,
         }
     }
 }

@@ -64,6 +64,7 @@ const TOPICS: &[&[Verb]] = &[
         Verb::Expel,
         Verb::Rename,
         Verb::ListMembers,
+        Verb::QueueByName,
         Verb::CutOff,
     ],
     &[
@@ -383,6 +384,7 @@ impl Draw {
             Verb::Send | Verb::Queue | Verb::Invoice | Verb::SendToAll => {
                 (sender, [self.bytes(), 0])
             }
+            Verb::QueueByName => (sender, [self.logarithmic(8, SMALL_BYTES), 0]),
             Verb::SendBriefly => (sender, [self.bytes(), self.logarithmic(2, 200_000)]),
             Verb::Backlog => (sender, [self.readings(), 0]),
             Verb::Ask => (

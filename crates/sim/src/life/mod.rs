@@ -12,8 +12,9 @@
 //! | `machines`, `restarts` | Lines, starts and stops, also in the middle of a step |
 //! | `conditions`, `room` | Whether a promise applies: its time, and the room at the servers |
 //! | `letters` | What users were told about their messages |
-//! | `sending`, `receiving`, `progress`, `job`, `group`, `team`, `live`, `presence`, `history` | The other steps, each with its checks |
+//! | `sending`, `by_name`, `receiving`, `progress`, `job`, `group`, `team`, `live`, `presence`, `history` | The other steps, each with its checks |
 
+mod by_name;
 mod conditions;
 mod coverage;
 mod draw;

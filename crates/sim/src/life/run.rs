@@ -134,6 +134,7 @@ impl<'w, 't> Run<'w, 't> {
             Verb::Send | Verb::Queue | Verb::SendBriefly | Verb::Invoice => {
                 self.as_program(who, |run| run.send(step))?
             }
+            Verb::QueueByName => self.queue_by_name(step)?,
             Verb::Backlog => self.as_program(who, |run| run.queue_readings(who, other, amount))?,
             Verb::SendToAll => self.as_program(who, |run| run.send_to_all(who, amount))?,
             Verb::Repeat => self.as_program(who, |run| run.repeat(who, other))?,

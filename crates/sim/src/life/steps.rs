@@ -105,6 +105,7 @@ verbs! {
 
     Send = "A sends B N bytes", BYTES;
     Queue = "A queues N bytes for B", BYTES;
+    QueueByName = "A queues N bytes for the name of B and then for the account", BYTES;
     SendBriefly = "A sends B N bytes that expire in M seconds", BYTES, SECONDS;
     Invoice = "A sends B an invoice of N bytes", BYTES;
     Backlog = "A queues N readings for B", 100_000;

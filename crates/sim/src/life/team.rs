@@ -3,6 +3,7 @@
 use overlane_core::Did;
 use overlane_peer::membership::Membership;
 
+use super::conditions::Leeway;
 use super::coverage::{CURRENT, HANDED_OVER};
 use super::machines::Left;
 use super::run::{CALL_MS, Run};
@@ -80,7 +81,8 @@ impl Run<'_, '_> {
         Some(())
     }
 
-    pub(super) fn list_members(&mut self, who: Who) -> Option<()> {
+    /// The time within which a program that starts now must have the latest change of the team, if it is promised that.
+    pub(super) fn leeway_for_team(&self, who: Who) -> Option<Leeway> {
         let server = self.server_of(who);
         let gossip_ms = self.transfer_ms(who, MEMBER_BYTES * self.team.guests.len() as u64);
         let spread_ms = self.team.changed_ms + GOSSIP_MS;
@@ -89,11 +91,17 @@ impl Run<'_, '_> {
         let is_spreading = server != Who::Server && !has_spread;
         let is_promised = !self.is_on(who) && self.is_answered(who) && !is_spreading;
         let leeway = self.leeway(self.spare_ms(who).saturating_sub(gossip_ms));
+        (is_promised && self.team.changed_ms > 0).then_some(leeway)
+    }
+
+    pub(super) fn list_members(&mut self, who: Who) -> Option<()> {
+        let server = self.server_of(who);
+        let leeway = self.leeway_for_team(who);
         let current = self.world.membership(server.node())?;
-        let (own, is_in_time) = self.as_program(who, |run| {
-            Some((run.await_members(who)?, run.is_within(leeway)))
+        let (own, is_promised) = self.as_program(who, |run| {
+            Some((run.await_members(who)?, leeway.is_some_and(|leeway| run.is_within(leeway))))
         })?;
-        if is_promised && is_in_time && self.team.changed_ms > 0 {
+        if is_promised {
             let machines = self.world.nodes.iter().map(|node| node.did);
             let stale = machines
                 .chain(self.team.guests.iter().copied())

@@ -23,6 +23,14 @@ fn sim_refused_mail_blocks_no_promised_mail() {
 }
 
 #[test]
+fn sim_a_send_after_a_start_waits_for_a_new_name() {
+    assert_keeps(
+        "a start uses the current state",
+        "ben is renamed; ann queues 9 bytes for the name of ben and then for the account; ben stays online",
+    );
+}
+
+#[test]
 fn sim_a_repeating_relay_doubles_no_live_message_across_kills() {
     assert_keeps(
         "live messages are fresh, and never repeated",
