@@ -35,7 +35,7 @@
 //! 3. Wait for more input. At [`Groups::poll_timeout`], call [`Groups::handle_timeout`] and flush again.
 //!
 //! After [`Effect::Failed`], reopen the store and the groups. This node has no links, and hosts a group alone.
-//! `host/tests/peers` connects several nodes, and `runtime/src/runtime/groups.rs` is the daemon's driver.
+//! `host/tests/peers` connects several nodes, and `host/src/rounds/groups.rs` is a node's round.
 //!
 //! ```
 //! # use overlane_core::{NetworkId, identity::*, replay::Now, seal::SealingSecret};

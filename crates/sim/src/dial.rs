@@ -176,9 +176,17 @@ impl World<'_> {
         else {
             return;
         };
-        let wanted = self.nodes.get_mut(node).and_then(|state| state.wanted.get_mut(&to));
+        let wanted = self
+            .nodes
+            .get_mut(node)
+            .and_then(|state| state.wanted.get_mut(&to));
         let is_link_dead = wanted.is_some_and(|wanted| std::mem::take(&mut wanted.is_link_dead));
-        if !is_link_dead && self.nodes.get(node).is_some_and(|it| it.linked().contains(&did)) {
+        if !is_link_dead
+            && self
+                .nodes
+                .get(node)
+                .is_some_and(|it| it.linked().contains(&did))
+        {
             return self.linked(node, to);
         }
         self.report_dial(node, to, Dial::Began);
