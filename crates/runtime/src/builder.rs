@@ -24,7 +24,7 @@ use crate::Profile;
 use crate::delivery::{QueueLimits, QueueStore};
 use crate::error::NodeError;
 use crate::node::Node;
-use crate::runtime::{self, AnyStore, GroupSettings, InboxStore, Keep, Neighbour, OpenGroups};
+use crate::runtime::{self, AnyLogs, AnyStore, GroupSettings, GroupStore, Keep, Neighbour};
 
 /// Configures a node. [`spawn`](Self::spawn) starts it.
 ///
@@ -56,8 +56,8 @@ pub struct NodeBuilder {
     pub(crate) lease: Option<overlane_storage_postgres::Lease>,
     #[cfg(feature = "postgres")]
     pub(crate) sql: Option<crate::delivery::SqlBridge>,
-    pub(crate) groups: Option<OpenGroups>,
-    pub(crate) inbox_store: Option<InboxStore>,
+    pub(crate) groups: Option<GroupStore>,
+    pub(crate) inbox_store: Option<AnyLogs>,
     pub(crate) queue_store: Option<Box<dyn QueueStore>>,
     pub(crate) queue_limits: QueueLimits,
     pub(crate) group_settings: GroupSettings,
@@ -203,7 +203,7 @@ impl NodeBuilder {
     /// restarts. Without one, group operations fail with
     /// [`NoStore`](crate::groups::GroupsError::NoStore).
     pub fn logs_store<S: LogStore + Send + 'static>(mut self, store: S) -> Self {
-        self.groups = Some(runtime::opens(store));
+        self.groups = Some((AnyLogs::new(store), None));
         self
     }
 
@@ -225,7 +225,7 @@ impl NodeBuilder {
     /// held mail must survive restarts. Without one, the node holds no mail, and mail operations
     /// fail with [`NoStore`](crate::inbox::InboxError::NoStore).
     pub fn inbox_store<S: LogStore + Send + 'static>(mut self, store: S) -> Self {
-        self.inbox_store = Some(InboxStore::new(store));
+        self.inbox_store = Some(AnyLogs::new(store));
         self
     }
 

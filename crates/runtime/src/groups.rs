@@ -56,7 +56,7 @@ pub use subscriptions::{
 pub(crate) use subscriptions::{SubscriptionSyncs, catch_up, feed_subscriptions};
 
 use crate::node::Node;
-use crate::runtime::{GroupCommand, GroupQuery, GroupWatch};
+use crate::runtime::GroupWatch;
 
 /// A handle to one of a node's groups. Dropping it does not leave the group.
 ///
@@ -141,8 +141,13 @@ impl Node {
     /// # Errors
     /// The group store is unavailable.
     pub async fn find_group(&self, name: &str) -> Result<Option<Group>, GroupsError> {
-        let find = |reply| GroupQuery::Find(name.to_owned(), reply);
-        let found = self.parts().groups.query(find).await?;
+        let text = name.to_owned();
+        let found = self.parts().groups.query(move |groups, _| {
+            let id = hex::FromHex::from_hex(&text).ok().map(GroupId);
+            let known = id.filter(|id| groups.view_of(*id).is_ok());
+            Ok(known.or_else(|| groups.find(&text)))
+        });
+        let found = found.await?;
         Ok(found.map(|id| self.group(id)).filter(Group::is_granted))
     }
 
@@ -189,8 +194,12 @@ impl Group {
         if !self.is_granted() {
             return Err(GroupsError::NotKnown { group: self.id });
         }
-        let view = |reply| GroupQuery::View(self.id, reply);
-        self.node.parts().groups.query(view).await
+        let group = self.id;
+        self.node
+            .parts()
+            .groups
+            .query(move |groups, _| groups.view_of(group))
+            .await
     }
 
     /// Adds an account as a member, and optionally as a host, and returns its ticket. The member
@@ -354,8 +363,12 @@ impl Group {
     /// # Errors
     /// [`GroupsError`]
     pub async fn backlog(&self, from: u64) -> Result<Backlog, GroupsError> {
-        let backlog = |reply| GroupQuery::Backlog(self.id, from, reply);
-        self.node.parts().groups.query(backlog).await
+        let group = self.id;
+        self.node
+            .parts()
+            .groups
+            .query(move |groups, now| groups.backlog(group, from, now))
+            .await
     }
 
     /// Counts the retained and the missed posts after a cursor, without reading them.
@@ -363,8 +376,12 @@ impl Group {
     /// # Errors
     /// Those of [`read_after`](Self::read_after).
     pub async fn backlog_after(&self, cursor: GroupCursor) -> Result<Backlog, GroupsError> {
-        let backlog = |reply| GroupQuery::BacklogAfter(self.id, cursor, reply);
-        self.node.parts().groups.query(backlog).await
+        let group = self.id;
+        self.node
+            .parts()
+            .groups
+            .query(move |groups, now| groups.backlog_after(group, &cursor, now))
+            .await
     }
 
     /// Returns the group's unsent, refused and held posts, its gaps, and whether this node was removed.
@@ -372,15 +389,13 @@ impl Group {
     /// # Errors
     /// [`GroupsError`]
     pub async fn status(&self) -> Result<GroupStatus, GroupsError> {
-        let groups = &self.node.parts().groups;
-        match groups.is_open() {
-            true => {
-                groups
-                    .query(|reply| GroupQuery::Status(self.id, reply))
-                    .await
-            }
-            false => Err(GroupsError::NotKnown { group: self.id }),
+        let (groups, group) = (&self.node.parts().groups, self.id);
+        if !groups.is_open() {
+            return Err(GroupsError::NotKnown { group });
         }
+        groups
+            .query(move |groups, now| groups.status_of(group, now))
+            .await
     }
 
     /// The limits by which this node evicts the group's posts: the group's [own](GroupStatus::retention), or else
@@ -424,8 +439,10 @@ impl Group {
         let post_bytes = 2 * POST_BODY_MAX_BYTES as u64;
         retention.keep_posts = retention.keep_posts.map(|posts| posts.max(1));
         retention.keep_max_bytes = retention.keep_max_bytes.map(|bytes| bytes.max(post_bytes));
-        let set = GroupCommand::SetRetention(self.id, retention);
-        self.node.parts().groups.command(set).await.map(drop)
+        let (groups, group) = (&self.node.parts().groups, self.id);
+        let set = groups
+            .command(move |groups, id, now| groups.set_group_retention(id, group, retention, now));
+        set.await.map(drop)
     }
 
     /// Syncs with the host `with`, or with the current host, and returns the host and the result.
@@ -471,8 +488,12 @@ impl Group {
     /// # Errors
     /// [`GroupsError`]
     pub async fn refused(&self) -> Result<Vec<RefusedPost>, GroupsError> {
-        let refused = |reply| GroupQuery::Refused(self.id, reply);
-        self.node.parts().groups.query(refused).await
+        let group = self.id;
+        self.node
+            .parts()
+            .groups
+            .query(move |groups, _| groups.refused_posts(group))
+            .await
     }
 
     /// Posts the bodies of these [`refused`](Self::refused) posts again, in the order in which they were written, and
@@ -509,8 +530,12 @@ impl Group {
 
     /// Fixes a new cursor's start, so that it counts the posts that are evicted before its first read.
     async fn pin(&self, cursor: GroupCursor) -> Result<GroupCursor, GroupsError> {
-        let pin = |reply| GroupQuery::Pin(self.id, cursor, reply);
-        self.node.parts().groups.query(pin).await
+        let group = self.id;
+        self.node
+            .parts()
+            .groups
+            .query(move |groups, now| groups.pin_cursor(group, cursor, now))
+            .await
     }
 
     async fn page(&self, from: u64, most: usize) -> Result<Page, GroupsError> {

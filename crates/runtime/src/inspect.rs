@@ -12,7 +12,6 @@ use overlane_peer::groups::{Ask, Reply};
 use tokio::sync::broadcast;
 
 use crate::groups::{GroupEvent, GroupNumbers, GroupStatus, GroupsError};
-use crate::runtime::GroupQuery;
 use crate::servers::Servers;
 use crate::{Diagnosis, Node, NodeError, RoleStatus};
 
@@ -136,7 +135,13 @@ impl<'a> Inspect<'a> {
     /// [`GroupsError::StoreFailed`], [`GroupsError::Closed`].
     pub async fn group_statuses(self) -> Result<Vec<GroupStatus>, GroupsError> {
         match self.0.parts().groups.is_open() {
-            true => self.0.parts().groups.query(GroupQuery::Statuses).await,
+            true => {
+                self.0
+                    .parts()
+                    .groups
+                    .query(|groups, now| groups.statuses(now))
+                    .await
+            }
             false => Ok(Vec::new()),
         }
     }

@@ -23,7 +23,6 @@ use overlane_relay::refs;
 
 use crate::contacts::ContactError;
 use crate::delivery::{Changes, QueueStore, Row};
-use crate::home::log_store::HomeLogs;
 use crate::home::random_account;
 use crate::membership::{InviteOptions, Membership, MembershipError, MembershipStore, Openness};
 use crate::{Node, NodeBuilder, NodeError};
@@ -200,8 +199,8 @@ impl NodeBuilder {
             .refs_store(NeverReopened)
             .membership_store(NeverReopened)
             .queue_store(Rows::default())
-            .logs_store(HomeLogs::Memory(Box::default()))
-            .inbox_store(HomeLogs::Memory(Box::default())))
+            .logs_store(overlane_logs::LogImage::default())
+            .inbox_store(overlane_logs::LogImage::default()))
     }
 }
 

@@ -10,7 +10,7 @@ use overlane_peer::groups::Ask;
 use super::{Group, GroupId, GroupView};
 use crate::deadline::{Deadline, bounded};
 use crate::delivery::QueueClient;
-use crate::runtime::{GroupClient, GroupQuery, Waits};
+use crate::runtime::{GroupClient, Waits};
 
 type SharedSync = Shared<BoxFuture<'static, Freshness>>;
 
@@ -100,9 +100,8 @@ impl Syncer {
     }
 
     async fn view(&self) -> Option<GroupView> {
-        let view = self
-            .groups
-            .query(|reply| GroupQuery::View(self.group, reply));
+        let group = self.group;
+        let view = self.groups.query(move |groups, _| groups.view_of(group));
         view.await.ok()
     }
 

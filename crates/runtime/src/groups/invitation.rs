@@ -6,7 +6,6 @@ use overlane_core::seal::SealingKey;
 use overlane_peer::groups::{Admissions, GROUP_TICKET_URL_MAX_BYTES, Reply};
 
 use super::{Group, GroupTicket, GroupsError};
-use crate::runtime::GroupCommand;
 
 /// The accounts that [`Group::invite_all`] adds.
 #[derive(Debug, Clone, Default)]
@@ -106,8 +105,10 @@ impl Group {
                 tracing::warn!(%account, "inviting a blocked account, whose posts this node hides");
             }
         }
-        let invite = GroupCommand::Invite(self.id, admissions);
-        self.ticket_in(self.node.parts().groups.command(invite).await?)
+        let (groups, group) = (&self.node.parts().groups, self.id);
+        let invite =
+            groups.command(move |groups, id, now| groups.invite_all(id, group, &admissions, now));
+        self.ticket_in(invite.await?)
     }
 
     /// The ticket of a reply, with this node's address.

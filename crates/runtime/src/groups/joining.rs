@@ -11,7 +11,6 @@ use tokio::time::{Duration, Instant, sleep, timeout};
 use super::{FetchFrom, Group, GroupTicket, GroupsError};
 use crate::membership::Members;
 use crate::node::Node;
-use crate::runtime::{GroupCommand, GroupQuery};
 
 /// How long joining a group waits for a link that is already being opened.
 const LINK_WITHIN: Duration = Duration::from_secs(2);
@@ -123,7 +122,10 @@ impl Members {
         loop {
             search = parts
                 .groups
-                .query(|reply| GroupQuery::Search(search, reply))
+                .query(move |groups, now| {
+                    groups.search(&mut search, now);
+                    Ok(search)
+                })
                 .await?;
             match search.result() {
                 Some(result) => return result,
@@ -150,7 +152,10 @@ impl Members {
         let began = Instant::now();
         loop {
             search = groups
-                .query(|reply| GroupQuery::Search(search, reply))
+                .query(move |groups, now| {
+                    groups.search(&mut search, now);
+                    Ok(search)
+                })
                 .await?;
             if search.result().is_some() || began.elapsed() >= INVITATIONS_WITHIN {
                 break;
@@ -200,8 +205,12 @@ impl Node {
         let group = self.group(ticket.group);
         // A repeat dials too, because the ticket's address may be this node's only way to the host.
         self.link_for(ticket).await;
-        let join = GroupCommand::Join(ticket.clone(), options.name.clone(), options.fetch);
-        match self.parts().groups.command(join).await {
+        let (copy, name, from) = (ticket.clone(), options.name.clone(), options.fetch);
+        let join = self
+            .parts()
+            .groups
+            .command(move |groups, id, now| groups.join_from(id, copy, name, from, now));
+        match join.await {
             Err(GroupsError::KnownAlready { .. }) if options.exist_ok => {
                 group.rejoined(options.name.as_deref()).await
             }

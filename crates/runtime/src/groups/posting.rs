@@ -8,7 +8,6 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 
 use super::{EnvelopeId, Group, GroupsError, Posted, UnsentPost};
-use crate::runtime::{GroupCommand, GroupQuery, PostKey};
 
 /// A host can confirm posts without an event, so a full backlog is also looked at this often.
 const ROOM_RECHECK: Duration = Duration::from_millis(250);
@@ -105,8 +104,12 @@ impl Group {
         if !self.is_granted() {
             return Err(GroupsError::NotKnown { group: self.id });
         }
-        let unsent = |reply| GroupQuery::Unsent(self.id, after, most, reply);
-        self.node.parts().groups.query(unsent).await
+        let group = self.id;
+        self.node
+            .parts()
+            .groups
+            .query(move |groups, now| groups.unsent_posts_after(group, after, most, now))
+            .await
     }
 
     /// Like [`post`](Self::post), with idempotency keys, and waiting for room instead of failing at once.
@@ -139,14 +142,18 @@ impl Group {
             let mut key = overlane_peer::groups::PostKey::default();
             (key.text, key.first) = (text, options.first);
             key.app = self.node.grant().map(|grant| grant.app.clone());
-            PostKey { key, duplicates }
+            key
         });
         let group = self.id;
-        let post = match key {
-            Some(key) => GroupCommand::PostKeyed(group, bodies, key),
-            None => GroupCommand::Ask(Ask::Post { group, bodies }),
-        };
-        match self.node.parts().groups.command(post).await? {
+        let post = self
+            .node
+            .parts()
+            .groups
+            .command(move |groups, id, now| match key {
+                Some(key) => _ = duplicates.send(groups.post_keyed(id, group, &bodies, &key, now)),
+                None => groups.ask(id, Ask::Post { group, bodies }, now),
+            });
+        match post.await? {
             Reply::Posted(posts) => Ok(PostedBatch {
                 posts,
                 duplicates: counted.try_recv().unwrap_or_default(),

@@ -43,7 +43,6 @@ mod apps;
 mod editing;
 mod last_port;
 mod leftovers;
-pub(crate) mod log_store;
 pub(crate) mod loss;
 mod membership;
 mod open;

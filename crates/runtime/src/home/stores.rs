@@ -6,19 +6,8 @@ use std::time::UNIX_EPOCH;
 use overlane_core::store::{RecordStore, StoreError};
 use overlane_storage_native::{LogsStore, StoreAdmin, StoreKind};
 
-use super::log_store::HomeLogs;
 use super::{Home, Stillness, StoreName};
-use crate::NodeBuilder;
-use crate::runtime::{HomeStores, InboxStore, Opener, opens_copy};
-
-impl NodeBuilder {
-    /// Like [`logs_store`](Self::logs_store), but reuses the code of groups that is compiled for homes.
-    #[doc(hidden)]
-    pub fn embedded_logs_store(self, store: LogsStore) -> Self {
-        let store = Box::new(Stillness::default().keep(store));
-        self.logs_store(HomeLogs::Embedded(store))
-    }
-}
+use crate::runtime::{AnyLogs, HomeStores, Opener};
 
 impl Home {
     /// How the store workers open this home's stores. `replay` is already open. A leaf is often
@@ -41,17 +30,13 @@ impl Home {
                 Ok(Box::new(still.keep(store)) as _)
             }),
             mail: self.opener(StoreName::Mail, still, |home, still| {
-                let store =
-                    Box::new(still.keep(home.open_inbox()?.closing_under(still.checkpoints())));
-                Ok(InboxStore::new(HomeLogs::Embedded(store)))
+                let store = home.open_inbox()?.closing_under(still.checkpoints());
+                Ok(AnyLogs::new(still.keep(store)))
             }),
             groups: self.opener(StoreName::Groups, still, |home, still| {
                 let mut store = home.open_groups()?.closing_under(still.checkpoints());
                 let copy = upgrade_groups(&mut store, &home.groups_path())?;
-                Ok(opens_copy(
-                    HomeLogs::Embedded(Box::new(still.keep(store))),
-                    copy,
-                ))
+                Ok((AnyLogs::new(still.keep(store)), copy))
             }),
             queues: self.opener(StoreName::Queues, still, move |home, still| {
                 let pause = still.checkpoints();

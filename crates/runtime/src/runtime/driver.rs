@@ -13,6 +13,7 @@ use overlane_core::ring::{RingAnswer, RingError, ServerAddress};
 use overlane_core::{Class, Did, TransactionDigest};
 use overlane_delivery::{Action, Route};
 use overlane_host::lifecycle::Dial;
+use overlane_host::rounds::GroupInput;
 use overlane_host::{
     self as host, Host, Job, JobResult, LinkCommand, NewLink, Notice, Report, StoreInput,
 };
@@ -33,7 +34,6 @@ use super::clock::Clock;
 use super::courier::Signalling;
 use super::daily_keys::KeySaver;
 use super::events::Events;
-use super::groups::GroupInput;
 use super::identity::Identity;
 use super::mailroom::{MailWaiters, TakeReply};
 use super::neighbours::{Neighbour, Neighbours};

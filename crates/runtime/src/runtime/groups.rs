@@ -1,90 +1,43 @@
 //! Groups on their store worker.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use overlane_core::group::GroupId;
-use overlane_core::identity::Signer;
 use overlane_host::Report;
-use overlane_host::lifecycle::StopRequest;
-use overlane_host::rounds::{self, Failure, GroupMachine, Machine};
-use overlane_host::setup::{GroupParts, Setup};
-use overlane_logs::{EnvelopeId, LogStore, Retention};
+use overlane_host::rounds::{Failure, GroupInput, GroupMachine, Machine};
+use overlane_logs::Retention;
 use overlane_peer::groups::{
-    ASKS_WAITING_MAX, Admissions, Ask, AskId, Backlog, CursorPage, Effect, FetchFrom, GONE_MS,
-    GroupCursor, GroupRetention, GroupStatus, GroupTicket, GroupView, Groups, GroupsError, Own,
-    RefusedPost, Reply, TicketSearch, UnsentPost, Workers,
+    ASKS_WAITING_MAX, Ask, AskId, CursorPage, Effect, GONE_MS, GroupCursor, GroupsError, Reply,
 };
-use overlane_peer::membership::Gate;
 use overlane_peer::{Heard, Now};
 use tokio::sync::{Semaphore, oneshot};
 
+use super::AnyLogs;
 use super::group_events::GroupEvents;
 use super::recovery::refusing;
-use super::worker::{BoxMachine, Callers, Output, Worker, serving};
-use crate::error::NodeError;
+use super::worker::{BoxMachine, Callers, Output, Worker};
 use crate::groups::{FirstSyncs, TicketDials};
 
 /// The most requests in flight to the worker. Further callers wait.
 const GROUP_ASKS_MAX: usize = 2 * ASKS_WAITING_MAX;
 
-/// An input of the groups worker.
-pub(crate) enum GroupInput {
-    /// An event from the peer.
-    Heard(Heard),
-    /// The node's signer was rotated.
-    Signer(Arc<Signer>),
-    /// The overlay's membership changed.
-    Membership,
-    /// A step of the stop.
-    Stop(StopRequest),
-    /// A request from an API caller.
-    Command(GroupCommand, Answer<Reply>),
-    /// A request that the groups answer at once.
-    Query(GroupQuery),
-}
-
+type Groups = overlane_peer::groups::Groups<AnyLogs>;
 type Answer<T> = oneshot::Sender<Result<T, GroupsError>>;
+type Command = Box<dyn FnOnce(&mut Groups, AskId, Now) + Send>;
+type Query = Box<dyn FnOnce(Result<(&mut Groups, Now), GroupsError>) + Send>;
 
-/// A request that changes nothing.
-pub(crate) enum GroupQuery {
-    /// The group with this local name or id.
-    Find(String, Answer<Option<GroupId>>),
-    View(GroupId, Answer<GroupView>),
-    /// The next step of a search.
-    Search(TicketSearch, Answer<TicketSearch>),
-    Status(GroupId, Answer<GroupStatus>),
-    Statuses(Answer<Vec<GroupStatus>>),
-    /// The count of the posts from a number on.
-    Backlog(GroupId, u64, Answer<Backlog>),
-    BacklogAfter(GroupId, GroupCursor, Answer<Backlog>),
-    /// The cursor with its start fixed.
-    Pin(GroupId, GroupCursor, Answer<GroupCursor>),
-    /// At most this many posts after a cursor.
-    ReadAfter(GroupId, GroupCursor, usize, Answer<CursorPage>),
-    /// This node's refused posts.
-    Refused(GroupId, Answer<Vec<RefusedPost>>),
-    /// At most this many of this node's unsent posts, after the one with this id.
-    Unsent(GroupId, Option<EnvelopeId>, usize, Answer<Vec<UnsentPost>>),
+/// An input of the groups worker.
+pub(crate) enum GroupWork {
+    Input(GroupInput),
+    /// A request that is answered once it is durable.
+    Command(Command, Answer<Reply>),
+    /// A request that changes nothing, and answers its caller at once.
+    Query(Query),
 }
 
-/// A request that is answered once it is durable.
-pub(crate) enum GroupCommand {
-    Ask(Ask),
-    PostKeyed(GroupId, Vec<Vec<u8>>, PostKey),
-    Invite(GroupId, Admissions),
-    /// A ticket, a local name, and the part of the log to fetch.
-    Join(GroupTicket, Option<String>, FetchFrom),
-    SetRetention(GroupId, GroupRetention),
-}
-
-/// The idempotency key of a request to post.
-pub(crate) struct PostKey {
-    pub(crate) key: overlane_peer::groups::PostKey,
-    /// Gets the count of the posts that were posted before, ahead of the reply.
-    pub(crate) duplicates: oneshot::Sender<usize>,
-}
+/// A group store, and which copy of it this is if it can tell.
+pub(crate) type GroupStore = (AnyLogs, Option<u64>);
 
 /// The builder's settings for groups.
 #[derive(Debug, Clone, Copy)]
@@ -106,49 +59,9 @@ impl Default for GroupSettings {
     }
 }
 
-/// Opens a group store on its worker's thread. The number is [`GroupSettings::restored_ms`].
-pub(crate) type OpenGroups = Box<
-    dyn FnOnce(
-            Own,
-            GroupEvents,
-            Setup,
-            Option<u64>,
-            Gate,
-            Arc<dyn Workers>,
-            Now,
-        ) -> Result<BoxMachine<GroupInput>, NodeError>
-        + Send,
->;
-
-/// Erases the type of `store`.
-pub(crate) fn opens<S: LogStore + Send + 'static>(store: S) -> OpenGroups {
-    opens_copy(store, None)
-}
-
-/// Like [`opens`], for a store that can tell its copies apart. See [`GroupParts::store_copy`].
-pub(crate) fn opens_copy<S: LogStore + Send + 'static>(store: S, copy: Option<u64>) -> OpenGroups {
-    Box::new(move |own, events, setup, restored_ms, gate, workers, now| {
-        let parts = GroupParts {
-            store,
-            own,
-            gate,
-            entropy: Some(super::entropy),
-            workers: Some(workers),
-            store_copy: copy,
-            restored_ms,
-        };
-        let callers = GroupCallers {
-            asked: BTreeMap::new(),
-            next_ask: 0,
-            events,
-        };
-        Ok(serving(callers, setup.open_groups(parts, now)?))
-    })
-}
-
 /// The client of the groups worker.
 pub(crate) struct GroupClient {
-    worker: Option<Worker<GroupInput>>,
+    worker: Option<Worker<GroupWork>>,
     asks: Semaphore,
     pub(crate) events: GroupEvents,
     /// The limits of a group that has none of its own.
@@ -159,7 +72,7 @@ pub(crate) struct GroupClient {
 
 impl GroupClient {
     pub(super) fn new(
-        worker: Option<Worker<GroupInput>>,
+        worker: Option<Worker<GroupWork>>,
         events: GroupEvents,
         settings: GroupSettings,
     ) -> Self {
@@ -174,19 +87,40 @@ impl GroupClient {
     }
 
     pub(crate) async fn ask(&self, ask: Ask) -> Result<Reply, GroupsError> {
-        self.command(GroupCommand::Ask(ask)).await
+        let left = match ask {
+            Ask::Leave { group } => Some((self.events.clone(), group)),
+            _ => None,
+        };
+        self.command(move |groups, id, now| {
+            if let Some((readers, group)) = left {
+                // Their next read comes after this command, and finds the group gone.
+                readers.wake(group);
+            }
+            groups.ask(id, ask, now);
+        })
+        .await
     }
 
-    pub(crate) async fn command(&self, command: GroupCommand) -> Result<Reply, GroupsError> {
-        self.request(|reply| GroupInput::Command(command, reply))
+    /// Runs `command` on the worker, and waits for the answer with its id.
+    pub(crate) async fn command(
+        &self,
+        command: impl FnOnce(&mut Groups, AskId, Now) + Send + 'static,
+    ) -> Result<Reply, GroupsError> {
+        self.request(|reply| GroupWork::Command(Box::new(command), reply))
             .await
     }
 
-    pub(crate) async fn query<T>(
+    /// Runs `query` on the worker, unless the store has failed.
+    pub(crate) async fn query<T: Send + 'static>(
         &self,
-        query: impl FnOnce(Answer<T>) -> GroupQuery,
+        query: impl FnOnce(&mut Groups, Now) -> Result<T, GroupsError> + Send + 'static,
     ) -> Result<T, GroupsError> {
-        self.request(|reply| GroupInput::Query(query(reply))).await
+        self.request(|reply| {
+            GroupWork::Query(Box::new(|open| {
+                drop(reply.send(open.and_then(|(groups, now)| query(groups, now))))
+            }))
+        })
+        .await
     }
 
     pub(crate) async fn read_after(
@@ -195,13 +129,13 @@ impl GroupClient {
         cursor: GroupCursor,
         most: usize,
     ) -> Result<CursorPage, GroupsError> {
-        self.query(|reply| GroupQuery::ReadAfter(group, cursor, most, reply))
+        self.query(move |groups, now| groups.read_after(group, cursor, most, now))
             .await
     }
 
     async fn request<T>(
         &self,
-        input: impl FnOnce(Answer<T>) -> GroupInput,
+        input: impl FnOnce(Answer<T>) -> GroupWork,
     ) -> Result<T, GroupsError> {
         let worker = self.worker.as_ref().ok_or(GroupsError::NoStore)?;
         // The cooperative budget would reorder a burst of posts.
@@ -222,134 +156,64 @@ impl GroupClient {
 }
 
 /// Refuses requests and drops messages while the store is closed.
-pub(super) fn stand_in(failure: &Failure) -> BoxMachine<GroupInput> {
-    let cause = failure.cause();
-    refusing(move |input| {
-        match input {
-            GroupInput::Heard(Heard::Message { .. }) => {
+pub(super) fn stand_in(failure: &Failure) -> BoxMachine<GroupWork> {
+    let error = store_failed(&failure.cause());
+    refusing(move |work| {
+        match work {
+            GroupWork::Input(GroupInput::Peer(Heard::Message { .. })) => {
                 return Some(Output::Report(Report::Groups(Effect::Taken)));
             }
-            GroupInput::Stop(request) => {
+            GroupWork::Input(GroupInput::Stop(request)) => {
                 return Some(Output::Report(Report::Stop(
                     request.answer_of_failed_groups(),
                 )));
             }
-            GroupInput::Command(_, reply) => refuse(reply, &cause),
-            GroupInput::Query(query) => query.refuse(&cause),
-            GroupInput::Heard(_) | GroupInput::Signer(_) | GroupInput::Membership => {}
+            GroupWork::Input(_) => {}
+            GroupWork::Command(_, reply) => drop(reply.send(Err(error.clone()))),
+            GroupWork::Query(query) => query(Err(error.clone())),
         }
         None
     })
 }
 
-impl GroupQuery {
-    fn refuse(self, cause: &str) {
-        match self {
-            Self::Find(_, reply) => refuse(reply, cause),
-            Self::View(_, reply) => refuse(reply, cause),
-            Self::Search(_, reply) => refuse(reply, cause),
-            Self::Status(_, reply) => refuse(reply, cause),
-            Self::Statuses(reply) => refuse(reply, cause),
-            Self::Backlog(.., reply) | Self::BacklogAfter(.., reply) => refuse(reply, cause),
-            Self::Pin(.., reply) => refuse(reply, cause),
-            Self::ReadAfter(.., reply) => refuse(reply, cause),
-            Self::Refused(_, reply) => refuse(reply, cause),
-            Self::Unsent(.., reply) => refuse(reply, cause),
-        }
-    }
-}
-
-fn refuse<T>(reply: Answer<T>, cause: &str) {
+fn store_failed(cause: &str) -> GroupsError {
     let cause = cause.to_owned();
-    let _ = reply.send(Err(GroupsError::StoreFailed { cause }));
+    GroupsError::StoreFailed { cause }
 }
 
-struct GroupCallers {
+pub(super) struct GroupCallers {
     asked: BTreeMap<AskId, Answer<Reply>>,
     next_ask: u64,
     events: GroupEvents,
 }
 
 impl GroupCallers {
-    fn command<S: LogStore>(
-        &mut self,
-        groups: &mut Groups<S>,
-        command: GroupCommand,
-        reply: Answer<Reply>,
-        now: Now,
-    ) {
-        let id = AskId(self.next_ask);
-        self.next_ask += 1;
-        self.asked.insert(id, reply);
-        if let GroupCommand::Ask(Ask::Leave { group }) = &command {
-            // Their next read comes after this command, and finds the group gone.
-            self.events.wake(*group);
-        }
-        match command {
-            GroupCommand::Ask(ask) => groups.ask(id, ask, now),
-            GroupCommand::PostKeyed(group, bodies, PostKey { key, duplicates }) => {
-                let _ = duplicates.send(groups.post_keyed(id, group, &bodies, &key, now));
-            }
-            GroupCommand::Invite(group, admissions) => {
-                groups.invite_all(id, group, &admissions, now);
-            }
-            GroupCommand::Join(ticket, name, from) => groups.join_from(id, ticket, name, from, now),
-            GroupCommand::SetRetention(group, retention) => {
-                groups.set_group_retention(id, group, retention, now);
-            }
-        }
-    }
-
-    fn query<S: LogStore>(groups: &mut Groups<S>, query: GroupQuery, now: Now) {
-        if let Some(cause) = groups.failure() {
-            return query.refuse(cause);
-        }
-        match query {
-            GroupQuery::Find(text, reply) => {
-                let id = hex::FromHex::from_hex(&text).ok().map(GroupId);
-                let known = id.filter(|id| groups.view_of(*id).is_ok());
-                let _ = reply.send(Ok(known.or_else(|| groups.find(&text))));
-            }
-            GroupQuery::Search(mut search, reply) => {
-                groups.search(&mut search, now);
-                let _ = reply.send(Ok(search));
-            }
-            GroupQuery::View(group, reply) => drop(reply.send(groups.view_of(group))),
-            GroupQuery::Status(group, reply) => drop(reply.send(groups.status_of(group, now))),
-            GroupQuery::Statuses(reply) => drop(reply.send(groups.statuses(now))),
-            GroupQuery::Backlog(group, from, reply) => {
-                let _ = reply.send(groups.backlog(group, from, now));
-            }
-            GroupQuery::BacklogAfter(group, cursor, reply) => {
-                let _ = reply.send(groups.backlog_after(group, &cursor, now));
-            }
-            GroupQuery::Pin(group, cursor, reply) => {
-                let _ = reply.send(groups.pin_cursor(group, cursor, now));
-            }
-            GroupQuery::ReadAfter(group, cursor, most, reply) => {
-                let _ = reply.send(groups.read_after(group, cursor, most, now));
-            }
-            GroupQuery::Unsent(group, after, most, reply) => {
-                let _ = reply.send(groups.unsent_posts_after(group, after, most, now));
-            }
-            GroupQuery::Refused(group, reply) => drop(reply.send(groups.refused_posts(group))),
+    pub(super) fn new(events: GroupEvents) -> Self {
+        Self {
+            asked: BTreeMap::new(),
+            next_ask: 0,
+            events,
         }
     }
 }
 
-impl<S: LogStore> Callers<GroupMachine<S>> for GroupCallers {
-    type Input = GroupInput;
+impl Callers<GroupMachine<AnyLogs>> for GroupCallers {
+    type Input = GroupWork;
 
-    fn submit(&mut self, machine: &mut GroupMachine<S>, input: GroupInput, now: Now) {
-        match input {
-            GroupInput::Membership => machine.handle(rounds::GroupInput::Membership, now),
-            GroupInput::Stop(request) => machine.handle(rounds::GroupInput::Stop(request), now),
-            GroupInput::Heard(heard) => machine.handle(rounds::GroupInput::Peer(heard), now),
-            GroupInput::Signer(signer) => machine.handle(rounds::GroupInput::Signer(signer), now),
-            GroupInput::Command(command, reply) => {
-                self.command(machine.current(now), command, reply, now)
+    fn submit(&mut self, machine: &mut GroupMachine<AnyLogs>, work: GroupWork, now: Now) {
+        match work {
+            GroupWork::Input(input) => machine.handle(input, now),
+            GroupWork::Command(command, reply) => {
+                let id = AskId(self.next_ask);
+                self.next_ask += 1;
+                self.asked.insert(id, reply);
+                command(machine.current(now), id, now);
             }
-            GroupInput::Query(query) => Self::query(machine.current(now), query, now),
+            GroupWork::Query(query) => {
+                let groups = machine.current(now);
+                let failure = groups.failure().map(store_failed);
+                query(failure.map_or(Ok((groups, now)), Err));
+            }
         }
     }
 
@@ -371,7 +235,7 @@ impl<S: LogStore> Callers<GroupMachine<S>> for GroupCallers {
 
     fn abort(&mut self, failure: &Failure) {
         for reply in std::mem::take(&mut self.asked).into_values() {
-            refuse(reply, &failure.cause());
+            let _ = reply.send(Err(store_failed(&failure.cause())));
         }
     }
 }

@@ -2,69 +2,23 @@
 
 use std::collections::BTreeMap;
 
-use overlane_core::{Did, NetworkId};
 use overlane_host::Report;
 use overlane_host::rounds::{Machine, MailMachine};
-use overlane_host::setup::Setup;
-use overlane_logs::LogStore;
 use overlane_peer::inbox::{Arrived, Effect, InboxError, TakeId, Told, Work};
-use overlane_peer::policy::Policies;
 use overlane_peer::{Delivery, Now, SendId};
 use tokio::sync::oneshot;
 
+use super::AnyLogs;
 use super::recovery::refusing;
-use super::worker::{BoxMachine, Callers, Output, catch_panic, serving};
-use crate::error::NodeError;
-
-/// The owner and the limits of a mail store.
-#[derive(Debug, Clone)]
-pub(crate) struct MailSettings {
-    pub(crate) network: NetworkId,
-    pub(crate) own: Did,
-    pub(crate) setup: Setup,
-    pub(crate) policies: Policies,
-}
-
-type Opened = Result<(BoxMachine<Work>, Vec<Told>), String>;
-
-/// A mail store that is opened on its worker's thread.
-pub(crate) struct InboxStore(Box<dyn FnOnce(MailSettings, Now) -> Opened + Send>);
-
-impl InboxStore {
-    pub(crate) fn new<S: LogStore + Send + 'static>(store: S) -> Self {
-        Self(Box::new(move |settings, now| {
-            let opened = settings.setup.open_mail(
-                store,
-                settings.network,
-                settings.own,
-                settings.policies,
-                now.wall_ms,
-            );
-            let mut machine = opened.map_err(|error| error.to_string())?;
-            let held = machine.poll_output().unwrap_or_default();
-            Ok((serving(PeerOnly, machine), held))
-        }))
-    }
-
-    /// Opens the store. Also returns its contents, which the peer needs before any request.
-    pub(super) fn open(
-        self,
-        settings: MailSettings,
-        now: Now,
-    ) -> Result<(BoxMachine<Work>, Vec<Told>), NodeError> {
-        catch_panic(|| (self.0)(settings, now))
-            .unwrap_or_else(|| Err("the mail store stopped during a request".to_owned()))
-            .map_err(|cause| NodeError::InboxStore { cause })
-    }
-}
+use super::worker::{BoxMachine, Callers, Output};
 
 /// The mail store has no caller besides the peer.
-struct PeerOnly;
+pub(super) struct PeerOnly;
 
-impl<S: LogStore> Callers<MailMachine<S>> for PeerOnly {
+impl Callers<MailMachine<AnyLogs>> for PeerOnly {
     type Input = Work;
 
-    fn submit(&mut self, machine: &mut MailMachine<S>, work: Work, now: Now) {
+    fn submit(&mut self, machine: &mut MailMachine<AnyLogs>, work: Work, now: Now) {
         machine.handle(work, now);
     }
 
@@ -132,10 +86,13 @@ impl MailWaiters {
 #[cfg(test)]
 mod tests {
     use super::super::clock::Clock;
-    use super::super::worker::StoreWorkers;
+    use super::super::worker::{StoreWorkers, serving};
     use super::*;
+    use overlane_core::{Did, NetworkId};
+    use overlane_host::setup::Setup;
     use overlane_logs::LogImage;
     use overlane_peer::inbox::Job;
+    use overlane_peer::policy::Policies;
 
     /// Panics at a job that holds a place.
     struct Breaks;

@@ -4,6 +4,7 @@
 //! store workers and messages to the application. Nothing blocks an asynchronous worker, and every queue is
 //! bounded, either itself or by its producer.
 
+mod any_logs;
 mod clock;
 mod courier;
 mod daily_keys;
@@ -41,6 +42,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use overlane_host::parts::{self, DailyKeyStore, Delegating, Keys, Policy, Randomness, Role};
+use overlane_host::rounds::GroupInput;
 use overlane_host::setup::Setup;
 use overlane_link::sdp::Reach;
 use overlane_link::{self as link, LinkConfig, Links};
@@ -63,17 +65,15 @@ use crate::refs::Shared;
 use crate::store_times::StoreWatch;
 use crate::watch::WatchPublisher;
 
+pub(crate) use any_logs::AnyLogs;
 pub(crate) use clock::Clock;
 pub use driver::Progress;
 pub(crate) use driver::{ArrivedReply, Command, Posted, SendWaiter};
 pub(crate) use events::Events;
 use group_events::GroupEvents;
 pub(crate) use group_events::GroupWatch;
-pub(crate) use groups::{
-    GroupClient, GroupCommand, GroupQuery, GroupSettings, OpenGroups, PostKey, opens, opens_copy,
-};
+pub(crate) use groups::{GroupClient, GroupSettings, GroupStore};
 pub(crate) use identity::Identity;
-pub(crate) use mailroom::InboxStore;
 pub(crate) use neighbours::Keep;
 use neighbours::Neighbours;
 pub use neighbours::{NEIGHBOURS_MAX, Neighbour};
@@ -401,7 +401,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     let worker = groups.clone();
     let wake_groups = move || {
         if let Some(worker) = &worker {
-            worker.send(groups::GroupInput::Membership);
+            worker.send(groups::GroupWork::Input(GroupInput::Membership));
         }
     };
     tokio::spawn(registrar.clone().run(commands.downgrade(), wake_groups));

@@ -25,7 +25,7 @@ use overlane_peer::refs::References;
 use overlane_storage_native::vfs::{RealVfs, Vfs as _};
 
 use super::worker::{BoxMachine, Output, catch_panic};
-use super::{AnyStore, InboxStore, OpenGroups};
+use super::{AnyLogs, AnyStore, GroupStore};
 use crate::error::NodeError;
 
 /// The backoff between attempts to reopen a store.
@@ -96,8 +96,8 @@ impl<S> Opener<S> {
 pub(crate) struct HomeStores {
     pub(crate) records: Option<Opener<Box<dyn RecordStore>>>,
     pub(crate) references: Option<Opener<Box<dyn AnyStore>>>,
-    pub(crate) mail: Option<Opener<InboxStore>>,
-    pub(crate) groups: Option<Opener<OpenGroups>>,
+    pub(crate) mail: Option<Opener<AnyLogs>>,
+    pub(crate) groups: Option<Opener<GroupStore>>,
     pub(crate) queues: Option<Opener<Box<dyn QueueStore>>>,
 }
 

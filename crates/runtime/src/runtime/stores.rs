@@ -5,7 +5,8 @@ use std::sync::Arc;
 use overlane_core::replay::Batch;
 use overlane_home::StoreName;
 use overlane_host::parts::{OpenStores, StoredQueues};
-use overlane_host::rounds::Failure;
+use overlane_host::rounds::{Failure, GroupInput, Machine};
+use overlane_host::setup::GroupParts;
 use overlane_host::{Report, StoreInput};
 use overlane_peer::Now;
 use overlane_peer::groups::{Own, Workers};
@@ -15,12 +16,12 @@ use zeroize::Zeroizing;
 
 use super::clock::Clock;
 use super::group_events::GroupEvents;
-use super::groups::{self, GroupInput, OpenGroups};
+use super::groups::{self, GroupCallers, GroupWork};
 use super::identity::Identity;
-use super::mailroom::{self, InboxStore, MailSettings};
+use super::mailroom::{self, PeerOnly};
 use super::queues::{QueueInput, QueueSetup};
 use super::recovery::{Opened, Outage, Source};
-use super::worker::{BoxMachine, Output, StoreWorkers, Worker};
+use super::worker::{BoxMachine, Output, StoreWorkers, Worker, catch_panic, serving};
 use super::{records, reference_store};
 use crate::builder::NodeBuilder;
 use crate::error::NodeError;
@@ -31,7 +32,7 @@ pub(crate) struct Stores {
     records: Option<Worker<Batch>>,
     references: Option<Worker<Commit>>,
     mail: Option<Worker<Work>>,
-    pub(super) groups: Option<Worker<GroupInput>>,
+    pub(super) groups: Option<Worker<GroupWork>>,
     pub(super) queues: Option<Worker<QueueInput>>,
 }
 
@@ -118,15 +119,16 @@ impl Stores {
             });
         }
         if let Some(source) = Source::of(builder.inbox_store.take(), home.mail) {
-            let settings = MailSettings {
-                network: builder.network,
-                own,
-                setup,
-                policies: builder.policies.clone(),
-            };
-            let start = move |store: InboxStore, now: Now| {
-                let (machine, held) = store.open(settings.clone(), now)?;
-                Ok((machine, Opened::Mail(held)))
+            let (network, policies) = (builder.network, builder.policies.clone());
+            let start = move |store, now: Now| {
+                let mut machine = catch_panic(|| {
+                    setup.open_mail(store, network, own, policies.clone(), now.wall_ms)
+                })
+                .ok_or_else(|| "the mail store stopped during a request".to_owned())
+                .and_then(|opened| opened.map_err(|error| error.to_string()))
+                .map_err(|cause| NodeError::InboxStore { cause })?;
+                let held = machine.poll_output().unwrap_or_default();
+                Ok((serving(PeerOnly, machine), Opened::Mail(held)))
             };
             let stand_in = |_: &_, _| mailroom::stand_in();
             let (worker, opened) = opening
@@ -141,22 +143,24 @@ impl Stores {
             let account = Arc::clone(identity);
             let restored_ms = builder.group_settings.restored_ms;
             let gate = builder.policies.gate().clone();
-            let start = move |open: OpenGroups, now| {
+            let start = move |(store, store_copy), now| {
                 let own = Own {
                     signer: account.signer(),
                     secret: account.sealing_secret(),
                     seed: Zeroizing::new(account.nonce()),
                 };
+                let parts = GroupParts {
+                    store,
+                    own,
+                    gate: gate.clone(),
+                    entropy: Some(super::entropy),
+                    workers: Some(Arc::clone(&helpers)),
+                    store_copy,
+                    restored_ms,
+                };
+                let callers = GroupCallers::new(group_events.clone());
                 Ok((
-                    open(
-                        own,
-                        group_events.clone(),
-                        setup,
-                        restored_ms,
-                        gate.clone(),
-                        Arc::clone(&helpers),
-                        now,
-                    )?,
+                    serving(callers, setup.open_groups(parts, now)?),
                     Opened::Groups,
                 ))
             };
@@ -209,7 +213,7 @@ impl Stores {
                 self.send(self.references.as_ref(), commit, failure);
             }
             StoreInput::Mail(work) => self.send(self.mail.as_ref(), work, Report::mail_ended),
-            StoreInput::Groups(heard) => self.send_groups(GroupInput::Heard(heard)),
+            StoreInput::Groups(heard) => self.send_groups(GroupInput::Peer(heard)),
             StoreInput::StopGroups(request) => self.send_groups(GroupInput::Stop(request)),
             StoreInput::StopQueues(request) => {
                 let failure = || Report::Stop(request.answer_of_failed_queues());
@@ -225,7 +229,9 @@ impl Stores {
     }
 
     pub(super) fn send_groups(&self, input: GroupInput) {
-        self.send(self.groups.as_ref(), input, || Report::GroupsEnded);
+        self.send(self.groups.as_ref(), GroupWork::Input(input), || {
+            Report::GroupsEnded
+        });
     }
 
     /// Commits all queued inputs and closes every store.

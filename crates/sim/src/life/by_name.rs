@@ -21,7 +21,8 @@ impl Run<'_, '_> {
             let (saved, began_ms) = (run.world.membership(node)?, run.world.now_ms);
             let readiness = run.world.running(node)?.host.readiness();
             let wait = NameWait::new(name.to_owned(), false);
-            if wait.is_needed(&saved, readiness, run.world.now_at(node).wall_ms) && !run.is_hasty() {
+            if wait.is_needed(&saved, readiness, run.world.now_at(node).wall_ms) && !run.is_hasty()
+            {
                 let mut line = SendLine::default();
                 line.join(saved.names().find(name).map(|held| held.account), ());
                 run.check(ORDERED, line.is_blocked(Some(account)), |_| {
@@ -29,15 +30,27 @@ impl Run<'_, '_> {
                 });
                 run.await_host(who, wait)?;
                 let took_ms = run.world.now_ms - began_ms;
-                run.check(BOUNDED, took_ms <= READY_MS + NAME_WAIT_MS + MOMENT_MS, |_| {
-                    format!("{who} has waited {took_ms} ms for {name}")
+                run.check(
+                    BOUNDED,
+                    took_ms <= READY_MS + NAME_WAIT_MS + MOMENT_MS,
+                    |_| format!("{who} has waited {took_ms} ms for {name}"),
+                );
+            }
+            let found = run
+                .world
+                .membership(node)?
+                .names()
+                .find(name)
+                .map(|held| held.account);
+            if leeway.is_some_and(|leeway| run.is_within(leeway)) || found.is_some() {
+                run.check(CURRENT, found == Some(account), |_| {
+                    format!("at {who}, {name} leads to {found:?}")
                 });
             }
-            let found = run.world.membership(node)?.names().find(name).map(|held| held.account);
-            if leeway.is_some_and(|leeway| run.is_within(leeway)) || found.is_some() {
-                run.check(CURRENT, found == Some(account), |_| format!("at {who}, {name} leads to {found:?}"));
-            }
-            let queue = Step { verb: Verb::Queue, ..step };
+            let queue = Step {
+                verb: Verb::Queue,
+                ..step
+            };
             if found.is_some() {
                 run.send(queue)?;
             }

@@ -99,7 +99,10 @@ impl Run<'_, '_> {
         let leeway = self.leeway_for_team(who);
         let current = self.world.membership(server.node())?;
         let (own, is_promised) = self.as_program(who, |run| {
-            Some((run.await_members(who)?, leeway.is_some_and(|leeway| run.is_within(leeway))))
+            Some((
+                run.await_members(who)?,
+                leeway.is_some_and(|leeway| run.is_within(leeway)),
+            ))
         })?;
         if is_promised {
             let machines = self.world.nodes.iter().map(|node| node.did);

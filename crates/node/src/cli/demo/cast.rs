@@ -83,7 +83,7 @@ impl Actor {
             .open_network(true)
             .account(self.account.clone())
             .store(store)
-            .embedded_logs_store(self.home.open_groups()?)
+            .logs_store(self.home.open_groups()?)
             .queue_store(self.home.open_queues()?);
         if self.has_references {
             node = node.refs_store(self.home.open_references()?);

@@ -16,11 +16,10 @@ use overlane_storage_postgres::{
     Attempt, Database, DatabaseUrl, Holder, Lease, LogsKind, Owner, Purpose,
 };
 
-use super::log_store::HomeLogs;
 use super::{Home, HomeLock, KeyLock, OpenHome, Settings, Sources, Stillness, check_ripe};
 use crate::NodeError;
 use crate::delivery::SqlBridge;
-use crate::runtime::{HomeStores, InboxStore, Opener, opens};
+use crate::runtime::{AnyLogs, HomeStores, Opener};
 use marker::Marker;
 pub use migrate::{Destination, Migrated, MigratedStore};
 use replay::ReplayStore;
@@ -223,8 +222,8 @@ fn stores(tenure: &Arc<Tenure>, replay: ReplayStore) -> HomeStores {
         let tenure = Arc::clone(tenure);
         Some(Opener::remote(move || open(&tenure)))
     }
-    fn logs(tenure: &Tenure, kind: LogsKind) -> Result<HomeLogs, StoreError> {
-        Ok(HomeLogs::Postgres(Box::new(tenure.lease.logs(kind)?)))
+    fn logs(tenure: &Tenure, kind: LogsKind) -> Result<AnyLogs, StoreError> {
+        tenure.lease.logs(kind).map(AnyLogs::new)
     }
     let mut replay = Some(replay);
     HomeStores {
@@ -233,10 +232,8 @@ fn stores(tenure: &Arc<Tenure>, replay: ReplayStore) -> HomeStores {
             Ok(Box::new(store?) as Box<dyn RecordStore>)
         }),
         references: opener(tenure, |it| Ok(Box::new(it.lease.references()?) as _)),
-        mail: opener(tenure, |tenure| {
-            logs(tenure, LogsKind::Mail).map(InboxStore::new)
-        }),
-        groups: opener(tenure, |tenure| logs(tenure, LogsKind::Groups).map(opens)),
+        mail: opener(tenure, |tenure| logs(tenure, LogsKind::Mail)),
+        groups: opener(tenure, |tenure| Ok((logs(tenure, LogsKind::Groups)?, None))),
         queues: opener(tenure, |it| Ok(Box::new(it.lease.queues()?) as _)),
     }
 }
