@@ -184,9 +184,12 @@ impl Team {
             to: B,
             token,
             digest: carrier.digest,
-            server: HOLDER,
+            hold: Hold {
+                by: HOLDER,
+                until_ms: self.ann.now.wall_ms + 7 * DAY_MS,
+            },
         });
-        let until_ms = self.ann.now.wall_ms + 7 * DAY_MS;
+        let until_ms = self.ann.now.wall_ms + DAY_MS;
         let outcome = if is_holder {
             Outcome::Held(carrier, vec![Hold { by: A, until_ms }])
         } else {
@@ -333,13 +336,17 @@ fn law_a_copy_whose_receipt_was_lost_is_counted_or_retracted() {
     for is_holder in [false, true] {
         let mut team = Team::new(5);
         team.lost_receipts = Some(is_holder);
-        let id = team.send(1, 5 * PART_BYTES, DAY_MS);
+        let id = team.send(1, 5 * PART_BYTES, 6 * DAY_MS);
         while team.copies.is_empty() {
             team.run(1);
         }
         team.lost_receipts = None;
         team.run(200);
-        assert!(team.is_promised(id), "{is_holder}");
+        let promised_ms = team.ann.status(id).server_until_ms.unwrap();
+        assert!(
+            promised_ms > team.ann.now.wall_ms + 6 * DAY_MS,
+            "{is_holder}"
+        );
         assert_eq!(team.fetched(), [1], "{is_holder}");
         assert_eq!(team.ann.queues.drain_state(), OutboxDrain::default());
         team.restart();

@@ -603,6 +603,9 @@ fn restart_during_an_upload(laptops: usize, copies: u64, is_leaf: bool, down_ms:
     team.cancel_all();
     team.run(8_000);
     assert_eq!(team.copies_at(0), 0, "{case}");
+    if laptops == 0 {
+        assert_eq!(team.mesh.held(server, BEN), 0, "{case}");
+    }
 }
 
 #[test]
