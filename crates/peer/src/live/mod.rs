@@ -166,6 +166,8 @@ impl Peer {
     /// A link to `remote` has opened or closed. That node may have restarted, which has erased its keys.
     pub(crate) fn live_link_changed(&mut self, remote: Did, now: Now) {
         self.live.unread.forget_link(remote);
+        // The rooms repeat their requests on the new route, which may need no handshake.
+        self.live.port.drop_notes(remote);
         if self.live.port.restart(remote) {
             self.advance_outflows(now);
         }

@@ -52,7 +52,7 @@ const NOTES_MAX: usize = 64;
 pub(super) struct Outflow {
     pub(super) backlog: Backlog,
     /// Presence notes, and until when each waits. They belong to no stream and no count.
-    notes: VecDeque<(u64, Vec<u8>)>,
+    pub(super) notes: VecDeque<(u64, Vec<u8>)>,
     window: Window,
     session: Option<Session>,
     /// The session before it, until its last acknowledgement has arrived.

@@ -264,6 +264,12 @@ impl LivePort {
         }
     }
 
+    pub(super) fn drop_notes(&self, to: Did) {
+        if let Some(flow) = self.lock().outflows.get_mut(&to) {
+            flow.notes.clear();
+        }
+    }
+
     /// Calls [`Outflow::restart`], and returns whether there is a flow to `to`.
     pub(super) fn restart(&self, to: Did) -> bool {
         let mut shared = self.lock();

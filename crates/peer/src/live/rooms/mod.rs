@@ -302,8 +302,8 @@ impl Peer {
         {
             self.live.port.restart(from);
         }
-        // The last frames of a link can be read after it has closed.
-        let is_on_link = number.is_none() && self.links.to(from).is_some();
+        // The link decides, and not the note's route: a link can open or close while a note is in flight.
+        let is_on_link = self.links.to(from).is_some();
         let shared = self.live.port.lock();
         let is_served = shared.rooms.rooms.contains_key(&group) && !shared.rooms.has_left;
         drop(shared);

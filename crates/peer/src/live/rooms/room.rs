@@ -36,8 +36,9 @@ pub(super) struct Room {
     pub(super) roster: Option<Arc<RoomRoster>>,
     /// Whether the node has left the group, or never had it.
     pub(super) is_missing: bool,
-    /// Since when it has had work without a roster.
-    missing_since_ms: Option<u64>,
+    /// When the wait for its roster ends, and whether that has happened. The groups' store may have failed.
+    roster_due_ms: Option<u64>,
+    lacks_roster: bool,
     /// The highest revision for which a sync was requested.
     wanted_revision: u64,
 
@@ -100,7 +101,7 @@ impl Room {
 
     /// Whether a program uses it, and no host answers.
     pub(super) fn is_cut_off(&self) -> bool {
-        !self.is_mirroring && self.feeds.iter().any(|feed| feed.is_lost)
+        self.lacks_roster || (!self.is_mirroring && self.feeds.iter().any(|feed| feed.is_lost))
     }
 
     /// Whether presence may travel between this node and `node`.
@@ -191,10 +192,9 @@ impl Room {
         let now_ms = turn.now_ms;
         let roster = self.roster.clone();
         let roster = roster.as_deref();
-        if roster.is_none() && turn.has_rosters {
-            self.is_missing |=
-                now_ms >= *self.missing_since_ms.get_or_insert(now_ms) + ROSTER_WAIT_MS;
-        }
+        let roster_due_ms = *self.roster_due_ms.get_or_insert(now_ms + ROSTER_WAIT_MS);
+        self.lacks_roster = roster.is_none() && now_ms >= roster_due_ms;
+        self.is_missing |= self.lacks_roster && turn.has_rosters;
         self.awaited.expire(now_ms);
         self.hosting.expire(roster, turn);
         let request = self.request(turn);
@@ -224,10 +224,8 @@ impl Room {
                 .publish((local, &all), roster.revision, is_complete, turn);
         }
 
-        let is_awaiting_roster = roster.is_none() && !self.is_missing;
-        let missing_ms = self.missing_since_ms.filter(|_| is_awaiting_roster);
         let timers = [
-            missing_ms.map(|since_ms| since_ms + ROSTER_WAIT_MS),
+            (roster.is_none() && !self.lacks_roster).then_some(roster_due_ms),
             (!is_complete).then_some(self.complete_ms),
             self.awaited.due_ms(),
             self.hosting.due_ms().filter(|_| is_host),
