@@ -117,6 +117,17 @@ impl World<'_> {
         }
     }
 
+    /// Puts each member behind a router of its own, so that it can link only to the servers.
+    #[cfg(test)]
+    pub(crate) fn separate_members(&mut self) {
+        if let Some(sites) = &mut self.sites {
+            sites.routers = vec![Router::RandomPorts; self.nodes.len()];
+            for (node, site) in &mut sites.members {
+                *site = *node;
+            }
+        }
+    }
+
     /// Whether a link opens whose offer the ring has carried.
     pub(crate) fn can_link(&self, one: usize, other: usize) -> bool {
         let router = |node| self.sites.as_ref()?.routers.get(self.site(node)?).copied();

@@ -29,6 +29,8 @@ mod progress;
 mod receiving;
 mod restarts;
 mod room;
+#[cfg(test)]
+mod room_costs;
 mod run;
 mod sending;
 mod short_runs;
