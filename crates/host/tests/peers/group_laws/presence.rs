@@ -285,6 +285,21 @@ fn law_a_message_reaches_exactly_the_members_that_listen() {
 }
 
 #[test]
+fn law_a_stop_waits_for_a_first_message_to_the_group() {
+    let mut room = Room::star(3);
+    let mut listener = room.listen(2);
+    room.run(0);
+    let (channel, now) = (room.channel(), room.net.now());
+    let sender = room.net.peer(1);
+    sender.live().send_to_group(channel, b"last words", now).unwrap();
+    sender.handle_live(now);
+    // The host has just sent an update, so its table comes only after the stop has begun.
+    room.net.stop(1);
+    room.net.run_for(1_000);
+    assert_eq!(bodies(&mut listener), ["last words"]);
+}
+
+#[test]
 fn law_a_listener_that_was_cut_off_learns_how_many_it_has_missed() {
     let mut room = Room::star(3);
     let mut listener = room.listen(2);

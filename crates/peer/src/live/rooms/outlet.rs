@@ -77,10 +77,10 @@ impl Outlet {
         self.waiting.front().map(|(since_ms, _)| *since_ms)
     }
 
-    /// The next waiting message, once the listeners are known.
-    pub(super) fn release(&mut self) -> Option<Vec<u8>> {
+    /// The next waiting message and the time of its send, once the listeners are known.
+    pub(super) fn release(&mut self) -> Option<(u64, Vec<u8>)> {
         self.listeners.as_ref()?;
-        self.waiting.pop_front().map(|(_, body)| body)
+        self.waiting.pop_front()
     }
 
     /// The listeners of the next message, each with the count of those that it did not get since its last.
@@ -149,7 +149,7 @@ mod tests {
         assert_eq!(outlet.expire(WAIT_MS + 5), 2);
         let listener = Did([1; 20]);
         outlet.listeners = Some(vec![listener]);
-        assert_eq!(outlet.release(), Some(vec![6]));
+        assert_eq!(outlet.release(), Some((6, vec![6])));
         assert_eq!(outlet.address(1), Ok(vec![(listener, 6)]));
     }
 }

@@ -243,7 +243,7 @@ impl Shared {
         for (namespace, outlet) in room.outlets.iter_mut() {
             self.counts.not_ready += outlet.expire(now.steady_ms);
             released.extend(
-                std::iter::from_fn(|| outlet.release()).map(|body| (namespace.clone(), body)),
+                std::iter::from_fn(|| outlet.release()).map(|held| (namespace.clone(), held)),
             );
             room.due_ms = room
                 .due_ms
@@ -251,9 +251,11 @@ impl Shared {
                 .chain(outlet.due_ms(now.steady_ms))
                 .min();
         }
-        for (namespace, body) in released {
+        for (namespace, (steady_ms, body)) in released {
+            // The copies keep the message's age, so that they wait no longer in all, and a stop waits for them.
+            let sent = Now { steady_ms, ..now };
             // The next send gets the error, and the health check shows it.
-            let _ = self.fan_out(group, &namespace, &body, now);
+            let _ = self.fan_out(group, &namespace, &body, sent);
         }
     }
 }
