@@ -145,8 +145,13 @@ fn live_summary(live: &LiveReport) -> Text {
             text.field(label, Vec::from_iter(words).join(", "));
         }
     }
-    for obstacle in &live.obstacles {
-        let cause = &obstacle.cause;
+    let rooms = live.stuck_rooms.iter().map(|room| &room.cause);
+    for cause in live
+        .obstacles
+        .iter()
+        .map(|obstacle| &obstacle.cause)
+        .chain(rooms)
+    {
         text.field(
             "problem",
             format_args!("{} ({})", cause.message, cause.error),

@@ -291,7 +291,10 @@ fn law_a_stop_waits_for_a_first_message_to_the_group() {
     room.run(0);
     let (channel, now) = (room.channel(), room.net.now());
     let sender = room.net.peer(1);
-    sender.live().send_to_group(channel, b"last words", now).unwrap();
+    sender
+        .live()
+        .send_to_group(channel, b"last words", now)
+        .unwrap();
     sender.handle_live(now);
     // The host has just sent an update, so its table comes only after the stop has begun.
     room.net.stop(1);
