@@ -25,6 +25,9 @@ const KEPT_APP: &str = "kept";
 /// The time in which a witness stores a notice, beside the round trips.
 const WITNESSING_MS: u64 = 3_000;
 
+/// The time that earlier messages get to arrive before the copy, beside that of their transfer.
+const SETTLING_MS: u64 = 20_000;
+
 /// How long a suspended node is watched.
 const SUSPENDED_MS: u64 = 10_000;
 
@@ -71,17 +74,25 @@ impl Run<'_, '_> {
                 self.await_link(end);
             }
         }
-        self.pass(2_000);
-        self.survey();
-        for end in [who, peer] {
-            self.read_all(end, 0)?;
-            self.refresh(end)?;
-        }
-        // Mail that the node fetches after the copy would be lost with it.
+        // Mail that the node fetches after the copy would be lost with it, so its messages get time to settle.
         let may_move = |letter: &Letter| {
-            let may_come = letter.to == who && letter.id.is_some() && !letter.state.never_arrives();
-            (may_come && !letter.is_seen()) || (letter.from == who && letter.is_pending())
+            let is_due = letter.is_pending() || letter.state == SendState::Delivered;
+            let may_come = letter.to == who && is_due && !letter.is_seen();
+            may_come || (letter.from == who && letter.is_pending())
         };
+        let until_ms =
+            self.world.now_ms + SETTLING_MS + 2 * self.transfer_ms(who, self.load_bytes(who));
+        loop {
+            self.pass(2_000);
+            for end in [who, peer] {
+                self.read_all(end, 0)?;
+                self.refresh(end)?;
+            }
+            if !self.letters.all.iter().any(may_move) || self.world.now_ms >= until_ms {
+                break;
+            }
+        }
+        self.survey();
         let has_outbox_room =
             self.limits(peer) == QueueLimits::default() || !self.letters.has_pending(peer);
         Some(
