@@ -22,8 +22,16 @@ const QUEUE_DELAY_MAX: Duration = Duration::from_millis(400);
 /// A packet leaves while less than the limit is in flight, so this allows two, and half of it one.
 const QUEUE_LIMIT_MIN_BYTES: f64 = 1.5 * PACKET_BYTES;
 
-/// A longer path shows in packets that were sent over at least this time, and all took equally long.
-const PLATEAU_MIN: Duration = Duration::from_millis(200);
+/// Two round trips are equal if they differ by at most this fraction of the first.
+const EQUAL_RTT_DIVISOR: u32 = 16;
+
+/// The growth of the bytes in flight that would have lengthened a queue of the sender's own. A round trip that shows no
+/// queue needs more, because the path may only have been filling up.
+const LOAD_GROWTH_QUEUED: f64 = 1.25;
+const LOAD_GROWTH_UNQUEUED: f64 = 1.5;
+
+/// The queue limit on a path that has proved to be long, as a multiple of the bytes in flight.
+const LONG_PATH_GAIN: f64 = 4.0;
 
 /// Assumed until it is measured.
 const RTT_INITIAL: Duration = Duration::from_millis(100);
@@ -119,10 +127,8 @@ pub(super) struct Model {
     queue_limit_bytes: f64,
     /// The bytes that had been delivered when that queue was last seen.
     queued_at_bytes: u64,
-    /// That limit after the last round trip that showed no queue.
-    unqueued_limit_bytes: f64,
-    /// The first of the latest packets whose round trips were equally long, and long enough to be a queue.
-    plateau: Option<(Stamp, Duration)>,
+    /// The least bytes in flight among the latest packets whose long round trips were equal, and that round trip.
+    plateau: Option<(f64, Duration)>,
     min_rtt: Duration,
     min_rtt_at: Option<Instant>,
     latest_rtt: Duration,
@@ -155,7 +161,6 @@ impl Model {
             backed_off_at: now,
             queue_limit_bytes: f64::INFINITY,
             queued_at_bytes: 0,
-            unqueued_limit_bytes: f64::INFINITY,
             plateau: None,
             min_rtt: RTT_INITIAL,
             min_rtt_at: None,
@@ -281,33 +286,41 @@ impl Model {
         self.delivered.bytes += bytes as u64;
     }
 
-    /// Tells a path that has become longer from a queue, which would cut the sender to two packets per round trip.
+    /// Tells a long path from a slow one, on which the queue limit would hold the sender to two packets per round trip.
     ///
-    /// In this sender's own queue, a packet waits longer the more is in flight before it. A full queue is the exception,
-    /// but it drops packets, so an acknowledgement with gaps proves nothing.
-    pub(super) fn detect_longer_path(&mut self, stamp: Stamp, has_gaps: bool, now: Instant) {
+    /// In this sender's own queue, a packet waits longer the more is in flight. A full queue is the exception, but it
+    /// drops packets, so an acknowledgement with gaps proves nothing.
+    pub(super) fn detect_long_path(&mut self, stamp: Stamp, bytes: usize, has_gaps: bool, now: Instant) {
         let rtt = now - stamp.sent_at;
+        let load = (stamp.flight_bytes + bytes) as f64;
         let plateau = self.plateau.take();
-        if has_gaps || self.min_rtt_at.is_none() || rtt <= self.min_rtt + QUEUE_DELAY_MAX {
+        if has_gaps || rtt < QUEUE_DELAY_MAX {
             return;
         }
-        self.plateau = Some((stamp, rtt));
-        let Some((first, first_rtt)) = plateau else {
+        let plateau = plateau.filter(|&(least_load, first_rtt)| {
+            load >= least_load && rtt.abs_diff(first_rtt) <= first_rtt / EQUAL_RTT_DIVISOR
+        });
+        self.plateau = plateau.or(Some((load, rtt)));
+        let Some((least_load, _)) = plateau else {
             return;
         };
-        let span = stamp.sent_at - first.sent_at;
-        let added_bytes = stamp.flight_bytes.saturating_sub(first.flight_bytes) as f64;
-        let left_bytes = stamp.delivered.bytes.saturating_sub(first.delivered.bytes) as f64;
-        // While acknowledgements pace the sender, its own queue also keeps its length.
-        if rtt.abs_diff(first_rtt) > span.max(PLATEAU_MIN) / 4 || added_bytes < 2.0 * left_bytes {
-            return;
+        // A refresh takes several seconds on such a path, and this sender has no queue that it could drain.
+        if stamp.app_limited && rtt <= self.min_rtt + self.min_rtt / EQUAL_RTT_DIVISOR {
+            self.min_rtt_at = Some(now);
         }
-        self.plateau = plateau;
-        if span >= PLATEAU_MIN && added_bytes >= QUEUE_LIMIT_MIN_BYTES {
+        let growth = if rtt > self.min_rtt + QUEUE_DELAY_MAX {
+            LOAD_GROWTH_QUEUED
+        } else {
+            LOAD_GROWTH_UNQUEUED
+        };
+        if load >= growth * least_load && self.is_slow() {
+            self.plateau = Some((load, rtt));
             self.min_rtt = rtt;
             self.min_rtt_at = Some(now);
             self.smoothed_rtt = rtt;
-            self.queue_limit_bytes = self.unqueued_limit_bytes;
+            self.queue_limit_bytes = self.queue_limit_bytes.max(LONG_PATH_GAIN * load);
+            self.reference_rate = 0.0;
+            self.enter(Phase::Startup);
         }
     }
 
@@ -376,7 +389,6 @@ impl Model {
             let unqueued_bytes = (self.delivered.bytes - self.queued_at_bytes) as f64;
             let proven = fitting.min(unqueued_bytes / 2.0);
             self.queue_limit_bytes = proven.max(self.queue_limit_bytes);
-            self.unqueued_limit_bytes = self.queue_limit_bytes;
         }
     }
 

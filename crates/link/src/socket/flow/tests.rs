@@ -443,6 +443,22 @@ fn sim_a_path_that_has_become_longer_is_not_taken_for_a_queue() {
 }
 
 #[test]
+fn sim_a_path_that_has_become_longer_while_it_was_idle_is_filled() {
+    let mut simulation = newly_shaped();
+    simulation.path = Path {
+        rtt_ms: 1_200,
+        ..NARROW
+    };
+    for _ in 0..3 {
+        simulation.records += 1;
+        simulation.run(2_000);
+    }
+    simulation.records += 100;
+    simulation.run(10_000);
+    assert_eq!(simulation.delivered, simulation.records);
+}
+
+#[test]
 fn sim_one_lost_packet_is_no_stall_on_a_path_that_has_become_slow() {
     let mut simulation = newly_shaped();
     simulation.records += 3;
