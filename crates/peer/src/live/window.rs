@@ -37,6 +37,8 @@ pub(super) struct Window {
     halved_ms: u64,
     /// The longest round trip of those frames. It is 0 once the queue has gone.
     halved_for_ms: u64,
+    /// The bytes in flight and the round trip of the first of the latest frames whose round trips were equal.
+    plateau: Option<(u64, u64)>,
     /// The window before a silence that this sender cannot have caused.
     undo_bytes: u64,
     /// The silences since the last acknowledgement.
@@ -51,6 +53,7 @@ impl Default for Window {
             latest_ms: 0,
             halved_ms: 0,
             halved_for_ms: 0,
+            plateau: None,
             undo_bytes: 0,
             silences: 0,
         }
@@ -95,6 +98,18 @@ impl Window {
         self.silences = self.silences.saturating_add(1);
     }
 
+    /// Whether the round trip has stayed the same, although the bytes in flight have changed by half. A queue of this
+    /// sender would have changed with them.
+    fn is_path_delay(&mut self, load_bytes: u64, round_trip_ms: u64) -> bool {
+        let plateau = self
+            .plateau
+            .filter(|&(_, first_ms)| first_ms.abs_diff(round_trip_ms) <= first_ms / 16);
+        let (first_bytes, _) = *self
+            .plateau
+            .insert(plateau.unwrap_or((load_bytes, round_trip_ms)));
+        2 * first_bytes.max(load_bytes) >= 3 * first_bytes.min(load_bytes)
+    }
+
     pub(super) fn handle_ack(&mut self, flight: &Flight, held_ms: u64, now_ms: u64) {
         let round_trip_ms = now_ms
             .saturating_sub(flight.sent_ms)
@@ -106,6 +121,12 @@ impl Window {
         if flight.ahead_bytes < WINDOW_MIN_BYTES || round_trip_ms < self.shortest_ms {
             self.shortest_ms = round_trip_ms;
         }
+        let load_bytes = flight.ahead_bytes + flight.bytes;
+        let is_path_delay = self.is_path_delay(load_bytes, round_trip_ms);
+        if is_path_delay && round_trip_ms > self.shortest_ms + QUEUE_MS {
+            self.shortest_ms = round_trip_ms;
+            self.bytes = self.bytes.max(2 * load_bytes).min(WINDOW_MAX_BYTES);
+        }
         if round_trip_ms <= self.shortest_ms + QUEUE_MS {
             self.bytes = (self.bytes + STEP_BYTES).min(WINDOW_MAX_BYTES);
             self.halved_for_ms = 0;
@@ -116,7 +137,12 @@ impl Window {
             return;
         }
         // A sender that the window does not restrain makes its own queue grow. A delay that stays the same is the path's.
-        if flight.has_filled_window || round_trip_ms > self.halved_for_ms + QUEUE_MS {
+        // One that is falling needs no help.
+        let is_falling = round_trip_ms + QUEUE_MS < self.halved_for_ms;
+        if is_falling {
+            self.halved_ms = now_ms;
+            self.halved_for_ms = round_trip_ms;
+        } else if flight.has_filled_window || round_trip_ms > self.halved_for_ms + QUEUE_MS {
             self.bytes = (self.bytes / 2).max(WINDOW_MIN_BYTES);
             self.halved_ms = now_ms;
             self.halved_for_ms = round_trip_ms;
@@ -154,5 +180,26 @@ mod tests {
         assert_eq!(window_after(0, false), WINDOW_MAX_BYTES / 2);
         assert_eq!(window_after(300, false), WINDOW_MIN_BYTES);
         assert_eq!(window_after(0, true), WINDOW_MIN_BYTES);
+    }
+
+    #[test]
+    fn a_delay_that_a_smaller_window_does_not_shorten_is_the_paths() {
+        let mut window = Window::default();
+        let mut now_ms = 0;
+        for round_trip_ms in [40].into_iter().chain([1_500; 10]) {
+            let flight = Flight {
+                number: 0,
+                sent_ms: now_ms,
+                bytes: cost(0),
+                ahead_bytes: window.bytes() - cost(0),
+                has_filled_window: true,
+                namespace: "".into(),
+                has_message: true,
+            };
+            now_ms += round_trip_ms;
+            window.handle_ack(&flight, 0, now_ms);
+            assert!(window.bytes() >= WINDOW_MAX_BYTES / 2);
+        }
+        assert_eq!(window.bytes(), WINDOW_MAX_BYTES);
     }
 }

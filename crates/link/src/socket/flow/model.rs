@@ -290,7 +290,13 @@ impl Model {
     ///
     /// In this sender's own queue, a packet waits longer the more is in flight. A full queue is the exception, but it
     /// drops packets, so an acknowledgement with gaps proves nothing.
-    pub(super) fn detect_long_path(&mut self, stamp: Stamp, bytes: usize, has_gaps: bool, now: Instant) {
+    pub(super) fn detect_long_path(
+        &mut self,
+        stamp: Stamp,
+        bytes: usize,
+        has_gaps: bool,
+        now: Instant,
+    ) {
         let rtt = now - stamp.sent_at;
         let load = (stamp.flight_bytes + bytes) as f64;
         let plateau = self.plateau.take();

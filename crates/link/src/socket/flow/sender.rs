@@ -223,7 +223,8 @@ impl Sender {
             if !sent.retransmitted {
                 self.retained_delay = Duration::ZERO;
                 let has_gaps = bitmap.iter().any(|&byte| byte != 0);
-                self.model.detect_long_path(sent.stamp, sent.packet.len(), has_gaps, now);
+                self.model
+                    .detect_long_path(sent.stamp, sent.packet.len(), has_gaps, now);
                 self.model.on_round_trip(sent.stamp.sent_at, now);
             }
             self.model.on_sample(sent.stamp, self.flight_bytes, now);
