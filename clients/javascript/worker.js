@@ -161,10 +161,12 @@ export class Worker {
   /**
    * @abstract
    * @protected
-   * @param {string[]} _ids
+   * @param {string[]} ids
    * @returns {Promise<unknown>}
    */
-  async acknowledge(_ids) {}
+  acknowledge(ids) {
+    return Promise.resolve(ids);
+  }
 
   /**
    * Resolves when the running jobs have ended, and their results are recorded.

@@ -276,6 +276,19 @@ test("options follow the command line, and a slow loop leaves the backlog to oth
   assert.deepEqual((await node.queue()).map(({ failures }) => failures), [0]);
 });
 
+test("a worker acknowledges prefetched messages together", LIMIT, async (context) => {
+  const node = await open(join(root, "prefetching"));
+  context.after(() => node.close());
+  await node.sendBatch("self", ["0", "1", "2", "3", "4"].map((body) => ({ body })));
+  /** @type {number[]} */
+  const queued = [];
+  const handler = async () => void queued.push((await node.usage()).queue.messages);
+  await (await node.consume(handler, { prefetch: 10, count: 4 })).wait();
+  assert.deepEqual(queued.slice(0, 3), [5, 5, 5]);
+  await (await node.consume(handler, { idleTimeoutMs: 0 })).wait();
+  assert.deepEqual([queued.slice(4), await node.queue()], [[1], []]);
+});
+
 test("a handler settles its own message, and closes its node", LIMIT, async (t) => {
   const node = await open(join(root, "closing"));
   await node.send("self", "job");

@@ -25,7 +25,9 @@ class Channel(Stream):
         self._input, self._output = b"", bytearray()
 
     @classmethod
-    async def open(cls, address: Address, receive: Callable[[list[Any]], None], lose: Callable[["Channel"], None]) -> Self:
+    async def open(
+        cls, address: Address, receive: Callable[[list[Any]], None], lose: Callable[["Channel"], None]
+    ) -> Self:
         try:
             channel = await connect(address, lambda: cls(receive, lose))
         except ConnectError as error:

@@ -299,3 +299,37 @@ async fn a_node_in_memory_has_groups() -> Result<()> {
     assert_eq!(group.post(vec![b"hello".to_vec()]).await?.len(), 1);
     Ok(())
 }
+
+#[tokio::test]
+async fn a_worker_acknowledges_prefetched_messages_together() -> Result<()> {
+    let [ann, ben] = linked(["ann", "ben"]).await?;
+    for number in 0..6 {
+        ann.message_to("ben", number.to_string()).await?;
+    }
+    ann.outbox().flush(PATIENCE).await?;
+
+    let (seen, mut reports) = tokio::sync::mpsc::unbounded_channel();
+    let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
+    let node = ben.clone();
+    let worker = Worker::new(ben.receiver().prefetch(10)).run_until(stopped, move |message| {
+        let (node, seen) = (node.clone(), seen.clone());
+        async move {
+            seen.send(node.queue_stats().await?.counters.acked)?;
+            if message.text() == Some("2") {
+                return Err(HandlerError::park("malformed"));
+            }
+            Ok(())
+        }
+    });
+    let worker = tokio::spawn(worker);
+    let mut acked_before = Vec::new();
+    for _ in 0..6 {
+        acked_before.push(reports.recv().await.context("the worker has ended")?);
+    }
+    // The failure ends the first batch. The second is acknowledged while its last handler runs.
+    assert_eq!(acked_before[..5], [0, 0, 0, 2, 2]);
+    drop(stop);
+    worker.await??;
+    assert_eq!(ben.queue_stats().await?.counters.acked, 5);
+    Ok(())
+}
