@@ -198,7 +198,7 @@ await test("a removed member differs from an offline one, and can be readmitted"
   assert.equal(await focused(), "pump");
 
   await press("gate");
-  await shows("#dialog", new RegExp(`${gate.did}.*doctor peer gate`));
+  await shows("#dialog", new RegExp(`${gate.did}.*doctor peer ${gate.did}`));
   await page.screenshot({ path: join(shots, "fleet-member-dialog.png") });
   await press("Remove from overlay");
   await press("Remove");

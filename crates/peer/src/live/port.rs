@@ -431,7 +431,9 @@ impl Shared {
         let mut mailboxes = mailboxes.filter(|mailbox| mailbox.is_open()).peekable();
         if mailboxes.peek().is_none() {
             self.counts.no_listener += 1;
-            if self.unheard.as_deref() != Some(numbered.namespace) {
+            // A group's stream has no namespace in which a program could listen.
+let is_pairwise = !numbered.namespace.starts_with(super::rooms::STREAM_PREFIX);
+if is_pairwise && self.unheard.as_deref() != Some(numbered.namespace) {
                 self.unheard = Some(numbered.namespace.to_owned());
             }
             return None;

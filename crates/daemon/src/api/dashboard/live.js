@@ -26,6 +26,9 @@ const OUTCOMES = {
   overrun: "Dropped: slow listener",
 };
 
+// The namespace under which the node keeps a group's listeners.
+const GROUP_STREAM = /^overlane\/([^/]{8})[^/]*\/(.*)$/s;
+
 const precise = new Intl.NumberFormat("en", { maximumFractionDigits: 1 });
 
 /** @type {(activity: Activity | undefined, outcome: string) => string} */
@@ -45,5 +48,5 @@ export function liveCounts({ live, live_activity: activity }) {
 /** @param {LiveStatus} status */
 export const listenerItems = ({ live_activity: activity }) => Object.entries(activity?.listeners ?? {}).map(([namespace, listeners]) => item([
   el("p", {}, el("strong", {}, count(listeners, "listener", "listeners")), " for live messages"),
-  detail(peerText(namespace)),
+  detail(peerText(namespace.replace(GROUP_STREAM, "$2, in the group $1"))),
 ]));

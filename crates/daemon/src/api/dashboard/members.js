@@ -14,6 +14,7 @@ import { clock, command, count, duration, number, short } from "./words.js";
  * @property {string | null} moved_name
  * @property {boolean | null} answers
  * @property {string[]} tags
+ * @property {boolean} linked
  * @property {boolean | null} online null if this node cannot know
  * @property {number | null} last_seen_ms
  * @property {string | null} version
@@ -56,7 +57,7 @@ let lastCheck = { atMs: 0, unlinked: "" };
 export function checkPresence(latest, own) {
   ownDid = own;
   const members = othersIn(latest, own).filter((member) => member.state !== "removed");
-  const unlinked = members.filter((member) => !member.online).map((member) => member.did).join();
+  const unlinked = members.filter((member) => !member.linked).map((member) => member.did).join();
   const isDue = unlinked !== lastCheck.unlinked || Date.now() - lastCheck.atMs >= CHECK_EVERY_MS;
   if (!isDue || members.length > CHECKED_MAX || document.hidden) return;
   lastCheck = { atMs: Date.now(), unlinked };
@@ -70,7 +71,7 @@ export function checkPresence(latest, own) {
  */
 export function noteAnswers(checked) {
   const members = othersIn(checked, ownDid).filter((member) => member.state !== "removed");
-  const relayed = members.filter((member) => !member.online);
+  const relayed = members.filter((member) => !member.linked);
   [answers, checkedMs] = [new Map(relayed.map((member) => [member.did, member.answers])), Date.now()];
   const [yes, unchecked] = [true, null].map((value) => members.filter((member) => member.answers === value).length);
   const rest = unchecked > 0 ? `; ${number(unchecked)} not checked` : "";
@@ -144,7 +145,7 @@ function statusCell(member) {
   const refusal = overlay.refused?.find(({ did }) => did === member.did);
   const seen = last_seen_ms === null ? "not seen yet" : `seen ${ago(last_seen_ms)}`;
   const [word, note] = {
-    online: member.online ? ["Online", ""] : ["Answers", `via a relay, ${ago(checkedMs)}`],
+    online: member.linked ? ["Online", ""] : ["Answers", `via a relay, ${member.online ? "just now" : ago(checkedMs)}`],
     offline: refusal ? ["Refused", refusal.error] : ["Offline", answerOf(member) === false ? `no answer; ${seen}` : seen],
     unknown: refusal ? ["Refused", refusal.error] : ["Unknown", seen],
     removed: ["Removed", ago(since_ms)],

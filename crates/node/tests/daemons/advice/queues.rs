@@ -15,8 +15,8 @@ fn cli_expired_messages_are_retried_once_whichever_end_advises_it() {
         hub.ok("start");
         hub.gets(&ann, &[]);
         let retry = adviser.prescribed("outbox retry");
-        ann.paste(&retry);
-        ann.shell(&retry);
+        ann.paste_from_afar(&retry);
+        ann.shell(&format!("OVERLANE_HOME=home {retry}"));
         hub.gets(&ann, &["late"]);
         ann.is_rid_of("outbox retry");
     }

@@ -57,7 +57,7 @@ const SILENCE_MS: u64 = 85_000;
 const _: () = assert!(SILENCE_MS > 2 * (RENEW_MS + 3 * ANSWER_MS));
 
 /// The stream of a group's namespace is named with this prefix, which no pairwise message may use.
-const STREAM_PREFIX: &str = "overlane/";
+pub(super) const STREAM_PREFIX: &str = "overlane/";
 
 /// The namespace of the probes that carry notes.
 pub(super) const NOTES: &str = STREAM_PREFIX;
