@@ -109,11 +109,6 @@ pub const ENTRIES: &[Entry] = &[
         "if that is expected, as for a replaced laptop, run `{overlane} member accept NAME`",
     ),
     entry(
-        "contact/name_published",
-        "This node publishes the contact's name, so removing the contact would take that name from the whole team. Nothing was changed.",
-        "to free the name, run `{overlane} member rename MEMBER NAME`; to retire the member, first run `{overlane} member remove MEMBER`",
-    ),
-    entry(
         "contact/name_taken",
         "Another account has this name. Names ignore case.",
         "choose another name, or free this one with `{overlane} contact remove NAME`",

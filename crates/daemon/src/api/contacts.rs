@@ -301,7 +301,7 @@ pub(super) async fn add_ticket_contact(
 
 /// Removes a contact's name and tags. A blocked account stays blocked.
 ///
-/// On the owner's node, it fails with `contact/name_published` for a member whose name the team uses.
+/// A member keeps its published name, even if this node is the owner.
 #[utoipa::path(delete, path = "/v1/contacts", operation_id = "remove_contact", request_body = ContactRequest,
     responses((status = 200, description = "the account", body = ContactChanged), Refused))]
 pub(super) async fn remove(

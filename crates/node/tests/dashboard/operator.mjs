@@ -135,7 +135,11 @@ await test("with the keyboard alone, a newcomer is invited by name, joins with t
     await page.keyboard.type("anna");
     await page.keyboard.press("Enter");
     await shows("#contacts", /anna/);
-    assert.equal(await page.getByRole("button", { name: /^Remove (pump|anna)$/ }).count(), 0, "a published name is no mere contact");
+    await activate("Remove anna");
+    await shows("#dialog", /keeps the name/);
+    await page.keyboard.press("Enter");
+    await shows("#contacts", /anna.*team member/);
+    await pump.overlane("send", "anna", "hello", "--wait", "60");
     await paste("overlane send pump hello --wait 60", home);
   } finally {
     await paste("overlane stop", home);
@@ -252,7 +256,7 @@ await test("an error names a member", async () => {
 });
 
 await test("the commands on every view name the home, and run when pasted", async () => {
-  await hub.send(hub, "unread");
+  await hub.overlane("send", "self", "unread");
   /** @type {Set<string>} */
   const commands = new Set();
   for (const [view, part, ready] of /** @type {const} */ ([["Overview", "#unread", /unread/], ["Queues", "#consumers", /To start one/], ["Diagnostics", "#bounds", /more limit/], ["Members", "#member-rows", /pump/]])) {

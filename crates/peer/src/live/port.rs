@@ -432,8 +432,8 @@ impl Shared {
         if mailboxes.peek().is_none() {
             self.counts.no_listener += 1;
             // A group's stream has no namespace in which a program could listen.
-let is_pairwise = !numbered.namespace.starts_with(super::rooms::STREAM_PREFIX);
-if is_pairwise && self.unheard.as_deref() != Some(numbered.namespace) {
+            let is_pairwise = !numbered.namespace.starts_with(super::rooms::STREAM_PREFIX);
+            if is_pairwise && self.unheard.as_deref() != Some(numbered.namespace) {
                 self.unheard = Some(numbered.namespace.to_owned());
             }
             return None;

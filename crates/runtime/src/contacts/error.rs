@@ -79,14 +79,6 @@ pub enum ContactError {
         /// The name.
         name: String,
     },
-    /// On the owner's node, the contact is a member whose name the whole team uses.
-    #[error(
-        "\"{name}\" is the name by which the whole team reaches this member, so the contact was not removed; rename or remove the member instead"
-    )]
-    NamePublished {
-        /// The name.
-        name: String,
-    },
     /// The name would hide another identifier.
     #[error("\"{name}\" cannot be published, because it reads as `self` or as the start of a DID")]
     Unpublishable {
@@ -139,7 +131,6 @@ impl Coded for ContactError {
             Self::NameInUse { .. } => "contact/name_in_use",
             Self::NameMoved { .. } => "contact/name_moved",
             Self::OnlyPublished { .. } => "contact/only_published",
-            Self::NamePublished { .. } => "contact/name_published",
             Self::Unpublishable { .. } => "contact/unpublishable",
             Self::NamesOff => "contact/names_off",
             Self::NotJoined => "contact/not_joined",

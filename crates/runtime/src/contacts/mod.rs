@@ -96,13 +96,13 @@ impl Contacts {
         .await
     }
 
-    /// Removes an account's name and tags. A blocked account stays blocked.
+    /// Removes an account's name and tags on this node. A blocked account stays blocked, and a member keeps its
+    /// published name.
     ///
     /// # Errors
-    /// This node [publishes the name](ContactError::NamePublished) of that member, or the list cannot be saved.
+    /// The list cannot be saved.
     pub async fn remove(&self, did: Did) -> Result<bool, ContactError> {
         self.edit_dated(did, move |list| {
-            list.check_removable(did)?;
             list.update(did, |contact| contact.name = None)
         })
         .await

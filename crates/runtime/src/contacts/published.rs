@@ -195,7 +195,9 @@ impl ContactList {
         let is_released = |entry: &NameEntry| {
             team.is_owner()
                 && self.named_ms(entry.account) > entry.changed_ms.max(owner_since_ms(&team))
-                && self.name(entry.account).map(shape) != Some(entry.shape)
+                && self
+                    .given_name(entry.account)
+                    .is_some_and(|name| shape(name) != entry.shape)
         };
         let mut holders = (names
             .entries()
@@ -215,21 +217,6 @@ impl ContactList {
         match self.team().is_some_and(|team| team.is_owner()) && self.is_member(did) {
             true => self.check_unpublished(name, Some(did)),
             false => Ok(()),
-        }
-    }
-
-    /// The owner's contacts are the source of the published names, so removing one would unname a member everywhere.
-    pub(super) fn check_removable(&self, did: Did) -> Result<(), ContactError> {
-        let Some(team) = self.team().filter(|team| team.is_owner()) else {
-            return Ok(());
-        };
-        match team.names().held_by(did) {
-            Some(held) if self.name(did).is_some() && self.is_member(did) => {
-                Err(ContactError::NamePublished {
-                    name: held.name.clone(),
-                })
-            }
-            _ => Ok(()),
         }
     }
 
@@ -266,8 +253,11 @@ impl ContactList {
         let named_ms =
             Some(self.named_ms(did)).filter(|&named_ms| named_ms >= owner_since_ms(membership));
         let named_ms = named_ms.unwrap_or_default();
-        let is_published =
-            |entry: &NameEntry| entry.changed_ms >= named_ms && !entry.name.is_empty();
+        // Removing a contact is a local change, which must not take a name from the whole team.
+        let is_removed = self.given_name(did).is_none();
+        let is_published = |entry: &NameEntry| {
+            (is_removed || entry.changed_ms >= named_ms) && !entry.name.is_empty()
+        };
         match membership.names().entry(did).is_some_and(is_published)
             || doubts.contains_key(&did)
             || self.is_disputed(did)

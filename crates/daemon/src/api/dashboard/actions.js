@@ -155,7 +155,7 @@ const ACTIONS = {
   }, (values) => call("POST", "/v1/contacts", values).then(() => `Added ${values.name}.`)),
 
   removeContact: (peer) => prompt({ title: "Remove this contact?", verb: "Remove",
-    text: [did(peer), " loses its name and tags here. A member of a private overlay stays one until you remove it under Members."] },
+    text: [did(peer), " is no longer a contact of this node, and loses its tags. A member stays one, and keeps the name by which the team knows it."] },
     () => call("DELETE", "/v1/contacts", { peer }).then(() => "Removed.")),
 
   block: (peer) => prompt({ title: "Block this account?", verb: "Block",

@@ -92,7 +92,8 @@ function contact({ did: account, name, tags, blocked }, linked, removed, isPubli
     !blocked && !removed && button("Message", who, "compose", name ?? account),
     button("Copy DID", `of ${who}`, "copy", account),
     blocked ? button("Unblock", who, "unblock", account) : button("Block", who, "block", account),
-    isPublished ? button("Rename", who, "renameMember", account) : isContact(account) && button("Remove", who, "removeContact", account),
+    isPublished && button("Rename", who, "renameMember", account),
+    isContact(account) && button("Remove", who, "removeContact", account),
   ]);
 }
 

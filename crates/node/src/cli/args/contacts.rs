@@ -24,7 +24,7 @@ pub(in crate::cli) enum Contact {
     List,
     /// Remove a contact; a blocked account stays blocked
     ///
-    /// On the owner's node it refuses a member whose name is published. Use `member rename` or `member remove` there.
+    /// A member keeps its published name, which only `member rename` changes.
     #[command(
         after_help = "Example: overlane contact remove bob\n\nExit code 1 if it is not a contact."
     )]

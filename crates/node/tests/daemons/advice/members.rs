@@ -269,19 +269,19 @@ fn cli_a_shadowed_name_leads_to_whichever_account_is_chosen() {
 fn removing_a_contact_takes_no_name_from_the_team() {
     let hub = User::hub();
     let (pump, ann) = (hub.colleague("pump"), hub.colleague("ann"));
-    hub.refused("contact remove pump", "contact/name_published");
-    hub.ok("stop");
-    let said = hub.refused("contact remove pump", "contact/name_published");
-    hub.ok("start");
-    ann.sees("member list", "pump");
+    hub.ok("contact remove pump");
+    assert!(!hub.ok("contact list").contains(&pump.did()));
+    hub.refused("invite pump", "contact/name_in_use");
+
+    // A withdrawal would reach Ann no later than this change.
+    hub.restart();
+    hub.ok("member rename ann anna");
+    ann.sees("member list --json", "\"published_name\":\"anna\"");
     ann.ok("send pump hi --wait 0");
     pump.gets(&ann, &["hi"]);
+    hub.ok("send pump ho --wait 0");
+    pump.gets(&hub, &["ho"]);
 
-    // Another member's contacts are its own business.
-    ann.ok("contact add pump pump");
-    ann.ok("contact remove pump");
-
-    hub.paste(&hint(&said, "member rename").replace("MEMBER NAME", "pump well"));
-    hub.paste(&hint(&said, "member remove").replace("MEMBER", "well"));
-    hub.ok("contact remove well");
+    hub.ok("member rename pump well");
+    ann.sees("member list --json", "\"published_name\":\"well\"");
 }
