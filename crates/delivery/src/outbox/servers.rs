@@ -110,10 +110,19 @@ impl Conversation {
     pub(super) fn note_deposit(&mut self, cx: &mut Context, deposit: &Deposit) -> Stored<bool> {
         let mut copied = self.tx.at_server.copied.iter().copied();
         let copy = copied.find(|(digest, _)| *digest == deposit.digest);
-        self.tx.at_server.took_latest = Some(copy.is_some());
+        let took_previous = self.tx.at_server.took_latest.replace(copy.is_some());
         match copy {
             Some((_, server)) if self.confirm_copy(cx, server, deposit.first..deposit.end)? => {}
-            _ => self.tx.checks.schedule(),
+            Some(_) => {
+                self.note_unconfirmed_copy(cx, deposit.digest);
+                if took_previous == Some(true) {
+                    self.tx.checks.schedule();
+                } else {
+                    // If the server lacks an earlier mail, all that is uploaded behind it must be deposited again.
+                    self.tx.checks.hurry();
+                }
+            }
+            None => self.tx.checks.schedule(),
         }
         Ok(copy.is_some())
     }

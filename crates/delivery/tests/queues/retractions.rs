@@ -357,6 +357,22 @@ fn law_a_copy_whose_receipt_was_lost_is_counted_or_retracted() {
     }
 }
 
+/// The first part reaches only the ring, as it does while a server has yet to answer on a new link.
+#[test]
+fn law_copies_behind_a_missing_one_are_not_kept_twice() {
+    let mut team = Team::new(20);
+    let id = team.send(1, 12 * PART_BYTES, DAY_MS);
+    while team.copies.is_empty() {
+        team.run(1);
+    }
+    team.copies.clear();
+    team.answers
+        .retain(|answer| !matches!(answer, Input::Copied { .. }));
+    team.run(200);
+    assert!(team.is_promised(id));
+    assert_eq!((team.copies.len(), team.fetched()), (12, vec![1]));
+}
+
 #[test]
 fn law_a_restored_server_deletes_cancelled_mail_again() {
     for (has_successor, restarts) in [(false, false), (true, false), (false, true), (true, true)] {
