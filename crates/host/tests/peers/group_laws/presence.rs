@@ -465,6 +465,26 @@ fn law_a_listener_hears_a_member_that_was_invited_after_its_last_sync() {
 }
 
 #[test]
+fn law_a_first_list_and_a_first_message_include_a_member_that_was_invited_after_the_last_sync() {
+    let mut net = Net::linked(3, 1);
+    net.join_ring();
+    let group = net.create(HOST, &[]);
+    let mut room = Room { net, group };
+    room.admit(1, false);
+    room.run(5_000);
+    room.admit(2, false);
+    let mut listener = room.listen(2);
+    room.run(500);
+    let mut presence = room.open(1);
+    room.send(1, "first").unwrap();
+    assert_eq!(bodies(&mut listener), ["first"]);
+    assert_eq!(
+        room.read_set(&mut presence),
+        set(["here 1", "here 2", "current"])
+    );
+}
+
+#[test]
 fn law_a_confined_device_sends_to_any_watcher_and_hears_only_administrators() {
     let (device, watcher, other) = (1, 2, 3);
     for is_confined_in_groups in [true, false] {

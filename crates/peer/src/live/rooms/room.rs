@@ -39,8 +39,9 @@ pub(super) struct Room {
     /// When the wait for its roster ends, and whether that has happened. The groups' store may have failed.
     roster_due_ms: Option<u64>,
     lacks_roster: bool,
-    /// The highest revision for which a sync was requested.
+    /// The highest revision for which a sync was requested, and until when a first answer waits for it.
     wanted_revision: u64,
+    sync_due_ms: u64,
 
     // What the programs hold.
     /// The handles that read the presence, and those of them that keep this node here.
@@ -154,6 +155,7 @@ impl Room {
                 let revision = self.roster.as_ref().map_or(0, |roster| roster.revision);
                 if update.revision > revision.max(self.wanted_revision) {
                     self.wanted_revision = update.revision;
+                    self.sync_due_ms = turn.now_ms + ANSWER_MS;
                     turn.request_sync();
                 }
                 feed.handle_update(from, update, &mut self.awaited, turn);
@@ -208,6 +210,10 @@ impl Room {
         // This node knows its own seat better than a host does.
         all.remove(&turn.own);
         all.extend(local.clone());
+        // A member that was invited while this node was off is missing from its roster until the sync.
+        let awaits_sync = now_ms < self.sync_due_ms
+            && roster.is_some_and(|roster| roster.revision < self.wanted_revision)
+            && all.keys().any(|member| !self.has_member(*member));
         all.retain(|member, _| self.has_member(*member));
 
         let is_host = self.has_host(turn.own);
@@ -218,7 +224,7 @@ impl Room {
         } else {
             self.feeds.first().and_then(Feed::served).cloned()
         };
-        self.show(&all, served.as_ref(), turn);
+        self.show(&all, served.as_ref(), awaits_sync, turn);
         if let Some(roster) = roster.filter(|_| is_host) {
             self.hosting
                 .publish((local, &all), roster.revision, is_complete, turn);
@@ -227,6 +233,7 @@ impl Room {
         let timers = [
             (roster.is_none() && !self.lacks_roster).then_some(roster_due_ms),
             (!is_complete).then_some(self.complete_ms),
+            awaits_sync.then_some(self.sync_due_ms),
             self.awaited.due_ms(),
             self.hosting.due_ms().filter(|_| is_host),
         ];
@@ -325,12 +332,13 @@ impl Room {
         }
     }
 
-    /// Gives the programs the table, which answers the request `served`.
-    fn show(&mut self, table: &Table, served: Option<&Request>, turn: &Turn<'_>) {
+    /// Gives the programs the table, which answers the request `served`. A partial one only updates an earlier answer.
+    fn show(&mut self, table: &Table, served: Option<&Request>, is_partial: bool, turn: &Turn<'_>) {
         let is_confined = turn.policies.confines_groups();
         let is_shown = |member: &Did| !is_confined || turn.policies.gate().accepts(*member);
         self.view = match served {
             _ if self.is_cut_off() => View::Unknown,
+            _ if is_partial && !matches!(self.view, View::Known(_)) => View::Pending,
             Some(served) if served.scope != Scope::Listeners => {
                 View::Known(table.keys().copied().filter(is_shown).collect())
             }
@@ -338,7 +346,8 @@ impl Room {
         };
         for (namespace, outlet) in self.outlets.iter_mut() {
             let topic = topic(namespace);
-            let is_served = served.is_some_and(|served| served.topics.contains(&topic));
+            let is_served = served.is_some_and(|served| served.topics.contains(&topic))
+                && (!is_partial || outlet.listeners.is_some());
             let listeners = table
                 .iter()
                 .filter(|(_, seat)| seat.topics.contains(&topic));
