@@ -36,7 +36,8 @@ def test_every_listener_gets_the_body_and_its_sender(home: Path, tmp_path: Path)
         assert ann.live("pose").reach(ben.did) == ben.did
         for body in BINARY, bytes(BODY_MAX_BYTES), b"":
             ann.live("pose").send(ben.did, body)
-            assert [next(listener) for listener in listeners] == [LiveMessage(body, ann.did, 0, "ann")] * 2
+            for message in map(next, listeners):
+                assert (message.body, message.sender, message.missed, message.sender_name) == (body, ann.did, 0, "ann")
         assert listeners[0].receive(wait=0) is None
         listeners[0].close()
         assert list(listeners[0]) == []
