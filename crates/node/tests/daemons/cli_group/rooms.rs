@@ -86,7 +86,7 @@ fn cli_a_room_shows_who_is_here_and_carries_live_messages_until_a_removal() {
 
     run_json(&host, &["group", "remove", "team", at_ben.did()]);
     assert_change(&mut who, "left", Some(at_ben.did()));
-    assert!(at_member.log().contains("live/not_a_member"));
+    assert_eq!(at_member.line()["error"], "live/not_a_member");
     let refused = ben.overlane(["--json", "send", "--live", "--group", "team", "x"]);
     refused.is_refused(2, "live/not_a_member");
 
