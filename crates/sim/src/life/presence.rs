@@ -272,8 +272,11 @@ impl Run<'_, '_> {
         // The only server is also the only route, so a host that outlives it sees everybody leave.
         let owner = self.group.as_ref()?.owner;
         let has_route = owner == Who::Server || self.machine(Who::Server).stopped_ms <= entered_ms;
+        // A host cannot tell the failure of its own line from that of one member's.
+        let has_lines = self.machine(owner).cut_until_ms == 0 && self.is_steady(owner);
         if has_stayed
             && has_route
+            && has_lines
             && self.servers().len() == 1
             && self.is_steady(member)
             && self.is_steady(watcher)
@@ -287,14 +290,22 @@ impl Run<'_, '_> {
 
     /// The members that a running node knows to be removed. If that is the node itself, those are all.
     fn known_removed(&mut self, who: Who) -> BTreeSet<Who> {
-        let view = self.view(who).filter(|view| view.member);
-        let members = view.map_or(Vec::new(), |view| view.members);
-        let is_listed = |who: &Who| {
-            self.world
-                .account_of(who.node())
-                .is_some_and(|account| members.contains(&account))
-        };
-        BTreeSet::from_iter(self.everybody().into_iter().filter(|who| !is_listed(who)))
+        let mut removed = BTreeSet::from_iter(self.everybody());
+        if let Some(view) = self.view(who).filter(|view| view.member) {
+            // A roster that lacks a founder is merely older than its invitation.
+            let is_founder = |who| {
+                self.group
+                    .as_ref()
+                    .is_some_and(|group| group.founders.contains(&who))
+            };
+            let is_listed = |who: Who| {
+                self.world
+                    .account_of(who.node())
+                    .is_some_and(|account| view.members.contains(&account))
+            };
+            removed.retain(|&who| !is_founder(who) && !is_listed(who));
+        }
+        removed
     }
 
     pub(super) fn send_to_room(&mut self, from: Who, count: u64) -> Option<()> {

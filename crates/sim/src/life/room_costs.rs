@@ -205,10 +205,10 @@ fn sim_room_costs_a_newcomer_has_the_presence_within_three_round_trips() {
     let (here, linked_ms) = Room::new(201, Topology::Mesh, SERVER).newcomer();
     println!("linked to its host: {here} members in {linked_ms} ms");
     assert!(here == 201 && linked_ms <= 300);
-    // The round trip to this host is 200 ms. The newcomer also looks up the host's key, and each handshake needs a commit.
+    // The round trip to this host is at most 220 ms, and each of the two handshakes needs a commit.
     let (here, relayed_ms) = Room::new(5, Topology::Ring, FIRST_MEMBER).newcomer();
     println!("relayed: {here} members in {relayed_ms} ms");
-    assert!(here == 5 && relayed_ms <= 6 * 200);
+    assert!(here == 5 && relayed_ms <= 3 * 220 + 100);
 }
 
 #[test]
