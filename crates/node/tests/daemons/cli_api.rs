@@ -436,10 +436,18 @@ fn cli_api_matches_its_openapi_document() {
         .overlane(["send", &"0f".repeat(20), "x", "--wait=0", "--json"])
         .json();
     let id = sent["id"].as_str().expect("a message id");
+    assert_eq!(place.overlane(["group", "create", "team"]).code, 0);
     // Operations without a body respond as the document says.
     for (path, operations) in paths {
-        let streams = ["/v1/consumer", "/v1/events"].contains(&path.as_str());
+        let streams = [
+            "/v1/consumer",
+            "/v1/events",
+            "/v1/groups/live",
+            "/v1/groups/presence",
+        ]
+        .contains(&path.as_str());
         let path = path.replace("{file}", "style.css").replace("{id}", id);
+        let path = path.replace("/groups/who", "/groups/who?group=team");
         if operations.get("get").is_some() && !streams {
             let answer = ask(&address, &format!("GET {path}"), &headers, "");
             assert!(answer.starts_with("HTTP/1.1 200"), "{path}: {answer}");

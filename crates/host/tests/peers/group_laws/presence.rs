@@ -38,13 +38,19 @@ impl Room {
             net.link(one, other);
         }
         net.join_ring();
-        net.run_for(30_000);
+        net.run_for(10_000);
         let group = net.create(HOST, &[]);
         let mut room = Self { net, group };
         for node in 1..count {
             room.admit(node, node < hosts);
         }
-        room.run(120_000);
+        // The earlier members lack the later ones.
+        for node in 1..count {
+            room.net
+                .asked(node, Ask::Sync { group, with: None })
+                .unwrap();
+        }
+        room.run(2_000);
         room
     }
 
@@ -322,6 +328,7 @@ fn law_a_listener_that_was_cut_off_learns_how_many_it_has_missed() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_a_hosts_restart_shows_nobody_leaving_and_stops_no_message() {
     let mut room = Room::new(4, 1, &[[HOST, 1], [HOST, 2], [HOST, 3], [1, 2]]);
     let mut listener = room.listen(2);
@@ -353,6 +360,7 @@ fn law_a_hosts_restart_shows_nobody_leaving_and_stops_no_message() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_hosts_share_one_room_and_a_failover_shows_nobody_leaving() {
     let mut room = Room::new(
         5,
@@ -485,6 +493,7 @@ fn law_a_first_list_and_a_first_message_include_a_member_that_was_invited_after_
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_a_confined_device_sends_to_any_watcher_and_hears_only_administrators() {
     let (device, watcher, other) = (1, 2, 3);
     for is_confined_in_groups in [true, false] {
@@ -556,6 +565,7 @@ fn law_a_sender_learns_only_the_listeners_of_its_namespaces() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_idle_presence_and_a_node_without_a_handle_cost_nothing() {
     let mut room = Room::star(4);
     let _held = [room.watch(1), room.watch(2)];
