@@ -101,6 +101,7 @@ impl Peer {
             linked.iter().map(|(remote, _)| *remote),
         );
         names.handle_change(&membership, linked, now.steady_ms);
+        self.review_rooms(now);
         self.settle(now);
     }
 }

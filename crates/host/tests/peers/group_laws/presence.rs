@@ -179,7 +179,8 @@ impl Room {
         changes
     }
 
-    fn confine(&mut self, node: usize, in_groups: bool) {
+    /// Returns the gates of the overlay's owner and of the device.
+    fn confine(&mut self, node: usize, in_groups: bool) -> [Gate; 2] {
         let (owner, device) = (&self.net.nodes[HOST], &self.net.nodes[node]);
         let overlay = OverlayId {
             network: NETWORK,
@@ -195,15 +196,16 @@ impl Room {
         let roster = founded.signed_roster().unwrap().clone();
         membership.handle_roster(roster, &device.signer).unwrap();
         membership.confine();
-        for (node, membership) in [(HOST, founded), (node, membership)] {
+        [(HOST, founded), (node, membership)].map(|(node, membership)| {
             let gate = Gate::default();
             gate.publish(membership);
-            let mut policies = Policies::default().in_overlay(gate);
+            let mut policies = Policies::default().in_overlay(gate.clone());
             if !in_groups {
                 policies.unconfine_groups(|_| true);
             }
             self.net.peer(node).ask_policy(policies);
-        }
+            gate
+        })
     }
 }
 
@@ -537,6 +539,43 @@ fn law_a_confined_device_sends_to_any_watcher_and_hears_only_administrators() {
         assert_eq!(results.last(), Some(&Err("live/refused")), "{results:?}");
         assert_eq!(bodies(&mut pairwise), NOTHING);
     }
+}
+
+#[test]
+fn law_presence_follows_the_overlays_appointments_and_removals() {
+    let (device, operator) = (1, 2);
+    let mut room = Room::star(3);
+    let [at_owner, at_device] = room.confine(device, true);
+    let mut at_host = room.watch(HOST);
+    let _operator = room.watch(operator);
+    let mut presence = room.watch(device);
+    assert_eq!(room.read_set(&mut at_host), set(["joined 1", "joined 2"]));
+    let signers = [HOST, device].map(|node| room.net.nodes[node].signer.clone());
+
+    let mut owners = Membership::clone(&at_owner.current().unwrap());
+    owners
+        .appoint(room.did(operator), &signers[0], room.net.now_ms)
+        .unwrap();
+    let mut devices = Membership::clone(&at_device.current().unwrap());
+    devices
+        .handle_charter(owners.charter(), &signers[1])
+        .unwrap();
+    at_owner.publish(owners.clone());
+    at_device.publish(devices);
+    let now = room.net.now();
+    room.net.peer(HOST).handle_membership_changed(now);
+    assert_eq!(room.follow(&mut presence, 500), ["joined 2"]);
+
+    owners
+        .remove(room.did(operator), &signers[0], room.net.now_ms)
+        .unwrap();
+    at_owner.publish(owners);
+    // The end of the link alone would show only after three seconds.
+    room.net.unlink(HOST, operator);
+    let now = room.net.now();
+    room.net.peer(HOST).handle_membership_changed(now);
+    assert_eq!(room.follow(&mut presence, 500), ["left 2"]);
+    assert_eq!(room.read(&mut at_host), ["left 2"]);
 }
 
 /// The presence notes that a node has sent or received on its links.

@@ -1,7 +1,7 @@
 //! A host's side of presence: its subscribers, and what it has sent to them.
 
 use overlane_core::Did;
-use overlane_core::ordered::OrderedMap;
+use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_groups::RoomRoster;
 
 use super::note::{Body, Reason, Request, Row, Scope, Seat, Update};
@@ -16,6 +16,8 @@ pub(super) struct Hosting {
     /// The tables that the subscribers have: of the members that use this host, and of all.
     local: Table,
     all: Table,
+    /// The members of that table that were the overlay's owner or administrators.
+    governors: OrderedSet<Did>,
     /// The revision of the roster that they know of.
     revision: u64,
     /// Since when members have been able to return after the last outage.
@@ -40,7 +42,7 @@ struct Subscriber {
 
 impl Subscriber {
     /// What it may know of a member's seat.
-    fn sees(&self, member: Did, seat: Option<&Seat>, turn: &Turn<'_>) -> Option<Seat> {
+    fn sees(&self, member: Did, seat: Option<&Seat>, governors: &OrderedSet<Did>) -> Option<Seat> {
         let mut seat = seat?.clone();
         if self.request.scope != Scope::Mirror {
             seat.topics
@@ -48,7 +50,7 @@ impl Subscriber {
         }
         let is_in_scope = match self.request.scope {
             Scope::Listeners => false,
-            Scope::Governors => turn.policies.gate().governs(member),
+            Scope::Governors => governors.contains(&member),
             Scope::Everyone | Scope::Mirror => true,
         };
         (is_in_scope || !seat.topics.is_empty()).then_some(seat)
@@ -175,7 +177,13 @@ impl Hosting {
             return;
         }
         let local_changes = changes(&self.local, &local);
-        let all_changes = changes(&self.all, all);
+        let gate = turn.policies.gate();
+        let governors =
+            OrderedSet::from_iter(all.keys().copied().filter(|member| gate.governs(*member)));
+        let mut all_changes = changes(&self.all, all);
+        let has_new_rank =
+            |member: &Did| governors.contains(member) != self.governors.contains(member);
+        all_changes.extend(all.keys().copied().filter(has_new_rank));
         for (node, subscriber) in self.subscribers.iter_mut() {
             let is_mirror = subscriber.request.scope == Scope::Mirror;
             let (before, after, changed) = if is_mirror {
@@ -186,15 +194,15 @@ impl Hosting {
             let reason = subscriber.owed.unwrap_or(Reason::Change);
             let rows: Vec<_> = if reason != Reason::Table {
                 let row = |member: &Did| {
-                    let seat = subscriber.sees(*member, after.get(member), turn);
-                    (seat != subscriber.sees(*member, before.get(member), turn))
+                    let seat = subscriber.sees(*member, after.get(member), &governors);
+                    (seat != subscriber.sees(*member, before.get(member), &self.governors))
                         .then_some(Row(*member, seat))
                 };
                 changed.iter().filter_map(row).collect()
             } else if is_complete || is_mirror {
-                let rows = after
-                    .iter()
-                    .map(|(member, seat)| Row(*member, subscriber.sees(*member, Some(seat), turn)));
+                let rows = after.iter().map(|(member, seat)| {
+                    Row(*member, subscriber.sees(*member, Some(seat), &governors))
+                });
                 rows.filter(|row| row.1.is_some()).collect()
             } else {
                 continue;
@@ -218,6 +226,7 @@ impl Hosting {
         }
         self.local = local;
         self.all = all.clone();
+        self.governors = governors;
         self.revision = revision;
     }
 }
@@ -233,7 +242,7 @@ pub(super) fn serves(roster: &RoomRoster, own: Did, node: Did, request: &Request
 }
 
 /// The members whose seats differ.
-fn changes(before: &Table, after: &Table) -> Vec<Did> {
+fn changes(before: &Table, after: &Table) -> OrderedSet<Did> {
     let left = before.keys().filter(|member| !after.contains_key(*member));
     let changed = after
         .iter()

@@ -272,6 +272,19 @@ impl Peer {
         });
     }
 
+    /// The overlay's members or administrators have changed.
+    pub(crate) fn review_rooms(&mut self, now: Now) {
+        let shared = self.live.port.lock();
+        let rooms = shared
+            .rooms
+            .rooms
+            .iter()
+            .filter(|(_, room)| room.is_active());
+        let groups = rooms.map(|(group, _)| *group).collect();
+        drop(shared);
+        self.with_rooms(groups, now, |_, _| ());
+    }
+
     /// Tells the hosts that this node is stopping. Its own subscribers notice the end of their links.
     pub(crate) fn leave_rooms(&mut self, now: Now) {
         let mut shared = self.live.port.lock();

@@ -214,7 +214,8 @@ impl Room {
         let awaits_sync = now_ms < self.sync_due_ms
             && roster.is_some_and(|roster| roster.revision < self.wanted_revision)
             && all.keys().any(|member| !self.has_member(*member));
-        all.retain(|member, _| self.has_member(*member));
+        // The overlay can remove a member while the group's owner is offline.
+        all.retain(|member, _| self.has_member(*member) && turn.policies.member(*member).is_ok());
 
         let is_host = self.has_host(turn.own);
         let is_answered = |feed: &Feed| feed.is_lost || feed.served().is_some();
