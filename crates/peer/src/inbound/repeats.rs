@@ -31,7 +31,8 @@ impl Peer {
                 Some(body) => roster(body) && self.policies.gate().current().is_some(),
                 None => self.ring().is_some() && RingMessage::from_body(body).is_ok_and(ring),
             },
-            Message::Storage(body) => mail(body),
+            // A witness's notice states what is known, and each proof in it acts only once.
+            Message::Storage(body) => refs::notice_in(message).is_some() || mail(body),
             // The tables store the frame numbers of an epoch. The Begin that could revive an evicted epoch is recorded.
             _ if namespace_of(message) == Some(REFERENCES_NAMESPACE) => {
                 self.references().is_some() && refs::is_repeatable(message.body())
