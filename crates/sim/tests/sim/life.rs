@@ -83,7 +83,7 @@ const REGRESSIONS: &[(&str, &str)] = &[
     (
         "a periodic job empties its outbox",
         "the seed is 200050; cat has a round trip of 372 ms; cat needs 0 ms to dial and 2700 ms to link; \
-         cat sends everyone 54 bytes; cat runs a periodic job",
+         cat is cut off for 10 seconds; cat sends everyone 54 bytes; 12 seconds pass; cat runs a periodic job",
     ),
     (
         "a start uses the current state",
