@@ -20,7 +20,7 @@ const CLOSE_MS: u64 = 1_000;
 const KILL_MS: u64 = LINK_DEAD_WITHIN_MS + 3_000 + MOMENT_MS;
 
 /// The time in which a kill shows whatever the routes are, even if the host has just restarted.
-const SETTLE_MS: u64 = 130_000;
+const SETTLE_MS: u64 = 145_000;
 
 /// The time in which a running node subscribes, and the last message of a stream arrives.
 const ARRIVAL_MS: u64 = 5_000;
