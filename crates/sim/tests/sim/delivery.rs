@@ -150,7 +150,7 @@ fn sim_with_conditions(
 fn sim_the_invariants_hold_under_every_condition() {
     let deliveries = Deliveries::new(12).with_conditions(&Conditions::all());
     let mut met = BTreeSet::new();
-    find_seed("every condition", 1, |seed| {
+    find_seed("every condition", 2, |seed| {
         let sim = Sim::new(config(seed)).unwrap().with_deliveries(deliveries);
         let (report, counts) = sim.unwrap().run_with_delivery_counts(|_| ());
         assert_eq!(report.first, [], "{}", deliveries.command(&report.config));

@@ -402,19 +402,15 @@ fn caught(broken: Broken) -> (&'static str, SimConfig) {
 
 fn pinned_seed(broken: Broken) -> u64 {
     match broken {
-        Broken::EarlyRelease
-        | Broken::SwallowedFailure
+        Broken::SwallowedFailure
         | Broken::LostMessage
         | Broken::LostCredit
-        | Broken::EarlyPlace
-        | Broken::EarlyRemoval
         | Broken::NoRing
-        | Broken::DeadPredecessor
         | Broken::Unasked => 2,
-        Broken::ForgetfulInbox => 5,
+        Broken::EarlyTake => 3,
+        Broken::EarlyRelease | Broken::EarlyPlace => 4,
+        Broken::AnyPost => 5,
         Broken::ForgetfulReferences => 6,
-        Broken::AnyPost => 9,
-        Broken::EarlyTake => 13,
         _ => 1,
     }
 }
