@@ -65,7 +65,7 @@ fn sim_the_sender_may_leave_unless_copies_end_early_or_expiry_is_hasty() {
     let mut holiday = Nights::default();
     holiday.has_holiday = true;
     for (variant, pinned, invariant) in [
-        ("evicting-servers", 2, "mail is let go of when taken"),
+        ("evicting-servers", 3, "mail is let go of when taken"),
         ("discarded-early-mail", 5, "the sender may leave"),
         ("hasty-expiry", 2, "the sender may leave"),
     ] {
