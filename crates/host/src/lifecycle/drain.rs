@@ -29,6 +29,9 @@ const SILENCE_MS: u64 = 2_000;
 /// For this long after a first link, the node is still finding its routes and mail holders.
 const SETTLING_MS: u64 = 2_500;
 
+/// How long live frames may take to be signed and to enter their lanes, once no message waits for a session.
+const LIVE_FRAMES_MS: u64 = 500;
+
 /// The most unlinked members and hosts of groups that are pinged. The others count as absent.
 const PINGED_MAX: usize = 64;
 
@@ -50,6 +53,8 @@ pub(super) struct Drain {
     pub(super) groups: Option<GroupDrain>,
     pinged: Vec<(Did, Ping)>,
     line_check: Option<Ping>,
+    /// When the last live message had left its queue.
+    live_sent_ms: Option<u64>,
 }
 
 impl Drain {
@@ -66,6 +71,7 @@ impl Drain {
             groups: None,
             pinged: Vec::new(),
             line_check: None,
+            live_sent_ms: None,
         }
     }
 
@@ -142,6 +148,10 @@ impl Drain {
         };
         // A program that sends a live message and stops expects it to leave. It waits for three seconds at most.
         if turn.peer.live().has_waiting(self.began_ms) {
+            return true;
+        }
+        let live_sent_ms = *self.live_sent_ms.get_or_insert(turn.now.steady_ms);
+        if turn.peer.has_live_frames() && turn.is_before(live_sent_ms + LIVE_FRAMES_MS) {
             return true;
         }
         if awaits_dial {

@@ -136,6 +136,11 @@ impl Peer {
         &self.live.port
     }
 
+    /// Whether a live frame has yet to be signed, or to enter its lane. Closing the links now would lose it.
+    pub fn has_live_frames(&self) -> bool {
+        self.outbound.has_live_frames()
+    }
+
     /// An account from which live traffic has arrived. Frames are not admitted, so no event shows that it is online.
     pub fn poll_seen(&mut self) -> Option<Did> {
         self.live.seen.poll()

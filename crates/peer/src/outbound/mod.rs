@@ -257,10 +257,14 @@ impl Outbound {
         self.pending.0.places() + self.permitted.as_ref().map_or(0, Shares::places)
     }
 
+    pub(crate) fn has_live_frames(&self) -> bool {
+        self.live.0.places() > 0
+    }
+
     /// Whether no send and no link frame waits.
     pub(crate) fn is_empty(&self) -> bool {
         self.pending() == 0
-            && self.live.0.places() == 0
+            && !self.has_live_frames()
             && self.link_frames.is_empty()
             && self.bulk.is_empty()
     }
