@@ -125,6 +125,7 @@ pub(super) const fn of_request(request: &Request) -> Use {
         | Request::PeekParked(..)
         | Request::Inspect { .. }
         | Request::Activity(..)
+        | Request::Excerpts(..)
         | Request::ReadBacklog { .. } => READ_ONLY,
         Request::Extend(..)
         | Request::Resume(..)
