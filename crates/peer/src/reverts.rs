@@ -48,8 +48,8 @@ impl Peer {
         }
     }
 
-    /// This node has taken a frame of an outbox that `neighbour` brought.
-    pub(crate) fn note_exchange(&mut self, neighbour: Did, now: Now) {
+    /// This node has taken a frame of an outbox, which `neighbour` brought unless it was mail.
+    pub(crate) fn note_exchange(&mut self, neighbour: Option<Did>, now: Now) {
         let mut witnesses = Vec::new();
         // The neighbour may never link again. Leaves get no mark unasked, because an idle one must stay idle.
         if self
@@ -61,7 +61,7 @@ impl Peer {
             witnesses.extend(ring_nodes.take(WITNESSES_MAX));
         }
         if let Some(references) = self.references_mut() {
-            for witness in witnesses.into_iter().chain([neighbour]) {
+            for witness in witnesses.into_iter().chain(neighbour) {
                 references.handle_exchange(witness, now);
             }
         }

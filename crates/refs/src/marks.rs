@@ -60,6 +60,8 @@ pub(super) struct Marks {
     restrictions: Restrictions,
     /// Whether this process has had any restriction. The witnesses then get each change, also the end of the last.
     has_had_restrictions: bool,
+    /// A write to a full disk would close the store, so no mark is then made or kept.
+    is_disk_full: bool,
     /// The restrictions of forgotten marks, which the node has yet to apply.
     returned: Vec<Restrictions>,
 }
@@ -92,12 +94,17 @@ impl References {
 
     /// Whether the next message of an outbox leads to a new mark.
     pub fn is_mark_due(&self, now: Now) -> bool {
-        !self.has_mark_within(RARE_MARK_EVERY_MS, now)
+        !self.marks.is_disk_full && !self.has_mark_within(RARE_MARK_EVERY_MS, now)
     }
 
     /// This node has taken a message of an outbox, of which `neighbour` is to know.
     pub fn handle_exchange(&mut self, neighbour: Did, now: Now) {
         self.give_mark(neighbour, RARE_MARK_EVERY_MS, now);
+    }
+
+    /// Sets whether the disk is full.
+    pub fn set_disk_full(&mut self, is_disk_full: bool) {
+        self.marks.is_disk_full = is_disk_full;
     }
 
     /// Sets all the accounts that this node blocks.
@@ -149,7 +156,7 @@ impl References {
     }
 
     fn give_mark(&mut self, peer: Did, age_max_ms: u64, now: Now) {
-        if self.failure.is_some() || !self.linked.contains(&peer) {
+        if self.failure.is_some() || self.marks.is_disk_full || !self.linked.contains(&peer) {
             return;
         }
         if !self.has_mark_within(age_max_ms, now) {
@@ -208,6 +215,9 @@ impl References {
     }
 
     pub(super) fn keep_mark(&mut self, owner: Did, mark: Mark) {
+        if self.marks.is_disk_full {
+            return;
+        }
         self.change(Key::Mark(owner).holds(&mark));
         self.marks.held.insert(owner, mark);
         let held = &self.marks.held;

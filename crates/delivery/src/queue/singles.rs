@@ -32,6 +32,7 @@ const OVERDRAFT_MAX_BYTES: u64 = 512 << 10;
 pub struct Allowance {
     free_bytes: u64,
     budget_bytes: u64,
+    is_disk_full: bool,
     /// The queued bytes of each large sender. The others are far from their limit and count as 0.
     held_bytes: OrderedMap<Did, u64>,
     pub(crate) mail_requests: Vec<MailRequest>,
@@ -49,6 +50,11 @@ impl Allowance {
     #[doc(hidden)]
     pub fn apps(&self) -> Option<&crate::AppRules> {
         self.apps.as_ref()
+    }
+
+    /// Whether the disk has no room for another bundle.
+    pub fn is_disk_full(&self) -> bool {
+        self.is_disk_full
     }
 
     /// Whether a sender holds less than `percent` of the remaining space. 100 is its share.
@@ -132,6 +138,7 @@ impl ReceiveQueue {
             apps: None,
             free_bytes,
             budget_bytes: cx.limits.queue_bytes,
+            is_disk_full: cx.rows.room() < crate::BUNDLE_BYTES as u64,
             held_bytes: senders.map(|&(held, from)| (from, held)).collect(),
             mail_requests: Vec::new(),
         };

@@ -42,6 +42,9 @@ impl Peer {
         self.resume_senders(&allowance);
         let known = self.inbound.allowance.as_ref().and_then(Allowance::apps);
         let has_new_apps = known != allowance.apps();
+        if let Some(references) = self.references_mut() {
+            references.set_disk_full(allowance.is_disk_full());
+        }
         self.inbound.allowance = Some(allowance);
         if has_new_apps {
             self.share_tokens_with_references();
