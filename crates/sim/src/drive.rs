@@ -374,6 +374,17 @@ impl World<'_> {
         }
     }
 
+    /// A node whose queue store has failed refuses messages before it admits them, so that they can arrive again.
+    fn is_caused_by_failed_queues(&self, node: usize, refusal: &Refusal) -> bool {
+        let running = self
+            .nodes
+            .get(node)
+            .and_then(|state| state.running.as_ref());
+        let worker = running.and_then(|running| running.queues.as_ref());
+        matches!(refusal, Refusal::QueueFailed { .. })
+            && worker.is_some_and(|worker| worker.has_failed())
+    }
+
     fn handle_peer_event(&mut self, node: usize, event: PeerEvent) {
         if let PeerEvent::Unreachable { why, .. } = &event {
             *self.counts.unreachable.entry(why.code()).or_default() += 1;
@@ -423,6 +434,7 @@ impl World<'_> {
                 } else if (self.healed_ms.is_some() || !self.checks.sequences.explains(&refusal))
                     && !self.involves_hostile(node, peer, &refusal)
                     && !self.is_caused_by_tiny_table(node, &refusal)
+                    && !self.is_caused_by_failed_queues(node, &refusal)
                     && !self.is_caused_by_access(&refusal)
                     && !self.is_caused_by_repeats(&refusal)
                     && !self.is_caused_by_confinement(node, &refusal)

@@ -68,6 +68,10 @@ pub(crate) struct Worker {
 }
 
 impl Worker {
+    pub(crate) fn has_failed(&self) -> bool {
+        self.failed
+    }
+
     /// Whether its store holds exactly what it has reported.
     pub(super) fn is_at_rest(&self) -> bool {
         !self.committing && !self.failed && self.asides.is_empty()
