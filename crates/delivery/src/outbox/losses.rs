@@ -56,6 +56,14 @@ impl Conversation {
         self.progress().acked
     }
 
+    /// Call it before `since` moves, which would hide that the destination may have evicted what it acknowledged.
+    pub(super) fn forget_evictable(&mut self, cx: &Context) {
+        let delivered_to = self.progress().acked.min(self.progress().low);
+        if delivered_to > self.progress().known_from && self.remembered_acked(cx) == 0 {
+            self.progress_mut().known_from = delivered_to;
+        }
+    }
+
     /// Whether it has no pending message, and takes no new ones.
     pub(super) fn has_ended(&self) -> bool {
         self.progress().messages == 0 && (self.progress().closed || self.is_restored())

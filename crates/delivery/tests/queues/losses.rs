@@ -187,6 +187,17 @@ fn a_link_costs_one_probe_which_is_repeated_only_until_it_is_answered() {
 }
 
 #[test]
+fn a_message_after_months_makes_no_loss_of_an_evicted_conversation() {
+    let mut pair = Pair::acquainted();
+    pair.a.pass(CONVERSATION_IDLE_MS);
+    pair.linked = false;
+    pair.holds = false;
+    pair.send(["later"]);
+    restore_and_link(&mut pair, &Contents::default());
+    assert_eq!(failed(&mut pair.a), []);
+}
+
+#[test]
 fn a_destination_that_may_have_evicted_an_idle_conversation_has_lost_nothing() {
     let mut pair = Pair::acquainted();
     pair.a.pass(CONVERSATION_IDLE_MS);
