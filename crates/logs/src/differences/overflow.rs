@@ -75,8 +75,10 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             .filter(full)
             .map(|it| it.id)
             .collect();
-        // A former holder that cannot hand off its mail accepts no new mail either.
-        let stuck = |it: &&Refused| it.why == "inbox/not_a_holder" && !there.is_empty();
+        // A former holder accepts no new mail, and goes on reconciling until it has handed off its own. That can take
+        // long even if this peer has room: another holder may be full, or the mail withheld. If the node becomes a
+        // holder again, the peer's own reconciliation brings the mail.
+        let stuck = |it: &&Refused| it.why == "inbox/not_a_holder";
         let here = report
             .refused_here
             .iter()

@@ -118,6 +118,30 @@ fn mail_handoff_keeps_a_racing_write() {
     }
 }
 
+#[test]
+fn a_former_holder_is_not_sent_the_same_mail_in_every_round() {
+    let mut world = World::of(&[1, 2, 3]);
+    world.deposit(1, mail(20, 1, T0_MS), 20);
+    world.reconcile(&[1, 2, 3]);
+    // The new holder never answers, so the hand-off does not end.
+    world.set_chain(&[2, 3, 4]);
+    world.cut.insert(4);
+    let later = mail(20, 2, T0_MS);
+    for holder in [2, 3] {
+        assert_eq!(world.deposit(holder, later.clone(), 20), "held");
+    }
+    world.reconcile(&[2, 3, 4]);
+    let refused = world.at(1).logs().counters().refused;
+    assert!(refused > 0);
+    world.reconcile(&[2, 3, 4]);
+    assert_eq!(world.at(1).logs().counters().refused, refused);
+    assert_eq!(world.held(1).len(), 1);
+    // It gets that mail when it is a holder again.
+    world.set_chain(&[1, 2, 3]);
+    world.reconcile(&[1, 2, 3]);
+    assert_eq!(world.held(1).len(), 2);
+}
+
 /// A holder leaves during a reconciliation that started before the last mail arrived. Returns how
 /// many mails it still has, and the current holders that lack mail that it deleted.
 fn left_in_the_middle(mutant: Option<Mutant>) -> (usize, Vec<u8>) {
