@@ -162,7 +162,7 @@ pub(in crate::api) struct ListenGroupLiveParams {
 /// Streams a group's live messages in one namespace, as `GET /v1/live` does. The node is here while the stream is open.
 #[utoipa::path(get, path = "/v1/groups/live", params(ListenGroupLiveParams),
     responses((status = 200, description = "a line for each message; the stream ends when the node stops or is removed, or the token no longer reaches the group", content(
-        (LiveLine = "application/x-ndjson"), (LiveLine = "text/event-stream"))), Refused))]
+        (LiveLine = "application/x-ndjson"), (String = "text/event-stream"))), Refused))]
 pub(in crate::api) async fn listen_group_live(
     State(daemon): Shared,
     params: Params<ListenGroupLiveParams>,
@@ -197,7 +197,7 @@ pub(in crate::api) struct PresenceParams {
 /// Streams who is here in a group, a marker, and then who joins and leaves. The node is here while the stream is open.
 #[utoipa::path(get, path = "/v1/groups/presence", params(PresenceParams),
     responses((status = 200, description = "a line for each change; the stream ends when the node stops or is removed, or the token no longer reaches the group", content(
-        (PresenceLine = "application/x-ndjson"), (PresenceLine = "text/event-stream"))), Refused))]
+        (PresenceLine = "application/x-ndjson"), (String = "text/event-stream"))), Refused))]
 pub(in crate::api) async fn presence(
     State(daemon): Shared,
     params: Params<PresenceParams>,
