@@ -133,6 +133,9 @@ impl Lifecycle {
 impl Host {
     /// Takes the progress of a dial to a configured peer or a spare server. `source` is any name for it, such as its URL.
     pub fn handle_dial(&mut self, source: &str, dial: Dial, now: Now) {
+        if let Dial::Answered(server) = dial {
+            self.peer.note_answering_server(server);
+        }
         self.lifecycle.sources.handle_dial(source, dial, now);
     }
 

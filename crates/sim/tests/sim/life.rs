@@ -77,6 +77,12 @@ fn sim_a_room_outlasts_its_hosts_restart_and_a_failover() {
 /// Each of these lives has once broken its promise.
 const REGRESSIONS: &[(&str, &str)] = &[
     (
+        "the sender may leave",
+        "the seed is 300024; all routers are ordinary; ann has a round trip of 77 ms; ben is a tab; \
+         ben has a round trip of 78 ms; ben has 161 kbit/s; ben starts; ann sends ben 100 bytes; ben stops; ben starts; \
+         cat starts; cat streams 59 live messages to ben; server stops; server starts; ben sends ann 607 bytes",
+    ),
+    (
         "a home may go back in time",
         "the seed is 5007; ann is reverted after an exchange with ben; ann stays online",
     ),
