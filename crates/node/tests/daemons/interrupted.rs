@@ -237,9 +237,19 @@ fn crash_a_procedure_is_completed_wherever_it_was_interrupted() {
     interrupt_recovery(&used_home("journal"), "replay recover", false);
     // Each run copies the home, and a journal has 32 MiB.
     let original = used_home("files");
-    interrupt_repair(&original, StoreName::Queues);
     interrupt_recovery(&original, "replay recover --whole-home", true);
-    interrupt_restore(&original);
+}
+
+#[test]
+#[ignore = "needs strace"]
+fn crash_a_repair_is_completed_wherever_it_was_interrupted() {
+    interrupt_repair(&used_home("files"), StoreName::Queues);
+}
+
+#[test]
+#[ignore = "needs strace"]
+fn crash_a_restore_is_completed_wherever_it_was_interrupted() {
+    interrupt_restore(&used_home("files"));
 }
 
 #[test]
