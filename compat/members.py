@@ -118,7 +118,8 @@ def verify_certificate(hub: Home, pump: Home) -> None:
     hub.start()
     pump.start()
     expect(group(pump), {"fetch": {"publish_only": True}, "posts": 0}, "group at pump")
-    wait_for("the device's return", lambda: hub("contact", "list")["contacts"])
+    # Its tag first gives the device a generated name, which the name in its certificate then replaces.
+    wait_for("the device's name", lambda: any(entry["name"] == "pump" for entry in hub("contact", "list")["contacts"]))
     expect(hub("contact", "list")["contacts"], [{"did": pump.did, "name": "pump", "tags": ["sensors"]}], "contacts")
 
 
