@@ -59,7 +59,7 @@ pub const ENTRIES: &[Entry] = &[
     ),
     entry(
         "delivery/bad_ttl",
-        "The time to live is zero or longer than 30 days. Nothing was sent.",
+        "The message's lifetime is zero or longer than 30 days. Nothing was sent.",
         "choose a time in that range, for example `--ttl 12h`",
     ),
     entry(
@@ -139,7 +139,7 @@ pub const ENTRIES: &[Entry] = &[
     entry(
         "delivery/not_retryable",
         "The outbox has no body to send again. It keeps those of expired and unconfirmed messages \
-         until they are discarded, or pending messages or the disk need the room. With a time to live \
+         until they are discarded, or pending messages or the disk need the room. With a lifetime \
          other than the default, it keeps them for 7 days.",
         "`{overlane} outbox show ID` shows the state; if the message did not arrive, send it again",
     ),

@@ -521,7 +521,7 @@ pub const KEYS: &[KeySpec] = &[
         name: "outbox.ttl_ms",
         kind: Kind::Number(1_000, overlane_delivery::TTL_MAX_MS),
         unit: "milliseconds",
-        what: "The time to live of a message that is sent without one. The SQL functions have their own default.",
+        what: "The lifetime of a message that is sent without one. The SQL functions have their own default.",
     },
     KeySpec {
         key: Key::OutboxResend,

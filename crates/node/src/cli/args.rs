@@ -371,7 +371,7 @@ pub(super) enum Command {
     /// Simulate a network with faults and check the protocol's invariants
     ///
     /// The nodes run production code on a virtual clock, network and disk. The same seed always gives
-    /// the same run. Faults are injected for --minutes; messages sent after that must arrive. With
+    /// the same trace. Faults are injected for --minutes; messages sent after that must arrive. With
     /// --life, a team's users act instead, nothing heals, and the manual's promises must hold. Exit
     /// code 1 if an invariant is violated.
     #[cfg(feature = "sim")]

@@ -214,7 +214,7 @@ fn expired(report: &DeliveryReport, facts: &Facts) -> Option<Step> {
         "`{} outbox discard --to {to}` gives up on them, and ends this warning",
         facts.overlane
     ));
-    let meaning = "they may not have arrived; unless they had a time to live of their own, their bodies stay until \
+    let meaning = "they may not have arrived; unless they had a lifetime of their own, their bodies stay until \
                    you retry or discard them, or pending messages or the disk need the room";
     let step = Step::good("expired", "look for expired messages", list(found, "; "));
     Some(step.but(Severity::Past, meaning, next.join("; ")))
@@ -521,7 +521,7 @@ fn undated_expiries(report: &DeliveryReport, overlane: &str) -> Option<Step> {
         .get("expired_undated")
         .filter(|count| **count > 0)?;
     let found = format!(
-        "{} from a run without a link expired",
+        "{} from a start without a link expired",
         counted(messages, "message")
     );
     let step = Step::good(
