@@ -20,7 +20,7 @@ WORK_DIR = HOMES_DIR.with_name("overlane-compat-members")
 PORTS = {"hub": 14441, "author": 14442, "late": 14443, "pump": 14444}
 LOG = ("group", "log", "team")
 CURSOR = (*LOG, "--cursor-file", "hub.cursor")
-# The first bytes of the keys of rows, as in docs/internals/store-format.md.
+# The first bytes of the keys of rows, as in crates/groups/src/rows.rs.
 POST_KEY, ENDED_MEMBERSHIPS, PART, RETENTION = 0xA9, 0xAA, 0xB0, 0xB1
 # The CBOR of an array of seven that starts with the version 3.
 CURSOR_START = "8703"

@@ -18,7 +18,7 @@ from teams import admit, has_moved, init, names
 
 WORK_DIR = HOMES_DIR.with_name("overlane-compat-origins")
 PORTS = {"server": 14411, "ann": 14412, "restoring": 14413, "recovering": 14414}
-# The first byte of the key of a row, as in docs/internals/store-format.md.
+# The first byte of the key of a row, as in crates/groups/src/rows.rs.
 AUDIT_START = 0xB6
 NAME_WITH_VIRAMA = "लक्ष्मी"
 

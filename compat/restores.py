@@ -17,7 +17,7 @@ from members import expect_rows, join_group
 
 WORK_DIR = HOMES_DIR.with_name("overlane-compat-restores")
 PORTS = {"hub": 14431, "pump": 14432, "valve": 14433}
-# The first byte of the key of a row, as in docs/internals/store-format.md.
+# The first byte of the key of a row, as in crates/groups/src/rows.rs.
 AWAITS_AUDIT = 0xB3
 KEPT_POSTS, WRITTEN_POSTS, BATCH_POSTS = 256, 300, 100
 

@@ -25,7 +25,7 @@ from queues import Json, await_state
 WORK_DIR = HOMES_DIR.with_name("overlane-compat-teams")
 PORTS = {"server": 14421, "ann": 14422, "ben": 14423, "shop": 14424, "client": 14425, "archive": 14426}
 MEMBERSHIP_VERSION = 5
-# The first byte of the key of a row, as in docs/internals/store-format.md.
+# The first byte of the key of a row, as in crates/groups/src/rows.rs.
 JUMPS = 0xB5
 # An inbox holds 64.
 MAILS = [f"mail {number}" for number in range(70)]

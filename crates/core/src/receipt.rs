@@ -13,7 +13,7 @@ use crate::ids::{Did, StreamKey, TransactionDigest};
 use crate::replay::Verdict;
 use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
 
-/// A receipt's maximum lifetime: ten years of 365 days.
+/// A receipt's maximum lifetime: ten years of 365 days. A longer one is refused with `statement/life_too_long`.
 pub const RECEIPT_TTL_MAX_MS: u64 = 10 * 365 * 24 * 60 * 60 * 1_000;
 
 /// The largest encoded receipt.

@@ -15,7 +15,8 @@ use overlane_logs::{EnvelopeId, Event, LogId, LogStore, address};
 use super::wire::WireMessage;
 use super::{EVERY_MS, Groups, Now};
 
-/// The most posts that a follower has been sent and has not confirmed. A sync fetches more than that at less cost.
+/// The most posts that a follower has been sent and has not confirmed. A sync fetches more than that at less cost. At
+/// the limit, the feed ends with a notification.
 pub const FEED_WINDOW: usize = 128;
 
 /// The least time between two confirmations, in milliseconds, unless they would hold up the window.

@@ -15,7 +15,8 @@ use overlane_logs::{EnvelopeId, LogId, LogStore, LogsError, Row};
 use super::rows::IDEMPOTENCY_ROWS;
 use super::{AskId, Effect, Groups, GroupsError, MAINTAIN_MS, Now, POSTS_PER_ASK, Posted, Reply};
 
-/// How long an idempotency key is kept at least, in milliseconds.
+/// How long an idempotency key is kept at least, in milliseconds. Until then, other posts with that key fail with
+/// `group/key_reused`.
 pub const POST_KEY_KEPT_MS: u64 = 7 * 24 * 3_600 * 1_000;
 
 /// The most rows of one kind that a maintenance examines.

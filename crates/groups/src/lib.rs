@@ -229,32 +229,34 @@ use leaving::Leaving;
 use send_queue::SendQueue;
 use state::Group;
 
-/// The longest name of a group, in bytes.
+/// The longest name of a group, in bytes. A longer one fails with `group/bad_name`.
 pub const NAME_MAX_BYTES: usize = 64;
 
-/// The maximum number of posts in one request.
+/// The maximum number of posts in one request. More fail with `group/too_many_posts`.
 pub const POSTS_PER_ASK: usize = 1_024;
 
 /// The maximum number of this node's posts per group that wait for the host. It is two full requests, so that the next
-/// can be signed while the host stores one.
+/// can be signed while the host stores one. More fail with `group/posts_waiting`.
 pub const POSTS_WAITING_MAX: usize = 2 * POSTS_PER_ASK;
 
 /// The maximum number of posts in one page.
 pub const PAGE_MAX: usize = 256;
 
-/// The maximum number of group requests that wait for other nodes.
+/// The maximum number of group requests that wait for other nodes. More fail with `group/asks_full`.
 pub const ASKS_WAITING_MAX: usize = 64;
 
 /// The maximum number of epoch keys kept per group. The oldest is evicted first.
 pub const KEYS_MAX: usize = 65_536;
 
-/// The maximum number of messages in flight to one node.
+/// The maximum number of messages in flight to one node. The rest wait, as IDs.
 pub const IN_HAND_MAX: usize = 8;
 
-/// The maximum number of nodes with queued outgoing messages.
+/// The maximum number of nodes with queued outgoing messages. Output for a further node is dropped, and that node asks
+/// again later.
 pub const LINES_MAX: usize = 1_024;
 
-/// The maximum number of control messages queued for one node. Log frames do not count.
+/// The maximum number of control messages queued for one node. Log frames do not count. More are dropped, and the node
+/// asks again later.
 pub const WORDS_MAX: usize = 256;
 
 /// The byte limit of those messages.
@@ -267,7 +269,7 @@ pub const STRAYS_MAX: usize = 16;
 /// total limit, so two hosts never wait for each other.
 pub const SYNCS_MAX: usize = 3;
 
-/// How long a host may take to answer a greeting, in milliseconds.
+/// How long a host may take to answer a greeting, in milliseconds. Each late answer doubles it, at most three times.
 pub const GREETING_MS: u64 = 10_000;
 
 /// The interval of periodic syncs with a host, in milliseconds.
@@ -283,10 +285,10 @@ const RETRY: Backoff = Backoff::new(PAUSE_MS, EVERY_MS);
 /// [`Settings::host_gone_ms`].
 pub const GONE_MS: u64 = 30_000;
 
-/// The shortest failover timeout, which still outlasts a host's quick restart.
+/// The shortest failover timeout, which still outlasts a host's quick restart. A lower setting is raised to it.
 pub const GONE_MIN_MS: u64 = PAUSE_MS;
 
-/// The longest failover timeout: a day.
+/// The longest failover timeout: a day. A higher setting is lowered to it.
 pub const GONE_MAX_MS: u64 = 24 * 3_600 * 1_000;
 
 /// How long after its greeting a follower is notified of new posts, in milliseconds.

@@ -24,7 +24,8 @@ use crate::Now;
 /// The interval at which a leaf syncs a quiet group, in milliseconds.
 pub const QUIET_SYNC_MS: u64 = 24 * 3_600 * 1_000;
 
-/// How often a host repeats a notification that gets no answer.
+/// How often a host repeats a notification that gets no answer. The repeats are from a minute to an hour apart. After
+/// the last, the follower finds the change at its next poll.
 pub const REMINDERS_MAX: u32 = 30;
 
 const REMINDER_PAUSE_MAX_MS: u64 = 3_600 * 1_000;

@@ -15,7 +15,7 @@ use super::order::{AuthorProgress, AuthorStart, PROGRESS_AUTHORS_MAX};
 /// The namespace that groups travel in.
 pub const GROUPS_NAMESPACE: &str = "overlane/groups";
 
-/// The maximum number of log frames in one message.
+/// The maximum number of log frames in one message. A message with more is malformed.
 pub const FRAMES_PER_MESSAGE: usize = 1_024;
 
 /// A message's overhead: its tag, the CBOR heads and the namespace.

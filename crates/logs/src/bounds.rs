@@ -2,13 +2,14 @@
 
 use overlane_core::wire::bounds::DATA_MAX_BYTES;
 
-/// The largest frame. It fits in one application or storage transaction.
+/// The largest frame. It fits in one application or storage transaction. A larger frame or envelope is refused with
+/// `log/malformed`.
 pub const FRAME_MAX_BYTES: usize = DATA_MAX_BYTES - 512;
 
 /// The largest envelope. Its PUSH fits in one frame.
 pub const ENVELOPE_MAX_BYTES: usize = FRAME_MAX_BYTES - FRAME_OVERHEAD_BYTES;
 
-/// The largest RECON payload that this side sends.
+/// The largest RECON payload that this side sends. The remaining ranges wait for the next round.
 pub const RECON_MAX_BYTES: usize = FRAME_MAX_BYTES - FRAME_OVERHEAD_BYTES;
 
 /// The most that a frame adds to its content: CBOR heads, the log ID and a few integers.
@@ -27,20 +28,23 @@ pub const SHARED_PUSH_IDS: usize = 1_024;
 /// The most items in one NAMED frame.
 pub const NAMED_MAX: usize = 1_024;
 
-/// Envelopes staged for one transaction, after which a flush is due.
+/// Envelopes staged for one transaction, after which a flush is due. Until then, more are refused with `log/busy`.
 pub const STAGED_MAX: usize = 1_024;
 
 /// Bytes staged for one transaction, after which a flush is due.
 pub const STAGED_MAX_BYTES: usize = 8 * 1024 * 1024;
 
-/// The most peers with in-memory state: a send queue and a rate limit.
+/// The most peers with in-memory state: a send queue and a rate limit. Each is kept until it has been idle for a
+/// minute. At the limit, an authorised peer evicts an unauthorised or idle one; otherwise it is refused with
+/// `log/peers_full`.
 pub const PEERS_MAX: usize = 1_024;
 
 /// Milliseconds before an idle peer with an empty send queue is forgotten. Its rate limit has fully
 /// refilled by then.
 pub const PEER_IDLE_MS: u64 = 60_000;
 
-/// The most frames queued for one peer, including acknowledgements and refusals.
+/// The most frames queued for one peer, including acknowledgements and refusals. Further frames are dropped, and the
+/// peer asks again.
 pub const OWED_MAX: usize = 2 * PUSH_IDS;
 
 /// The most envelopes of one outbox that are sent and not yet answered.
@@ -72,22 +76,24 @@ pub const SKIPPED_MIN: usize = 1_024;
 /// that differs.
 pub const SUMMARY_STEP: usize = 16_384;
 
-/// The most RECON messages from one peer that may wait for the next flush.
+/// The most RECON messages from one peer that may wait for the next flush. More are refused with `log/unread`.
 pub const ASKED_MAX: usize = 4;
 
-/// The most concurrent reconciliations that this node initiates. Each loads its log's index into
-/// memory.
+/// The most concurrent reconciliations that this node initiates. Each loads its log's index into memory. A further one
+/// fails with `log/exchanges_full`.
 pub const EXCHANGES_MAX: usize = 4;
 
-/// The most items that this node loads into memory to initiate a reconciliation.
+/// The most items that this node loads into memory to initiate a reconciliation. A larger log fails with
+/// `log/too_large`.
 pub const EXCHANGE_ITEMS_MAX: u64 = 2 * 1_048_576;
 
-/// The highest sequence number accepted from a peer. It stops a malicious host from exhausting the
-/// numbers that this node may later have to assign.
+/// The highest sequence number accepted from a peer. It stops a malicious host from exhausting the numbers that this
+/// node may later have to assign. A higher one is refused with `log/number_too_high`, which is handled like
+/// `log/number_taken`.
 pub const NUMBER_MAX: u64 = 1 << 62;
 
-/// The most authors in one log without their own share of its capacity, such as former members.
-/// Together they count as one author when the capacity is divided.
+/// The most authors in one log without their own share of its capacity, such as former members. Together they count as
+/// one author when the capacity is divided. A further one is refused with `log/authors_full`.
 pub const SHARELESS_MAX: usize = 1_024;
 
 /// The most logs whose metadata stays cached between flushes.
@@ -141,7 +147,8 @@ pub const NO_ROOM_RETRY_MS: u64 = 10_000;
 /// A search by time steps back until this many envelopes in a row precede the range. Late ones can stand in between.
 pub(super) const LOCATE_BACK_ENTRIES: usize = 4_096;
 
-/// The most entries that one search for the start of a peer's range reads.
+/// The most entries that one search for the start of a peer's range reads. The peer then resumes the search, and a
+/// search by size takes the rest by count.
 pub const LOCATE_ENTRIES_MAX: usize = 32_768;
 
 /// The same in bytes of envelopes.
@@ -156,10 +163,13 @@ pub const OLDEST_PAGES_PER_CALL: usize = 64;
 /// The most late entries that one such search passes.
 pub const LATE_PASSED_MAX: usize = 16_384;
 
-/// Bytes hashed for one peer per minute. Also the burst size.
+/// Bytes hashed for one peer per minute. Also the burst size. Verifying an envelope counts as 524,288 bytes, a frame as
+/// 4,096 and a NAMED item as 512, but a valid post or its acknowledgement costs 1,024 in all. A peer that exceeds it is
+/// refused with `log/exhausted`.
 pub const WORK_BYTES_PER_MINUTE: u64 = 4 << 30;
 
-/// Envelope bytes pushed to one peer per minute. Also the burst size.
+/// Envelope bytes pushed to one peer per minute. Also the burst size. A peer that exceeds it is refused with
+/// `log/exhausted`.
 pub const PUSH_BYTES_PER_MINUTE: u64 = 1 << 30;
 
 /// A dry run stops, with partial totals, once it has found this many envelopes to receive.

@@ -28,6 +28,7 @@ use super::rules::{Judged, Rules};
 use super::store::{Entry, LogStore};
 
 pub(super) const TOMBSTONE_ROWS: u8 = b'E';
+/// This row is written with a log's first envelope, and rebuilt from the tombstones if it is missing.
 pub(super) const SUMMARY_ROWS: u8 = b'F';
 pub(super) const FLOOR_ROWS: u8 = b'G';
 

@@ -18,6 +18,9 @@ use super::retention::Retention;
 use super::rules::Rules;
 use super::store::{Entry, LogStore};
 
+/// The key of the clock that dates and ages entries. Its value is
+/// `[1, time, wall time, offset, ever confirmed, pending downtime, probation, lowest reading]`. If the row is missing,
+/// the clock restarts from the entries' dates.
 const CLOCK_ROW: u8 = b'T';
 
 impl<S: LogStore, R: Rules> Logs<S, R> {

@@ -12,11 +12,11 @@ use overlane_core::ordered::OrderedMap;
 use overlane_core::{Defect, Did, NetworkId};
 use std::collections::BTreeMap;
 
-/// The most groups that one node hosts or follows.
+/// The most groups that one node hosts or follows. A further one fails with `group/over_bound`.
 pub const GROUPS_MAX: usize = 1_024;
 
-/// The maximum age of a post that a member submits. It allows for a month without reaching any
-/// host.
+/// The maximum age of a post that a member submits. It allows for a month without reaching any host. An older post is
+/// refused with `log/too_old`.
 pub const POST_AGE_MAX_MS: u64 = 31 * 24 * 3_600 * 1_000;
 
 /// Valid posts are remembered in two generations of this size, so that none is verified twice: when it was verified

@@ -11,6 +11,8 @@
 //! |---|---|
 //! | `B`, log, author | `[1, newest rank, newest evicted rank or null, highest number, has late envelopes]` |
 //! | `L`, log, author, position (8), envelope | `[1]` |
+//!
+//! A stored rank is `[position, date]`.
 
 use overlane_core::Did;
 use overlane_core::ordered::OrderedMap;

@@ -60,6 +60,7 @@ pub struct Logs<S: LogStore, R> {
     broken: Option<Mutant>,
 }
 
+/// The key prefix of the bytes that are charged to a slot. The slot follows (4 bytes), and the value has 8.
 pub(super) const SLOT_ROWS: u8 = b'S';
 
 /// The row kinds whose keys start with a log ID.

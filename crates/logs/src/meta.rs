@@ -15,7 +15,10 @@ use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_
 /// here.
 pub(crate) const HANDOFF_SLOT: u32 = u32::MAX;
 
+/// The key prefix of a log's head. The log follows, and the value is
+/// `[numbering host or null, next number, first number, [entries, bytes]]`.
 pub(super) const HEAD_ROWS: u8 = b'H';
+/// The key prefix of an author's usage. The log and the author follow, and the value is `[entries, bytes]`.
 pub(super) const AUTHOR_ROWS: u8 = b'A';
 
 /// Which node assigns the sequence numbers of this node's copy of a log.

@@ -12,7 +12,8 @@ use overlane_relay::inbox::{Inboxes, InboxesError};
 
 use crate::Keeper;
 
-/// The key prefix of these rows, with their version. The origin follows, and the value is the frame.
+/// The key prefix of these rows, with their version. The origin follows, and the value is the frame. That is
+/// `[65, origin, issued_ms, fence version, fence_ms]`.
 const READING_ROWS: [u8; 2] = [0x86, 1];
 
 /// No inbox frame has this kind.

@@ -21,7 +21,7 @@ use crate::{CopyNote, Fatal, Keeper, RECONCILE_WAITING_MAX, Told, claims};
 /// The key prefix of registrations, with their version. The recipient follows, and the value lists its servers.
 const RECIPIENT_ROWS: [u8; 2] = [0x87, 1];
 
-/// The key of the overlay owner's terms, with their version.
+/// The key of the overlay owner's terms, with their version. The value is `[copies, lifetime_ms]`.
 const TERMS_ROW: [u8; 2] = [0x88, 1];
 
 /// The most registered recipients. Further ones have only the ring's holders.

@@ -16,7 +16,7 @@ use overlane_relay::inbox::{Outcome, OutcomeKind};
 /// else the one that expires first.
 pub const HELD_ELSEWHERE_MAX: usize = 4_096;
 
-/// The maximum number of holders per mail: its chain, and those that took it later.
+/// The maximum number of holders per mail: its chain, and those that took it later. Further holders are not recorded.
 pub const HELD_BY_MAX: usize = 8;
 
 /// How long a mail stays in the ledger once its outcome is known, in milliseconds: a day.

@@ -7,10 +7,12 @@ use overlane_relay::inbox::{Drain, Inboxes, InboxesError};
 
 use crate::ledger::Ledger;
 
-/// The key prefix of taken mail, with when it was taken. It sorts after the inboxes' rows.
+/// The key prefix of taken mail, which sorts after the inboxes' rows. The digest follows, and the value is the time at
+/// which this node took the mail (8 bytes).
 pub(super) const TAKEN_ROWS: u8 = 0x83;
 
-/// The key prefix of ledger entries.
+/// The key prefix of ledger entries. The digest follows, and the value has the holders and the outcome of a mail that
+/// this node sent.
 pub(super) const LEDGER_ROWS: u8 = 0x84;
 
 /// Loads the mail that was taken before this start into the drain. Returns the keys of the rows

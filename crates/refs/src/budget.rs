@@ -9,10 +9,12 @@ const MIB: usize = 1024 * 1024;
 /// The bytes that each call counts for besides its body. It bounds the number of small calls.
 pub const CALL_OVERHEAD_BYTES: usize = 1_024;
 
-/// The most promises that each end of an epoch may have introduced. A stored epoch may have a lower limit.
+/// The most promises that each end of an epoch may have introduced. A stored epoch may have a lower limit. At the limit
+/// a call waits, and a peer that exceeds it is refused with `refs/limit_exceeded`.
 pub const PROMISES_MAX: u32 = 16_384;
 
-/// The most unanswered calls that a program makes to one object. Calls from handlers may exceed it.
+/// The most unanswered calls that a program makes to one object. Calls from handlers may exceed it. Further calls wait,
+/// as they do at `UNANSWERED_MAX_BYTES` and `SENT_MAX_BYTES`.
 pub const UNANSWERED_MAX: usize = 1_024;
 
 /// The most bytes in those calls.
@@ -21,10 +23,11 @@ pub const UNANSWERED_MAX_BYTES: usize = 16 * MIB;
 /// The most bytes in a node's unanswered calls to one peer. An owner accepts as many from a peer for one object.
 pub const SENT_MAX_BYTES: usize = 48 * MIB;
 
-/// The most bytes in the unanswered calls that an owner accepts from one peer.
+/// The most bytes in the unanswered calls that an owner accepts from one peer. A further call fails with reason 5.
 pub const ACCEPTED_MAX_BYTES: usize = 64 * MIB;
 
-/// The most bytes in the calls to one object that wait in memory to be sent.
+/// The most bytes in the calls to one object that wait in memory to be sent. More fail with `refs/window_full`, or with
+/// `refs/queue_full` for a promise or a local object.
 pub const UNSENT_MAX_BYTES: usize = 64 * MIB;
 
 const _: () = assert!(UNANSWERED_MAX_BYTES < SENT_MAX_BYTES && SENT_MAX_BYTES < ACCEPTED_MAX_BYTES);

@@ -13,7 +13,7 @@ pub const PART_BYTES: usize = 60 * 1024;
 /// Parts that one fetch requests ahead. It requests more as ranges, if the path is fast.
 pub const PARTS_AHEAD: usize = 8;
 
-/// The most parts in one range.
+/// The most parts in one range. A request for more gets only these.
 pub const RANGE_PARTS_MAX: u8 = 32;
 
 /// The longest name of a shared file or folder, in bytes. A folder's includes its final `/`.

@@ -45,16 +45,27 @@ impl CallId {
 /// The key of a row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Key {
+    /// `[0]`: the node's counters.
     Numbers,
+    /// `[1, token]`: a kept reference, with its note, its revocation and its tickets' digests.
     Kept(Token),
+    /// `[2, link]`: a peer.
     Remote(LinkId),
+    /// `[3, link, epoch, frame, n]`: an unanswered call.
     Call(CallId),
+    /// `[4, account]`: its revocations, as `[1, [tag, …]]`.
     Revocations(Did),
+    /// `[5, link, epoch, frame, n]`: a call's repeats, as `[1, crashes, strikes, start position or null]`.
     Repeat(CallId),
+    /// `[6]`: the calls that were failed after crashes, as `[1, [[object, method, caller, time], …]]`.
     FatalCalls,
+    /// `[7, link]`: an owner's address, as `[1, URL]`.
     Address(LinkId),
+    /// `[8]`: the last known revert and the node's marks, as `[1, reverted_ms, [at_ms, …]]`.
     History,
+    /// `[9, account]`: its latest mark, as `[1, at_ms, tag, sealed]`.
     Mark(Did),
+    /// `[10]` and `[11]`: the node's unspent invitations and its applications' tokens, as `[1, [tag, …]]`.
     Grants(GrantKind),
 }
 

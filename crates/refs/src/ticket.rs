@@ -9,7 +9,7 @@ use std::str::FromStr;
 use overlane_core::Did;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
 
-/// The maximum length of a ticket's URL, in bytes.
+/// The maximum length of a ticket's URL, in bytes. A ticket with a longer one is invalid.
 pub const TICKET_URL_MAX_BYTES: usize = 256;
 
 /// The maximum length of a ticket, in characters.

@@ -9,7 +9,7 @@ use crate::ring::leaf_message::{VERSION, decode_marked, encode_marked};
 use crate::transaction::Message;
 use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice};
 
-/// The largest body of a live message.
+/// The largest body of a live message. A larger one fails with `live/too_large`.
 pub const BODY_MAX_BYTES: usize = 16 * 1024;
 
 /// The hash context for the prologue of a live session.

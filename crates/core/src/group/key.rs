@@ -11,7 +11,7 @@ use chacha20poly1305::{ChaCha20Poly1305, XChaCha20Poly1305, XNonce};
 use std::fmt;
 use zeroize::Zeroizing;
 
-/// The most bytes of a group key sealed to a member.
+/// The most bytes of a group key sealed to a member. More are refused with `cbor/over_bound`.
 pub const WRAPPED_KEY_MAX_BYTES: usize = 96;
 
 /// The hash context for the data that a wrapped key is bound to.

@@ -11,10 +11,11 @@ use crate::wire::cbor::{
 };
 use zeroize::Zeroizing;
 
-/// The largest encoded post. It fits in a log envelope, with room for the enclosing frame.
+/// The largest encoded post. It fits in a log envelope, with room for the enclosing frame. A larger one is refused with
+/// `group/malformed`.
 pub const POST_MAX_BYTES: usize = DATA_MAX_BYTES - 1024;
 
-/// The largest plaintext of a post.
+/// The largest plaintext of a post. A larger one fails with `group/over_bound`.
 pub const POST_BODY_MAX_BYTES: usize = POST_MAX_BYTES - 1024;
 
 /// `[group, epoch, nonce, ciphertext]`.

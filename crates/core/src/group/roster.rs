@@ -12,13 +12,14 @@ use crate::wire::cbor::{
 };
 use std::fmt;
 
-/// The most members of a group, its owner included.
+/// The most members of a group, its owner included. More members or hosts are refused with `group/over_bound`.
 pub const GROUP_MEMBERS_MAX: usize = 256;
 
 /// The most hosts of a group.
 pub const GROUP_HOSTS_MAX: usize = 8;
 
-/// A roster's maximum lifetime: one year. The owner must sign a new one before then.
+/// A roster's maximum lifetime: one year. The owner must sign a new one before then. A longer lifetime is refused with
+/// `statement/life_too_long`.
 pub const ROSTER_TTL_MAX_MS: u64 = DELEGATION_TTL_MAX_MS;
 
 /// The hash context for a group's ID.

@@ -14,7 +14,8 @@ use std::fmt;
 /// The default lifetime of a delegation: 30 days.
 pub const DELEGATION_TTL_DEFAULT_MS: u64 = 30 * 24 * 60 * 60 * 1_000;
 
-/// The maximum lifetime of a delegation: one year. It bounds the harm of a leaked delegatee key.
+/// The maximum lifetime of a delegation: one year. It bounds the harm of a leaked delegatee key. A longer one is
+/// refused with `delegation/life_too_long`.
 pub const DELEGATION_TTL_MAX_MS: u64 = 365 * 24 * 60 * 60 * 1_000;
 
 const _: () = assert!(DELEGATION_TTL_DEFAULT_MS <= DELEGATION_TTL_MAX_MS);

@@ -2,7 +2,8 @@
 
 use crate::wire::cbor::{CborError, Reader, Writer};
 
-/// σ: the maximum difference between two honest clocks, in milliseconds.
+/// σ: the maximum difference between two honest clocks, in milliseconds. Anything that was signed further ahead is
+/// refused with a code that ends in `from_the_future`.
 pub const CLOCK_SKEW_MS: u64 = 300_000;
 
 /// The clock offset that every release accepts, in milliseconds.

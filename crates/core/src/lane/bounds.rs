@@ -26,7 +26,7 @@ pub const LANE_IN_FLIGHT_MAX: usize = 8;
 /// The same limit for a channel's link control frames, counted separately from payload.
 pub const CONTROL_IN_FLIGHT_MAX: usize = 4;
 
-/// The maximum number of frames queued for one peer, across all its lanes.
+/// The maximum number of frames queued for one peer, across all its lanes. More are refused with `lane/full`.
 pub const QUEUED_MAX: usize = 256;
 
 /// The slots of [`QUEUED_MAX`] that are reserved for the control lane.
@@ -42,7 +42,7 @@ pub const QUEUED_SHARED: usize = QUEUED_MAX - CONTROL_RESERVE - (LANES - 1) * DA
 /// reserved slots is free. This avoids waking the producer for every frame that is sent.
 pub const ROOM_TOLD_PLACES: usize = BATCH_MAX_FRAMES;
 
-/// The maximum number of bytes queued for one peer, across all its lanes.
+/// The maximum number of bytes queued for one peer, across all its lanes. More are refused with `lane/full_bytes`.
 pub const QUEUED_MAX_BYTES: usize = 2 * 1024 * 1024;
 
 /// The bytes of [`QUEUED_MAX_BYTES`] that are reserved for each lane.
@@ -51,14 +51,15 @@ pub const LANE_RESERVE_BYTES: usize = 2 * FRAME_MAX_BYTES;
 /// Bytes that any lane may queue once its own reserve is full.
 pub const QUEUED_SHARED_BYTES: usize = QUEUED_MAX_BYTES - LANES * LANE_RESERVE_BYTES;
 
-/// The maximum number of bytes queued beyond the lanes' reserves, across all peers.
+/// The maximum number of bytes queued beyond the lanes' reserves, across all peers. More are refused with
+/// `lane/node_full`.
 pub const NODE_QUEUED_MAX_BYTES: usize = 32 * 1024 * 1024;
 
 /// The maximum number of consecutive control-lane turns while a lower class could send.
 pub const CONTROL_BURST_MAX: u8 = 4;
 
-/// A lane's window in messages (payload frames or batches) that the receiving application has not
-/// yet consumed.
+/// A lane's window in messages (payload frames or batches) that the receiving application has not yet consumed. A peer
+/// that exceeds it commits the violation `link/over_lane_frames`.
 pub const LANE_WINDOW_FRAMES: u8 = 16;
 
 /// The maximum number of uncredited messages per link and direction, including control frames, at
@@ -69,8 +70,8 @@ pub const LINK_WINDOW_MESSAGES: u64 = 128;
 /// allow. It bounds the burst by which a paced stream can reach its destination's quota.
 pub const LANE_PAYLOADS_MAX: u64 = 512;
 
-/// The maximum factor by which a receiver scales the windows of its HELLO. A distant peer would
-/// otherwise exhaust a window long before the next grant arrives.
+/// The maximum factor by which a receiver scales the windows of its HELLO. A distant peer would otherwise exhaust a
+/// window long before the next grant arrives. A CREDIT with more is malformed.
 pub const WINDOW_SCALE_MAX: u8 = 4;
 
 /// The window scale grows by one for each this many milliseconds of round-trip time.
@@ -90,7 +91,8 @@ const STREAM_STALL_MESSAGES: u64 = 256;
 pub const CLOSING_FRAMES_MAX: u64 = 2 * LANES as u64;
 
 /// The maximum number of unacknowledged numbered control frames (CREDIT, PING, PONG): the part of
-/// [`LINK_WINDOW_MESSAGES`] that the lanes do not use.
+/// [`LINK_WINDOW_MESSAGES`] that the lanes do not use. A peer that exceeds it commits the violation
+/// `link/over_control`.
 pub const CONTROL_WINDOW_FRAMES: u64 =
     LINK_WINDOW_MESSAGES - LANES as u64 * LANE_WINDOW_FRAMES as u64 - CLOSING_FRAMES_MAX;
 
@@ -116,7 +118,8 @@ pub const GRANT_EARLY_BYTES: u64 = 16 * 1024;
 /// [`STATEMENTS_ALONE_MAX`]. This leaves room for the peer's early grants.
 pub const ANSWER_EARLY_FRAMES: u64 = STATEMENTS_ALONE_MAX / 2;
 
-/// The maximum number of delegation statements, KNOWN and DISCLAIM together, in one CREDIT.
+/// The maximum number of delegation statements, KNOWN and DISCLAIM together, in one CREDIT. A frame with more is
+/// malformed.
 pub const STATEMENTS_MAX: usize = 8;
 
 /// The maximum number of unsent statements. At this limit a receiver also stops asking for missing
@@ -131,7 +134,8 @@ pub const SHOWN_DELEGATIONS_MAX: usize = 64;
 /// confirms no more, and disclaims its least recently used entry.
 pub const HELD_DELEGATIONS_MAX: usize = 128;
 
-/// The maximum number of cached delegations that are disclaimed but not yet dropped.
+/// The maximum number of cached delegations that are disclaimed but not yet dropped. At the limit, no more are
+/// disclaimed.
 pub const DISCLAIMED_MAX: usize = 8;
 
 /// The largest delegation that may be sent by reference. A larger one always travels inline.
@@ -140,7 +144,7 @@ pub const REFERRED_MAX_BYTES: usize = 512;
 /// The maximum number of digests in one MISSING frame.
 pub const MISSING_MAX: usize = STATEMENTS_MAX;
 
-/// How long a frame waits in its lane for a missing delegation.
+/// How long a frame waits in its lane for a missing delegation. It is then passed on without the delegation.
 pub const MISSED_WAITS_MS: u64 = FORGETS_AFTER_MS;
 
 /// The longest time that a message is assumed to be in flight on a channel.
@@ -153,24 +157,25 @@ pub const FORGETS_AFTER_MS: u64 = 2 * DELIVERY_BOUND_MS;
 /// The minimum interval before KNOWN is repeated for a delegation that still arrives inline.
 pub const KNOWN_AGAIN_MS: u64 = 1_000;
 
-/// The default byte window of a link: the data that a receiver allows in flight on its channels. It
-/// fits a socket buffer of 4 MiB.
+/// The default byte window of a link: the data that a receiver allows in flight on its channels. It fits a socket
+/// buffer of 4 MiB. A peer that exceeds the window commits the violation `link/over_link_bytes`.
 pub const LINK_WINDOW_DEFAULT_BYTES: u32 = 512 * 1024;
 
 /// The byte window of a link whose transport paces its packets, so that they need not fit the socket buffer. At the
 /// largest scale, a lane's half of it is the most that a sender's margin under a quota allows.
 pub const LINK_WINDOW_WIDE_BYTES: u32 = 960 * 1024;
 
-/// The smallest byte window of a link, for a socket buffer of 208 KiB.
+/// The smallest byte window of a link, for a socket buffer of 208 KiB. A HELLO with less is malformed.
 pub const LINK_WINDOW_MIN_BYTES: u32 = 128 * 1024;
 
 /// The largest byte window that a HELLO may announce, for a link or a lane.
 pub const WINDOW_MAX_BYTES: u32 = 16 * 1024 * 1024;
 
-/// The default byte window of a lane: the data that a receiver buffers for its application.
+/// The default byte window of a lane: the data that a receiver buffers for its application. A peer that exceeds the
+/// window commits the violation `link/over_lane_bytes`.
 pub const LANE_WINDOW_DEFAULT_BYTES: u32 = 256 * 1024;
 
-/// The smallest byte window of a lane.
+/// The smallest byte window of a lane. A HELLO with less is malformed.
 pub const LANE_WINDOW_MIN_BYTES: u32 = 128 * 1024;
 
 /// The most that a receiver with the default windows buffers for one link.
@@ -192,13 +197,14 @@ pub const HELLO_QUICK_MAX: u32 = 16;
 /// Wait before an unanswered HELLO is sent again, after the quick ones.
 pub const HELLO_RESEND_SLOW_MS: u64 = 1_000;
 
-/// The maximum number of HELLOs accepted per channel. More are a protocol violation.
+/// The maximum number of HELLOs accepted per channel. More are a protocol violation. The code is `link/hello_flood`.
 pub const HELLOS_TAKEN_MAX: u32 = 64;
 
-/// The time allowed from a session's creation until all four HELLOs are acknowledged.
+/// The time allowed from a session's creation until all four HELLOs are acknowledged. The link then fails with
+/// `link/handshake_timeout`.
 pub const HANDSHAKE_DEADLINE_MS: u64 = 10_000;
 
-/// How long queued frames and FINs may take once a link is closing.
+/// How long queued frames and FINs may take once a link is closing. It then fails with `link/fin_timeout`.
 pub const FIN_DEADLINE_MS: u64 = 5_000;
 
 /// How long the side that acknowledged last stays open, so that its FIN-ACKs leave the transport.
@@ -207,7 +213,7 @@ pub const LINGER_MS: u64 = 250;
 /// A link is probed after this long without an acknowledgement.
 pub const PROBE_IDLE_MS: u64 = 15_000;
 
-/// A probe unanswered for this long means that the peer is gone.
+/// A probe unanswered for this long means that the peer is gone. The link fails with `link/peer_gone`.
 pub const GONE_MS: u64 = 45_000;
 
 /// The slowest backlog that a probe waits behind: half of the 16 kbit/s that links support, which

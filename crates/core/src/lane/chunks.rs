@@ -22,19 +22,22 @@ use crate::replay::Now;
 use crate::transaction::{Chunk, ChunkHead};
 use crate::wire::bounds::{MESSAGE_MAX_BYTES, PAYLOAD_OVERHEAD_MAX_BYTES};
 
-/// The maximum number of incomplete messages per link.
+/// The maximum number of incomplete messages per link. More are refused with `chunk/link_sets`.
 pub const SETS_PER_LINK_MAX: usize = 64;
 
-/// The maximum number of incomplete messages across all links.
+/// The maximum number of incomplete messages across all links. More are refused with `chunk/node_sets`.
 pub const SETS_MAX: usize = 512;
 
-/// The maximum bytes per link of messages that are incomplete or not yet released.
+/// The maximum bytes per link of messages that are incomplete or not yet released. More are refused with
+/// `chunk/link_bytes`.
 pub const LINK_CHUNKS_MAX_BYTES: u64 = 64 * 1024 * 1024;
 
-/// The maximum bytes across all links of messages that are incomplete or not yet released.
+/// The maximum bytes across all links of messages that are incomplete or not yet released. More are refused with
+/// `chunk/node_bytes`.
 pub const CHUNKS_MAX_BYTES: u64 = 256 * 1024 * 1024;
 
-/// The number of finished messages whose IDs are remembered.
+/// The number of finished messages whose IDs are remembered. The oldest is forgotten, and the replay window still
+/// rejects it.
 pub const TOMBSTONES_MAX: usize = 1_024;
 
 /// A set is dropped after this long without a chunk.

@@ -11,10 +11,11 @@ use crate::wire::cbor::{
     CborError, CborReason, Decode, Encode, Reader, Writer, from_slice, to_vec,
 };
 
-/// The maximum size of one mail's signed data.
+/// The maximum size of one mail's signed data. More fails with `mail/too_large`.
 pub const MAIL_DATA_MAX_BYTES: usize = 32 * 1024;
 
-/// The maximum size of held mail: the data, the payload overhead and the hold proof.
+/// The maximum size of held mail: the data, the payload overhead and the hold proof. A larger one is refused with
+/// `mail/malformed`.
 pub const HELD_MAIL_MAX_BYTES: usize = MAIL_DATA_MAX_BYTES + PAYLOAD_OVERHEAD_MAX_BYTES + 1024;
 
 const _: () = assert!(HELD_MAIL_MAX_BYTES < FRAME_MAX_BYTES);

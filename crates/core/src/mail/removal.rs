@@ -5,7 +5,7 @@ use crate::identity::{Statement, Subject, sealed};
 use crate::ids::TransactionDigest;
 use crate::wire::cbor::{CborError, CborReason, Decode, Encode, Reader, Writer};
 
-/// The maximum number of mails in one removal.
+/// The maximum number of mails in one removal. More are refused with `cbor/over_bound`.
 pub const REMOVAL_DIGESTS_MAX: usize = 64;
 
 /// The digests of the received transactions: at least one, strictly ascending.

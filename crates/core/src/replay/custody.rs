@@ -10,7 +10,8 @@
 
 use crate::ids::TransactionDigest;
 
-/// The maximum number of mails in custody, across all streams.
+/// The maximum number of mails in custody, across all streams. More are refused with `replay/relay_custody_full`, and
+/// stay with their holders.
 pub const CUSTODY_CAPACITY: usize = 64;
 
 /// One mail in custody.

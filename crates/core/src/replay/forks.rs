@@ -9,13 +9,13 @@ use std::sync::Arc;
 
 use crate::ids::TransactionDigest;
 
-/// The number of admitted transactions whose headers are kept in memory.
+/// The number of admitted transactions whose headers are kept in memory. The oldest is dropped.
 pub const HEADER_RING_CAPACITY: usize = 4_096;
 
 /// The maximum size of a header that is kept.
 pub const HEADER_MAX_BYTES: usize = 1_024;
 
-/// The maximum number of fork evidence records in the store.
+/// The maximum number of fork evidence records in the store. More fail with `replay/fork_log_full`.
 pub const FORK_LOG_CAPACITY: usize = 128;
 
 /// The headers of the most recently admitted transactions, oldest first.

@@ -16,10 +16,12 @@ use std::sync::Arc;
 
 use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer, to_vec};
 
-/// The maximum number of gaps per stream. A gap may have any length.
+/// The maximum number of gaps per stream. A gap may have any length. At this limit or that of their bytes, the lowest
+/// gap is forgotten, and its sequences become stale.
 pub const GAPS_MAX: usize = 128;
 
-/// The maximum encoded size of a stream's gaps. A gap usually takes 2 to 4 bytes, and at most 18.
+/// The maximum encoded size of a stream's gaps. A gap usually takes 2 to 4 bytes, and at most 18. So at least 27 always
+/// fit.
 pub const GAPS_MAX_BYTES: usize = 512;
 
 const EDGES_MAX: usize = 1 + 2 * GAPS_MAX;

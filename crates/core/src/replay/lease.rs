@@ -14,11 +14,12 @@ pub const LEASE_SEQUENCES: u64 = 64;
 /// The number of sequences that a busy stream's lease covers. It is extended when half of them are left.
 pub const BUSY_LEASE_SEQUENCES: u64 = 65_536;
 
-/// The maximum number of sequences in one reservation.
+/// The maximum number of sequences in one reservation. More fail with `replay/reservation_size`.
 pub const RESERVATION_MAX: u64 = 1_024;
 
-/// A stream without a record starts at the wall clock's milliseconds, shifted left by this many
-/// bits. A later start stays above earlier sequences at up to 10^9 signatures per second.
+/// A stream without a record starts at the wall clock's milliseconds, shifted left by this many bits. A later start
+/// stays above earlier sequences at up to 10^9 signatures per second. Sequences last until the year 2527, and
+/// reservations then fail with `replay/sequences_exhausted`.
 pub const START_SHIFT: u32 = 20;
 
 /// A stream has run out of sequences, or the clock is too large to derive a start from. The stream

@@ -12,7 +12,8 @@ use std::collections::BTreeMap;
 use crate::ids::{Class, Did, StreamKey};
 use crate::ordered::{OrderedMap, OrderedSet};
 
-/// The maximum number of streams per class whose buckets are tracked.
+/// The maximum number of streams per class whose buckets are tracked. A further one is refused with
+/// `replay/quota_records`.
 pub const QUOTA_RECORDS: usize = 1_024;
 
 /// The sustained rates and burst sizes of a quota.

@@ -21,7 +21,7 @@ use crate::ids::{StreamKey, TransactionDigest};
 use crate::store::RecordName;
 use crate::wire::cbor::{CborError, Encode, Writer, from_slice, to_vec};
 
-/// The maximum encoded size of fork evidence that is stored.
+/// The maximum encoded size of fork evidence that is stored. Larger evidence fails with `replay/evidence_too_large`.
 pub const EVIDENCE_MAX_BYTES: usize = 4 * 1024;
 
 /// The maximum size of a stream record. The `sizes` module derives it.

@@ -14,7 +14,7 @@ use crate::fault::{Coded, Fault};
 use crate::ids::{StreamKey, TransactionDigest};
 use crate::store::{RecordName, StoreError};
 
-/// The maximum number of transitions that wait for a batch.
+/// The maximum number of transitions that wait for a batch. More are refused with `replay/pending_full`.
 pub const PENDING_MAX: usize = 65_536;
 
 /// Why a call was refused.

@@ -18,7 +18,7 @@ use crate::ids::Did;
 /// The default length of a node's successor list.
 pub const SUCCESSORS: u16 = 3;
 
-/// The number of slots with the default successor count.
+/// The number of slots with the default successor count. A further connection gets none.
 pub const SLOTS: u16 = slot_count(SUCCESSORS);
 
 /// The number of streams reserved for each slot.
@@ -33,11 +33,12 @@ pub const INBOX_SHARE: usize = 768;
 /// The maximum number of streams of [`Introducer::Own`]. A node starts none.
 pub const OWN_SHARE: usize = 1_024;
 
-/// The maximum number of streams in a table, including damaged records. Each stream that is charged
-/// to a leaf slot adds one to it.
+/// The maximum number of streams in a table, including damaged records. Each stream that is charged to a leaf slot adds
+/// one to it. A further incoming stream is refused with `replay/stream_share_full`, as it is beyond the share of a slot
+/// or of the inbox. A further outgoing one evicts another, or else fails with `replay/sender_streams_full`.
 pub const STREAM_CAPACITY: usize = 4 * 4_096;
 
-/// The number of slots for leaves.
+/// The number of slots for leaves. A further leaf keeps its other slot.
 pub const LEAF_SLOTS: usize = 2_048;
 
 /// The number of streams in each leaf slot. A leaf forwards nothing, so it needs one per class. The

@@ -10,10 +10,11 @@ use super::window::Window;
 use crate::ids::StreamKey;
 use crate::ordered::{OrderedMap, OrderedSet};
 
-/// The maximum number of link-local streams per connection.
+/// The maximum number of link-local streams per connection. A further one is refused with
+/// `replay/link_local_streams_full`.
 pub const VOLATILE_STREAMS: usize = 64;
 
-/// The maximum number of registered namespaces.
+/// The maximum number of registered namespaces. A further registration fails.
 pub const DELEGATING_NAMESPACES: usize = 64;
 
 /// The windows of every connection, and the namespaces that may use them.

@@ -6,7 +6,8 @@
 
 use crate::ids::TransactionDigest;
 
-/// The window size, which bounds how far below the highest admitted sequence a late one may arrive.
+/// The window size, which bounds how far below the highest admitted sequence a late one may arrive. A lower one is
+/// refused with `replay/stale`, unless it is mail in a gap.
 pub const WINDOW_SLOTS: usize = 32;
 
 const SLOTS: u64 = WINDOW_SLOTS as u64;

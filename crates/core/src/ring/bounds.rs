@@ -4,7 +4,7 @@ use super::place::PLACE_BITS;
 use crate::replay::{SLOTS, SUCCESSORS};
 use crate::transaction::HOP_BUDGET_MAX;
 
-/// Successors that a node keeps.
+/// Successors that a node keeps. A longer list is malformed.
 pub const SUCCESSORS_KEPT: usize = SUCCESSORS as usize;
 
 /// Slots of a finger table: one for each power of two.
@@ -13,7 +13,7 @@ pub const FINGER_SLOTS: u8 = PLACE_BITS;
 /// The most links that a node keeps, in any profile.
 pub const CONNECTIONS_MAX: usize = SLOTS as usize;
 
-/// The interval between stabilisation rounds on a stable node.
+/// The interval between stabilisation rounds on a stable node. Jitter adds up to 20%.
 pub const STABILISE_MS: u64 = 15_000;
 
 /// The interval between rounds after a change. Each round without a change doubles it.
@@ -22,7 +22,7 @@ pub const STABILISE_QUICK_MS: u64 = 1_000;
 /// Jitter adds at most `1 / JITTER_PART` to a delay, so that nodes do not act in lockstep.
 pub(super) const JITTER_PART: u64 = 5;
 
-/// The request timeout.
+/// The request timeout. An unanswered request fails with `ring/no_answer`.
 pub const REQUEST_MS: u64 = 5_000;
 
 /// Unanswered attempts after which a neighbour is considered failed.
@@ -52,13 +52,15 @@ pub(super) const REST_AFTER_ROUNDS: u32 = 6;
 /// immediately.
 pub(super) const REST_LOOKUP_ROUNDS: u64 = 4;
 
-/// The most unresponsive nodes that are remembered, so that they are not queried again at once.
+/// The most unresponsive nodes that are remembered, so that they are not queried again at once. The oldest is
+/// forgotten.
 pub const SILENT_MAX: usize = 64;
 
 /// How long an unresponsive node is not queried again.
 pub const SILENT_MS: u64 = 20_000;
 
-/// The most unlinked nodes for which the peer that found them is remembered.
+/// The most unlinked nodes for which the peer that found them is remembered. A further node is reached without that
+/// peer.
 pub const FOUND_BY_MAX: usize = 64;
 
 /// The most concurrent connection attempts.
@@ -76,7 +78,7 @@ pub const CONNECT_MS: u64 = 60_000;
 /// How long a node waits before dialling its predecessor, which is expected to dial first.
 pub const PREDECESSOR_DIALS_MS: u64 = 10_000;
 
-/// The longest code of a declined offer, in bytes.
+/// The longest code of a declined offer, in bytes. A message with a longer one is malformed.
 pub const DECLINE_CODE_MAX_BYTES: usize = 64;
 
 /// The longest account key in a key response, in bytes. It is in libp2p's protobuf format.
@@ -85,8 +87,8 @@ pub const ACCOUNT_TOLD_MAX_BYTES: usize = 64;
 /// The longest contact card in a key response, in bytes.
 pub const CARD_TOLD_MAX_BYTES: usize = 512;
 
-/// How many recent timed-out or retransmitted requests are remembered. Responses to these are
-/// counted as late, while other unsolicited responses are refused.
+/// How many recent timed-out or retransmitted requests are remembered. Responses to these are counted as late, while
+/// other unsolicited responses are refused. The code is `ring/unasked`.
 pub const LATE_MAX: usize = 64;
 
 const _: () = assert!(

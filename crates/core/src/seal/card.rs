@@ -7,8 +7,8 @@ use super::key::SealingKey;
 use crate::identity::{Statement, StatementError, Subject, Verified, VerifyContext, sealed};
 use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
 
-/// A contact card's maximum lifetime: thirty days. This limits how long senders keep using a lost
-/// sealing key.
+/// A contact card's maximum lifetime: thirty days. This limits how long senders keep using a lost sealing key. A longer
+/// lifetime is refused with `statement/life_too_long`.
 pub const CARD_TTL_MAX_MS: u64 = 30 * 24 * 3_600 * 1_000;
 
 /// The key an account's mail is sealed to.

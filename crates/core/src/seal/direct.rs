@@ -33,8 +33,8 @@ pub(super) const ENC_BYTES: usize = 32;
 /// The size of the authentication tag.
 pub(super) const TAG_BYTES: usize = 16;
 
-/// The most that sealing adds to a message: the key, the tag, the CBOR heads and the outer
-/// namespace. [`sealed_bytes`] gives the exact size.
+/// The most that sealing adds to a message: the key, the tag, the CBOR heads and the outer namespace. [`sealed_bytes`]
+/// gives the exact size. A result above the largest message fails with `seal/too_large`.
 pub const SEALED_OVERHEAD_BYTES: usize = ENC_BYTES + TAG_BYTES + 32;
 
 /// The network, sender and recipient that a sealed message is bound to.

@@ -15,7 +15,7 @@ use std::fmt;
 /// The default lifetime of an offer or answer.
 pub const SIGNAL_TTL_DEFAULT_MS: u64 = 30_000;
 
-/// The maximum lifetime of an offer or answer.
+/// The maximum lifetime of an offer or answer. A longer one is refused with `signal/life_too_long`.
 pub const SIGNAL_TTL_MAX_MS: u64 = 60_000;
 
 const _: () = assert!(SIGNAL_TTL_DEFAULT_MS <= SIGNAL_TTL_MAX_MS);

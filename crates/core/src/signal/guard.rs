@@ -10,9 +10,9 @@ use crate::identity::Verified;
 use crate::ids::Did;
 use crate::ordered::{OrderedMap, OrderedSet};
 
-/// The most unexpired offers remembered. Further offers are refused, because forgetting one would
-/// allow its replay. An offer is remembered for its lifetime plus the tolerated clock skew, so this
-/// sustains about 25 offers a second.
+/// The most unexpired offers remembered. Further offers are refused, because forgetting one would allow its replay. An
+/// offer is remembered for its lifetime plus the tolerated clock skew, so this sustains about 25 offers a second. The
+/// refusal's code is `signal/guard_full`.
 pub const OFFER_GUARD_MAX: usize = 8_192;
 
 /// The most ranges that describe the forgotten offers. Beyond it the two closest are merged.

@@ -11,7 +11,8 @@ use std::sync::Arc;
 /// A proof's default lifetime: ten minutes.
 pub const PROOF_TTL_DEFAULT_MS: u64 = 600_000;
 
-/// A proof's maximum lifetime.
+/// A proof's maximum lifetime. A longer one fails with `sign/life_too_long`, or on receipt with
+/// `payload/life_too_long`.
 pub const PROOF_TTL_MAX_MS: u64 = 6_000_000;
 
 const _: () = assert!(PROOF_TTL_DEFAULT_MS <= PROOF_TTL_MAX_MS);

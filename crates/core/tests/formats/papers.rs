@@ -1,23 +1,9 @@
 //! Checks that every test cited by the papers and protocol pages exists, and that the pages'
-//! limits, hash contexts, codes and bytes match the code.
+//! hash contexts, codes and bytes match the code.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
-
-use overlane_core::group::*;
-use overlane_core::identity::{CLOCK_SKEW_MS, DELEGATION_TTL_DEFAULT_MS, DELEGATION_TTL_MAX_MS};
-use overlane_core::lane::chunks::*;
-use overlane_core::mail::*;
-use overlane_core::receipt::*;
-use overlane_core::replay::record::*;
-use overlane_core::replay::*;
-use overlane_core::ring::bounds::*;
-use overlane_core::seal::{CARD_TTL_MAX_MS, SEALED_OVERHEAD_BYTES};
-use overlane_core::signal::{OFFER_GUARD_MAX, SIGNAL_TTL_DEFAULT_MS, SIGNAL_TTL_MAX_MS};
-use overlane_core::transaction::{HOP_BUDGET_MAX, PROOF_TTL_DEFAULT_MS, PROOF_TTL_MAX_MS};
-use overlane_core::wire::bounds::*;
-use overlane_core::wire::cbor::DEPTH_MAX;
 
 /// The workspace's folder.
 fn root() -> PathBuf {
@@ -173,163 +159,6 @@ fn pages_without(topics: &[&str]) -> String {
     pages.map(|it| fs::read_to_string(it).unwrap()).collect()
 }
 
-macro_rules! named {
-    ($($name:ident),* $(,)?) => {
-        vec![$((stringify!($name), u64::try_from($name).unwrap())),*]
-    };
-}
-
-#[test]
-fn the_protocol_page_lists_every_limit() {
-    let sections: [(&str, Vec<(&str, u64)>); 9] = [
-        (
-            "encoding",
-            named![FRAME_MAX_BYTES, CONTROL_FRAME_MAX_BYTES, DEPTH_MAX],
-        ),
-        (
-            "identity",
-            named![
-                CLOCK_SKEW_MS,
-                DELEGATION_TTL_DEFAULT_MS,
-                DELEGATION_TTL_MAX_MS
-            ],
-        ),
-        (
-            "transactions",
-            named![
-                DATA_MAX_BYTES,
-                MESSAGE_MAX_BYTES,
-                CHUNK_FRAME_BYTES,
-                CHUNKS_MAX,
-                SETS_PER_LINK_MAX,
-                SETS_MAX,
-                LINK_CHUNKS_MAX_BYTES,
-                CHUNKS_MAX_BYTES,
-                TOMBSTONES_MAX,
-                CHUNKS_IDLE_MS,
-                CHUNKS_PASSED_MS,
-                PAYLOAD_OVERHEAD_MAX_BYTES,
-                NAMESPACE_MAX_BYTES,
-                PROOF_TTL_DEFAULT_MS,
-                PROOF_TTL_MAX_MS,
-                HOP_BUDGET_MAX,
-                RUN_DEPTH_MAX,
-                RUN_PAYLOADS_MAX,
-            ],
-        ),
-        (
-            "replay",
-            named![
-                WINDOW_SLOTS,
-                LEASE_SEQUENCES,
-                BUSY_LEASE_SEQUENCES,
-                RESERVATION_MAX,
-                START_SHIFT,
-                LEASE_LIFE_MS,
-                SIGN_WITHIN_MS,
-                STREAM_CAPACITY,
-                SLOTS,
-                SLOT_FLOOR,
-                SLOT_POOL,
-                INBOX_SHARE,
-                OWN_SHARE,
-                LEAF_SLOTS,
-                LEAF_SLOT_STREAMS,
-                QUOTA_RECORDS,
-                CUSTODY_CAPACITY,
-                GAPS_MAX,
-                GAPS_MAX_BYTES,
-                VOLATILE_STREAMS,
-                DELEGATING_NAMESPACES,
-                FORK_LOG_CAPACITY,
-                HEADER_RING_CAPACITY,
-                HEADER_MAX_BYTES,
-                EVIDENCE_MAX_BYTES,
-                PENDING_MAX,
-                GATHER_RESULTS,
-                MAIL_LIFE_MAX_MS,
-                RIPE_MS,
-                WITNESS_WITHIN_MS,
-                WITNESS_LIFE_MS,
-            ],
-        ),
-        (
-            "records",
-            named![
-                STREAM_RECORD_MAX_BYTES,
-                FORK_RECORD_MAX_BYTES,
-                DELTA_OPS_MAX
-            ],
-        ),
-        (
-            "signalling",
-            named![
-                SDP_MAX_BYTES,
-                SIGNAL_MAX_BYTES,
-                SIGNAL_TTL_DEFAULT_MS,
-                SIGNAL_TTL_MAX_MS,
-                OFFER_GUARD_MAX,
-            ],
-        ),
-        (
-            "sealing",
-            named![
-                SEALED_OVERHEAD_BYTES,
-                CARD_TTL_MAX_MS,
-                MAIL_DATA_MAX_BYTES,
-                HELD_MAIL_MAX_BYTES,
-                MAIL_LIFE_DEFAULT_MS,
-                REMOVAL_DIGESTS_MAX,
-                GROUP_MEMBERS_MAX,
-                GROUP_HOSTS_MAX,
-                ROSTER_TTL_MAX_MS,
-                WRAPPED_KEY_MAX_BYTES,
-                POST_BODY_MAX_BYTES,
-                POST_MAX_BYTES,
-            ],
-        ),
-        ("receipts", named![RECEIPT_TTL_MAX_MS, RECEIPT_MAX_BYTES]),
-        (
-            "ring",
-            named![
-                SUCCESSORS_KEPT,
-                FINGER_SLOTS,
-                CONNECTIONS_MAX,
-                STABILISE_MS,
-                STABILISE_QUICK_MS,
-                REQUEST_MS,
-                NEIGHBOUR_TRIES,
-                REQUESTS_MAX,
-                OWN_REQUESTS,
-                LOOKUP_STEPS_MAX,
-                CANDIDATES_PER_ROUND,
-                SILENT_MAX,
-                SILENT_MS,
-                FOUND_BY_MAX,
-                CONNECTS_MAX,
-                CONNECT_AGAIN_MS,
-                CONNECT_AGAIN_MAX_MS,
-                CONNECT_MS,
-                PREDECESSOR_DIALS_MS,
-                DECLINE_CODE_MAX_BYTES,
-                ACCOUNT_TOLD_MAX_BYTES,
-                CARD_TOLD_MAX_BYTES,
-                LATE_MAX,
-            ],
-        ),
-    ];
-    for (heading, bounds) in sections {
-        let page = topic(heading);
-        let table = part(&page, "## Limits");
-        for (name, value) in &bounds {
-            let row = format!("| `{name}` | {value} |");
-            assert!(table.contains(&row), "{heading}: no row {row}");
-        }
-        let rows = table.lines().filter(|line| line.starts_with("| `"));
-        assert_eq!(rows.count(), bounds.len(), "{heading}");
-    }
-}
-
 /// Every string in quotes of this kind in the crate's sources.
 fn quoted(source: &str, is_one: impl Fn(&str) -> bool) -> BTreeSet<&str> {
     let strings = source.split('"').skip(1);
@@ -337,7 +166,7 @@ fn quoted(source: &str, is_one: impl Fn(&str) -> bool) -> BTreeSet<&str> {
 }
 
 #[test]
-fn the_page_names_every_context_and_every_code() {
+fn the_pages_name_every_context_and_only_codes_that_exist() {
     // The codes on those two pages come from other crates.
     let page = pages_without(&["links", "references"]);
     let mut sources = files(&root().join("crates/core/src"), ".rs");
@@ -363,10 +192,11 @@ fn the_page_names_every_context_and_every_code() {
     let contexts = quoted(&source, is_context);
     assert!(contexts.len() > 10, "{contexts:?}");
     let named: BTreeSet<_> = page.split('`').skip(1).step_by(2).collect();
-    for name in codes.iter().chain(&contexts) {
+    let formats = fs::read_to_string(root().join("docs/internals/store-format.md")).unwrap();
+    for name in &contexts {
         assert!(
-            named.contains(name),
-            "{name} is on none of the pages docs/internals/protocol-*.md: describe it there"
+            named.contains(name) || spans(&formats).any(|span| span == *name),
+            "{name} is on none of the pages in docs/internals: describe it there"
         );
     }
     let areas: BTreeSet<_> = codes

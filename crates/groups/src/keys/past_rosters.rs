@@ -31,6 +31,7 @@ use crate::{Effect, GroupEvent, Groups, GroupsError, KEYS_MAX, Now, PAUSE_MS};
 pub(super) const RETRY_MISSED: Backoff = Backoff::new(PAUSE_MS, PAUSE_MS << 16);
 
 /// The maximum number of past rosters that a node keeps per group. The oldest is evicted first.
+/// `earlier_rosters_let_go` counts those.
 pub const EARLIER_MAX: usize = 1_024;
 
 /// The byte limit of those rosters.

@@ -32,7 +32,8 @@ use crate::{
     PAUSE_MS,
 };
 
-/// The most posts and epochs in one group's search. A reader's make room by displacing the oldest in it.
+/// The most posts and epochs in one group's search. At the limit, the oldest quarter is dropped until a reader meets
+/// them.
 const WANTED_MAX: usize = 16_384;
 
 /// The most accounts that one request goes to, besides those that probably have the key.

@@ -52,8 +52,8 @@ pub use reading::Backlog;
 pub use rows::rename_copy;
 pub(super) use upkeep::rebuild;
 
-/// How long posts wait for an earlier post of their author, in milliseconds. It outlasts the retry
-/// of a post that a busy host refused.
+/// How long posts wait for an earlier post of their author, in milliseconds. It outlasts the retry of a post that a
+/// busy host refused. The gap is then skipped within a minute, and recorded.
 pub const GAP_WAIT_MS: u64 = 2 * EVERY_MS;
 
 /// How long they wait after an interrupted sync, or at a member that reaches no host. A host then

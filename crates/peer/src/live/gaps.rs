@@ -5,7 +5,8 @@ use overlane_core::e2e::live::Numbered;
 
 use super::recent::Recent;
 
-/// The streams of all senders whose position a receiver remembers. Each listener also has its own positions.
+/// The streams of all senders whose position a receiver remembers. Each listener also has its own positions. For a
+/// forgotten stream, a new listener's first `missed` is unknown.
 const POSITIONS_MAX: usize = 65_536;
 
 #[derive(Debug, Default)]

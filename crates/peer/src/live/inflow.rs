@@ -20,7 +20,7 @@ use super::lateness::Lateness;
 use crate::Now;
 use crate::outbound::pace::Meter;
 
-/// The handshakes of one sender. A program that runs for a second at a time makes one for each run.
+/// The handshakes of one sender, who makes one at each start. More are refused with `e2e/paced`.
 const OPENS: QuotaLimits = QuotaLimits {
     messages_per_s: 2,
     burst_messages: 16,

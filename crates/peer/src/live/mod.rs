@@ -54,7 +54,8 @@ pub use port::{DESTINATIONS_MAX, LISTENERS_MAX, LivePort, Skip, WAITING_MAX_BYTE
 pub use receiving::SENDERS_MAX;
 pub use rooms::{Channel, FAN_OUT_MAX_BYTES, Presence, PresenceChange, ROOM_NAMESPACES_MAX};
 
-/// The most recently used streams to one destination, whose numbering the sender remembers. A forgotten one starts anew.
+/// The most recently used streams to one destination, whose numbering the sender remembers. A forgotten one starts
+/// anew. Its `missed` is then unknown once.
 const STREAMS_MAX: usize = 4_096;
 
 const _: () = assert!(STREAMS_MAX >= LISTENERS_MAX);

@@ -21,10 +21,11 @@ use crate::Now;
 /// The most destinations that the node remembers. A further one replaces the least recently used.
 pub const DESTINATIONS_MAX: usize = 4_096;
 
-/// The most bytes that wait for all destinations together.
+/// The most bytes that wait for all destinations together. At the limit, the destination of the newest message loses
+/// its older ones first, and then the largest destination whose turn is furthest.
 pub const WAITING_MAX_BYTES: u64 = 32 << 20;
 
-/// The most listeners of one node.
+/// The most listeners of one node. A further one fails with `live/full`.
 pub const LISTENERS_MAX: usize = 1_024;
 
 /// A destination counts as in use for this long after a send.

@@ -25,7 +25,9 @@ use crate::inbound::slot_bytes;
 use crate::ring::Requester;
 use crate::{Effect, Now, Peer, Refusal};
 
-/// The most senders with a session. Each takes at most 4 KiB.
+/// The most senders with a session. Each takes at most 4 KiB. At the limit, a member or contact displaces a stranger,
+/// or one of its own rank that has been idle for a minute. A stranger displaces only an idle stranger. Any other sender
+/// is refused with `live/full`.
 pub const SENDERS_MAX: usize = 4_096;
 
 const _: () = assert!(SENDERS_MAX >= 2 * LEAVES_MAX);

@@ -14,10 +14,10 @@ use overlane_relay::inbox::Outcome;
 
 use super::{Job, MailContext, ROUND_TICKS, Said, TICK_MS};
 
-/// The maximum number of reported outcomes that wait for the ring to confirm their reporter.
+/// The maximum number of reported outcomes that wait for the ring to confirm their reporter. More are ignored.
 pub const HEIRS_WAITING_MAX: usize = 256;
 
-/// The maximum number of destinations whose holders are searched for at once.
+/// The maximum number of destinations whose holders are searched for at once. The rest wait, behind the user's sends.
 pub const HEIRS_SOUGHT_MAX: usize = 64;
 
 /// The longest backoff between searches for one destination, in milliseconds: an hour.

@@ -18,13 +18,13 @@ use crate::inbound::reorder::InboundLane;
 /// The maximum number of concurrent lookups.
 pub const LOOKUPS_AT_ONCE: usize = 8;
 
-/// The maximum number of accounts that wait for a lookup.
+/// The maximum number of accounts that wait for a lookup. More are left to the next maintenance.
 pub const LOOKUPS_WAITING_MAX: usize = 8_192;
 
 /// The maximum number of deposits that wait for their chain. More are refused with `inbox/busy`.
 pub const DEPOSITS_WAITING_MAX: usize = 128;
 
-/// The maximum number of cached chains.
+/// The maximum number of cached chains. The oldest is evicted.
 pub const CHAINS_KNOWN_MAX: usize = 1_024;
 
 /// The maximum number of announcing holders remembered per account until its chain is known.

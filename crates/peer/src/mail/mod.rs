@@ -79,10 +79,11 @@ pub const TICK_MS: u64 = 15_000;
 /// The number of maintenance runs per round of lookups, reconciliation and fetching.
 pub const ROUND_TICKS: u64 = 4;
 
-/// The number of recent admissions that are remembered, to confirm them to their senders.
+/// The number of recent admissions that are remembered, to confirm them to their senders. The oldest is forgotten, so
+/// its sender deposits it.
 pub const ADMITTED_KEPT: usize = 4_096;
 
-/// The maximum number of confirmation requests that wait for their message to arrive.
+/// The maximum number of confirmation requests that wait for their message to arrive. The oldest is forgotten.
 pub const ASKED_MAX: usize = 1_024;
 
 /// A mail up to this size costs little on any line.

@@ -25,7 +25,7 @@ use crate::counters::count;
 use crate::trace::{Step, trace_key};
 use crate::{Effect as PeerEffect, Event, Released};
 
-/// The maximum number of fetched mails that wait for custody.
+/// The maximum number of fetched mails that wait for custody. The rest stays with its holders.
 pub const FETCHED_MAX: usize = 2_048;
 
 /// The byte limit of those mails.

@@ -17,7 +17,7 @@ use crate::{Outgoing, Receipt, SendError, SendId};
 /// The maximum number of mail protocol messages in flight to one node.
 pub const SAYING_AT_ONCE: usize = 16;
 
-/// The maximum number of bytes queued for one node.
+/// The maximum number of bytes queued for one node. More are dropped and counted, and the requester retries.
 pub const SAYING_MAX_BYTES: usize = 16 * 1024 * 1024;
 
 /// The maximum number of bytes queued for all nodes.

@@ -26,7 +26,7 @@ use crate::services::SendResult;
 use crate::trace::Step;
 use crate::{Effect as PeerEffect, Event, Outgoing, Receipt, SendId, claims_sealed};
 
-/// The maximum number of messages that wait to be delivered or held.
+/// The maximum number of messages that wait to be delivered or held. More fail with `inbox/too_many_sends`.
 pub const SENDING_MAX: usize = 1_024;
 
 /// How long a destination has to confirm a message, in milliseconds.
@@ -44,7 +44,8 @@ pub const HELD_TOO_WITHIN_MS: u64 = 2_000;
 /// line, that outlasts every run of a short program.
 const LOOKUP_BEFORE_COPY_MS: u64 = 500;
 
-/// The maximum number of deposit attempts per message. Each uses a fresh lookup of the chain.
+/// The maximum number of deposit attempts per message. Each uses a fresh lookup of the chain. After the last, the send
+/// fails with `inbox/not_held` or `inbox/no_holder`.
 pub const DEPOSITS_MAX: u8 = 3;
 
 /// Large deposits get the time that they take on a line of 32 kbit/s, because a relay hides the backlog behind it.

@@ -4,7 +4,8 @@ use overlane_core::mail::{HELD_MAIL_MAX_BYTES, MAIL_LIFE_MAX_MS};
 use overlane_core::replay::CUSTODY_CAPACITY;
 use overlane_logs::{Full, Retention};
 
-/// The default limit on mails per inbox. It equals the capacity of the recipient's custody.
+/// The default limit on mails per inbox. It equals the capacity of the recipient's custody. A full inbox evicts a mail,
+/// or refuses the new one with `log/share_full`.
 pub const INBOX_MAILS: u64 = 64;
 
 /// The highest configurable limit on mails per inbox.
@@ -13,13 +14,13 @@ pub const INBOX_MAILS_MAX: u64 = 1_024;
 /// The default limit on bytes per inbox.
 pub const INBOX_BYTES: u64 = INBOX_MAILS * HELD_MAIL_MAX_BYTES as u64;
 
-/// The most inboxes that one node holds.
+/// The most inboxes that one node holds. Mail for a further one is refused with `inbox/inboxes_full`.
 pub const INBOXES_MAX: usize = 4_096;
 
-/// The most bytes of mail that one node holds in total.
+/// The most bytes of mail that one node holds in total. More is refused with `log/slot_full`.
 pub const ALL_BYTES: u64 = 256 * 1024 * 1024;
 
-/// The most bytes of held mail from one connection slot.
+/// The most bytes of held mail from one connection slot. More is refused with `log/slot_full`.
 pub const SLOT_BYTES: u64 = 8 * 1024 * 1024;
 
 /// The number of holders in an inbox's chain: the first three nodes after its owner on the ring.
@@ -51,7 +52,8 @@ pub const LOST_KEPT: usize = 256;
 /// The most discarded mails that an owner or a holder remembers: the largest inbox. The oldest is forgotten first.
 pub const DISCARDS_KEPT: usize = INBOX_MAILS_MAX as usize;
 
-/// How long the owner waits for a holder that makes no progress, in milliseconds.
+/// How long the owner waits for a holder that makes no progress, in milliseconds. That holder is then skipped until the
+/// next maintenance, as it is after too many rounds or pushes.
 pub const DRAIN_IDLE_MS: u64 = 15_000;
 
 /// The most rounds of one fetch from one holder. A full inbox takes only a few.
@@ -73,13 +75,17 @@ pub const FRAME_MAX_BYTES: usize = 16 * 1024;
 /// The most outcomes in one frame.
 pub const OUTCOMES_PER_FRAME: usize = 64;
 
-/// The highest configurable limit on a server's copies for one recipient.
+/// The highest configurable limit on a server's copies for one recipient. It also bounds the outcomes of copies per
+/// origin. Further copies are declined. The last 32nd of a recipient's room is for origins with fewer than 64 copies
+/// and less than half of the room.
 pub const COPIES_MAX: u64 = 4_096;
 
-/// A server's copies take at most the room of this many full recipients, or [`ALL_BYTES`] if that is more.
+/// A server's copies take at most the room of this many full recipients, or [`ALL_BYTES`] if that is more. They also
+/// take at most half of the free disk. Further copies are declined, and the last 16th of the room is for mail of up to
+/// 4 KiB.
 pub const COPIES_FULL_RECIPIENTS: u64 = 8;
 
-/// The most servers that one node uses for mail.
+/// The most servers that one node uses for mail. Those without a link are left out first.
 pub const SERVERS_MAX: usize = 4;
 
 /// The most items in one page of a server's listing, and in any other list of a copy frame.

@@ -101,9 +101,12 @@ impl<E, R: Into<InboxRefusal>> From<R> for InboxesError<E> {
 
 type Result<T, S> = std::result::Result<T, InboxesError<<S as LogStore>::Error>>;
 
-/// The key prefixes of this module's rows, above the range that the logs reserve.
+/// The key prefixes of this module's rows start here, above the range that the logs reserve. A log follows this one,
+/// and the value is the owner of that inbox, or of a server's copies.
 pub(super) const OWNER_ROWS: u8 = 0x80;
+/// A log and an address follow, and the value is a removal.
 const REMOVAL_ROWS: u8 = 0x81;
+/// An origin and a digest follow, and the value is an outcome to report.
 const OUTCOME_ROWS: u8 = 0x82;
 
 /// The hand-off progress of a holder that left a chain.

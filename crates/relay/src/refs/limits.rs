@@ -13,7 +13,8 @@ use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
 /// peer never learns them, so setting one also ends the epoch of an honest peer that is fast or delayed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Limits {
-    /// The most objects of ours that the peer may hold.
+    /// The most objects of ours that the peer may hold. At this limit or that of `imports`, a send fails with
+    /// `refs/table_full`, and a peer that exceeds it is refused with `refs/limit_exceeded`.
     pub exports: u32,
     /// The most objects of the peer's that we may hold.
     pub imports: u32,
@@ -22,18 +23,19 @@ pub struct Limits {
     /// The send window: the application must wait once this many frames are unacknowledged. Frames
     /// caused by the peer's frames may use as many again.
     pub unacked_frames: u32,
-    /// The most messages queued on one promise.
+    /// The most messages queued on one promise. A further call waits, and one that arrives is undeliverable.
     pub queued_messages: u32,
     /// The most references that the peer may introduce per second.
     pub introductions_per_s: u32,
     /// The most frames processed from the peer per second, regardless of size.
     pub frames_per_s: u32,
-    /// Minor protocol violations tolerated before the epoch ends, such as messages to a target that
-    /// the peer knows is revoked or is data.
+    /// Minor protocol violations tolerated before the epoch ends, such as messages to a target that the peer knows is
+    /// revoked or is data. The code is `refs/soft_violations`.
     pub soft_violations: u32,
     /// How long an acknowledgement waits to be piggybacked on a frame, in milliseconds.
     pub ack_delay_ms: u64,
-    /// How long unacknowledged frames wait without progress before the first probe, in milliseconds.
+    /// How long unacknowledged frames wait without progress before the first probe, in milliseconds. The wait doubles
+    /// after each probe, up to four times this value.
     pub probe_ms: u64,
     /// How long a frame may stay unacknowledged while connected, in milliseconds.
     pub ack_deadline_ms: u64,

@@ -23,7 +23,7 @@ pub use reader::{Kind, Reader};
 pub use value::Value;
 pub use writer::Writer;
 
-/// How deep containers may nest.
+/// How deep containers may nest. Deeper ones are refused with `cbor/too_deep`.
 pub const DEPTH_MAX: usize = 16;
 
 /// A value with a canonical encoding.

@@ -1,4 +1,4 @@
-//! The limits of groups, and their documentation.
+//! The limits of groups.
 
 use overlane_core::group::GroupId;
 use overlane_core::wire::cbor::Writer;
@@ -182,62 +182,4 @@ fn law_group_send_queues_are_bounded() {
     let said = std::iter::from_fn(|| net.groups(0).poll_effect());
     let said = said.filter(|it| matches!(it, overlane_peer::groups::Effect::Say { .. }));
     assert!(said.count() <= IN_HAND_MAX);
-}
-
-/// docs/internals/protocol-groups.md states the limits of the code.
-#[test]
-fn group_page_lists_every_limit() {
-    let page = std::path::Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("../../docs/internals/protocol-groups.md");
-    let part = std::fs::read_to_string(page).unwrap();
-    use overlane_peer::groups as bounds;
-    macro_rules! told {
-        ($($name:ident),* $(,)?) => {
-            $(
-                let (name, value) = (stringify!($name), bounds::$name);
-                let row = format!("| `{name}` | {value}");
-                assert!(part.contains(&row), "no row {row}");
-            )*
-        };
-    }
-    told![
-        FRAMES_PER_MESSAGE,
-        IN_HAND_MAX,
-        LINES_MAX,
-        WORDS_MAX,
-        WORDS_MAX_BYTES,
-        STRAYS_MAX,
-        SYNCS_MAX,
-        POSTS_PER_ASK,
-        POSTS_WAITING_MAX,
-        ASKS_WAITING_MAX,
-        KEYS_MAX,
-        PAGE_MAX,
-        NAME_MAX_BYTES,
-        GAP_WAIT_MS,
-        GAP_WAIT_MAX_MS,
-        GREETING_MS,
-        GONE_MS,
-        GONE_MIN_MS,
-        GONE_MAX_MS,
-        EARLIER_MAX,
-        EARLIER_MAX_BYTES,
-        FOLLOW_MS,
-        FEED_WINDOW,
-        LEAVING_MAX,
-        LEAVING_MS,
-        HISTORY_ACCOUNTS_MAX,
-        HISTORY_ROSTERS_MAX,
-        BRANCHES_MAX,
-        SHARED_KEYS_MAX,
-        QUIET_SYNC_MS,
-        REMINDERS_MAX,
-    ];
-    assert!(part.contains(&format!("`{}`", bounds::GROUPS_NAMESPACE)));
-    let row = format!(
-        "| `EVERY_MS`, `PAUSE_MS` | {}, {} |",
-        bounds::EVERY_MS,
-        bounds::PAUSE_MS
-    );
-    assert!(part.contains(&row));
 }

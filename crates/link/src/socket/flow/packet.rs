@@ -11,10 +11,11 @@ const ACK: u8 = 11;
 /// is only three bytes longer than its record.
 const RECORD_PREFIX: [u8; 5] = [23, 0xfe, 0xfd, 0, 1];
 
+/// The largest DTLS record in a packet. A larger one is sent without recovery, and ignored on receipt.
 const RECORD_MAX_BYTES: usize = 1_280;
 
-/// Packets from the oldest unacknowledged one on that may be sent. With one bit for each, an
-/// acknowledgement is 440 bytes, which every path passes.
+/// Packets from the oldest unacknowledged one on that may be sent. With one bit for each, an acknowledgement is 440
+/// bytes, which every path passes. A receiver ignores packets beyond the window.
 pub(super) const WINDOW_PACKETS: usize = 432 * 8;
 
 const NUMBER_MASK: u64 = (1 << 24) - 1;

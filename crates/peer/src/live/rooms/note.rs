@@ -5,7 +5,8 @@ use overlane_core::group::{GROUP_MEMBERS_MAX, GroupId};
 use overlane_core::wire::bounds::DATA_MAX_BYTES;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
 
-/// The most namespaces of one group in which a node listens, and the most in which it sends.
+/// The most namespaces of one group in which a node listens, and the most in which it sends. A send counts for 2
+/// minutes. A further namespace fails with `live/too_many_namespaces`.
 pub const ROOM_NAMESPACES_MAX: usize = 32;
 
 /// A row has 26 bytes beside its topics, and a topic has 5.

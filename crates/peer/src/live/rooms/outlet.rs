@@ -8,10 +8,12 @@ use overlane_core::ordered::OrderedMap;
 use super::super::window::cost;
 use super::LiveError;
 
-/// The most bytes that the copies of one message may take on this node's line.
+/// The most bytes that the copies of one message may take on this node's line. Each copy counts 512 bytes more. Beyond
+/// it, the send fails with `live/too_many_listeners`.
 pub const FAN_OUT_MAX_BYTES: u64 = 256 << 10;
 
-/// The most messages that wait until the listeners are known, and for how long.
+/// The most messages that wait until the listeners are known, and for how long. The oldest is dropped, and counted as
+/// `not_ready`.
 const WAITING_MAX: usize = 16;
 const WAIT_MS: u64 = 3_000;
 

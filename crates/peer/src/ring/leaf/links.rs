@@ -12,7 +12,7 @@ use crate::ring::routing::Preference;
 use crate::ring::{Context, RingState, Router};
 use crate::{Effect, LinkId, Now};
 
-/// Unanswered Attach requests after which a link is closed.
+/// Unanswered Attach requests after which a link is closed. The code is `ring/no_answer`.
 const ATTACH_TRIES: u8 = 3;
 
 /// Messages for others that wait for the reply to Attach. More are reported as congested.
@@ -21,7 +21,7 @@ const STRAYS_MAX: usize = 64;
 /// A link between two leaves is closed after a whole period of this length without a message.
 const IDLE_MS: u64 = 300_000;
 
-/// The least time between two dials of one leaf.
+/// The least time between two dials of one leaf. Meanwhile, messages go through the ring.
 const DIAL_AGAIN_MS: u64 = 60_000;
 
 /// The same after a failed dial. A leaf that writes to a whole fleet must decline most of it.

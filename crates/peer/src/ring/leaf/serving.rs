@@ -25,11 +25,12 @@ pub const LEAF_LEASE_MS: u64 = 90_000;
 /// is declined with `leaf/full`.
 pub const LEAF_ROUTES_MAX: usize = 4_096;
 
-/// Link slots that must stay free for a leaf to be accepted.
+/// Link slots that must stay free for a leaf to be accepted. This applies if leaves share `links.max`, and is at most a
+/// quarter of that. Otherwise the leaf is declined with `leaf/full`.
 const FREE_TO_ACCEPT: usize = 4;
 
-/// With fewer free link slots, a leaf is evicted. The gap to [`FREE_TO_ACCEPT`] lets a leaf link and
-/// be refused without evicting another.
+/// With fewer free link slots, a leaf is evicted. The gap to [`FREE_TO_ACCEPT`] lets a leaf link and be refused without
+/// evicting another. A standby link goes first, or else that of the newest leaf.
 const FREE_TO_KEEP: usize = 2;
 
 /// A message that has used half of its hop budget is not redirected. This ends the loop between a

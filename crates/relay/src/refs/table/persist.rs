@@ -45,16 +45,25 @@ pub enum LoadError {
 /// A row's key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Key {
+    /// `[0]`: the next local names.
     Next,
+    /// `[1, object]`: its state.
     Object(LocalObject),
+    /// `[2, promise]`: its state.
     Promise(LocalPromise),
-    /// The link's header row. It sorts before the link's other rows.
+    /// `[3, link]`: the link's header row, with its epoch, limits and counters. It sorts before the link's other rows.
     Link(LinkId),
+    /// `[4, link, id]`: an entry of the link's c-list.
     Entry(LinkId, Id),
+    /// `[5, link, frame, n]`: what waits for that frame's acknowledgement.
     Pending(LinkId, Seq, u32),
+    /// `[6, link, id]`: a dropped name.
     Tombstone(LinkId, Id),
+    /// `[7, link, frame]`: a frame that may need retransmission.
     Outbox(LinkId, Seq),
+    /// `[8, link, what]`: a notification that waits for room in the window.
     Due(LinkId, Due),
+    /// `[9, link, frame, promise]`: a held promise.
     Hold(LinkId, Seq, LocalPromise),
 }
 

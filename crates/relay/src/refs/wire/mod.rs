@@ -15,7 +15,8 @@ pub use op::{Hardness, Op, Resolution, Revocation};
 
 use overlane_core::wire::bounds::DATA_MAX_BYTES;
 
-/// The largest frame. It fits in one application transaction, with room for the enclosing message.
+/// The largest frame. It fits in one application transaction, with room for the enclosing message. A send beyond this
+/// module's limits fails with `refs/too_large`, and a received frame beyond them is malformed.
 pub const FRAME_MAX_BYTES: usize = DATA_MAX_BYTES - 512;
 
 /// The most operations in a frame.
@@ -24,7 +25,8 @@ pub const OPS_PER_FRAME_MAX: usize = 64;
 /// The most references in one body, and the most ids in one DROP.
 pub const REFS_PER_BODY_MAX: usize = 64;
 
-/// The most promises in one RESOLVE, including resolved promises that their outcomes mention.
+/// The most promises in one RESOLVE, including resolved promises that their outcomes mention. More fail with
+/// `refs/too_many_resolutions`.
 pub const RESOLUTIONS_PER_OP_MAX: usize = 64;
 
 /// The most error data that a revocation carries, in bytes.
