@@ -150,7 +150,7 @@ fn tip_for_live(error: &clap::Error) -> Option<&'static str> {
         return None;
     }
     Some(if has("--all") || has("--tag") {
-        "a live message has one recipient; send it to each, or omit --live"
+        "a live message goes to one recipient or to a --group; name one of those, or omit --live"
     } else if has("--wait") {
         "a live message is not confirmed; omit --wait, or omit --live to wait for the delivery"
     } else if has("--exec") || has("--save") {
