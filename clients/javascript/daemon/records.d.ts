@@ -168,7 +168,7 @@ export interface ShareStatus extends Pick<Share, "number" | "name" | "size"> {
   path: string;
   /** `unavailable` while the content is missing or has changed. */
   state: "live" | "revoked" | "broken" | "unavailable";
-  /** Why it is not live. */
+  /** Why it cannot be fetched. */
   reason?: string;
   /** The accounts that have used its ticket. */
   holders: string[];

@@ -47,7 +47,7 @@ class ShareStatus:
     state: Literal["live", "revoked", "broken", "unavailable"]
     """`unavailable` while the content is missing or has changed."""
     reason: str | None
-    """Why it is not live."""
+    """Why it cannot be fetched."""
     holders: list[str]
     """The accounts that have used its ticket."""
 
