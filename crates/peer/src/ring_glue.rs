@@ -6,7 +6,7 @@ use overlane_core::identity::{Signer, Verified};
 use overlane_core::replay::Engine;
 use overlane_core::ring::{RequestId, RingAnswer, RingError};
 use overlane_core::transaction::{Data, Message, Payload, RelayFields};
-use overlane_core::{Did, NetworkId, StreamKey, TransactionDigest};
+use overlane_core::{Class, Did, NetworkId, StreamKey, TransactionDigest};
 
 use crate::inbound::dispatch::Charge;
 use crate::inbound::reorder::InboundLane;
@@ -114,6 +114,12 @@ impl Context for Peer {
     fn migrate_older(&mut self, lane: LaneKey, neighbour: Did, stream: &StreamKey, now: Now) {
         Peer::migrate_older(self, lane, neighbour, stream, now);
         self.pump_out_lane(lane, now);
+    }
+
+    fn resume_streams(&mut self, destination: Did, now: Now) {
+        for class in Class::ALL {
+            self.reserve((destination, class), now);
+        }
     }
 
     fn routes_changed(&mut self) {

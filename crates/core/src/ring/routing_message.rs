@@ -5,7 +5,7 @@
 use std::net::{IpAddr, SocketAddr};
 
 use super::leaf_message::{VERSION, decode_marked, encode_marked};
-use crate::ids::Did;
+use crate::ids::{Class, Did};
 use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
 
 /// A ring node that accepts offers over HTTP.
@@ -49,10 +49,17 @@ pub enum RoutingMessage {
     FormerHolder,
     /// The sender reaches the receiver only via this waypoint, so replies should take it too.
     ReplyVia(Did),
-    /// The negative reply to Release, Direct or IsServer.
+    /// The negative reply to Release, Direct, IsServer or HasArrived.
     Denied,
     /// The sender knows of no server among its links, and asks whether the receiver is one.
     IsServer,
+    /// The sender has a new direct link, and asks whether the last transaction that it relayed to the receiver has arrived.
+    HasArrived {
+        /// The class of its stream.
+        class: Class,
+        /// Its sequence.
+        sequence: u64,
+    },
 }
 
 impl RoutingMessage {
@@ -95,6 +102,10 @@ impl Encode for RoutingMessage {
             Self::ReplyVia(waypoint) => writer.array(3).value(&VERSION).uint(14).value(waypoint),
             Self::Denied => writer.array(2).value(&VERSION).uint(15),
             Self::IsServer => writer.array(2).value(&VERSION).uint(16),
+            Self::HasArrived { class, sequence } => {
+                writer.array(4).value(&VERSION).uint(21);
+                writer.value(class).uint(*sequence)
+            }
         };
     }
 }
@@ -121,6 +132,10 @@ impl<'a> Decode<'a> for RoutingMessage {
             (3, VERSION, 14) => Self::ReplyVia(reader.value()?),
             (2, VERSION, 15) => Self::Denied,
             (2, VERSION, 16) => Self::IsServer,
+            (4, VERSION, 21) => Self::HasArrived {
+                class: reader.value()?,
+                sequence: reader.value()?,
+            },
             _ => return Err(Reader::invalid(at, "kind of routing message")),
         })
     }
@@ -184,6 +199,17 @@ mod tests {
             assert_eq!(bytes[5..7], [1, kind]);
             assert_eq!(RoutingMessage::from_bytes(&bytes), Ok(message));
         }
+    }
+
+    #[test]
+    fn golden_has_arrived_names_a_class_and_a_sequence() {
+        let message = RoutingMessage::HasArrived {
+            class: Class::Storage,
+            sequence: 7,
+        };
+        let bytes = b"OvLf\x84\x01\x15\x01\x07";
+        assert_eq!(message.to_bytes(), bytes);
+        assert_eq!(RoutingMessage::from_bytes(bytes), Ok(message));
     }
 
     #[test]

@@ -106,6 +106,7 @@ fn routing(request: &[u8]) -> bool {
             | RoutingMessage::Direct
             | RoutingMessage::FormerHolder
             | RoutingMessage::ReplyVia(_)
-            | RoutingMessage::IsServer)
+            | RoutingMessage::IsServer
+            | RoutingMessage::HasArrived { .. })
     ) || SpareMessage::from_bytes(request).is_ok()
 }

@@ -82,6 +82,9 @@ pub(crate) trait Context: Protocols {
     /// Moves older messages into the lane that `stream` is about to take, and pumps the lane.
     fn migrate_older(&mut self, lane: LaneKey, neighbour: Did, stream: &StreamKey, now: Now);
 
+    /// Lets the streams to `destination` sign again, after a pause has ended early.
+    fn resume_streams(&mut self, destination: Did, now: Now);
+
     /// Reports that queued messages may have another next hop now.
     fn routes_changed(&mut self);
 

@@ -144,7 +144,11 @@ impl<C: Context> Router<'_, C> {
         if stream.class != Class::Control {
             self.state().note_leaf_link_used(neighbour);
         }
-        if stream.origin != self.view().own || stream.destination == neighbour {
+        if stream.origin != self.view().own {
+            return;
+        }
+        self.state().note_last_relayed(id, receipt, neighbour);
+        if stream.destination == neighbour {
             return;
         }
         let (request, detour) = (

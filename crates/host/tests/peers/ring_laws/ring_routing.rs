@@ -237,10 +237,54 @@ fn law_sustained_relayed_traffic_opens_a_link_if_both_ends_agree() {
             assert!(count > 20 || !mesh.linked(from, to));
             mesh.send_in(from, mesh.nodes[to].did, "bulk", &[count; 32_000]);
             mesh.run_for(100);
+            let taken = mesh.taken_once(to).len();
+            assert_eq!(
+                taken,
+                usize::from(count) + 1,
+                "the new link stalls the stream"
+            );
         }
         mesh.run_for(5_000);
         assert_eq!(mesh.taken_once(to).len(), 40);
         assert_eq!(mesh.linked(from, to), to != PRIVATE);
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn law_a_stream_takes_a_new_link_once_its_relayed_transactions_have_arrived() {
+    for is_relay_stuck in [false, true] {
+        let mut mesh = joined(&[0; 16], |_, _| {});
+        let mut unlinked = pairs(1..16).into_iter();
+        let (from, to) = unlinked.find(|&(from, to)| !mesh.linked(from, to)).unwrap();
+        let did = mesh.nodes[to].did;
+        // Both ends agree to a link, which opens only once a transaction waits at the relay.
+        mesh.holds_offers = true;
+        for count in 0..40 {
+            mesh.send_in(from, did, "bulk", &[count; 32_000]);
+            mesh.run_for(10);
+        }
+        mesh.run_for(500);
+        mesh.deaf
+            .extend((0..16).filter(|node| ![from, to].contains(node)));
+        mesh.send_in(from, did, "bulk", b"relayed");
+        mesh.run_for(10);
+        mesh.link(from, to);
+        mesh.run_for(10);
+        // These are more than the replay window holds.
+        for count in 0..40 {
+            mesh.send_in(from, did, "bulk", &[count]);
+        }
+        mesh.run_for(200);
+        assert_eq!(mesh.taken_once(to).len(), 40, "the stream did not wait");
+        if is_relay_stuck {
+            mesh.run_for(2_000);
+            assert_eq!(mesh.taken_once(to).len(), 80, "the wait has no end");
+        } else {
+            mesh.deaf.clear();
+            mesh.run_for(300);
+            assert_eq!(mesh.taken_once(to).len(), 81, "{:?}", mesh.refusals(to));
+        }
     }
 }
 

@@ -8,8 +8,9 @@ use overlane_core::ring::RoutingMessage;
 use overlane_core::ring::bounds::CONNECT_MS;
 use overlane_core::{Class, Did, StreamKey};
 
+use crate::live::is_live_send;
 use crate::ring::{Context, RingState, Router};
-use crate::{Effect, Now};
+use crate::{Effect, Now, Receipt, SendId};
 
 /// Relayed traffic is sustained from this many bytes within [`WINDOW_MS`].
 const SUSTAINED_BYTES: u64 = 1 << 20;
@@ -31,17 +32,20 @@ const OPENING_MAX: usize = 8;
 /// The least time between two direct links that take the slot of another link.
 const DISPLACE_AGAIN_MS: u64 = 60_000;
 
-/// How long streams pause before they take a new link. They would otherwise overtake their relayed transactions, which
-/// the destination then refuses as stale.
-const DRAIN_MS: u64 = 2_000;
+/// The longest that streams pause before they take a new link. They would otherwise overtake their relayed transactions,
+/// which the destination then refuses as stale.
+const DRAIN_MAX_MS: u64 = 2_000;
+
+/// The first delay before a destination is asked again whether those have arrived. It doubles each time.
+const DRAIN_BACKOFF_MS: u64 = 5;
 
 #[derive(Debug, Default)]
 pub(super) struct DirectLinks {
     relayed: OrderedMap<Did, Relayed>,
     /// The agreed links that have yet to open, and the deadline of each.
     opening: OrderedMap<Did, u64>,
-    /// The new links that streams may not take yet, and when they may.
-    draining: OrderedMap<Did, u64>,
+    /// The new links that streams may not take yet.
+    draining: OrderedMap<Did, Drain>,
     displace_ms: u64,
 }
 
@@ -49,6 +53,32 @@ pub(super) struct DirectLinks {
 struct Relayed {
     bytes: u64,
     until_ms: u64,
+    /// The sequence of each stream's last relayed transaction.
+    last: OrderedMap<Class, u64>,
+}
+
+/// The wait for the transactions that were relayed before a link opened.
+#[derive(Debug)]
+struct Drain {
+    /// The sequence of each stream's last one, until the destination has confirmed it.
+    awaited: OrderedMap<Class, u64>,
+    /// When the destination is asked next. `None` while its answer is outstanding.
+    ask_ms: Option<u64>,
+    backoff_ms: u64,
+    until_ms: u64,
+}
+
+impl Drain {
+    fn due_ms(&self) -> u64 {
+        self.ask_ms
+            .map_or(self.until_ms, |ask_ms| ask_ms.min(self.until_ms))
+    }
+}
+
+impl DirectLinks {
+    pub(super) fn due_ms(&self) -> Option<u64> {
+        self.draining.values().map(Drain::due_ms).min()
+    }
 }
 
 impl RingState {
@@ -58,17 +88,52 @@ impl RingState {
 
     pub(super) fn direct_link_up(&mut self, peer: Did, now: Now) {
         let direct = &mut self.routing.direct;
-        let was_relayed = direct.relayed.remove(&peer).is_some();
-        if direct.opening.remove(&peer).is_some() && was_relayed {
-            direct
-                .draining
-                .insert(peer, now.steady_ms.saturating_add(DRAIN_MS));
+        let relayed = direct.relayed.remove(&peer);
+        if direct.opening.remove(&peer).is_some()
+            && let Some(relayed) = relayed
+        {
+            let drain = Drain {
+                awaited: relayed.last,
+                ask_ms: Some(now.steady_ms),
+                backoff_ms: DRAIN_BACKOFF_MS,
+                until_ms: now.steady_ms.saturating_add(DRAIN_MAX_MS),
+            };
+            direct.draining.insert(peer, drain);
         }
     }
 
-    /// Until when the streams to `destination` wait for their relayed transactions to arrive.
+    /// Notes the next hop of a transaction of this node, which a drain may have to wait for.
+    pub(in crate::ring) fn note_last_relayed(
+        &mut self,
+        id: SendId,
+        receipt: &Receipt,
+        neighbour: Did,
+    ) {
+        let StreamKey {
+            destination, class, ..
+        } = receipt.stream;
+        // A live message leaves no record by which its destination could confirm it.
+        if class == Class::Control || is_live_send(id) {
+            return;
+        }
+        let direct = &mut self.routing.direct;
+        if neighbour != destination {
+            if let Some(relayed) = direct.relayed.get_mut(&destination) {
+                let last = relayed.last.entry(class).or_default();
+                *last = receipt.sequence.max(*last);
+            }
+        } else if let Some(drain) = direct.draining.get_mut(&destination)
+            && drain.awaited.get(&class) == Some(&receipt.sequence)
+        {
+            // It was still queued, and has moved to the new link, where it may leave no record either.
+            drain.awaited.remove(&class);
+        }
+    }
+
+    /// Until when, at the latest, the streams to `destination` wait for their relayed transactions to arrive.
     pub(crate) fn drains_until_ms(&self, destination: Did) -> Option<u64> {
-        self.routing.direct.draining.get(&destination).copied()
+        let drain = self.routing.direct.draining.get(&destination)?;
+        Some(drain.until_ms)
     }
 }
 
@@ -90,7 +155,11 @@ impl<C: Context> Router<'_, C> {
             .direct
             .relayed
             .entry(destination)
-            .or_insert(Relayed { bytes: 0, until_ms });
+            .or_insert(Relayed {
+                bytes: 0,
+                until_ms,
+                last: OrderedMap::default(),
+            });
         if relayed.bytes >= SUSTAINED_BYTES {
             return;
         }
@@ -147,26 +216,83 @@ impl<C: Context> Router<'_, C> {
         direct
             .opening
             .retain(|_, until_ms| *until_ms > now.steady_ms);
-        for (destination, until_ms) in std::mem::take(&mut direct.draining) {
-            if until_ms > now.steady_ms {
-                self.state()
-                    .routing
-                    .direct
-                    .draining
-                    .insert(destination, until_ms);
-                self.state().routing.review_soon(now);
-            } else if let Some(link) = self.links().to(destination) {
-                // A large message would otherwise finish on the relay's line.
-                let class = Class::Application;
-                let stream = StreamKey {
-                    network: self.cx.network(),
-                    origin: self.view().own,
-                    destination,
-                    class,
-                };
-                self.cx
-                    .migrate_older((link, class), destination, &stream, now);
-            }
+    }
+
+    /// Ends the drains that are complete or overdue, and sends the questions that are due.
+    pub(super) fn review_drains(&mut self, now: Now) {
+        let drains = self.view().routing.direct.draining.iter();
+        let due = drains.filter(|(_, drain)| drain.due_ms() <= now.steady_ms);
+        for destination in Vec::from_iter(due.map(|(destination, _)| *destination)) {
+            self.advance_drain(destination, now);
+        }
+    }
+
+    fn advance_drain(&mut self, destination: Did, now: Now) {
+        let Some(drain) = self.state().routing.direct.draining.get_mut(&destination) else {
+            return;
+        };
+        drain.ask_ms = None;
+        let awaited = drain
+            .awaited
+            .iter()
+            .next()
+            .map(|(class, sequence)| (*class, *sequence));
+        if let Some((class, sequence)) = awaited
+            && now.steady_ms < drain.until_ms
+        {
+            // If the request cannot be made, the drain ends at its deadline.
+            self.request_routing(
+                destination,
+                RoutingMessage::HasArrived { class, sequence },
+                now,
+            );
+            return;
+        }
+        self.state().routing.direct.draining.remove(&destination);
+        if let Some(link) = self.links().to(destination) {
+            // A large message would otherwise finish on the relay's line.
+            let class = Class::Application;
+            let stream = StreamKey {
+                network: self.cx.network(),
+                origin: self.view().own,
+                destination,
+                class,
+            };
+            self.cx
+                .migrate_older((link, class), destination, &stream, now);
+        }
+        self.cx.resume_streams(destination, now);
+    }
+
+    /// Whether a transaction of `origin` was admitted, or is stale by now, so that nothing is gained by waiting for it.
+    pub(super) fn has_arrived(&self, origin: Did, class: Class, sequence: u64) -> bool {
+        let record = self.cx.engine().receiver(&StreamKey {
+            network: self.cx.network(),
+            origin,
+            destination: self.view().own,
+            class,
+        });
+        record.is_some_and(|record| {
+            sequence < record.window.lowest() || record.window.at(sequence).is_some()
+        })
+    }
+
+    pub(super) fn arrival_answered(
+        &mut self,
+        destination: Did,
+        class: Class,
+        has_arrived: bool,
+        now: Now,
+    ) {
+        let Some(drain) = self.state().routing.direct.draining.get_mut(&destination) else {
+            return;
+        };
+        if has_arrived {
+            drain.awaited.remove(&class);
+            self.advance_drain(destination, now);
+        } else {
+            drain.ask_ms = Some(now.steady_ms.saturating_add(drain.backoff_ms));
+            drain.backoff_ms = drain.backoff_ms.saturating_mul(2);
         }
     }
 }

@@ -103,7 +103,10 @@ impl Routing {
 
     pub(super) fn due_ms(&self) -> Option<u64> {
         let review_ms = self.is_on().then_some(self.review_ms);
-        review_ms.into_iter().chain(self.spares.due_ms()).min()
+        [review_ms, self.spares.due_ms(), self.direct.due_ms()]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     /// A node behind a reverse proxy listens on loopback, but has a URL.
@@ -156,6 +159,7 @@ impl RingState {
 impl<C: Context> Router<'_, C> {
     pub(super) fn routing_timeout(&mut self, now: Now) {
         self.review_spares(now);
+        self.review_drains(now);
         if !self.view().routing.is_on() || self.view().routing.review_ms > now.steady_ms {
             return;
         }
@@ -199,6 +203,9 @@ impl<C: Context> Router<'_, C> {
                 true
             }
             RoutingMessage::Direct => self.allow_direct_link(from, now),
+            RoutingMessage::HasArrived { class, sequence } => {
+                self.has_arrived(from, class, sequence)
+            }
             _ if !self.view().routing.is_on() => return None,
             RoutingMessage::Introduce { is_listening } if is_on_link => {
                 return Some(self.state().introduce(from, is_listening, now).to_bytes());
@@ -247,6 +254,9 @@ impl<C: Context> Router<'_, C> {
             RoutingMessage::Direct if is_accepted => self.dial_directly(to, now),
             RoutingMessage::FormerHolder if is_accepted => self.cx.hand_off_again(now),
             _ if link != self.links().to(to) => {}
+            RoutingMessage::HasArrived { class, .. } => {
+                self.arrival_answered(to, class, is_accepted, now)
+            }
             RoutingMessage::IsServer if is_accepted => self.found_server(to, now),
             // A node that has not accepted the change learns the role from a new link.
             RoutingMessage::Moved { .. } if !is_accepted => self.close_link_to(to, now),

@@ -90,6 +90,7 @@ fn ring_kinds() -> Vec<Kind> {
         (SurvivesRepeats, offer(RoutingMessage::FormerHolder.to_bytes())),
         (SurvivesRepeats, offer(RoutingMessage::ReplyVia(node).to_bytes())),
         (SurvivesRepeats, offer(RoutingMessage::IsServer.to_bytes())),
+        (SurvivesRepeats, offer(RoutingMessage::HasArrived { class: Class::E2e, sequence: 1 }.to_bytes())),
         // Announce and Spares, both empty.
         (SurvivesRepeats, offer(b"OvLf\x83\x01\x11\x82\x00\x80".into())),
         (SurvivesRepeats, offer(b"OvLf\x86\x01\x12\x80\x82\x00\x80\xf6\xf6".into())),
