@@ -5,7 +5,7 @@ use super::delegatee::{Delegatee, DelegateeKey, Signature};
 use super::key_table::KeyTable;
 use super::life::{Life, LifeError};
 use super::run::VerifiedRoots;
-use super::{Checked, Strict, Verified, Verifier, VerifyContext, sealed, transcript};
+use super::{Checked, Strict, Verified, Verifier, VerifyContext, recent, sealed, transcript};
 use crate::fault::{Coded, Fault};
 use crate::ids::{Did, NetworkId};
 use crate::wire::cbor::{CborError, CborReason, Decode, Encode, Reader, Writer};
@@ -236,6 +236,9 @@ impl Delegation {
     }
 
     fn check_signatures_by(&self, verifier: &impl Verifier) -> Result<(), DelegationError> {
+        if recent::contains(self) {
+            return Ok(());
+        }
         let possessed = transcript(POSSESSION_DOMAIN, &self.terms);
         if !self
             .terms
@@ -255,6 +258,7 @@ impl Delegation {
         {
             return Err(self.refuse(DelegationReason::BadSignature));
         }
+        recent::insert(self);
         Ok(())
     }
 
@@ -323,6 +327,13 @@ impl Encode for Delegation {
 
 impl<'a> Decode<'a> for Delegation {
     fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
+        let mut ahead = reader.clone();
+        if ahead.skip().is_ok()
+            && let Some(known) = recent::decode(ahead.since(reader.at()))
+        {
+            *reader = ahead;
+            return Ok(known);
+        }
         reader.expect_array(Terms::FIELDS + 2)?;
         let terms = Terms::decode_fields(reader)?;
         let possession = reader.value()?;
