@@ -613,6 +613,38 @@ fn law_a_server_that_restarts_during_an_upload_keeps_each_part_once() {
     restart_during_an_upload(0, 0, false, 1_000);
 }
 
+/// The sender holds the rest of the message itself while it has no link: the parts whose receipts are lost, and those
+/// that the server has not got.
+#[test]
+fn law_an_upload_that_resumes_is_not_handed_off_as_well() {
+    const PARTS: usize = 16;
+    let mut team = Team::new(0, 1, |_| ());
+    let (ann, server) = (team.ann, team.servers[0]);
+    let body = vec![7; PARTS * PART_BYTES];
+    team.mesh.enqueue(ann, BEN, &body);
+    while team.copies_at(0) < 5 {
+        assert!(team.mesh.step() || team.mesh.pass_time());
+    }
+    team.stop(&[server]);
+    team.run(20_000);
+    let missing = PARTS - team.copies_at(0) as usize;
+    let own = team.mesh.held(ann, BEN) as usize;
+    assert!(own > missing && missing > 0, "{own} own, {missing} missing");
+    team.start(server);
+    let sent = team.traffic(ann, |team| {
+        team.dial(ann, server);
+        team.run(2 * MINUTE_MS);
+    });
+    let on_ring = [ann, server].map(|node| team.mesh.held(node, BEN));
+    assert_eq!((team.copies_at(0), on_ring), (PARTS as u64, [0, 0]));
+    assert!(
+        sent < (missing + own / 2) * PART_BYTES,
+        "{sent} bytes for {missing} missing parts"
+    );
+    team.sleep();
+    assert!(team.morning() == [body]);
+}
+
 #[test]
 #[ignore = "slow"]
 fn an_upload_resumes_in_any_team_and_after_any_downtime() {
