@@ -12,7 +12,7 @@ use std::sync::Arc;
 use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::seal::SealingSecret;
 use overlane_core::transaction::{Data, Message};
-use overlane_core::wire::cbor::{Encode, Reader, Writer, from_slice, to_vec};
+use overlane_core::wire::cbor::{from_slice, to_vec};
 use overlane_core::{Backoff, Did};
 use overlane_relay::refs::wire::{Hardness, Reason};
 
@@ -20,8 +20,8 @@ use super::notice::{Notice, REVOCATIONS_MAX, Tag, Tags};
 use super::rows::{KeptRow, Key};
 use super::{Effect, IN_HAND_MAX, Now, References, Token};
 
-/// A notice is the storage message `[namespace, notice]`, so that it uses no sequence number of the applications' class.
-pub const REVOCATIONS_NAMESPACE: &str = "overlane/refs/revoked/1";
+/// Begins the body of a notice. That is a control message, so a revocation waits behind neither mail nor messages.
+pub const NOTICE_MARKER: [u8; 4] = *b"OvWn";
 
 /// The most linked peers that an owner reports its revocations to.
 pub const WITNESSES_MAX: usize = 8;
@@ -39,15 +39,10 @@ const REVOKED_EARLIER: &str = "it was revoked before its owner's home went back 
 
 /// The encoded notice in a message, if the message is one.
 pub fn notice_in<'a>(message: &Message<'a>) -> Option<&'a [u8]> {
-    let Message::Storage(body) = *message else {
+    let Message::Control(body) = *message else {
         return None;
     };
-    let mut reader = Reader::new(body);
-    reader.expect_array(2).ok()?;
-    if reader.text().ok()? != REVOCATIONS_NAMESPACE {
-        return None;
-    }
-    body.get(reader.at()..)
+    body.strip_prefix(&NOTICE_MARKER)
 }
 
 #[derive(Debug, Default)]
@@ -121,11 +116,12 @@ impl References {
         tag.is_some_and(|tag| witness.witnesses.has(&self.did, &tag))
     }
 
-    /// Like [`handle_message`](Self::handle_message), for the result of [`notice_in`].
+    /// Handles the result of [`notice_in`]. No [`Effect::Taken`] follows, because a slow store must not hold up the
+    /// control lane. Further notices of a peer change the same rows, so they need no backpressure.
     #[doc(hidden)]
     pub fn handle_notice(&mut self, from: Did, body: &[u8], now: Now) {
         if self.failure.is_some() {
-            return self.out.push_back(Effect::Taken);
+            return;
         }
         let now_ms = self.at(now);
         match from_slice::<Notice>(body)
@@ -151,7 +147,6 @@ impl References {
             Some(Notice::Returned(mark)) => self.check_mark(mark, now),
             None => self.counters.stale += 1,
         }
-        self.hold(Effect::Taken);
     }
 
     /// Records that the tickets of one of this node's own references no longer work.
@@ -293,9 +288,8 @@ impl References {
         if *in_flight >= IN_HAND_MAX {
             return false;
         }
-        let mut body = Writer::new();
-        notice.encode(body.array(2).text(REVOCATIONS_NAMESPACE));
-        let Ok(data) = Data::parse(to_vec(&Message::Storage(body.as_bytes()))) else {
+        let body = [NOTICE_MARKER.as_slice(), &to_vec(notice)].concat();
+        let Ok(data) = Data::parse(to_vec(&Message::Control(&body))) else {
             return false;
         };
         *in_flight += 1;

@@ -27,12 +27,13 @@ impl Peer {
     /// A subsystem that is not running declares nothing, because its messages may go to the application.
     pub(super) fn survives_repeats(&self, message: &Message<'_>) -> bool {
         match *message {
+            // A witness's notice states what is known, and each proof in it acts only once.
+            _ if refs::notice_in(message).is_some() => true,
             Message::Control(body) => match body.strip_prefix(&ROSTER_MARKER) {
                 Some(body) => roster(body) && self.policies.gate().current().is_some(),
                 None => self.ring().is_some() && RingMessage::from_body(body).is_ok_and(ring),
             },
-            // A witness's notice states what is known, and each proof in it acts only once.
-            Message::Storage(body) => refs::notice_in(message).is_some() || mail(body),
+            Message::Storage(body) => mail(body),
             // The tables store the frame numbers of an epoch. The Begin that could revive an evicted epoch is recorded.
             _ if namespace_of(message) == Some(REFERENCES_NAMESPACE) => {
                 self.references().is_some() && refs::is_repeatable(message.body())

@@ -18,7 +18,7 @@ use std::fmt::Debug;
 
 use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::transaction::{Data, Message};
-use overlane_core::{Did, TransactionDigest, TxId};
+use overlane_core::{Class, Did, TransactionDigest, TxId};
 
 use crate::clock::ClockSubsystem;
 use crate::inbound::dispatch::Charge;
@@ -227,7 +227,8 @@ impl Peer {
         if !self.outbound.begin(id, to, outgoing.data_bytes()) {
             return self.sent(id, Err(SendError::TooManyPending));
         }
-        if owner.is_bulk() {
+        // A control message has a lane of its own, so it need not keep its place behind a download.
+        if owner.is_bulk() && outgoing.data.class() != Class::Control {
             self.begin_bulk_send(id, outgoing, now);
         } else {
             self.begin_send(id, outgoing, now);

@@ -1,8 +1,9 @@
-//! Carries the messages of remote references, as application transactions in a reserved namespace.
+//! Carries the messages of remote references, as application transactions in a reserved namespace, and the notices of
+//! witnesses, as control transactions.
 //!
 //! Invariants:
 //!
-//! - They never reach the application. Each holds its dispatch slot until its changes are durable,
+//! - They never reach the application. Each but a notice holds its dispatch slot until its changes are durable,
 //!   so a node that sends faster than this one commits gets backpressure.
 //! - No relay reads them. A message is either sealed to its destination, or confined to the direct
 //!   link, which encrypts it. If that link ends first, the message is dropped and the tables
@@ -296,12 +297,15 @@ impl Service for ReferenceService {
             cx.count_unclaimed();
             return cx.release(inbound.lane);
         }
+        if let Some(notice) = notice {
+            if let Some(references) = &mut cx.state().machine {
+                references.handle_notice(from, notice, now);
+            }
+            cx.follow_witnesses();
+            return cx.release(inbound.lane);
+        }
         cx.state().slots.push_back(inbound.lane);
         if let Some(references) = &mut cx.state().machine {
-            if let Some(notice) = notice {
-                references.handle_notice(from, notice, now);
-                return cx.follow_witnesses();
-            }
             references.handle_message(from, payload.sequence(), message.body(), now);
             if sealed {
                 references.handle_reachable(from, now);

@@ -200,6 +200,12 @@ const REGRESSIONS: &[(&str, &str)] = &[
          ann sends server 29 bytes; ann asks cat for 33475 bytes; server receives for 390 ms; \
          ann sends server 89 bytes; ann accepts invoices; cat receives for 150 ms",
     ),
+    (
+        "a home may go back in time",
+        "the seed is 300154; ann has 156 kbit/s; ben needs 2000 ms to dial and 240 ms to link; \
+         ann queues 10000 readings for ben; ann limits the outbox to 190000 bytes; ann queues 40 bytes for ben; \
+         ann is reverted after an exchange with ben",
+    ),
 ];
 
 #[test]

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use overlane_core::wire::cbor::Writer;
 use overlane_core::{Class, Did};
 use overlane_peer::refs::{
-    Ask, GrantKind, RESTRICTIONS_MAX, REVOCATIONS_MAX, REVOCATIONS_NAMESPACE, WITNESSED_MAX,
+    Ask, GrantKind, NOTICE_MARKER, RESTRICTIONS_MAX, REVOCATIONS_MAX, WITNESSED_MAX,
     WITNESSES_MAX, ticket_digest,
 };
 use overlane_peer::{Event, SendId};
@@ -29,10 +29,8 @@ pub(super) fn revoke(net: &mut Net, local: Local) {
 
 /// Sends an encoded notice from node 1 to node 0.
 fn send_notice(net: &mut Net, notice: &[u8]) {
-    let mut head = Writer::new();
-    head.array(2).text(REVOCATIONS_NAMESPACE);
-    let body = [head.as_bytes(), notice].concat();
-    net.send(1, did(0), Class::Storage, &body);
+    let body = [NOTICE_MARKER.as_slice(), notice].concat();
+    net.send(1, did(0), Class::Control, &body);
 }
 
 /// A report with these tags for both nodes.

@@ -128,9 +128,6 @@ fn kinds() -> Vec<Kind> {
     let epoch = |tag| data_in(REFERENCES_NAMESPACE, &[vec![0x83, tag, 7], to_vec(&refs::limits())].concat());
     let frame = |bytes: &[u8]| data_in(REFERENCES_NAMESPACE, &[&[0x82, 2, 0x40 + bytes.len() as u8], bytes].concat());
     let roster = |body: &[u8]| data(Class::Control, &[&ROSTER_MARKER, body].concat());
-    let mut notices = overlane_core::wire::cbor::Writer::new();
-    notices.text(refs::REVOCATIONS_NAMESPACE);
-    let notices = notices.into_bytes();
     let mail = |message: Said| message.to_data().unwrap();
     let copy = |frame: CopyFrame| mail(Said::Inbox(frame.to_bytes()));
     let mut bundle = kind(SurvivesRepeats, "a sealed bundle", sealed(DELIVERY_NAMESPACE));
@@ -143,7 +140,7 @@ fn kinds() -> Vec<Kind> {
         kind(Recorded, "Close", frame(&[0x84, 3, 7, 0x60, 0x60])),
         kind(SurvivesRepeats, "a numbered frame", frame(&[0x85, 0, 7, 1, 0, 0x80])),
         kind(SurvivesRepeats, "Ack", frame(&[0x84, 1, 7, 0, 1])),
-        kind(SurvivesRepeats, "a witness's notice", data(Class::Storage, &[&[0x82][..], &notices, &[0x82, 1, 0]].concat())),
+        kind(SurvivesRepeats, "a witness's notice", data(Class::Control, &[refs::NOTICE_MARKER.as_slice(), &[0x82, 1, 0]].concat())),
         kind(SurvivesRepeats, "a roster's digest", roster(&to_vec(&RosterMessage::Digest(digest.0)))),
         kind(Recorded, "any other roster message", roster(&[0x83, 1, 1, 0x80])),
         kind(SurvivesRepeats, "a poll of an inbox", mail(Said::Log(vec![1]))),
