@@ -310,6 +310,7 @@ impl QueueChecks {
         let undone = self.undone.remove(&node).unwrap_or_default();
         self.reports.reverted.insert(node);
         self.reports.erased.extend(&undone.gained);
+        self.reports.once_erased.extend(&undone.gained);
         for (_, invariant) in &mut self.invariants {
             invariant.check(&Observed::Restored(node, &undone), None);
         }

@@ -32,6 +32,8 @@ pub(crate) struct Reports {
     pub(super) reverted: BTreeSet<usize>,
     /// The messages that their destination has stored, but not in its current history.
     pub(super) erased: BTreeSet<Serial>,
+    /// The messages that were ever in `erased`. Their destination may have forgotten their first id.
+    pub(super) once_erased: BTreeSet<Serial>,
 }
 
 impl QueueChecks {
@@ -47,10 +49,11 @@ impl QueueChecks {
         }
         self.sent.iter().find_map(|(serial, sent)| {
             let (ids, flow @ (from, to)) = (reports.ids.get(serial)?, (sent.from, sent.to));
-            // A sender that has had the message in only one history must name its new id.
+            // A sender that has had the message in only one history must name its new id. If the destination has forgotten
+            // the message, an old mail can bring it again under an id that the sender never learns; that only warns.
             let is_named = |id: &MessageId| reports.named.contains(&(*serial, *id));
             let is_remembered = !sent.forgotten
-                && !reports.erased.contains(serial)
+                && !reports.once_erased.contains(serial)
                 && sent.ended == Some(SendState::Delivered);
             if ids.len() > 1 && is_remembered && !ids.iter().any(is_named) && sent.restores == 0 {
                 return Some(format!(
