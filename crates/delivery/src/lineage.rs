@@ -81,6 +81,9 @@ record! {
     } later {
         /// The offset from which ids depend on terms. The messages before it were stored with their ids.
         pub(crate) named_from: Option<u64>,
+        /// The epochs that were idle for so long that the destination may have evicted them. Bit 0 stands for the
+        /// bundle's own, and the next bits for those of `skips`.
+        pub(crate) evictable: Option<u64>,
     }
 }
 
@@ -117,6 +120,12 @@ impl Lineage {
             && ascends(&self.lives)
             && self.skips.len() <= SKIPS_MAX
             && self.skips.iter().all(|(skip, _)| skip.is_valid())
+    }
+
+    /// Whether the destination may have evicted the bundle's epoch, or that of the skip at this index.
+    pub(crate) fn is_evictable(&self, skip: Option<usize>) -> bool {
+        let bit = skip.map_or(0, |index| index.min(SKIPS_MAX) + 1);
+        self.evictable.is_some_and(|bits| bits & (1 << bit) != 0)
     }
 
     /// The term at an offset, and where it ends.

@@ -19,7 +19,9 @@ use crate::{Effect, Now, Peer, is_reserved};
 /// Whether a message carries an application's data, or asks for some.
 fn uses_access(message: &Message<'_>) -> bool {
     if let Message::Control(body) = message {
-        return !RingMessage::is_ring(body) && !body.starts_with(&ROSTER_MARKER) && !is_reserved(message);
+        return !RingMessage::is_ring(body)
+            && !body.starts_with(&ROSTER_MARKER)
+            && !is_reserved(message);
     }
     match namespace_of(message) {
         Some(GROUPS_NAMESPACE) => !compares_rosters(message.body()),

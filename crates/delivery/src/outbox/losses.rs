@@ -50,18 +50,37 @@ impl Losses {
 impl Conversation {
     /// The acknowledged offset that the destination must still know. It may evict a conversation that is long idle.
     pub(super) fn remembered_acked(&self, cx: &Context) -> u64 {
-        if cx.clock.since_ms(self.progress().since) > TTL_MAX_MS {
+        if cx.clock.since_ms(self.acked_at()) > TTL_MAX_MS {
             return 0;
         }
         self.progress().acked
     }
 
-    /// Call it before `since` moves, which would hide that the destination may have evicted what it acknowledged.
+    fn acked_at(&self) -> u64 {
+        self.progress().acked_at.unwrap_or(self.progress().since)
+    }
+
+    /// Forgets the states of the delivered messages if the destination may have evicted them. Call it before `since` or
+    /// `acked_at` moves, which would hide that.
     pub(super) fn forget_evictable(&mut self, cx: &Context) {
+        if self.progress().acked > 0 && self.progress().acked_at.is_none() {
+            self.progress_mut().acked_at = Some(self.acked_at());
+        }
         let delivered_to = self.progress().acked.min(self.progress().low);
         if delivered_to > self.progress().known_from && self.remembered_acked(cx) == 0 {
             self.progress_mut().known_from = delivered_to;
         }
+    }
+
+    /// Its epochs if the destination may have evicted them, and has acknowledged nothing since.
+    pub(super) fn evictable_epochs(&self, cx: &Context) -> impl Iterator<Item = u64> {
+        // Mail can be sealed before a peer has confirmed the downtime.
+        let is_idle = cx
+            .clock
+            .seems_past(self.acked_at().saturating_add(TTL_MAX_MS));
+        let is_evictable = self.progress().acked > 0 && is_idle;
+        let left = self.terms.left.iter().map(|skip| skip.epoch);
+        left.chain([self.epoch()]).filter(move |_| is_evictable)
     }
 
     /// Whether it has no pending message, and takes no new ones.
@@ -131,6 +150,7 @@ impl Conversation {
             return Ok(());
         };
         self.losses.latest = ack.lost;
+        self.forget_evictable(cx);
         let end = end.min(self.progress().acked).min(self.progress().low);
         let mut from = first
             .max(self.progress().known_from)

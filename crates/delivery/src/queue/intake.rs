@@ -119,9 +119,17 @@ impl Incoming {
     }
 
     /// Adds its sender to `restore_gaps` if that has had more acknowledged than this store knows.
-    fn report_loss(&mut self, cx: &mut Context, acked: u64, restore_gaps: &mut OrderedSet<Did>) {
+    fn report_loss(
+        &mut self,
+        cx: &mut Context,
+        acked: u64,
+        is_evictable: bool,
+        restore_gaps: &mut OrderedSet<Did>,
+    ) {
         self.lost = self.loss(acked);
-        if acked > self.next {
+        // An evicted conversation begins again at zero, and has lost nothing.
+        let may_be_evicted = is_evictable && self.next == 0;
+        if acked > self.next && !may_be_evicted {
             cx.counters.restore_gaps += 1;
             if restore_gaps.len() < CONVERSATIONS_MAX {
                 restore_gaps.insert(self.from);
@@ -524,7 +532,8 @@ impl ReceiveQueue {
             }
             return Ok(());
         }
-        incoming.report_loss(cx, bundle.acked, &mut intake.restore_gaps);
+        let is_evictable = lineage.is_some_and(|lineage| lineage.is_evictable(None));
+        incoming.report_loss(cx, bundle.acked, is_evictable, &mut intake.restore_gaps);
         // Another history of its sender may have a smaller message at that offset.
         incoming.rejected.take_if(|offset| {
             let record = bundle
@@ -658,6 +667,7 @@ impl ReceiveQueue {
         cx: &mut Context,
         arrival: &Arrival,
         (skip, acked): (Skip, u64),
+        is_evictable: bool,
     ) -> Stored {
         let key = (arrival.source.from, skip.epoch);
         self.prepare(cx, key, arrival.via)?;
@@ -684,7 +694,7 @@ impl ReceiveQueue {
                     self.mailed_acks.owe(cx, key, false);
                 }
             }
-            incoming.report_loss(cx, acked, &mut self.intake.restore_gaps);
+            incoming.report_loss(cx, acked, is_evictable, &mut self.intake.restore_gaps);
             incoming.drop_partial(cx, &mut self.pages)?;
             self.intake
                 .skips

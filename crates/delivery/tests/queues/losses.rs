@@ -188,13 +188,45 @@ fn a_link_costs_one_probe_which_is_repeated_only_until_it_is_answered() {
 
 #[test]
 fn a_message_after_months_makes_no_loss_of_an_evicted_conversation() {
+    for is_switched_off in [false, true] {
+        let mut pair = Pair::acquainted();
+        pair.link(false);
+        pair.holds = false;
+        pair.b.pass(CONVERSATION_IDLE_MS);
+        if is_switched_off {
+            // This downtime counts only once the link has confirmed the clock, which is after the send.
+            pair.a.now.wall_ms += CONVERSATION_IDLE_MS;
+            pair.a.restart();
+        } else {
+            pair.a.pass(CONVERSATION_IDLE_MS);
+        }
+        pair.send(["later"]);
+        restore_and_link(&mut pair, &Contents::default());
+        pair.run(30);
+        assert_eq!(failed(&mut pair.a), [], "off: {is_switched_off}");
+        assert_eq!(texts(&pair.b.drain()), ["later"], "off: {is_switched_off}");
+        assert_eq!(
+            pair.b.stats().restore_gap_senders,
+            [],
+            "off: {is_switched_off}"
+        );
+    }
+}
+
+#[test]
+fn a_loss_after_the_silence_has_ended_is_a_restore_gap() {
     let mut pair = Pair::acquainted();
     pair.a.pass(CONVERSATION_IDLE_MS);
-    pair.linked = false;
-    pair.holds = false;
-    pair.send(["later"]);
+    pair.b.pass(CONVERSATION_IDLE_MS);
+    pair.link(true);
+    let ids = pair.send(["lost"]);
+    pair.run(30);
+    assert_states(&mut pair, &ids, SendState::Delivered);
     restore_and_link(&mut pair, &Contents::default());
-    assert_eq!(failed(&mut pair.a), []);
+    pair.send(["next"]);
+    pair.run(30);
+    assert_lost(&mut pair, &ids);
+    assert_eq!(pair.b.stats().restore_gap_senders, [A]);
 }
 
 #[test]

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use overlane_core::wire::cbor::Writer;
 use overlane_core::{Class, Did};
 use overlane_peer::refs::{
-    Ask, GrantKind, NOTICE_MARKER, RESTRICTIONS_MAX, REVOCATIONS_MAX, WITNESSED_MAX,
-    WITNESSES_MAX, ticket_digest,
+    Ask, GrantKind, NOTICE_MARKER, RESTRICTIONS_MAX, REVOCATIONS_MAX, WITNESSED_MAX, WITNESSES_MAX,
+    ticket_digest,
 };
 use overlane_peer::{Event, SendId};
 use overlane_relay::refs::table::Local;
