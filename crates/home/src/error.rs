@@ -27,6 +27,12 @@ pub enum HomeError {
         /// The home.
         path: PathBuf,
     },
+    /// The restore is confirmed, but the running node has not resumed in time.
+    #[error("the restore into {} is confirmed, but its node has not resumed yet", path.display())]
+    NotResumed {
+        /// The home.
+        path: PathBuf,
+    },
     /// The home already has an account. Its key is never overwritten.
     #[error("{} already has an account", path.display())]
     AlreadyInitialised {
@@ -243,6 +249,7 @@ impl Coded for HomeError {
             Self::Nowhere => "home/nowhere",
             Self::NotInitialised { .. } => "home/not_initialised",
             Self::RestoreUnfinished { .. } => "home/restore_unfinished",
+            Self::NotResumed { .. } => "home/not_resumed",
             Self::AlreadyInitialised { .. } => "home/already_initialised",
             Self::InUse { .. } => "home/in_use",
             Self::KeyThere { .. } => "home/key_there",
@@ -295,6 +302,7 @@ impl Coded for HomeError {
             | Self::SocketPathTooLong { .. } => Fault::Usage,
             // One daemon per home is a limit, so a locked home counts as a refusal by a limit.
             Self::InUse { .. } | Self::Random { .. } => Fault::RefusedByBound,
+            Self::NotResumed { .. } => Fault::Unreachable,
             Self::Delegation(error) => error.fault(),
             Self::Store(error) => error.fault(),
             // The key is local durable state, and here it cannot be trusted or stored.

@@ -80,7 +80,8 @@ impl HomeDir {
     /// `spawn_blocking`.
     ///
     /// # Errors
-    /// The home has no account, or cannot be written.
+    /// The home has no account, or cannot be written. After [`HomeError::NotResumed`], the confirmation stands, and the
+    /// node resumes when it next responds or starts.
     pub fn confirm_restore(&self) -> Result<bool, HomeError> {
         self.require_account()?;
         // A running node has taken the mark over at its start.
@@ -97,8 +98,9 @@ impl HomeDir {
         let was_open = files::exists(&self.review_path())?;
         let record = File::open(self.review_path());
         save_locally(&self.review_path(), None)?;
-        if let Ok(record) = record {
-            await_resumption(&record);
+        if record.is_ok_and(|record| !await_resumption(&record)) {
+            let path = self.dir().to_owned();
+            return Err(HomeError::NotResumed { path });
         }
         Ok(was_open)
     }
@@ -187,12 +189,14 @@ impl HomeDir {
     }
 }
 
-/// Waits until no node has the lock on the record of a restore.
-fn await_resumption(record: &File) {
+/// Waits until no node has the lock on the record of a restore. Returns `false` if the time has run out first.
+fn await_resumption(record: &File) -> bool {
     let began = Instant::now();
-    while matches!(overlane_os::try_lock(record), Err(TryLockError::WouldBlock))
-        && began.elapsed() < RESUMES_WITHIN
-    {
+    while matches!(overlane_os::try_lock(record), Err(TryLockError::WouldBlock)) {
+        if began.elapsed() >= RESUMES_WITHIN {
+            return false;
+        }
         std::thread::sleep(RESUMPTION_POLL);
     }
+    true
 }

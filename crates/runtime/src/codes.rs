@@ -265,6 +265,11 @@ pub const ENTRIES: &[Entry] = &[
         "create and run one with `{overlane} start`, or only create it with `{overlane} init`",
     ),
     entry(
+        "home/not_resumed",
+        "The restore is confirmed, but the running node did not resume within 10 seconds, so it still serves nobody.",
+        "it resumes when it responds again; check with `{overlane} doctor`, or restart it",
+    ),
+    entry(
         "home/nowhere",
         "There is no default home directory, because neither XDG_DATA_HOME nor HOME is set.",
         "pass --home DIR, or set OVERLANE_HOME",

@@ -178,6 +178,21 @@ fn cli_doctor_reports_a_revert_that_forgot_only_a_message() {
 
 #[test]
 #[ignore = "slow"]
+fn cli_a_confirmation_fails_if_the_node_does_not_resume() {
+    let mut owner = Host::running(&["--private"]);
+    owner.invite(&[]);
+    owner.ok(&["backup", "copy"]);
+    restore(&mut owner);
+    let home = Home::at(owner.place.home());
+    // A suspended node that hangs keeps this lock.
+    let _lock = home.lock_review().expect("a review");
+    let answer = owner.place.overlane(["restore", "--confirm", "--json"]);
+    answer.is_refused(5, "home/not_resumed");
+    assert!(!home.is_suspended());
+}
+
+#[test]
+#[ignore = "slow"]
 fn law_a_reverted_owner_revives_no_blocked_account_and_no_use_of_a_ticket() {
     let mut owner = Host::running(&["--private"]);
     let ann = Host::member_of(&owner);
