@@ -1,8 +1,7 @@
 //! Changes that a running node saves in its `config.toml`.
 
-use std::sync::{Mutex, PoisonError};
-
 use overlane_home::HomeDir;
+use parking_lot::Mutex;
 
 use crate::Node;
 
@@ -16,7 +15,7 @@ pub(crate) async fn edit_config<T: Send + 'static>(
 ) -> Option<T> {
     let home = node.contacts().home()?.clone();
     let edited = tokio::task::spawn_blocking(move || {
-        let _editing = EDITING.lock().unwrap_or_else(PoisonError::into_inner);
+        let _editing = EDITING.lock();
         edit(&home)
     });
     edited.await.ok()

@@ -6,9 +6,10 @@
 
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use futures_util::FutureExt;
+use parking_lot::Mutex;
 use tokio::time::{Duration, Instant, timeout};
 
 tokio::task_local! {
@@ -130,7 +131,7 @@ struct Delay<'a>(&'a Delays);
 impl Delays {
     /// The time since a call last waited for news. It is zero while one does, and `None` if none has.
     pub fn age(&self) -> Option<Duration> {
-        let count = self.lock();
+        let count = self.0.lock();
         if count.running > 0 {
             return Some(Duration::ZERO);
         }
@@ -138,18 +139,14 @@ impl Delays {
     }
 
     fn begin(&self) -> Delay<'_> {
-        self.lock().running += 1;
+        self.0.lock().running += 1;
         Delay(self)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, DelayCount> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Drop for Delay<'_> {
     fn drop(&mut self) {
-        let mut count = self.0.lock();
+        let mut count = self.0.0.lock();
         count.running -= 1;
         count.last_end = Some(Instant::now());
     }

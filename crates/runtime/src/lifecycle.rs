@@ -1,11 +1,12 @@
 //! How a node ends: by `shutdown`, or when the program drops its last handle.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, OptionFuture};
 use overlane_host::Host;
 use overlane_host::lifecycle::{GRACE_MS, HUNG_MS};
+use parking_lot::Mutex;
 
 use crate::delivery::QueueClient;
 use crate::home::{Claim, Hosted, Leftovers, Tenancy};
@@ -43,7 +44,7 @@ impl Plan {
             .home
             .as_ref()
             .map(|home| Tenancy::begin(home, self.claim, self.service.is_some()));
-        *node.lifecycle().state() = State {
+        *node.lifecycle().0.lock() = State {
             grace: self.grace,
             tenancy,
             stop_service: None,
@@ -55,7 +56,7 @@ impl Plan {
         node.queues().mark_embedded();
         let home = self.home.ok_or(NodeError::NoHome);
         match home.and_then(|home| start(node.clone(), home)) {
-            Ok(stop) => node.lifecycle().state().stop_service = Some(stop),
+            Ok(stop) => node.lifecycle().0.lock().stop_service = Some(stop),
             Err(error) => {
                 node.shutdown().await;
                 return Err(error);
@@ -98,16 +99,12 @@ struct State {
 
 impl Lifecycle {
     pub(crate) fn grace(&self) -> Duration {
-        self.state().grace
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().grace
     }
 
     /// Announces that the home is about to be free.
     pub(crate) fn vacate_home(&self) {
-        self.state().tenancy = None;
+        self.0.lock().tenancy = None;
     }
 }
 
@@ -145,14 +142,14 @@ impl Node {
     /// # Ok(()) }
     /// ```
     pub fn leftovers(&self) -> Option<Leftovers> {
-        self.lifecycle().state().left.clone()
+        self.lifecycle().0.lock().left.clone()
     }
 
     /// Waits while the host hands over what only this node has. Handlers have taken `spent` of the grace period.
     async fn hand_over(&self, grace: Duration, spent: Duration) {
         let parts = self.parts();
         // The drain's limits bound a whole stop without handlers, so they count from before that delay.
-        let delay_ms = millis(self.lifecycle().state().delay);
+        let delay_ms = millis(self.lifecycle().0.lock().delay);
         let spent_ms = millis(spent).saturating_sub(delay_ms);
         let begun = parts.waits.on_host(move |host, mut now| {
             now.steady_ms = now.steady_ms.saturating_sub(delay_ms);
@@ -178,7 +175,7 @@ impl Node {
 
     /// The local API has delayed a stop for this long, by waiting for its slow clients.
     pub(crate) fn note_stop_delay(&self, delay: Duration) {
-        self.lifecycle().state().delay = delay;
+        self.lifecycle().0.lock().delay = delay;
     }
 
     pub(crate) fn begin_shutdown(&self, grace: Duration) {
@@ -187,7 +184,7 @@ impl Node {
             return;
         }
         let (stop_service, vacancy) = {
-            let mut state = self.lifecycle().state();
+            let mut state = self.lifecycle().0.lock();
             (
                 state.stop_service.take(),
                 state.tenancy.as_mut().map(Tenancy::give_notice),
@@ -204,7 +201,7 @@ impl Node {
             tokio::join!(drained, answered, OptionFuture::from(stop_service));
             node.hand_over(grace, began.elapsed()).await;
             let left = node.close().await;
-            node.lifecycle().state().left = Some(left);
+            node.lifecycle().0.lock().left = Some(left);
             // A service's tasks share the home's lock, and end a moment after it.
             OptionFuture::from(vacancy).await;
             drop((node, shutdown));

@@ -1,10 +1,11 @@
 //! Delivers admitted messages to the application, each at most once.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use overlane_core::Class;
 use overlane_peer::{Delivery, PlaceId};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::sync::mpsc::UnboundedSender;
 
@@ -93,7 +94,7 @@ impl Messages {
 
     /// Queues an admitted message for the application. The peer's slots bound the queue.
     pub(crate) fn push(&self, place: PlaceId, class: Class, delivery: Delivery) {
-        let mut state = self.lock();
+        let mut state = self.queues.state.lock();
         if let Some(queue) = state.classes.get_mut(usize::from(class.index())) {
             queue.push_back((place, delivery));
         }
@@ -103,14 +104,14 @@ impl Messages {
 
     /// Closes the queues, and wakes all readers.
     pub(crate) fn close(&self) {
-        self.lock().closed = true;
+        self.queues.state.lock().closed = true;
         self.queues.changed.notify_waiters();
     }
 
     /// Takes the next message, round-robin across classes. If there is none, the error is whether
     /// the queues are closed.
     fn take(&self) -> Result<Delivery, bool> {
-        let mut state = self.lock();
+        let mut state = self.queues.state.lock();
         for step in 0..Class::ALL.len() {
             let index = (state.turn + step) % Class::ALL.len();
             let taken = state.classes.get_mut(index).and_then(VecDeque::pop_front);
@@ -133,12 +134,5 @@ impl Messages {
     fn release(&self, place: PlaceId) {
         // If the node has stopped, there is no slot to release.
         let _ = self.queues.taken.send(place);
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, State> {
-        // Poisoning is harmless: each update is a single call, so a panic cannot leave one half
-        // done.
-        let state = self.queues.state.lock();
-        state.unwrap_or_else(PoisonError::into_inner)
     }
 }

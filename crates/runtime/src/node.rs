@@ -1,14 +1,15 @@
 //! The handle to a running node.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, PoisonError};
 
 use overlane_core::identity::AccountKey;
 use overlane_core::ring::Ring;
 use overlane_core::{Class, Did, replay};
 use overlane_link::{LinkError, LinkId, LinkStatus, Links};
 use overlane_peer::{Counters, Event, NeighbourStatus, Peer, SlotUse, bounds};
+use parking_lot::Mutex;
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Duration, timeout};
@@ -343,7 +344,7 @@ impl Node {
             verdicts: seen.verdicts,
             store_times: {
                 let times = parts.store_times.lock();
-                times.unwrap_or_else(PoisonError::into_inner).clone()
+                times.clone()
             },
             bounds: {
                 let queued = bounds::queued(parts.links.queued_levels());
@@ -437,8 +438,7 @@ impl Shared {
     fn stop(&self) {
         self.lifecycle.vacate_home();
         self.parts.supervisor.stop();
-        let stop = self.stop_listening.lock();
-        drop(stop.unwrap_or_else(PoisonError::into_inner).take());
+        drop(self.stop_listening.lock().take());
     }
 }
 

@@ -6,10 +6,11 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use overlane_core::Did;
 use overlane_peer::{PENDING_SENDS_MAX, Shares};
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 /// The pool of send permits.
@@ -54,7 +55,7 @@ impl SendPermits {
 
     /// Acquires a permit without waiting, if the destination has capacity and no earlier waiter.
     pub(crate) fn take_now(self: &Arc<Self>, destination: Did, bytes: u64) -> Option<SendPermit> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let free = !state.waiting.contains_key(&destination);
         let taken = free && state.shares.take(destination, bytes);
         taken.then(|| self.permit(destination, bytes))
@@ -67,7 +68,7 @@ impl SendPermits {
         }
         let (grant, granted) = oneshot::channel();
         let waiting = Waiter { bytes, grant };
-        let waits = self.lock().wait(destination, waiting);
+        let waits = self.state.lock().wait(destination, waiting);
         debug_assert!(waits, "a wait joins its destination's");
         self.serve();
         // The cooperative budget would wake a burst of waiters in reverse.
@@ -79,7 +80,7 @@ impl SendPermits {
         loop {
             // Send outside the lock: if the waiter is gone, dropping its permit takes the lock
             // again.
-            let Some((destination, waiting)) = self.lock().next_turn() else {
+            let Some((destination, waiting)) = self.state.lock().next_turn() else {
                 return;
             };
             let permit = self.permit(destination, waiting.bytes);
@@ -94,12 +95,6 @@ impl SendPermits {
             destination,
             bytes,
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        // Poisoning is harmless: each update is a single call, so a panic cannot leave one half
-        // done.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -139,7 +134,7 @@ impl State {
 
 impl Drop for SendPermit {
     fn drop(&mut self) {
-        let mut state = self.pool.lock();
+        let mut state = self.pool.state.lock();
         state.shares.give_back(self.destination, self.bytes);
         drop(state);
         self.pool.serve();

@@ -4,8 +4,10 @@
 //! The driver measures from submitting a batch to receiving its result, so commit times include the
 //! round trip to the store's thread.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Instant;
+
+use parking_lot::Mutex;
 
 /// Upper bounds of the buckets: powers of two for batch sizes, and a 1-2-5 series for microseconds.
 const ANSWERS: &[u64] = &[1, 2, 4, 8, 16, 32, 64, 128, 256, 512];
@@ -109,7 +111,7 @@ impl StoreWatch {
         let Some(batch) = self.in_flight.take().filter(|_| durable) else {
             return;
         };
-        let mut times = self.times.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut times = self.times.lock();
         times.batch_answers.observe(batch.answers);
         times.batch_write_us.observe(micros(batch.handed));
         times.durable_wait_us.observe(micros(batch.opened));
@@ -153,7 +155,7 @@ mod tests {
         watch.gathered(0);
         assert_eq!(watch.opened, None);
         watch.done(true);
-        let times = times.lock().expect("not poisoned").clone();
+        let times = times.lock().clone();
         assert_eq!(times.batch_answers.sum, 3);
         assert_eq!(count(&times.batch_answers), 1);
         assert_eq!(count(&times.batch_write_us), 1);

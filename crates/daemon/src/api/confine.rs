@@ -5,7 +5,7 @@
 //! the queues.
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
@@ -21,6 +21,7 @@ use overlane_core::group::GroupId;
 use overlane_runtime::Node;
 use overlane_runtime::delivery::{App, DeliveryError, Grant, MessageId};
 use overlane_runtime::internal::Internals;
+use parking_lot::Mutex;
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
 use super::bridge::{self, Confinement};
@@ -167,7 +168,7 @@ impl Confiner {
     }
 
     async fn router(&self, node: Node, grant: &Arc<Grant>) -> Result<MethodRouter, ApiError> {
-        let routers = || self.routers.lock().unwrap_or_else(PoisonError::into_inner);
+        let routers = || self.routers.lock();
         let known = routers()
             .get(&grant.app)
             .filter(|it| it.0 == *grant)

@@ -8,9 +8,10 @@ mod streams;
 
 use std::collections::VecDeque;
 use std::io::{self, IsTerminal, Write};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use parking_lot::Mutex;
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::layer::SubscriberExt;
@@ -82,7 +83,7 @@ impl Logs {
             .try_init()
             .is_ok()
         {
-            *held(&INSTALLED) = Some(logs.clone());
+            *INSTALLED.lock() = Some(logs.clone());
         }
         logs
     }
@@ -104,13 +105,13 @@ impl Logs {
     #[must_use]
     pub fn layer(filter: &LogFilter, config: LogsConfig) -> Box<dyn Layer<Registry> + Send + Sync> {
         let (logs, layer) = Self::new(filter, config);
-        *held(&INSTALLED) = Some(logs);
+        *INSTALLED.lock() = Some(logs);
         layer
     }
 
     /// The log of [`start`](Self::start) or [`layer`](Self::layer), unless its layer was dropped.
     pub(crate) fn installed() -> Option<Self> {
-        let logs = held(&INSTALLED).clone();
+        let logs = INSTALLED.lock().clone();
         logs.filter(|logs| logs.reload.with_current(|_| ()).is_ok())
     }
 
@@ -156,29 +157,25 @@ impl Logs {
 
     /// The current filter.
     pub fn filter(&self) -> LogFilter {
-        held(&self.filter).clone()
+        self.filter.lock().clone()
     }
 
     /// Replaces the filter.
     pub fn set(&self, filter: LogFilter) {
         // This fails only if the subscriber is gone, at process exit.
         let _ = self.reload.modify(|targets| *targets = filter.targets());
-        *held(&self.filter) = filter;
+        *self.filter.lock() = filter;
     }
 
     /// The latest lines, redacted.
     pub fn kept(&self) -> Vec<String> {
-        held(&self.kept).lines.iter().cloned().collect()
+        self.kept.lock().lines.iter().cloned().collect()
     }
 
     /// The redactor, whose pseudonyms match those in the kept lines.
     pub fn redactor(&self) -> &Redactor {
         &self.redactor
     }
-}
-
-fn held<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
-    shared.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Makes a line for each event.
@@ -229,7 +226,7 @@ impl Drop for Line<'_> {
             text = format!("{}\n", escape_json(text.trim_end())).into();
         }
         let redacted = self.of.redactor.redact(&text);
-        held(&self.of.kept).keep(redacted.trim_end().to_owned());
+        self.of.kept.lock().keep(redacted.trim_end().to_owned());
         STDERR.spool().push(if self.of.shows_all {
             text.into_owned()
         } else {

@@ -11,10 +11,10 @@
 
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, Write};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::held;
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 /// Lines are dropped once this much is waiting, and until all of it is written.
 const QUEUED_MAX_BYTES: usize = 1 << 20;
@@ -160,7 +160,7 @@ impl Spool {
 
     /// Writes, queues or drops a line, which includes its line break.
     pub(super) fn push(self: &Arc<Self>, line: String) {
-        let mut state = held(&self.state);
+        let mut state = self.state.lock();
         if !state.has_thread {
             // If the system refuses a thread, the lines wait for the next attempt.
             let spool = Arc::clone(self);
@@ -175,17 +175,17 @@ impl Spool {
         state.enqueue(line);
         let number = state.accepted;
         let patience = |state: &State| (state.finished < number).then_some(state.tokens);
-        drop(self.wait(state, self.wait_max, patience));
+        self.wait(&mut state, self.wait_max, patience);
     }
 
     /// Waits for the queued lines, unless the stream is blocked. Fails if the last of them could not be written.
     pub(super) fn flush(&self) -> io::Result<()> {
-        let mut state = held(&self.state);
+        let mut state = self.state.lock();
         if state.is_idle() && state.gap_before > 0 {
             state.enqueue(String::new());
         }
         let patience = |state: &State| (!state.is_idle()).then_some(BLOCKED_AFTER);
-        let mut state = self.wait(state, FLUSH_MAX, patience);
+        self.wait(&mut state, FLUSH_MAX, patience);
         if !state.is_idle() {
             return Ok(());
         }
@@ -193,46 +193,44 @@ impl Spool {
     }
 
     /// Wakes the thread and waits for at most `longest`. `patience` says how long one write may take, or ends the wait.
-    fn wait<'s>(
+    fn wait(
         &self,
-        mut state: MutexGuard<'s, State>,
+        state: &mut MutexGuard<'_, State>,
         longest: Duration,
         patience: impl Fn(&State) -> Option<Duration>,
-    ) -> MutexGuard<'s, State> {
+    ) {
         self.queued.notify_one();
         let until = Instant::now() + longest;
         while state.has_thread
-            && let Some(patience) = patience(&state)
+            && let Some(patience) = patience(state)
         {
             let now = Instant::now();
             let limit = until.min(state.writing_since.unwrap_or(now) + patience);
             if limit <= now {
                 break;
             }
-            let waited = self.drained.wait_timeout(state, limit - now);
-            state = waited.unwrap_or_else(PoisonError::into_inner).0;
+            self.drained.wait_for(state, limit - now);
         }
-        state
     }
 
     pub(super) fn is_blocked(&self) -> bool {
-        let since = held(&self.state).writing_since;
+        let since = self.state.lock().writing_since;
         since.is_some_and(|since| since.elapsed() >= BLOCKED_AFTER)
     }
 
     /// The lines that found no room or whose write failed.
     pub(super) fn dropped(&self) -> u64 {
-        held(&self.state).dropped
+        self.state.lock().dropped
     }
 
     /// Runs for the rest of the process.
     fn write_lines(&self) {
-        let mut stream = held(&self.stream);
-        let mut state = held(&self.state);
+        let mut stream = self.stream.lock();
+        let mut state = self.state.lock();
         let mut last_began = Instant::now();
         loop {
             let Some(line) = state.lines.pop_front() else {
-                state = self.wait_for_lines(state);
+                self.wait_for_lines(&mut state);
                 continue;
             };
             let began = Instant::now();
@@ -247,7 +245,7 @@ impl Spool {
             let result = stream.write_after_gap(&mut gap, &line);
             let took = began.elapsed();
 
-            state = held(&self.state);
+            state = self.state.lock();
             let lost = u64::from(result.is_err() && !line.is_empty());
             state.tokens = state.tokens.saturating_sub(took) + WAIT_PER_LINE;
             state.writing_since = None;
@@ -258,26 +256,21 @@ impl Spool {
         }
     }
 
-    fn wait_for_lines<'s>(&self, mut state: MutexGuard<'s, State>) -> MutexGuard<'s, State> {
+    fn wait_for_lines(&self, state: &mut MutexGuard<'_, State>) {
         if state.gap_after > 0 {
             state.gap_before += std::mem::take(&mut state.gap_after);
             state.enqueue(String::new());
-            return state;
+            return;
         }
         // Each waiting caller has one line in the queue, so it soon empties. Waking all of them for each line is slow.
         self.drained.notify_all();
         if state.gap_before == 0 {
-            return self
-                .queued
-                .wait(state)
-                .unwrap_or_else(PoisonError::into_inner);
+            return self.queued.wait(state);
         }
-        let waited = self.queued.wait_timeout(state, GAP_RETRY);
-        state = waited.unwrap_or_else(PoisonError::into_inner).0;
+        self.queued.wait_for(state, GAP_RETRY);
         if state.is_idle() {
             state.enqueue(String::new());
         }
-        state
     }
 }
 
@@ -305,7 +298,7 @@ mod tests {
 
     impl Write for Disk {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-            let (text, room) = &mut *held(&self.0);
+            let (text, room) = &mut *self.0.lock();
             let taken = bytes.len().min(*room);
             if taken == 0 {
                 return Err(ErrorKind::StorageFull.into());
@@ -380,20 +373,20 @@ mod tests {
         ];
         for (prompt, rest) in prompts {
             let disk = Disk::default();
-            held(&disk.0).1 = "one\ntw".len();
+            disk.0.lock().1 = "one\ntw".len();
             let spool = Spool::new(disk.clone(), PATIENT, gap_line);
             for line in ["one\n", "two\n", "three\n"] {
                 spool.push(line.to_owned());
             }
             assert_eq!(spool.flush().unwrap_err().kind(), ErrorKind::StorageFull);
-            held(&disk.0).1 = usize::MAX;
+            disk.0.lock().1 = usize::MAX;
             prompt(&spool);
             let began = Instant::now();
-            while !held(&disk.0).0.contains("dropped") {
+            while !disk.0.lock().0.contains("dropped") {
                 assert!(began.elapsed() < PATIENT, "the gap was never reported");
                 std::thread::sleep(HASTY);
             }
-            assert_eq!(held(&disk.0).0, format!("one\ntw\ndropped 2\n{rest}"));
+            assert_eq!(disk.0.lock().0, format!("one\ntw\ndropped 2\n{rest}"));
             assert_eq!(spool.dropped(), 2);
         }
     }

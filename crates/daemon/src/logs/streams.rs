@@ -1,14 +1,14 @@
 //! The standard streams of a process that runs a node. Neither can block the node.
 
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
 
-use super::held;
 use super::spool::Spool;
 
 pub(super) static STDERR: PerProcess = PerProcess::new(stderr_spool);
@@ -41,7 +41,7 @@ impl PerProcess {
     }
 
     fn spool_of(&self, process: u32) -> Arc<Spool> {
-        let mut made = held(&self.made);
+        let mut made = self.made.lock();
         made.take_if(|(maker, _)| *maker != process);
         Arc::clone(&made.get_or_insert_with(|| (process, (self.make)())).1)
     }

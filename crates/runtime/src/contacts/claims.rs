@@ -62,11 +62,7 @@ impl Contacts {
     /// Logs once for each member that a message was addressed by a name in doubt.
     pub(crate) fn log_doubt(&self, name: &str) {
         if let Some((did, doubt)) = self.list().doubt_about(name)
-            && self
-                .0
-                .logged_doubts
-                .lock()
-                .is_ok_and(|mut logged| logged.insert(did))
+            && self.0.logged_doubts.lock().insert(did)
         {
             tracing::warn!(name, %did, doubt = doubt.name(), "sending to a name in doubt; `contact add` confirms it");
         }

@@ -7,7 +7,7 @@
 //! Invariants: the contacts are saved before a membership that drops such an invitation. Each
 //! admission is applied once, so a later change to its contact stays.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use overlane_core::Did;
 use overlane_core::overlay::InvitationId;
@@ -48,9 +48,9 @@ impl Contacts {
     /// Applies new admissions in memory, and forgets the invitations that `membership` lacks. Blocks
     /// during a save. Returns whether the file is now behind.
     pub(crate) fn enrol(&self, membership: &Membership) -> bool {
-        let mut is_unsaved = self.lock_editing();
+        let mut is_unsaved = self.0.editing.lock();
         if self.list().expects_guests() {
-            let mut list = self.0.list.write().unwrap_or_else(PoisonError::into_inner);
+            let mut list = self.0.list.write();
             *is_unsaved |= Arc::make_mut(&mut *list).enrol(membership);
         }
         *is_unsaved
@@ -58,7 +58,7 @@ impl Contacts {
 
     /// Saves the changes of [`enrol`](Self::enrol). Blocks.
     pub(crate) fn save_enrolled(&self) -> Result<(), ContactError> {
-        let mut is_unsaved = self.lock_editing();
+        let mut is_unsaved = self.0.editing.lock();
         if let Some(home) = self.home().filter(|_| *is_unsaved) {
             file::write(home, &self.list())?;
         }

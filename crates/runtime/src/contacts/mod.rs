@@ -25,12 +25,13 @@ mod succession;
 mod tags;
 mod tickets;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::Arc;
 
 use overlane_core::Did;
 use overlane_home::HomeDir;
 use overlane_peer::membership::Gate;
 use overlane_peer::policy::{Decision, Policy};
+use parking_lot::{Mutex, RwLock};
 
 use crate::{Node, NodeBuilder};
 
@@ -75,7 +76,7 @@ struct Shared {
 impl Contacts {
     /// A snapshot of the list.
     pub fn list(&self) -> Arc<ContactList> {
-        Arc::clone(&self.0.list.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.0.list.read())
     }
 
     /// Names an account, or renames it, which settles any [doubt](NameDoubt). The name wins over a published one. A
@@ -132,7 +133,7 @@ impl Contacts {
     ) -> Result<bool, ContactError> {
         let contacts = self.clone();
         let edited = tokio::task::spawn_blocking(move || {
-            let mut is_unsaved = contacts.lock_editing();
+            let mut is_unsaved = contacts.0.editing.lock();
             let before = contacts.list();
             let mut list = ContactList::clone(&before);
             edit(&mut list)?;
@@ -164,31 +165,24 @@ impl Contacts {
         &self.0.names_due
     }
 
-    fn lock_editing(&self) -> MutexGuard<'_, bool> {
-        self.0
-            .editing
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// The home that saves the list, if any.
     pub(crate) fn home(&self) -> Option<&HomeDir> {
         self.0.home.as_ref()
     }
 
     fn replace(&self, list: ContactList) {
-        *self.0.list.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(list);
+        *self.0.list.write() = Arc::new(list);
     }
 
     /// Makes the list refuse the senders that `gate` does. Called before the list is shared.
     pub(crate) fn follow(&self, gate: Gate) {
-        let mut list = self.0.list.write().unwrap_or_else(PoisonError::into_inner);
+        let mut list = self.0.list.write();
         Arc::make_mut(&mut *list).overlay.0 = gate;
     }
 
     /// Sets whether a confinement hides posts. Called before the list is shared.
     pub(crate) fn confine_posts(&self, confines: bool) {
-        let mut list = self.0.list.write().unwrap_or_else(PoisonError::into_inner);
+        let mut list = self.0.list.write();
         Arc::make_mut(&mut *list).has_unconfined_posts = !confines;
     }
 

@@ -1,13 +1,14 @@
 //! Declares applications, and confines a program to one.
 
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use overlane_core::Did;
 use overlane_delivery::{
     App, AppRequest, AppStats, DeliveryError, Grant, QueueStats, Queues, Request, TokenHash,
 };
+use parking_lot::Mutex;
 use zeroize::Zeroizing;
 
 use super::{Destination, Outbox, QueueClient, ReceiveQueue, Receiver, RequestBuilder};
@@ -113,7 +114,7 @@ impl Apps {
                 apps
             }
             Backend::Stopped(held) => {
-                let mut held = held.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut held = held.lock();
                 held.0.change_apps(request)?
             }
         };
@@ -159,7 +160,7 @@ impl Apps {
         let stats: Box<QueueStats> = match &self.0 {
             Backend::Running(client) => client.ask(Request::Stats).await?,
             Backend::Stopped(held) => {
-                let mut held = held.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut held = held.lock();
                 held.0.read_stats()?
             }
         };

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Instant;
 
@@ -15,6 +15,7 @@ use overlane_delivery::{
     QueuedMessage, Request, RequestId, Response, SendStatus, Tally, matches,
 };
 use overlane_home::HomeDir;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
@@ -176,10 +177,7 @@ impl QueueClient {
     }
 
     pub(super) fn answers(&self) -> MutexGuard<'_, Answers> {
-        self.0
-            .answers
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.0.answers.lock()
     }
 
     /// Turns [`gather`](Self::gather) off.
@@ -367,10 +365,7 @@ impl QueueClient {
 
     /// Sends that the outbox refused, by error code.
     pub(crate) fn refused(&self) -> MutexGuard<'_, BTreeMap<&'static str, u64>> {
-        self.0
-            .refused
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.0.refused.lock()
     }
 
     /// Submits a [`Request::Receive`] of this consumer.

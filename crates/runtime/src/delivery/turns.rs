@@ -1,9 +1,10 @@
 //! Lets tasks wait in the host's [`SendLine`].
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use overlane_core::Did;
 use overlane_host::lifecycle::{Place, SendLine};
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use crate::contacts::Contacts;
@@ -25,10 +26,6 @@ pub(super) struct Turn {
     reached: oneshot::Receiver<()>,
 }
 
-fn lock(line: &Mutex<Line>) -> MutexGuard<'_, Line> {
-    line.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Turns {
     pub(crate) fn new(waits: Waits, contacts: Contacts) -> Self {
         Self {
@@ -40,14 +37,14 @@ impl Turns {
 
     /// Whether a send to this account, or with `None` to any, must queue.
     pub(super) fn is_blocked(&self, to: Option<Did>) -> bool {
-        lock(&self.line).is_blocked(to)
+        self.line.lock().is_blocked(to)
     }
 
     pub(super) fn take(&self, to: Option<Did>) -> Turn {
         let (hold, reached) = oneshot::channel();
         Turn {
             line: Arc::clone(&self.line),
-            place: lock(&self.line).join(to, hold),
+            place: self.line.lock().join(to, hold),
             reached,
         }
     }
@@ -67,6 +64,6 @@ impl Turn {
 
 impl Drop for Turn {
     fn drop(&mut self) {
-        lock(&self.line).leave(self.place);
+        self.line.lock().leave(self.place);
     }
 }

@@ -9,13 +9,14 @@ use std::fmt::Display;
 use std::iter::successors;
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use overlane_delivery::{DeliveryError, MessageId, Nack, NewMessage, QueuedMessage};
+use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tracing::Instrument;
 
@@ -321,13 +322,13 @@ struct Handled(Mutex<Vec<(Received, Job)>>);
 
 impl Handled {
     fn add(&self, message: Received, job: Job) {
-        let mut handled = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut handled = self.0.lock();
         handled.push((message, job));
     }
 
     /// Begins to acknowledge them. The future ends when that is durable.
     fn acknowledge(&self) -> Option<impl Future<Output = ()> + Send + use<>> {
-        let mut handled = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut handled = self.0.lock();
         let (messages, jobs): (Vec<_>, Vec<_>) = handled.drain(..).unzip();
         let acknowledged = Received::ack_all(messages)?;
         Some(async move {

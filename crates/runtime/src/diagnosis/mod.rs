@@ -8,10 +8,11 @@ mod clocks;
 mod offers;
 mod takeovers;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use overlane_core::transaction::{PROOF_TTL_DEFAULT_MS, Role, VerifyError};
 use overlane_core::{Class, Did};
+use parking_lot::Mutex;
 use tokio::time::{Duration, Instant};
 
 use crate::node::Node;
@@ -68,7 +69,7 @@ pub struct DuplicateIdentity {
 
 impl Diagnosis {
     pub(crate) fn of(node: &Node) -> Self {
-        let tables = node.parts().supervisor.observer().lock();
+        let tables = node.parts().supervisor.observer().0.lock();
         let (now, linked) = (Instant::now(), tables.takeovers.linked());
         Self {
             clock_offsets: tables.clocks.offsets(&linked, Clock::wall_ms(), now),
@@ -99,7 +100,8 @@ impl Observer {
                 ..
             } => {
                 // Only the dialling side has a reading of the peer's clock.
-                self.lock()
+                self.0
+                    .lock()
                     .takeovers
                     .opened(*link, *peer, witness.is_some());
                 if let Some(witness) = witness {
@@ -107,7 +109,7 @@ impl Observer {
                 }
             }
             LinkEvent::Down { link, reason, .. } => {
-                self.lock().takeovers.ended(*link, reason, Instant::now());
+                self.0.lock().takeovers.ended(*link, reason, Instant::now());
             }
             LinkEvent::Frames { .. } | LinkEvent::Room { .. } => {}
         }
@@ -115,7 +117,7 @@ impl Observer {
 
     /// The peer closes this link for lack of slots, which is no sign of a duplicate identity.
     pub(crate) fn link_released(&self, link: LinkId) {
-        self.lock().takeovers.released(link);
+        self.0.lock().takeovers.released(link);
     }
 
     /// Records the clock of a linked peer whose hop proof was refused for its date. Only control
@@ -143,7 +145,7 @@ impl Observer {
         let error = result.as_ref().err();
         match error.and_then(clocks::shown_by_failed_dial) {
             Some(shown_ms) => self.clock_read(url.to_owned(), shown_ms, true),
-            None => self.lock().clocks.forget(url),
+            None => self.0.lock().clocks.forget(url),
         }
         if let Some((peer, error)) = peer.zip(error) {
             self.dial_failed(peer, error);
@@ -156,24 +158,20 @@ impl Observer {
             error,
             LinkError::Crossed { .. } | LinkError::NotOpened { .. }
         ) {
-            self.lock().takeovers.forget_own(peer);
+            self.0.lock().takeovers.forget_own(peer);
         }
     }
 
     /// How long to wait before dialling a peer that keeps closing this node's links.
     pub(crate) fn holdoff(&self, peer: Did) -> Option<Duration> {
-        self.lock().takeovers.holdoff(peer, Instant::now())
+        self.0.lock().takeovers.holdoff(peer, Instant::now())
     }
 
     fn clock_read(&self, peer: String, shown_ms: u64, refused: bool) {
         let (wall_ms, now) = (Clock::wall_ms(), Instant::now());
-        self.lock()
+        self.0
+            .lock()
             .clocks
             .record(peer, shown_ms, refused, wall_ms, now);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Tables> {
-        // The tables are advisory, so they stay usable after a panic.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

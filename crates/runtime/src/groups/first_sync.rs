@@ -1,11 +1,12 @@
 //! Runs the host's [`FirstSync`] for the readers of a group.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Fuse, Shared};
 use overlane_host::lifecycle::{self, FirstSync, Freshness, SyncStep};
 use overlane_peer::groups::Ask;
+use parking_lot::Mutex;
 
 use super::{Group, GroupId, GroupView};
 use crate::deadline::{Deadline, bounded};
@@ -18,13 +19,9 @@ type SharedSync = Shared<BoxFuture<'static, Freshness>>;
 pub(crate) struct FirstSyncs(Mutex<lifecycle::FirstSyncs<SharedSync>>);
 
 impl FirstSyncs {
-    fn lock(&self) -> MutexGuard<'_, lifecycle::FirstSyncs<SharedSync>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Makes the group's next read a first one.
     pub(super) fn forget(&self, group: GroupId) {
-        self.lock().forget(group);
+        self.0.lock().forget(group);
     }
 }
 
@@ -57,7 +54,7 @@ impl Syncer {
             self.waits().until(|_| true).await;
         }
         let readiness = self.waits().readiness();
-        let syncs = &self.groups.first_syncs;
+        let syncs = &self.groups.first_syncs.0;
         let sync = syncs
             .lock()
             .get_or_begin(self.group, readiness, || self.spawn())
@@ -67,7 +64,7 @@ impl Syncer {
             return freshness;
         }
         // A sync has completed since that wait ended.
-        syncs.forget(self.group);
+        syncs.lock().forget(self.group);
         Freshness::Current
     }
 
@@ -163,7 +160,7 @@ impl Group {
         };
         // The read that follows need not wait for the same host again.
         let readiness = syncer.waits().readiness();
-        let mut syncs = syncer.groups.first_syncs.lock();
+        let mut syncs = syncer.groups.first_syncs.0.lock();
         syncs.get_or_begin(self.id, readiness, || ended(freshness));
         noted(freshness) == Freshness::Current
     }

@@ -3,10 +3,10 @@
 use std::collections::VecDeque;
 use std::fmt;
 use std::pin::Pin;
-use std::sync::{Mutex, PoisonError};
 use std::task::{Context, Poll, ready};
 
 use futures_util::stream::{self, BoxStream, Stream, StreamExt};
+use parking_lot::Mutex;
 
 use super::{Group, GroupId, GroupsError, PAGE_MAX, PostView};
 use crate::runtime::GroupWatch;
@@ -51,7 +51,7 @@ impl Follow {
     }
 
     fn posts(&mut self) -> &mut BoxStream<'static, Result<PostView, GroupsError>> {
-        self.posts.get_mut().unwrap_or_else(PoisonError::into_inner)
+        self.posts.get_mut()
     }
 }
 

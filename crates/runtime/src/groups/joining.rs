@@ -1,11 +1,12 @@
 //! Joins a group, with its whole log or a part of it.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use overlane_core::Did;
 use overlane_link::LinkStatus;
 use overlane_peer::groups::TicketSearch;
+use parking_lot::Mutex;
 use tokio::time::{Duration, Instant, sleep, timeout};
 
 use super::{FetchFrom, Group, GroupTicket, GroupsError};
@@ -59,7 +60,7 @@ pub(crate) struct TicketDials(Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<()>>
 
 impl TicketDials {
     fn lock_of(&self, url: &str) -> Arc<tokio::sync::Mutex<()>> {
-        let mut locks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut locks = self.0.lock();
         locks.retain(|_, lock| Arc::strong_count(lock) > 1);
         Arc::clone(locks.entry(url.to_owned()).or_default())
     }

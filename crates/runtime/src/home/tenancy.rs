@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::fs::{File, TryLockError};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use overlane_os::LockFile;
+use parking_lot::Mutex;
 
 use super::{Home, HomeError, HomeLock, Settings, Stillness};
 
@@ -38,21 +39,18 @@ struct HeldHome {
     claim: Weak<()>,
 }
 
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// The right to open a home, which one task of this process has at a time.
 pub(super) struct Turn<'h>(&'h Home);
 
 impl<'h> Turn<'h> {
     /// Blocks while another task opens the home, or a node of this process is closing it.
     pub(super) fn take(home: &'h Home) -> Self {
-        while !locked(&OPENING).insert(home.dir().to_owned()) {
+        while !OPENING.lock().insert(home.dir().to_owned()) {
             sleep(POLL_INTERVAL);
         }
         let canonical = home.canonical();
-        let held = locked(&HELD)
+        let held = HELD
+            .lock()
             .iter()
             .rfind(|held| held.canonical == canonical)
             .cloned();
@@ -74,7 +72,7 @@ impl<'h> Turn<'h> {
 
     pub(super) fn record(&self, lock: &Arc<HomeLock>, claim: Weak<()>) {
         let (canonical, lock) = (self.0.canonical(), Arc::downgrade(lock));
-        let mut held = locked(&HELD);
+        let mut held = HELD.lock();
         held.retain(|other| other.lock.strong_count() > 0);
         held.push(HeldHome {
             canonical,
@@ -86,7 +84,7 @@ impl<'h> Turn<'h> {
 
 impl Drop for Turn<'_> {
     fn drop(&mut self) {
-        locked(&OPENING).remove(self.0.dir());
+        OPENING.lock().remove(self.0.dir());
     }
 }
 

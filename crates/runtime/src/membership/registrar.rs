@@ -7,8 +7,8 @@
 
 use std::collections::HashSet;
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -21,6 +21,7 @@ use overlane_link::Admission;
 use overlane_peer::Event;
 use overlane_peer::membership::{AcceptedOffer, Gate, OtherProtocol};
 use overlane_peer::refs::Restrictions;
+use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
@@ -295,16 +296,16 @@ impl Registrar {
     }
 
     pub(super) fn refusal(&self) -> Option<(String, String)> {
-        lock(&self.0.refusal).clone()
+        self.0.refusal.lock().clone()
     }
 
     pub(super) fn refused_nodes(&self) -> Vec<RefusedNode> {
-        lock(&self.0.refused_nodes).all()
+        self.0.refused_nodes.lock().all()
     }
 
     /// The code with which this node has lately refused the handshake of `peer`.
     pub(crate) fn refusal_of(&self, peer: Did) -> Option<&'static str> {
-        lock(&self.0.refused_nodes).code_of(peer)
+        self.0.refused_nodes.lock().code_of(peer)
     }
 
     /// Applies a neighbour's charter at once, ahead of the rosters that follow it.
@@ -417,7 +418,7 @@ impl Registrar {
                 if let Some(home) = shared.contacts.home() {
                     refuse_restored_founder(home, current)?;
                 }
-                *lock(&shared.refusal) = None;
+                *shared.refusal.lock() = None;
                 shared.gate.clear_own_refusal();
                 Ok((current.is_some_and(Membership::is_alone), Some(next)))
             })?;
@@ -455,13 +456,13 @@ impl Registrar {
             return Ok(answer);
         }
         let (reply, answer) = oneshot::channel();
-        lock(&self.0.offers).push(WaitingOffer {
+        self.0.offers.lock().push(WaitingOffer {
             peer,
             credential,
             reply,
         });
         let shared = Arc::clone(&self.0);
-        spawn_blocking(move || shared.commit_offers(&mut lock(&shared.disk)));
+        spawn_blocking(move || shared.commit_offers(&mut shared.disk.lock()));
         answer.await.unwrap_or(Err(Denied::Unavailable))
     }
 
@@ -496,7 +497,7 @@ impl Registrar {
         work: impl FnOnce(&Shared, &mut Disk) -> Result<T, MembershipError> + Send + 'static,
     ) -> Result<T, MembershipError> {
         let shared = Arc::clone(&self.0);
-        let done = spawn_blocking(move || work(&shared, &mut lock(&shared.disk))).await;
+        let done = spawn_blocking(move || work(&shared, &mut shared.disk.lock())).await;
         done.map_err(|error| MembershipError::NotSaved(error.to_string()))?
     }
 }
@@ -519,7 +520,7 @@ impl Shared {
         &self,
         change: impl FnOnce(&mut Membership, &Signer) -> Result<T, MembershipError>,
     ) -> Result<(T, bool), MembershipError> {
-        let _publishing = lock(&self.publishing);
+        let _publishing = self.publishing.lock();
         let (value, next) = self.attempt(self.gate.current().as_deref(), change)?;
         let Some(next) = next else {
             return Ok((value, false));
@@ -543,7 +544,7 @@ impl Shared {
                 return Ok(value);
             };
             self.save(disk, &next)?;
-            let publishing = lock(&self.publishing);
+            let publishing = self.publishing.lock();
             if self.gate.current().as_ref().map(Arc::as_ptr) == base.as_ref().map(Arc::as_ptr) {
                 self.gate.publish(next);
                 let published = self.gate.current();
@@ -559,7 +560,7 @@ impl Shared {
 
     /// Judges every waiting offer, and answers them after one save.
     fn commit_offers(&self, disk: &mut Disk) {
-        let offers = std::mem::take(&mut *lock(&self.offers));
+        let offers = std::mem::take(&mut *self.offers.lock());
         let answers = self.commit(disk, |current| {
             let (mut answers, mut next) = (Vec::new(), None);
             for offer in &offers {
@@ -654,7 +655,7 @@ impl Admission for Registrar {
             }
         };
         let mut accepted = judged.inspect_err(|denied| {
-            lock(&self.0.refused_nodes).note(RefusedNode {
+            self.0.refused_nodes.lock().note(RefusedNode {
                 did: peer,
                 claimed_name: name.clone(),
                 code: denied.code(),
@@ -694,7 +695,7 @@ impl Admission for Registrar {
             self.follow_owner(peer, shown.as_ref()).await;
             self.gate().note(peer, shown.as_ref());
         }
-        *lock(&self.0.refusal) = None;
+        *self.0.refusal.lock() = None;
         self.gate().clear_own_refusal();
         Ok(())
     }
@@ -702,7 +703,7 @@ impl Admission for Registrar {
     fn accepted(&self, peer: Did, version: Option<String>) {
         if self.gate().current().is_some() {
             self.sightings().handshake(peer, version);
-            lock(&self.0.refused_nodes).forget(peer);
+            self.0.refused_nodes.lock().forget(peer);
         }
         self.gate().note_same_protocol(peer);
     }
@@ -716,7 +717,7 @@ impl Admission for Registrar {
 
     fn had_no_room(&self, peer: Did, code: &'static str) {
         if self.gate().current().is_some() {
-            lock(&self.0.refused_nodes).note(RefusedNode {
+            self.0.refused_nodes.lock().note(RefusedNode {
                 did: peer,
                 claimed_name: None,
                 code,
@@ -728,7 +729,7 @@ impl Admission for Registrar {
     fn refused(&self, code: &str, message: &str) {
         self.gate().note_own_refusal(code);
         if code.starts_with("overlay/") {
-            *lock(&self.0.refusal) = Some((code.to_owned(), message.to_owned()));
+            *self.0.refusal.lock() = Some((code.to_owned(), message.to_owned()));
         }
     }
 }
@@ -768,8 +769,4 @@ fn denial(error: MembershipError) -> Denied {
         MembershipError::Denied(denied) => denied,
         _ => Denied::Unavailable,
     }
-}
-
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -3,13 +3,13 @@
 //! Invariant: a renewal states only what the contacts say now. The ticket's state plays no part.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use overlane_core::Did;
 use overlane_core::overlay::{Certificate, Charter, Credential, InvitationId};
+use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc};
 
-use super::registrar::lock;
 use super::{Membership, Registrar};
 use crate::contacts::ContactError;
 use crate::runtime::Command;
@@ -43,14 +43,14 @@ impl Renewals {
         let certificate = membership.certificate_in(did, shown).cloned().map(Box::new);
         let mut shown = shown.clone();
         (shown.certificate, shown.charter) = (certificate, Charter::default());
-        let mut holders = lock(&self.holders);
+        let mut holders = self.holders.lock();
         holders.retain(|did, _| membership.check(*did).is_ok());
         holders.insert(did, Holder { shown, ticket });
     }
 
     /// A member has become entitled to a ticket since its handshake.
     pub(super) fn note_ticket(&self, did: Did, ticket: InvitationId) {
-        if let Some(holder) = lock(&self.holders).get_mut(&did) {
+        if let Some(holder) = self.holders.lock().get_mut(&did) {
             holder.ticket = Some(ticket);
         }
         self.note_linked(did);
@@ -58,8 +58,8 @@ impl Renewals {
 
     /// A contact may have changed between a handshake and its link.
     pub(super) fn note_linked(&self, did: Did) {
-        if lock(&self.holders).contains_key(&did) {
-            lock(&self.linked).insert(did);
+        if self.holders.lock().contains_key(&did) {
+            self.linked.lock().insert(did);
             self.wake.notify_one();
         }
     }
@@ -75,12 +75,14 @@ impl Registrar {
                 () = renewals.wake.notified() => {}
             }
             let (mut due, contacts) = (
-                std::mem::take(&mut *lock(&renewals.linked)),
+                std::mem::take(&mut *renewals.linked.lock()),
                 self.contacts().list(),
             );
             if !Arc::ptr_eq(&before, &contacts) {
                 due.extend(
-                    lock(&renewals.holders)
+                    renewals
+                        .holders
+                        .lock()
                         .keys()
                         .filter(|did| contacts.differs(&before, **did)),
                 );
@@ -113,7 +115,7 @@ impl Registrar {
         did: Did,
         can_deliver: bool,
     ) -> Result<Option<Box<Certificate>>, ContactError> {
-        let holder = lock(&self.renewals().holders).get(&did).cloned();
+        let holder = self.renewals().holders.lock().get(&did).cloned();
         let Some((Holder { shown, mut ticket }, membership)) = holder.zip(self.gate().current())
         else {
             return Ok(None);
@@ -159,7 +161,10 @@ impl Registrar {
             changes,
             &self.identity().signer(),
         );
-        if let Some(holder) = lock(&self.renewals().holders)
+        if let Some(holder) = self
+            .renewals()
+            .holders
+            .lock()
             .get_mut(&did)
             .filter(|_| renewed.is_some())
         {

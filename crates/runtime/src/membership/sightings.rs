@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use overlane_core::Did;
@@ -14,6 +13,7 @@ use overlane_home::{HomeDir, HomeError};
 use overlane_link::LinkId;
 use overlane_peer::driver::link::protocol::is_release;
 use overlane_peer::membership::Evidence;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
@@ -142,7 +142,7 @@ impl Sightings {
             it.claimed_name = it.claimed_name.and_then(|name| valid_name(&name).ok());
             Some((did.parse::<Did>().ok()?, it))
         });
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.members = members.collect();
         let until = Instant::now() + REDIAL;
         state.awaited = state.members.keys().map(|&did| (did, until)).collect();
@@ -150,7 +150,7 @@ impl Sightings {
 
     /// Writes the file if anything has changed, without the accounts that the roster has dropped. Blocks.
     pub(super) fn save(&self, home: Option<&HomeDir>, of: &Membership) -> Result<(), HomeError> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let is_listed = |did: Did| of.check(did).is_ok() || of.roster().entry(did).is_some();
         state.members.retain(|&did, _| is_listed(did));
         state.traffic.retain(|_, at| at.elapsed() < ACTIVE);
@@ -174,7 +174,7 @@ impl Sightings {
 
     /// Every sighting. A linked member is seen now, and none later, even if the clock was set back.
     pub(super) fn all(&self) -> BTreeMap<Did, Sighting> {
-        let (state, now_ms) = (self.lock(), Clock::wall_ms());
+        let (state, now_ms) = (self.state.lock(), Clock::wall_ms());
         let mut all = state.members.clone();
         for did in state.links.values() {
             let sighting = all.entry(*did).or_default();
@@ -190,11 +190,11 @@ impl Sightings {
     }
 
     pub(super) fn is_linked(&self, member: Did) -> bool {
-        self.lock().links.values().any(|peer| *peer == member)
+        self.state.lock().links.values().any(|peer| *peer == member)
     }
 
     pub(super) fn handshake(&self, member: Did, version: Option<String>) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let sighting = self.see(&mut state, member, SAVE_LINKS);
         if std::mem::replace(&mut sighting.version, version.clone()) != version {
             self.schedule(&mut state, SAVE_NEWS);
@@ -209,7 +209,7 @@ impl Sightings {
         ticket: Option<InvitationId>,
         proof: Proof,
     ) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let sighting = self.see(&mut state, member, SAVE_LINKS);
         (sighting.claimed_name, sighting.ticket) = (name, ticket.map(|id| id.to_string()));
         sighting.proof = proof;
@@ -217,7 +217,7 @@ impl Sightings {
 
     /// Links of an open network are tracked too, because one may outlast a `join`.
     pub(super) fn link(&self, link: LinkId, peer: Did, is_up: bool, is_member: bool) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         match is_up {
             true => state.links.insert(link, peer),
             false => state.links.remove(&link),
@@ -230,20 +230,20 @@ impl Sightings {
 
     /// A transaction or a live frame of `member` has arrived, whichever way it came.
     pub(super) fn traffic(&self, member: Did) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         self.see(&mut state, member, SAVE_TRAFFIC);
         state.traffic.insert(member, Instant::now());
     }
 
     /// Makes [`save_due`](Self::save_due) return within `delay`.
     pub(super) fn save_within(&self, delay: Duration) {
-        self.schedule(&mut self.lock(), delay);
+        self.schedule(&mut self.state.lock(), delay);
     }
 
     /// Waits until it is time to save.
     pub(super) async fn save_due(&self) {
         loop {
-            let save_at = self.lock().save_at;
+            let save_at = self.state.lock().save_at;
             let Some(at) = save_at else {
                 self.rescheduled.notified().await;
                 continue;
@@ -270,10 +270,6 @@ impl Sightings {
             self.rescheduled.notify_one();
         }
     }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 #[cfg(test)]
@@ -291,7 +287,7 @@ mod tests {
         let (sightings, restarted) = (Sightings::default(), Sightings::default());
         sightings.handshake(owner, Some("0.3.0".to_owned()));
         sightings.traffic(Did([3; 20]));
-        assert!(sightings.lock().save_at.unwrap() <= Instant::now() + SAVE_NEWS);
+        assert!(sightings.state.lock().save_at.unwrap() <= Instant::now() + SAVE_NEWS);
         sightings.save(Some(&home), &membership).unwrap();
         restarted.load(&home);
         let mut expected = sightings.all();
@@ -302,9 +298,9 @@ mod tests {
         let before = Instant::now();
         restarted.traffic(owner);
         assert!(restarted.all()[&owner].is_active && !restarted.all()[&owner].is_awaited);
-        assert!(restarted.lock().save_at.unwrap() >= before + SAVE_TRAFFIC);
+        assert!(restarted.state.lock().save_at.unwrap() >= before + SAVE_TRAFFIC);
         restarted.handshake(owner, Some("0.3.0".to_owned()));
-        assert!(restarted.lock().save_at.unwrap() >= before + SAVE_LINKS);
+        assert!(restarted.state.lock().save_at.unwrap() >= before + SAVE_LINKS);
 
         let text = std::fs::read_to_string(home.last_seen_path()).unwrap();
         std::fs::write(home.last_seen_path(), text.replace("0.3.0", "\\u001b[2J")).unwrap();

@@ -1,11 +1,12 @@
 //! Passes [`Block`]s between the driver and the tasks that send or expect them.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use overlane_core::Did;
 use overlane_peer::refs::{Block, BlockId};
+use parking_lot::Mutex;
 use tokio::sync::{OwnedMutexGuard, mpsc, oneshot};
 
 use crate::runtime::Command;
@@ -60,7 +61,7 @@ impl Blocks {
             count,
             complete,
         };
-        lock(&self.expected).insert((from, id), partial);
+        self.expected.lock().insert((from, id), partial);
         Expected {
             blocks: self,
             key: (from, id),
@@ -73,7 +74,7 @@ impl Blocks {
         let Some(Block { id, index, bytes }) = Block::read(body) else {
             return;
         };
-        let mut expected = lock(&self.expected);
+        let mut expected = self.expected.lock();
         let partial = expected.get_mut(&(from, id));
         let Some(partial) = partial.filter(|it| it.blocks.len() == usize::from(index)) else {
             return;
@@ -90,7 +91,7 @@ impl Blocks {
     /// the memory that one node can occupy.
     pub(crate) async fn turn(&self, caller: Did) -> OwnedMutexGuard<()> {
         let turn = {
-            let mut turns = lock(&self.turns);
+            let mut turns = self.turns.lock();
             turns.retain(|_, turn| turn.strong_count() > 0);
             let turn = turns
                 .get(&caller)
@@ -122,12 +123,8 @@ impl Blocks {
 
 impl Drop for Expected<'_> {
     fn drop(&mut self) {
-        lock(&self.blocks.expected).remove(&self.key);
+        self.blocks.expected.lock().remove(&self.key);
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]
@@ -154,6 +151,6 @@ mod tests {
         blocks.receive(owner, &body(7, 1, 6));
         assert_eq!(expected.complete.try_recv().unwrap().concat(), [4, 6]);
         drop((expected, blocks.expect(owner, [9; 16], 2)));
-        assert!(lock(&blocks.expected).is_empty());
+        assert!(blocks.expected.lock().is_empty());
     }
 }

@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use bytes::Bytes;
 use overlane_peer::Now;
 use overlane_peer::refs::{Ask, AskOptions, Handle, References, TakenBack};
 use overlane_relay::refs::table::{Local, LocalObject, LocalPromise};
 use overlane_relay::refs::wire::{Hardness, Outcome, Reason};
+use parking_lot::Mutex;
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
 use super::holders::{Holders, LocalHolder, RunningCall};
@@ -296,7 +297,7 @@ impl fmt::Debug for Ref {
 
 impl Drop for Inner {
     fn drop(&mut self) {
-        let mut refs = self.shared.lock();
+        let mut refs = self.shared.refs.lock();
         if refs
             .get(&self.local)
             .is_some_and(|known| known.strong_count() == 0)
@@ -337,7 +338,7 @@ impl Shared {
     /// Breaks every existing handle. Only the driver calls it.
     pub(crate) fn invalidate(&self) {
         self.generation.fetch_add(1, Ordering::Relaxed);
-        let refs = std::mem::take(&mut *self.lock());
+        let refs = std::mem::take(&mut *self.refs.lock());
         let cause = TakenBack::new(Reason::DISCONNECTED, STALE_HANDLE.as_bytes());
         for inner in refs.values().filter_map(Weak::upgrade) {
             inner.state.send_replace(RefState::Broken(cause.clone()));
@@ -347,7 +348,7 @@ impl Shared {
     /// Wraps a handle from the reference tables. Handles of one object share a [`Ref`].
     pub(crate) fn hand(self: &Arc<Self>, handle: Handle) -> Ref {
         let Handle { local, state } = handle;
-        let mut refs = self.lock();
+        let mut refs = self.refs.lock();
         if let Some(inner) = refs.get(&local).and_then(Weak::upgrade) {
             inner.handles.fetch_add(1, Ordering::Relaxed);
             if matches!(local, Local::Object(_)) {
@@ -370,7 +371,7 @@ impl Shared {
 
     /// Publishes a new state to the object's handles.
     pub(crate) fn state(&self, object: LocalObject, state: RefState) {
-        let known = self.lock().get(&object.into()).and_then(Weak::upgrade);
+        let known = self.refs.lock().get(&object.into()).and_then(Weak::upgrade);
         if let Some(inner) = known {
             inner.state.send_replace(state);
         }
@@ -378,13 +379,17 @@ impl Shared {
 
     /// Returns `None` if the application has no handle on which it could wait for the call.
     pub(crate) fn note_call(&self, object: LocalObject) -> Option<RunningCall> {
-        let inner = self.lock().get(&object.into()).and_then(Weak::upgrade)?;
+        let inner = self
+            .refs
+            .lock()
+            .get(&object.into())
+            .and_then(Weak::upgrade)?;
         Some(RunningCall::new(Ref::new(inner).holders()))
     }
 
     /// An object may have lost its last holder.
     pub(crate) fn note_released(&self, object: LocalObject) {
-        let known = self.lock().get(&object.into()).and_then(Weak::upgrade);
+        let known = self.refs.lock().get(&object.into()).and_then(Weak::upgrade);
         if let Some(inner) = known {
             Ref::new(inner).set_new(false);
         }
@@ -392,7 +397,11 @@ impl Shared {
 
     /// Makes the handles of a promise follow its outcome.
     pub(crate) fn resolve(&self, promise: LocalPromise, outcome: &Outcome<Ref>) {
-        let known = self.lock().get(&promise.into()).and_then(Weak::upgrade);
+        let known = self
+            .refs
+            .lock()
+            .get(&promise.into())
+            .and_then(Weak::upgrade);
         if let Some(inner) = known {
             let resolved =
                 super::call::resolution(outcome).map(|object| inner.resolved.set(object));
@@ -468,11 +477,5 @@ impl Shared {
             .await
             .map_err(|_| ReferenceError::Closed)?
             .ok_or(ReferenceError::NoStore)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Local, Weak<Inner>>> {
-        // Poisoning is harmless: each update is a single call, so a panic cannot leave one half
-        // done.
-        self.refs.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,8 +1,9 @@
 //! A channel of events that ends with its node, although the node's handles outlive that.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use overlane_peer::{Event, PIPELINE_MAX};
+use parking_lot::Mutex;
 use tokio::sync::broadcast;
 
 use super::EVENTS_KEPT_MAX;
@@ -33,7 +34,7 @@ impl<T: Clone> Events<T> {
     }
 
     pub(crate) fn subscribe(&self) -> broadcast::Receiver<T> {
-        let mut channel = self.lock();
+        let mut channel = self.0.lock();
         if let Channel::Unused { capacity } = *channel {
             *channel = Channel::Open(broadcast::Sender::new(capacity));
         }
@@ -45,7 +46,7 @@ impl<T: Clone> Events<T> {
     }
 
     pub(super) fn send(&self, event: T) {
-        if let Channel::Open(sender) = &*self.lock() {
+        if let Channel::Open(sender) = &*self.0.lock() {
             // It fails only if every receiver has been dropped.
             let _ = sender.send(event);
         }
@@ -53,14 +54,10 @@ impl<T: Clone> Events<T> {
 
     /// Receivers get the events that they have not read, and then the end.
     pub(super) fn close(&self) {
-        *self.lock() = Channel::Closed;
+        *self.0.lock() = Channel::Closed;
     }
 
     pub(super) fn is_closed(&self) -> bool {
-        matches!(*self.lock(), Channel::Closed)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Channel<T>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        matches!(*self.0.lock(), Channel::Closed)
     }
 }

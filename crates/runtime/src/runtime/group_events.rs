@@ -1,10 +1,11 @@
 //! Passes the events of groups on to the application, and to the tasks that wait for one group.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use overlane_core::group::GroupId;
 use overlane_peer::groups::GroupEvent;
+use parking_lot::Mutex;
 use tokio::sync::{broadcast, watch};
 
 use super::Events;
@@ -33,7 +34,7 @@ impl GroupEvents {
     }
 
     pub(crate) fn watch(&self, group: GroupId) -> GroupWatch {
-        let mut watched = self.watched();
+        let mut watched = self.watched.lock();
         if !watched.contains_key(&group) {
             watched.retain(|_, sender| !sender.is_closed());
         }
@@ -52,7 +53,7 @@ impl GroupEvents {
 
     /// Makes the readers of a group look at it again.
     pub(super) fn wake(&self, group: GroupId) {
-        if let Some(sender) = self.watched().get(&group) {
+        if let Some(sender) = self.watched.lock().get(&group) {
             sender.send_replace(());
         }
     }
@@ -60,15 +61,11 @@ impl GroupEvents {
     /// Wakes every reader for the last time. Its next request fails.
     pub(super) fn close(&self) {
         self.all.close();
-        self.watched().clear();
+        self.watched.lock().clear();
     }
 
     pub(super) fn is_closed(&self) -> bool {
         self.all.is_closed()
-    }
-
-    fn watched(&self) -> MutexGuard<'_, BTreeMap<GroupId, watch::Sender<()>>> {
-        self.watched.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,8 +1,8 @@
 //! A node's account, and the rotating delegatee that signs for it.
 
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use overlane_core::identity::{
     Account, AccountKey, Delegatee, Delegation, Life, Signer, VerifyContext,
@@ -16,6 +16,7 @@ use overlane_core::{Did, NetworkId, TransactionDigest, TxId};
 use overlane_link::LinkIdentity;
 use overlane_peer::SealSeed;
 use overlane_peer::driver::is_rotation_due;
+use parking_lot::{Mutex, RwLock};
 use zeroize::Zeroizing;
 
 use super::clock::Clock;
@@ -119,7 +120,7 @@ impl Identity {
         if let Some(fresh) = super::entropy() {
             return *fresh;
         }
-        let mut reserve = self.reserve.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut reserve = self.reserve.lock();
         let drawn = blake3::derive_key("overlane reserve output", reserve.as_slice());
         **reserve = blake3::derive_key("overlane reserve state", reserve.as_slice());
         drawn
@@ -146,7 +147,7 @@ impl Identity {
 
     /// The current signer.
     pub(crate) fn signer(&self) -> Arc<Signer> {
-        let signer = self.signer.read().unwrap_or_else(PoisonError::into_inner);
+        let signer = self.signer.read();
         Arc::clone(&signer)
     }
 
@@ -157,7 +158,7 @@ impl Identity {
             return Err(NodeError::Delegated);
         };
         let fresh = issue(account, self.network, *ttl_ms)?;
-        let mut signer = self.signer.write().unwrap_or_else(PoisonError::into_inner);
+        let mut signer = self.signer.write();
         *signer = Arc::clone(&fresh);
         Ok(fresh)
     }
@@ -179,7 +180,7 @@ impl Identity {
         let (network, now_ms) = (self.network, Clock::wall_ms());
         delegation.check_live(&VerifyContext { network, now_ms })?;
         let fresh = Arc::new(fresh);
-        let mut signer = self.signer.write().unwrap_or_else(PoisonError::into_inner);
+        let mut signer = self.signer.write();
         *signer = Arc::clone(&fresh);
         Ok(fresh)
     }

@@ -4,11 +4,12 @@
 //! The list is bounded. Servers and nodes that the ring needs come first, then newer entries. Every address belongs to
 //! a node that authenticated itself there, or comes from a configured peer.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 pub use overlane_home::{NEIGHBOURS_MAX, Neighbour};
 use overlane_host::rejoin::Rejoin;
 use overlane_peer::driver::LinkOrigin;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, spawn_blocking};
 
@@ -136,7 +137,7 @@ impl Neighbours {
     }
 
     fn with<T>(&self, change: impl FnOnce(&mut Known) -> T) -> T {
-        change(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        change(&mut self.0.lock())
     }
 }
 

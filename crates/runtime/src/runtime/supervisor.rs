@@ -10,12 +10,13 @@ mod failover;
 mod rejoin;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use overlane_core::{Coded, Did, Fault};
 use overlane_host::lifecycle::Dial;
 use overlane_link::{LinkError, LinkId, Links};
 use overlane_peer::driver::{QUICK_PAUSE_MS, Redial};
+use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc, watch};
 use tokio::task::AbortHandle;
 use tokio::time::{Duration, Instant, sleep, timeout};
@@ -133,7 +134,7 @@ impl Supervisor {
     /// Keeps a link to the peer at `url`, and restarts its backoff if it is already configured. Returns
     /// `false` at [`PEERS_MAX`].
     pub(crate) fn add(&self, url: &str) -> bool {
-        let mut peers = self.lock();
+        let mut peers = self.peers.lock();
         if !peers.contains_key(url) && peers.len() >= PEERS_MAX {
             return false;
         }
@@ -170,7 +171,7 @@ impl Supervisor {
     /// Removes a configured peer, closes its links and forgets it as a neighbour. Returns `false` if it is
     /// not configured.
     pub(crate) async fn drop_peer(&self, url: &str) -> bool {
-        let Some(entry) = self.lock().remove(url) else {
+        let Some(entry) = self.peers.lock().remove(url) else {
             return false;
         };
         entry.task.abort();
@@ -193,7 +194,7 @@ impl Supervisor {
     /// Every configured peer.
     pub(crate) fn status(&self) -> Vec<PeerStatus> {
         let up = self.up.borrow();
-        let peers = self.lock();
+        let peers = self.peers.lock();
         let now = Instant::now();
         let status = |entry: &Entry| {
             // The peer may have linked to this node while its task still waits for a dial.
@@ -217,7 +218,7 @@ impl Supervisor {
 
     /// Ends every task. Links stay as they are.
     pub(crate) fn stop(&self) {
-        for entry in self.lock().values() {
+        for entry in self.peers.lock().values() {
             entry.task.abort();
         }
         if let Some(seeking) = self.seeking.get() {
@@ -422,7 +423,7 @@ impl Supervisor {
 
     /// Whether this neighbour is also a configured peer.
     fn keeps(&self, neighbour: &Neighbour) -> bool {
-        let (peers, url) = (self.lock(), neighbour.url());
+        let (peers, url) = (self.peers.lock(), neighbour.url());
         let mut dids = peers.values().map(|entry| entry.status.did);
         peers.contains_key(&url) || dids.any(|did| did == Some(neighbour.did))
     }
@@ -453,20 +454,15 @@ impl Supervisor {
     }
 
     fn note_next(&self, url: &str, next_dial: Option<Instant>) {
-        if let Some(entry) = self.lock().get_mut(url) {
+        if let Some(entry) = self.peers.lock().get_mut(url) {
             entry.next_dial = next_dial;
         }
     }
 
     fn note(&self, url: &str, change: impl FnOnce(&mut PeerStatus)) {
-        if let Some(entry) = self.lock().get_mut(url) {
+        if let Some(entry) = self.peers.lock().get_mut(url) {
             change(&mut entry.status);
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Entry>> {
-        // A panic elsewhere cannot leave an entry half changed: each change is one call.
-        self.peers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

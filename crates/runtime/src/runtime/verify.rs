@@ -5,8 +5,8 @@
 //! idle, which saves a lone message two thread switches per job. The groups' thread shares its batches of posts with
 //! the pool through [`Helpers`].
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::{iter, thread};
 
 use overlane_core::transaction::Series;
@@ -14,6 +14,7 @@ use overlane_host::{Cost, Job, JobResult};
 use overlane_peer::driver::{VERIFY_OUTSTANDING_MAX, verify_batch_size};
 use overlane_peer::groups::{Task, Workers};
 use overlane_peer::{DISPATCH_QUEUE_MAX, PENDING_SENDS_MAX, PIPELINE_MAX};
+use parking_lot::Mutex;
 use tokio::sync::mpsc::UnboundedSender;
 
 use super::worker::catch_panic;
@@ -166,12 +167,8 @@ pub(super) struct SharedTasks {
 }
 
 impl SharedTasks {
-    fn lock(&self) -> std::sync::MutexGuard<'_, Vec<Task>> {
-        self.tasks.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn run_all(&self) {
-        for task in iter::from_fn(|| self.lock().pop()) {
+        for task in iter::from_fn(|| self.tasks.lock().pop()) {
             catch_panic(task);
         }
     }
@@ -186,7 +183,7 @@ impl std::fmt::Debug for SharedTasks {
 impl Workers for Helpers {
     fn run(&self, tasks: Vec<Task>) {
         let wanted = self.most.min(tasks.len().saturating_sub(1));
-        self.shared.lock().extend(tasks);
+        self.shared.tasks.lock().extend(tasks);
         if let Some(queue) = self.queue.upgrade() {
             for _ in self.shared.requests.load(Ordering::Relaxed)..wanted {
                 self.shared.requests.fetch_add(1, Ordering::Relaxed);

@@ -1,10 +1,11 @@
 //! Lets tasks wait for the decisions of [`overlane_host::lifecycle`]. Every wait ends with the driver.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use overlane_host::Host;
 use overlane_host::lifecycle::{Dials, Freshness, InboxWait, Readiness, Wait};
 use overlane_peer::Now;
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Duration, timeout};
 
@@ -22,14 +23,7 @@ pub(crate) struct Waiter {
 }
 
 /// The readiness after the driver's last turn, and that turn's time.
-#[derive(Debug, Clone, Default)]
-struct Published(Arc<Mutex<(Readiness, Now)>>);
-
-impl Published {
-    fn lock(&self) -> MutexGuard<'_, (Readiness, Now)> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
+type Published = Arc<Mutex<(Readiness, Now)>>;
 
 /// The driver's end.
 #[derive(Default)]

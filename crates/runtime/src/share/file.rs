@@ -1,11 +1,12 @@
 //! Offers files and folders to other nodes.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use overlane_core::wire::cbor::{from_slice, to_vec};
 use overlane_peer::refs::files::{About, Note, RANGE_PARTS_MAX, Wanted};
+use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
 
 use super::index::Indexes;
@@ -159,7 +160,7 @@ impl Shared {
     }
 
     fn source(&self, refresh: bool) -> Result<Arc<Source>, Unservable> {
-        let mut cached = self.source.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cached = self.source.lock();
         let source = match cached.take().filter(|_| !refresh) {
             Some(source) => source,
             None => Arc::new(Source::reopen(

@@ -5,10 +5,11 @@ use std::fmt;
 use std::fs::{File, Metadata};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+use std::sync::{Arc, LazyLock};
 use std::time::UNIX_EPOCH;
 
 use overlane_core::manifest::ENTRIES_MAX;
+use parking_lot::Mutex;
 
 use super::ShareError;
 
@@ -139,13 +140,13 @@ impl Stamp {
         type Slot = Arc<Mutex<Option<[u8; 32]>>>;
         static HASHES: LazyLock<Mutex<HashMap<Stamp, Slot>>> = LazyLock::new(Mutex::default);
         let slot = {
-            let mut hashes = HASHES.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut hashes = HASHES.lock();
             if hashes.len() >= CACHED_HASHES_MAX {
                 hashes.clear();
             }
             Arc::clone(hashes.entry(*self).or_default())
         };
-        let mut hash = slot.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut hash = slot.lock();
         *hash = hash.or_else(compute);
         *hash
     }

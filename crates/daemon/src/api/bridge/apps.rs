@@ -1,7 +1,7 @@
 //! The limits of a session that has an application's token.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use overlane_core::Did;
@@ -9,6 +9,7 @@ use overlane_runtime::Node;
 use overlane_runtime::delivery::App;
 use overlane_runtime::internal::Internals;
 use overlane_runtime::refs::EXPORTS_MAX;
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::error::SessionError;
@@ -79,7 +80,7 @@ impl Default for ExportShares {
 
 impl ExportShares {
     pub(super) fn acquire(&self, app: &str) -> Result<ExportPermit, SessionError> {
-        let mut of_app = self.of_app.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut of_app = self.of_app.lock();
         of_app.retain(|_, share| share.available_permits() < APP_EXPORTS_MAX);
         let share = of_app
             .entry(app.to_owned())

@@ -15,12 +15,13 @@ mod names;
 mod requests;
 mod tables;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use axum::extract::Request;
 use axum::http::header::UPGRADE;
 use overlane_runtime::Node;
 use overlane_runtime::refs::{BODY_MAX_BYTES, REFS_PER_BODY_MAX};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Semaphore;
 
 pub(super) use self::apps::Confinement;
@@ -76,6 +77,6 @@ impl Session {
     }
 
     fn tables(&self) -> MutexGuard<'_, Tables> {
-        self.tables.lock().unwrap_or_else(PoisonError::into_inner)
+        self.tables.lock()
     }
 }

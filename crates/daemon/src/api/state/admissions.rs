@@ -4,11 +4,11 @@
 //! intervals, however late a sample is.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use overlane_core::replay::Counters;
 use overlane_runtime::Node;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval};
@@ -170,7 +170,7 @@ impl Admissions {
     }
 
     fn locked<T>(&self, on: impl FnOnce(&mut History) -> T) -> T {
-        on(&mut self.history.lock().unwrap_or_else(PoisonError::into_inner))
+        on(&mut self.history.lock())
     }
 }
 

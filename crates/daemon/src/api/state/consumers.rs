@@ -1,10 +1,11 @@
 //! The registry of open consumers.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant, SystemTime};
 
 use overlane_runtime::delivery::{ConsumerId, Filter, Receiver};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
@@ -67,13 +68,13 @@ struct Registry {
 impl Consumers {
     /// A view that finds only the consumers that it has registered.
     pub(in crate::api) fn for_another_caller(&self) -> Self {
-        let mut registry = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut registry = self.0.lock();
         registry.callers += 1;
         Self(Arc::clone(&self.0), registry.callers)
     }
 
     pub(in crate::api) fn register(&self, consumer: &Arc<Consumer>) -> String {
-        let mut registry = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut registry = self.0.lock();
         registry.by_name.retain(|_, it| it.strong_count() > 0);
         registry.opened += 1;
         // The time keeps a name from before a restart from matching a new consumer.
@@ -86,7 +87,7 @@ impl Consumers {
     }
 
     pub(in crate::api) fn get(&self, name: &str) -> Result<Arc<Consumer>, ApiError> {
-        let registry = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let registry = self.0.lock();
         if registry.draining {
             return Err(ApiError::Stopping);
         }
@@ -99,7 +100,7 @@ impl Consumers {
 
     /// The open consumers of all callers.
     pub(in crate::api) fn describe(&self) -> Vec<Description> {
-        let registry = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let registry = self.0.lock();
         let open = registry.by_name.values().filter_map(Weak::upgrade);
         open.map(|consumer| consumer.description.clone()).collect()
     }
@@ -108,7 +109,7 @@ impl Consumers {
     /// finish in time count as no failure.
     pub(in crate::api) async fn drain(&self) {
         let open: Vec<_> = {
-            let mut registry = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut registry = self.0.lock();
             registry.draining = true;
             registry.by_name.values().cloned().collect()
         };

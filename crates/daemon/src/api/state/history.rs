@@ -4,10 +4,10 @@
 //! Times are monotonic and reported as ages, so a step of either side's clock moves nothing.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use overlane_runtime::delivery::QueueStats;
+use parking_lot::Mutex;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -164,7 +164,7 @@ impl Default for QueueHistory {
 
 impl QueueHistory {
     pub(in crate::api) fn record(&self, stats: &QueueStats) {
-        self.ring().handle_sample(self.now_ms(), sample(stats));
+        self.ring.lock().handle_sample(self.now_ms(), sample(stats));
     }
 
     /// A copy to report. Take it before reading the statistics: counters that are older than the
@@ -172,23 +172,18 @@ impl QueueHistory {
     pub(in crate::api) fn snapshot(&self) -> Self {
         Self {
             started: self.started,
-            ring: Mutex::new(self.ring().clone()),
+            ring: Mutex::new(self.ring.lock().clone()),
         }
     }
 
     /// Reports the history, with a last interval that ends at `stats`.
     pub(in crate::api) fn into_report(self, stats: &QueueStats) -> HistoryReport {
         self.record(stats);
-        let ring = self.ring.into_inner();
-        ring.unwrap_or_else(PoisonError::into_inner).into_report()
+        self.ring.into_inner().into_report()
     }
 
     fn now_ms(&self) -> u64 {
         u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX)
-    }
-
-    fn ring(&self) -> MutexGuard<'_, Ring> {
-        self.ring.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -4,10 +4,10 @@
 //! may evict a key, so the record is short-lived.
 
 use std::collections::HashSet;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use overlane_core::Did;
+use parking_lot::Mutex;
 
 const REMEMBERED_FOR: Duration = Duration::from_secs(1);
 
@@ -19,13 +19,13 @@ pub(in crate::api) struct RecentKeys(Mutex<Option<(Instant, HashSet<Did>)>>);
 
 impl RecentKeys {
     pub(super) fn contains(&self, did: Did) -> bool {
-        let recent = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let recent = self.0.lock();
         let recent = recent.as_ref();
         recent.is_some_and(|(since, dids)| since.elapsed() < REMEMBERED_FOR && dids.contains(&did))
     }
 
     pub(super) fn insert(&self, did: Did) {
-        let mut recent = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut recent = self.0.lock();
         recent.take_if(|(since, dids)| {
             since.elapsed() >= REMEMBERED_FOR || dids.len() >= REMEMBERED_MAX
         });

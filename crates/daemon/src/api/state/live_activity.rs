@@ -1,11 +1,11 @@
 //! What has become of the live messages of the last half minute. The node's own counts only ever grow.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
 use overlane_runtime::Node;
 use overlane_runtime::live::LiveCounts;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -53,7 +53,7 @@ fn growth(before: &[(&str, u64)], now: &[(&str, u64)]) -> BTreeMap<String, u64> 
 impl LiveSamples {
     pub(in crate::api) fn record(&self, node: &Node) {
         let counts = node.live("").counts();
-        let mut samples = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut samples = self.0.lock();
         if samples.len() >= SAMPLES_MAX {
             samples.pop_front();
         }
@@ -62,11 +62,7 @@ impl LiveSamples {
 
     /// `None` if the node has neither a listener nor recent messages.
     pub(in crate::api) fn report(&self, node: &Node) -> Option<LiveActivityReport> {
-        let (since, before) = *self
-            .0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .front()?;
+        let (since, before) = *self.0.lock().front()?;
         let live = node.live("");
         let now = live.counts();
         let listeners = BTreeMap::from_iter(live.listeners());

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
 use std::fs;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use overlane_runtime::Node;
 use overlane_runtime::refs::RefState;
 use overlane_runtime::share::{Indexes, Note};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::task::spawn_blocking;
 
 use crate::home::Home;
@@ -18,7 +18,7 @@ pub(in crate::api) struct Uploads(Mutex<BTreeSet<OsString>>);
 
 impl Uploads {
     pub(in crate::api) fn lock(&self) -> MutexGuard<'_, BTreeSet<OsString>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Deletes the copies that are neither shared nor being uploaded, and unused indexes.

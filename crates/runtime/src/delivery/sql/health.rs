@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use overlane_storage_postgres::DatabaseUrl;
 use overlane_storage_postgres::monitor::{Monitor, Sample};
+use parking_lot::Mutex;
 
 use super::{Ended, Link};
 use crate::delivery::{SqlProblem, SqlStatus};
@@ -101,13 +101,9 @@ impl Health {
         Self { url, doubt, state }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Notes that `task` has failed, and will start again after `backoff`.
     pub(super) fn failed(&self, task: &Task, problem: SqlProblem, backoff: Duration) {
-        let (failures, now) = (&mut self.state().failures, Instant::now());
+        let (failures, now) = (&mut self.state.lock().failures, Instant::now());
         let failure = Failure {
             problem,
             since: failures.get(task).map_or(now, |it| it.since),
@@ -118,7 +114,7 @@ impl Health {
 
     /// Notes that `task` has completed a round.
     pub(super) fn worked(&self, task: &Task) {
-        let failures = &mut self.state().failures;
+        let failures = &mut self.state.lock().failures;
         if failures
             .get(task)
             .is_some_and(|it| it.retried.elapsed() >= RECOVERED_AFTER)
@@ -128,14 +124,15 @@ impl Health {
     }
 
     pub(super) fn refused(&self, namespace: &str, problem: SqlProblem) {
-        self.state()
+        self.state
+            .lock()
             .status
             .refused
             .insert(namespace.to_owned(), problem);
     }
 
     pub(in crate::delivery) fn status(&self) -> SqlStatus {
-        let state = self.state();
+        let state = self.state.lock();
         let mut status = state.status.clone();
         let failures = state.failures.iter();
         for (task, failure) in failures.filter(|(_, it)| it.since.elapsed() >= REPORTED_AFTER) {
@@ -214,7 +211,7 @@ pub(super) fn run(link: &Link) -> Ended {
             (!sample.autovacuum).then(|| Warning::AutovacuumOff.about(vacuum)),
         ];
         {
-            let status = &mut link.health.state().status;
+            let status = &mut link.health.state.lock().status;
             (status.pending, status.pending_age_ms) = (sample.pending, sample.pending_age_ms);
             (status.waiting, status.waiting_age_ms) = (sample.waiting, sample.waiting_age_ms);
             status.parked = sample.parked;

@@ -1,12 +1,13 @@
 //! Lets a consumer wait until its subscriptions have synced, and their first posts are in the receive queue.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use futures_util::future::join_all;
 use overlane_core::group::GroupId;
 use overlane_delivery::{SubscriptionRequest, SubscriptionState, matches};
 use overlane_host::lifecycle::Freshness;
+use parking_lot::Mutex;
 
 use super::feeder::Feeder;
 use crate::deadline::bounded;
@@ -36,12 +37,8 @@ struct Synced {
 }
 
 impl SubscriptionSyncs {
-    fn lock(&self) -> MutexGuard<'_, Synced> {
-        self.synced.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(super) fn note_added(&self) {
-        self.lock().added += 1;
+        self.synced.lock().added += 1;
     }
 }
 
@@ -50,7 +47,7 @@ pub(crate) async fn catch_up(queues: &QueueClient, filter: Option<String>) -> bo
     let syncs = queues.subscription_syncs();
     let readiness = queues.turns().waits.readiness();
     let since = {
-        let synced = syncs.lock();
+        let synced = syncs.synced.lock();
         let since = (readiness.stale_ms, synced.added);
         if readiness.is_ready && synced.since == since && synced.filters.contains(&filter) {
             return true;
@@ -74,7 +71,7 @@ pub(crate) async fn catch_up(queues: &QueueClient, filter: Option<String>) -> bo
     if results.contains(&false) {
         return false;
     }
-    let mut synced = syncs.lock();
+    let mut synced = syncs.synced.lock();
     if std::mem::replace(&mut synced.since, since) != since || synced.filters.len() >= SYNCED_MAX {
         synced.filters.clear();
     }

@@ -1,7 +1,6 @@
 //! The marker that binds a home to its database and detects a rollback of it.
 
 use std::collections::BTreeMap;
-use std::sync::PoisonError;
 
 use overlane_core::store::StoreError;
 use overlane_home::files;
@@ -55,13 +54,13 @@ impl Marker {
 
 impl PostgresHome {
     pub(super) fn files_are_copies(&self) -> bool {
-        let marker = self.0.marker.lock().unwrap_or_else(PoisonError::into_inner);
+        let marker = self.0.marker.lock();
         marker.as_ref().is_some_and(|it| it.files_are_copies)
     }
 
     /// Saves what this process knows of the database, if that has changed.
     pub(super) fn save_marker(&self, files_are_copies: bool) -> Result<(), HomeError> {
-        let mut saved = self.0.marker.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut saved = self.0.marker.lock();
         let Some(witness) = self.0.database.witness() else {
             return Ok(());
         };

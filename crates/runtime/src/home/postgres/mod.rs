@@ -7,7 +7,7 @@ mod replay;
 mod stopped;
 mod tenure;
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use overlane_core::store::{RecordStore, StoreError};
 use overlane_home::internal::Mismatch;
@@ -15,6 +15,7 @@ use overlane_storage_native::StoreAdmin;
 use overlane_storage_postgres::{
     Attempt, Database, DatabaseUrl, Holder, Lease, LogsKind, Owner, Purpose,
 };
+use parking_lot::Mutex;
 
 use super::{Home, HomeLock, KeyLock, OpenHome, Settings, Sources, Stillness, check_ripe};
 use crate::NodeError;

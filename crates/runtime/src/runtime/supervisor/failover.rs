@@ -29,14 +29,15 @@ impl Supervisor {
     }
 
     fn has_spare(&self) -> bool {
-        !self.spares.known().is_empty() && !self.lock().is_empty()
+        !self.spares.known().is_empty() && !self.peers.lock().is_empty()
     }
 
     /// Whether every configured peer fails its first dial, or none answers soon. A short program cannot sit out a backoff.
     async fn starts_without_server(&self) -> bool {
         let mut failures = self.failures.subscribe();
         let have_failed = || {
-            self.lock()
+            self.peers
+                .lock()
                 .values()
                 .all(|entry| entry.status.last_error.is_some())
         };
@@ -75,6 +76,7 @@ impl Supervisor {
 
     fn may_dial_spare(&self, did: Did) -> bool {
         let is_configured = self
+            .peers
             .lock()
             .values()
             .any(|entry| entry.status.did == Some(did));
@@ -95,7 +97,7 @@ impl Supervisor {
             for url in spare.restricted_urls() {
                 // A configured URL has its own task, which may not know the DID yet.
                 let text = url.to_string();
-                if self.lock().keys().any(|urls| {
+                if self.peers.lock().keys().any(|urls| {
                     urls.split(URL_SEPARATOR)
                         .any(|configured| configured == text)
                 }) {

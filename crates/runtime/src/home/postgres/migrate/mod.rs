@@ -10,7 +10,7 @@ mod sides;
 
 use std::fs;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use overlane_core::replay::marker::Marker as EmbeddedMarker;
 use overlane_core::store::StoreError;
@@ -22,6 +22,7 @@ use overlane_home::internal::{
 use overlane_storage_native::vfs::RealVfs;
 use overlane_storage_native::{JOURNAL_BUDGET_BYTES, kind_of};
 use overlane_storage_postgres::{Cause, Database, Lease, LogsKind, Owner, Purpose, State};
+use parking_lot::Mutex;
 use serde::Serialize;
 
 use super::{Marker, PostgresHome, Shared, Tenure};
