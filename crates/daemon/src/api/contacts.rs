@@ -50,7 +50,6 @@ pub struct ContactReport {
     /// Whether this node accepts its messages.
     pub accepted: bool,
     /// Its tags, in alphabetical order.
-    #[serde(default)]
     pub tags: Vec<String>,
 }
 

@@ -21,7 +21,6 @@ pub struct DiagnosisReport {
     /// Nodes that cannot link to this one until one of the two is upgraded.
     pub other_protocols: Vec<OtherProtocolReport>,
     /// Whether new senders were refused, and the replay table still has no room for them.
-    #[serde(default)]
     pub replay_table_full: bool,
     /// Set if the log is blocked, or has dropped lines since the start.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -25,22 +25,16 @@ pub struct ListedGroupReport {
     #[serde(flatten)]
     pub group: GroupReport,
     /// Whether the owner has removed this node.
-    #[serde(default)]
     pub removed: bool,
     /// This node's posts that were refused or lost.
-    #[serde(default)]
     pub refused: usize,
     /// Stored posts that cannot be read until an earlier post of their author arrives.
-    #[serde(default)]
     pub held: u64,
     /// The latest gaps that were skipped, oldest first.
-    #[serde(default)]
     pub gaps: Vec<PostGapReport>,
     /// Whether this node takes no posts, because its disk is nearly full.
-    #[serde(default)]
     pub no_room: bool,
     /// Whether every host was removed from the private overlay, so that posts fail.
-    #[serde(default)]
     pub hosts_removed: bool,
     /// The part of the log that this node fetches, unless that is all of it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -99,7 +93,6 @@ pub struct GroupRemovalReport {
     #[serde(flatten)]
     pub group: GroupReport,
     /// Whether another host has yet to confirm the removal. Until then, `GET /v1/groups` lists it under `unshared`.
-    #[serde(default)]
     pub pending: bool,
 }
 
@@ -140,7 +133,6 @@ pub struct PostGapReport {
     /// When the node stopped waiting, in Unix milliseconds.
     pub skipped_ms: u64,
     /// How many of the posts have arrived since, and were read after later ones.
-    #[serde(default)]
     pub late: u64,
 }
 

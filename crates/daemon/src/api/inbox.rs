@@ -40,7 +40,6 @@ pub struct InboxReport {
     /// If mail is waiting for room: when custody frees a slot through expiry, in Unix milliseconds.
     pub full_until_ms: Option<u64>,
     /// When the first mail that is waiting for room expires at its holder, in Unix milliseconds.
-    #[serde(default)]
     pub waits_until_ms: Option<u64>,
     /// The nodes that hold this node's mail.
     pub holders: Vec<HolderReport>,
@@ -49,7 +48,6 @@ pub struct InboxReport {
     /// Mail from this node that is being held for its destination.
     pub held: Vec<HeldReport>,
     /// The outcomes of this node's held mail in the last day, latest first.
-    #[serde(default)]
     pub ended: Vec<EndedReport>,
     /// The inboxes that this node holds for other accounts.
     pub inboxes: Vec<HeldInboxReport>,

@@ -37,29 +37,21 @@ pub struct OverlayReport {
     /// Why a member refused this node's latest dial, until a dial succeeds.
     pub refusal: Option<Cause>,
     /// Whether that refusal keeps this node out of the overlay.
-    #[serde(default)]
     pub excluded: bool,
     /// The DIDs of the administrators.
-    #[serde(default)]
     pub admins: Vec<String>,
     /// The public half of the recovery key, in hexadecimal; absent if there is none.
-    #[serde(default)]
     pub recovery_key: Option<String>,
     /// The members that cannot follow a recovery, among those that linked since
     /// this node started.
-    #[serde(default)]
     pub mismatches: Vec<MismatchReport>,
     /// What this node knows about the owner; absent on the owner's own node.
-    #[serde(default)]
     pub owner_status: Option<MemberReport>,
     /// Whether this node accepts messages only from the owner and the administrators.
-    #[serde(default)]
     pub confined: bool,
     /// The nodes whose latest attempt to link this node refused. Only `GET /v1/overlay` lists them.
-    #[serde(default)]
     pub refused: Vec<RefusedNodeReport>,
     /// Whether this node publishes its members' names; null unless it runs.
-    #[serde(default)]
     pub publishes_names: Option<bool>,
     /// The mail that a removal deletes. Only the responses to a removal and to a recovery have it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -133,51 +125,36 @@ pub struct MemberReport {
     /// When it was admitted or removed, in milliseconds of Unix time.
     pub since_ms: u64,
     /// Its contact name.
-    #[serde(default)]
     pub name: Option<String>,
     /// The name that the owner has published for it, unless that has moved or is another contact's.
-    #[serde(default)]
     pub published_name: Option<String>,
     /// The published name that has moved to it from another account, until this node accepts that.
-    #[serde(default)]
     pub moved_name: Option<String>,
     /// Whether it is this node.
-    #[serde(default)]
     pub own: bool,
     /// With `ping`: whether it is linked or has answered, also through a relay. It is null if it was not checked.
-    #[serde(default)]
     pub answers: Option<bool>,
     /// The name that it gave itself when it last dialled this node.
-    #[serde(default)]
     pub claimed_name: Option<String>,
     /// Why its contact name may be wrong: it is only `claimed`, `contested` by another member, `disputed` by its
     /// own certificate, or `shadowing` another account's published name.
-    #[serde(default)]
     pub name_doubt: Option<String>,
     /// The id of the ticket that it proved when it last dialled this node.
-    #[serde(default)]
     pub ticket: Option<String>,
     /// For a removed member, the ids of this node's invitations with which it can join again under a new account.
-    #[serde(default)]
     pub open_invitations: Vec<String>,
     /// Its tags as a contact.
-    #[serde(default)]
     pub tags: Vec<String>,
     /// Whether it has a direct link to this node, or is this node.
-    #[serde(default)]
     pub linked: bool,
     /// Whether it is linked, was heard from in the last 10 seconds, or has answered a ping. It is null if this node
     /// cannot know.
-    #[serde(default)]
     pub online: Option<bool>,
     /// When this node last had a link to it, or a message or a live message from it, in milliseconds of Unix time.
-    #[serde(default)]
     pub last_seen_ms: Option<u64>,
     /// The version that it claimed in its last handshake.
-    #[serde(default)]
     pub version: Option<String>,
     /// The pending messages to it in this node's outbox. Only `GET /v1/overlay` reads the outbox.
-    #[serde(default)]
     pub backlog: Option<u64>,
 }
 
@@ -223,7 +200,6 @@ pub struct InvitationReport {
     /// `open`, `used` or `expired`. One that a restore has closed counts as expired at time 0.
     pub state: String,
     /// Why a shared one with uses left needs attention: `expiring`, `expired` or `closed`.
-    #[serde(default)]
     pub warning: Option<String>,
     /// When it expires, in milliseconds of Unix time.
     pub expires_ms: u64,
@@ -232,16 +208,13 @@ pub struct InvitationReport {
     /// The DIDs that it has admitted.
     pub admitted: Vec<String>,
     /// Whether it stays valid when one of them is removed.
-    #[serde(default)]
     pub shared: bool,
     /// Whether they accept messages only from the owner and the administrators.
-    #[serde(default)]
     pub confined: bool,
     /// The name that it gives the first of them, until one has joined.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
     /// The tags that it gives them.
-    #[serde(default)]
     pub tags: Vec<String>,
 }
 

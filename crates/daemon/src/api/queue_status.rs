@@ -24,7 +24,6 @@ pub struct DeliveryReport {
     /// Messages that consumers are processing.
     pub leased: u64,
     /// Messages that wait for a retry. Later ones of their sender and namespace may wait behind them.
-    #[serde(default)]
     pub retrying: u64,
     /// Messages that are parked.
     pub parked: u64,
@@ -33,40 +32,29 @@ pub struct DeliveryReport {
     /// Senders that wait because their share of the receive queue is full.
     pub blocked_senders: Vec<String>,
     /// Those of them that wait in namespaces of no application.
-    #[serde(default)]
     pub blocked_undeclared: Vec<String>,
     /// Senders whose mail could not be queued since the node started, and that have not sent it again.
-    #[serde(default)]
     pub unplaced_mail_senders: Vec<String>,
     /// Senders whose messages a restore has lost, as found since the node started.
-    #[serde(default)]
     pub restore_gap_senders: Vec<String>,
     /// Destinations that have shown, since the node started, that this home was reverted or copied.
-    #[serde(default)]
     pub rollback_witnesses: Vec<String>,
     /// Nodes whose home was found reverted or copied since the node started.
-    #[serde(default)]
     pub rolled_back_peers: Vec<String>,
     /// The applications. `outbox` and `queue` count their messages, but not their bytes.
-    #[serde(default)]
     pub apps: Vec<AppReport>,
     /// Whether a lack of disk space holds senders back or would refuse a send.
-    #[serde(default)]
     pub disk_full: bool,
     /// Why the daily sealing keys cannot be saved. They do not rotate meanwhile.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub daily_keys_failed: Option<String>,
     /// Bytes of expired and unconfirmed messages that can be retried.
-    #[serde(default)]
     pub expired_bytes: u64,
     /// How many such messages were evicted for lack of room, by destination. Discarding its messages resets a count.
-    #[serde(default)]
     pub evicted: BTreeMap<String, u64>,
     /// The delivered messages that were found lost since the node started, and not sent again.
-    #[serde(default)]
     pub lost: Vec<LossReport>,
     /// Senders that have given up messages in the last 7 days that the node has run, latest first.
-    #[serde(default)]
     pub skipped: Vec<SkipReport>,
     /// Event counts since the node started.
     pub counters: BTreeMap<String, u64>,
@@ -137,13 +125,11 @@ pub struct AppReport {
     /// The DIDs that may send to it. If this is empty, any node may.
     pub allow: Vec<String>,
     /// The ids of the groups that its token is limited to.
-    #[serde(default)]
     pub groups: Vec<String>,
     /// The subscriptions in its namespaces to groups that it is not declared with. It still gets their posts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub outside_subscriptions: Vec<String>,
     /// Whether its token can send messages.
-    #[serde(default)]
     pub messages: Option<bool>,
     /// The pending messages that were sent since it was declared.
     pub outbox: AppDepthReport,
@@ -209,7 +195,6 @@ pub struct BacklogReport {
     /// The age of the oldest.
     pub oldest_age_ms: u64,
     /// How long the destination has been linked without taking any of one application's messages.
-    #[serde(default)]
     pub stalled_ms: u64,
     /// Why they are waiting, as an error code.
     pub problem: Option<String>,

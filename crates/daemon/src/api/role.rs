@@ -9,7 +9,6 @@ use super::types::{Cause, PeerReport, PeersReport, StatusReport};
 
 /// The node's role, and the leaves that it is linked to.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(default)]
 #[non_exhaustive]
 pub struct RoleReport {
     /// `ring` or `leaf`.

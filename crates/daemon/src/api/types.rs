@@ -67,7 +67,6 @@ pub struct PeersReport {
     /// The configured peers, in the order they were added.
     pub peers: Vec<PeerReport>,
     /// The ring neighbours, most important first.
-    #[serde(default)]
     pub neighbours: Vec<NeighbourReport>,
     /// The role and the linked leaves.
     #[serde(flatten)]
@@ -254,7 +253,6 @@ pub struct BoundsReport {
     /// One entry per limit, in a fixed order.
     pub bounds: Vec<BoundReport>,
     /// The names of the bounds that refuse nothing. A healthy node fills them.
-    #[serde(default)]
     pub harmless: Vec<String>,
 }
 

@@ -132,7 +132,6 @@ pub struct PendingMessage {
     /// How much of a large body the destination has stored.
     pub acked_bytes: u64,
     /// How much of the body has been left with other nodes as mail. The state is `held` once that is all of it.
-    #[serde(default)]
     pub held_bytes: u64,
     /// When the outbox accepted it, in Unix milliseconds.
     pub accepted_ms: u64,
@@ -184,7 +183,6 @@ pub struct BatchAccepted {
     /// How many repeated an earlier message with the same idempotency key.
     pub duplicates: u64,
     /// How many of those ended unconfirmed. They may not have arrived, and were not sent again.
-    #[serde(default)]
     pub unconfirmed: u64,
     /// The message ids, in the order of the request.
     pub ids: Vec<String>,

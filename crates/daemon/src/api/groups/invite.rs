@@ -58,19 +58,14 @@ pub struct GroupInvitationReport {
     /// The ticket, which serves all the accounts.
     pub ticket: String,
     /// The accounts that got a new role.
-    #[serde(default)]
     pub invited: Vec<String>,
     /// Those of `invited` that had been removed from the group, or had left it.
-    #[serde(default)]
     pub readmitted: Vec<String>,
     /// The accounts that `tag` or `all` skipped, because they had been removed from the group or had left it.
-    #[serde(default)]
     pub former: Vec<String>,
     /// The accounts that had their roles already.
-    #[serde(default)]
     pub already: Vec<String>,
     /// The tagged contacts that could not be invited.
-    #[serde(default)]
     pub left_out: Vec<LeftOutReport>,
 }
 

@@ -34,7 +34,6 @@ pub struct RefusedPostsReport {
     /// Oldest first.
     pub posts: Vec<RefusedPostReport>,
     /// The `after` value for the next page, if there is one.
-    #[serde(default)]
     pub next: Option<String>,
 }
 

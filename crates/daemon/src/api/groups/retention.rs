@@ -50,15 +50,12 @@ pub struct RetentionReport {
     pub keep_latest: bool,
     /// Whether this host evicts nothing at the two size limits, because nobody has set one. It then refuses the posts of
     /// authors who have used their share.
-    #[serde(default)]
     pub refuses: bool,
     /// The names of the limits that follow the node's configuration.
     pub inherited: Vec<String>,
     /// Whether `keep_latest` follows the member's host.
-    #[serde(default)]
     pub latest_from_host: bool,
     /// About how many posts exceed the limits, and have yet to be evicted.
-    #[serde(default)]
     pub evicting: u64,
 }
 

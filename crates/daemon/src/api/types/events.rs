@@ -21,7 +21,6 @@ pub struct AdmittedMessage {
     /// The replay window's verdict: `First`, `Advance` or `Late`.
     pub verdict: String,
     /// Whether it was encrypted end to end.
-    #[serde(default)]
     pub sealed: bool,
     /// The namespace of an application message.
     pub namespace: Option<String>,

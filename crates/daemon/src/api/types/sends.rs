@@ -100,16 +100,12 @@ pub struct SendReceipt {
     /// The signed bytes, in hexadecimal.
     pub signed: String,
     /// Whether the link had been silent for a while.
-    #[serde(default)]
     pub disturbed: bool,
     /// Whether the message was delivered or held, if `hold` was set.
-    #[serde(default)]
     pub arrived: Option<ArrivedReport>,
     /// The destination's signed receipt in hexadecimal, if one was requested and arrived.
-    #[serde(default)]
     pub receipt: Option<String>,
     /// What is known about the message since it was queued; absent if `arrived` is set.
-    #[serde(default)]
     pub outcome: Option<SendOutcome>,
 }
 
@@ -158,6 +154,5 @@ pub struct HoldReport {
     /// When the holder's copy expires, in Unix milliseconds.
     pub until_ms: u64,
     /// Whether the holder is this node.
-    #[serde(default)]
     pub here: bool,
 }

@@ -21,36 +21,29 @@ pub struct StatusReport {
     /// The URL at which the node accepts links.
     pub url: Option<String>,
     /// Whether anyone who knows a URL in the node's network can join it.
-    #[serde(default)]
     pub open: bool,
     /// Milliseconds since the node started.
     pub uptime_ms: u64,
     /// When the current delegation expires, in Unix milliseconds.
     pub delegation_ends_ms: u64,
     /// Whether the node has its account key and so renews the delegation automatically.
-    #[serde(default)]
     pub renews_itself: bool,
     /// The replay store.
     pub store: StoreReport,
     /// The links, including those that are still opening.
     pub links: Vec<LinkReport>,
     /// The STUN and TURN servers, with the last result of each.
-    #[serde(default)]
     pub ice_servers: Vec<IceServerReport>,
     /// The type of NAT that those servers observe; null if none are configured.
-    #[serde(default)]
     pub nat: Option<String>,
     /// Recent connection attempts, oldest first.
-    #[serde(default)]
     pub attempts: Vec<AttemptReport>,
     /// The configured peers.
     pub peers: Vec<PeerReport>,
     /// The ring neighbours, most important first.
-    #[serde(default)]
     pub neighbours: Vec<NeighbourReport>,
     /// Milliseconds since a lookup last confirmed the node's position in the ring; null before the
     /// first.
-    #[serde(default)]
     pub place_confirmed_ago_ms: Option<u64>,
     /// Admitted messages that the application has not read, by class.
     pub queues: Vec<QueueReport>,
@@ -65,40 +58,29 @@ pub struct StatusReport {
     /// Refused incoming link offers, by error code.
     pub offers_refused: BTreeMap<String, u64>,
     /// Links that failed before opening, by error code.
-    #[serde(default)]
     pub links_not_opened: BTreeMap<String, u64>,
     /// Replay protection counters.
     pub replay: BTreeMap<String, u64>,
     /// Replay window verdicts, by class and verdict.
-    #[serde(default)]
     pub verdicts: BTreeMap<String, BTreeMap<String, u64>>,
     /// Histograms of replay store batches: `batch_answers` is the operations per batch,
     /// `batch_write_us` the write time, and `durable_wait_us` the longest wait for a commit.
-    #[serde(default)]
     pub store_times: BTreeMap<String, DistributionReport>,
     /// The error, if the reference store has failed. References are then unavailable.
-    #[serde(default)]
     pub references_failed: Option<String>,
     /// Totals and event counts of references.
-    #[serde(default)]
     pub references: BTreeMap<String, u64>,
     /// The error, if the group store has failed. Groups are then unavailable.
-    #[serde(default)]
     pub groups_failed: Option<String>,
     /// Totals and event counts of groups.
-    #[serde(default)]
     pub groups: BTreeMap<String, u64>,
     /// The error, if the mail store has failed. Mail is then unavailable.
-    #[serde(default)]
     pub mail_failed: Option<String>,
     /// Totals and event counts of mail.
-    #[serde(default)]
     pub mail: BTreeMap<String, u64>,
     /// The TCP address of the local API; null if it listens only on the Unix socket.
-    #[serde(default)]
     pub api: Option<String>,
     /// Refused TCP requests, by error code.
-    #[serde(default)]
     pub api_refused: BTreeMap<String, u64>,
     /// The role and the linked leaves.
     #[serde(flatten)]
@@ -109,16 +91,13 @@ pub struct StatusReport {
     /// The outbox and the receive queue, if the node has a queue store.
     pub delivery: Option<DeliveryReport>,
     /// Always `active`. A standby answers only `GET /v1/mode` and `GET /v1/health`.
-    #[serde(default)]
     pub mode: ModeName,
     /// The SQL functions, if the stores are in PostgreSQL.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sql: Option<SqlReport>,
     /// Whether new senders were refused, and the replay table still has no room for them.
-    #[serde(default)]
     pub replay_table_full: bool,
     /// The UDP port on which the node accepts links, and which a firewall must let in.
-    #[serde(default)]
     pub udp_port: Option<u16>,
     /// Why that port cannot be bound.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -179,31 +158,25 @@ pub struct LinkReport {
     /// The peer's DID.
     pub peer: String,
     /// Whether the link carries messages. False while it is opening or closing.
-    #[serde(default)]
     pub up: bool,
     /// Its replay protection slot, once it is open.
-    #[serde(default)]
     pub slot: Option<SlotReport>,
     /// The URL that this node dialled; null if the peer dialled.
     pub dialed_url: Option<String>,
     /// The network path: `direct`, `direct through a NAT`, `relayed by a TURN server` or
     /// `WebSocket`.
-    #[serde(default)]
     pub path: Option<String>,
     /// Whether the peer has been silent for a while, so that messages may be lost.
-    #[serde(default)]
     pub disturbed: bool,
     /// The round-trip time of the last probe, in milliseconds.
     pub round_trip_ms: Option<u64>,
     /// How far the peer's clock is ahead of this node's, in milliseconds, estimated from its
     /// answer; null if the peer dialled.
-    #[serde(default)]
     pub clock_ahead_ms: Option<i64>,
     /// The factor by which this node enlarged its flow control windows for a high-latency peer.
     pub window_scale: u8,
     /// Delegation cache counters: `sent` by reference, `missed` in the cache, and frames `lost` to
     /// a miss.
-    #[serde(default)]
     pub delegation_references: BTreeMap<String, u64>,
     /// The link's lanes, one per traffic class.
     pub lanes: Vec<LaneReport>,
@@ -289,18 +262,14 @@ pub struct PeerReport {
     pub state: String,
     /// The link's network path, as in [`LinkReport`]; `via` if messages are routed through another
     /// node; null if the peer is unreachable.
-    #[serde(default)]
     pub path: Option<String>,
     /// The linked node through which messages to it are routed.
-    #[serde(default)]
     pub via: Option<String>,
     /// The error of the last dial, until one succeeds.
     pub error: Option<Cause>,
     /// The number of dials since it was last linked.
-    #[serde(default)]
     pub dials: u32,
     /// Milliseconds until the next dial, during backoff.
-    #[serde(default)]
     pub next_dial_ms: Option<u64>,
 }
 
@@ -314,7 +283,6 @@ pub struct NeighbourReport {
     /// `direct`, `via` another node, or `none`.
     pub link: String,
     /// The network path, as in [`LinkReport`].
-    #[serde(default)]
     pub path: Option<String>,
     /// The linked node through which messages to it are routed.
     pub via: Option<String>,
