@@ -27,7 +27,6 @@ use overlane_peer::{
     ReceivedReceipt, SendError, SendId, groups,
 };
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::task::JoinHandle;
 use tokio::time::{Duration, Instant, MissedTickBehavior, interval, sleep_until};
 
 use super::clock::Clock;
@@ -188,8 +187,8 @@ pub(crate) struct Driver {
     pub(crate) spares: super::spares::SpareDriver,
     /// The introduced servers that were last saved among the neighbours.
     pub(crate) saved_servers: Vec<ServerAddress>,
-    /// The task that saves the neighbours. It ends after the last save.
-    pub(crate) keeping: Option<JoinHandle<()>>,
+    /// The task that saves the neighbours.
+    pub(crate) keeping: Option<super::saver::Saver>,
     pub(crate) key_saver: Option<KeySaver>,
     pub(crate) replies: BTreeMap<SendId, SendWaiter>,
     /// The progress watchers of large sends.

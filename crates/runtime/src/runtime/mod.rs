@@ -25,6 +25,7 @@ mod recovery;
 mod reference_store;
 mod references;
 mod roles;
+mod saver;
 mod shared_mark;
 mod spares;
 mod stores;

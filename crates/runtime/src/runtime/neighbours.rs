@@ -11,7 +11,8 @@ use overlane_host::rejoin::Rejoin;
 use overlane_peer::driver::LinkOrigin;
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use tokio::task::{JoinHandle, spawn_blocking};
+
+use super::saver::Saver;
 
 /// The most URLs that are remembered as the user's choice. The one that was dialled longest ago is evicted.
 const CHOSEN_MAX: usize = 4 * overlane_home::PEERS_MAX;
@@ -26,7 +27,7 @@ pub(crate) struct Neighbours(Arc<Mutex<Known>>);
 #[derive(Debug, Default)]
 struct Known {
     known: Vec<Neighbour>,
-    keep: Option<watch::Sender<Vec<Neighbour>>>,
+    changes: watch::Sender<Vec<Neighbour>>,
     /// The URL last dialled to rejoin the ring. A link to it is not pinned.
     sought: Option<String>,
     /// The URLs that the user has chosen as peers, the latest first.
@@ -36,28 +37,18 @@ struct Known {
 }
 
 impl Neighbours {
-    /// Starts from a saved list. Also returns the task that saves changes, which ends after
-    /// [`close`](Self::close).
-    pub(crate) fn new(
-        mut known: Vec<Neighbour>,
-        keep: Option<Keep>,
-    ) -> (Self, Option<JoinHandle<()>>) {
+    /// Starts from a saved list. Also returns the task that saves changes.
+    pub(crate) fn new(mut known: Vec<Neighbour>, keep: Option<Keep>) -> (Self, Option<Saver>) {
         known.truncate(NEIGHBOURS_MAX);
-        let (changes, keeping) = match keep {
-            Some(keep) => {
-                let (out, changes) = watch::channel(known.clone());
-                (Some(out), Some(tokio::spawn(save_changes(keep, changes))))
-            }
-            None => (None, None),
-        };
         let known = Known {
             known,
-            keep: changes,
-            sought: None,
-            chosen: Vec::new(),
-            lost: Rejoin::default(),
+            ..Known::default()
         };
-        (Self(Arc::new(Mutex::new(known))), keeping)
+        let saver = keep.map(|mut keep| {
+            let save = move |list: Vec<Neighbour>| keep(&list);
+            Saver::spawn(known.changes.subscribe(), save)
+        });
+        (Self(Arc::new(Mutex::new(known))), saver)
     }
 
     /// Records the linked nodes, the most important first. Earlier entries stay while there is room.
@@ -131,11 +122,6 @@ impl Neighbours {
         self.with(|this| change(&mut this.lost))
     }
 
-    /// Stops saving.
-    pub(crate) fn close(&self) {
-        self.with(|this| this.keep = None);
-    }
-
     fn with<T>(&self, change: impl FnOnce(&mut Known) -> T) -> T {
         change(&mut self.0.lock())
     }
@@ -151,23 +137,8 @@ impl Known {
         };
         let changed = sorted(&next) != sorted(&self.known);
         self.known = next;
-        if let (true, Some(keep)) = (changed, &self.keep) {
-            keep.send_replace(self.known.clone());
-        }
-    }
-}
-
-/// Saves changes on a blocking thread. Only the latest pending list is written.
-async fn save_changes(mut keep: Keep, mut changes: watch::Receiver<Vec<Neighbour>>) {
-    while changes.changed().await.is_ok() {
-        let known = changes.borrow_and_update().clone();
-        let kept = spawn_blocking(move || {
-            keep(&known);
-            keep
-        });
-        match kept.await {
-            Ok(again) => keep = again,
-            Err(_) => return tracing::error!("cannot save neighbour addresses any more"),
+        if changed {
+            self.changes.send_replace(self.known.clone());
         }
     }
 }
@@ -228,8 +199,7 @@ mod tests {
         neighbours.forget(&neighbour(3, 1));
         assert_eq!(neighbours.known(), known, "that was another address");
         neighbours.forget(&neighbour(3, 2));
-        neighbours.close();
-        keeping.unwrap().await.unwrap();
+        keeping.unwrap().close().await;
         // A URL counts as sought until the user asks for it.
         let url = neighbour(3, 1).url();
         neighbours.seek_at(Some(url.clone()));

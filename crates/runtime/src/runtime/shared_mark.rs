@@ -5,7 +5,8 @@ use overlane_host::Host;
 use overlane_host::lifecycle::SharedMark;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
-use tokio::task::{JoinHandle, spawn_blocking};
+
+use super::saver::Saver;
 
 const FILE: &str = "membership-shared.json";
 const VERSION: u32 = 1;
@@ -22,7 +23,7 @@ struct Saved {
 pub(crate) struct MarkSaver {
     latest: Option<SharedMark>,
     changes: watch::Sender<Option<SharedMark>>,
-    saving: Option<JoinHandle<()>>,
+    saver: Option<Saver>,
 }
 
 impl MarkSaver {
@@ -44,7 +45,7 @@ impl MarkSaver {
         Self {
             latest: host.shared_mark(),
             changes,
-            saving: Some(tokio::spawn(save_changes(home, changed))),
+            saver: Some(Saver::spawn(changed, move |mark| save(&home, mark))),
         }
     }
 
@@ -56,27 +57,20 @@ impl MarkSaver {
 
     /// Waits for the last save.
     pub(super) async fn close(self) {
-        drop(self.changes);
-        if let Some(saving) = self.saving {
-            let _ = saving.await;
+        if let Some(saver) = self.saver {
+            saver.close().await;
         }
     }
 }
 
-async fn save_changes(home: HomeDir, mut changes: watch::Receiver<Option<SharedMark>>) {
-    while changes.changed().await.is_ok() {
-        let mark = *changes.borrow_and_update();
-        let saved = mark.map(|SharedMark { digest, latest_ms }| Saved {
-            version: VERSION,
-            digest,
-            latest_ms,
-        });
-        let bytes = saved.and_then(|saved| serde_json::to_vec(&saved).ok());
-        let home = home.clone();
-        if let Ok(Err(error)) =
-            spawn_blocking(move || home.save_local_file(FILE, bytes.as_deref())).await
-        {
-            tracing::warn!(%error, "cannot record that another node has the changes of membership");
-        }
+fn save(home: &HomeDir, mark: Option<SharedMark>) {
+    let saved = mark.map(|SharedMark { digest, latest_ms }| Saved {
+        version: VERSION,
+        digest,
+        latest_ms,
+    });
+    let bytes = saved.and_then(|saved| serde_json::to_vec(&saved).ok());
+    if let Err(error) = home.save_local_file(FILE, bytes.as_deref()) {
+        tracing::warn!(%error, "cannot record that another node has the changes of membership");
     }
 }

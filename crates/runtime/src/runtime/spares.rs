@@ -10,12 +10,12 @@ use overlane_link::http::NodeUrl;
 use overlane_link::network::{Host, Network};
 use overlane_peer::driver::Spares;
 use overlane_peer::driver::link::spares::{CLAIMED_MAX, Claim, KnownSpare, SavedServers, Spare};
-use tokio::sync::{mpsc, oneshot, watch};
-use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::sync::{mpsc, watch};
 use tokio::time::Duration;
 
 use super::Command;
-use super::last_paths::PathSaver;
+use super::last_paths;
+use super::saver::Saver;
 
 /// How long a server may take to answer a test.
 pub(crate) const PROBE_DEADLINE: Duration = Duration::from_secs(5);
@@ -131,9 +131,7 @@ pub(crate) struct SpareDriver {
     pub(super) list: SpareList,
     /// A copy of the list's spares, which each turn compares without a lock.
     pub(super) published: Vec<KnownSpare>,
-    stop: oneshot::Sender<()>,
-    saving: Option<JoinHandle<()>>,
-    paths: Option<PathSaver>,
+    savers: Vec<Saver>,
 }
 
 impl SpareDriver {
@@ -149,7 +147,15 @@ impl SpareDriver {
             .unwrap_or_default();
         let published = saved.spares.clone();
         let (saved, changes) = watch::channel(saved);
-        let (stop, stopped) = oneshot::channel();
+        let mut savers = Vec::new();
+        if let Some(home) = home {
+            savers.push(last_paths::open(home.clone(), links));
+            savers.push(Saver::spawn(changes, move |saved: SavedServers| {
+                if let Err(error) = home.save_servers(&saved) {
+                    tracing::warn!(%error, "cannot save the URLs of servers");
+                }
+            }));
+        }
         Self {
             list: SpareList {
                 own: own.map(Arc::new),
@@ -157,9 +163,7 @@ impl SpareDriver {
                 driver,
             },
             published,
-            stop,
-            paths: home.clone().map(|home| PathSaver::open(home, links)),
-            saving: home.map(|home| tokio::spawn(save_changes(home, changes, stopped))),
+            savers,
         }
     }
 
@@ -177,30 +181,8 @@ impl SpareDriver {
 
     /// Waits for the last save.
     pub(super) async fn close(self) {
-        drop(self.stop);
-        if let Some(saving) = self.saving {
-            let _ = saving.await;
-        }
-        if let Some(paths) = self.paths {
-            paths.close().await;
-        }
-    }
-}
-
-async fn save_changes(
-    home: HomeDir,
-    mut changes: watch::Receiver<SavedServers>,
-    mut stopped: oneshot::Receiver<()>,
-) {
-    loop {
-        tokio::select! {
-            biased;
-            Ok(()) = changes.changed() => {}
-            _ = &mut stopped => return,
-        }
-        let (home, saved) = (home.clone(), changes.borrow_and_update().clone());
-        if let Ok(Err(error)) = spawn_blocking(move || home.save_servers(&saved)).await {
-            tracing::warn!(%error, "cannot save the URLs of servers");
+        for saver in self.savers {
+            saver.close().await;
         }
     }
 }

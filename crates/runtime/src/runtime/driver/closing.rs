@@ -74,9 +74,8 @@ impl Driver {
             self.stores.close().await;
         }
         self.spares.close().await;
-        self.neighbours.close();
         if let Some(keeping) = self.keeping {
-            let _ = keeping.await;
+            keeping.close().await;
         }
         self.messages.close();
         let mut replies = self.closing.replies;
