@@ -1,7 +1,6 @@
 //! Reads and replaces the key that signs for a node's account.
 
 use overlane_core::identity::{DelegateeKey, Signer};
-use tokio::sync::oneshot;
 
 use crate::runtime::Command;
 use crate::{Node, NodeError};
@@ -27,11 +26,8 @@ impl Delegatees {
     /// # Errors
     /// [`NodeError::Random`], [`NodeError::Closed`].
     pub async fn rotate(&self) -> Result<(), NodeError> {
-        let (reply, answer) = oneshot::channel();
-        let rotate = Command::Rotate(reply);
-        let sent = self.0.parts().commands.send(rotate).await;
-        sent.map_err(|_| NodeError::Closed)?;
-        answer.await.map_err(|_| NodeError::Closed)?
+        let rotated = self.0.parts().waits.driver.request(Command::Rotate);
+        rotated.await.ok_or(NodeError::Closed)?
     }
 
     /// Replaces the signer of a [delegated](crate::NodeBuilder::delegated) node. Streams, links and
@@ -41,10 +37,8 @@ impl Delegatees {
     /// [`NodeError::OtherAccount`], [`NodeError::NotDelegated`] or [`NodeError::Closed`]. The old
     /// signer then stays in use.
     pub async fn renew(&self, signer: Signer) -> Result<(), NodeError> {
-        let (reply, answer) = oneshot::channel();
-        let renew = Command::Renew(Box::new(signer), reply);
-        let sent = self.0.parts().commands.send(renew).await;
-        sent.map_err(|_| NodeError::Closed)?;
-        answer.await.map_err(|_| NodeError::Closed)?
+        let renew = |reply| Command::Renew(Box::new(signer), reply);
+        let renewed = self.0.parts().waits.driver.request(renew);
+        renewed.await.ok_or(NodeError::Closed)?
     }
 }

@@ -151,7 +151,7 @@ impl Node {
         // The drain's limits bound a whole stop without handlers, so they count from before that delay.
         let delay_ms = millis(self.lifecycle().0.lock().delay);
         let spent_ms = millis(spent).saturating_sub(delay_ms);
-        let begun = parts.waits.on_host(move |host, mut now| {
+        let begun = parts.waits.driver.call(move |host, mut now| {
             now.steady_ms = now.steady_ms.saturating_sub(delay_ms);
             host.begin_stop(millis(grace), spent_ms, now);
         });
@@ -165,9 +165,13 @@ impl Node {
             () = parts.queues.turns().passed() => {}
             () = given_up => {}
         }
-        parts.waits.on_host(|host, _| host.handle_last_send()).await;
+        parts
+            .waits
+            .driver
+            .call(|host, _| host.handle_last_send())
+            .await;
         parts.waits.until(Host::has_handed_over).await;
-        let missed = parts.waits.on_host(|host, _| host.missed_dials()).await;
+        let missed = parts.waits.driver.call(|host, _| host.missed_dials()).await;
         if missed.flatten().is_some() {
             parts.links.note_unfinished_dials();
         }

@@ -7,7 +7,6 @@ use overlane_core::wire::cbor::to_vec;
 use overlane_core::{Did, TransactionDigest};
 use overlane_peer::inbox::{Arrived, InboxError, MailStatus};
 use overlane_peer::{Delivery, Receipt};
-use tokio::sync::oneshot;
 use tokio::time::{Duration, Instant, interval};
 
 use crate::delivery::DeliveryError;
@@ -48,11 +47,9 @@ impl Mailbox {
                 }
             }
         }
-        let (reply, answer) = oneshot::channel();
-        let request = Command::TakeMail(Some(digest), reply);
-        let sent = self.0.command(request).await;
-        sent.map_err(|_| InboxError::Closed)?;
-        answer.await.unwrap_or(Err(InboxError::Closed))
+        let take = |reply| Command::TakeMail(Some(digest), reply);
+        let taken = self.0.parts().waits.driver.request(take);
+        taken.await.ok_or(InboxError::Closed)?
     }
 
     /// Fetches mail from its holders now, instead of at the next scheduled time.

@@ -365,7 +365,8 @@ impl Node {
     ) -> Result<T, NodeError> {
         self.parts()
             .waits
-            .on_host(move |host, _| look(host.peer()))
+            .driver
+            .call(move |host, _| look(host.peer()))
             .await
             .ok_or_else(|| crate::home::loss::closed(self))
     }
@@ -373,11 +374,9 @@ impl Node {
     /// The last part of a [`shutdown`](Self::shutdown): closes the links and the stores.
     pub(crate) async fn close(&self) -> crate::home::Leftovers {
         self.parts.stop();
-        let (reply, done) = oneshot::channel();
         // A driver that has ended drops the reply, and has counted nothing.
-        let _ = self.parts().commands.send(Command::Shutdown(reply)).await;
-        done.await
-            .unwrap_or_else(|_| crate::home::Leftovers::unknown())
+        let left = self.parts().waits.driver.request(Command::Shutdown).await;
+        left.unwrap_or_else(crate::home::Leftovers::unknown)
     }
 
     /// Sends a command to the driver.

@@ -109,7 +109,7 @@ impl Apps {
                 let apps = client.ask(Request::App(request)).await?;
                 if is_change {
                     // Live messages follow the driver's copy of the declarations, which it updates before any command.
-                    client.turns().waits.on_host(|_, _| ()).await;
+                    client.turns().waits.driver.call(|_, _| ()).await;
                 }
                 apps
             }

@@ -113,7 +113,8 @@ impl Administration {
     ) -> Result<(), NodeError> {
         let recipients = self
             .waits
-            .on_host(move |host, _| host.peer().recipients_of_copies(account))
+            .driver
+            .call(move |host, _| host.peer().recipients_of_copies(account))
             .await;
         self.edit(change).await?;
         for recipient in recipients.into_iter().flatten() {

@@ -5,12 +5,11 @@ use std::time::Duration;
 
 use overlane_core::Did;
 use overlane_core::overlay::NameEntry;
-use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 
 use super::{Members, MembershipError, Registrar};
 use crate::contacts::{ContactError, name_entry, valid_name};
-use crate::runtime::{Clock, Command};
+use crate::runtime::{Clock, WeakDriver};
 use crate::{NodeBuilder, NodeError};
 
 /// The pause after a publication, in which a burst of admissions gathers. It is also the first delay of a retry.
@@ -111,7 +110,7 @@ impl Registrar {
     }
 
     /// Keeps the published names in step with the contacts. It never returns.
-    pub(super) async fn keep_names_published(&self, driver: mpsc::WeakSender<Command>) {
+    pub(super) async fn keep_names_published(&self, driver: WeakDriver) {
         let mut retry = PAUSE;
         loop {
             let mut is_complete = true;
@@ -137,10 +136,7 @@ impl Registrar {
     }
 
     /// Returns whether the key of every linked member is published. One is known soon after its link opens.
-    async fn publish_contacts(
-        &self,
-        driver: &mpsc::WeakSender<Command>,
-    ) -> Result<bool, NodeError> {
+    async fn publish_contacts(&self, driver: &WeakDriver) -> Result<bool, NodeError> {
         self.contacts().regain_renames().await?;
         let membership = self.gate().current().ok_or(MembershipError::NotPrivate)?;
         let mut entries = self.contacts().list().entries_to_publish(&membership);
@@ -186,15 +182,10 @@ impl Registrar {
 }
 
 /// The encoded public keys that the node has seen in traffic.
-async fn known_keys(
-    accounts: Vec<Did>,
-    driver: &mpsc::WeakSender<Command>,
-) -> Option<BTreeMap<Did, Vec<u8>>> {
-    let (reply, keys) = oneshot::channel();
-    let read = Command::host(move |host, _| {
+async fn known_keys(accounts: Vec<Did>, driver: &WeakDriver) -> Option<BTreeMap<Did, Vec<u8>>> {
+    let keys = driver.call(move |host, _| {
         let key_of = |did| Some((did, host.peer().account_key(did)?.to_protobuf().to_vec()));
-        let _ = reply.send(accounts.into_iter().filter_map(key_of).collect());
+        accounts.into_iter().filter_map(key_of).collect()
     });
-    driver.upgrade()?.send(read).await.ok()?;
-    keys.await.ok()
+    keys.await
 }

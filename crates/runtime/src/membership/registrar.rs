@@ -22,7 +22,7 @@ use overlane_peer::Event;
 use overlane_peer::membership::{AcceptedOffer, Gate, OtherProtocol};
 use overlane_peer::refs::Restrictions;
 use parking_lot::Mutex;
-use tokio::sync::{Notify, mpsc, oneshot};
+use tokio::sync::{Notify, oneshot};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
@@ -34,7 +34,7 @@ use super::{
     Choice, Denied, Membership, MembershipError, MembershipStore, OverlaySettings, at_start,
 };
 use crate::contacts::{ContactList, Contacts, valid_name};
-use crate::runtime::{Clock, Command, Identity};
+use crate::runtime::{Clock, Identity, WeakDriver};
 
 /// The delay before a failed save is retried.
 const SAVE_RETRY: Duration = Duration::from_secs(5);
@@ -338,7 +338,7 @@ impl Registrar {
     }
 
     /// Reports changes to the driver and to `on_change`, and saves them, until the driver has ended.
-    pub(crate) async fn run(self, driver: mpsc::WeakSender<Command>, on_change: impl Fn() + Send) {
+    pub(crate) async fn run(self, driver: WeakDriver, on_change: impl Fn() + Send) {
         tokio::select! {
             () = self.renew_on_links(driver.clone()) => {}
             () = self.keep_names_published(driver.clone()) => {}
@@ -362,7 +362,7 @@ impl Registrar {
         }
     }
 
-    async fn follow_changes(&self, driver: mpsc::WeakSender<Command>, on_change: impl Fn() + Send) {
+    async fn follow_changes(&self, driver: WeakDriver, on_change: impl Fn() + Send) {
         let mut is_behind = false;
         loop {
             let woken = self.0.wake.notified();
@@ -372,14 +372,10 @@ impl Registrar {
             }
             on_change();
             self.contacts().names_due().notify_one();
-            let Some(driver) = driver.upgrade() else {
-                return;
-            };
-            let changed = Command::host(|host, now| host.peer_mut().handle_membership_changed(now));
-            if driver.send(changed).await.is_err() {
+            let changed = driver.post(|host, now| host.peer_mut().handle_membership_changed(now));
+            if changed.await.is_none() {
                 return;
             }
-            drop(driver);
             let catch_up = |shared: &Shared, disk: &mut Disk| {
                 Ok((!disk.is_closed).then(|| !shared.catch_up(disk)))
             };

@@ -8,11 +8,11 @@ use std::sync::Arc;
 use overlane_core::Did;
 use overlane_core::overlay::{Certificate, Charter, Credential, InvitationId};
 use parking_lot::Mutex;
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::Notify;
 
 use super::{Membership, Registrar};
 use crate::contacts::ContactError;
-use crate::runtime::Command;
+use crate::runtime::WeakDriver;
 
 /// What members have shown since this node started. The roster bounds it.
 #[derive(Default)]
@@ -67,7 +67,7 @@ impl Renewals {
 
 impl Registrar {
     /// Sends new certificates to the linked members whose contacts change, until the driver has ended.
-    pub(super) async fn renew_on_links(&self, driver: mpsc::WeakSender<Command>) {
+    pub(super) async fn renew_on_links(&self, driver: WeakDriver) {
         let (renewals, mut before) = (self.renewals(), self.contacts().list());
         loop {
             tokio::select! {
@@ -92,14 +92,12 @@ impl Registrar {
                 match self.renew(did, self.sightings().is_linked(did)).await {
                     Ok(None) => {}
                     Ok(Some(certificate)) => {
-                        let Some(driver) = driver.upgrade() else {
+                        let sent = driver.post(move |host, now| {
+                            host.peer_mut().send_certificate(did, certificate, now)
+                        });
+                        if sent.await.is_none() {
                             return;
-                        };
-                        let _ = driver
-                            .send(Command::host(move |host, now| {
-                                host.peer_mut().send_certificate(did, certificate, now)
-                            }))
-                            .await;
+                        }
                     }
                     Err(error) => {
                         tracing::warn!(%did, %error, "cannot renew a member's certificate")

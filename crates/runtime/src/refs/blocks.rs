@@ -7,9 +7,9 @@ use bytes::Bytes;
 use overlane_core::Did;
 use overlane_peer::refs::{Block, BlockId};
 use parking_lot::Mutex;
-use tokio::sync::{OwnedMutexGuard, mpsc, oneshot};
+use tokio::sync::{OwnedMutexGuard, oneshot};
 
-use crate::runtime::Command;
+use crate::runtime::{Command, WeakDriver};
 
 type Turn = tokio::sync::Mutex<()>;
 
@@ -26,7 +26,7 @@ pub(crate) struct SendBlocks {
 /// The blocks of one node.
 #[derive(Debug)]
 pub(crate) struct Blocks {
-    commands: mpsc::WeakSender<Command>,
+    commands: WeakDriver,
     expected: Mutex<BTreeMap<(Did, BlockId), Partial>>,
     turns: Mutex<BTreeMap<Did, Weak<Turn>>>,
 }
@@ -46,7 +46,7 @@ pub(crate) struct Expected<'b> {
 }
 
 impl Blocks {
-    pub(crate) fn new(commands: mpsc::WeakSender<Command>) -> Self {
+    pub(crate) fn new(commands: WeakDriver) -> Self {
         Self {
             commands,
             expected: Mutex::default(),
@@ -113,10 +113,7 @@ impl Blocks {
             block_bytes,
             done,
         };
-        match self.commands.upgrade() {
-            Some(commands) => drop(commands.send(Command::Blocks(request)).await),
-            None => return,
-        }
+        self.commands.send(Command::Blocks(request)).await;
         let _ = finished.await;
     }
 }
@@ -133,7 +130,7 @@ mod tests {
 
     #[test]
     fn only_the_expected_blocks_of_the_expected_node_are_kept() {
-        let blocks = Blocks::new(mpsc::channel(1).0.downgrade());
+        let blocks = Blocks::new(WeakDriver::new(&tokio::sync::mpsc::channel(1).0));
         let (owner, other) = (Did([1; 20]), Did([2; 20]));
         let body = |id: u8, index, byte| Bytes::from([&[id; 16][..], &[index, byte]].concat());
         let mut expected = blocks.expect(owner, [7; 16], 2);

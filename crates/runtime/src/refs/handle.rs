@@ -16,7 +16,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
 use super::holders::{Holders, LocalHolder, RunningCall};
 use super::{ASKS_MAX, CallContext, Pending, RefState, ReferenceError, Service, Token};
-use crate::runtime::{Command, Operation, ReferenceReply, Request};
+use crate::runtime::{Operation, ReferenceReply, Request, WeakDriver};
 
 /// A reference to a local or remote service. Clones share it, and it is released when the last
 /// clone is dropped. A promise that has resolved to an object equals that object.
@@ -68,7 +68,7 @@ pub(crate) struct Shared {
     generation: AtomicU64,
     inputs: mpsc::UnboundedSender<HandleInput>,
     /// Handles do not keep a node running.
-    commands: mpsc::WeakSender<Command>,
+    commands: WeakDriver,
     asks: Semaphore,
     /// Makes the steps of publishing a name atomic.
     pub(crate) publishing: tokio::sync::Mutex<()>,
@@ -317,7 +317,7 @@ impl Drop for Inner {
 impl Shared {
     pub(crate) fn new(
         inputs: mpsc::UnboundedSender<HandleInput>,
-        commands: mpsc::WeakSender<Command>,
+        commands: WeakDriver,
     ) -> Arc<Self> {
         Arc::new(Self {
             refs: Mutex::default(),
@@ -458,24 +458,13 @@ impl Shared {
         &self,
         update: impl FnOnce(&mut References, Now) -> T + Send + 'static,
     ) -> Result<T, ReferenceError> {
-        let (reply, answer) = oneshot::channel();
-        let command = Command::host(move |host, now| {
-            drop(
-                reply.send(
-                    host.peer_mut()
-                        .update_references(now, |references| update(references, now)),
-                ),
-            );
+        let updated = self.commands.call(move |host, now| {
+            host.peer_mut()
+                .update_references(now, |references| update(references, now))
         });
-        let commands = self.commands.upgrade().ok_or(ReferenceError::Closed)?;
-        commands
-            .send(command)
+        updated
             .await
-            .map_err(|_| ReferenceError::Closed)?;
-        drop(commands);
-        answer
-            .await
-            .map_err(|_| ReferenceError::Closed)?
+            .ok_or(ReferenceError::Closed)?
             .ok_or(ReferenceError::NoStore)
     }
 }

@@ -9,24 +9,20 @@ use overlane_core::{Coded, Did};
 use overlane_link::{LinkError, Links};
 use overlane_peer::driver::link::handshake::overlay_answer;
 use overlane_peer::{Ask, OfferId};
-use tokio::sync::{mpsc, oneshot};
 
+use super::WeakDriver;
 use super::driver::{Command, DialReply};
 use crate::diagnosis::{Observer, REPLACED};
 
 #[derive(Clone)]
 pub(crate) struct Signalling {
     links: Links,
-    commands: mpsc::WeakSender<Command>,
+    commands: WeakDriver,
     observer: Observer,
 }
 
 impl Signalling {
-    pub(crate) fn new(
-        links: Links,
-        commands: mpsc::WeakSender<Command>,
-        observer: Observer,
-    ) -> Self {
+    pub(crate) fn new(links: Links, commands: WeakDriver, observer: Observer) -> Self {
         Self {
             links,
             commands,
@@ -71,29 +67,22 @@ impl Signalling {
                 courier.links.count_refused(error.code());
             }
             let answer = answered.map_err(|error| error.code());
-            let answered = Command::host(move |host, now| {
-                host.peer_mut().handle_offer_answered(offer, answer, now)
-            });
-            courier.tell(answered).await;
+            let answered = courier
+                .commands
+                .post(move |host, now| host.peer_mut().handle_offer_answered(offer, answer, now));
+            answered.await;
         });
     }
 
     async fn carry(&self, peer: Did, offer: Vec<u8>) -> Result<Vec<u8>, LinkError> {
-        let (reply, answer) = oneshot::channel();
-        self.tell(Command::Request(Ask::Offer(peer, offer), reply))
-            .await;
-        overlay_answer(peer, answer.await.map_err(|_| LinkError::ShuttingDown)?)
+        let request = |reply| Command::Request(Ask::Offer(peer, offer), reply);
+        let answer = self.commands.request(request).await;
+        overlay_answer(peer, answer.ok_or(LinkError::ShuttingDown)?)
     }
 
     async fn failed(&self, peer: Did, code: &'static str) {
-        let failed =
-            Command::host(move |host, now| host.peer_mut().handle_connect_failed(peer, code, now));
-        self.tell(failed).await;
-    }
-
-    async fn tell(&self, command: Command) {
-        if let Some(commands) = self.commands.upgrade() {
-            let _ = commands.send(command).await;
-        }
+        self.commands
+            .post(move |host, now| host.peer_mut().handle_connect_failed(peer, code, now))
+            .await;
     }
 }

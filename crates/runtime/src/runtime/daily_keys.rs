@@ -5,17 +5,16 @@ use std::sync::Arc;
 use overlane_home::internal::DailyKeyFile;
 use overlane_host::parts::DailyKeyStore;
 use overlane_peer::{Now, Peer};
-use tokio::sync::mpsc;
 use tokio::task::{JoinHandle, spawn_blocking};
 use zeroize::Zeroizing;
 
-use super::Command;
 use super::suspends::Suspends;
+use super::{Command, WeakDriver};
 
 /// The daily keys of a node with a home.
 pub(crate) struct KeySaver {
     file: Arc<DailyKeyFile>,
-    commands: mpsc::WeakSender<Command>,
+    commands: WeakDriver,
     suspends: Suspends,
     /// The latest save. The host starts no other before it has the result.
     saving: Option<JoinHandle<()>>,
@@ -25,7 +24,7 @@ impl KeySaver {
     /// Also returns the saved keys. Keys that cannot be read are replaced, as after a restore.
     pub(super) async fn open(
         file: DailyKeyFile,
-        commands: mpsc::WeakSender<Command>,
+        commands: WeakDriver,
         now: Now,
     ) -> (Self, DailyKeyStore) {
         let file = Arc::new(file);
@@ -57,9 +56,7 @@ impl KeySaver {
             let report =
                 Command::host(|host, now| host.peer_mut().handle_daily_keys_saved(result, now));
             // A shutdown waits for this thread, and no longer reads commands then.
-            if let Some(commands) = commands.upgrade() {
-                tokio::spawn(async move { drop(commands.send(report).await) });
-            }
+            tokio::spawn(async move { commands.send(report).await });
         }));
     }
 

@@ -34,6 +34,7 @@ mod suspends;
 mod suspension;
 mod verify;
 mod waits;
+mod weak_driver;
 mod worker;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -86,6 +87,7 @@ pub(crate) use spares::PROBE_DEADLINE;
 pub use supervisor::PEERS_MAX;
 pub(crate) use supervisor::{LinksUp, Supervisor};
 pub(crate) use waits::Waits;
+pub(crate) use weak_driver::WeakDriver;
 pub(crate) use worker::Worker;
 
 use courier::Signalling;
@@ -193,9 +195,10 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     }
     let limits = builder.limits;
     let (commands, commands_in) = mpsc::channel(COMMANDS_MAX);
+    let weak_driver = WeakDriver::new(&commands);
     let (key_saver, daily) = match builder.daily_keys.take() {
         Some(file) => {
-            let (saver, daily) = KeySaver::open(file, commands.downgrade(), clock.now()).await;
+            let (saver, daily) = KeySaver::open(file, weak_driver.clone(), clock.now()).await;
             (Some(saver), daily)
         }
         None => (None, DailyKeyStore::Absent),
@@ -276,7 +279,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
             port: builder.routing.is_listening.then_some(address.port()),
             urls: builder.addresses.public_urls,
         });
-    let spares = SpareDriver::open(builder.addresses.home, claim, &links, commands.downgrade());
+    let spares = SpareDriver::open(builder.addresses.home, claim, &links, weak_driver.clone());
     // A metered leaf would pay for every introduction.
     if !links.is_metered() {
         let (state, claim) = (
@@ -303,7 +306,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     let (posts, posted) = mpsc::unbounded_channel();
     let (taken_out, taken) = mpsc::unbounded_channel();
     let waiters = waits::Waiters::default();
-    let waits = waiters.client(commands.downgrade(), clock);
+    let waits = waiters.client(weak_driver.clone(), clock);
     let turns = Turns::new(waits.clone(), contacts.clone());
     let queues = QueueClient::new(stores.queues.clone(), turns);
     let mark_saver = shared_mark::MarkSaver::open(contacts.home().cloned(), &mut host);
@@ -332,7 +335,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         posts.downgrade(),
     );
     let (handles_out, handles) = mpsc::unbounded_channel();
-    let refs = Shared::new(handles_out, commands.downgrade());
+    let refs = Shared::new(handles_out, weak_driver.clone());
     let groups = stores.groups.clone();
     let (publisher, watches) = WatchPublisher::new(host.peer());
     let live = host.peer().live().clone();
@@ -349,7 +352,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         events: events.clone(),
         up: up_out,
         roles,
-        courier: Signalling::new(links.clone(), commands.downgrade(), observer.clone()),
+        courier: Signalling::new(links.clone(), weak_driver.clone(), observer.clone()),
         observer,
         registrar: registrar.clone(),
         shared_contacts: std::sync::Weak::new(),
@@ -389,7 +392,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         supervisor.add(peer);
     }
     supervisor.seek((!builder.leaf).then(|| supervisor::RingAccess {
-        driver: commands.downgrade(),
+        driver: weak_driver.clone(),
         gate: registrar.gate().clone(),
         clock,
     }));
@@ -405,9 +408,9 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
             worker.send(groups::GroupWork::Input(GroupInput::Membership));
         }
     };
-    tokio::spawn(registrar.clone().run(commands.downgrade(), wake_groups));
+    tokio::spawn(registrar.clone().run(weak_driver.clone(), wake_groups));
     if let Some(suspension) = suspension {
-        tokio::spawn(suspension.await_confirmation(commands.downgrade()));
+        tokio::spawn(suspension.await_confirmation(weak_driver));
     }
     let node = Node::new(Parts {
         identity,

@@ -10,12 +10,11 @@ use overlane_link::http::NodeUrl;
 use overlane_link::network::{Host, Network};
 use overlane_peer::driver::Spares;
 use overlane_peer::driver::link::spares::{CLAIMED_MAX, Claim, KnownSpare, SavedServers, Spare};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
 use tokio::time::Duration;
 
-use super::Command;
-use super::last_paths;
 use super::saver::Saver;
+use super::{WeakDriver, last_paths};
 
 /// How long a server may take to answer a test.
 pub(crate) const PROBE_DEADLINE: Duration = Duration::from_secs(5);
@@ -26,7 +25,7 @@ pub(crate) struct SpareList {
     /// The configured claim; `None` on a leaf, or without a listener.
     own: Option<Arc<Claim>>,
     saved: watch::Sender<SavedServers>,
-    driver: mpsc::WeakSender<Command>,
+    driver: WeakDriver,
 }
 
 impl SpareList {
@@ -74,24 +73,15 @@ impl SpareList {
     }
 
     pub(super) async fn note_configured(&self, did: Did) {
-        self.command(Command::host(move |host, now| {
-            host.peer_mut().note_configured(did, now)
-        }))
-        .await;
+        self.driver
+            .post(move |host, now| host.peer_mut().note_configured(did, now))
+            .await;
     }
 
     pub(super) async fn forget(&self, did: Did) {
-        self.command(Command::host(move |host, now| {
-            host.peer_mut().note_dropped(did, now)
-        }))
-        .await;
-    }
-
-    async fn command(&self, command: Command) {
-        if let Some(driver) = self.driver.upgrade() {
-            // This fails only if the node has stopped.
-            let _ = driver.send(command).await;
-        }
+        self.driver
+            .post(move |host, now| host.peer_mut().note_dropped(did, now))
+            .await;
     }
 
     async fn test(self, links: Links, spare: Spare) {
@@ -106,12 +96,13 @@ impl SpareList {
                 }
             }
         }
-        self.command(Command::host(move |host, now| {
-            host.peer_mut()
-                .spares_mut()
-                .handle_probed(did, &passed, now)
-        }))
-        .await;
+        self.driver
+            .post(move |host, now| {
+                host.peer_mut()
+                    .spares_mut()
+                    .handle_probed(did, &passed, now)
+            })
+            .await;
     }
 }
 
@@ -139,7 +130,7 @@ impl SpareDriver {
         home: Option<HomeDir>,
         own: Option<Claim>,
         links: &Links,
-        driver: mpsc::WeakSender<Command>,
+        driver: WeakDriver,
     ) -> Self {
         let saved = home
             .as_ref()

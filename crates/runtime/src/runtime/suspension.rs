@@ -8,10 +8,9 @@ use std::time::Duration;
 
 use overlane_home::HomeDir;
 use overlane_peer::membership::Gate;
-use tokio::sync::mpsc::WeakSender;
 use tokio::task::spawn_blocking;
 
-use super::Command;
+use super::WeakDriver;
 
 /// How often a suspended node looks for the confirmation.
 const CHECK_EVERY: Duration = Duration::from_millis(200);
@@ -39,22 +38,20 @@ pub(super) fn begin(home: &HomeDir, gate: &Gate) -> Option<Suspension> {
 
 impl Suspension {
     /// Resumes the node once the restore is confirmed. It ends with the driver.
-    pub(super) async fn await_confirmation(self, driver: WeakSender<Command>) {
+    pub(super) async fn await_confirmation(self, driver: WeakDriver) {
         let Self { home, lock } = self;
-        while driver.upgrade().is_some_and(|driver| !driver.is_closed()) {
+        while driver.is_running() {
             tokio::time::sleep(CHECK_EVERY).await;
             let home = home.clone();
             // The record also vanishes with a home that is deleted or moved.
             let is_confirmed = move || !home.is_suspended() && home.require_account().is_ok();
-            if let Ok(true) = spawn_blocking(is_confirmed).await
-                && let Some(driver) = driver.upgrade()
-            {
+            if let Ok(true) = spawn_blocking(is_confirmed).await {
                 tracing::info!("the restore is confirmed; resuming");
-                let resume = Command::host(move |host, now| {
+                let resume = driver.post(move |host, now| {
                     host.peer_mut().resume_access(now);
                     drop(lock);
                 });
-                let _ = driver.send(resume).await;
+                resume.await;
                 return;
             }
         }

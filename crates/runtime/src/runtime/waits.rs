@@ -6,10 +6,10 @@ use overlane_host::Host;
 use overlane_host::lifecycle::{Dials, Freshness, InboxWait, Readiness, Wait};
 use overlane_peer::Now;
 use parking_lot::Mutex;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::oneshot;
 use tokio::time::{Duration, timeout};
 
-use super::{Clock, Command};
+use super::{Clock, Command, WeakDriver};
 use crate::deadline::{Deadline, bounded};
 
 type Condition = Box<dyn FnMut(&mut Host, Now) -> bool + Send>;
@@ -33,7 +33,7 @@ pub(crate) struct Waiters {
 }
 
 impl Waiters {
-    pub(super) fn client(&self, driver: mpsc::WeakSender<Command>, clock: Clock) -> Waits {
+    pub(super) fn client(&self, driver: WeakDriver, clock: Clock) -> Waits {
         Waits {
             clock,
             driver,
@@ -61,7 +61,7 @@ impl Waiters {
 #[derive(Debug, Clone)]
 pub(crate) struct Waits {
     clock: Clock,
-    driver: mpsc::WeakSender<Command>,
+    pub(crate) driver: WeakDriver,
     published: Published,
 }
 
@@ -139,31 +139,15 @@ impl Waits {
         freshness == Some(Freshness::Current)
     }
 
-    /// Calls the host on the driver's task. `None` if the driver has ended.
-    pub(crate) async fn on_host<T: Send + 'static>(
-        &self,
-        call: impl FnOnce(&mut Host, Now) -> T + Send + 'static,
-    ) -> Option<T> {
-        let (reply, result) = oneshot::channel();
-        let command = Command::host(|host, now| drop(reply.send(call(host, now))));
-        self.driver.upgrade()?.send(command).await.ok()?;
-        result.await.ok()
-    }
-
     async fn wait(&self, wants_ready: bool, is_met: Condition) {
-        let Some(driver) = self.driver.upgrade() else {
-            return;
-        };
-        let (task, woken) = oneshot::channel();
-        // A driver that has ended drops the waiter too.
-        let _ = driver
-            .send(Command::Wait(Waiter {
+        let waiter = |task| {
+            Command::Wait(Waiter {
                 wants_ready,
                 is_met,
                 task,
-            }))
-            .await;
-        drop(driver);
-        let _ = woken.await;
+            })
+        };
+        // A driver that has ended drops the waiter too.
+        self.driver.request(waiter).await;
     }
 }

@@ -10,6 +10,7 @@ use super::super::verify::Work;
 use super::super::worker::StoreWorkers;
 use super::*;
 use crate::refs::Shared;
+use crate::runtime::WeakDriver;
 
 const LINK: LinkId = LinkId(1);
 /// The number of frames beyond the limit.
@@ -63,7 +64,7 @@ impl TestDriver {
         let (commands_out, commands) = mpsc::channel(1);
         let (_posted_out, posted) = mpsc::unbounded_channel();
         let (handles_out, handles) = mpsc::unbounded_channel();
-        let refs = Shared::new(handles_out, commands_out.downgrade());
+        let refs = Shared::new(handles_out, WeakDriver::new(&commands_out));
         let (links_out, link_events) = mpsc::channel(2 * VERIFY_OUTSTANDING_MAX);
         for event in waiting {
             assert!(links_out.try_send(event).is_ok());
@@ -76,7 +77,11 @@ impl TestDriver {
             host: Host::new(peer),
             clock,
             identity: Arc::clone(identity),
-            courier: Signalling::new(links.clone(), commands_out.downgrade(), Default::default()),
+            courier: Signalling::new(
+                links.clone(),
+                WeakDriver::new(&commands_out),
+                Default::default(),
+            ),
             observer: Default::default(),
             registrar: Registrar::new(None, Arc::clone(identity), Default::default()),
             questions: BTreeMap::new(),
@@ -91,7 +96,7 @@ impl TestDriver {
                 None,
                 None,
                 &links,
-                mpsc::channel(1).0.downgrade(),
+                WeakDriver::new(&commands_out),
             ),
             key_saver: None,
             links,

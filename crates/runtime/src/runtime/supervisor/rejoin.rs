@@ -5,30 +5,22 @@ use std::collections::BTreeSet;
 use overlane_core::Did;
 use overlane_peer::Ask;
 use overlane_peer::membership::{Denied, Gate};
-use tokio::sync::{mpsc, oneshot};
 use tokio::time::{timeout, timeout_at};
 
 use super::{Supervisor, UP_WITHIN, reason};
-use crate::runtime::{Clock, Command, Neighbour, random_u64};
+use crate::runtime::{Clock, Command, Neighbour, WeakDriver, random_u64};
 
 /// What the search needs of a ring node.
 pub(crate) struct RingAccess {
-    pub(crate) driver: mpsc::WeakSender<Command>,
+    pub(crate) driver: WeakDriver,
     pub(crate) gate: Gate,
     pub(crate) clock: Clock,
 }
 
 impl RingAccess {
     async fn reaches(&self, did: Did) -> bool {
-        let (reply, answer) = oneshot::channel();
-        let is_asked = match self.driver.upgrade() {
-            Some(driver) => driver
-                .send(Command::Request(Ask::Ping(did), reply))
-                .await
-                .is_ok(),
-            None => false,
-        };
-        is_asked && matches!(answer.await, Ok(Ok(_)))
+        let ping = |reply| Command::Request(Ask::Ping(did), reply);
+        matches!(self.driver.request(ping).await, Some(Ok(_)))
     }
 
     fn has_removed(&self, did: Did) -> bool {
