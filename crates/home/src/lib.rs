@@ -67,5 +67,4 @@ pub mod internal {
     pub use crate::encryption::{QueueKeys, is_locked};
     pub use crate::recovery::recover_locked;
     pub use crate::store::open as open_replay_store;
-    pub use crate::store_name::KnownStore;
 }

@@ -8,7 +8,6 @@ use crate::HomeDir;
 
 /// One of the stores of a home.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum StoreName {
     /// Replay records.
     Replay,
@@ -19,17 +18,6 @@ pub enum StoreName {
     /// Groups and their posts.
     Groups,
     /// References and shared files.
-    References,
-}
-
-/// An exhaustive [`StoreName`], so that the compiler reports each match in the runtime that lacks a new store.
-#[doc(hidden)]
-#[derive(Debug, Clone, Copy)]
-pub enum KnownStore {
-    Replay,
-    Queues,
-    Mail,
-    Groups,
     References,
 }
 
@@ -70,18 +58,6 @@ impl StoreName {
             Self::Queues => Some(DatabaseKind::Queues),
             Self::Mail | Self::Groups => Some(DatabaseKind::Logs),
             Self::References => Some(DatabaseKind::References),
-        }
-    }
-
-    /// Its exhaustive form.
-    #[doc(hidden)]
-    pub const fn known(self) -> KnownStore {
-        match self {
-            Self::Replay => KnownStore::Replay,
-            Self::Queues => KnownStore::Queues,
-            Self::Mail => KnownStore::Mail,
-            Self::Groups => KnownStore::Groups,
-            Self::References => KnownStore::References,
         }
     }
 

@@ -59,6 +59,7 @@ pub enum DailyKeyStore {
 }
 
 /// The state that a peer restores from its outbox and receive queue.
+#[derive(Debug, Default)]
 pub struct StoredQueues {
     /// From [`Queues::receiptable`](overlane_delivery::Queues::receiptable).
     pub receiptable: Vec<(Did, TransactionDigest)>,

@@ -41,7 +41,7 @@ impl NodeBuilder {
     }
 
     fn stun_mode(&self) -> StunMode {
-        let is_metered = self.leaf && self.web.as_ref().is_some_and(|web| web.metered);
+        let is_metered = self.setup.is_leaf && self.web.as_ref().is_some_and(|web| web.metered);
         if !self.routing.links_directly || is_metered {
             StunMode::Off
         } else if self.addresses.pinned || self.accept != Accept::Anyone {

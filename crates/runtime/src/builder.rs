@@ -10,6 +10,7 @@ use overlane_core::identity::{Account, Signer};
 use overlane_core::seal::SealingSecret;
 use overlane_core::store::RecordStore;
 use overlane_core::transaction::Namespace;
+use overlane_host::setup::Setup;
 use overlane_link::connection::ConnectionConfig;
 use overlane_link::count::Held;
 use overlane_link::ice::{IceServer, IceServerError, IceServers};
@@ -21,10 +22,10 @@ use overlane_relay::refs::store::Store;
 
 use crate::Limits;
 use crate::Profile;
-use crate::delivery::{QueueLimits, QueueStore};
+use crate::delivery::QueueStore;
 use crate::error::NodeError;
 use crate::node::Node;
-use crate::runtime::{self, AnyLogs, AnyStore, GroupSettings, GroupStore, Keep, Neighbour};
+use crate::runtime::{self, AnyLogs, AnyStore, GroupStore, Keep, Neighbour};
 
 /// Configures a node. [`spawn`](Self::spawn) starts it.
 ///
@@ -59,11 +60,10 @@ pub struct NodeBuilder {
     pub(crate) groups: Option<GroupStore>,
     pub(crate) inbox_store: Option<AnyLogs>,
     pub(crate) queue_store: Option<Box<dyn QueueStore>>,
-    pub(crate) queue_limits: QueueLimits,
-    pub(crate) group_settings: GroupSettings,
-    pub(crate) inbox_mails: u64,
-    pub(crate) inbox_lifetime_ms: u64,
-    pub(crate) inbox_copies: u64,
+    /// Completed by [`node_setup`](Self::node_setup).
+    pub(crate) setup: Setup,
+    /// When an earlier release restored the home without marking the group store.
+    pub(crate) groups_restored_ms: Option<u64>,
     pub(crate) quotas: crate::Quotas,
     pub(crate) listen: Option<SocketAddr>,
     /// Already bound in place of `listen`.
@@ -88,7 +88,6 @@ pub struct NodeBuilder {
     pub(crate) home_settings: Option<Arc<crate::home::Settings>>,
     pub(crate) relaying: crate::Relaying,
     pub(crate) holds_mail: bool,
-    pub(crate) leaf: bool,
     pub(crate) routing: overlane_peer::driver::RoutingOptions,
     pub(crate) leaves_max: Option<usize>,
     pub(crate) contacts: crate::contacts::Contacts,
@@ -118,11 +117,8 @@ impl NodeBuilder {
             groups: None,
             inbox_store: None,
             queue_store: None,
-            queue_limits: QueueLimits::default(),
-            group_settings: GroupSettings::default(),
-            inbox_mails: overlane_relay::inbox::bounds::INBOX_MAILS,
-            inbox_copies: 0,
-            inbox_lifetime_ms: overlane_core::mail::MAIL_LIFE_DEFAULT_MS,
+            setup: Setup::default(),
+            groups_restored_ms: None,
             quotas: crate::Quotas::default(),
             listen: Some(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))),
             listener: None,
@@ -144,13 +140,21 @@ impl NodeBuilder {
             home_settings: None,
             relaying: Default::default(),
             holds_mail: true,
-            leaf: false,
             routing: Default::default(),
             leaves_max: None,
             contacts: Default::default(),
             accept: Default::default(),
             name: None,
             plan: Default::default(),
+        }
+    }
+
+    /// The operator's choices. In all else, this driver is the default.
+    pub(crate) fn node_setup(&self) -> Setup {
+        Setup {
+            is_metered: self.web.as_ref().is_some_and(|web| web.metered),
+            routing: Some(self.routing),
+            ..self.setup
         }
     }
 
@@ -210,14 +214,14 @@ impl NodeBuilder {
     /// Sets how long a group's host may be unresponsive before the node switches to another. The
     /// default is 30 seconds, and the range is one second to one day.
     pub fn group_host_gone(mut self, gone: Duration) -> Self {
-        self.group_settings.host_gone = gone;
+        self.setup.host_gone_ms = u64::try_from(gone.as_millis()).unwrap_or(u64::MAX);
         self
     }
 
     /// Sets how much of each group's log the node keeps, as a host or a member. The default is
     /// [`Retention::GROUP_DEFAULT`], with which a host deletes no post. Build other limits on [`Retention::GROUP`].
     pub fn group_retention(mut self, retention: Retention) -> Self {
-        self.group_settings.retention = retention;
+        self.setup.retention = retention;
         self
     }
 
@@ -231,7 +235,7 @@ impl NodeBuilder {
 
     /// Sets how many mails the node holds per offline account: 64 by default, 1,024 at most.
     pub fn inbox_mails(mut self, mails: u64) -> Self {
-        self.inbox_mails = mails;
+        self.setup.mails_max = mails;
         self
     }
 

@@ -35,7 +35,7 @@ impl NodeBuilder {
     /// A leaf sends and receives like any node, through a ring node that it dials. It forwards
     /// nothing, holds no mail and hosts no groups for others, so stopping it affects no other node.
     pub fn leaf(mut self, leaf: bool) -> Self {
-        self.leaf = leaf;
+        self.setup.is_leaf = leaf;
         self
     }
 

@@ -1,14 +1,13 @@
 //! The handle to a running node.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use overlane_core::identity::AccountKey;
 use overlane_core::ring::Ring;
-use overlane_core::{Class, Did, replay};
-use overlane_link::{LinkError, LinkId, LinkStatus, Links};
-use overlane_peer::{Counters, Event, NeighbourStatus, Peer, SlotUse, bounds};
+use overlane_core::{Class, Did};
+use overlane_link::{LinkError, LinkStatus, Links};
+use overlane_peer::{Event, Peer, bounds};
 use parking_lot::Mutex;
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio::task::JoinSet;
@@ -83,7 +82,6 @@ pub struct Node {
 struct Shared {
     parts: Parts,
     lifecycle: Lifecycle,
-    stop_listening: Mutex<Option<oneshot::Sender<()>>>,
 }
 
 /// The components of a running node.
@@ -109,7 +107,7 @@ pub(crate) struct Parts {
     pub(crate) supervisor: Supervisor,
     pub(crate) registrar: Registrar,
     pub(crate) store_times: Arc<Mutex<StoreTimes>>,
-    pub(crate) stop_listening: Option<oneshot::Sender<()>>,
+    pub(crate) stop_listening: Mutex<Option<oneshot::Sender<()>>>,
 }
 
 /// # Lifetime and identity
@@ -125,13 +123,11 @@ impl Node {
         self.parts().commands.closed().await;
     }
 
-    pub(crate) fn new(mut parts: Parts) -> Self {
-        let stop_listening = Mutex::new(parts.stop_listening.take());
+    pub(crate) fn new(parts: Parts) -> Self {
         Self {
             parts: Arc::new(Shared {
                 parts,
                 lifecycle: Lifecycle::default(),
-                stop_listening,
             }),
             grant: None,
             owner: None,
@@ -306,51 +302,64 @@ impl Node {
     /// [`NodeError::Closed`].
     pub async fn status(&self) -> Result<Status, NodeError> {
         let parts = self.parts();
-        let peers = self.peers();
-        let known: Vec<Did> = peers.iter().filter_map(|peer| peer.did).collect();
-        let mut seen = self
-            .seen(move |peer| PeerSnapshot::of(peer, &known))
-            .await?;
+        let (peers, url) = (self.peers(), self.inspect().current_url());
+        let identity = Arc::clone(&parts.identity);
+        let links = parts.links.clone();
+        let store_times = Arc::clone(&parts.store_times);
+        let clock = parts.clock;
+        let snapshot = move |peer: &Peer| {
+            let uptime_ms = clock.now().steady_ms;
+            let confirmed_ms = peer.ring().and_then(Ring::confirmed_ms);
+            let queue = |(class, (held, high_water))| QueueStatus {
+                class,
+                held,
+                high_water,
+            };
+            Status {
+                did: identity.did(),
+                network: identity.network(),
+                url,
+                uptime_ms,
+                store: StoreStatus::of(peer),
+                renews_itself: identity.renews_itself(),
+                delegation_ends_ms: identity.signer().delegation().life().last_ms(),
+                links: peer.links().collect(),
+                slots: peer.slots().collect(),
+                peers_via: (peers.iter().filter_map(|configured| configured.did))
+                    .filter_map(|did| Some((did, peer.route(did).next_hop()?)))
+                    .filter(|(did, next_hop)| did != next_hop)
+                    .collect(),
+                peers,
+                neighbours: peer.neighbours(),
+                place_confirmed_ago_ms: confirmed_ms.map(|at_ms| uptime_ms.saturating_sub(at_ms)),
+                queues: Class::ALL
+                    .into_iter()
+                    .zip(peer.queues())
+                    .map(queue)
+                    .collect(),
+                pending_sends: peer.pending_sends(),
+                counters: peer.counters().clone(),
+                ice_servers: (links.ice_servers().iter())
+                    .map(|(server, state)| (server.url(), state))
+                    .collect(),
+                nat: links.ice_servers().nat(),
+                attempts: links.ice_servers().attempts().kept(),
+                offers_refused: links.offers_refused(),
+                links_not_opened: links.not_opened(),
+                replay: *peer.engine().counters(),
+                verdicts: peer.engine().verdicts().collect(),
+                store_times: store_times.lock().clone(),
+                bounds: (peer.engine().bounds().chain(peer.bounds()))
+                    .chain(peer.leaves_bound())
+                    .chain([bounds::queued(links.queued_levels())])
+                    .collect(),
+            }
+        };
+        let mut status = self.seen(snapshot).await?;
         for (&code, count) in parts.queues.refused().iter() {
-            *seen.counters.sends_refused.entry(code).or_default() += count;
+            *status.counters.sends_refused.entry(code).or_default() += count;
         }
-        Ok(Status {
-            did: self.did(),
-            network: self.inspect().network(),
-            url: self.inspect().current_url(),
-            uptime_ms: parts.clock.now().steady_ms,
-            store: seen.store,
-            renews_itself: parts.identity.renews_itself(),
-            delegation_ends_ms: parts.identity.signer().delegation().life().last_ms(),
-            links: seen.links,
-            slots: seen.slots,
-            peers,
-            peers_via: seen.peers_via,
-            neighbours: seen.neighbours,
-            place_confirmed_ago_ms: seen
-                .place_confirmed_ms
-                .map(|at_ms| parts.clock.now().steady_ms.saturating_sub(at_ms)),
-            queues: seen.queues,
-            pending_sends: seen.pending_sends,
-            counters: seen.counters,
-            ice_servers: (parts.links.ice_servers().iter())
-                .map(|(server, state)| (server.url(), state))
-                .collect(),
-            nat: parts.links.ice_servers().nat(),
-            attempts: parts.links.ice_servers().attempts().kept(),
-            offers_refused: parts.links.offers_refused(),
-            links_not_opened: parts.links.not_opened(),
-            replay: seen.replay,
-            verdicts: seen.verdicts,
-            store_times: {
-                let times = parts.store_times.lock();
-                times.clone()
-            },
-            bounds: {
-                let queued = bounds::queued(parts.links.queued_levels());
-                seen.bounds.into_iter().chain([queued]).collect()
-            },
-        })
+        Ok(status)
     }
 
     /// Reads the details that [`status`](Self::status) leaves out, such as addresses, routes and the state of groups.
@@ -437,7 +446,7 @@ impl Shared {
     fn stop(&self) {
         self.lifecycle.vacate_home();
         self.parts.supervisor.stop();
-        drop(self.stop_listening.lock().take());
+        drop(self.parts.stop_listening.lock().take());
     }
 }
 
@@ -445,56 +454,5 @@ impl Drop for Shared {
     fn drop(&mut self) {
         self.parts.queues.jobs().note_drop();
         self.stop();
-    }
-}
-
-/// A snapshot of the peer's state.
-struct PeerSnapshot {
-    store: StoreStatus,
-    links: Vec<(LinkId, Did)>,
-    slots: BTreeMap<LinkId, SlotUse>,
-    peers_via: BTreeMap<Did, Did>,
-    neighbours: Vec<NeighbourStatus>,
-    place_confirmed_ms: Option<u64>,
-    queues: Vec<QueueStatus>,
-    pending_sends: usize,
-    counters: Counters,
-    replay: replay::Counters,
-    verdicts: Vec<(Class, &'static str, u64)>,
-    bounds: Vec<replay::Bound>,
-}
-
-impl PeerSnapshot {
-    /// Includes the next hop towards each configured peer in `known`.
-    fn of(peer: &Peer, known: &[Did]) -> Self {
-        let queues = Class::ALL.into_iter().zip(peer.queues());
-        let queue = |(class, (held, high_water))| QueueStatus {
-            class,
-            held,
-            high_water,
-        };
-        Self {
-            store: StoreStatus::of(peer),
-            links: peer.links().collect(),
-            slots: peer.slots().collect(),
-            peers_via: known
-                .iter()
-                .filter_map(|&did| Some((did, peer.route(did).next_hop()?)))
-                .filter(|(did, next_hop)| did != next_hop)
-                .collect(),
-            neighbours: peer.neighbours(),
-            place_confirmed_ms: peer.ring().and_then(Ring::confirmed_ms),
-            queues: queues.map(queue).collect(),
-            pending_sends: peer.pending_sends(),
-            counters: peer.counters().clone(),
-            replay: *peer.engine().counters(),
-            verdicts: peer.engine().verdicts().collect(),
-            bounds: peer
-                .engine()
-                .bounds()
-                .chain(peer.bounds())
-                .chain(peer.leaves_bound())
-                .collect(),
-        }
     }
 }

@@ -58,7 +58,7 @@ impl NodeBuilder {
     /// How many mails this node keeps for one offline member while it is a server of a private overlay: at most 4,096.
     /// Zero selects the default, as for the setting `inbox.copies`.
     pub fn inbox_copies(mut self, mails: u64) -> Self {
-        self.inbox_copies = mails;
+        self.setup.copies_max = mails;
         self
     }
 
@@ -66,7 +66,7 @@ impl NodeBuilder {
     /// clamped to between 10 minutes and 7 days.
     pub fn inbox_lifetime(mut self, lifetime: Duration) -> Self {
         let lifetime_ms = u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX);
-        self.inbox_lifetime_ms = lifetime_ms.clamp(MAIL_LIFE_MIN_MS, MAIL_LIFE_MAX_MS);
+        self.setup.mail_lifetime_ms = lifetime_ms.clamp(MAIL_LIFE_MIN_MS, MAIL_LIFE_MAX_MS);
         self
     }
 }

@@ -71,7 +71,7 @@ impl crate::NodeBuilder {
 
     /// Sets the budgets of both queues, and when a failing message is retried or parked.
     pub fn queue_limits(mut self, limits: QueueLimits) -> Self {
-        self.queue_limits = limits;
+        self.setup.queue_limits = limits;
         self
     }
 }

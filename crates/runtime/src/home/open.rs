@@ -126,7 +126,7 @@ impl Home {
         builder.held_home = Some(self.clone());
         builder.home_settings = Some(Arc::new(settings.clone()));
         builder.restore_shares = true;
-        builder.group_settings.restored_ms = self.unmarked_restore_ms();
+        builder.groups_restored_ms = self.unmarked_restore_ms();
         builder.share_indexes = Some(self.dir().join("share-indexes"));
         builder.last_port = Some(self.dir().join("last-port"));
         builder.contacts = self.contacts(settings.config.accept)?;
@@ -301,7 +301,7 @@ mod tests {
         let peer = overlane_core::Did([1; 20]);
         config.quotas.peers.insert(peer, Quota::per_second(4, 0));
         let builder = configured(&config).unwrap();
-        assert_eq!(builder.inbox_lifetime_ms, 604_800_000);
+        assert_eq!(builder.setup.mail_lifetime_ms, 604_800_000);
         assert_eq!(builder.quotas, config.quotas);
     }
 }

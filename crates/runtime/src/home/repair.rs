@@ -11,7 +11,7 @@ use overlane_core::Did;
 use overlane_core::store::StoreError;
 use overlane_delivery::{QueueRepair, QueueSettings, Queues};
 use overlane_home::files;
-use overlane_home::internal::{KnownStore, is_backup};
+use overlane_home::internal::is_backup;
 use overlane_peer::refs::{References, limits};
 use overlane_relay::refs::store::Store as _;
 use overlane_storage_native::repair::{self, DatabaseKind, Salvaged};
@@ -174,8 +174,8 @@ impl Databases {
     ) -> Result<Vec<String>, NodeError> {
         let now = Clock::start().now();
         let mut notes = Vec::new();
-        match store.known() {
-            KnownStore::Mail => {
+        match store {
+            StoreName::Mail => {
                 let mut mail = LogsStore::open(path)?;
                 let logs = mail.logs()?;
                 overlane_relay::inbox::repair(&mut mail, &logs)?;
@@ -185,7 +185,7 @@ impl Databases {
                         .to_owned(),
                 );
             }
-            KnownStore::Groups => {
+            StoreName::Groups => {
                 let mut groups = LogsStore::open(path)?;
                 let logs = groups.logs()?;
                 let orphans = overlane_peer::groups::repair(&mut groups, &logs)?;
@@ -200,7 +200,7 @@ impl Databases {
                     format!("The roster of group {group} is lost, and its posts are kept.")
                 }));
             }
-            KnownStore::References => {
+            StoreName::References => {
                 let mut references = RefsStore::open(path)?;
                 let is_share = |note: &[u8]| {
                     matches!(Note::read(note), Some(Note::Shared { .. }))
@@ -214,7 +214,7 @@ impl Databases {
                      and their tickets are refused: share or fetch those again."
                 ));
             }
-            KnownStore::Queues => {
+            StoreName::Queues => {
                 let queues = Box::new(self.home.open_queues_at(path)?);
                 let lost = |from: &[u8], to: &[u8]| salvaged.may_have_lost(from, to);
                 let repaired =
@@ -230,7 +230,7 @@ impl Databases {
                     notes.push("A lost outgoing message that was left as mail can still arrive, even after newer ones.".to_owned());
                 }
             }
-            KnownStore::Replay => {}
+            StoreName::Replay => {}
         }
         Ok(notes)
     }

@@ -117,12 +117,12 @@ pub(crate) async fn prepare(
         Some(TeamChange::Founded) => {
             // What the program has set on the builder stays too.
             if !is_chosen(settings, LIFETIME_KEY)
-                && builder.inbox_lifetime_ms == MAIL_LIFE_DEFAULT_MS
+                && builder.setup.mail_lifetime_ms == MAIL_LIFE_DEFAULT_MS
             {
-                builder.inbox_lifetime_ms = LIFETIME_MS;
+                builder.setup.mail_lifetime_ms = LIFETIME_MS;
             }
-            if !is_chosen(settings, COPIES_KEY) && builder.inbox_copies == 0 {
-                builder.inbox_copies = COPIES;
+            if !is_chosen(settings, COPIES_KEY) && builder.setup.copies_max == 0 {
+                builder.setup.copies_max = COPIES;
             }
             builder.overlay.publishes_names |= !is_chosen(settings, NAMES_KEY);
         }

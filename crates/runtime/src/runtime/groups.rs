@@ -1,14 +1,13 @@
 //! Groups on their store worker.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use overlane_core::group::GroupId;
 use overlane_host::Report;
 use overlane_host::rounds::{Failure, GroupInput, GroupMachine, Machine};
 use overlane_logs::Retention;
 use overlane_peer::groups::{
-    ASKS_WAITING_MAX, Ask, AskId, CursorPage, Effect, GONE_MS, GroupCursor, GroupsError, Reply,
+    ASKS_WAITING_MAX, Ask, AskId, CursorPage, Effect, GroupCursor, GroupsError, Reply,
 };
 use overlane_peer::{Heard, Now};
 use tokio::sync::{Semaphore, oneshot};
@@ -39,26 +38,6 @@ pub(crate) enum GroupWork {
 /// A group store, and which copy of it this is if it can tell.
 pub(crate) type GroupStore = (AnyLogs, Option<u64>);
 
-/// The builder's settings for groups.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct GroupSettings {
-    /// How long a host may be offline before a member fails over.
-    pub(crate) host_gone: Duration,
-    pub(crate) retention: Retention,
-    /// When an earlier release restored the home without marking the group store.
-    pub(crate) restored_ms: Option<u64>,
-}
-
-impl Default for GroupSettings {
-    fn default() -> Self {
-        Self {
-            host_gone: Duration::from_millis(GONE_MS),
-            retention: Retention::GROUP_DEFAULT,
-            restored_ms: None,
-        }
-    }
-}
-
 /// The client of the groups worker.
 pub(crate) struct GroupClient {
     worker: Option<Worker<GroupWork>>,
@@ -74,13 +53,13 @@ impl GroupClient {
     pub(super) fn new(
         worker: Option<Worker<GroupWork>>,
         events: GroupEvents,
-        settings: GroupSettings,
+        retention: Retention,
     ) -> Self {
         Self {
             worker,
             asks: Semaphore::new(GROUP_ASKS_MAX),
             events,
-            retention: settings.retention,
+            retention,
             dials: TicketDials::default(),
             first_syncs: FirstSyncs::default(),
         }

@@ -45,7 +45,6 @@ use std::sync::atomic::AtomicU64;
 
 use overlane_host::parts::{self, DailyKeyStore, Delegating, Keys, Policy, Randomness, Role};
 use overlane_host::rounds::GroupInput;
-use overlane_host::setup::Setup;
 use overlane_link::sdp::Reach;
 use overlane_link::{self as link, LinkConfig, Links};
 use overlane_peer::driver::link::spares::Claim;
@@ -74,7 +73,7 @@ pub(crate) use driver::{ArrivedReply, Command, Posted, SendWaiter};
 pub(crate) use events::Events;
 use group_events::GroupEvents;
 pub(crate) use group_events::GroupWatch;
-pub(crate) use groups::{GroupClient, GroupSettings, GroupStore};
+pub(crate) use groups::{GroupClient, GroupStore};
 pub(crate) use identity::Identity;
 pub(crate) use neighbours::Keep;
 use neighbours::Neighbours;
@@ -106,29 +105,13 @@ const COMMANDS_MAX: usize = 256;
 /// At least this many events are buffered for a slow receiver, which learns how many more it missed.
 pub const EVENTS_KEPT_MAX: usize = 1_024;
 
-/// The operator's choices. In all else, this driver is the default.
-fn setup_of(builder: &NodeBuilder) -> Setup {
-    let host_gone = builder.group_settings.host_gone;
-    Setup {
-        is_leaf: builder.leaf,
-        is_metered: builder.web.as_ref().is_some_and(|web| web.metered),
-        routing: Some(builder.routing),
-        queue_limits: builder.queue_limits,
-        mails_max: builder.inbox_mails,
-        copies_max: builder.inbox_copies,
-        mail_lifetime_ms: builder.inbox_lifetime_ms,
-        retention: builder.group_settings.retention,
-        host_gone_ms: u64::try_from(host_gone.as_millis()).unwrap_or(u64::MAX),
-        ..Setup::default()
-    }
-}
-
 pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     let peers: BTreeSet<_> = builder.peers.drain(..).collect();
     if peers.len() > PEERS_MAX {
         return Err(NodeError::PeersFull);
     }
     let clock = Clock::start();
+    let is_leaf = builder.setup.is_leaf;
     let ttl_ms = builder.delegation_ttl_ms;
     let identity = match (builder.account.take(), builder.delegated.take()) {
         (Some(account), _) => Identity::new(account, builder.network, ttl_ms),
@@ -159,7 +142,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         .as_ref()
         .is_some_and(|(_, address)| !address.ip().is_loopback());
     if let Some(web) = &mut builder.web {
-        web.metered &= builder.leaf;
+        web.metered &= is_leaf;
     }
     let overlay = std::mem::take(&mut builder.overlay);
     let registrar = Registrar::open(overlay, Arc::clone(&identity), contacts.clone()).await?;
@@ -174,7 +157,8 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     })?;
     let (store_workers, stored) = StoreWorkers::new(clock);
     let mut stores = Stores::new(store_workers);
-    let (group_events, group_settings) = (GroupEvents::new(), builder.group_settings);
+    let group_events = GroupEvents::new();
+    let setup = builder.node_setup();
     let opened = stores.open(
         &mut builder,
         &identity,
@@ -217,7 +201,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         stores: open_stores,
         policy: Policy {
             hooks: builder.policies.clone(),
-            role: match builder.leaf {
+            role: match is_leaf {
                 true => Role::Leaf,
                 false => Role::Ring,
             },
@@ -229,7 +213,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
             delegating,
         },
     };
-    let mut host = setup_of(&builder).build(parts, clock.now());
+    let mut host = setup.build(parts, clock.now());
     for key in contacts
         .list()
         .iter()
@@ -249,9 +233,9 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     let reached = listener.as_ref().map(|(_, address)| address);
     let reached = reached.filter(|it| !builder.addresses.pinned || Reach::of(it.ip()) == reach);
     // Nobody can rejoin the ring through a leaf, so others need not remember its address.
-    let reached = reached.filter(|_| !builder.leaf);
+    let reached = reached.filter(|_| !is_leaf);
     let links_at = builder.connection.bind;
-    let leaves_max = builder.leaf.then_some(0).or(builder.leaves_max);
+    let leaves_max = is_leaf.then_some(0).or(builder.leaves_max);
     let budget = LinkBudget::new(limits.links_max, leaves_max);
     let link_config = LinkConfig {
         peers_max: budget.peers_max(),
@@ -274,7 +258,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     links.ask_admission(Arc::new(registrar.clone()));
     let claim = listener
         .as_ref()
-        .filter(|_| !builder.leaf)
+        .filter(|_| !is_leaf)
         .map(|(_, address)| Claim {
             port: builder.routing.is_listening.then_some(address.port()),
             urls: builder.addresses.public_urls,
@@ -324,7 +308,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     let (mut known, keep) = builder.neighbours.unwrap_or_default();
     known.retain(|it| it.did != identity.did());
     let (neighbours, keeping) = Neighbours::new(known, keep);
-    let roles = roles::RoleWatch::new(builder.leaf);
+    let roles = roles::RoleWatch::new(is_leaf);
     let supervisor = Supervisor::new(
         links.clone(),
         up.clone(),
@@ -391,7 +375,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
     for peer in &peers {
         supervisor.add(peer);
     }
-    supervisor.seek((!builder.leaf).then(|| supervisor::RingAccess {
+    supervisor.seek((!is_leaf).then(|| supervisor::RingAccess {
         driver: weak_driver.clone(),
         gate: registrar.gate().clone(),
         clock,
@@ -426,7 +410,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         queues,
         events,
         refs,
-        groups: Arc::new(GroupClient::new(groups, group_events, group_settings)),
+        groups: Arc::new(GroupClient::new(groups, group_events, setup.retention)),
         contacts,
         up,
         watches,
@@ -434,7 +418,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         supervisor,
         registrar,
         store_times,
-        stop_listening,
+        stop_listening: stop_listening.into(),
     });
     crate::groups::feed_subscriptions(&node);
     Ok(node)

@@ -11,12 +11,11 @@ use std::sync::{Arc, Weak};
 use std::time::Instant;
 
 use overlane_core::Backoff;
-use overlane_core::identity::AccountKey;
 use overlane_core::store::{RecordStore, Scan, StoreError};
-use overlane_core::{Did, TransactionDigest};
 use overlane_delivery::QueueStore;
 use overlane_home::StoreName;
 use overlane_host::Report;
+use overlane_host::parts::StoredQueues;
 use overlane_host::rounds::{Failure, Machine};
 use overlane_peer::Now;
 use overlane_peer::groups::OpenError;
@@ -108,8 +107,7 @@ pub(crate) enum Opened {
     References(Box<References>),
     Mail(Vec<Told>),
     Groups,
-    /// The transactions that can still get a receipt, and the keys that mail may need.
-    Queues(Vec<(Did, TransactionDigest)>, Vec<AccountKey>),
+    Queues(StoredQueues),
 }
 
 fn panic_failure() -> Failure {

@@ -89,7 +89,7 @@ impl Stores {
             outages: Vec::new(),
         };
         let own = identity.did();
-        let setup = super::setup_of(builder);
+        let setup = builder.node_setup();
         let (mut replay, mut references, mut queues) = (None, None, None);
         if let Some(source) = Source::of(builder.store.take(), home.records) {
             let start = |store, _| records::open(store).map(|it| (it.0, Opened::Records(it.1)));
@@ -141,7 +141,7 @@ impl Stores {
         }
         if let Some(source) = Source::of(builder.groups.take(), home.groups) {
             let account = Arc::clone(identity);
-            let restored_ms = builder.group_settings.restored_ms;
+            let restored_ms = builder.groups_restored_ms;
             let gate = builder.policies.gate().clone();
             let start = move |(store, store_copy), now| {
                 let own = Own {
@@ -182,13 +182,9 @@ impl Stores {
                 .spawn(StoreName::Queues, source, start, stand_in)
                 .await?;
             self.queues = Some(worker);
-            let (receiptable, account_keys) = match opened {
-                Some(Opened::Queues(stored, keys)) => (stored, keys),
-                _ => (Vec::new(), Vec::new()),
-            };
-            queues = Some(StoredQueues {
-                receiptable,
-                account_keys,
+            queues = Some(match opened {
+                Some(Opened::Queues(stored)) => stored,
+                _ => StoredQueues::default(),
             });
         }
         let stores = OpenStores {

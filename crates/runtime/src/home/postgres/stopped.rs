@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use overlane_core::store::StoreError;
 use overlane_delivery::{QueueLimits, QueueStats, QueueStore};
-use overlane_home::internal::{KnownStore, document_name, save_locally};
+use overlane_home::internal::{document_name, save_locally};
 use overlane_logs::LogStore;
 use overlane_relay::refs::store::Store;
 use overlane_storage_native::StoreAdmin;
@@ -44,13 +44,13 @@ impl PostgresHome {
     pub fn verify(&self, store: StoreName) -> Result<(), NodeError> {
         let tenure = self.take_lease()?;
         let lease = &tenure.lease;
-        match store.known() {
+        match store {
             // A damaged record blocks only its stream. The scan names it.
-            KnownStore::Replay => drop(ReplayStore::open(&tenure)?),
-            KnownStore::Queues => verify_queues(&mut lease.queues()?)?,
-            KnownStore::Mail => verify_logs(&mut lease.logs(LogsKind::Mail)?)?,
-            KnownStore::Groups => verify_logs(&mut lease.logs(LogsKind::Groups)?)?,
-            KnownStore::References => drop(lease.references()?.rows()?),
+            StoreName::Replay => drop(ReplayStore::open(&tenure)?),
+            StoreName::Queues => verify_queues(&mut lease.queues()?)?,
+            StoreName::Mail => verify_logs(&mut lease.logs(LogsKind::Mail)?)?,
+            StoreName::Groups => verify_logs(&mut lease.logs(LogsKind::Groups)?)?,
+            StoreName::References => drop(lease.references()?.rows()?),
         }
         Ok(())
     }

@@ -1,6 +1,6 @@
 //! Suspends a service while its store is closed, and resumes it when the store is reopened.
 
-use overlane_home::internal::KnownStore;
+use overlane_home::StoreName;
 use overlane_peer::Keeper;
 
 use super::Driver;
@@ -9,15 +9,15 @@ use crate::runtime::recovery::{Opened, Outage};
 impl Driver {
     pub(in crate::runtime) fn handle_outage(&mut self, outage: Outage) {
         let (cause, now) = (outage.failure.cause(), self.clock.now());
-        match outage.store.known() {
-            KnownStore::Replay => self
+        match outage.store {
+            StoreName::Replay => self
                 .host
                 .peer_mut()
                 .handle_store_scanned(Err(outage.failure.error()), now),
-            KnownStore::References => self.host.peer_mut().handle_references_failed(cause, now),
-            KnownStore::Mail => self.host.peer_mut().handle_mail_failed(cause, now),
-            KnownStore::Queues => self.queues_failed(cause),
-            KnownStore::Groups => {
+            StoreName::References => self.host.peer_mut().handle_references_failed(cause, now),
+            StoreName::Mail => self.host.peer_mut().handle_mail_failed(cause, now),
+            StoreName::Queues => self.queues_failed(cause),
+            StoreName::Groups => {
                 // Frees the dispatch slots of the messages that the failed machine held.
                 self.host.peer_mut().detach_keeper(Keeper::Groups, now);
                 self.host
@@ -49,11 +49,13 @@ impl Driver {
             }
             Opened::Mail(held) => self.host.peer_mut().handle_mail_reopened(held, now),
             Opened::Groups => self.publisher.groups_failed = None,
-            Opened::Queues(stored, keys) => {
-                keys.iter()
-                    .for_each(|key| self.host.peer_mut().learn(key, now));
+            Opened::Queues(stored) => {
+                let peer = self.host.peer_mut();
+                for key in &stored.account_keys {
+                    peer.learn(key, now);
+                }
                 self.publisher.queues_failed = None;
-                self.host.peer_mut().handle_queues_reopened(stored, now);
+                peer.handle_queues_reopened(stored.receiptable, now);
             }
         }
     }

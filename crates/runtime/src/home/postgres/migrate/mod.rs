@@ -17,7 +17,7 @@ use overlane_core::store::StoreError;
 use overlane_delivery::{Disposition, MessageId, QueueSettings, Queues, Request, RequestId};
 use overlane_home::files;
 use overlane_home::internal::{
-    KnownStore, Mismatch, document_name, open_replay_store, save_locally, write_value,
+    Mismatch, document_name, open_replay_store, save_locally, write_value,
 };
 use overlane_storage_native::vfs::RealVfs;
 use overlane_storage_native::{JOURNAL_BUDGET_BYTES, kind_of};
@@ -312,25 +312,25 @@ impl<'a> Migration<'a> {
 
     fn remote(&self, store: StoreName) -> Result<Box<dyn Side>, StoreError> {
         let lease = &self.lease;
-        Ok(match store.known() {
-            KnownStore::Replay => Box::new(Records(Box::new(
+        Ok(match store {
+            StoreName::Replay => Box::new(Records(Box::new(
                 lease.records_within(JOURNAL_BUDGET_BYTES)?,
             ))),
-            KnownStore::Queues => Box::new(sides::Queues(lease.queues()?)),
-            KnownStore::Mail => Box::new(Logs::of(lease.logs(LogsKind::Mail)?)),
-            KnownStore::Groups => Box::new(Logs::of(lease.logs(LogsKind::Groups)?)),
-            KnownStore::References => Box::new(References(lease.references()?)),
+            StoreName::Queues => Box::new(sides::Queues(lease.queues()?)),
+            StoreName::Mail => Box::new(Logs::of(lease.logs(LogsKind::Mail)?)),
+            StoreName::Groups => Box::new(Logs::of(lease.logs(LogsKind::Groups)?)),
+            StoreName::References => Box::new(References(lease.references()?)),
         })
     }
 
     fn embedded(&self, store: StoreName) -> Result<Box<dyn Side>, StoreError> {
         let home = self.home;
-        Ok(match store.known() {
-            KnownStore::Replay => Box::new(Records(self.open_replay()?)),
-            KnownStore::Queues => Box::new(sides::Queues(home.open_queues()?)),
-            KnownStore::Mail => Box::new(Logs::of(home.open_inbox()?)),
-            KnownStore::Groups => Box::new(Logs::of(home.open_groups()?)),
-            KnownStore::References => Box::new(References(home.open_references()?)),
+        Ok(match store {
+            StoreName::Replay => Box::new(Records(self.open_replay()?)),
+            StoreName::Queues => Box::new(sides::Queues(home.open_queues()?)),
+            StoreName::Mail => Box::new(Logs::of(home.open_inbox()?)),
+            StoreName::Groups => Box::new(Logs::of(home.open_groups()?)),
+            StoreName::References => Box::new(References(home.open_references()?)),
         })
     }
 
