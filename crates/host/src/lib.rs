@@ -25,7 +25,6 @@ mod exclusion;
 #[doc(hidden)]
 pub mod lifecycle;
 mod output;
-pub mod parts;
 #[doc(hidden)]
 pub mod rejoin;
 #[doc(hidden)]
@@ -45,6 +44,7 @@ use overlane_peer::{LinkId, Now, Peer};
 
 pub use crypto::{Cost, Job, JobResult};
 pub use output::{LinkCommand, Notice, Output};
+pub use overlane_peer::parts;
 pub use services::{Report, StoreInput};
 
 /// A peer with its routing. Requests and status are the peer's own: see [`peer`](Self::peer).
@@ -86,6 +86,18 @@ impl Host {
             verifying: 0,
             verifying_max: VERIFY_OUTSTANDING_MAX,
             lifecycle: lifecycle::Lifecycle::default(),
+        }
+    }
+
+    /// Builds a peer that has no links yet.
+    pub fn build(parts: parts::Parts, now: Now) -> Self {
+        let mut lifecycle = lifecycle::Lifecycle::default();
+        lifecycle.stop.has_queues = parts.queues.is_some();
+        lifecycle.stop.has_groups = parts.stores.groups;
+        lifecycle.stop.gate = parts.policy.hooks.gate().clone();
+        Self {
+            lifecycle,
+            ..Self::new(Peer::build(parts, now))
         }
     }
 
@@ -180,11 +192,6 @@ impl Host {
     /// The number of frames that wait for [`read_frame`](Self::read_frame).
     pub fn queued_frames(&self) -> usize {
         self.frames.len()
-    }
-
-    /// The number of outstanding verifications.
-    pub fn verifying(&self) -> usize {
-        self.verifying
     }
 
     /// Whether nothing is on its way to a verifier, a store, a lane or a caller.

@@ -4,8 +4,8 @@ use overlane_core::overlay::{Certificate, Charter, SignedNames, SignedRoster};
 use overlane_core::ring::{RingAnswer, RingError};
 use overlane_core::{Class, Did};
 use overlane_peer::{
-    Admission, AskId, BlockEvent, Delivery, Effect, Event, Keeper, LinkId, OfferId, PlaceId,
-    Receipt, ReceivedReceipt, SendError, SendId, inbox, refs,
+    Admission, AskId, BlockEvent, Delivery, Effect, Event, LinkId, OfferId, PlaceId, Receipt,
+    ReceivedReceipt, SendError, SendId, inbox, refs,
 };
 use zeroize::Zeroizing;
 
@@ -21,8 +21,7 @@ pub enum Output {
     Job(Job),
     /// Answer with [`Host::handle_report`].
     Store(StoreInput),
-    /// Secrets that replace the saved daily keys, only after
-    /// [`Peer::rotate_daily_keys`](overlane_peer::Peer::rotate_daily_keys). Answer with
+    /// Secrets that replace the saved daily keys, if the driver has a store for them. Answer with
     /// `handle_daily_keys_saved`.
     DailyKeys(Zeroizing<Vec<u8>>),
     /// For the application.
@@ -152,7 +151,7 @@ fn route(effect: Effect) -> Output {
         Effect::Write(batch) => to_store(StoreInput::Replay(batch)),
         Effect::Commit(commit) => to_store(StoreInput::References(commit)),
         Effect::Keep(work) => to_store(StoreInput::Mail(work)),
-        Effect::Keeper(Keeper::Groups, input) => to_store(StoreInput::Groups(input)),
+        Effect::Groups(input) => to_store(StoreInput::Groups(input)),
         Effect::Dispatch {
             place,
             class,

@@ -6,7 +6,7 @@ use overlane_delivery::{self as delivery, Action};
 use overlane_peer::groups;
 use overlane_peer::inbox::{Told, Work};
 use overlane_peer::refs::{Commit, CommitId};
-use overlane_peer::{Heard, Keeper, Now};
+use overlane_peer::{Heard, Now};
 
 use crate::Host;
 use crate::lifecycle::{StopAnswer, StopRequest};
@@ -71,13 +71,13 @@ impl Host {
             Report::References(id, result) => peer.handle_committed(id, result, now),
             Report::Mail(outputs) => peer.handle_kept(outputs, now),
             Report::Groups(groups::Effect::Say { to, data }) => {
-                peer.say_for(Keeper::Groups, to, data, now);
+                peer.send_group_message(to, data, now)
             }
-            Report::Groups(groups::Effect::Taken) => peer.handle_keeper_took(Keeper::Groups, now),
+            Report::Groups(groups::Effect::Taken) => peer.handle_group_message_taken(now),
             Report::Groups(groups::Effect::Rosters(rosters)) => peer.handle_rosters(rosters, now),
             Report::Groups(_) => {}
             Report::GroupsEnded => {
-                peer.detach_keeper(Keeper::Groups, now);
+                peer.detach_groups(now);
                 self.lifecycle.stop.handle_groups_ended();
             }
             Report::Announced(action) => peer.prepare_queue_action(action, now),

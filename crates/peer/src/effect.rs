@@ -8,8 +8,8 @@ use overlane_core::transaction::Payload;
 use overlane_core::{Class, Did, StreamKey, TransactionDigest};
 
 use crate::{
-    Admission, AskId, Heard, Keeper, LinkId, OfferId, PlaceId, Receipt, ReceivedReceipt, Refusal,
-    SealJob, SealTicket, SendError, VerifyJob, VerifyTicket, inbox, refs,
+    Admission, AskId, Heard, LinkId, OfferId, PlaceId, Receipt, ReceivedReceipt, Refusal, SealJob,
+    SealTicket, SendError, VerifyJob, VerifyTicket, inbox, refs,
 };
 
 /// An admitted message.
@@ -127,8 +127,8 @@ pub enum Effect {
     Commit(refs::Commit),
     /// A reply or event about references, for the application.
     References(refs::Effect),
-    /// An input for a storage worker.
-    Keeper(Keeper, Heard),
+    /// An input for the worker of the groups.
+    Groups(Heard),
     /// Pass this job to the mail store's worker, and report its output with `handle_kept`.
     Keep(inbox::Work),
     /// A result of a mail operation, for the application.

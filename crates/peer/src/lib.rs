@@ -38,6 +38,7 @@ mod links;
 pub mod live;
 mod mail;
 mod outbound;
+pub mod parts;
 mod positions;
 mod queues;
 mod quota;
@@ -115,7 +116,7 @@ pub use seal::{
 pub use seal::{DailyKeys, claims_sealed};
 #[doc(hidden)]
 pub use services::blocks::BlockEvent;
-pub use services::groups::{Heard, Keeper};
+pub use services::groups::Heard;
 #[doc(hidden)]
 pub use services::is_reserved;
 pub use trace::{STORIES_MAX, STORY_STEPS_MAX, Step, Story, StoryOf};
@@ -287,15 +288,6 @@ impl Peer {
     }
 
     // Configuration, before the first link.
-
-    /// Admits this namespace's link-local messages without writing replay records; see
-    /// `NodeBuilder::delegate_replay`. Returns `false` if
-    /// [`DELEGATING_NAMESPACES`](overlane_core::replay::DELEGATING_NAMESPACES) are registered
-    /// already.
-    #[must_use]
-    pub fn delegate_replay(&mut self, namespace: &str) -> bool {
-        self.engine.delegate_replay(namespace)
-    }
 
     /// Sets the hooks that run before a message is admitted, and before mail is held for others.
     #[doc(hidden)]

@@ -5,7 +5,7 @@
 //!
 //! A message that is not listed here is recorded. That is always safe, but costs a write and a stream, so list what idle
 //! nodes and one-time clients send. The table in `host/tests/peers/peer_laws/peer_replay/repeats.rs` has a row for each
-//! kind. Whole namespaces, such as that of the outbox's bundles, are declared with [`Peer::delegate_replay`].
+//! kind. Whole namespaces, such as that of the outbox's bundles, are declared when the peer is built.
 
 use overlane_core::overlay::{ROSTER_MARKER, RosterMessage};
 use overlane_core::ring::{LeafMessage, RenewalMessage, RingMessage, RoutingMessage};

@@ -74,7 +74,7 @@ pub(crate) fn is_live_send(id: SendId) -> bool {
 #[derive(Debug, Default)]
 pub(crate) struct LiveState {
     port: LivePort,
-    /// Secret. Without it, the peer declines live sessions like an older release.
+    /// Secret. Without it, the peer declines live sessions.
     seed: Option<Zeroizing<[u8; 32]>>,
     frames_sent: u64,
     sender: sending::Sender,
@@ -119,7 +119,7 @@ impl LiveState {
 #[doc(hidden)]
 impl Peer {
     /// Enables live messages. `seed` must be random, and new at every start.
-    pub fn open_live(&mut self, seed: Zeroizing<[u8; 32]>) {
+    pub(crate) fn open_live(&mut self, seed: Zeroizing<[u8; 32]>) {
         let streams = blake3::derive_key("overlane live streams", seed.as_slice());
         let [a, b, c, d, ..] = streams;
         let first_stream = u32::from_le_bytes([a, b, c, d]);

@@ -16,7 +16,7 @@ impl Peer {
     /// Enables mail, both this node's own and that of others. The driver must run a
     /// [`Keeper`](super::Keeper).
     /// `seed` must be random: transaction ids are derived from it.
-    pub fn open_inbox(&mut self, seed: [u8; 32], now: Now) {
+    pub(crate) fn open_inbox(&mut self, seed: [u8; 32], now: Now) {
         self.services.mail.open = true;
         self.services.mail.out = SendQueues::new(seed);
         self.services.mail.next_tick_ms = now.steady_ms;

@@ -17,7 +17,7 @@ impl Peer {
     ///
     /// The driver then passes everything from [`poll_queue_input`](Self::poll_queue_input) to the
     /// queues, and their actions to [`handle_queue_action`](Self::handle_queue_action).
-    pub fn attach_queues(
+    pub(crate) fn attach_queues(
         &mut self,
         stored: Vec<(Did, TransactionDigest)>,
         seed: [u8; 32],
@@ -26,7 +26,7 @@ impl Peer {
         self.services.delivery.attached = true;
         *self.services.delivery.seed = seed;
         self.name_own_messages(seed);
-        if !self.delegate_replay(DELIVERY_NAMESPACE) {
+        if !self.engine.delegate_replay(DELIVERY_NAMESPACE) {
             tracing::info!(
                 "no link-local namespace is left for delivery; bundles cost an extra flush"
             );
@@ -108,7 +108,7 @@ impl Peer {
         self.services.delivery.failure = Some(cause);
     }
 
-    /// The queue store was reopened. `stored` is as for [`attach_queues`](Self::attach_queues).
+    /// The queue store was reopened. `stored` comes from its `receiptable`.
     pub fn handle_queues_reopened(&mut self, stored: Vec<(Did, TransactionDigest)>, now: Now) {
         self.services.delivery.failure = None;
         for (origin, digest) in stored {

@@ -70,6 +70,20 @@ pub(crate) struct Sealing {
 }
 
 impl Sealing {
+    /// Without a `secret`, sealed messages are delivered unopened. Without `entropy`, none is sealed to a daily key.
+    pub(crate) fn new(
+        secret: Option<Arc<SealingSecret>>,
+        entropy: Option<Entropy>,
+        requires: bool,
+    ) -> Self {
+        Self {
+            secret,
+            entropy,
+            requires,
+            ..Self::default()
+        }
+    }
+
     fn ticket(&mut self) -> SealTicket {
         let ticket = SealTicket(self.tickets);
         self.tickets += 1;
@@ -107,20 +121,8 @@ impl Sealing {
 impl Peer {
     // Commands.
 
-    /// Sets the secret that opens messages sealed to this account. Without one, sealed messages are
-    /// delivered unopened.
-    pub fn open_with(&mut self, secret: Arc<SealingSecret>) {
-        self.sealing.secret = Some(secret);
-        self.share_secret_with_references();
-    }
-
     pub(crate) fn account_secret(&self) -> Option<Arc<SealingSecret>> {
         self.sealing.secret.clone()
-    }
-
-    /// Sets whether unsealed application messages are refused.
-    pub fn require_sealed(&mut self, requires: bool) {
-        self.sealing.requires = requires;
     }
 
     /// Caches an account's public key. Its source does not matter, because the DID is its hash.

@@ -14,6 +14,7 @@ use overlane_core::group::GroupId;
 use overlane_core::replay::Now;
 use overlane_core::transaction::{Data, Message};
 use overlane_core::{Coded, Did};
+use overlane_groups::GROUPS_NAMESPACE;
 use overlane_policy::membership::Gate;
 
 use super::context::{Context, Service};
@@ -22,34 +23,11 @@ use crate::inbound::dispatch::Charge;
 use crate::inbound::reorder::InboundLane;
 use crate::{Delivery, Effect, Peer, SendId};
 
-/// A storage worker: a state machine that runs beside the peer on its own store.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Keeper {
-    /// The logs of groups.
-    Groups,
-}
-
-impl Keeper {
-    /// Its name.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Groups => "groups",
-        }
-    }
-
-    /// The namespace that its messages travel in.
-    pub const fn namespace(self) -> &'static str {
-        match self {
-            Self::Groups => overlane_groups::GROUPS_NAMESPACE,
-        }
-    }
-}
-
-/// An input for a storage worker.
+/// An input for the worker of the groups.
 #[derive(Debug)]
 pub enum Heard {
     /// A message in its namespace was admitted. It holds its dispatch slot until
-    /// [`Peer::handle_keeper_took`].
+    /// [`Peer::handle_group_message_taken`].
     Message {
         /// The message.
         delivery: Box<Delivery>,
@@ -79,35 +57,32 @@ pub(super) struct GroupService {
 }
 
 impl Peer {
-    /// Starts carrying the messages of a storage worker. `seed` must be random: transaction ids are
-    /// derived from it.
-    pub fn attach_keeper(&mut self, keeper: Keeper, seed: [u8; 32]) {
-        self.worker_slots(keeper).get_or_insert_default();
+    /// Starts carrying the messages of groups. `seed` must be random: transaction ids are derived from it.
+    pub fn attach_groups(&mut self, seed: [u8; 32]) {
+        self.services.groups.slots.get_or_insert_default();
         self.name_own_messages(seed);
     }
 
-    /// A storage worker has stopped: frees its dispatch slots, and drops its messages from now on.
-    pub fn detach_keeper(&mut self, keeper: Keeper, now: Now) {
-        for lane in self.worker_slots(keeper).take().unwrap_or_default() {
+    /// The worker has stopped: frees its dispatch slots, and drops its messages from now on.
+    pub fn detach_groups(&mut self, now: Now) {
+        for lane in self.services.groups.slots.take().unwrap_or_default() {
             self.free_slot(lane, Charge::Service, now);
         }
         self.settle(now);
     }
 
-    /// A storage worker has durably processed its oldest message.
-    pub fn handle_keeper_took(&mut self, keeper: Keeper, now: Now) {
-        let slots = self.worker_slots(keeper).as_mut();
+    /// The worker has durably processed its oldest message.
+    pub fn handle_group_message_taken(&mut self, now: Now) {
+        let slots = self.services.groups.slots.as_mut();
         if let Some(lane) = slots.and_then(VecDeque::pop_front) {
             self.free_slot(lane, Charge::Service, now);
         }
         self.settle(now);
     }
 
-    /// Sends a storage worker's message. The result comes back as [`Heard::Said`].
-    pub fn say_for(&mut self, keeper: Keeper, to: Did, data: Data, now: Now) {
-        match keeper {
-            Keeper::Groups => Context::<GroupService>::new(self, now).send(to, data),
-        }
+    /// Sends a message of the worker. The result comes back as [`Heard::Said`].
+    pub fn send_group_message(&mut self, to: Did, data: Data, now: Now) {
+        Context::<GroupService>::new(self, now).send(to, data);
         self.settle(now);
     }
 
@@ -119,18 +94,12 @@ impl Peer {
     pub(crate) fn request_group_sync(&mut self, group: GroupId, now: Now) {
         notify(&mut Context::new(self, now), Heard::Behind(group));
     }
-
-    fn worker_slots(&mut self, keeper: Keeper) -> &mut Option<VecDeque<InboundLane>> {
-        match keeper {
-            Keeper::Groups => &mut self.services.groups.slots,
-        }
-    }
 }
 
 /// Passes an input to the worker, if one is attached.
 fn notify(cx: &mut Context<'_, GroupService>, input: Heard) {
     if cx.state().slots.is_some() {
-        cx.emit(Effect::Keeper(Keeper::Groups, input));
+        cx.emit(Effect::Groups(input));
     }
 }
 
@@ -144,7 +113,7 @@ impl Service for GroupService {
     }
 
     fn claims(&self, _: &Gate, message: &Message<'_>) -> bool {
-        self.slots.is_some() && namespace_of(message) == Some(Keeper::Groups.namespace())
+        self.slots.is_some() && namespace_of(message) == Some(GROUPS_NAMESPACE)
     }
 
     fn receive(cx: &mut Context<'_, Self>, inbound: Inbound) {
@@ -165,7 +134,7 @@ impl Service for GroupService {
 
     fn send_done(&mut self, _: SendId, to: Did, result: &SendResult) -> Option<Effect> {
         let result = result.as_ref().map(drop).map_err(Coded::code);
-        let effect = Effect::Keeper(Keeper::Groups, Heard::Said { to, result });
+        let effect = Effect::Groups(Heard::Said { to, result });
         self.slots.is_some().then_some(effect)
     }
 }

@@ -177,7 +177,7 @@ const OWN_SENDS: u64 = 1 << 62;
 
 impl Peer {
     /// Mixes a random `seed` into the transaction ids of the node's own messages.
-    pub fn name_own_messages(&mut self, seed: [u8; 32]) {
+    pub(crate) fn name_own_messages(&mut self, seed: [u8; 32]) {
         let seeds = [self.services.own_sends.seed, seed].concat();
         self.services.own_sends.seed = blake3::derive_key(SEED_CONTEXT, &seeds);
     }

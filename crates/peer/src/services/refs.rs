@@ -69,7 +69,7 @@ impl std::fmt::Debug for SealSeeds {
 impl Peer {
     /// Carries these references from now on. `seed` must be random and secret: transaction ids
     /// and sealing keys are derived from it.
-    pub fn carry(&mut self, references: References, seed: [u8; 32]) {
+    pub(crate) fn carry(&mut self, references: References, seed: [u8; 32]) {
         self.services.references.machine = Some(references);
         self.services.references.seeds = SealSeeds(Zeroizing::new(seed));
         self.name_own_messages(seed);
@@ -178,7 +178,7 @@ impl Peer {
     }
 
     /// Replaces references whose store had failed. Handles of the old ones must not be used again.
-    /// `seed` is as for [`carry`](Self::carry).
+    /// `seed` must be random and secret.
     pub fn handle_references_reopened(
         &mut self,
         mut references: References,

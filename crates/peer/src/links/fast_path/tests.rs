@@ -51,7 +51,8 @@ pub(crate) fn peer(number: u8) -> Peer {
     let delegation = delegation.verify(&VerifyContext { network, now_ms });
     let signer = Signer::new(delegatee, delegation.unwrap()).unwrap();
     let mut peer = Peer::new(signer.into(), Some(Scan::default()), NOW);
-    peer.open_with(SealingSecret::for_account(&account).unwrap().into());
+    let secret = SealingSecret::for_account(&account).unwrap();
+    peer.sealing = crate::seal::Sealing::new(Some(secret.into()), None, false);
     peer.attach_queues(Vec::new(), [number; 32], NOW);
     peer.poll_block();
     peer

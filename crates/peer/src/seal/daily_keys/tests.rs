@@ -163,7 +163,7 @@ fn the_saved_keys_say_whether_their_home_has_met_anybody() {
         };
         let mut peer = crate::Peer::new(overlane_mailstore::testkit::signer(1), None, now);
         peer.attach_queues(Vec::new(), [0; 32], now);
-        peer.use_entropy(entropy);
+        peer.sealing = crate::seal::Sealing::new(None, Some(entropy), false);
         peer.rotate_daily_keys(saved, now);
         if links {
             peer.sealing.rotation.as_mut().unwrap().note_link(now);

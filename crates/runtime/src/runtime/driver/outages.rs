@@ -1,7 +1,6 @@
 //! Suspends a service while its store is closed, and resumes it when the store is reopened.
 
 use overlane_home::StoreName;
-use overlane_peer::Keeper;
 
 use super::Driver;
 use crate::runtime::recovery::{Opened, Outage};
@@ -19,10 +18,8 @@ impl Driver {
             StoreName::Queues => self.queues_failed(cause),
             StoreName::Groups => {
                 // Frees the dispatch slots of the messages that the failed machine held.
-                self.host.peer_mut().detach_keeper(Keeper::Groups, now);
-                self.host
-                    .peer_mut()
-                    .attach_keeper(Keeper::Groups, self.identity.nonce());
+                self.host.peer_mut().detach_groups(now);
+                self.host.peer_mut().attach_groups(self.identity.nonce());
                 self.publisher.groups_failed = Some(cause);
             }
         }

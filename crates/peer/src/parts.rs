@@ -1,7 +1,7 @@
-//! Builds the peer of a host.
+//! Builds a peer.
 //!
 //! These structs are exhaustive and have no default on purpose: a driver that does not name a part
-//! does not compile. Only [`Host::build`] knows the order in which the parts must be attached.
+//! does not compile. Only [`Peer::build`] knows the order in which the parts must be attached.
 
 use std::sync::Arc;
 
@@ -10,12 +10,12 @@ use overlane_core::replay::DELEGATING_NAMESPACES;
 use overlane_core::seal::SealingSecret;
 use overlane_core::store::Scan;
 use overlane_core::{Did, Entropy, TransactionDigest};
-use overlane_peer::policy::Policies;
-use overlane_peer::refs::References;
-use overlane_peer::{Keeper, Limits, Now, Peer, Quotas, Relaying};
+use overlane_policy::Policies;
+use overlane_refs::References;
 use zeroize::Zeroizing;
 
-use crate::Host;
+use crate::seal::Sealing;
+use crate::{Limits, Now, Peer, Quotas, Relaying};
 
 /// Everything that a peer is built from.
 pub struct Parts {
@@ -23,7 +23,7 @@ pub struct Parts {
     pub entropy: Randomness,
     /// Its own keys.
     pub keys: Keys,
-    /// Without queues, messages reach the application as [`Notice::Message`](crate::Notice::Message).
+    /// Without queues, messages reach the application as [`Effect::Dispatch`](crate::Effect::Dispatch).
     pub queues: Option<StoredQueues>,
     /// Its other stores.
     pub stores: OpenStores,
@@ -35,8 +35,7 @@ pub struct Parts {
 pub struct Randomness {
     /// Secret, and new at every start. Each service gets its own seed from it.
     pub seed: Zeroizing<[u8; 32]>,
-    /// Draws later secrets. Without it the peer neither has daily keys nor seals to any, like
-    /// release 0.2.0.
+    /// Draws later secrets. Without it the peer neither has daily keys nor seals to any.
     pub generator: Option<Entropy>,
 }
 
@@ -54,7 +53,7 @@ pub struct Keys {
 pub enum DailyKeyStore {
     /// It cannot, so senders use the long-term key.
     Absent,
-    /// It does. These are the bytes of the last [`Output::DailyKeys`](crate::Output::DailyKeys), if any.
+    /// It does. These are the bytes of the last [`Peer::poll_daily_keys`], if any.
     Present(Option<Zeroizing<Vec<u8>>>),
 }
 
@@ -135,7 +134,7 @@ impl Delegating {
     }
 }
 
-impl Host {
+impl Peer {
     /// Builds a peer that has no links yet.
     pub fn build(parts: Parts, now: Now) -> Self {
         let Parts {
@@ -147,22 +146,20 @@ impl Host {
         } = parts;
         let seed =
             |service: &str| *blake3::keyed_hash(&entropy.seed, service.as_bytes()).as_bytes();
-        let mut peer = Peer::new(keys.signer, stores.replay, now);
+        let mut peer = Self::new(keys.signer, stores.replay, now);
         peer.name_own_messages(seed("own messages"));
 
-        let gate = policy.hooks.gate().clone();
-        let has_queues = queues.is_some();
+        peer.sealing = Sealing::new(Some(keys.sealing), entropy.generator, policy.require_sealed);
         peer.ask_policy(policy.hooks);
         peer.set_limits(&policy.limits);
         peer.set_leaves_max(policy.leaves_max);
         peer.set_relaying(policy.relaying, now);
-        peer.require_sealed(policy.require_sealed);
         if let Some(quotas) = policy.quotas {
             peer.set_quotas(quotas);
         }
         // The application's namespaces go first, because the queues can do without theirs.
         for namespace in &policy.delegating.0 {
-            let is_registered = peer.delegate_replay(namespace);
+            let is_registered = peer.engine.delegate_replay(namespace);
             debug_assert!(is_registered, "`Delegating` has the engine's limit");
         }
 
@@ -173,7 +170,7 @@ impl Host {
             peer.open_inbox(seed("mail"), now);
         }
         if stores.groups {
-            peer.attach_keeper(Keeper::Groups, seed("groups"));
+            peer.attach_groups(seed("groups"));
         }
         if let Some(queues) = queues {
             for key in &queues.account_keys {
@@ -182,11 +179,7 @@ impl Host {
             peer.attach_queues(queues.receiptable, seed("queues"), now);
         }
 
-        peer.open_with(keys.sealing);
         peer.open_live(Zeroizing::new(seed("live")));
-        if let Some(generator) = entropy.generator {
-            peer.use_entropy(generator);
-        }
         if let DailyKeyStore::Present(saved) = keys.daily {
             peer.rotate_daily_keys(saved.as_deref().map(Vec::as_slice), now);
         }
@@ -196,11 +189,6 @@ impl Host {
             Role::Leaf => peer.join_as_leaf(seed("ring"), now),
             Role::Unrouted => {}
         }
-        let mut host = Self::new(peer);
-        let stop = &mut host.lifecycle.stop;
-        stop.has_queues = has_queues;
-        stop.has_groups = stores.groups;
-        stop.gate = gate;
-        host
+        peer
     }
 }
