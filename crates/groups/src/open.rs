@@ -106,10 +106,7 @@ impl<S: LogStore> Groups<S> {
     /// The store is unreadable or corrupt.
     pub fn open(mut store: S, own: Own, settings: Settings, now: Now) -> Result<Self, OpenError> {
         let (did, network) = (own.signer.did(), own.signer.network());
-        let mut rules = GroupRules::new(network, settings.retention);
-        rules.set_own(did);
-        rules.recover_hosts();
-        rules.rank_by(super::order::rank);
+        let mut rules = GroupRules::of_node(did, network, settings.retention, super::order::rank);
         let groups = read(&mut store, did, network, own.secret.as_ref(), &mut rules)?;
         let left = rows(&mut store, LEFT_ROWS)?;
         let left = left.iter().filter_map(|(key, _)| Some(of_key(key)?.0));

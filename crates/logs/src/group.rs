@@ -42,7 +42,6 @@ pub struct GroupRules {
     /// Recent valid posts by their hash, the newer generation first.
     valid: [OrderedMap<[u8; 32], ValidPost>; 2],
     verified: u64,
-    recovers_hosts: bool,
     /// When each former member of a group was removed.
     removals: OrderedMap<LogId, BTreeMap<Did, u64>>,
     /// The groups that differ from the node's settings.
@@ -76,9 +75,25 @@ impl GroupRules {
             verifier: PostVerifier::new(network),
             valid: Default::default(),
             verified: 0,
-            recovers_hosts: false,
             removals: OrderedMap::new(),
             settings: OrderedMap::new(),
+        }
+    }
+
+    /// The rules of the node `own`. [`Full::Refuse`] applies to the groups whose rosters list it as a host.
+    ///
+    /// They allow for a host that loses posts, as in a restore: a host accepts the posts of current members from any
+    /// member, and a follower never moves a post to another number.
+    pub fn of_node(
+        own: Did,
+        network: NetworkId,
+        retention: Retention,
+        rank: fn(&[u8]) -> Option<Rank>,
+    ) -> Self {
+        Self {
+            own: Some(own),
+            rank,
+            ..Self::new(network, retention)
         }
     }
 
@@ -139,23 +154,12 @@ impl GroupRules {
         self.retention = retention;
     }
 
-    /// Names this node's account. [`Full::Refuse`] applies to the groups whose rosters list it as a host.
-    pub fn set_own(&mut self, own: Did) {
-        self.own = Some(own);
-    }
-
     /// The settings of one group's log, which last until it is forgotten.
     pub fn settings(&mut self, log: LogId) -> &mut LogSettings {
         self.settings.entry(log).or_default()
     }
 
-    /// Prepares the logs for a host that loses posts, as in a restore. A host then accepts the posts
-    /// of current members from any member, and a follower never moves a post to another number.
-    pub fn recover_hosts(&mut self) {
-        self.recovers_hosts = true;
-    }
-
-    /// Sets the function that implements [`Rules::rank`].
+    /// Replaces the function that implements [`Rules::rank`]. For tests and the simulator's broken variants.
     #[doc(hidden)]
     pub fn rank_by(&mut self, rank: fn(&[u8]) -> Option<Rank>) {
         self.rank = rank;
@@ -280,11 +284,11 @@ impl Rules for GroupRules {
     }
 
     fn keeps_numbers(&self) -> bool {
-        self.recovers_hosts
+        self.own.is_some()
     }
 
     fn accepts_forwarded(&self) -> bool {
-        self.recovers_hosts
+        self.own.is_some()
     }
 
     fn judge(
@@ -320,7 +324,7 @@ impl Rules for GroupRules {
         }
         let written_ms = post.written_ms;
         // A forwarded post came from a host, and may be of any age.
-        let is_forwarded = self.recovers_hosts && author != *from;
+        let is_forwarded = self.own.is_some() && author != *from;
         let is_current = written_ms <= now_ms.saturating_add(CLOCK_SKEW_MS)
             && (is_forwarded || now_ms <= written_ms.saturating_add(POST_AGE_MAX_MS));
         // What a host has numbered is part of the log, whatever its clock showed then.

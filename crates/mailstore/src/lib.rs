@@ -33,11 +33,11 @@ use overlane_logs::{
     Frame as LogFrame, LogId, LogStore, LogsError, Peer as LogPeer, Refusal, SEPARATE_SLOT,
 };
 use overlane_policy::membership::Removals;
-use overlane_policy::{Holding, Policies};
+use overlane_policy::{Holding, Policies, PolicyRefusal};
 use overlane_relay::inbox::bounds::INBOX_MAILS;
 use overlane_relay::inbox::{
-    Bound, CopyFrame, Discard, Drain, DrainEvent, End, Event, Frame, InboxRefusal, Inboxes,
-    InboxesError, Outcome,
+    Bound, CopyFrame, Discard, Drain, DrainEvent, End, Event, Frame, InboxRefusal, InboxSettings,
+    Inboxes, InboxesError, MayHold, MayHoldFrom, Outcome,
 };
 
 pub use clock_readings::ClockReading;
@@ -141,11 +141,14 @@ impl<S: LogStore> Keeper<S> {
         settings: MailSettings,
         now_ms: u64,
     ) -> Result<Self, InboxesError<S::Error>> {
-        let mut inboxes = Inboxes::open(store, network, own, now_ms)?;
-        inboxes.set_mails_max(settings.mails_max);
-        inboxes.set_lifetime_ms(settings.lifetime_ms);
-        inboxes.set_copies_max(settings.copies_max);
-        let policy_refusals = Self::enforce(settings.policies.clone(), &mut inboxes);
+        let (refuses, policy_refusals) = mpsc::channel();
+        let inbox_settings = InboxSettings {
+            mails_max: settings.mails_max,
+            copies_max: settings.copies_max,
+            lifetime_ms: settings.lifetime_ms,
+            policies: Some(Self::enforce(settings.policies.clone(), refuses)),
+        };
+        let mut inboxes = Inboxes::open(store, network, own, inbox_settings)?;
         let mut drain = Drain::new(own, VerifyContext { network, now_ms });
         for forgotten in read_taken(&mut inboxes, &mut drain)? {
             inboxes.logs().put_row(forgotten, None);
@@ -181,25 +184,20 @@ impl<S: LogStore> Keeper<S> {
         })
     }
 
-    /// Makes the inboxes ask the policies, and returns the queue of their refusals' codes.
-    fn enforce(policies: Policies, inboxes: &mut Inboxes<S>) -> mpsc::Receiver<&'static str> {
-        let (refuses, refused) = mpsc::channel();
-        let (members, refuses_origin) = (policies.clone(), refuses.clone());
-        inboxes.check_origins(move |origin| {
-            members.member(origin).map_err(|refusal| {
-                let _ = refuses_origin.send(refusal.code());
-                Refusal::rules(&refusal)
-            })
-        });
-        inboxes.ask_before_held(Box::new(move |owner, by, bytes| {
+    /// The policies as the inboxes ask them. `refuses` gets the code of each refusal.
+    fn enforce(policies: Policies, refuses: mpsc::Sender<&'static str>) -> (MayHoldFrom, MayHold) {
+        let refuse = move |refusal: PolicyRefusal| {
+            // This worker reads the channel itself, after the frame.
+            let _ = refuses.send(refusal.code());
+            Refusal::rules(&refusal)
+        };
+        let (members, refuse_origin) = (policies.clone(), refuse.clone());
+        let may_hold_from = move |origin| members.member(origin).map_err(&refuse_origin);
+        let may_hold = move |owner, by, bytes| {
             let mail = Holding { owner, by, bytes };
-            policies.hold(&mail).map_err(|refusal| {
-                // This worker reads the channel itself, after the frame.
-                let _ = refuses.send(refusal.code());
-                Refusal::rules(&refusal)
-            })
-        }));
-        refused
+            policies.hold(&mail).map_err(&refuse)
+        };
+        (Box::new(may_hold_from), Box::new(may_hold))
     }
 
     /// Returns the store, so that it can be reopened.

@@ -6,7 +6,7 @@ use std::time::Instant;
 use anyhow::{Result, ensure};
 use overlane_core::identity::Verified;
 use overlane_core::transaction::Payload;
-use overlane_relay::inbox::{Frame, Inboxes};
+use overlane_relay::inbox::{Frame, InboxSettings, Inboxes};
 use overlane_storage_native::LogsStore;
 
 use crate::Args;
@@ -16,7 +16,12 @@ const IN_FLIGHT: usize = 64;
 
 /// A holder with an on-disk store, which is the only holder for these owners.
 pub(crate) fn holder(dir: &Path, own: &Someone, owners: &[Someone]) -> Result<Inboxes<LogsStore>> {
-    let mut holder = Inboxes::open(LogsStore::open(dir)?, NETWORK, own.did(), NOW_MS)?;
+    let mut holder = Inboxes::open(
+        LogsStore::open(dir)?,
+        NETWORK,
+        own.did(),
+        InboxSettings::default(),
+    )?;
     for owner in owners {
         holder.set_chain(owner.did(), [own.did()], [])?;
     }

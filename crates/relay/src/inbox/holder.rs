@@ -10,11 +10,9 @@ use super::copy_frame::{CopyFrame, CopyTerms};
 use super::discard::Discard;
 use super::frame::Frame;
 use super::outcome::{Outcome, OutcomeKind};
-use super::rules::{InboxRefusal, InboxRules, MayHold, claimed_name, judged};
+use super::rules::{InboxRefusal, InboxRules, InboxSettings, claimed_name, judged};
 use overlane_core::identity::{Signer, Verified, VerifyContext};
-use overlane_core::mail::{
-    HeldMail, HoldProof, MAIL_LIFE_DEFAULT_MS, MAIL_LIFE_MAX_MS, Mail, Removal,
-};
+use overlane_core::mail::{HeldMail, HoldProof, MAIL_LIFE_MAX_MS, Mail, Removal};
 use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::transaction::Payload;
 use overlane_core::wire::cbor::{from_slice, to_vec};
@@ -152,9 +150,16 @@ impl<S: LogStore> Inboxes<S> {
     ///
     /// # Errors
     /// The store fails.
-    pub fn open(store: S, network: NetworkId, own: Did, _now_ms: u64) -> Result<Self, S> {
-        let mut logs = Logs::open(store, InboxRules::new(network, own))?;
-        logs.set_usual_life_ms(MAIL_LIFE_DEFAULT_MS);
+    pub fn open(
+        store: S,
+        network: NetworkId,
+        own: Did,
+        settings: InboxSettings,
+    ) -> Result<Self, S> {
+        let lifetime_ms = settings.lifetime_ms.min(MAIL_LIFE_MAX_MS);
+        let copies_max = settings.copies_max;
+        let mut logs = Logs::open(store, InboxRules::new(network, own, settings))?;
+        logs.set_usual_life_ms(lifetime_ms);
         let rows = |logs: &mut Logs<S, InboxRules>, kind| {
             logs.store().rows(&[kind]).map_err(LogsError::Store)
         };
@@ -187,7 +192,7 @@ impl<S: LogStore> Inboxes<S> {
             }
         }
         let mut this = Self {
-            lifetime_ms: MAIL_LIFE_DEFAULT_MS,
+            lifetime_ms,
             copies_max: 0,
             adopted: CopyTerms::default(),
             sequences: OrderedMap::new(),
@@ -210,35 +215,8 @@ impl<S: LogStore> Inboxes<S> {
             }
         }
         this.read_tombstones()?;
+        this.set_copies_max(copies_max);
         Ok(this)
-    }
-
-    /// Sets the most mails per inbox, clamped between one and
-    /// [`INBOX_MAILS_MAX`](super::bounds::INBOX_MAILS_MAX).
-    pub fn set_mails_max(&mut self, mails: u64) {
-        self.logs.rules().set_mails(mails);
-    }
-
-    /// Holds new deposits this long, at most [`MAIL_LIFE_MAX_MS`]. Mail that is already held, here or
-    /// by another holder, keeps the lifetime in its hold proof.
-    pub fn set_lifetime_ms(&mut self, lifetime_ms: u64) {
-        self.lifetime_ms = lifetime_ms.min(MAIL_LIFE_MAX_MS);
-        self.logs.set_usual_life_ms(self.lifetime_ms);
-    }
-
-    /// Sets a policy that decides on each valid mail from another holder. Mail that it refuses is
-    /// not stored, and that holder receives the reason.
-    pub fn ask_before_held(&mut self, may_hold: MayHold) {
-        self.logs.rules().may_hold = Some(may_hold);
-    }
-
-    /// Like [`ask_before_held`](Self::ask_before_held), for a policy that decides by the mail's
-    /// origin.
-    pub fn check_origins(
-        &mut self,
-        check: impl FnMut(Did) -> std::result::Result<(), Refusal> + Send + 'static,
-    ) {
-        self.logs.rules().may_hold_from = Some(Box::new(check));
     }
 
     /// The underlying logs, for queries.

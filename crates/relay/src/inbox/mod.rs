@@ -43,4 +43,4 @@ pub use holder::{Event, Inboxes, InboxesError};
 pub use outcome::{Outcome, OutcomeKind};
 pub use overlane_recon::{Bound, End};
 pub use repair::repair;
-pub use rules::{InboxRefusal, InboxRules, MayHold};
+pub use rules::{InboxRefusal, InboxRules, InboxSettings, MayHold, MayHoldFrom};

@@ -86,15 +86,38 @@ pub(super) struct Inbox {
 pub type MayHold = Box<dyn FnMut(Did, Did, usize) -> Result<(), Refusal> + Send>;
 
 /// A policy that decides by a mail's origin whether to store it from another holder.
-pub(super) type MayHoldFrom = Box<dyn FnMut(Did) -> Result<(), Refusal> + Send>;
+pub type MayHoldFrom = Box<dyn FnMut(Did) -> Result<(), Refusal> + Send>;
+
+/// How much mail a holder takes, and whose. The default is a daemon's, without a policy.
+pub struct InboxSettings {
+    /// The most mails per inbox, clamped between one and [`INBOX_MAILS_MAX`].
+    pub mails_max: u64,
+    /// The most copies per recipient, up to [`COPIES_MAX`](super::bounds::COPIES_MAX). Zero selects the default.
+    pub copies_max: u64,
+    /// How long a new deposit is held, at most [`MAIL_LIFE_MAX_MS`](overlane_core::mail::MAIL_LIFE_MAX_MS). Mail that is
+    /// already held, here or by another holder, keeps the lifetime in its hold proof.
+    pub lifetime_ms: u64,
+    /// Mail that they refuse is not stored, and the holder that offered it receives the reason.
+    pub policies: Option<(MayHoldFrom, MayHold)>,
+}
+
+impl Default for InboxSettings {
+    fn default() -> Self {
+        Self {
+            mails_max: INBOX_MAILS,
+            copies_max: 0,
+            lifetime_ms: overlane_core::mail::MAIL_LIFE_DEFAULT_MS,
+            policies: None,
+        }
+    }
+}
 
 /// The inboxes that this node holds, or has not finished handing off.
 pub struct InboxRules {
     pub(super) network: NetworkId,
     pub(super) own: Did,
     pub(super) inboxes: OrderedMap<LogId, Inbox>,
-    pub(super) may_hold: Option<MayHold>,
-    pub(super) may_hold_from: Option<MayHoldFrom>,
+    policies: Option<(MayHoldFrom, MayHold)>,
     /// The mail that owners have discarded since this node's start, oldest first.
     discarded: VecDeque<(Did, TransactionDigest)>,
     /// The copies that their senders have retracted, and when each would have expired.
@@ -109,29 +132,23 @@ impl fmt::Debug for InboxRules {
         f.debug_struct("InboxRules")
             .field("own", &self.own)
             .field("inboxes", &self.inboxes)
-            .field("asks", &self.may_hold.is_some())
+            .field("asks", &self.policies.is_some())
             .finish_non_exhaustive()
     }
 }
 
 impl InboxRules {
-    pub(super) fn new(network: NetworkId, own: Did) -> Self {
+    pub(super) fn new(network: NetworkId, own: Did, settings: InboxSettings) -> Self {
         Self {
             network,
             own,
             inboxes: OrderedMap::new(),
-            may_hold: None,
-            may_hold_from: None,
+            policies: settings.policies,
             discarded: VecDeque::new(),
             retracted: OrderedMap::new(),
-            retention: retention(INBOX_MAILS),
+            retention: retention(settings.mails_max.clamp(1, INBOX_MAILS_MAX)),
             copies_max: 0,
         }
-    }
-
-    /// Sets the most mails per inbox.
-    pub(super) fn set_mails(&mut self, mails: u64) {
-        self.retention = retention(mails.clamp(1, INBOX_MAILS_MAX));
     }
 
     pub(super) fn is_copies(&self, log: &LogId) -> bool {
@@ -332,10 +349,8 @@ impl Rules for InboxRules {
     ) -> Result<Judged, Refusal> {
         let mail = self.read(log, envelope, now_ms);
         let mail = mail.map_err(|error| Refusal::rules(&error))?;
-        if let Some(may_hold_from) = &mut self.may_hold_from {
+        if let Some((may_hold_from, may_hold)) = &mut self.policies {
             may_hold_from(mail.origin())?;
-        }
-        if let Some(may_hold) = &mut self.may_hold {
             may_hold(mail.destination(), *from, envelope.len())?;
         }
         Ok(judged(&mail))

@@ -13,7 +13,7 @@ use overlane_core::transaction::{
 use overlane_core::{Coded, Did, NetworkId, TransactionDigest, TxId};
 use overlane_logs::testkit::MemoryLogs;
 use overlane_logs::{LogId, LogStore, Peer, Transmit};
-use overlane_relay::inbox::{Drain, DrainEvent, Event, Frame, Inboxes};
+use overlane_relay::inbox::{Drain, DrainEvent, Event, Frame, InboxSettings, Inboxes};
 use zeroize::Zeroizing;
 
 pub(crate) const NETWORK: NetworkId = NetworkId(7);
@@ -130,14 +130,20 @@ impl World {
     }
 
     pub(crate) fn add(&mut self, name: u8) {
-        let holder = Inboxes::open(MemoryLogs::default(), NETWORK, did(name), self.now_ms);
+        let holder = Inboxes::open(
+            MemoryLogs::default(),
+            NETWORK,
+            did(name),
+            InboxSettings::default(),
+        );
         self.holders.insert(name, holder.unwrap());
     }
 
     /// Restarts a holder from its durable state.
     pub(crate) fn restart(&mut self, name: u8, chain: &[u8]) {
         let store = self.holders.remove(&name).unwrap().into_store().reopened();
-        let mut holder = Inboxes::open(store, NETWORK, did(name), self.now_ms).unwrap();
+        let mut holder =
+            Inboxes::open(store, NETWORK, did(name), InboxSettings::default()).unwrap();
         holder
             .set_chain(did(OWNER), chain.iter().map(|it| did(*it)), [])
             .unwrap();
