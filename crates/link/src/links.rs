@@ -421,11 +421,6 @@ impl Links {
         [max, queued.held_bytes(), high_water].map(|it| it as u64)
     }
 
-    /// Bytes that the lanes of all links hold beyond their reserves.
-    pub fn queued_bytes(&self) -> usize {
-        self.shared.queued.held_bytes()
-    }
-
     pub(super) fn config(&self) -> &LinkConfig {
         &self.shared.config
     }

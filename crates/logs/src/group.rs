@@ -33,7 +33,7 @@ const _: () = assert!(QUOTA_HEADROOM * Retention::GROUP_DEFAULT.entries <= EXCHA
 pub struct GroupRules {
     network: NetworkId,
     retention: Retention,
-    /// This node's account, which decides which groups it hosts.
+    /// This node's account, which decides which groups it hosts. Only rules that have it allow for a host's lost posts.
     own: Option<Did>,
     rosters: OrderedMap<LogId, Verified<Roster>>,
     forgets_evictions: Defect,

@@ -1,8 +1,6 @@
 //! Rules and limits shared by every driver of a [`Peer`](crate::Peer): the tokio runtime, the
 //! browser node and the simulator. Not part of the stable API.
 
-use overlane_core::identity::Life;
-
 pub use crate::ring::routing::{LinkOrigin, Reachability, Release, RoutingOptions, Spares};
 pub use crate::services::roster::GossipProgress;
 pub use overlane_signal::{
@@ -32,9 +30,3 @@ pub fn verify_batch_size(waiting: usize, workers: usize) -> usize {
 
 /// The maximum number of store jobs that share a flush.
 pub const GATHERED_MAX: usize = 512;
-
-/// Whether a delegation should be replaced: half of its lifetime is over, or it is dated in the
-/// future because the clock has since been corrected, so other nodes refuse it.
-pub fn is_rotation_due(life: Life, wall_ms: u64) -> bool {
-    life.is_rotation_due(wall_ms)
-}

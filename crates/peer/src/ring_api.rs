@@ -20,11 +20,6 @@ impl Peer {
         self.ring.chord()
     }
 
-    /// The peers that the ring needs but could not link to, each with the code of the last failure.
-    pub fn link_failures(&self) -> impl Iterator<Item = (Did, &'static str)> {
-        self.ring.link_failures()
-    }
-
     /// The neighbours that this node's ring position needs, most important first, and how each is
     /// reached.
     pub fn neighbours(&self) -> Vec<NeighbourStatus> {

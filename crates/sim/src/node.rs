@@ -334,7 +334,7 @@ impl SimNode {
     pub(super) fn rotate(&mut self, at_ms: u64, rng: &mut Seeded) -> Option<()> {
         let now_ms = self.clock.now(at_ms).wall_ms;
         let life = self.running.as_ref()?.signer.delegation().life();
-        if !overlane_peer::driver::is_rotation_due(life, now_ms) {
+        if !life.is_rotation_due(now_ms) {
             return None;
         }
         let signer = Arc::new(self.signer(now_ms, rng)?);

@@ -306,14 +306,6 @@ pub struct SendLane {
     pub app: String,
 }
 
-fn undeclared(destinations: &BTreeSet<Did>) -> BTreeSet<SendLane> {
-    let lane = |to: &Did| SendLane {
-        to: *to,
-        app: String::new(),
-    };
-    destinations.iter().map(lane).collect()
-}
-
 impl SendTable {
     /// Connects, and fences the previous connection.
     pub fn open(lease: &Lease) -> Stored<Self> {
@@ -339,16 +331,8 @@ impl SendTable {
         rows.first().map_or(Ok(0), |row| column(row, 0))
     }
 
-    /// The ticket, destination and id of each send that is in the outbox.
-    pub fn queued(&mut self) -> Stored<Vec<(i64, Did, MessageId)>> {
-        let queued = self.queued_in_lanes()?.into_iter();
-        Ok(queued
-            .map(|(ticket, lane, id)| (ticket, lane.to, id))
-            .collect())
-    }
-
-    /// Like [`queued`](Self::queued), with each send's lane.
-    pub fn queued_in_lanes(&mut self) -> Stored<Vec<(i64, SendLane, MessageId)>> {
+    /// The ticket, lane and id of each send that is in the outbox.
+    pub fn queued(&mut self) -> Stored<Vec<(i64, SendLane, MessageId)>> {
         const SQL: &str = "SELECT ticket, destination, message_id, app FROM overlane_node.sql_sends WHERE state = 'queued'";
         let rows = self.writer.read(SQL, &[])?;
         let queued = |row| {
@@ -359,13 +343,8 @@ impl SendTable {
         rows.iter().map(queued).collect()
     }
 
-    /// A batch of the oldest pending sends, except those to `skipped`.
-    pub fn pending(&mut self, skipped: &BTreeSet<Did>) -> Stored<Vec<PendingSend>> {
-        self.pending_outside(&undeclared(skipped))
-    }
-
     /// A batch of the oldest pending sends in other lanes than these.
-    pub fn pending_outside(&mut self, skipped: &BTreeSet<SendLane>) -> Stored<Vec<PendingSend>> {
+    pub fn pending(&mut self, skipped: &BTreeSet<SendLane>) -> Stored<Vec<PendingSend>> {
         const SQL: &str = "SELECT * FROM overlane_node.sql_pending($1, $2, $3, $4)";
         let latest_ms = self.clock.latest_ms(&mut self.writer)?;
         let limits = (PENDING_MAX, BATCH_MAX_BYTES as i32);
@@ -428,11 +407,6 @@ impl SendTable {
         self.record(&outcomes?)
     }
 
-    /// Sets the destinations that `overlane.send` refuses.
-    pub fn set_congested(&mut self, destinations: &BTreeSet<Did>) -> Stored {
-        self.set_congested_lanes(&undeclared(destinations))
-    }
-
     /// Sets the names of the node's applications.
     pub fn set_apps(&mut self, names: &[String]) -> Stored {
         let names: Vec<_> = names.iter().map(String::as_bytes).collect();
@@ -446,7 +420,7 @@ impl SendTable {
     }
 
     /// Sets the lanes that `overlane.send` refuses.
-    pub fn set_congested_lanes(&mut self, lanes: &BTreeSet<SendLane>) -> Stored {
+    pub fn set_congested(&mut self, lanes: &BTreeSet<SendLane>) -> Stored {
         self.writer.write(&[
             ("DELETE FROM overlane_node.sql_congested", &[]),
             (

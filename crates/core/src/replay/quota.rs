@@ -307,10 +307,6 @@ impl Quota {
             .get(usize::from(class.index()))
             .map_or(0, |records| records.places.len())
     }
-
-    pub(super) const fn limits(&self) -> &QuotaLimits {
-        &self.limits.base
-    }
 }
 
 impl Records {

@@ -132,10 +132,6 @@ impl RingState {
         route(self.own, &self.linked, destination, handed_off)
     }
 
-    pub(crate) fn link_failures(&self) -> impl Iterator<Item = (Did, &'static str)> {
-        self.failures.iter().map(|(&peer, &code)| (peer, code))
-    }
-
     pub(crate) fn neighbours(&self) -> Vec<NeighbourStatus> {
         let Some(ring) = self.role.chord() else {
             return Vec::new();

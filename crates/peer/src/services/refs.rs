@@ -141,11 +141,6 @@ impl Peer {
         result
     }
 
-    /// See [`References::poll_abandoned`].
-    pub fn poll_abandoned_call(&mut self) -> Option<refs::CallId> {
-        self.services.references.machine.as_mut()?.poll_abandoned()
-    }
-
     /// The references, for polling the outputs that are not effects. Inputs go through
     /// [`update_references`](Self::update_references).
     #[doc(hidden)]

@@ -15,7 +15,6 @@ use overlane_core::transaction::{
 use overlane_core::{Did, NetworkId, TransactionDigest, TxId};
 use overlane_link::LinkIdentity;
 use overlane_peer::SealSeed;
-use overlane_peer::driver::is_rotation_due;
 use parking_lot::{Mutex, RwLock};
 use zeroize::Zeroizing;
 
@@ -248,7 +247,7 @@ impl Identity {
 
     /// Whether the delegatee is due for rotation, and the node can rotate it.
     pub(crate) fn is_rotation_due(&self, wall_ms: u64) -> bool {
-        self.renews_itself() && is_rotation_due(self.signer().delegation().life(), wall_ms)
+        self.renews_itself() && self.signer().delegation().life().is_rotation_due(wall_ms)
     }
 }
 
@@ -307,7 +306,7 @@ mod tests {
             issued_ms: 1_900_000_000_000,
             ttl_ms: 1_000_000,
         };
-        let due = |wall_ms| is_rotation_due(life, wall_ms);
+        let due = |wall_ms| life.is_rotation_due(wall_ms);
         assert!(due(life.issued_ms - CLOCK_SLACK_MS - 1));
         assert!(!due(life.issued_ms - CLOCK_SLACK_MS));
         assert!(!due(life.issued_ms + life.ttl_ms / 2 - 1));

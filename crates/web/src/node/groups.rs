@@ -60,7 +60,8 @@ impl Driver {
 impl Node {
     pub(crate) async fn ask_groups(&self, ask: Ask) -> Result<Reply> {
         let id = AskId(self.shared.next_id());
-        self.submit_to_groups(id, Input::Groups(id, ask)).await
+        let input = Input::Groups(Box::new(move |groups, now| groups.ask(id, ask, now)));
+        self.submit_to_groups(id, input).await
     }
 
     async fn submit_to_groups(&self, id: AskId, input: Input) -> Result<Reply> {
@@ -100,15 +101,10 @@ impl Node {
         call: Option<CallId>,
     ) -> Result<Reply> {
         let id = AskId(self.shared.next_id());
-        let input = match key {
-            Some(key) => Input::PostOnce {
-                id,
-                group,
-                bodies,
-                key,
-            },
-            None => Input::Groups(id, Ask::Post { group, bodies }),
-        };
+        let input = Input::Groups(Box::new(move |groups, now| match key {
+            Some(key) => groups.post_once(id, group, &bodies, &key, now),
+            None => groups.ask(id, Ask::Post { group, bodies }, now),
+        }));
         let input = input.once(call, Carrier::Groups(id));
         let posted = self.submit_to_groups(id, input).await?;
         self.shared.post(move |driver| driver.group_changed(group));

@@ -34,7 +34,6 @@ use overlane_core::ordered::OrderedMap;
 use overlane_core::{Did, Fault};
 use overlane_host::lifecycle::{Dial, FirstSyncs, Readiness, SendLine};
 use overlane_peer::Peer;
-use overlane_peer::driver::is_rotation_due;
 use overlane_peer::live::LivePort;
 use overlane_peer::membership::Gate;
 use overlane_storage_web::now;
@@ -116,7 +115,7 @@ impl Shared {
     /// The current delegatee. It is rotated here, so that a tab that wakes never signs with an expired one.
     fn current_signer(&self) -> Arc<Signer> {
         let (mut signer, wall_ms) = (self.signer.borrow_mut(), now().wall_ms);
-        if is_rotation_due(signer.delegation().life(), wall_ms)
+        if signer.delegation().life().is_rotation_due(wall_ms)
             && let Ok(next) = random().and_then(|seed| self.identity.delegate(seed.into(), wall_ms))
         {
             *signer = next;

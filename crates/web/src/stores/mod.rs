@@ -16,7 +16,6 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use overlane_core::group::GroupId;
 use overlane_core::identity::{AccountKey, Signer};
 use overlane_core::wire::cbor::{from_slice, to_vec};
 use overlane_core::{Did, Entropy, Fault};
@@ -55,6 +54,9 @@ pub(crate) const GROUPS_MAX: usize = 32;
 /// Posts that are stored or read in one step. Each costs a signature check.
 pub(crate) const POSTS_PER_STEP: usize = 16;
 
+/// Makes a request of the groups, which answer it with an effect.
+type GroupCommand = Box<dyn FnOnce(&mut Groups<LogImage>, Now)>;
+
 /// Reads the groups, and returns the step that hands over the result.
 pub(crate) type GroupQuery = Box<dyn FnOnce(&mut Groups<LogImage>, Now) -> Handover>;
 
@@ -73,19 +75,12 @@ pub(crate) enum Input {
     Request(RequestId, Request),
     /// Some of the frames of a groups message from this node. The last ones come with its key.
     Frames(Did, Vec<u8>, Option<Box<AccountKey>>),
-    Groups(groups::AskId, groups::Ask),
+    Groups(GroupCommand),
     Join {
         id: groups::AskId,
         ticket: groups::GroupTicket,
         name: Option<String>,
         from: groups::FetchFrom,
-    },
-    /// Posts with an idempotency key.
-    PostOnce {
-        id: groups::AskId,
-        group: GroupId,
-        bodies: Vec<Vec<u8>>,
-        key: String,
     },
     Query(GroupQuery),
     /// A send, reply or post that a sharing tab may repeat.
@@ -334,16 +329,7 @@ impl Machine for Stores {
                 .groups
                 .current(now)
                 .join_from(id, ticket, name, from, now),
-            Input::Groups(id, ask) => self.groups.current(now).ask(id, ask, now),
-            Input::PostOnce {
-                id,
-                group,
-                bodies,
-                key,
-            } => self
-                .groups
-                .current(now)
-                .post_once(id, group, &bodies, &key, now),
+            Input::Groups(command) => command(self.groups.current(now), now),
             Input::Query(query) => {
                 let handover = query(self.groups.current(now), now);
                 self.outputs.push_back(Output::Handover(handover));

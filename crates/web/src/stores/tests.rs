@@ -94,7 +94,8 @@ fn crash_a_reopened_node_has_exactly_the_written_rounds() {
     assert!(!is_duplicate(database.round(&mut stores, send("written"))));
     let (name, hosts) = ("notes".to_owned(), Vec::new());
     let create = groups::Ask::Create { name, hosts };
-    database.round(&mut stores, Input::Groups(groups::AskId(1), create));
+    let create = Input::Groups(Box::new(|of, now| of.ask(groups::AskId(1), create, now)));
+    database.round(&mut stores, create);
     stores.push(send("lost"));
     assert!(stores.round(NOW, || true).is_some());
 

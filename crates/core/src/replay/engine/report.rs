@@ -7,7 +7,7 @@ use crate::ids::{Class, Did, StreamKey};
 use crate::replay::bounds::{self, Bound, Level, Levels};
 use crate::replay::counters::Counters;
 use crate::replay::outcome::Candidate;
-use crate::replay::quota::{Bucket, QuotaLimits};
+use crate::replay::quota::Bucket;
 use crate::replay::record::{FloorRecord, ForkRecord, ReceiverRecord, SenderRecord};
 use crate::replay::slots::{Introducer, STREAM_CAPACITY, Slot};
 use crate::replay::spent::RIPE_MS;
@@ -135,11 +135,6 @@ impl<T: Candidate> Engine<T> {
     /// A stream's remaining quota. `None` means that its buckets are full.
     pub fn quota(&self, stream: &StreamKey) -> Option<Bucket> {
         self.state.quota.bucket(stream)
-    }
-
-    /// The quota of every stream that no [`RelayedLimits`](crate::replay::RelayedLimits) cover.
-    pub const fn quota_limits(&self) -> &QuotaLimits {
-        self.state.quota.limits()
     }
 
     pub(super) fn note_high_water(&mut self) {

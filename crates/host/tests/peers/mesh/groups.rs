@@ -13,7 +13,6 @@ use overlane_host::lifecycle::StopRequest;
 use overlane_host::rounds::{GroupInput, GroupMachine, Machine};
 use overlane_logs::testkit::MemoryLogs;
 use overlane_peer::Heard;
-use overlane_peer::driver::is_rotation_due;
 use overlane_peer::groups::{
     Ask, AskId, Effect, GroupEvent, Groups, GroupsError, Own, Reply, Settings,
 };
@@ -239,7 +238,12 @@ impl Mesh {
     /// Tests of groups skip months, which no delegation of the peer outlasts.
     fn rotate_if_due(&mut self, index: usize) {
         let wall_ms = self.now(index).wall_ms;
-        if is_rotation_due(self.nodes[index].signer.delegation().life(), wall_ms) {
+        if self.nodes[index]
+            .signer
+            .delegation()
+            .life()
+            .is_rotation_due(wall_ms)
+        {
             let next = signer(u8::try_from(index).unwrap(), NETWORK, wall_ms);
             assert!(self.peer(index).rotate(Arc::clone(&next)));
             self.nodes[index].signer = next;

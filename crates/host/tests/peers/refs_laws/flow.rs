@@ -271,12 +271,15 @@ fn a_handler_learns_that_its_caller_has_given_up_or_restarted() {
     net.release(1, first.into());
     net.run_for(1_000);
     assert_eq!(
-        [(); 2].map(|()| net.peer(0).poll_abandoned_call()),
+        [(); 2].map(|()| net.peer(0).references_mut().unwrap().poll_abandoned()),
         [ids[0], None]
     );
     net.crash(1, true);
     net.run_for(1_000);
-    assert_eq!(net.peer(0).poll_abandoned_call(), ids[1]);
+    assert_eq!(
+        net.peer(0).references_mut().unwrap().poll_abandoned(),
+        ids[1]
+    );
 }
 
 #[test]

@@ -210,7 +210,7 @@ pub(super) fn run(link: &Link, runtime: &Runtime) -> Ended {
     let queues = &link.queues;
     let mut table = SendTable::open(&link.lease)?;
     let (inherited, mut watched) = (table.last_ticket()?, Watched::default());
-    for (ticket, lane, id) in table.queued_in_lanes()? {
+    for (ticket, lane, id) in table.queued()? {
         watched.add(queues, ticket, lane, id);
     }
     let mut apps = app_names(&queue_stats(queues, runtime).unwrap_or_default());
@@ -248,7 +248,7 @@ pub(super) fn run(link: &Link, runtime: &Runtime) -> Ended {
         let mut sends = BTreeMap::<SendLane, Vec<PendingSend>>::new();
         let reads = (look || now >= prune_at) && watched.answers.len() < WATCHED_MAX;
         if reads {
-            for send in table.pending_outside(&skipped)? {
+            for send in table.pending(&skipped)? {
                 let due = sends.entry(lane_of(&send, &apps)).or_default();
                 match overdue(&send, inherited) {
                     Some(outcome) => outcomes.push(outcome),
@@ -293,7 +293,7 @@ pub(super) fn run(link: &Link, runtime: &Runtime) -> Ended {
         }
         let congested: BTreeSet<_> = watched.congested().chain(full.iter().cloned()).collect();
         if published.as_ref() != Some(&congested) {
-            table.set_congested_lanes(&congested)?;
+            table.set_congested(&congested)?;
             published = Some(congested);
         }
         link.worked();
