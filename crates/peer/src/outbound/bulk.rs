@@ -196,3 +196,79 @@ impl Peer {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use overlane_core::TxId;
+    use overlane_core::transaction::{Data, Message, Namespace};
+    use overlane_core::wire::cbor::to_vec;
+
+    use super::*;
+    use crate::LaneAnswer;
+    use crate::links::fast_path::tests::{LINK, NOW, peer};
+
+    /// Places the frames that the peer offers, on a link whose transport accepts none yet. Returns their sends.
+    fn placed(peer: &mut Peer, now: Now) -> Vec<u64> {
+        let mut sends = Vec::new();
+        while let Some(effect) = peer.poll_effect() {
+            match effect {
+                Effect::Send { link, class, .. } => {
+                    peer.handle_lane(link, class, LaneAnswer::Placed, now);
+                }
+                Effect::Seal { ticket, job } => peer.handle_sealed(ticket, job.run(), now),
+                Effect::Write(batch) => peer.handle_batch_done(batch.id, Ok(()), now),
+                Effect::Sent { id, result } => {
+                    assert!(result.is_ok(), "{id:?}: {result:?}");
+                    sends.push(id.0);
+                }
+                _ => {}
+            }
+        }
+        sends
+    }
+
+    fn begin(peer: &mut Peer, number: u8, to: Did, bytes: u64) {
+        let body = vec![number; bytes as usize];
+        let message = Message::Application {
+            namespace: Namespace::default(),
+            body: &body,
+        };
+        let data = Data::parse(to_vec(&message)).unwrap();
+        let outgoing = Outgoing::new(to, data, TxId([number; 16]));
+        let id = SendId(number.into());
+        assert!(peer.outbound.begin(id, to, outgoing.data_bytes()));
+        peer.begin_bulk_send(id, outgoing, NOW);
+        peer.settle(NOW);
+    }
+
+    #[test]
+    fn law_relayed_downloads_share_their_link_in_turn() {
+        let (mut sender, relay) = (peer(1), peer(2).did());
+        sender.join_ring([1; 32], NOW);
+        sender.handle_link_up(LINK, relay, None, NOW);
+        placed(&mut sender, NOW);
+        let accounts = (0..=u8::MAX).map(|byte| Did([byte; 20]));
+        let relayed = accounts.filter(|&to| sender.route_own(to, (None, None)).is_some());
+        let relayed = Vec::from_iter(relayed.take(3));
+        assert_eq!(relayed.len(), 3, "the relay leads to other accounts");
+
+        // The tens of a send's number name its download.
+        for (&to, numbers) in relayed.iter().zip([10..14, 20..22, 30..33]) {
+            for number in numbers {
+                begin(&mut sender, number, to, BULK_MIN_BYTES);
+            }
+        }
+        begin(&mut sender, 22, relayed[1], 1);
+        assert_eq!(placed(&mut sender, NOW), [10, 11]);
+
+        // A slow link's window is one frame. The small send needs no turn, but stays behind those of its download.
+        let turns: [&[u64]; 7] = [&[12], &[20], &[30], &[13], &[21, 22], &[31], &[32]];
+        let mut now = NOW;
+        for expected in turns {
+            now.steady_ms += 2 * WINDOW_MS;
+            sender.handle_lane_room(LINK, Class::Application, now);
+            assert_eq!(placed(&mut sender, now), expected);
+        }
+        assert!(sender.outbound.bulk.held.is_empty());
+    }
+}

@@ -109,3 +109,40 @@ fn law_rare_probes_do_not_delay_the_end_of_a_link_in_use() -> Result<(), Broken>
     assert!(matches!(closed, Some((_, CloseReason::Gone { .. }))));
     Ok(())
 }
+
+#[test]
+fn law_a_drain_awaits_the_frames_queued_before_it_and_no_later_ones() -> Result<(), Broken> {
+    const LANE: Class = Class::Application;
+    const LATER: usize = 20;
+    let net = Net {
+        buffer: 1,
+        ..Net::default()
+    };
+    let mut pair = Pair::opened(1, net, HONEST)?;
+    pair.run_for(1_000)?;
+    let rooms = |pair: &Pair| *pair.ends[0].rooms.of(LANE);
+
+    // An empty lane has drained already.
+    pair.ends[0].session.await_drain(LANE);
+    pair.settle()?;
+    assert_eq!(rooms(&pair), 1);
+
+    // The send buffer takes one frame, and no other while that one is stalled.
+    pair.stall(0, LANE, pair.now_ms + 1_000);
+    fill(&mut pair, 0, LANE, FRAMES, FRAME_MAX_BYTES);
+    pair.ends[0].session.await_drain(LANE);
+    fill(&mut pair, 0, LANE, LATER, FRAME_MAX_BYTES);
+    assert_eq!(*pair.ends[0].queued.of(LANE), (FRAMES + LATER) as u64);
+    pair.run_for(900)?;
+    assert_eq!(rooms(&pair), 1);
+
+    pair.run_until(10_000, |pair| rooms(pair) > 1)?;
+    // The buffer has accepted the last awaited frame, so those before it have arrived.
+    let came = *pair.ends[1].came.of(LANE) as usize;
+    assert!((FRAMES - 1..LATER).contains(&came), "{came}");
+
+    pair.run_for(10_000)?;
+    assert!(pair.all_arrived(0));
+    assert_eq!(rooms(&pair), 2, "each wait has one report");
+    Ok(())
+}

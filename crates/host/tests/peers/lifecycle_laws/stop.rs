@@ -60,3 +60,25 @@ fn law_hung_queues_neither_block_a_stop_nor_count_as_empty() {
         assert!((HUNG_MS..=HUNG_MS + 11_000).contains(&took_ms), "{took_ms}");
     }
 }
+
+#[test]
+fn law_hung_groups_neither_block_a_stop_nor_count_as_empty() {
+    for is_hung in [false, true] {
+        let mut mesh = Mesh::new(2, 1);
+        mesh.with_groups(LAPTOP);
+        mesh.join_ring();
+        mesh.link(LAPTOP, SERVER);
+        mesh.run_for(READY_MS);
+        mesh.nodes[LAPTOP].groups.is_hung = is_hung;
+        mesh.enqueue(LAPTOP, SERVER, b"last");
+        let (left, took_ms) = mesh.stop(LAPTOP);
+        // The queues still hand over their message, and their count stands.
+        assert_eq!(mesh.nodes[SERVER].taken.len(), 1);
+        let posts = (!is_hung).then_some(0);
+        assert_eq!((left.messages, left.posts), (Some(0), posts), "{left:?}");
+        assert_eq!(left.has_hung_store, is_hung, "{left:?}");
+        assert_eq!(left.is_empty(), !is_hung, "{left:?}");
+        assert_eq!(took_ms >= HUNG_MS, is_hung, "{took_ms}");
+        assert!(took_ms <= HUNG_MS + 11_000, "{took_ms}");
+    }
+}

@@ -33,6 +33,8 @@ pub(crate) struct GroupWorker {
     pub(crate) inbound: BTreeMap<usize, VecDeque<Vec<u8>>>,
     /// It reads no messages, so that a test can answer on its behalf.
     pub(crate) is_deaf: bool,
+    /// Its store hangs, so it runs no round and answers nothing.
+    pub(crate) is_hung: bool,
     /// It drops the messages that carry the roster of a past epoch, or the keys of single posts.
     pub(crate) drops_earlier: bool,
     /// It drops the requests for the keys of single posts.

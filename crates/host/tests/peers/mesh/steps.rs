@@ -119,6 +119,7 @@ impl Mesh {
                 .groups
                 .machine
                 .as_ref()
+                .filter(|_| !node.groups.is_hung)
                 .and_then(|it| it.poll_timeout());
             let host = node.host.as_ref();
             [
@@ -174,7 +175,10 @@ impl Mesh {
                 Step::Queues(index),
             );
             offer(node.mail.has_work(), Step::Mail(index));
-            offer(node.groups.is_dirty, Step::FlushGroups(index));
+            offer(
+                node.groups.is_dirty && !node.groups.is_hung,
+                Step::FlushGroups(index),
+            );
             offer(node.refs.committing.is_some(), Step::Commit(index));
             offer(
                 node.refs.echoes && !node.refs.calls.is_empty(),

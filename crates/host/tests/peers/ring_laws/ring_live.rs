@@ -7,7 +7,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use overlane_core::e2e::bounds::{REKEY_MS, SESSION_LIFE_MS};
 use overlane_core::identity::Account;
 use overlane_core::{Class, Coded, Did};
-use overlane_host::lifecycle::LiveWait;
+use overlane_delivery::OutboxDrain;
+use overlane_host::Report;
+use overlane_host::lifecycle::{GRACE_MS, LiveWait, StopAnswer};
 use overlane_peer::live::{
     BODY_MAX_BYTES, LISTENER_MESSAGES_MAX, LISTENERS_MAX, LiveCounts, LiveError, LiveListener,
 };
@@ -134,6 +136,44 @@ fn law_live_messages_come_in_order_unseen_and_without_writes() {
     let (_, frames) = stream.mesh.overheard.as_ref().unwrap();
     let sings = |frame: &Vec<u8>| frame.windows(CANARY.len()).any(|part| part == CANARY);
     assert!(frames.len() > 360 && !frames.iter().any(sings));
+}
+
+/// A sender that has begun to stop while its last message has left its queue, but is not in a lane yet.
+fn stopping_with_a_live_frame() -> Stream {
+    let mut stream = Stream::relayed(1);
+    stream.run(40);
+    stream.mesh.slow_lanes = true;
+    stream.send().unwrap();
+    let mesh = &mut stream.mesh;
+    let now = mesh.now(SENDER);
+    assert!(!mesh.peer(SENDER).live().has_waiting(now.steady_ms));
+    assert!(mesh.peer(SENDER).has_live_frames());
+    mesh.host(SENDER).begin_stop(GRACE_MS, 0, now);
+    // The outbox is empty, so only the frame can hold the stop up.
+    mesh.report(
+        SENDER,
+        Report::Stop(StopAnswer::Outbox(OutboxDrain::default())),
+    );
+    assert!(!mesh.host(SENDER).is_drained());
+    stream
+}
+
+#[test]
+fn law_a_stop_waits_until_its_live_frames_are_signed_and_in_their_lanes() {
+    let mut stream = stopping_with_a_live_frame();
+    stream.mesh.run_steps();
+    assert!(stream.mesh.host(SENDER).is_drained());
+    stream.read();
+    stream.assert_accounted();
+}
+
+#[test]
+fn law_a_stuck_live_frame_delays_a_stop_only_briefly() {
+    let mut mesh = stopping_with_a_live_frame().mesh;
+    mesh.advance(400);
+    assert!(!mesh.host(SENDER).is_drained());
+    mesh.advance(100);
+    assert!(mesh.peer(SENDER).has_live_frames() && mesh.host(SENDER).is_drained());
 }
 
 #[test]
