@@ -57,10 +57,11 @@ pub use sealed::{
 };
 pub use store_name::StoreName;
 
-/// Items that only the runtime uses. They are not part of the stable API.
+/// Items that only Overlane's own crates use. They are not part of the stable API.
 #[doc(hidden)]
 pub mod internal {
     pub use crate::backup::is_backup;
+    pub use crate::clock::wall_ms;
     pub use crate::config::write_value;
     pub use crate::daily_keys::DailyKeyFile;
     pub use crate::database::{Documents, MARKER_PREFIX, Mismatch, document_name, save_locally};

@@ -2,9 +2,9 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::UNIX_EPOCH;
 
 use futures_util::future::BoxFuture;
+use overlane_home::internal::wall_ms;
 use overlane_runtime::{Node, NodeBuilder, NodeError};
 use tokio::net::TcpListener;
 
@@ -105,9 +105,7 @@ fn renewal(home: Home, config: &Config) -> Renewal {
             KeyLock::Open
         };
         home.sync_delegation(&lock)?;
-        let now_ms =
-            u64::try_from(UNIX_EPOCH.elapsed().unwrap_or_default().as_millis()).unwrap_or(u64::MAX);
-        Ok(home.delegated(&lock)?.signer(network, now_ms)?)
+        Ok(home.delegated(&lock)?.signer(network, wall_ms())?)
     })
 }
 

@@ -1,9 +1,10 @@
 //! `/v1/overlay`: the members and invitations of a private overlay.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use axum::extract::{Query, State};
 use overlane_core::Did;
+use overlane_home::internal::wall_ms;
 use overlane_link::http::URL_SEPARATOR;
 use overlane_runtime::NodeError;
 use overlane_runtime::contacts::ContactList;
@@ -386,8 +387,7 @@ impl OverlayReport {
 
 impl InvitationReport {
     pub(super) fn of(invitation: &IssuedInvitation) -> Self {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH);
-        let now_ms = u64::try_from(now.unwrap_or_default().as_millis()).unwrap_or(u64::MAX);
+        let now_ms = wall_ms();
         let state = match invitation.check(now_ms) {
             Ok(()) => "open",
             Err(Denied::InvitationUsed) => "used",

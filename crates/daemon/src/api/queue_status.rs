@@ -299,9 +299,7 @@ impl From<QueueStats> for DeliveryReport {
                 messages: skip.messages,
                 age_ms: skip.age_ms,
             })),
-            counters: counters
-                .map(|(name, count)| (name.to_owned(), count))
-                .into(),
+            counters: super::report::by_name(counters),
         }
     }
 }

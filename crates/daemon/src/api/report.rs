@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use overlane_core::identity::AccountKey;
 use overlane_core::lane::{self, LaneStatus};
-use overlane_core::replay::{self, SLOT_FLOOR, Verdict};
+use overlane_core::replay::{SLOT_FLOOR, Verdict};
 use overlane_core::ring::{Path, PathEnd};
 use overlane_core::{Class, Coded, Did};
 use overlane_link::LinkStatus;
@@ -87,11 +87,11 @@ pub(super) fn status(
         queues: queues.collect(),
         pending_sends: status.pending_sends,
         counters: counters(&status.counters),
-        refused: owned(&status.counters.refused),
-        sends_refused: owned(&status.counters.sends_refused),
-        offers_refused: owned(&status.offers_refused),
-        links_not_opened: owned(&status.links_not_opened),
-        replay: replay_counters(&status.replay),
+        refused: by_name(status.counters.refused.clone()),
+        sends_refused: by_name(status.counters.sends_refused.clone()),
+        offers_refused: by_name(status.offers_refused.clone()),
+        links_not_opened: by_name(status.links_not_opened.clone()),
+        replay: by_name(status.replay.iter()),
         verdicts: verdicts(&status.verdicts),
         store_times: store_times(&status.store_times),
         references_failed: None,
@@ -409,15 +409,11 @@ fn link(Link { status: link, path }: &Link, status: &Status) -> LinkReport {
 }
 
 fn delegation_references(counters: &lane::Counters) -> BTreeMap<String, u64> {
-    let named = [
+    by_name([
         ("sent", counters.references_sent),
         ("missed", counters.references_missed),
         ("lost", counters.references_lost),
-    ];
-    let named = named.into_iter();
-    named
-        .map(|(name, count)| (name.to_owned(), count))
-        .collect()
+    ])
 }
 
 fn attempt(attempt: &Attempt) -> AttemptReport {
@@ -522,10 +518,7 @@ fn counters(counters: &Counters) -> BTreeMap<String, u64> {
         ("links_evicted", links_evicted),
         ("links_without_slot", links_without_slot),
     ];
-    let named = named.into_iter();
-    named
-        .map(|(name, count)| (name.to_owned(), *count))
-        .collect()
+    by_name(named.map(|(name, count)| (name, *count)))
 }
 
 fn verdicts(counted: &[(Class, &'static str, u64)]) -> BTreeMap<String, BTreeMap<String, u64>> {
@@ -560,16 +553,10 @@ fn store_times(times: &StoreTimes) -> BTreeMap<String, DistributionReport> {
         .collect()
 }
 
-fn replay_counters(counters: &replay::Counters) -> BTreeMap<String, u64> {
-    let named = counters.iter();
-    named
-        .map(|(name, count)| (name.to_owned(), count))
-        .collect()
-}
-
-fn owned(table: &BTreeMap<&'static str, u64>) -> BTreeMap<String, u64> {
-    let entries = table.iter();
-    entries
-        .map(|(code, count)| ((*code).to_owned(), *count))
-        .collect()
+/// Turns counts into the table of a report.
+pub(super) fn by_name<'a>(
+    counts: impl IntoIterator<Item = (&'a str, u64)>,
+) -> BTreeMap<String, u64> {
+    let entry = |(name, count): (&str, u64)| (name.to_owned(), count);
+    counts.into_iter().map(entry).collect()
 }

@@ -11,6 +11,7 @@ use serde_json::json;
 
 use super::args::App;
 use super::output::{Done, Failure, Output, Text, names};
+use super::request::get_if_running;
 use super::{ask, depths, only_if_running};
 
 pub(super) fn app(home: &Home, args: App, output: &Output) -> Result<Done, Failure> {
@@ -123,7 +124,7 @@ fn describe(changed: &AppChanged, verb: &str) -> Text {
 }
 
 fn list(home: &Home, output: &Output) -> Result<Done, Failure> {
-    let running = ask(async { only_if_running(Client::of(home).get("/v1/apps").await) })?;
+    let running = get_if_running(home, "/v1/apps")?;
     let report: AppsReport = match running {
         Some(report) => report,
         None => depths::of_stopped(home)?.map_or_else(AppsReport::default, |it| it.apps.into()),

@@ -9,6 +9,7 @@ use serde_json::json;
 
 use super::args::Contact;
 use super::output::{Done, Failure, Output, names};
+use super::request::get_if_running;
 use super::{ask, config, only_if_running};
 
 pub(super) fn contact(home: &Home, args: &Contact, output: &Output) -> Result<Done, Failure> {
@@ -129,7 +130,7 @@ pub(super) fn tags_column(tags: &[String]) -> String {
 }
 
 fn list(home: &Home, output: &Output) -> Result<Done, Failure> {
-    let running = ask(async { only_if_running(Client::of(home).get("/v1/contacts").await) })?;
+    let running = get_if_running(home, "/v1/contacts")?;
     let report = match running {
         Some(report) => report,
         None => {

@@ -2,17 +2,16 @@
 
 use overlane_daemon::api::checks::words::{self, depth, first_few};
 pub(super) use overlane_daemon::api::checks::words::{backlog, in_sql, list, of_app};
-use overlane_daemon::api::{Client, DeliveryReport, StatusReport};
+use overlane_daemon::api::{DeliveryReport, StatusReport};
 use overlane_node::delivery::QueueStats;
 use overlane_node::home::{Home, Sources};
 
 use super::output::{Failure, Text, names};
-use super::{ask, only_if_running};
+use super::request::get_if_running;
 
 /// `None` if no daemon runs, or if it has no queue store.
 pub(super) fn of_running(home: &Home) -> Result<Option<DeliveryReport>, Failure> {
-    let client = Client::of(home);
-    let status = ask(async { only_if_running(client.get::<StatusReport>("/v1/status").await) })?;
+    let status = get_if_running::<StatusReport>(home, "/v1/status")?;
     Ok(status.and_then(|it| it.delivery))
 }
 

@@ -27,7 +27,7 @@ pub(super) fn explain(failure: Failure, home: &Home) -> Failure {
         _ => return failure,
     };
     match description(home) {
-        Some(message) => Failure::reported(failure.code(), fault, message).with_remedy(REMEDY),
+        Some(message) => Failure::new(failure.code(), fault, message).with_remedy(REMEDY),
         None => failure,
     }
 }

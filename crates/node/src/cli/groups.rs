@@ -18,6 +18,7 @@ use overlane_daemon::api::{
     CreateGroupRequest, GroupRemovalReport, GroupReport, GroupRequest, GroupsReport, LeftReport,
     PlanReport, RemoveGroupRequest, StatusReport, SyncedReport, counted, instant,
 };
+use overlane_home::internal::wall_ms;
 use overlane_node::groups::{GroupId, GroupTicket};
 use overlane_node::home::Home;
 use overlane_peer::groups::GROUP_TICKET_URL_MAX_BYTES;
@@ -201,8 +202,7 @@ fn look_up(home: &Home, name: &str) -> Option<GroupReport> {
 
 /// Warns of a start that has yet to come, which is usually a local time without its offset.
 fn warn_of_future(since_ms: u64) {
-    let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
-    if u128::from(since_ms) > now.as_millis() {
+    if since_ms > wall_ms() {
         notice(format_args!(
             "warning: the start {} is in the future, so posts until then can be left out; a time without an offset \
              such as +02:00 is UTC",

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use overlane_core::Fault;
 use overlane_daemon::api::{
-    Client, InvitationReport, MemberReport, OverlayReport, StatusReport, counted, instant,
+    InvitationReport, MemberReport, OverlayReport, StatusReport, counted, instant,
 };
 use overlane_node::home::{Home, Sources};
 use overlane_node::membership::{Invitation, MembershipError};
@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use super::args::Member;
 use super::contacts::tags_column;
 use super::output::{Done, Failure, Output, Text, names, notice};
-use super::{ask, depths, only_if_running, recovery, request};
+use super::{depths, recovery, request};
 
 const REMOVED: &str = "overlay/removed";
 
@@ -154,8 +154,7 @@ fn leave(home: &Home, output: &Output) -> Result<(), Failure> {
 
 /// Carries out `--open`, which a running node cannot follow.
 pub(super) fn make_open(home: &Home) -> Result<(), Failure> {
-    let client = Client::of(home);
-    match ask(async { only_if_running(client.get::<StatusReport>("/v1/status").await) })? {
+    match request::get_if_running::<StatusReport>(home, "/v1/status")? {
         Some(status) if status.open => Ok(()),
         Some(_) => {
             let message = "the node is running, and is not open";
@@ -225,8 +224,7 @@ pub(super) fn load(home: &Home, is_detailed: bool) -> Result<OverlayReport, Fail
         true => "/v1/overlay",
         false => "/v1/overlay?brief=true",
     };
-    let client = Client::of(home);
-    let running = ask(async { only_if_running(client.get(path).await) })?;
+    let running = request::get_if_running(home, path)?;
     if let Some(report) = running {
         return Ok(report);
     }

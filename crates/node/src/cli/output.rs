@@ -12,7 +12,6 @@ pub(super) mod streams;
 mod text;
 mod wrap;
 
-use std::borrow::Cow;
 use std::fmt::Display;
 use std::io::{self, ErrorKind, IsTerminal};
 use std::process::ExitCode;
@@ -221,7 +220,7 @@ pub(super) const READER_GONE: &str = "cli/reader_gone";
 /// The error of a command that failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Failure {
-    code: Cow<'static, str>,
+    code: String,
     message: String,
     exit: u8,
     /// Replaces the remedy in the catalogue.
@@ -231,21 +230,9 @@ pub(super) struct Failure {
 }
 
 impl Failure {
-    /// A failure with a code of its own.
-    pub(super) fn new(code: &'static str, fault: Fault, message: impl Into<String>) -> Self {
+    pub(super) fn new(code: &str, fault: Fault, message: impl Into<String>) -> Self {
         Self {
-            code: code.into(),
-            message: message.into(),
-            exit: exit_code(fault),
-            remedy: None,
-            fields: Vec::new(),
-        }
-    }
-
-    /// A failure with a code that another node reported.
-    pub(super) fn reported(code: &str, fault: Fault, message: impl Into<String>) -> Self {
-        Self {
-            code: code.to_owned().into(),
+            code: code.to_owned(),
             message: message.into(),
             exit: exit_code(fault),
             remedy: None,
@@ -294,24 +281,12 @@ impl Failure {
         {
             return none.into();
         }
-        Self {
-            code: error.code().to_owned().into(),
-            message: error.to_string(),
-            exit: exit_code(error.fault()),
-            remedy: None,
-            fields: Vec::new(),
-        }
+        Self::new(error.code(), error.fault(), error.to_string())
     }
 
     /// An error that arrived in the middle of a streaming response.
     pub(super) fn of_refusal(refusal: &Refusal) -> Self {
-        Self {
-            code: refusal.error.clone().into(),
-            message: refusal.message.clone(),
-            exit: exit_code(refusal.fault.into()),
-            remedy: None,
-            fields: Vec::new(),
-        }
+        Self::new(&refusal.error, refusal.fault.into(), &refusal.message)
     }
 
     pub(super) fn of_output(cause: &io::Error) -> Self {

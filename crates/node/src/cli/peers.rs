@@ -19,6 +19,7 @@ use super::args::Peer;
 use super::config::config;
 use super::dials::{await_peers, has_failed, is_linked, remedy};
 use super::output::{Done, Failure, Output, Text};
+use super::request::get_if_running;
 use super::{ask, only_if_running, overlay, role};
 
 #[derive(Serialize)]
@@ -143,8 +144,7 @@ fn drop_peer(home: &Home, url: String, output: &Output) -> Result<Done, Failure>
 }
 
 fn list(home: &Home, output: &Output) -> Result<Done, Failure> {
-    let client = Client::of(home);
-    let answer = ask(async { only_if_running(client.get::<PeersReport>("/v1/peers").await) })?;
+    let answer = get_if_running::<PeersReport>(home, "/v1/peers")?;
     let report = match answer {
         Some(report) => report,
         None => {

@@ -2,12 +2,12 @@
 
 use std::fs::File;
 use std::path::Path;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use overlane_core::Fault;
 use overlane_core::receipt::{self, AdmissionReceipt, RECEIPT_MAX_BYTES};
 use overlane_core::wire::cbor::{from_slice, to_vec};
 use overlane_daemon::api::instant;
+use overlane_home::internal::wall_ms;
 use serde_json::{Value, json};
 
 use super::files;
@@ -20,9 +20,7 @@ pub(super) fn verify(file: &Path, output: &Output) -> Result<Done, Failure> {
     let trimmed = [&b"\n"[..], b"\r\n"].map(|ending| bytes.strip_suffix(ending));
     let mut trimmed = trimmed.into_iter().flatten();
     let signed = read(&bytes).or_else(|error| trimmed.find_map(|it| read(it).ok()).ok_or(error))?;
-    let since = SystemTime::now().duration_since(UNIX_EPOCH);
-    let now_ms = since.map_or(0, |it| u64::try_from(it.as_millis()).unwrap_or(u64::MAX));
-    let verified = receipt::verify(signed, now_ms)?;
+    let verified = receipt::verify(signed, wall_ms())?;
     output.answer(&as_json(&verified), |_| {
         let subject = verified.subject();
         let mut text = Text::new(format_args!("valid receipt: {}", in_words(&verified)));

@@ -249,7 +249,7 @@ fn undelivered(sent: &Sent) -> Option<Failure> {
     let Some(SendOutcome::Unreachable { error, reporter }) = &sent.outcome else {
         return None;
     };
-    let failure = Failure::reported(
+    let failure = Failure::new(
         error,
         Fault::Unreachable,
         format!("not delivered: the recipient is unreachable (the route ends at {reporter})"),

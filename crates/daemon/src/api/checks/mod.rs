@@ -30,6 +30,7 @@ pub mod words;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
+use overlane_home::internal::wall_ms;
 use overlane_runtime::contacts::ContactList;
 use overlane_runtime::membership::Membership;
 
@@ -104,11 +105,10 @@ pub struct Running {
 impl Facts {
     /// Nothing is known yet, except for the home.
     pub fn new(home: &Home, overlane: &str) -> Self {
-        let since_epoch = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
         Self {
             home: home.clone(),
             overlane: overlane.to_owned(),
-            now_ms: u64::try_from(since_epoch.as_millis()).unwrap_or(u64::MAX),
+            now_ms: wall_ms(),
             is_suspended: home.is_suspended(),
             contacts: Arc::default(),
             membership: None,

@@ -1,9 +1,10 @@
 //! Finds what is stuck in the node's groups and subscriptions, for its list of problems.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use overlane_core::Coded;
+use overlane_home::internal::wall_ms;
 use overlane_runtime::Node;
 use overlane_runtime::contacts::ContactList;
 use overlane_runtime::groups::{
@@ -191,7 +192,7 @@ fn find(
     statuses: &[GroupStatus],
     subscriptions: &[SubscriptionStatus],
 ) -> Vec<GroupProblem> {
-    let (contacts, now_ms, mut problems) = (node.contacts().list(), now_ms(), Vec::new());
+    let (contacts, now_ms, mut problems) = (node.contacts().list(), wall_ms(), Vec::new());
     let by_id: BTreeMap<_, _> = statuses
         .iter()
         .map(|status| (status.group, status))
@@ -219,11 +220,6 @@ async fn listed<T, E>(
 ) -> Vec<T> {
     let list = tokio::time::timeout(patience.unwrap_or(Duration::MAX), list).await;
     list.ok().and_then(Result::ok).unwrap_or_default()
-}
-
-fn now_ms() -> u64 {
-    let since_epoch = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-    u64::try_from(since_epoch.as_millis()).unwrap_or(u64::MAX)
 }
 
 fn problem(view: &GroupView, kind: GroupProblemKind, found: &str) -> GroupProblem {

@@ -70,7 +70,7 @@ pub(super) fn file_name(args: &Send) -> Option<String> {
 /// The failure of a send to a node that does not answer.
 pub(super) fn unanswered() -> Failure {
     let message = "the node does not answer, so the send may have been accepted; repeating it is safe only if it had an --id";
-    Failure::reported(UNCERTAIN, Fault::Unreachable, message)
+    Failure::new(UNCERTAIN, Fault::Unreachable, message)
 }
 
 /// Distinguishes a refusal from a lost response.
@@ -78,7 +78,7 @@ pub(super) fn not_accepted(error: ClientError) -> Failure {
     match error {
         ClientError::Broken { .. } => {
             let message = "the node stopped before it answered, so the send may have been accepted; repeating it is safe only if it had an --id";
-            Failure::reported(UNCERTAIN, Fault::Unreachable, message)
+            Failure::new(UNCERTAIN, Fault::Unreachable, message)
         }
         error => failed(error),
     }

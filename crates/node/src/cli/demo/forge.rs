@@ -1,13 +1,12 @@
 //! Signs transactions that an honest node never would, with a second delegatee of the same account,
 //! as a key thief or a restored backup could.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 use overlane_core::identity::{Account, Delegatee, Delegation, Life, Signer, VerifyContext};
 use overlane_core::transaction::{
     Draft, Message, Namespace, PROOF_TTL_DEFAULT_MS, Payload, RelayFields, Transaction,
 };
 use overlane_core::{Did, Fault, NetworkId, TxId};
+use overlane_home::internal::wall_ms;
 use zeroize::Zeroizing;
 
 use crate::cli::identity::random;
@@ -74,11 +73,8 @@ pub(super) fn tampered(frame: &[u8], body: &[u8]) -> Vec<u8> {
 }
 
 fn life() -> Life {
-    let now = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default();
     Life {
-        issued_ms: u64::try_from(now.as_millis()).unwrap_or(u64::MAX),
+        issued_ms: wall_ms(),
         ttl_ms: PROOF_TTL_DEFAULT_MS,
     }
 }

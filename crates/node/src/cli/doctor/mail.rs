@@ -8,7 +8,7 @@ use overlane_daemon::api::{Client, InboxReport, PeersReport, ProbeReport, counte
 use overlane_node::home::Home;
 
 use super::super::output::{Failure, Output};
-use super::super::{ask, only_if_running, request};
+use super::super::request;
 use super::{Severity, Step};
 
 /// How long a linked node may take to find its holders and ask them for mail.
@@ -16,14 +16,14 @@ const HOLDERS_WAIT: Duration = Duration::from_secs(5);
 
 /// Lets a node that has just linked take its place in the ring, so that the checks report no passing state.
 pub(super) fn await_holders(home: &Home) {
-    let (client, started) = (Client::of(home), Instant::now());
+    let started = Instant::now();
     let is_joining = || {
-        let report = ask(async { only_if_running(client.get::<InboxReport>("/v1/inbox").await) });
+        let report = request::get_if_running::<InboxReport>(home, "/v1/inbox");
         let report = report
             .ok()?
             .filter(|report| report.has_store && report.failed.is_none())?;
         let is_settled = match report.holders.as_slice() {
-            [] => serves_only_leaves(&client),
+            [] => serves_only_leaves(home),
             holders => is_full(&report) || holders.iter().all(|holder| holder.drained),
         };
         Some(
@@ -43,8 +43,7 @@ pub(super) fn await_holders(home: &Home) {
 /// Checks the mail of a running daemon.
 pub(super) fn steps(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> {
     await_holders(home);
-    let client = Client::of(home);
-    let report = ask(async { only_if_running(client.get::<InboxReport>("/v1/inbox").await) })?;
+    let report = request::get_if_running::<InboxReport>(home, "/v1/inbox")?;
     let Some(report) = report else {
         let meaning = "other nodes hold its mail, for 24 hours by default";
         return Ok(vec![super::not_running(Severity::Bad, meaning, output)]);
@@ -59,7 +58,7 @@ pub(super) fn steps(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> 
     // With custody or the disk full, a probe could fail whatever the state of the holders.
     let has_room = report.custody < report.custody_max && !is_full(&report);
     if tried && has_room && !steps.iter().any(finds_disk_full) {
-        steps.push(probe(&client, output));
+        steps.push(probe(&Client::of(home), output));
     }
     Ok(steps)
 }
@@ -90,8 +89,8 @@ fn store(report: &InboxReport, output: &Output) -> Step {
 
 /// Whether the node has leaves and no ring neighbour. Leaves hold no mail, and need no holder to
 /// reach their gateway.
-fn serves_only_leaves(client: &Client) -> bool {
-    let report = ask(async { only_if_running(client.get::<PeersReport>("/v1/peers").await) });
+fn serves_only_leaves(home: &Home) -> bool {
+    let report = request::get_if_running::<PeersReport>(home, "/v1/peers");
     matches!(report, Ok(Some(it)) if !it.role.leaves.is_empty() && it.neighbours.is_empty())
 }
 

@@ -28,7 +28,8 @@ use super::dials::{await_peers, has_failed, is_linked};
 use super::explain::to_do;
 use super::output::{Done, Failure, Output, Text, hide_passwords, names, span};
 use super::release;
-use super::{ask, only_if_running, watchdog};
+use super::request::get_if_running;
+use super::{only_if_running, watchdog};
 pub(super) use servers::advise_server;
 
 /// A step that failed with a code of the catalogue.
@@ -201,8 +202,7 @@ fn settled_status(home: &Home, output: &Output) -> Result<Option<StatusReport>, 
 }
 
 fn running_status(home: &Home) -> Result<Option<StatusReport>, Failure> {
-    let client = Client::of(home);
-    ask(async { only_if_running(client.get::<StatusReport>("/v1/status").await) })
+    get_if_running::<StatusReport>(home, "/v1/status")
 }
 
 /// Prints one line for a supervisor, and exits with 0 if the node is healthy.

@@ -14,7 +14,7 @@ const TRIED: &str = "connect to the database and check its settings, owner and h
 pub(super) fn of_standby(report: &ModeReport, output: &Output) -> [Step; 2] {
     let database = match &report.problem {
         Some(cause) => {
-            let failure = Failure::reported(&cause.error, Fault::StoreFailedClosed, &cause.message);
+            let failure = Failure::new(&cause.error, Fault::StoreFailedClosed, &cause.message);
             super::failed(STEP, TRIED, &failure, "this node cannot take over", output)
         }
         None => Step::good(STEP, TRIED, report.waiting_for()),

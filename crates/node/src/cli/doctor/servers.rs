@@ -3,12 +3,13 @@
 use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
-use overlane_daemon::api::{Client, ServersReport, SpareReport, StatusReport};
+use overlane_daemon::api::{ServersReport, SpareReport, StatusReport};
 use overlane_link::http::NodeUrl;
 use overlane_node::home::Home;
 
 use super::super::output::{Output, notice};
-use super::super::{ask, only_if_running, shell_word};
+use super::super::request::get_if_running;
+use super::super::shell_word;
 use super::{Severity, Step};
 
 const TEST_SPARE: &str = "ask each spare server for its identity";
@@ -98,8 +99,7 @@ pub(in crate::cli) fn advise_server(home: &Home, url: Option<&str>, output: &Out
 }
 
 fn report(home: &Home) -> Option<ServersReport> {
-    let client = Client::of(home);
-    ask(async { only_if_running(client.get("/v1/servers").await) }).ok()?
+    get_if_running(home, "/v1/servers").ok()?
 }
 
 fn own(report: &ServersReport, listens_at: Option<&str>, output: &Output) -> Option<Step> {

@@ -7,14 +7,13 @@ mod floor;
 mod forks;
 mod recover;
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 use overlane_core::Fault;
 use overlane_core::replay::inspect::{self, Bound, Figures, RecordLine, Verified};
 use overlane_core::replay::record::Record;
 use overlane_core::replay::{Bad, Fence, Now, restored};
 use overlane_core::store::RecordName;
 use overlane_daemon::api::OpenedStore;
+use overlane_home::internal::wall_ms;
 use overlane_runtime::home::{BackupError, Home, HomeLock, check_start, read_fence};
 use overlane_storage_native::{StoreAdmin, StoreSummary};
 
@@ -86,10 +85,8 @@ impl Opened {
 
 /// The current time, for an engine that is restored only for inspection.
 pub(super) fn now() -> Now {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH);
-    let wall_ms = since.map_or(0, |since| since.as_millis());
     Now {
-        wall_ms: u64::try_from(wall_ms).unwrap_or(u64::MAX),
+        wall_ms: wall_ms(),
         steady_ms: 0,
     }
 }

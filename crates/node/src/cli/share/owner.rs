@@ -84,10 +84,7 @@ impl<'a> Owner<'a> {
             Err(failure) if is_offline(&failure) => {
                 let message = format!("{OFFLINE} ({})", failure.message());
                 let remedy = "fetch it again when the owner is online, or add --wait";
-                Err(
-                    Failure::reported(failure.code(), Fault::Unreachable, message)
-                        .with_remedy(remedy),
-                )
+                Err(Failure::new(failure.code(), Fault::Unreachable, message).with_remedy(remedy))
             }
             opened => opened,
         }

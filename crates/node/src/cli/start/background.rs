@@ -67,7 +67,7 @@ pub(super) fn spawn(
                 Some(5) => Fault::Unreachable,
                 _ => Fault::Usage,
             };
-            Failure::reported(code, fault, field("message").unwrap_or_default())
+            Failure::new(code, fault, field("message").unwrap_or_default())
         }
         _ if report.is_object() => return Ok(()),
         _ => failed(format!("the node exited before it was ready; see {log}")),

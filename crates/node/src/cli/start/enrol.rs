@@ -65,7 +65,7 @@ fn lacks_secret(home: &Home, args: &Run) -> bool {
 
 /// During a boot, a file may appear later. This exit code has a supervisor try again.
 fn transient(failure: &Failure) -> Failure {
-    Failure::reported(failure.code(), Fault::Unreachable, failure.message())
+    Failure::new(failure.code(), Fault::Unreachable, failure.message())
 }
 
 fn usage(message: impl Into<String>) -> Failure {
