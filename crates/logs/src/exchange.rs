@@ -54,6 +54,8 @@ pub(super) struct Exchange {
     opened: Option<(Initiator, ItemSet)>,
     /// If set, only this author's envelopes are sent, because this node may not forward others'.
     sends_only: Option<Did>,
+    /// If set, no envelope returns to its author. It lists this node's envelopes that other nodes store.
+    own_elsewhere: Option<Vec<EnvelopeId>>,
     /// For a dry run, the totals so far.
     pub(super) plan: Option<Planned>,
     /// The first of this node's envelopes that the peer gave an invalid number, and the error code.
@@ -96,6 +98,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             earlier: (0, 0),
             opened: None,
             sends_only: None,
+            own_elsewhere: None,
             plan: None,
             anew: None,
             since_ms: now_ms,
@@ -111,6 +114,15 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
     pub fn send_only(&mut self, log: LogId, with: Did, author: Did) {
         if let Some(exchange) = self.exchanges.get_mut(&(log, with)) {
             exchange.sends_only = Some(author);
+        }
+    }
+
+    /// Keeps a reconciliation in the shared space that has just been started from returning envelopes to their
+    /// authors. It sends the peer none of the peer's own, and fetches none of `own`.
+    #[doc(hidden)]
+    pub fn skip_authors(&mut self, log: LogId, with: Did, own: Vec<EnvelopeId>) {
+        if let Some(exchange) = self.exchanges.get_mut(&(log, with)) {
+            exchange.own_elsewhere = Some(own);
         }
     }
 
@@ -512,9 +524,11 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             };
             let overflow = exchange.progress.overflow.as_ref();
             let full = overflow.is_some_and(|it| it.is_full_for(&item.id));
+            let skips_authors = exchange.own_elsewhere.is_some();
             let entry = self.entry_of(&log, &item.id)?;
+            let is_peers = skips_authors && entry.is_some_and(|entry| entry.author == with);
             let foreign = only.is_some_and(|author| entry.is_none_or(|it| it.author != author));
-            let gone = self.note_lacked((log, with), &item, entry.as_ref(), foreign);
+            let gone = self.note_lacked((log, with), &item, entry.as_ref(), foreign) || is_peers;
             let withheld = match () {
                 () if gone => Some(NOT_SENT),
                 () if foreign => Some(NOT_ITS_AUTHOR),

@@ -2,9 +2,10 @@
 //!
 //! Invariants:
 //!
-//! - A server keeps copies only for a recipient that has **registered** by requesting a listing. Older releases never
-//!   do, so no mail is reported as held where its recipient cannot fetch it.
+//! - A server keeps copies only for a recipient that has **registered** by requesting a listing, so no mail is reported
+//!   as held where its recipient would not fetch it.
 //! - A recipient's copies are exchanged only with its **replicas**: this node's servers, and those that it has named.
+//! - No copy is replicated to its sender, whose outbox is as reachable as its mail store.
 
 use overlane_core::identity::{Signer, VerifyContext};
 use overlane_core::mail::{HeldMail, REMOVAL_DIGESTS_MAX};
@@ -12,7 +13,7 @@ use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::transaction::Payload;
 use overlane_core::wire::cbor::{Reader, Writer, from_slice, to_vec};
 use overlane_core::{Coded, Did, Fault, TransactionDigest};
-use overlane_logs::{LogId, LogStore, LogsError, Peer as LogPeer};
+use overlane_logs::{LogId, LogStore, LogsError, Peer as LogPeer, mail_id};
 use overlane_relay::inbox::bounds::{LISTING_MAX, SERVERS_MAX};
 use overlane_relay::inbox::{CopyFrame, Discard, Frame, Inboxes, InboxesError, Listing};
 
@@ -237,7 +238,11 @@ impl<S: LogStore> Keeper<S> {
                     // The deletion goes first, because a replica may be full too.
                     let deleted = replaced.filter(|old| self.inboxes.is_retracted(*old));
                     self.replicate_retraction(owner, deleted.as_slice());
-                    self.replicate(owner, &CopyFrame::Replica(mail).to_bytes());
+                    let frame = CopyFrame::Replica(mail).to_bytes();
+                    let replicas = self.replicas(owner).into_iter();
+                    let others = replicas.filter(|server| *server != by.account);
+                    self.told
+                        .extend(others.map(|server| Told::Say(server, frame.clone())));
                     return Ok(());
                 }
                 Err(error) if error.fault() == Fault::StoreFailedClosed => return Err(error),
@@ -415,9 +420,13 @@ impl<S: LogStore> Keeper<S> {
         };
         let opened = self.open_copies(owner);
         match opened.and_then(|log| Ok(self.inboxes.logs().start_sync(log, with, now_ms)?)) {
-            Err(error) if error.fault() == Fault::StoreFailedClosed => Err(error),
-            _ => Ok(()),
+            Err(error) if error.fault() == Fault::StoreFailedClosed => return Err(error),
+            _ => {}
         }
+        let own = self.ledger.mails_to(owner).map(mail_id).collect();
+        let log = LogId::copies(&owner);
+        self.inboxes.logs().skip_authors(log, with, own);
+        Ok(())
     }
 
     // Outputs.

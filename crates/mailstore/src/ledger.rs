@@ -144,6 +144,13 @@ impl Ledger {
         self.mails.iter().map(|(&digest, it)| it.shown(digest))
     }
 
+    /// The mails for one destination.
+    pub(super) fn mails_to(&self, destination: Did) -> impl Iterator<Item = TransactionDigest> {
+        let all = self.mails.iter();
+        all.filter(move |(_, entry)| entry.destination == destination)
+            .map(|(&digest, _)| digest)
+    }
+
     /// Records that `by` hold a mail, and that `asked` may still send receipts.
     pub(super) fn hold(
         &mut self,

@@ -484,11 +484,12 @@ impl<S: LogStore> Keeper<S> {
         }
         self.drain.handle_frame(by.account, frame);
         match self.inboxes.handle_frame(by, frame, now_ms) {
-            // None of that mail is held here, which is what its owner wants.
-            Err(InboxesError::Refused(InboxRefusal::NotAHolder { owner }))
-                if owner == by.account =>
-            {
-                if let Ok(Frame::Remove(removal)) = Frame::from_bytes(frame) {
+            // None of that mail is held here, which is what its owner wants. A server also forwards removals to the
+            // mail's sender, which has no replica.
+            Err(InboxesError::Refused(InboxRefusal::NotAHolder { owner })) => {
+                if owner == by.account
+                    && let Ok(Frame::Remove(removal)) = Frame::from_bytes(frame)
+                {
                     let digests = removal.subject().digests().to_vec();
                     let frame = Frame::Removed(owner, digests).to_bytes();
                     self.told.push(Told::Say(owner, frame));

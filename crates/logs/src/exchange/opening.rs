@@ -7,7 +7,7 @@ use overlane_recon::{End, Initiator, Item, ItemSet, Patience, Record, Storage};
 use super::{Exchange, Shortcut};
 use crate::differences::Progress;
 use crate::frame::Space;
-use crate::id::LogId;
+use crate::id::{LogId, shared_place};
 use crate::logs::{Closing, Logs};
 use crate::meta::{Numbering, is_few};
 use crate::output::LogsError;
@@ -108,6 +108,13 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             start.map_or(0, |start| start.seq),
         )?;
         let progress = self.expect_at_peer((log, with), space, &mut set, start, now_ms)?;
+        let exchange = self.exchanges.get(&(log, with));
+        let own = exchange.and_then(|exchange| exchange.own_elsewhere.as_ref());
+        for &id in own.into_iter().flatten() {
+            // The peer pushes nothing that the set has. An item that the peer lacks too is dropped unsent.
+            let seq = shared_place(&id);
+            let _ = set.insert(Item { seq, id });
+        }
         let (from, below) = (
             progress.from.max(wanted_from),
             start.and_then(|start| start.below),

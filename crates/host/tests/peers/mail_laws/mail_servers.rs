@@ -365,6 +365,26 @@ fn law_neither_the_sender_nor_its_server_stores_a_mail_twice() {
 }
 
 #[test]
+fn law_a_server_gets_no_replica_of_its_own_mail() {
+    let mut team = Team::new(3, 2, |_| ());
+    let (first, second) = (team.servers[0], team.servers[1]);
+    for (sender, note) in [second, team.ann].into_iter().zip(notes(2)) {
+        team.mesh.enqueue(sender, BEN, &note);
+        team.run(10_000);
+    }
+    assert_eq!([team.copies_at(0), team.copies_at(1)], [2, 1]);
+    // Each server starts a reconciliation.
+    team.run(MINUTE_MS);
+    assert_eq!([team.copies_at(0), team.copies_at(1)], [2, 1]);
+    team.sleep();
+    team.stop(&[first]);
+    // The remaining server supplies the other sender's mail, and its outbox delivers its own.
+    assert_eq!(team.morning(), notes(2)[1..]);
+    let direct = &team.mesh.nodes[BEN].taken;
+    assert!(direct.iter().any(|taken| taken.body == notes(1)[0]));
+}
+
+#[test]
 fn the_ring_takes_the_mail_that_a_full_server_declines() {
     let mut team = Team::new(0, 1, |team| team.copies = 2);
     team.send(&notes(3));
