@@ -28,8 +28,8 @@ from harness import Mismatch, Program, sandbox, site, version_of, written_at
 COMPAT_DIR = Path(__file__).resolve().parent
 # 2026-01-01. The fixtures have expired by the real clock, so a broken clock shift fails at once.
 RECORDING_TIME = 1_767_225_600
-# The daemons of an archive mostly wait for timers.
-ARCHIVES_PER_CORE = 12
+# The daemons of an archive mostly wait for timers. This many keep a core busy, and more would only slow each one down.
+ARCHIVES_PER_CORE = 6
 
 Scenario = Callable[[Program, Path], None]
 

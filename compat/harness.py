@@ -193,6 +193,17 @@ def site(archive: Path, work_dir: Path, ports: dict[str, int]) -> tuple[Path, di
     return directory, {name: port - steps * PORT_STEP for name, port in ports.items()}
 
 
+def describe_daemons(program: Program) -> str:
+    """The state and the last log lines of each running daemon, which are gone once the sandbox has ended."""
+    text = ""
+    for name, daemon in program.daemons.items():
+        if daemon.poll() is None:
+            states = (Home(program, name).run(*args).stdout for args in (["status"], ["inbox", "list"], ["health"]))
+            log = Path(f"{name}.log").read_text(errors="replace").splitlines()[-10:]
+            text += f"\n--- {name}\n" + "".join(states) + "\n".join(log)
+    return text
+
+
 @contextlib.contextmanager
 def sandbox(path: Path, unix_time: int, work_dir: Path, ports: dict[str, int]) -> Iterator[Program]:
     """Enters an empty `work_dir`, and removes it and the daemons afterwards. Concurrent runs take turns."""
@@ -210,7 +221,10 @@ def sandbox(path: Path, unix_time: int, work_dir: Path, ports: dict[str, int]) -
         work_dir.mkdir()
         try:
             with contextlib.chdir(work_dir):
-                yield program
+                try:
+                    yield program
+                except Mismatch as error:
+                    raise Mismatch(f"{error}{describe_daemons(program)}") from None
         finally:
             for daemon in program.daemons.values():
                 daemon.kill()
