@@ -4,10 +4,10 @@
 //! consumed like any other: it is recorded in the replay window, charged to the quota, and never
 //! admitted again.
 
-use super::direct::{SEALED_NAMESPACE, SealContext, open};
+use super::direct::{SEALED_NAMESPACE, SealContext};
 use super::error::SealError;
 use super::key::SealingSecret;
-use super::reuse::ContextKey;
+use super::reuse::{ContextKey, open_reusing};
 use crate::identity::Verified;
 use crate::replay::Admitted;
 use crate::transaction::Payload;
@@ -38,15 +38,7 @@ impl Admitted<Verified<Payload>> {
             return Ok(None);
         }
         let (context, body) = (payload.seal_context(), payload.message().body());
-        let known = known.filter(|key| key.opens(&context, body));
-        let recovered = match known {
-            Some(_) => None,
-            None => ContextKey::recover(secret, &context, body)?,
-        };
-        let opened = match known.or(recovered.as_ref()) {
-            Some(key) => key.open(body)?,
-            None => open(secret, &context, body)?,
-        };
+        let (opened, recovered) = open_reusing(secret, &context, body, known)?;
         self.item_mut().set_open(opened);
         Ok(recovered)
     }

@@ -2,7 +2,7 @@
 
 use super::error::SealError;
 use super::key::{SealingKey, SealingSecret};
-use super::reuse::ContextKey;
+use super::reuse::open_reusing;
 use crate::identity::transcript;
 use crate::ids::{Class, Did, NetworkId};
 use crate::transaction::{Data, Message, Namespace};
@@ -141,10 +141,7 @@ pub fn open(
     context: &SealContext,
     sealed: &[u8],
 ) -> Result<Data, SealError> {
-    match ContextKey::recover(secret, context, sealed)? {
-        Some(key) => key.open(sealed),
-        None => inner_message(open_bytes(secret, &context.info(), sealed)?),
-    }
+    open_reusing(secret, context, sealed, None).map(|(opened, _)| opened)
 }
 
 /// Parses and checks what was decrypted.

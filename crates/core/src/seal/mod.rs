@@ -28,6 +28,6 @@ pub use direct::{
 };
 pub use error::SealError;
 pub use key::{SealingKey, SealingSecret};
-pub use reuse::ContextKey;
+pub use reuse::{ContextKey, open_reusing};
 
 pub(crate) use direct::{open_bytes, seal_bytes};

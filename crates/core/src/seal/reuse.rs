@@ -6,7 +6,9 @@
 //! Invariant (self-contained): every message carries the encapsulated key, so its recipient can
 //! open it alone, by any route and after a restart. Keeping a [`ContextKey`] only saves work.
 //!
-//! The body has the structure of every [`SealedMessage`], so older relays and holders accept it.
+//! Mail is stored in this form too, so every later release must open it.
+//!
+//! The body has the structure of every [`SealedMessage`], so relays and holders need not know the form.
 //! The top bit of the encapsulated key, which X25519 never sets, marks this form, and the
 //! ciphertext ends with the nonce.
 
@@ -22,7 +24,7 @@ use zeroize::Zeroizing;
 
 use super::direct::{
     ENC_BYTES, SEALED_NAMESPACE, SealContext, SealedMessage, Seed, TAG_BYTES, check_inner,
-    inner_message, sealed_bytes,
+    inner_message, open_bytes, sealed_bytes,
 };
 use super::error::SealError;
 use super::key::{SealingKey, SealingSecret};
@@ -74,9 +76,14 @@ impl ContextKey {
         Ok(Self { context, enc, key })
     }
 
+    /// The size of a message's data after it is sealed this way.
+    pub fn sealed_bytes(message: &Data) -> usize {
+        sealed_bytes(message.as_bytes().len() + NONCE_BYTES)
+    }
+
     /// Whether a message sealed this way fits one frame. Larger ones gain nothing from it.
     pub fn can_seal(message: &Data) -> bool {
-        sealed_bytes(message.as_bytes().len() + NONCE_BYTES) <= DATA_MAX_BYTES
+        Self::sealed_bytes(message) <= DATA_MAX_BYTES
     }
 
     /// Like [`seal_data`](super::seal_data). `seed` must be fresh random bytes.
@@ -86,7 +93,7 @@ impl ContextKey {
     pub fn seal(&self, message: &Data, seed: &Zeroizing<[u8; 32]>) -> Result<Data, SealError> {
         check_inner(&message.message())?;
         let too_large = SealError::TooLarge {
-            size_bytes: sealed_bytes(message.as_bytes().len() + NONCE_BYTES),
+            size_bytes: Self::sealed_bytes(message),
             bound_bytes: DATA_MAX_BYTES,
         };
         let random = blake3::derive_key("overlane reused context nonce", seed.as_slice());
@@ -119,7 +126,7 @@ impl ContextKey {
     }
 
     /// The key of a sealed message's body, or `None` if it has a context of its own.
-    pub(super) fn recover(
+    fn recover(
         secret: &SealingSecret,
         context: &SealContext,
         body: &[u8],
@@ -142,7 +149,7 @@ impl ContextKey {
         Ok(Some(Self { context, enc, key }))
     }
 
-    pub(super) fn open(&self, body: &[u8]) -> Result<Data, SealError> {
+    fn open(&self, body: &[u8]) -> Result<Data, SealError> {
         let sealed = SealedMessage::parse(body).map_err(SealError::Malformed)?;
         let split = sealed.ciphertext.split_last_chunk::<NONCE_BYTES>();
         let (ciphertext, nonce) = split.ok_or(SealError::DoesNotOpen)?;
@@ -153,6 +160,28 @@ impl ContextKey {
     fn cipher(&self) -> ChaCha20Poly1305 {
         ChaCha20Poly1305::new((&*self.key).into())
     }
+}
+
+/// Like [`open`](super::open), but needs no key agreement if `known` is the message's key. Also returns a key that it
+/// had to recover, and that opens later messages of the same context.
+///
+/// # Errors
+/// As `open`.
+pub fn open_reusing(
+    secret: &SealingSecret,
+    context: &SealContext,
+    sealed: &[u8],
+    known: Option<&ContextKey>,
+) -> Result<(Data, Option<ContextKey>), SealError> {
+    if let Some(key) = known.filter(|key| key.opens(context, sealed)) {
+        return Ok((key.open(sealed)?, None));
+    }
+    let recovered = ContextKey::recover(secret, context, sealed)?;
+    let opened = match &recovered {
+        Some(key) => key.open(sealed)?,
+        None => inner_message(open_bytes(secret, &context.info(), sealed)?)?,
+    };
+    Ok((opened, recovered))
 }
 
 impl fmt::Debug for ContextKey {
@@ -218,6 +247,17 @@ mod tests {
         assert_eq!(open(&secret, &CONTEXT, second), Ok(plain.clone()));
         let kept = ContextKey::recover(&secret, &CONTEXT, second).unwrap();
         assert_eq!(kept.unwrap().open(first), Ok(plain));
+    }
+
+    /// Holders store mail in this form. Another implementation has sealed this message.
+    #[test]
+    fn golden_a_message_of_a_reused_context_opens() {
+        let body = hex::decode(concat!(
+            "82582050a61409b1ddd0325e9b16b700e719e9772c07000b1bd7786e907c653d2049dd",
+            "5825eae9a100f8c2927a987fcf18e862097cdb169d41c0a3ad87eb060606060606060606060606",
+        ));
+        let opened = open(&keys().0, &CONTEXT, &body.unwrap());
+        assert_eq!(opened, Ok(message(b"hello")));
     }
 
     #[test]

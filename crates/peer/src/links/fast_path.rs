@@ -16,7 +16,7 @@ use super::LinkTable;
 use crate::{BlockEvent, LinkId, Now, Peer, Refusal, SealSeed};
 
 /// How long a sealing context is used. That bounds its random nonces, and what a leaked key opens.
-const CONTEXT_LIFE_MS: u64 = 600_000;
+pub(crate) const CONTEXT_LIFE_MS: u64 = 600_000;
 
 /// One link's state for the fast path.
 #[derive(Debug, Default)]

@@ -87,7 +87,7 @@ pub const ADMITTED_KEPT: usize = 4_096;
 pub const ASKED_MAX: usize = 1_024;
 
 /// A mail up to this size costs little on any line.
-const SMALL_MAIL_BYTES: usize = 4_096;
+pub(crate) const SMALL_MAIL_BYTES: usize = 4_096;
 
 /// Mail counters since the node started.
 #[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize)]

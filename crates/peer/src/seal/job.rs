@@ -62,7 +62,7 @@ pub struct SealJob(pub(super) Work);
 #[derive(Debug)]
 pub(super) enum Work {
     Seal(SealingKey, SealContext, Box<Outgoing>),
-    /// Under a link's context.
+    /// Under a reused context.
     SealReusing(Arc<ContextKey>, Box<Outgoing>),
     /// With the message's key, if that is known.
     Open(Secrets, Option<Arc<ContextKey>>, Box<Delivery>),

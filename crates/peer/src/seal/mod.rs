@@ -12,6 +12,7 @@ mod incoming;
 mod job;
 mod key_cache;
 mod key_lookup;
+mod mail_contexts;
 mod outgoing;
 mod reserved;
 mod rotation;
@@ -19,7 +20,9 @@ mod rotation;
 use std::sync::Arc;
 
 use overlane_core::identity::{AccountKey, Delegation, Verified};
-use overlane_core::seal::{ContextKey, SealContext, SealError, SealingKey, SealingSecret, open};
+use overlane_core::seal::{
+    ContextKey, SealContext, SealError, SealingKey, SealingSecret, open_reusing,
+};
 use overlane_core::transaction::{Data, Message, Payload};
 use overlane_core::{Class, Coded, Did, Entropy};
 use overlane_delivery::Position;
@@ -45,6 +48,7 @@ use incoming::{Arrived, OpenQueues};
 use job::{Done, Secrets, Work};
 use key_cache::Keys;
 use key_lookup::KeyLookups;
+use mail_contexts::MailContexts;
 use outgoing::{SealQueues, Withdrawn};
 use rotation::Rotation;
 
@@ -58,7 +62,8 @@ pub(crate) struct Sealing {
     rotation: Option<Rotation>,
     entropy: Option<Entropy>,
     waits: Waits,
-    /// When the links' reused contexts were last dropped, on the monotonic clock.
+    mail_contexts: MailContexts,
+    /// When the reused contexts were last dropped, on the monotonic clock.
     contexts_ms: u64,
     /// Whether unsealed application messages are refused.
     requires: bool,
@@ -220,13 +225,14 @@ impl Peer {
                 Some(_) => long_term,
                 None => current,
             };
-            // Mail may be opened days later, by whichever release runs then.
-            let may_reuse = !self.outbound.is_sign_only(id)
-                && !self.services.mail.is_to_be_held(id)
-                && ContextKey::can_seal(&outgoing.data);
-            let seed = outgoing.seal.as_ref().filter(|_| may_reuse);
-            let links = &mut self.links;
-            let reused = seed.and_then(|it| links.sealing_key((key, &context), it, now.steady_ms));
+            let reused = if self.outbound.is_sign_only(id) || self.services.mail.is_to_be_held(id) {
+                let contexts = &mut self.sealing.mail_contexts;
+                contexts.sealing_key((key, &context), &outgoing, now.steady_ms)
+            } else {
+                let seed = outgoing.seal.as_ref();
+                let seed = seed.filter(|_| ContextKey::can_seal(&outgoing.data));
+                seed.and_then(|seed| self.links.sealing_key((key, &context), seed, now.steady_ms))
+            };
             let job = SealJob(match reused {
                 Some(key) => Work::SealReusing(key, outgoing),
                 None => Work::Seal(key, context, outgoing),
@@ -314,14 +320,28 @@ impl Peer {
 
     /// Opens a mail on this thread, which its small size allows.
     pub(crate) fn open_now(&self, payload: &Verified<Payload>) -> Option<Data> {
+        self.open_with_context(payload).map(|(opened, _)| opened)
+    }
+
+    /// Like [`open_now`](Self::open_now), and keeps the key of its context for the mail behind it.
+    pub(crate) fn open_mail(&mut self, payload: &Verified<Payload>) -> Option<Data> {
+        let (opened, key) = self.open_with_context(payload)?;
+        if key.is_some() {
+            self.sealing.mail_contexts.opening = key;
+        }
+        Some(opened)
+    }
+
+    fn open_with_context(&self, payload: &Verified<Payload>) -> Option<(Data, Option<ContextKey>)> {
         let context = SealContext {
             network: self.network,
             origin: payload.origin(),
             destination: self.did,
         };
         let (secrets, message) = (self.sealing.secrets(context.origin)?, payload.message());
+        let known = self.sealing.mail_contexts.opening.as_ref();
         secrets
-            .try_each(|it| open(it, &context, message.body()))
+            .try_each(|secret| open_reusing(secret, &context, message.body(), known))
             .ok()
     }
 
