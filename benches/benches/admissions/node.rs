@@ -256,17 +256,22 @@ impl Loaded {
     }
 
     fn frames(&self, mut payloads: Vec<PendingPayload>) -> Vec<Vec<u8>> {
-        if let Some(length) = self.run_length {
-            for run in Vec::from_iter(&mut payloads).chunks_mut(length) {
-                PendingPayload::sign_runs(run);
-            }
-        } else {
-            for payload in &mut payloads {
-                payload.sign_singly();
-            }
+        let Some(length) = self.run_length else {
+            let signed = payloads.iter_mut().map(PendingPayload::sign_singly);
+            return signed.map(|payload| payload.to_frame(|_| false)).collect();
+        };
+        let mut frames = Vec::new();
+        for run in payloads.chunks_mut(length) {
+            let framed = PendingPayload::sign_frame(&*run).map_or(0, |(frame, count)| {
+                frames.push(frame);
+                count
+            });
+            let mut rest = Vec::from_iter(run.iter_mut().skip(framed));
+            PendingPayload::sign_runs(&mut rest);
+            let signed = rest.iter().filter_map(|pending| pending.signed());
+            frames.extend(signed.map(|payload| payload.to_frame(|_| false)));
         }
-        let signed = payloads.iter().filter_map(PendingPayload::signed);
-        signed.map(|payload| payload.to_frame(|_| false)).collect()
+        frames
     }
 
     /// The time until the consumer has `count` more messages.

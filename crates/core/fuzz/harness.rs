@@ -142,11 +142,13 @@ fn known_delegation(bytes: &[u8]) {
 }
 
 /// A proof with these bytes as its signature is canonical or rejected, and a bad path is reported as one.
+/// The same bytes are also read as a run frame.
 pub(crate) fn run(bytes: &[u8]) {
     use overlane_core::Coded;
     use overlane_core::transaction::{Proof, VerifyError};
     use overlane_core::wire::cbor::{Kind, Reader};
 
+    run_frame(bytes);
     // A delegation by digest, and a lifetime of zero.
     let proof = [&b"\x84\x82\x01\x54"[..], &[0; 22], bytes].concat();
     one_form::<Proof>(&proof);
@@ -155,6 +157,28 @@ pub(crate) fn run(bytes: &[u8]) {
             Ok(proof) => assert!(proof.is_in_run()),
             Err(error) => assert_eq!(VerifyError::from(error).code(), "payload/malformed_path"),
         }
+    }
+}
+
+/// A run frame is no other frame, and each transaction of it that verifies does so alone too, also once it is stored.
+fn run_frame(bytes: &[u8]) {
+    use overlane_core::replay::Verdict;
+    use overlane_core::transaction::{Run, payloads_in, stored_alone};
+
+    let (own, shared) = bytes.split_at(bytes.len() / 2);
+    let _ = stored_alone(own, shared);
+    let Ok(Some(run)) = Run::from_frame(bytes, None, &|_| None) else {
+        return;
+    };
+    assert!(Payload::from_frame(bytes).is_err() && LinkFrame::parse(bytes).is_none());
+    assert_eq!(run.payloads().len(), payloads_in(bytes));
+    for member in run.verify(&CONTEXT).into_iter().flatten() {
+        assert!(member.header().verify().is_ok());
+        let parts = member.to_stored_in_run(Verdict::First, false);
+        assert_eq!(
+            parts.map(|(own, shared)| stored_alone(&own, &shared)),
+            Some(Ok(member.to_stored(Verdict::First, false)))
+        );
     }
 }
 

@@ -75,7 +75,9 @@ impl Job {
     /// Its result if it cannot be run.
     pub fn stopped(&self) -> JobResult {
         match *self {
-            Self::Verify(ticket, _) => JobResult::Verified(ticket, Err(Refusal::VerifierStopped)),
+            Self::Verify(ticket, _) => {
+                JobResult::Verified(ticket, vec![Err(Refusal::VerifierStopped)])
+            }
             Self::Seal(ticket, _) => JobResult::Sealed(ticket, SealResult::stopped()),
         }
     }

@@ -224,13 +224,13 @@ impl World<'_> {
             }
             return;
         };
-        self.note_access_frame(node, &frame);
-        let payload = self.decode_outgoing(node, &frame);
-        if let Some(payload) = &payload {
-            self.note_relayed_live(node, payload, &frame);
+        let payloads = self.decode_outgoing(node, &frame);
+        // The payloads of a run frame have one origin and destination, and none is a chunk or relayed.
+        if let Some(first) = payloads.first() {
+            self.note_access_frame(node, first, &frame);
+            self.note_relayed_live(node, first, &frame);
         }
-        let chunk = payload.as_ref().and_then(chunk_of);
-        let seen = payload.and_then(claims_of);
+        let chunk = payloads.first().and_then(chunk_of);
         let at = self
             .running(node)
             .and_then(|it| it.links.get(&link).copied());
@@ -247,12 +247,14 @@ impl World<'_> {
         {
             self.check(&Observation::Chunk { to, chunk });
         }
-        if let (LaneAnswer::Placed, Some(at), Some((signed, relay))) = (answer, at, seen) {
+        for (signed, relay) in payloads.into_iter().filter_map(claims_of) {
+            let (LaneAnswer::Placed, Some((link, _))) = (answer, at) else {
+                break;
+            };
             if self.is_broken(Broken::OpenWindow) {
                 self.named
                     .insert((signed.stream, signed.sequence), signed.digest);
             }
-            let link = at.0;
             if self.by_did.get(&signed.stream.origin) != Some(&node) {
                 self.counts.forwarded += 1;
             }
@@ -275,13 +277,16 @@ impl World<'_> {
     }
 
     /// Decodes an outgoing frame for the checkers. Known delegations are not decoded again.
-    fn decode_outgoing(&mut self, node: usize, frame: &[u8]) -> Option<Payload> {
+    fn decode_outgoing(&mut self, node: usize, frame: &[u8]) -> Vec<Payload> {
         if let Some(running) = self.running(node) {
             let own = Arc::clone(running.signer.delegation());
             self.shown.entry(own.digest()).or_insert(own);
         }
         let known = |digest| self.shown.get(&digest).map(Arc::clone);
-        Payload::from_frame_knowing(frame, known).ok()
+        match overlane_core::transaction::Run::from_frame(frame, None, &known) {
+            Ok(Some(run)) => run.payloads().to_vec(),
+            _ => Vec::from_iter(Payload::from_frame_knowing(frame, known)),
+        }
     }
 
     fn dispatch(&mut self, node: usize, place: PlaceId, class: Class, delivery: &Delivery) {
@@ -514,7 +519,7 @@ impl World<'_> {
             ticket = other;
         }
         let result = job.run_with(|payload, context| payload.verify_cached(context, &cache));
-        if let Ok(payload) = &result {
+        for payload in result.iter().flatten() {
             self.note_verified(incarnation.node, payload);
         }
         if let Some(running) = self.process_of(incarnation) {

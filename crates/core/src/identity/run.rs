@@ -39,7 +39,7 @@ const _: () = assert!(
 static LEAF_KEY: LazyLock<Hash> = LazyLock::new(|| blake3::derive_key(LEAF_DOMAIN, &[]));
 static NODE_KEY: LazyLock<Hash> = LazyLock::new(|| blake3::derive_key(NODE_DOMAIN, &[]));
 
-type Hash = [u8; 32];
+pub(crate) type Hash = [u8; 32];
 
 fn leaf(statement: &Hash) -> Hash {
     blake3::keyed_hash(&LEAF_KEY, statement).into()
@@ -82,6 +82,23 @@ impl Path {
     }
 }
 
+/// Two statements as siblings, so that the path of the first proves both.
+pub(crate) struct Pair {
+    pub(crate) second_leaf: Hash,
+    /// The parent of their leaves.
+    pub(crate) hash: Hash,
+}
+
+impl Pair {
+    pub(crate) fn of(first: &Hash, second: &Hash) -> Self {
+        let second_leaf = leaf(second);
+        Self {
+            second_leaf,
+            hash: node(leaf(first), second_leaf),
+        }
+    }
+}
+
 /// A statement that is being added to a run.
 pub(crate) struct Branch {
     /// The hash of its leaf, or of the parent that it shares with a second statement.
@@ -97,13 +114,11 @@ impl Branch {
         }
     }
 
-    /// Makes two statements siblings, so that the path of the first proves both.
-    pub(crate) fn pair(first: &Hash, second: &Hash) -> Self {
-        let sibling = leaf(second);
+    pub(crate) fn pair(pair: &Pair) -> Self {
         let mut path = Path::default();
-        path.push(sibling, false);
+        path.push(pair.second_leaf, false);
         Self {
-            hash: node(leaf(first), sibling),
+            hash: pair.hash,
             path,
         }
     }
@@ -127,6 +142,35 @@ fn join(branches: &mut [Branch]) -> Hash {
     node(left_hash, right_hash)
 }
 
+/// The root of the tree that [`join`] builds over branches with these hashes.
+fn root(branches: &[Hash]) -> Hash {
+    if let [] | [_] = branches {
+        return branches.first().copied().unwrap_or_default();
+    }
+    let (left, right) = branches.split_at(branches.len() / 2);
+    node(root(left), root(right))
+}
+
+/// Extends `path` from the branch at `index` to that root.
+fn climb(branches: &[Hash], index: usize, path: &mut Path) {
+    if let [] | [_] = branches {
+        return;
+    }
+    let (left, right) = branches.split_at(branches.len() / 2);
+    if index < left.len() {
+        climb(left, index, path);
+        path.push(root(right), false);
+    } else {
+        climb(right, index - left.len(), path);
+        path.push(root(left), true);
+    }
+}
+
+/// What the delegatee signs for a run whose branches have these hashes.
+pub(crate) fn signed_hash(branches: &[Hash]) -> Hash {
+    transcript(ROOT_DOMAIN, &root(branches))
+}
+
 /// One statement's share of a run: `[version, sides, siblings, signature]`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct RunSignature {
@@ -144,6 +188,19 @@ impl RunSignature {
         branches
             .into_iter()
             .map(move |Branch { path, .. }| Self { path, signature })
+    }
+
+    /// The share of the first statement of the [`Pair`] at `index`, given the hashes of all pairs.
+    pub(crate) fn derive(
+        pairs: &[Hash],
+        index: usize,
+        second_leaf: Hash,
+        signature: Signature,
+    ) -> Self {
+        let mut path = Path::default();
+        path.push(second_leaf, false);
+        climb(pairs, index, &mut path);
+        Self { path, signature }
     }
 
     /// Whether the path's first sibling is the leaf of `statement`. That proves nothing until the path verifies.

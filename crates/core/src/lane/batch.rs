@@ -8,6 +8,7 @@
 
 use bytes::Bytes;
 
+use crate::transaction::payloads_in;
 use crate::wire::bounds::{BATCH_MAX_BYTES, BATCH_MAX_FRAMES, MARKER_BYTES};
 use crate::wire::cbor::{CborError, Reader, Writer};
 use crate::wire::frame::{BATCH_MARKER, Frame};
@@ -83,6 +84,9 @@ pub(super) fn split(body: &Bytes) -> Result<Vec<Bytes>, CborError> {
         }
         split.push(body.slice_ref(frame));
     }
+    if split.iter().map(|frame| payloads_in(frame)).sum::<usize>() > BATCH_MAX_FRAMES {
+        return Err(Reader::invalid(at, "number of transactions in a batch"));
+    }
     reader.finish()?;
     Ok(split)
 }
@@ -112,6 +116,23 @@ mod tests {
         let mut frame = PAYLOAD_MARKER.to_vec();
         frame.resize(MARKER_BYTES + size, 7);
         frame
+    }
+
+    #[test]
+    fn a_batch_holds_no_more_transactions_in_runs_than_it_would_in_frames() {
+        let batch = |transactions| {
+            let mut run = Writer::append(PAYLOAD_MARKER.to_vec());
+            run.array(4)
+                .list(&vec![0_u8; transactions])
+                .null()
+                .null()
+                .null();
+            let mut writer = Writer::new();
+            writer.array(2).bytes(&frame(1)).bytes(run.as_bytes());
+            split(&writer.into_bytes().into())
+        };
+        assert!(batch(BATCH_MAX_FRAMES - 1).is_ok());
+        assert!(batch(BATCH_MAX_FRAMES).is_err());
     }
 
     proptest! {

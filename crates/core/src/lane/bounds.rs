@@ -1,5 +1,8 @@
 //! The limits of links and lanes, checked against each other at compile time.
 //!
+//! A run frame counts once for each of its transactions in the limits of queues, batches and frames in flight. A queue
+//! with one free slot takes a whole run, so that a lane's reserve serves runs too.
+//!
 //! Invariant (grants find a slot): the two sides never both wait for room in the control window.
 //!
 //! Proof: suppose that both windows are full of unacknowledged frames, a1… and b1…, and that all

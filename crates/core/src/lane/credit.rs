@@ -40,6 +40,7 @@ use super::per_lane::PerLane;
 use super::reason::Violation;
 use super::rules::Rules;
 use crate::ids::Class;
+use crate::transaction::payloads_in;
 
 /// The sender's state: what it has sent, and what the receiver has credited ("passed").
 #[derive(Debug, Default)]
@@ -326,7 +327,8 @@ impl Incoming {
         }
         lane.received_frames = lane.received_frames.saturating_add(1);
         lane.received_bytes = received_bytes;
-        lane.received_payloads = lane.received_payloads.saturating_add(frames.len() as u64);
+        let payloads = frames.iter().map(|came| payloads_in(&came.frame) as u64);
+        lane.received_payloads = lane.received_payloads.saturating_add(payloads.sum());
         lane.waiting.push_back(Waiting {
             frames,
             bytes: size,

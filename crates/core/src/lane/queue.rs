@@ -131,8 +131,8 @@ impl Outbound {
         mut shorten: impl FnMut(Class, usize, &[u8]) -> Option<Vec<u8>>,
     ) -> Option<(Class, ReadyMessage)> {
         let ready = |class| {
-            let head = self.lanes.of(class).head_bytes();
-            head.is_some_and(|bytes| may_leave(class, bytes, 1))
+            let head = self.lanes.of(class).head();
+            head.is_some_and(|(bytes, payloads)| may_leave(class, bytes, payloads))
         };
         let lower = lower_from(self.next)
             .into_iter()
@@ -160,7 +160,12 @@ impl Outbound {
         Some((class, leaving))
     }
 
-    /// The number of frames queued in a lane.
+    /// The number of frames queued in a lane, with each run frame counted once.
+    pub(super) fn queued_frames(&self, class: Class) -> usize {
+        self.lanes.of(class).frames()
+    }
+
+    /// The number of slots that a lane's frames take.
     pub(super) fn queued(&self, class: Class) -> usize {
         self.lanes.of(class).len()
     }
@@ -251,6 +256,37 @@ mod tests {
                 Err(SendError::LaneFull { class, queued })
             );
         }
+    }
+
+    #[test]
+    fn a_run_frame_counts_as_its_transactions() {
+        let run = |transactions| {
+            let marker = crate::wire::frame::PAYLOAD_MARKER;
+            let mut run = crate::wire::cbor::Writer::append(marker.to_vec());
+            run.array(4)
+                .list(&vec![0_u8; transactions])
+                .null()
+                .null()
+                .null();
+            run.into_bytes()
+        };
+        let mut outbound = Outbound::new(Rules::PROTOCOL);
+        for transactions in [20, 12, 2, 64, 64, 64] {
+            outbound
+                .push(Class::Application, run(transactions))
+                .unwrap();
+        }
+        assert!(outbound.push(Class::Application, run(2)).is_err());
+        outbound.push(Class::Control, run(64)).unwrap();
+        let mut take = |most| {
+            let taken = outbound.take(|_, _, payloads| payloads <= most, |_, _, _| None);
+            taken.map(|(_, ready)| (ready.frames, ready.payloads))
+        };
+        assert_eq!(take(64), Some((1, 64)));
+        assert_eq!(take(19), None);
+        assert_eq!(take(64), Some((2, 32)));
+        assert_eq!(take(512), Some((1, 2)));
+        assert_eq!(outbound.queued_total(), 3 * 64);
     }
 
     #[test]

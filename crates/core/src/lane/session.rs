@@ -488,7 +488,7 @@ impl Session {
             let scale = self.outgoing.scale();
             let granted = windows.map_or(0, |windows| windows.times(scale).lane_frames);
             LaneStatus {
-                queued: self.outbound.queued(class),
+                queued: self.outbound.queued_frames(class),
                 queued_bytes: self.outbound.queued_lane_bytes(class),
                 in_flight: self.channels.of(class).in_flight(Kind::Payload),
                 credit: granted.saturating_sub(under_way),

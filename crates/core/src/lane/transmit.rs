@@ -27,8 +27,16 @@ impl Session {
         if let Some((class, frame)) = control {
             return Some(self.hand_out(class, Kind::Control, frame.to_frame()));
         }
-        if let Some((class, ReadyMessage { message, frames })) = self.payload() {
-            self.outgoing.sent(class, message.len(), frames);
+        if let Some((
+            class,
+            ReadyMessage {
+                message,
+                frames,
+                payloads,
+            },
+        )) = self.payload()
+        {
+            self.outgoing.sent(class, message.len(), payloads);
             self.liveness.payload_sent();
             self.counters.batches_sent += u64::from(frames > 1);
             return Some(self.hand_out(class, Kind::Payload, message));

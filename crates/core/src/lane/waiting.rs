@@ -10,6 +10,7 @@
 use std::collections::VecDeque;
 
 use super::batch::Measure;
+use crate::transaction::payloads_in;
 use crate::wire::bounds::{BATCH_MAX_BYTES, BATCH_MAX_FRAMES};
 
 /// The largest frame that is copied into the blocks. Several frames of this size fit one batch.
@@ -28,12 +29,15 @@ pub(super) struct ReadyMessage {
     pub(super) message: Vec<u8>,
     /// The number of payload frames in it.
     pub(super) frames: usize,
+    /// The same, with a run frame counted once for each of its transactions.
+    pub(super) payloads: usize,
 }
 
 /// The queued frames of a lane.
 #[derive(Debug, Default)]
 pub(super) struct Waiting {
     frames: VecDeque<Location>,
+    payloads: usize,
     /// The bytes of the copied frames, in order.
     copied: Blocks,
 }
@@ -56,18 +60,25 @@ impl Location {
 }
 
 impl Waiting {
-    /// The number of queued frames.
+    /// The number of queued frames. A run frame counts once for each of its transactions.
     pub(super) fn len(&self) -> usize {
+        self.payloads
+    }
+
+    /// The same with each run frame counted once.
+    pub(super) fn frames(&self) -> usize {
         self.frames.len()
     }
 
-    /// The length of the first frame.
-    pub(super) fn head_bytes(&self) -> Option<usize> {
-        self.frames.front().map(Location::len)
+    /// The length of the first frame, and how many frames it counts as.
+    pub(super) fn head(&self) -> Option<(usize, usize)> {
+        let frame = self.iter().next()?;
+        Some((frame.len(), payloads_in(frame)))
     }
 
     /// Appends a frame.
     pub(super) fn push(&mut self, frame: Vec<u8>) {
+        self.payloads += payloads_in(&frame);
         let place = if frame.is_empty() || frame.len() > COPIED_MAX_BYTES {
             Location::Own(frame)
         } else {
@@ -86,34 +97,44 @@ impl Waiting {
         may_leave: impl Fn(usize, usize) -> bool,
         mut shorten: impl FnMut(usize, &[u8]) -> Option<Vec<u8>>,
     ) -> Option<(ReadyMessage, usize)> {
+        let max_frames = max_frames.min(BATCH_MAX_FRAMES);
         let mut waiting = self.iter();
         let first = waiting.next()?;
         let short = shorten(0, first);
         let mut measure = Measure::of(short.as_deref().unwrap_or(first).len(), max_frames);
+        let mut payloads = payloads_in(first);
         let mut shortened = Vec::with_capacity(self.len().min(BATCH_MAX_FRAMES));
         shortened.push(short);
         for frame in waiting {
-            let before = measure.frames();
-            let short = shorten(before, frame);
+            let short = shorten(payloads, frame);
             let size = short.as_deref().unwrap_or(frame).len();
-            let whole = measure.with(size);
-            if !whole.is_some_and(|whole| may_leave(whole, before.saturating_add(1))) {
+            let with = payloads + payloads_in(frame);
+            let whole = measure.with(size).filter(|_| with <= max_frames);
+            if !whole.is_some_and(|whole| may_leave(whole, with)) {
                 break;
             }
             measure.push(size);
+            payloads = with;
             shortened.push(short);
         }
         let frames = measure.frames();
+        let ready = |message| ReadyMessage {
+            message,
+            frames,
+            payloads,
+        };
         if frames == 1 {
+            self.payloads -= payloads;
             let frame = self.pop()?;
             let bytes = frame.len();
             let message = shortened.pop().flatten().unwrap_or(frame);
-            return Some((ReadyMessage { message, frames }, bytes));
+            return Some((ready(message), bytes));
         }
         let leaving = self.iter().zip(&shortened);
         let message = measure.join(leaving.map(|(frame, short)| short.as_deref().unwrap_or(frame)));
         let bytes = self.drop_first(frames);
-        Some((ReadyMessage { message, frames }, bytes))
+        self.payloads -= payloads;
+        Some((ready(message), bytes))
     }
 
     /// All queued frames, in order.
@@ -306,6 +327,6 @@ mod tests {
         assert!(waiting.copied.capacity_bytes() >= 64 * 1_024);
         while waiting.take(32, |_, _| true, |_, _| None).is_some() {}
         assert_eq!(waiting.copied.capacity_bytes(), 0);
-        assert_eq!(waiting.head_bytes(), None);
+        assert_eq!(waiting.head(), None);
     }
 }

@@ -3,7 +3,7 @@
 use super::outcome::Candidate;
 use crate::identity::Verified;
 use crate::ids::{StreamKey, TransactionDigest};
-use crate::transaction::{Message, Payload};
+use crate::transaction::{Message, Payload, RunHeader};
 
 /// The namespace of message delivery, which deduplicates by its own durable offsets.
 pub const DELIVERY_NAMESPACE: &str = "overlane/delivery";
@@ -49,6 +49,10 @@ impl Candidate for Verified<Payload> {
 
     fn signed_header(&self) -> Vec<u8> {
         self.header_bytes()
+    }
+
+    fn run_header(&self) -> Option<Box<RunHeader>> {
+        RunHeader::of(self)
     }
 
     /// Holders and recipients [accept only sealed mail](crate::mail::check_holdable).

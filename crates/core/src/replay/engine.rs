@@ -598,7 +598,7 @@ impl<T: Candidate> Engine<T> {
     fn trade_headers(&mut self, staged: &mut Staged<T>) {
         match staged {
             Staged::Admit { item, .. } | Staged::Hold { item, .. } => {
-                self.headers.hold(item.digest(), item.signed_header());
+                self.headers.hold(&*item);
             }
             Staged::Refuse {
                 refusal: Refusal::Fork(forked),

@@ -46,6 +46,11 @@ pub trait Candidate {
     /// The encoding of everything that its signature covers except the data. It becomes half of the
     /// fork evidence if the origin signs the same sequence again.
     fn signed_header(&self) -> Vec<u8>;
+    /// What stands for that header until a fork needs it, if the transaction came in a run frame.
+    #[doc(hidden)]
+    fn run_header(&self) -> Option<Box<crate::transaction::RunHeader>> {
+        None
+    }
     /// Whether its origin signed it together with the hop proof that it arrived under. A
     /// transaction that is forwarded or offered again gets a new hop proof.
     fn is_first_hand(&self) -> bool {

@@ -6,7 +6,7 @@
 //!   and the class, and its signature covers the delegation.
 //! - Anyone can verify a [`SignedHeader`] at any time, because the digest covers the data only
 //!   through its hash. The header of a verified transaction always verifies too.
-//! - A `Verified<Payload>` comes only from [`Payload::verify`] or its batch form, after both
+//! - A `Verified<Payload>` comes only from [`Payload::verify`] or its forms for batches and runs, after both
 //!   proofs, both delegations and all limits are checked.
 //!
 //! The class is in the digest so that a third party without the data can distinguish a fork from
@@ -23,6 +23,7 @@ mod named;
 mod payload;
 mod pending;
 mod proof;
+mod run;
 mod series;
 mod stored;
 mod verify;
@@ -38,5 +39,9 @@ pub use payload::{Draft, HOP_BUDGET_MAX, Payload, RelayFields, Terms, Transactio
 pub use pending::PendingPayload;
 pub use proof::{DelegationRef, PROOF_TTL_DEFAULT_MS, PROOF_TTL_MAX_MS, Proof};
 #[doc(hidden)]
+pub use run::{Run, RunHeader, payloads_in};
+#[doc(hidden)]
 pub use series::Series;
+#[doc(hidden)]
+pub use stored::stored_alone;
 pub use verify::PayloadFacts;

@@ -1,11 +1,13 @@
 //! A proof: a delegatee's signature, with its delegation and validity period.
 
 use super::error::{Role, VerifyError};
+use super::run::Member;
 use crate::identity::run::RunSignature;
 use crate::identity::{
     Claim, Delegation, DelegationDigest, Life, Signature, Signer, Verified, Verifier, VerifyContext,
 };
 use crate::wire::cbor::{CborError, Decode, Encode, Kind, Reader, Writer};
+use std::borrow::Cow;
 use std::sync::Arc;
 
 /// A proof's default lifetime: ten minutes.
@@ -94,11 +96,30 @@ pub(super) enum ProofSignature {
     Single(Signature),
     /// As one of the statements of a run.
     Run(Arc<RunSignature>),
+    /// The same for a transaction that came in a run frame. It is encoded as its share.
+    Member(Member),
     /// A hop's statement is the sibling of the origin's in a run, so the origin's path proves both. It is encoded as null.
     Sibling,
 }
 
 impl ProofSignature {
+    /// Its share, if it is one of the statements of a run.
+    pub(super) fn share(&self) -> Option<Cow<'_, RunSignature>> {
+        match self {
+            Self::Run(run) => Some(Cow::Borrowed(&**run)),
+            Self::Member(member) => Some(Cow::Owned(member.share())),
+            Self::Single(_) | Self::Sibling => None,
+        }
+    }
+
+    /// The form in which it is decoded, which does not refer to a run frame.
+    pub(super) fn standalone(&self) -> Self {
+        match self {
+            Self::Member(member) => Self::Run(Arc::new(member.share())),
+            other => other.clone(),
+        }
+    }
+
     /// Whether this alone proves that the delegatee signed `statement`.
     pub(super) fn covers(
         &self,
@@ -109,6 +130,7 @@ impl ProofSignature {
         match self {
             Self::Single(signature) => delegation.covers(verifier, statement, signature),
             Self::Run(run) => verifier.verify_run(delegation, statement, run),
+            Self::Member(member) => verifier.verify_run(delegation, statement, &member.share()),
             Self::Sibling => false,
         }
     }
@@ -119,6 +141,7 @@ impl Encode for ProofSignature {
         match self {
             Self::Single(signature) => writer.value(signature),
             Self::Run(run) => writer.value(&**run),
+            Self::Member(member) => writer.value(&member.share()),
             Self::Sibling => writer.null(),
         };
     }
@@ -301,6 +324,15 @@ fn recognised(reader: &mut Reader<'_>, recognise: Recognise<'_>) -> Option<Deleg
     Some(DelegationRef::Known(known))
 }
 
+impl DelegationRef {
+    pub(super) fn read(
+        reader: &mut Reader<'_>,
+        recognise: Recognise<'_>,
+    ) -> Result<Self, CborError> {
+        recognised(reader, recognise).map_or_else(|| reader.value(), Ok)
+    }
+}
+
 impl Proof {
     pub(super) fn read(
         reader: &mut Reader<'_>,
@@ -308,7 +340,7 @@ impl Proof {
     ) -> Result<Self, CborError> {
         reader.expect_array(4)?;
         Ok(Self {
-            delegation: recognised(reader, recognise).map_or_else(|| reader.value(), Ok)?,
+            delegation: DelegationRef::read(reader, recognise)?,
             life: Life::decode_fields(reader)?,
             signature: reader.value()?,
         })

@@ -31,6 +31,9 @@ const CACHED_MAX: usize = 128;
 /// What a page costs beyond its messages and proofs.
 const PAGE_OVERHEAD_BYTES: usize = 192;
 
+/// What a transaction is charged for the proofs that it shares with its run: about what they add to a page of its own.
+const RUN_SHARE_BYTES: usize = 576;
+
 record! {
     #[derive(Default)]
     pub(super) struct Totals {
@@ -208,7 +211,8 @@ pub(super) fn delete_parts(
 }
 
 pub(super) fn overhead(source: &Source) -> u64 {
-    (PAGE_OVERHEAD_BYTES + source.proofs.len()) as u64
+    let shared_bytes = source.run.as_ref().map_or(0, |_| RUN_SHARE_BYTES);
+    (PAGE_OVERHEAD_BYTES + source.proofs.len() + shared_bytes) as u64
 }
 
 #[derive(Default)]
@@ -298,6 +302,7 @@ impl Pages {
             return Ok(());
         }
         self.store_gathered(cx)?;
+        let source = source.standalone();
         match source.subscription() {
             Some(_) => self.totals_changed = true,
             None => self.charge(cx, source.from, overhead(&source), 0)?,

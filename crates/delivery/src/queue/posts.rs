@@ -69,6 +69,7 @@ impl QueuedPost {
             mail: None,
             received_ms: cx.now.wall_ms,
             proofs: Bytes::new(),
+            run: None,
         };
         Self {
             conversation: post_conversation(key, &post.id),

@@ -2,7 +2,8 @@
 //!
 //! A shared page takes one row for its transactions and one that lists their ids, senders and costs. The ids are
 //! digests and have no order, so those lists are loaded into memory at a start. Each transaction keeps its own number,
-//! mark and proofs, and its room in the budget is free as soon as it is acknowledged.
+//! mark and proofs, and its room in the budget is free as soon as it is acknowledged. The part of the proofs that a
+//! run frame's transactions share is stored once in each page.
 
 use std::mem::take;
 use std::sync::Arc;
@@ -25,6 +26,9 @@ use crate::{Action, Arrival, MessageId, PART_BYTES, Source};
 
 /// The first item of a shared page's row.
 const VERSION: u64 = 1;
+
+/// The same if it has transactions of run frames.
+const RUNS_VERSION: u64 = 2;
 
 /// A transaction with a larger body gets a page of its own.
 const BODY_MAX_BYTES: usize = 4 << 10;
@@ -68,6 +72,10 @@ pub(super) fn conversation_of(source: &Source) -> ConversationId {
 }
 
 impl Member {
+    fn is_in_run(&self) -> bool {
+        self.source.run.is_some()
+    }
+
     fn listing(&self) -> Listing {
         Listing {
             conversation: conversation_of(&self.source),
@@ -98,16 +106,65 @@ impl Member {
         let (source, record) = self.split(0);
         PageRow {
             conversation: conversation_of(&source),
-            source,
+            source: source.standalone(),
             records: vec![record],
         }
     }
 }
 
+/// The runs of a page, and its members. Each has the index of its run instead of the run.
+type WithRuns = (Vec<Bytes>, Vec<Option<(Option<u32>, Member)>>);
+
+/// Compares buffers and not bytes: every member of a run has a clone of the same one.
+fn is_same_run(one: &Bytes, other: &Bytes) -> bool {
+    std::ptr::eq(&one[..], &other[..])
+}
+
+fn separate_runs(members: &[Option<Member>]) -> WithRuns {
+    let mut runs = Vec::new();
+    let mut separate = |member: &Member| {
+        let source = Source {
+            proofs: member.source.proofs.clone(),
+            run: None,
+            ..member.source
+        };
+        let index = member.source.run.as_ref().map(|run| {
+            let known = runs.iter().rposition(|known| is_same_run(known, run));
+            known.unwrap_or_else(|| {
+                runs.push(run.clone());
+                runs.len() - 1
+            }) as u32
+        });
+        let member = Member {
+            source,
+            namespace: member.namespace.clone(),
+            body: member.body.clone(),
+        };
+        (index, member)
+    };
+    let members = members
+        .iter()
+        .map(|member| member.as_ref().map(&mut separate));
+    let members = members.collect();
+    (runs, members)
+}
+
+fn join_runs((runs, members): WithRuns) -> Result<Vec<Option<Member>>, CborError> {
+    let join = |(index, mut member): (Option<u32>, Member)| {
+        if let Some(index) = index {
+            let run = runs.get(index as usize).cloned();
+            member.source.run = Some(run.ok_or(Reader::invalid(0, "run of a shared page"))?);
+        }
+        Ok(member)
+    };
+    let members = members.into_iter();
+    members.map(|member| member.map(join).transpose()).collect()
+}
+
 /// A row of the table of pages.
 pub(super) enum StoredPage {
     Own(PageRow),
-    /// `[version, members]`. An acknowledged member may be null, but at least one is left.
+    /// `[version, members]`, or `[version, [runs, members]]`. An acknowledged member may be null, but at least one is left.
     Shared(Vec<Option<Member>>),
 }
 
@@ -122,6 +179,9 @@ impl Field for StoredPage {
     fn write(&self, writer: &mut Writer) {
         match self {
             Self::Own(row) => row.write(writer),
+            Self::Shared(members) if members.iter().flatten().any(Member::is_in_run) => {
+                separate_runs(members).write(writer.array(2).uint(RUNS_VERSION));
+            }
             Self::Shared(members) => members.write(writer.array(2).uint(VERSION)),
         }
     }
@@ -130,8 +190,10 @@ impl Field for StoredPage {
         if reader.clone().array()? != 2 {
             return PageRow::read(reader, source).map(Self::Own);
         }
-        match Field::read(reader, source)? {
-            (VERSION, members) => Ok(Self::Shared(members)),
+        reader.expect_array(2)?;
+        match reader.uint()? {
+            VERSION => Field::read(reader, source).map(Self::Shared),
+            RUNS_VERSION => join_runs(Field::read(reader, source)?).map(Self::Shared),
             _ => Err(Reader::invalid(0, "version of a shared page")),
         }
     }
@@ -278,6 +340,13 @@ impl Pages {
         self.shared.numbers.insert(conversation, self.totals.next);
         self.charge_in(cx, Ledger::Shared, from, cost, 0);
         self.count_received(cx, &member.source, &member.namespace);
+        if let Some(run) = &member.source.run {
+            let earlier = self.shared.gathered.iter().rev();
+            let mut runs = earlier.filter_map(|earlier| earlier.source.run.as_ref());
+            if !runs.any(|known| is_same_run(known, run)) {
+                self.shared.gathered_bytes += run.len() as u64;
+            }
+        }
         self.shared.gathered.push(member);
         self.shared.gathered_bytes += cost;
         if self.shared.gathered_bytes >= PAGE_BYTES {
@@ -301,8 +370,10 @@ impl Pages {
                 self.shared.numbers.remove(&conversation);
                 self.usage.change(cx, Ledger::Shared, from, 0, cost);
                 self.totals.bytes -= cost;
-                self.charge(cx, from, cost, 0)?;
-                StoredPage::Own(lone.into_own_page())
+                let message_bytes = cost - overhead(&lone.source);
+                let row = lone.into_own_page();
+                self.charge(cx, from, overhead(&row.source) + message_bytes, 0)?;
+                StoredPage::Own(row)
             }
             Err(members) => {
                 let index = Vec::from_iter(members.iter().map(Member::listing));

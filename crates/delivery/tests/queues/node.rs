@@ -75,6 +75,7 @@ pub(crate) fn arrival(from: Did, body: Bytes) -> Arrival {
         mail: None,
         received_ms: 0,
         proofs: Bytes::new(),
+        run: None,
     };
     Arrival {
         ticket: 0,

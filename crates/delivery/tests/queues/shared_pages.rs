@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::ops::Range;
 use std::path::Path;
 
+use bytes::Bytes;
 use overlane_core::{Did, Seeded};
 use overlane_delivery::*;
 use overlane_storage_native::QueuesStore;
@@ -250,4 +251,44 @@ fn crash_at_any_point_keeps_every_stored_member_of_a_shared_page() {
             }
         });
     }
+}
+
+/// The bytes of a run that its transactions share.
+const RUN_MARK: &[u8] = b"<run>";
+
+#[test]
+fn a_page_stores_each_run_once_and_only_while_it_needs_it() {
+    let runs = [1, 2].map(|number| Bytes::from([RUN_MARK, &[number]].concat()));
+    let in_run = |number: u64| {
+        let mut single = single(number);
+        single.source.run = runs.get(number as usize % 3).cloned();
+        single
+    };
+    let stored_runs = |node: &mut Node| {
+        let stored = Vec::from_iter(node.backup().rows.into_values()).concat();
+        let windows = stored.windows(RUN_MARK.len());
+        windows.filter(|window| *window == RUN_MARK).count()
+    };
+    let mut node = node();
+    for number in 1..31 {
+        node.queues
+            .handle(Input::Arrival(Box::new(in_run(number))), node.now);
+    }
+    node.flush();
+    assert_eq!(stored_runs(&mut node), 2);
+    node.restart();
+    let leased = node.lease(1, &Filter::default(), 30);
+    let sources = leased.iter().map(|message| Source::clone(&message.source));
+    assert!(sources.eq((1..31).map(|number| in_run(number).source)));
+    node.settle(&leased[1..], Disposition::Ack);
+    assert_eq!(stored_runs(&mut node), 1);
+    node.restart();
+    assert_eq!(*node.drain()[0].source, in_run(1).source);
+    assert_eq!(node.stats().queue.bytes, 0);
+
+    // A lone transaction gets an ordinary page, and is charged for that.
+    node.arrive(in_run(31));
+    assert_eq!(stored_runs(&mut node), 0);
+    assert_eq!(node.drain().len(), 1);
+    assert_eq!(node.stats().queue.bytes, 0);
 }

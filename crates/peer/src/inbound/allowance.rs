@@ -16,7 +16,7 @@ use crate::inbound::reorder::InboundLane;
 use crate::inbound::slot_bytes;
 use crate::queues::is_link_local;
 use crate::trace::{Step, trace_key};
-use crate::{Effect, Now, Peer, Refusal, is_reserved};
+use crate::{Now, Peer, Refusal, is_reserved};
 
 /// Whether a transaction may be admitted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -132,10 +132,9 @@ impl Peer {
 
     /// Refuses the first message of a lane, and returns its credit. It may be sent again.
     pub(crate) fn refuse_head(&mut self, lane: InboundLane, refusal: Refusal, now: Now) {
-        let Some((link, Ok(payload))) = self.inbound.arrivals.pop(lane) else {
+        let Some((carrier, Ok(payload))) = self.inbound.arrivals.pop(lane) else {
             return;
         };
-        let class = lane.1;
         let code = refusal.code();
         self.note_step(trace_key(&payload), Step::Refused { code }, now);
         self.whole_not_admitted(&payload);
@@ -144,8 +143,7 @@ impl Peer {
             self.router()
                 .report_payload(&payload, WhyUnreachable::Congested, now);
         }
-        self.refuse(link, lane, refusal);
-        self.effects.push_back(Effect::Taken { link, class });
-        self.retire_link(link);
+        self.refuse(carrier.link, lane, refusal);
+        self.return_credit(carrier, lane);
     }
 }

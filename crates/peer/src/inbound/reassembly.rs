@@ -12,16 +12,16 @@ use overlane_core::replay;
 use overlane_core::transaction::{Message, Payload, VerifyError};
 
 use super::reorder::InboundLane;
-use super::{Subject, slot_bytes};
-use crate::{Effect, Now, Peer, Refusal, VerifyJob, VerifyResult, VerifyTicket};
+use super::{Arrival, Subject, slot_bytes};
+use crate::{Effect, Now, Peer, Refusal, VerifyJob, VerifyTicket};
 
 impl Peer {
     /// Takes the chunk at the head of a lane.
     pub(crate) fn take_chunk(&mut self, lane: InboundLane, now: Now) {
-        let Some((link, Ok(payload))) = self.inbound.arrivals.pop(lane) else {
+        let Some((carrier, Ok(payload))) = self.inbound.arrivals.pop(lane) else {
             return;
         };
-        let class = lane.1;
+        let link = carrier.link;
         let of = chunks_of(&payload);
         let gathered = match payload.message() {
             Message::Chunk(chunk) => self.inbound.chunks.take(link, of, &chunk, now),
@@ -42,8 +42,7 @@ impl Peer {
             Ok(Gathered::Waits | Gathered::Again) => {}
             Err(refusal) => self.refuse(link, lane, refusal.into()),
         }
-        self.effects.push_back(Effect::Taken { link, class });
-        self.retire_link(link);
+        self.return_credit(carrier, lane);
     }
 
     /// A worker finished verifying a reassembled message. A refused message releases its memory.
@@ -96,7 +95,7 @@ pub(crate) fn verify(
     bytes: Vec<u8>,
     of: &ChunksOf,
     verify: impl FnOnce(Payload) -> Result<Verified<Payload>, VerifyError>,
-) -> VerifyResult {
+) -> Arrival {
     let payload = Payload::from_whole(&bytes);
     drop(bytes);
     // Relays cannot check a reassembled message, so any error is the origin's fault.
@@ -107,7 +106,7 @@ pub(crate) fn verify(
     if chunks_of(&verified) != *of || verified.hop() != of.origin {
         return Err(not_whole());
     }
-    Ok(Box::new(verified))
+    Ok(verified)
 }
 
 fn chunks_of(payload: &Verified<Payload>) -> ChunksOf {

@@ -19,7 +19,15 @@ pub struct VerifyTicket(pub u64);
 /// The traffic of one class from one peer.
 pub(crate) type InboundLane = (Did, Class);
 
-/// The inbound lanes of every peer. `T` is a frame's verification result.
+/// The frame that a payload came in.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Carrier {
+    pub(crate) link: LinkId,
+    /// Whether the payload is the frame's last, with which its credit returns.
+    pub(crate) is_last: bool,
+}
+
+/// The inbound lanes of every peer. `T` is a payload's verification result.
 #[derive(Debug)]
 pub(crate) struct InboundLanes<T> {
     lanes: OrderedMap<InboundLane, VecDeque<Slot<T>>>,
@@ -37,6 +45,8 @@ struct Slot<T> {
 enum State<T> {
     Working(VerifyTicket),
     Ready(T),
+    /// The same for a payload of a run frame that is not its last.
+    ReadyInRun(T),
     /// A link frame, of which only the credit is left.
     Handled,
 }
@@ -100,37 +110,46 @@ impl<T> InboundLanes<T> {
         ticket
     }
 
-    /// Records a worker's result, and returns the frame's lane and link. Returns `None` if the
-    /// frame was dropped meanwhile.
+    /// Records a worker's result for each payload of a frame, and returns the frame's lane and link. Returns `None` if
+    /// the frame was dropped meanwhile.
     pub(crate) fn finish(
         &mut self,
         ticket: VerifyTicket,
-        outcome: T,
+        mut outcomes: Vec<T>,
     ) -> Option<(InboundLane, LinkId)> {
         let lane = self.working.remove(&ticket)?;
         let slots = self.lanes.get_mut(&lane)?;
         // A backlog of verified frames is at the front, so the search starts at the back.
-        let slot = slots
-            .iter_mut()
-            .rfind(|slot| matches!(slot.state, State::Working(working) if working == ticket))?;
-        slot.state = State::Ready(outcome);
-        Some((lane, slot.link))
+        let at = slots
+            .iter()
+            .rposition(|slot| matches!(slot.state, State::Working(working) if working == ticket))?;
+        let slot = slots.get_mut(at)?;
+        let link = slot.link;
+        slot.state = outcomes.pop().map_or(State::Handled, State::Ready);
+        if !outcomes.is_empty() {
+            let mut behind = slots.split_off(at);
+            let states = outcomes.into_iter().map(State::ReadyInRun);
+            slots.extend(states.map(|state| Slot { link, state }));
+            slots.append(&mut behind);
+        }
+        Some((lane, link))
     }
 
     /// The result of the lane's first frame, once it is known.
     pub(crate) fn head(&self, lane: InboundLane) -> Option<&T> {
         match &self.lanes.get(&lane)?.front()?.state {
-            State::Ready(outcome) => Some(outcome),
+            State::Ready(outcome) | State::ReadyInRun(outcome) => Some(outcome),
             State::Working(_) | State::Handled => None,
         }
     }
 
-    /// Removes the lane's first frame if its result is known, and returns it with its link.
-    pub(crate) fn pop(&mut self, lane: InboundLane) -> Option<(LinkId, T)> {
+    /// Removes the lane's first payload if its result is known.
+    pub(crate) fn pop(&mut self, lane: InboundLane) -> Option<(Carrier, T)> {
         let slots = self.lanes.get_mut(&lane)?;
         let Slot { link, state } = slots.pop_front()?;
+        let is_last = matches!(state, State::Ready(_));
         let outcome = match state {
-            State::Ready(outcome) => outcome,
+            State::Ready(outcome) | State::ReadyInRun(outcome) => outcome,
             state @ (State::Working(_) | State::Handled) => {
                 slots.push_front(Slot { link, state });
                 return None;
@@ -139,7 +158,7 @@ impl<T> InboundLanes<T> {
         if slots.is_empty() {
             self.lanes.remove(&lane);
         }
-        Some((link, outcome))
+        Some((Carrier { link, is_last }, outcome))
     }
 
     /// Drops the remaining frames of a link to `peer`, and returns their number by class.
@@ -185,6 +204,26 @@ mod tests {
     const LINK: LinkId = LinkId(7);
     const LANE: InboundLane = (Did([1; 20]), Class::Storage);
 
+    fn last_of(link: LinkId) -> Carrier {
+        Carrier {
+            link,
+            is_last: true,
+        }
+    }
+
+    #[test]
+    fn a_run_takes_the_position_of_its_frame_and_returns_one_credit() {
+        let mut lanes = InboundLanes::default();
+        let tickets = [(); 3].map(|()| lanes.push_working(LANE, LINK));
+        lanes.finish(tickets[1], vec![2, 3, 4]);
+        lanes.finish(tickets[2], vec![5]);
+        lanes.finish(tickets[0], vec![0, 1]);
+        let left = Vec::from_iter(std::iter::from_fn(|| lanes.pop(LANE)));
+        assert!(left.iter().map(|(_, number)| *number).eq(0..6));
+        let last = left.iter().filter(|(carrier, _)| carrier.is_last);
+        assert!(last.map(|(_, number)| *number).eq([1, 4, 5]));
+    }
+
     proptest! {
         /// Frames of two lanes finish in random order.
         #[test]
@@ -198,7 +237,7 @@ mod tests {
                 .collect();
             let mut left = OrderedMap::<InboundLane, Vec<usize>>::new();
             for index in order {
-                let lane = lanes.finish(tickets[index], index);
+                let lane = lanes.finish(tickets[index], vec![index]);
                 let (lane, _) = lane.ok_or(TestCaseError::fail("the lane is known"))?;
                 while let Some((_, index)) = lanes.pop(lane) {
                     left.entry(lane).or_default().push(index);
@@ -218,10 +257,10 @@ mod tests {
         lanes.push_ready(LANE, newer, "second");
         assert_eq!(lanes.head(LANE), None);
         assert_eq!(lanes.pop(LANE), None);
-        assert_eq!(lanes.finish(ticket, "first"), Some((LANE, LINK)));
+        assert_eq!(lanes.finish(ticket, vec!["first"]), Some((LANE, LINK)));
         assert_eq!(lanes.head(LANE), Some(&"first"));
-        assert_eq!(lanes.pop(LANE), Some((LINK, "first")));
-        assert_eq!(lanes.pop(LANE), Some((newer, "second")));
+        assert_eq!(lanes.pop(LANE), Some((last_of(LINK), "first")));
+        assert_eq!(lanes.pop(LANE), Some((last_of(newer), "second")));
         assert_eq!(lanes.pop(LANE), None);
     }
 
@@ -231,9 +270,9 @@ mod tests {
         let ticket = lanes.push_working(LANE, LINK);
         lanes.push_ready(LANE, LinkId(8), "other");
         assert_eq!(lanes.forget(LANE.0, LINK), [(Class::Storage, 1)]);
-        assert_eq!(lanes.finish(ticket, "late"), None);
+        assert_eq!(lanes.finish(ticket, vec!["late"]), None);
         assert_eq!(lanes.count(|link| link == LINK), 0);
-        assert_eq!(lanes.pop(LANE), Some((LinkId(8), "other")));
+        assert_eq!(lanes.pop(LANE), Some((last_of(LinkId(8)), "other")));
         assert_eq!(lanes.count(|_| true), 0);
     }
 }

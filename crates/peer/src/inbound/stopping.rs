@@ -10,7 +10,7 @@ use overlane_core::ordered::OrderedSet;
 use overlane_core::transaction::Payload;
 
 use super::reorder::InboundLane;
-use crate::{Effect, Now, Peer, is_reserved};
+use crate::{Now, Peer, is_reserved};
 
 /// The stage of a graceful stop.
 #[derive(Debug, Default)]
@@ -65,13 +65,9 @@ impl Peer {
 
     /// Drops a lane's first message unadmitted, so that its mailed copy is still new.
     pub(super) fn leave_to_sender(&mut self, lane: InboundLane) {
-        if let Some((link, Ok(payload))) = self.inbound.arrivals.pop(lane) {
+        if let Some((carrier, Ok(payload))) = self.inbound.arrivals.pop(lane) {
             self.whole_not_admitted(&payload);
-            self.effects.push_back(Effect::Taken {
-                link,
-                class: lane.1,
-            });
-            self.retire_link(link);
+            self.return_credit(carrier, lane);
         }
     }
 }

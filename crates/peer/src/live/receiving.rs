@@ -23,7 +23,7 @@ use crate::counters::count;
 use crate::inbound::reorder::InboundLane;
 use crate::inbound::slot_bytes;
 use crate::ring::Requester;
-use crate::{Effect, Now, Peer, Refusal};
+use crate::{Now, Peer, Refusal};
 
 /// The most senders with a session. Each takes at most 4 KiB. At the limit, a member or contact displaces a stranger,
 /// or one of its own rank that has been idle for a minute. A stranger displaces only an idle stranger. Any other sender
@@ -153,7 +153,7 @@ impl Peer {
             return false;
         }
         self.quota.charge(lane, from, bytes, now.steady_ms);
-        let Some((link, Ok(payload))) = self.inbound.arrivals.pop(lane) else {
+        let Some((carrier, Ok(payload))) = self.inbound.arrivals.pop(lane) else {
             return false;
         };
         self.ring.routing_heard_from(from, now);
@@ -166,11 +166,9 @@ impl Peer {
             Ok(()) => self.live.seen.note(from, now.steady_ms),
             // These follow each restart and each change of route. They show as a gap, unless they are repeats.
             Err(SessionRefusal::Unknown(_) | SessionRefusal::Again { .. }) => {}
-            Err(refusal) => self.refuse(link, lane, Refusal::Session(refusal)),
+            Err(refusal) => self.refuse(carrier.link, lane, Refusal::Session(refusal)),
         }
-        let class = lane.1;
-        self.effects.push_back(Effect::Taken { link, class });
-        self.retire_link(link);
+        self.return_credit(carrier, lane);
         true
     }
 

@@ -62,7 +62,7 @@ impl Peer {
             return false;
         };
         if waiting.with_driver
-            || outbound.with_driver.contains(&lane)
+            || outbound.with_driver.contains_key(&lane)
             || outbound.full.contains(&lane)
         {
             return true;

@@ -92,8 +92,8 @@ pub(crate) struct Outbound {
     lanes: OrderedMap<LaneKey, VecDeque<LaneEntry>>,
     link_frames: OrderedMap<LaneKey, link_frames::Waiting>,
     bulk: bulk::Bulk,
-    /// Lanes whose first frame is with the driver.
-    with_driver: OrderedSet<LaneKey>,
+    /// Lanes whose first frame is with the driver, and the number of messages in that frame.
+    with_driver: OrderedMap<LaneKey, usize>,
     /// Lanes that reported being full.
     full: OrderedSet<LaneKey>,
     /// Streams with waiting messages that have regained room between pacing and the lane.
@@ -450,20 +450,20 @@ impl Outbound {
         self.lanes.entry(lane).or_default().push_back(entry);
     }
 
-    /// Puts a signed message first in its lane's queue, behind only the one that the driver has.
+    /// Puts a signed message first in its lane's queue, behind only those that the driver has.
     pub(crate) fn queue_first(&mut self, lane: LaneKey, entry: LaneEntry) {
-        let at = usize::from(self.with_driver.contains(&lane));
+        let at = self.handed_over(lane);
         let queue = self.lanes.entry(lane).or_default();
         queue.insert(at.min(queue.len()), entry);
     }
 
-    /// Moves the queue of one lane to another, except for the message that the driver has.
+    /// Moves the queue of one lane to another, except for the messages that the driver has.
     pub(crate) fn move_lane(&mut self, from: LaneKey, to: LaneKey) {
+        let kept = self.handed_over(from);
         let Some(queue) = self.lanes.get_mut(&from) else {
             return;
         };
-        let kept = usize::from(self.with_driver.contains(&from)).min(queue.len());
-        let moved = queue.split_off(kept);
+        let moved = queue.split_off(kept.min(queue.len()));
         if queue.is_empty() {
             self.lanes.remove(&from);
         }
@@ -475,7 +475,7 @@ impl Outbound {
     /// The lane's next frame for the driver. Each lane has at most one outstanding.
     pub(crate) fn next_frame(&mut self, lane: LaneKey, steady_ms: u64) -> Option<Next> {
         let waits = self.full.contains(&lane) || self.paced_lanes.contains_key(&lane);
-        if waits || self.with_driver.contains(&lane) {
+        if waits || self.with_driver.contains_key(&lane) {
             return None;
         }
         let queue = self.lanes.get_mut(&lane)?;
@@ -495,7 +495,7 @@ impl Outbound {
             return Some(Next::Unsigned);
         }
         let Some(cut) = &entry.cut else {
-            self.with_driver.insert(lane);
+            self.with_driver.insert(lane, 1);
             return Some(Next::Frame(entry.frame()));
         };
         if let (true, Some((stream, bytes))) = (entry.is_last_chunk(), entry.paced)
@@ -505,7 +505,7 @@ impl Outbound {
             self.paced_lanes.insert(lane, again_ms);
             return None;
         }
-        self.with_driver.insert(lane);
+        self.with_driver.insert(lane, 1);
         let digest = entry.receipt.digest;
         let cutter = Arc::clone(&cut.cutter);
         Some(Next::Chunk(cutter, cut.next, cut.relay, digest))
@@ -568,7 +568,12 @@ impl Outbound {
 
     /// Whether the driver has the message at this index.
     pub(crate) fn is_with_driver(&self, lane: LaneKey, at: usize) -> bool {
-        at == 0 && self.with_driver.contains(&lane)
+        at < self.handed_over(lane)
+    }
+
+    /// The number of the lane's first messages that the driver has.
+    fn handed_over(&self, lane: LaneKey) -> usize {
+        self.with_driver.get(&lane).copied().unwrap_or(0)
     }
 }
 
@@ -601,7 +606,7 @@ impl Outbound {
             Some((lane, at))
         });
         match found {
-            Some((lane, 0)) if self.with_driver.contains(&lane) => {
+            Some((lane, at)) if self.is_with_driver(lane, at) => {
                 self.withdrawn.insert(id);
                 Withdrawn::WithDriver
             }
@@ -627,7 +632,7 @@ impl Outbound {
     /// have it.
     pub(crate) fn withdrawn_head(&mut self, lane: LaneKey) -> Option<LaneEntry> {
         let head = self.lanes.get(&lane)?.front()?;
-        let back = self.withdrawn.contains(&head.id) && !self.with_driver.contains(&lane);
+        let back = self.withdrawn.contains(&head.id) && !self.is_with_driver(lane, 0);
         back.then(|| self.take_out(lane, 0))?
     }
 

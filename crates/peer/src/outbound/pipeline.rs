@@ -108,6 +108,7 @@ impl Peer {
         if self.link_frame_answered(lane, answer, now) {
             return;
         }
+        let followers = self.run_answered(lane, answer);
         let entry = match self.outbound.answer(lane, answer) {
             Some(Placed::Done(entry)) => *entry,
             Some(Placed::More(..)) | None if self.cancel_head(lane) => {
@@ -132,6 +133,16 @@ impl Peer {
             self.place_all_elsewhere(link, waiting, now);
             return self.settle(now);
         }
+        self.placed(lane, entry, now);
+        for entry in followers {
+            self.placed(lane, entry, now);
+        }
+        self.pump_out_lane(lane, now);
+        self.settle(now);
+    }
+
+    /// Reports a message that its lane has taken.
+    fn placed(&mut self, (link, class): LaneKey, entry: LaneEntry, now: Now) {
         let peer = self.links.link(link).map(|link| link.peer);
         let step = Step::InLane { link, peer };
         let presigned = entry.id != FORWARDED && entry.paced.is_none();
@@ -153,8 +164,6 @@ impl Peer {
             self.outbound.end(entry.id, to, entry.bytes, entry.paced);
             self.sent(entry.id, Ok(entry.receipt));
         }
-        self.pump_out_lane(lane, now);
-        self.settle(now);
     }
 
     /// A link has refused a frame because it is ending.
@@ -597,8 +606,11 @@ impl Peer {
         let frame = match self.outbound.next_frame(lane, now.steady_ms) {
             Some(Next::Frame(frame)) => frame,
             Some(Next::Unsigned) => {
-                self.sign_waiting(lane);
-                return self.pump_transactions(lane, now);
+                let Some(frame) = self.next_run_frame(lane) else {
+                    self.sign_waiting(lane);
+                    return self.pump_transactions(lane, now);
+                };
+                frame
             }
             Some(Next::Chunk(cutter, index, relay, of)) => {
                 match self.chunk(&cutter, index, relay, now) {

@@ -1,7 +1,8 @@
 //! Signs the payloads that wait for one lane as a run.
 //!
 //! A payload is signed when it reaches the head of its lane, together with those behind it. Nothing waits for a run
-//! to fill, so runs grow only with load.
+//! to fill, so runs grow only with load. This node's small transactions to the link's peer travel as one run frame.
+//! Large and relayed ones each have a frame, which carries their path.
 //!
 //! Invariant (**nothing older sees a run**): a signature is used only on the link that it was made for, and it is a
 //! run only if that link announced runs. A payload that leaves for another neighbour gets single signatures first. So
@@ -10,12 +11,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use overlane_core::StreamKey;
 use overlane_core::transaction::{PendingPayload, RelayFields, SignError, Terms};
 use overlane_core::wire::bounds::RUN_PAYLOADS_MAX;
+use overlane_core::{StreamKey, TransactionDigest};
 
 use super::{DRIVER_SENDS_END, Form, LaneEntry, LaneKey};
-use crate::{LinkId, Outgoing, Peer, Receipt, SendId};
+use crate::{LaneAnswer, LinkId, Outgoing, Peer, Receipt, SendId};
 
 /// What a node has signed for links that accept runs, since it started.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -40,6 +41,14 @@ impl RunCounts {
 pub(crate) struct Deferred {
     payload: PendingPayload,
     signed_for: Option<LinkId>,
+    /// The run frame that begins with it. A full lane returns a frame, which is then not signed again.
+    run: Option<RunFrame>,
+}
+
+#[derive(Debug)]
+struct RunFrame {
+    bytes: Vec<u8>,
+    digests: Vec<TransactionDigest>,
 }
 
 impl Deferred {
@@ -47,6 +56,7 @@ impl Deferred {
         Box::new(Self {
             payload,
             signed_for: None,
+            run: None,
         })
     }
 }
@@ -121,6 +131,60 @@ impl Peer {
             cut: None,
             deferred: Some(Deferred::new(payload)),
         })
+    }
+
+    /// Hands the driver the first payloads of a lane as a run frame, if at least two can share one.
+    pub(super) fn next_run_frame(&mut self, lane: LaneKey) -> Option<Vec<u8>> {
+        let (link, _) = lane;
+        let run_max = self.links.link(link)?.run_max?;
+        let outbound = &mut self.outbound;
+        let queue = outbound.lanes.get_mut(&lane)?;
+        let earlier = queue.front_mut()?.deferred.as_mut()?.run.take();
+        let unsigned = queue
+            .iter()
+            .take(run_max)
+            .take_while(|entry| entry.lacks_signature(link) && Some(entry.id) != outbound.withheld)
+            .map_while(|entry| Some(&entry.deferred.as_ref()?.payload));
+        let digests = |count| unsigned.clone().take(count).map(PendingPayload::digest);
+        // A message may have been cancelled or rerouted since the frame was signed.
+        let is_intact = |run: &RunFrame| digests(run.digests.len()).eq(run.digests.iter().copied());
+        let run = match earlier.filter(is_intact) {
+            Some(run) => run,
+            None => {
+                let (bytes, count) = PendingPayload::sign_frame(unsigned.clone())?;
+                outbound.runs.runs += 1;
+                outbound.runs.payloads += count as u64;
+                let digests = digests(count).collect();
+                RunFrame { bytes, digests }
+            }
+        };
+        let frame = run.bytes.clone();
+        outbound.with_driver.insert(lane, run.digests.len());
+        queue.front_mut()?.deferred.as_mut()?.run = Some(run);
+        Some(frame)
+    }
+
+    /// Applies the driver's answer to the messages of a run frame that follow the first. Returns those that the lane took.
+    pub(super) fn run_answered(&mut self, lane: LaneKey, answer: LaneAnswer) -> Vec<LaneEntry> {
+        let count = self.outbound.handed_over(lane);
+        let queue = self.outbound.lanes.get_mut(&lane);
+        let Some(queue) = queue.filter(|queue| (2..=queue.len()).contains(&count)) else {
+            return Vec::new();
+        };
+        let followers = Vec::from_iter(queue.drain(1..count));
+        if answer == LaneAnswer::Placed {
+            return followers;
+        }
+        let is_withdrawn = |entry: &LaneEntry| self.outbound.withdrawn.contains(&entry.id);
+        let (cancelled, kept): (Vec<_>, Vec<_>) = followers.into_iter().partition(is_withdrawn);
+        for (at, entry) in (1..).zip(kept) {
+            queue.insert(at, entry);
+        }
+        self.outbound.with_driver.insert(lane, 1);
+        for entry in cancelled {
+            self.cancel_entry(entry);
+        }
+        Vec::new()
     }
 
     /// Signs the first payloads of a lane that have no signature for its link.

@@ -294,7 +294,7 @@ mod tests {
             let JobResult::Verified(ticket, result) = worked else {
                 panic!("nothing was to be sealed");
             };
-            assert!(result.is_ok(), "{result:?}");
+            assert!(matches!(result[..], [Ok(_)]), "{result:?}");
             done.push(ticket);
         }
         assert_eq!(done, taken);
@@ -363,7 +363,7 @@ mod tests {
                 _ => None,
             });
             let result = job.and_then(|job| workers.submit(job));
-            matches!(result, Some(JobResult::Verified(_, Ok(_))))
+            matches!(result, Some(JobResult::Verified(_, results)) if matches!(results[..], [Ok(_)]))
         };
         workers.begin_turn(false);
         let burst = [(); 3].map(|()| runs_inline(&mut workers));

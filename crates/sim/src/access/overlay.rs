@@ -234,10 +234,15 @@ impl World<'_> {
     }
 
     /// A node has put a frame on a link.
-    pub(crate) fn note_access_frame(&mut self, node: usize, frame: &[u8]) -> Option<()> {
+    pub(crate) fn note_access_frame(
+        &mut self,
+        node: usize,
+        payload: &Payload,
+        frame: &[u8],
+    ) -> Option<()> {
         let checker = &self.access.as_ref()?.checker;
         let (from, to) = checker.refused_mail_in(node, frame)?;
-        let stream = crate::drive::signed(frame)?.stream;
+        let (stream, _) = payload.transaction().claims().ok()?;
         let recipient = self.nodes.get(to).filter(|it| it.running.is_some())?;
         let is_served =
             stream.origin == self.account_of(node)? && stream.destination == recipient.did;

@@ -5,10 +5,13 @@ use ed25519_dalek::VerifyingKey;
 use super::*;
 use crate::identity::run::tests::{CONTEXT, signer};
 use crate::identity::{Delegation, Signature, Strict, Verifier, VerifyContext};
-use crate::replay::{Admitted, HEADER_MAX_BYTES, Verdict};
+use crate::replay::{Admitted, Candidate, HEADER_MAX_BYTES, Verdict};
 use crate::seal::SEALED_NAMESPACE;
-use crate::transaction::{Accepted, ForkEvidence, Message, Namespace, Series, VerifyError};
-use crate::wire::bounds::{PAYLOAD_OVERHEAD_MAX_BYTES, RUN_DEPTH_MAX};
+use crate::transaction::{
+    Accepted, ForkEvidence, Message, Namespace, Role, Run, Series, VerifyError, payloads_in,
+    stored_alone,
+};
+use crate::wire::bounds::{BATCH_MAX_BYTES, PAYLOAD_OVERHEAD_MAX_BYTES, RUN_DEPTH_MAX};
 use crate::wire::cbor::{Writer, from_slice, to_vec};
 use crate::{Coded, Did, Seeded, TxId};
 
@@ -369,5 +372,114 @@ fn a_malformed_path_is_a_named_error() {
             decode(version, sides, path_bytes),
             Err("payload/malformed_path")
         );
+    }
+}
+
+fn verify_frame(
+    frame: &[u8],
+    context: &VerifyContext,
+) -> Vec<Result<Verified<Payload>, VerifyError>> {
+    match Run::from_frame(frame, None, &|_| None) {
+        Ok(run) => run.map(|run| run.verify(context)).unwrap_or_default(),
+        Err(error) => vec![Err(error)],
+    }
+}
+
+#[test]
+fn law_a_run_frame_gives_each_transaction_the_proofs_of_its_own_frame() {
+    let nodes = Nodes::new();
+    for count in [2, 3, 7, 33, 64] {
+        let pending = Vec::from_iter((0..count).map(|sequence| nodes.direct(sequence)));
+        let (frame, taken) = PendingPayload::sign_frame(&pending).unwrap();
+        assert_eq!([taken, payloads_in(&frame)], [pending.len(); 2]);
+        let members = verify_frame(&frame, &CONTEXT);
+        assert_eq!(members.len(), taken);
+        for (member, own_frame) in members.into_iter().zip(frames(pending)) {
+            let (member, alone) = (member.unwrap(), verify_cold(&own_frame).unwrap());
+            assert_eq!(member.facts(), alone.facts());
+            assert_eq!(member.to_frame(|_| false), own_frame);
+            assert_eq!(member.header(), alone.header());
+            let kept = member.run_header().unwrap();
+            assert_eq!(kept.to_bytes(), alone.signed_header());
+            let verdict = Verdict::Advance { gap: count };
+            let (own, run) = member.to_stored_in_run(verdict, true).unwrap();
+            assert_eq!(stored_alone(&own, &run), Ok(alone.to_stored(verdict, true)));
+            assert!(alone.to_stored_in_run(verdict, true).is_none());
+        }
+    }
+}
+
+#[test]
+fn law_a_changed_byte_of_a_run_frame_lets_no_transaction_verify() {
+    let nodes = Nodes::new();
+    let (frame, _) = PendingPayload::sign_frame(&[nodes.direct(0), nodes.direct(1)]).unwrap();
+    for at in 0..frame.len() {
+        let mut changed = frame.clone();
+        changed[at] ^= 1 << (at % 8);
+        for bad in [&changed[..], &frame[..at]] {
+            assert!(
+                verify_frame(bad, &CONTEXT).iter().all(Result::is_err),
+                "byte {at}"
+            );
+        }
+    }
+}
+
+#[test]
+fn each_transaction_of_a_run_frame_has_its_own_lifetime() {
+    let nodes = Nodes::new();
+    let terms = Terms {
+        life: Life { ttl_ms: 1, ..LIFE },
+        ..nodes.terms(1)
+    };
+    let pending = [nodes.direct(0), nodes.pending(&nodes.own, terms, b"body")];
+    let (frame, _) = PendingPayload::sign_frame(&pending).unwrap();
+    let later = VerifyContext {
+        now_ms: CONTEXT.now_ms + 500_000,
+        ..CONTEXT
+    };
+    let results = verify_frame(&frame, &later).into_iter();
+    let codes = Vec::from_iter(results.map(|result| result.err().map(|error| error.code())));
+    assert_eq!(codes, [None, Some("payload/expired")]);
+}
+
+#[test]
+fn a_run_frame_takes_only_small_direct_transactions_of_one_signer() {
+    let nodes = Nodes::new();
+    let taken = |pending: Vec<PendingPayload>| {
+        let (frame, count) = PendingPayload::sign_frame(&pending)?;
+        assert!(frame.len() <= BATCH_MAX_BYTES);
+        assert!(verify_frame(&frame, &CONTEXT).iter().all(Result::is_ok));
+        Some(count)
+    };
+    let sized = |count, bytes| {
+        let pending = |sequence| nodes.pending(&nodes.own, nodes.terms(sequence), &vec![0; bytes]);
+        taken((u64::MAX - count..u64::MAX).map(pending).collect())
+    };
+    assert_eq!(sized(1, 0), None);
+    assert_eq!(sized(70, 0), Some(RUN_PAYLOADS_MAX));
+    assert_eq!(sized(9, 4_000), Some(3));
+    assert_eq!(sized(9, 8_000), None);
+    let other_signer = nodes.pending(&nodes.origin, nodes.terms(3), b"body");
+    for other in [nodes.mixed(1), nodes.mixed(2), other_signer] {
+        let pending = vec![nodes.direct(5), nodes.direct(6), other, nodes.direct(7)];
+        assert_eq!(taken(pending), Some(2));
+    }
+}
+
+#[test]
+fn a_run_frame_beyond_its_limits_is_malformed() {
+    let nodes = Nodes::new();
+    for (count, bytes) in [
+        (1, 0),
+        (RUN_PAYLOADS_MAX as u64 + 1, 0),
+        (2, BATCH_MAX_BYTES / 2),
+    ] {
+        let pending = |sequence| nodes.pending(&nodes.own, nodes.terms(sequence), &vec![0; bytes]);
+        let pending = Vec::from_iter((0..count).map(pending));
+        let members = Vec::from_iter(pending.iter().map(|one| (&one.payload, one.digest)));
+        let frame = run::sign(&members, pending[0].payload.relay(), &nodes.own);
+        let refused = Run::from_frame(&frame, None, &|_| None).unwrap_err();
+        assert_eq!(refused.code(), "payload/malformed", "{count} of {bytes}");
     }
 }

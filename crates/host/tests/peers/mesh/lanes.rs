@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 
 use overlane_core::Class;
+use overlane_core::transaction::payloads_in;
 use overlane_host::LinkCommand;
 use overlane_peer::LinkId;
 use overlane_peer::{Event, LaneAnswer};
@@ -33,6 +34,11 @@ pub(super) struct Lane {
 }
 
 impl Lane {
+    /// As in a real lane, a run frame takes a slot for each of its transactions.
+    pub(super) fn places(&self) -> usize {
+        self.frames.iter().map(|frame| payloads_in(frame)).sum()
+    }
+
     /// Keeps a frame back until more than a window's worth has passed it.
     fn hold_back(&mut self, frame: Vec<u8>) -> Vec<u8> {
         const HELD_AT: u64 = 5;
@@ -138,7 +144,7 @@ impl Mesh {
             let lane = self.lanes.entry((link, index, class)).or_default();
             if lost {
                 LaneAnswer::Placed
-            } else if lane.frames.len() < LANE_PLACES {
+            } else if lane.places() < LANE_PLACES {
                 lane.frames.push_back(frame);
                 LaneAnswer::Placed
             } else {

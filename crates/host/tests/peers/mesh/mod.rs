@@ -468,7 +468,7 @@ impl Mesh {
     /// Whether any of the node's lanes is full.
     pub(crate) fn is_full(&self, from: usize) -> bool {
         let mut lanes = self.lanes.iter().filter(|((_, of, _), _)| *of == from);
-        lanes.any(|(_, lane)| lane.frames.len() >= LANE_PLACES)
+        lanes.any(|(_, lane)| lane.places() >= LANE_PLACES)
     }
 
     /// Tells a node that a lane has room, whether it has or not.

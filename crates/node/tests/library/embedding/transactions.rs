@@ -45,3 +45,26 @@ async fn transactions_arrive_with_the_requested_sealing() -> Result<()> {
     arrives("via", Sealing::Sealed).await;
     Ok(())
 }
+
+/// The burst travels in run frames, and the reader gets each transaction with proofs that it verifies again.
+#[tokio::test]
+async fn a_burst_in_runs_arrives_in_order_and_each_transaction_verifies_alone() -> Result<()> {
+    const COUNT: u8 = 100;
+    let [ann, ben] = linked(["ann", "ben"]).await?;
+    for sealing in [Sealing::Plain, Sealing::Sealed] {
+        let mut sending = Vec::new();
+        for number in 0..COUNT {
+            let body = [number];
+            let transaction = ann.transaction(ben.did(), message(Class::Application, &body));
+            sending.push(transaction.sealing(sealing).in_run().start().await?);
+        }
+        for (number, sent) in (0..COUNT).zip(sending) {
+            let digest = sent.await?.digest;
+            let next = timeout(PATIENCE, ben.messages().next()).await?;
+            let delivery = next.expect("a running node");
+            assert_eq!(delivery.item().message().body(), [number]);
+            assert_eq!(delivery.item().header().verify()?.facts().digest, digest);
+        }
+    }
+    Ok(())
+}

@@ -75,7 +75,7 @@ pub(crate) fn pair(announced: bool, quota: Quota) -> (Peer, Peer) {
 #[derive(Default)]
 pub(crate) struct Done {
     pub(crate) frames: Vec<(Class, Vec<u8>)>,
-    credits: usize,
+    pub(crate) credits: usize,
     key_agreements: usize,
     cut: bool,
 }

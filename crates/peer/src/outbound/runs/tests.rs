@@ -1,6 +1,8 @@
 use overlane_core::identity::Life;
-use overlane_core::transaction::{Data, HOP_BUDGET_MAX, Message, Namespace, Payload};
-use overlane_core::wire::cbor::to_vec;
+use overlane_core::transaction::{
+    Data, ForkEvidence, HOP_BUDGET_MAX, Message, Namespace, Payload, Run, payloads_in,
+};
+use overlane_core::wire::cbor::{from_slice, to_vec};
 use overlane_core::{Class, Coded, Did, TxId};
 
 use super::*;
@@ -28,10 +30,16 @@ fn burst(from: &mut Peer, to: Did, count: u8) {
 }
 
 fn payloads(frames: &[(Class, Vec<u8>)]) -> Vec<Payload> {
-    frames
-        .iter()
-        .map(|(_, frame)| Payload::from_frame(frame).unwrap())
-        .collect()
+    let read = |frame: &[u8]| match Run::from_frame(frame, None, &|_| None).unwrap() {
+        Some(run) => run.payloads().to_vec(),
+        None => vec![Payload::from_frame(frame).unwrap()],
+    };
+    frames.iter().flat_map(|(_, frame)| read(frame)).collect()
+}
+
+/// The number of transactions in each frame.
+fn lengths(frames: &[(Class, Vec<u8>)]) -> Vec<usize> {
+    frames.iter().map(|(_, frame)| payloads_in(frame)).collect()
 }
 
 fn bodies(to: &mut Peer) -> Vec<u8> {
@@ -75,9 +83,104 @@ fn each_transaction_of_a_run_gets_its_own_verdict() {
     let (mut from, mut to) = pair_with_runs();
     burst(&mut from, to.did(), 8);
     let frames = sent(&mut from);
-    deliver(&mut to, &[5, 2, 5, 7].map(|index| frames[index].clone()));
-    assert_eq!(bodies(&mut to), [5, 2, 7]);
-    assert_eq!(to.counters().refused.values().sum::<u64>(), 1);
+    assert_eq!(lengths(&frames), [1, 7]);
+    let alone = |number: usize| {
+        let run = Run::from_frame(&frames[1].1, None, &|_| None)
+            .unwrap()
+            .unwrap();
+        let member = run.verify(&from.verify_context(NOW)).remove(number - 1);
+        (Class::Application, member.unwrap().to_frame(|_| false))
+    };
+    let done = deliver(&mut to, &[alone(5), alone(2), frames[1].clone()]);
+    assert_eq!(bodies(&mut to), [5, 2, 1, 3, 4, 6, 7]);
+    assert_eq!(to.counters().refused.values().sum::<u64>(), 2);
+    assert_eq!(done.credits, 3);
+}
+
+#[test]
+fn law_a_run_frame_yields_evidence_of_a_fork() {
+    let (mut from, mut to) = pair_with_runs();
+    burst(&mut from, to.did(), 4);
+    deliver(&mut to, &sent(&mut from));
+    // The same account without its replay store uses the same sequences.
+    let (mut twin, _) = pair_with_runs();
+    for number in [0, 1, 9] {
+        twin.send(
+            SendId(number.into()),
+            outgoing(to.did(), number).in_run(),
+            NOW,
+        );
+    }
+    deliver(&mut to, &sent(&mut twin)[1..]);
+    let forks = Vec::from_iter(to.engine().forks());
+    assert_eq!(forks.len(), 1);
+    let evidence: ForkEvidence = from_slice(&forks[0].evidence).unwrap();
+    assert!(evidence.verify().unwrap().facts().both_signed);
+}
+
+#[test]
+fn a_run_frame_from_another_account_or_in_another_lane_is_refused() {
+    let (mut from, mut to) = pair_with_runs();
+    burst(&mut from, to.did(), 3);
+    let (class, run) = sent(&mut from).remove(1);
+    to.handle_link_up(OTHER_LINK, peer(3).did(), None, NOW);
+    to.handle_frame(OTHER_LINK, class, &run, NOW);
+    deliver(&mut to, &[(Class::Storage, run)]);
+    assert!(bodies(&mut to).is_empty());
+    assert_eq!(
+        to.counters().refused.len(),
+        2,
+        "{:?}",
+        to.counters().refused
+    );
+}
+
+/// A sender whose driver has a run frame with the messages 1 to 4, and its receiver.
+fn with_run_at_driver() -> (Peer, Peer) {
+    let (mut from, to) = pair_with_runs();
+    burst(&mut from, to.did(), 5);
+    loop {
+        match from.poll_effect().unwrap() {
+            Effect::Write(batch) => from.handle_batch_done(batch.id, Ok(()), NOW),
+            Effect::Send { frame, .. } if payloads_in(&frame) == 4 => return (from, to),
+            Effect::Send { link, class, .. } => {
+                from.handle_lane(link, class, LaneAnswer::Placed, NOW)
+            }
+            _ => {}
+        }
+    }
+}
+
+#[test]
+fn a_run_frame_that_a_full_lane_returns_is_not_signed_again() {
+    let (mut from, mut to) = with_run_at_driver();
+    let counts = from.run_counts();
+    from.handle_lane(LINK, Class::Application, LaneAnswer::Full, NOW);
+    from.handle_lane_room(LINK, Class::Application, NOW);
+    deliver(&mut to, &sent(&mut from));
+    assert_eq!(bodies(&mut to), [1, 2, 3, 4]);
+    assert_eq!((from.run_counts(), from.pending_sends()), (counts, 0));
+}
+
+#[test]
+fn law_cancellation_holds_for_each_message_of_a_run_frame() {
+    for cancelled in [1, 3] {
+        for answer in [LaneAnswer::Placed, LaneAnswer::Full, LaneAnswer::Gone] {
+            let (mut from, mut to) = with_run_at_driver();
+            from.cancel(SendId(cancelled.into()), NOW);
+            if answer == LaneAnswer::Gone {
+                from.handle_link_up(OTHER_LINK, to.did(), None, NOW);
+            }
+            from.handle_lane(LINK, Class::Application, answer, NOW);
+            from.handle_lane_room(LINK, Class::Application, NOW);
+            deliver(&mut to, &sent(&mut from));
+            let is_placed = answer == LaneAnswer::Placed;
+            let later = (1..5).filter(|&number| !is_placed && number != cancelled);
+            assert_eq!(bodies(&mut to), Vec::from_iter(later), "{answer:?}");
+            let refused: u64 = from.counters().sends_refused.values().sum();
+            assert_eq!((refused, from.pending_sends()), (u64::from(!is_placed), 0));
+        }
+    }
 }
 
 #[test]

@@ -186,7 +186,7 @@ async fn no_link_is_read_at_the_verification_limit() {
         driven.rounds(64).await;
         assert_eq!(driven.unread(), BEYOND - answered);
         assert_eq!(driven.jobs.len(), VERIFY_OUTSTANDING_MAX);
-        driven.answer(|| Err(Refusal::VerifierStopped)).await;
+        driven.answer(|| vec![Err(Refusal::VerifierStopped)]).await;
         driven.until_jobs(VERIFY_OUTSTANDING_MAX).await;
     }
     assert_eq!(driven.unread(), 0);
@@ -208,7 +208,7 @@ async fn the_verification_limit_applies_within_a_batch() {
         driven.until_jobs(VERIFY_OUTSTANDING_MAX).await;
         driven.rounds(64).await;
         assert_eq!(driven.jobs.len(), VERIFY_OUTSTANDING_MAX);
-        driven.answer(|| Err(Refusal::VerifierStopped)).await;
+        driven.answer(|| vec![Err(Refusal::VerifierStopped)]).await;
     }
     driven.rounds(64).await;
     assert_eq!(
@@ -243,7 +243,7 @@ async fn requests_fail_during_a_shutdown() {
         assert!(driven.commands.send(command).await.is_ok());
     }
     assert!(answer.await.is_err());
-    driven.answer(|| Err(Refusal::VerifierStopped)).await;
+    driven.answer(|| vec![Err(Refusal::VerifierStopped)]).await;
     for end in [end, end_too] {
         assert_eq!(end.await, Ok(Leftovers::default()));
     }
