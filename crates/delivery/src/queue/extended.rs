@@ -42,14 +42,17 @@ impl ReceiveQueue {
             // so that it is discarded and the sender retransmits only the records still pending.
             bundle.from = u64::MAX;
         }
+        let begun = self.intake.begun(cx, key);
         self.store_bundle(cx, arrival, bundle, lineage, hint)?;
         let end = self.intake.next(key);
         new.retain(|it| it.offset < end && !self.intake.has_passed(key, it.offset));
         for record in new.iter().filter(|record| record.role() == Role::Request) {
             let conversation = conversation_id(key.0, cx.own, key.1);
-            let id = match lineage {
-                Some(lineage) => lineage.id_at(conversation, record.start()),
-                None => MessageId::new(conversation, record.start()),
+            let id = match (begun, lineage) {
+                // A lineage does not reach back to the first part of a message that began in an earlier bundle.
+                (Some((start, id)), _) if start == record.start() => id,
+                (_, Some(lineage)) => lineage.id_at(conversation, record.start()),
+                (_, None) => MessageId::new(conversation, record.start()),
             };
             self.requests.add(cx, key, id, record);
         }

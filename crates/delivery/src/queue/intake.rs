@@ -233,6 +233,12 @@ impl Intake {
         self.conversations.get(&key).map_or(0, |it| it.next)
     }
 
+    /// The first offset and the id of a conversation's incomplete message.
+    pub(super) fn begun(&self, cx: &Context, key: Key) -> Option<(u64, MessageId)> {
+        let incoming = self.conversations.get(&key)?;
+        Some((incoming.partial.as_ref()?.offset, incoming.partial_id(cx)))
+    }
+
     /// Whether the message at an offset was refused and passed.
     pub(super) fn has_passed(&self, key: Key, offset: u64) -> bool {
         self.passed.contains(key, offset)

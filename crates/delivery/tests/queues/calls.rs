@@ -64,6 +64,26 @@ fn concurrent_calls_get_their_own_replies() {
 }
 
 #[test]
+fn a_request_that_spans_several_bundles_gets_its_reply() {
+    for mut pair in [Pair::strangers(), Pair::acquainted()] {
+        for bytes in [100_000, 1_000_000] {
+            let call = call_to(&mut pair.a, B, vec![7; bytes], 60_000);
+            let request = (0..100).find_map(|_| {
+                pair.step();
+                take(&mut pair.b).pop()
+            });
+            let request = request.unwrap();
+            assert_eq!(request.body.len(), bytes);
+            assert!(request.timeout_ms > Some(0), "{bytes} bytes have expired");
+            reply(&mut pair.b, &request, "done").unwrap();
+            pair.run(1);
+            assert_eq!(result(&mut pair.a, call), Ok("done".into()));
+            assert_empty(&mut pair);
+        }
+    }
+}
+
+#[test]
 fn an_error_reply_fails_the_call_with_its_reason() {
     let mut pair = Pair::strangers();
     let call = call(&mut pair, "job");
