@@ -22,6 +22,9 @@ ADDRESSES = ("10.77.0.1", "10.77.0.2")
 Item = TypeVar("Item")
 Result = TypeVar("Result")
 
+# A request's body. A dictionary is sent as JSON.
+Body = bytes | dict[str, Any] | None
+
 
 class Failure(Exception):
     """A table cannot be measured."""
@@ -133,14 +136,17 @@ class Api(http.client.HTTPConnection):
         self.sock.settimeout(PATIENCE_S)
         self.sock.connect(str(home / "overlane.sock"))
 
-    def begin(self, method: str, path: str, body: bytes | None = None) -> http.client.HTTPResponse:
-        self.request(method, f"/v1/{path}", body)
+    def begin(self, method: str, path: str, body: Body = None) -> http.client.HTTPResponse:
+        if isinstance(body, dict):
+            self.request(method, f"/v1/{path}", json.dumps(body).encode(), {"Content-Type": "application/json"})
+        else:
+            self.request(method, f"/v1/{path}", body)
         response = self.getresponse()
         if response.status != 200:
             raise Failure(f"{method} /v1/{path} failed with {response.status}: {response.read().decode()}")
         return response
 
-    def call(self, method: str, path: str, body: bytes | None = None) -> Any:
+    def call(self, method: str, path: str, body: Body = None) -> Any:
         return json.load(self.begin(method, path, body))
 
 
