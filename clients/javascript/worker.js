@@ -327,7 +327,9 @@ export class Worker {
         reject(limit.signal.reason);
       };
       if (timeLimitMs !== undefined) timer = setTimeout(expire, timeLimitMs);
-      Promise.resolve(this.callHandler(message, { signal: limit.signal })).then(resolve, reject);
+      // Node.js creates a controller's signal at its first use, which is costly, and few handlers use it.
+      const context = { get signal() { return limit.signal; } };
+      Promise.resolve(this.callHandler(message, context)).then(resolve, reject);
     });
     this.handlers.add(result);
     try {

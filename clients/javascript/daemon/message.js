@@ -36,8 +36,8 @@ export function leasedMessage(received, { api, bodies, settle, ordered }) {
     });
     awaitsReply = false;
   };
-  return {
-    ...message,
+  /** @type {Pick<Message, "lease" | "text" | "ack" | "reply" | "replyError" | "nack" | "extend">} */
+  const methods = {
     lease: received.lease,
     text: () => decodeText(message.body),
     ack: () => settle("/v1/ack", { body: message.id }),
@@ -54,4 +54,6 @@ export function leasedMessage(received, { api, bodies, settle, ordered }) {
     },
     extend: async (leaseMs) => (await api.call("POST", "/v1/extend", { query: { lease: duration(leaseMs) }, body: received.lease })).settled > 0,
   };
+  // Spreading the message into this literal would take a fifth of a prefetching consumer's time.
+  return Object.assign(message, methods);
 }

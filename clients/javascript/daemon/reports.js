@@ -11,7 +11,12 @@ const encoder = new TextEncoder();
  * @param {Record<string, unknown>} fields
  * @returns {any}
  */
-export const present = (fields) => Object.fromEntries(Object.entries(fields).filter(([, value]) => value != null));
+export function present(fields) {
+  /** @type {Record<string, unknown>} */
+  const kept = {};
+  for (const name of Object.keys(fields)) if (fields[name] != null) kept[name] = fields[name];
+  return kept;
+}
 
 /**
  * @param {{ text?: string, hex?: string }} report

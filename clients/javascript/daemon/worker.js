@@ -101,7 +101,7 @@ export class DaemonWorker extends Worker {
     /** @type {{ worker: DaemonWorker | undefined }} */
     const caller = { worker: this };
     const end = () => (caller.worker = undefined);
-    context.signal.addEventListener("abort", end);
+    if (this.options.timeLimitMs !== undefined) context.signal.addEventListener("abort", end);
     try {
       return await running.run(caller, () => super.callHandler(message, context));
     } finally {
