@@ -2,9 +2,11 @@
 
 use std::num::NonZeroU64;
 
+use foldhash::HashMap;
 use overlane_core::ordered::OrderedMap;
 
 use super::suspects::Selection;
+use crate::id::ConversationId;
 use crate::{ConsumerId, MessageId};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,37 +52,42 @@ fn index_of(id: MessageId, first: MessageId) -> Option<u64> {
 
 #[derive(Default)]
 pub(super) struct Leases {
-    /// By the id of their first message.
+    /// The leases of messages at offset 0, as every single transaction is. Their ids are digests, which are slow to
+    /// keep in order.
+    firsts: HashMap<ConversationId, Lease>,
+    /// The others, by the id of their first message.
     ranges: OrderedMap<MessageId, Range>,
-    len: usize,
+    in_ranges: usize,
 }
 
 impl Leases {
     /// How many messages are leased.
     pub(super) fn len(&self) -> usize {
-        self.len
+        self.firsts.len() + self.in_ranges
     }
 
     /// The range with this message: its first id, and the message's index in it.
     fn find(&self, id: MessageId) -> Option<(MessageId, Range, u64)> {
-        // Only its own range can hold a conversation's first message, as every single transaction is.
-        if id.offset == 0 {
-            return Some((id, *self.ranges.get(&id)?, 0));
-        }
         let (&first, &range) = self.ranges.range(..=id).next_back()?;
         let index = index_of(id, first).filter(|index| *index < range.count)?;
         Some((first, range, index))
     }
 
     pub(super) fn get(&self, id: MessageId) -> Option<Lease> {
+        if id.offset == 0 {
+            return self.firsts.get(&id.conversation).copied();
+        }
         self.find(id).map(|(_, range, index)| range.lease(index))
     }
 
     /// The message must have no lease.
     pub(super) fn insert(&mut self, id: MessageId, lease: Lease) {
-        self.len += 1;
-        if id.offset > 0
-            && let Some((&first, range)) = self.ranges.range_mut(..id).next_back()
+        if id.offset == 0 {
+            self.firsts.insert(id.conversation, lease);
+            return;
+        }
+        self.in_ranges += 1;
+        if let Some((&first, range)) = self.ranges.range_mut(..id).next_back()
             && index_of(id, first) == Some(range.count)
             && range.lease(range.count) == lease
         {
@@ -92,8 +99,11 @@ impl Leases {
     }
 
     pub(super) fn remove(&mut self, id: MessageId) -> Option<Lease> {
+        if id.offset == 0 {
+            return self.firsts.remove(&id.conversation);
+        }
         let (first_id, mut range, index) = self.find(id)?;
-        self.len -= 1;
+        self.in_ranges -= 1;
         let (first, count) = (range.lease(index + 1), range.count - index - 1);
         range.count = index;
         match index {
@@ -106,22 +116,28 @@ impl Leases {
         Some(range.lease(index))
     }
 
-    /// The leases that `selects` accepts. It sees only the first of each range.
+    /// The leases that `selects` accepts, in the order of their ids. It sees only the first of each range.
     pub(super) fn matching(
         &self,
         selects: impl Fn(&Lease) -> bool,
     ) -> impl Iterator<Item = (MessageId, Lease)> {
         let ranges = self.ranges.iter();
-        let ranges = ranges.filter(move |(_, range)| selects(&range.first));
-        ranges.flat_map(|(&id, &range)| {
+        let ranges = ranges.filter(|(_, range)| selects(&range.first));
+        let later = ranges.flat_map(|(&id, &range)| {
             (0..range.count).map(move |index| (after(id, index), range.lease(index)))
-        })
+        });
+        let firsts = self.firsts.iter().filter(|(_, lease)| selects(lease));
+        let firsts = firsts.map(|(&conversation, &lease)| (MessageId::new(conversation, 0), lease));
+        let mut leases = Vec::from_iter(firsts.chain(later));
+        leases.sort_unstable_by_key(|&(id, _)| id);
+        leases.into_iter()
     }
 
     /// When the first timed lease ends.
     pub(super) fn expiry_ms(&self) -> Option<u64> {
-        let ranges = self.ranges.values();
-        ranges.filter_map(|range| range.first.until_ms).min()
+        let ranges = self.ranges.values().map(|range| &range.first);
+        let leases = ranges.chain(self.firsts.values());
+        leases.filter_map(|lease| lease.until_ms).min()
     }
 }
 
