@@ -252,6 +252,22 @@ fn law_sustained_relayed_traffic_opens_a_link_if_both_ends_agree() {
 
 #[test]
 #[ignore = "slow"]
+fn a_new_link_does_not_stall_an_outbox() {
+    let mut mesh = joined(&[0; 16], |_, _| {});
+    let mut unlinked = pairs(1..16).into_iter();
+    let (from, to) = unlinked.find(|&(from, to)| !mesh.linked(from, to)).unwrap();
+    mesh.enqueue(from, to, b"first");
+    mesh.run_for(2_000);
+    for count in 2..80 {
+        mesh.enqueue(from, to, &[count; 16_384]);
+        mesh.run_for(100);
+        assert_eq!(mesh.nodes[to].taken.len(), usize::from(count));
+    }
+    assert!(mesh.linked(from, to));
+}
+
+#[test]
+#[ignore = "slow"]
 fn law_a_stream_takes_a_new_link_once_its_relayed_transactions_have_arrived() {
     for is_relay_stuck in [false, true] {
         let mut mesh = joined(&[0; 16], |_, _| {});
