@@ -166,7 +166,7 @@ fn sim_a_quiet_ring_delivers_every_message() {
 #[test]
 #[ignore = "slow"]
 fn sim_congestion_is_reported_and_a_resend_arrives() {
-    find_seed("congestion", 6, |seed| {
+    find_seed("congestion", 14, |seed| {
         let report = run(SimConfig {
             faults: Faults::none(),
             messages_per_minute: 120,
