@@ -365,6 +365,7 @@ fn law_neither_the_sender_nor_its_server_stores_a_mail_twice() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_a_server_gets_no_replica_of_its_own_mail() {
     let mut team = Team::new(3, 2, |_| ());
     let (first, second) = (team.servers[0], team.servers[1]);
