@@ -265,8 +265,8 @@ fn sim_hostile_acts_are_contained() {
         let (codes, config) = contained(act);
         let pinned = match act {
             Act::OldMail => 6,
-            Act::Mute => 2,
-            Act::BackDates => 3,
+            Act::Mute => 1,
+            Act::BackDates => 2,
             Act::Hosts => 1,
             _ => config.seed,
         };
