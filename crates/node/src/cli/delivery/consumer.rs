@@ -84,10 +84,12 @@ impl Polls {
         response.await
     }
 
+    /// Only if `is_last` does an empty result end the command, and say what still waits.
     async fn next(
         &mut self,
         max: u64,
         timeout: Option<Duration>,
+        is_last: bool,
     ) -> Result<Vec<ReceivedMessage>, Failure> {
         let (mut since, mut patience) = (Instant::now(), timeout);
         while !self.stop.is_requested() {
@@ -133,6 +135,7 @@ impl Polls {
                     Some(retry) if retry <= self.retry_wait_max(since) => {
                         (since, patience) = (Instant::now(), Some(retry));
                     }
+                    _ if !is_last => break,
                     _ => {
                         if let Some(retry_in_ms) = retry {
                             notice(format_args!("the next retry is in {}", span(retry_in_ms)));
@@ -191,10 +194,14 @@ impl Consumer {
         timeout: Option<Duration>,
     ) -> Result<Vec<ReceivedMessage>, Failure> {
         // A poll that fails must not cancel the acknowledgement.
-        let poll = async { Ok::<_, Failure>(self.polls.next(max, timeout).await) };
+        let poll = async { Ok::<_, Failure>(self.polls.next(max, timeout, done.is_empty()).await) };
         let ack = settle(&mut self.settlements, Call::post("/v1/ack"), done);
         let ((), messages) = tokio::try_join!(ack, poll)?;
-        let messages = messages?;
+        let mut messages = messages?;
+        // The poll may have overtaken the acknowledgement, for which the successors of a retried message wait.
+        if messages.is_empty() && !done.is_empty() {
+            messages = self.polls.next(max, Some(Duration::ZERO), true).await?;
+        }
         if self.polls.stop.is_requested() {
             return self.unread(&messages).await.map(|()| Vec::new());
         }

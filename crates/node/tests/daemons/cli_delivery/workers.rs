@@ -117,6 +117,22 @@ fn a_nack_delays_its_lane_unless_the_consumer_opts_out() {
     assert_eq!(pair.drain(), "0\n2\n");
 }
 
+/// The next poll races with the acknowledgement, so one round would often pass by chance.
+#[test]
+#[ignore = "slow"]
+fn a_drain_does_not_end_behind_a_retried_message() {
+    let pair = Pair::linked();
+    for _ in 0..8 {
+        pair.deliver(&lines(2));
+        let first = receive(&pair, "")["messages"][0].take();
+        out(
+            &pair.there,
+            &format!("nack --delay 0 {}", text(&first["lease"])),
+        );
+        assert_eq!(pair.drain(), "0\n1\n");
+    }
+}
+
 #[test]
 #[ignore = "slow"]
 fn a_late_nack_or_extension_leaves_the_next_lease_alone() {
