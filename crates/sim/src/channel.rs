@@ -400,6 +400,10 @@ impl World<'_> {
             let words = "the other side closed the connection";
             self.after(takes_ms, Event::TransportOver((link, 1 - side), words));
         }
+        // The discarded messages had waited in the connection's send buffer, so they must not delay the next link.
+        if !self.links.values().any(|other| other.carries((node, far))) {
+            self.net.drop_backlog((node, far), self.now_ms);
+        }
         if let CloseReason::Violation(violation) = reason {
             let words = violation.to_string();
             if !self.hostile.contains(&far) {

@@ -121,6 +121,15 @@ impl SimLink {
         }
     }
 
+    /// Whether any message is in flight from the first of these nodes to the second.
+    pub(super) fn carries(&self, (from, to): (usize, usize)) -> bool {
+        let mut ways = self.directions.iter().enumerate();
+        ways.any(|(side, way)| {
+            (self.node(side), self.node(1 - side)) == (from, to)
+                && way.iter().any(|channel| !channel.in_flight.is_empty())
+        })
+    }
+
     pub(super) fn is_over(&self) -> bool {
         self.ends.iter().all(Option::is_none)
     }

@@ -164,6 +164,16 @@ impl Net {
         self.lines.remove(&(other, one));
     }
 
+    /// Frees one direction of a line whose waiting messages were discarded.
+    pub(super) fn drop_backlog(&mut self, direction: (usize, usize), now_ms: u64) {
+        if let Some(line) = self.lines.get_mut(&direction) {
+            line.busy_until_ms = line.busy_until_ms.min(now_ms);
+            line.backlog_until_ms = line.backlog_until_ms.min(Some(now_ms));
+            line.ends_ms.clear();
+            line.lanes_until_ms.clear();
+        }
+    }
+
     pub(super) fn slow_lines(&self) -> Vec<(usize, usize)> {
         self.lines.keys().copied().collect()
     }

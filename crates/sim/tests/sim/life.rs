@@ -206,6 +206,12 @@ const REGRESSIONS: &[(&str, &str)] = &[
          ann queues 10000 readings for ben; ann limits the outbox to 190000 bytes; ann queues 40 bytes for ben; \
          ann is reverted after an exchange with ben",
     ),
+    (
+        "a start uses the current state",
+        "the seed is 500051; servers keep 24 mails for 24 hours; ben has 310 kbit/s; ann sends everyone 210000 bytes; \
+         ann sends ben 640000 bytes; ann sends ben 710000 bytes; ben stays online; server posts 1 times; \
+         ben reads the group",
+    ),
 ];
 
 #[test]
