@@ -92,8 +92,10 @@ impl Run<'_, '_> {
                 continue;
             }
             let most = self.most_mails(to, |letter| {
+                // A sender that cannot read the confirmation deposits a collected message again, as it has not ended.
+                let may_be_repeated = letter.is_pending() && !self.awaits_confirmation(letter);
                 is_pair(letter)
-                    && !letter.is_collected
+                    && (!letter.is_collected || may_be_repeated)
                     && (!is_given_up(letter) || letter.may_leave_mail)
             });
             let until_ms = self.world.now_ms + PATIENCE_MS;

@@ -172,6 +172,17 @@ const REGRESSIONS: &[(&str, &str)] = &[
          all sleep for 169 hours; ann sends ben 100000 bytes",
     ),
     (
+        "ended mail frees its room",
+        "servers keep 24 mails for 24 hours; ann sends ben 150 bytes; ann cancels the last message to ben; \
+         ann sends ben 170000 bytes; ben stays online; all sleep for 34 hours; ann stays online",
+    ),
+    (
+        "ended mail frees its room",
+        "servers keep 64 mails for 24 hours; ann sends ben 1600000 bytes; \
+         ann sends ben 87 bytes that expire in 28000 seconds; ben stays online; all sleep for 28 hours; \
+         ann stays online",
+    ),
+    (
         "the sender may leave",
         "the seed is 46; the team has 3 servers; ben has a round trip of 166 ms; ann queues 1900000 bytes for ben; \
          ben posts 2 times; ann sends ben 16 bytes",
