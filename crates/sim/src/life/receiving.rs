@@ -27,11 +27,24 @@ const REQUEST_TIMEOUT_MS: u64 = 20_000;
 impl Run<'_, '_> {
     /// Leases the next messages, and waits up to `wait_ms` for one.
     fn lease(&mut self, who: Who, limit: usize, wait_ms: u64) -> Option<Vec<QueuedMessage>> {
+        self.lease_from(who, None, limit, wait_ms)
+    }
+
+    /// Leases only the messages of one account, if `from` names one.
+    fn lease_from(
+        &mut self,
+        who: Who,
+        from: Option<overlane_core::Did>,
+        limit: usize,
+        wait_ms: u64,
+    ) -> Option<Vec<QueuedMessage>> {
+        let mut filter = Filter::default().with_apps();
+        filter.from = from;
         let until_ms = self.world.now_ms + wait_ms;
         loop {
             let receive = Request::Receive {
                 consumer: CONSUMER,
-                filter: Filter::default().with_apps(),
+                filter: filter.clone(),
                 limit,
                 lease_ms: None,
                 wait: false,
@@ -210,7 +223,7 @@ impl Run<'_, '_> {
             *run.letters.stray_mails.entry(who).or_default() += 2 + bytes / PART_BYTES as u64;
             let request = NewMessage::new("a request").ttl(Duration::from_millis(REQUEST_TIMEOUT_MS));
             let call = run.begin_call(who, Request::Call(run.world.account_of(handler.node())?, request))?;
-            let has_replied = run.reply(handler, bytes)?;
+            let has_replied = run.reply(handler, who, bytes)?;
             if run.is_within(leeway) {
                 run.check(CURRENT, has_replied, |_| format!("the request of {who} does not reach {handler}"));
             }
@@ -244,9 +257,11 @@ impl Run<'_, '_> {
         Some(spare_ms(who, handler).min(spare_ms(handler, who)))
     }
 
-    /// Returns whether a request has come.
-    fn reply(&mut self, handler: Who, bytes: u64) -> Option<bool> {
-        let mut messages = self.lease(handler, 1, REQUEST_TIMEOUT_MS / 2)?;
+    /// Returns whether a request of `caller` has come.
+    fn reply(&mut self, handler: Who, caller: Who, bytes: u64) -> Option<bool> {
+        // Another sender's message may arrive before the request.
+        let from = self.world.account_of(caller.node())?;
+        let mut messages = self.lease_from(handler, Some(from), 1, REQUEST_TIMEOUT_MS / 2)?;
         let Some(request) = messages.pop_if(|message| message.is_request()) else {
             self.sort_out(handler, messages)?;
             self.call(handler, Request::Release(CONSUMER))?.ok()?;

@@ -110,6 +110,10 @@ const REGRESSIONS: &[(&str, &str)] = &[
     ),
     (
         "a start uses the current state",
+        "ann has a round trip of 450 ms; ann starts; ann sends everyone 120 bytes; cat asks server for 240 bytes",
+    ),
+    (
+        "a start uses the current state",
         "the seed is 82; the team has 2 servers; ben asks ann for 10 bytes",
     ),
     (
