@@ -193,6 +193,12 @@ const REGRESSIONS: &[(&str, &str)] = &[
     ),
     (
         "the sender may leave",
+        "the seed is 600307; the team has 3 servers; ann has a round trip of 144 ms; \
+         server is killed 417 ms into the next step for 2274 ms; ann sends cat 110 bytes; ann sends cat 32 bytes; \
+         ann starts; 4 seconds pass; server stops 860 ms into the next step for 3000 ms; ann sends cat 160000 bytes",
+    ),
+    (
+        "the sender may leave",
         "the seed is 116; the team has 2 servers; ann sends ben 120000 bytes that expire in 3400 seconds",
     ),
     (
