@@ -109,6 +109,16 @@ const REGRESSIONS: &[(&str, &str)] = &[
         "the seed is 186; the team has 3 servers; ben asks ann for 10 bytes",
     ),
     (
+        "a stop hands over",
+        "cat queues 12000 readings for ann; ann limits the receive queue to 80000 bytes; ann sends cat 51000 bytes; \
+         cat receives for 1800 ms; ann stays online",
+    ),
+    (
+        "a stop hands over",
+        "cat limits the receive queue to 84000 bytes; ben queues 9100 readings for cat; cat sends ben 84000 bytes; \
+         ben receives for 1100 ms; cat stays online",
+    ),
+    (
         "a start uses the current state",
         "ann has a round trip of 450 ms; ann starts; ann sends everyone 120 bytes; cat asks server for 240 bytes",
     ),
