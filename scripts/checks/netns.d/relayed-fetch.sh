@@ -14,13 +14,14 @@ for node in a b; do ask "$node" join "$(ask r invite)" >/dev/null; done
 head -c 2000000 /dev/urandom >"$W/file"
 ticket=$(ask a share "$W/file" --json | jq -r .ticket)
 await "a route from b to a" reaches b a
-ask b fetch "$ticket" -o "$W/copy" >/dev/null
+# Three debug builds sign and check every block, which takes long beside the other cases.
+LIMIT=120 ask b fetch "$ticket" -o "$W/copy" >/dev/null
 cmp "$W/file" "$W/copy"
 ! linked b a "" || fail "the ends have a direct link"
 echo "fetched 2 MB through the relay"
 
 stop a
-ask b fetch "$ticket" -o "$W/again" >/dev/null &
+LIMIT=120 ask b fetch "$ticket" -o "$W/again" >/dev/null &
 fetching=$!
 start a a
 wait "$fetching"
