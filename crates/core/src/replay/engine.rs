@@ -342,6 +342,12 @@ impl<T: Candidate> Engine<T> {
         readings.len() < CLOCK_READINGS_MAX && !readings.contains_key(&origin)
     }
 
+    /// Whether `origin` has answered a challenge, and did so no later than `issued_ms` on its own clock.
+    pub fn follows_clock_reading(&self, origin: Did, issued_ms: u64) -> bool {
+        let reading = self.state.clock_readings.get(&origin);
+        reading.is_some_and(|at_ms| issued_ms >= *at_ms)
+    }
+
     /// `origin` signed over a nonce of this process at `issued_ms` on its own clock. Transactions
     /// that it issues from then on pass the fence.
     pub fn handle_clock_reading(&mut self, origin: Did, issued_ms: u64) {

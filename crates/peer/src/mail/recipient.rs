@@ -509,11 +509,13 @@ impl MailContext<'_> {
             && !self.view().is_confirmed(&mail.digest())
     }
 
-    /// Whether a mail is above the fence and the floor, so that the stores know its fate.
+    /// Whether a mail passes the fence and is above the floor, so that the stores know its fate.
     fn is_remembered(&self, mail: &impl Candidate) -> bool {
-        let stream = mail.stream();
-        mail.issued_ms() > self.engine().fence().until_ms(&stream)
-            && replay::spent_ms(stream.class, mail.last_ms()) >= self.engine().floor().mail_ms
+        let (engine, stream, issued_ms) = (self.engine(), mail.stream(), mail.issued_ms());
+        // Mail that was issued after the answer to a challenge has no part in the lost history.
+        let is_new = issued_ms > engine.fence().until_ms(&stream)
+            || engine.follows_clock_reading(stream.origin, issued_ms);
+        is_new && replay::spent_ms(stream.class, mail.last_ms()) >= engine.floor().mail_ms
     }
 
     fn mail_refused(

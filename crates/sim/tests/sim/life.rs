@@ -198,6 +198,16 @@ const REGRESSIONS: &[(&str, &str)] = &[
     ),
     (
         "the sender may leave",
+        "ann is restored after an exchange with ben; ben sends ann 98000 bytes; \
+         ann limits the receive queue to 100000 bytes; ben sends ann 510 bytes; ann stays online",
+    ),
+    (
+        "the sender may leave",
+        "ben is restored after an exchange with ann; ben gets the next mail 17 seconds late; \
+         ann queues 1400 readings for ben; ben stays online",
+    ),
+    (
+        "the sender may leave",
         "the seed is 46; the team has 3 servers; ben has a round trip of 166 ms; ann queues 1900000 bytes for ben; \
          ben posts 2 times; ann sends ben 16 bytes",
     ),
