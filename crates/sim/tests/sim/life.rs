@@ -207,6 +207,14 @@ const REGRESSIONS: &[(&str, &str)] = &[
          ann queues 1400 readings for ben; ben stays online",
     ),
     (
+        "a stop hands over",
+        "ben is restored after an exchange with ann; ann sends ben 390 bytes; ann repeats the last send to ben; \
+         ann sends ben 50 bytes; ann repeats the last send to ben; ann sends ben 11 bytes; \
+         ann repeats the last send to ben; ann posts 84 times; cat sends ben 27000 bytes; \
+         cat repeats the last send to ben; ben leaves the group; server posts 1 times; ben reads the group; \
+         cat reads the group",
+    ),
+    (
         "the sender may leave",
         "the seed is 46; the team has 3 servers; ben has a round trip of 166 ms; ann queues 1900000 bytes for ben; \
          ben posts 2 times; ann sends ben 16 bytes",
