@@ -164,17 +164,6 @@ impl World<'_> {
         self.schedule_worker(node)
     }
 
-    /// The nodes whose messages wait because this node's receive queue has no room for them.
-    pub(crate) fn blocked_senders(&mut self, node: usize) -> Option<Vec<usize>> {
-        let stats = self.worker(node)?.machine.queues.stats();
-        let senders = stats.blocked_senders.iter();
-        Some(
-            senders
-                .filter_map(|did| self.by_did.get(did).copied())
-                .collect(),
-        )
-    }
-
     /// Shows the checkers which rollbacks and early expiries a node reports. Its next start forgets them.
     pub(crate) fn collect_rollback_reports(&mut self, node: usize) -> Option<()> {
         let stats = self.worker(node)?.machine.queues.stats();

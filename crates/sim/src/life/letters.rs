@@ -55,8 +55,6 @@ pub(super) struct Letter {
     pub(super) is_refusable: bool,
     /// Whether its recipient has had a small budget for the receive queue since.
     pub(super) meets_budget: bool,
-    /// Whether its recipient has ended a run without room for its sender since.
-    pub(super) meets_full_queue: bool,
     /// Whether its mail may be one that a restored recipient cannot read, or that a restored server lacks.
     pub(super) may_be_lost: bool,
     /// The same for its confirmation, which a block also refuses.
@@ -205,14 +203,6 @@ impl Run<'_, '_> {
                     || (refuses_invoices && letter.namespace == BILLING)
                     || letter.stored_bytes() / letter.count > budget;
             }
-        }
-    }
-
-    /// Marks the letters of the senders that a node holds back at the end of its run.
-    pub(super) fn note_full_queue(&mut self, to: Who) {
-        let senders = self.world.blocked_senders(to.node()).unwrap_or_default();
-        for letter in &mut self.letters.all {
-            letter.meets_full_queue |= letter.to == to && senders.contains(&letter.from.node());
         }
     }
 

@@ -298,7 +298,6 @@ impl<'t> Run<'_, 't> {
         if has_time {
             self.note_confirmations(who);
         }
-        self.note_full_queue(who);
         self.world.exit(node)?;
         self.note_end(who);
         self.machine_mut(who).left_messages = left.messages;
@@ -341,7 +340,6 @@ impl<'t> Run<'_, 't> {
     pub(super) fn crash(&mut self, who: Who, end: fn(&mut World<'t>, usize)) -> Option<()> {
         self.await_restart(who)?;
         if self.is_on(who) {
-            self.note_full_queue(who);
             end(self.world, who.node());
             self.machine_mut(who).has_leftovers = true;
             self.note_end(who);

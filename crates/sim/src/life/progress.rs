@@ -52,12 +52,7 @@ impl Run<'_, '_> {
             if !self.is_fresh(letter) || !self.has_taker(letter, None) {
                 0
             } else if !self.is_on(letter.to) {
-                // A drain does not wait for a full queue, which an offline recipient has reported by mail.
-                if letter.meets_full_queue && !letter.is_seen() {
-                    0
-                } else {
-                    u64::MAX
-                }
+                u64::MAX
             } else if self.limits(letter.to).queue_bytes < QueueLimits::default().queue_bytes {
                 // A drain does not wait for a queue that is full.
                 0

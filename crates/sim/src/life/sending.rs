@@ -61,7 +61,6 @@ impl Run<'_, '_> {
             is_replaced: false,
             is_refusable: false,
             meets_budget: false,
-            meets_full_queue: false,
             may_be_lost: false,
             may_lose_confirmation: false,
             may_leave_mail: false,

@@ -198,6 +198,10 @@ const REGRESSIONS: &[(&str, &str)] = &[
     ),
     (
         "the sender may leave",
+        "servers keep 64 mails for 24 hours; ann accepts invoices; ann sends ben 1200000 bytes",
+    ),
+    (
+        "the sender may leave",
         "ann is restored after an exchange with ben; ben sends ann 98000 bytes; \
          ann limits the receive queue to 100000 bytes; ben sends ann 510 bytes; ann stays online",
     ),
