@@ -587,7 +587,7 @@ impl MailContext<'_> {
             .take_if(|until_ms| is_quiet || over(until_ms))
             .is_some()
         {
-            // A holder that has not answered is asked again at the next maintenance.
+            // A holder that has not answered is asked again in the next round of mail.
             owner.asked.clear();
             self.admit_fetched();
         }
