@@ -197,8 +197,18 @@ const REGRESSIONS: &[(&str, &str)] = &[
          ann stays online",
     ),
     (
+        "ended mail frees its room",
+        "the team has 3 servers; servers keep 24 mails for 24 hours; ann is a tab; ann has 1035 kbit/s; ann starts; \
+         ann sends ben 193919 bytes; ann cancels all messages to ben; all sleep for 32 hours; ann sends ben 25 bytes; \
+         server is killed 23 ms into the next step for 720 ms; ann sends ben 500000 bytes",
+    ),
+    (
         "the sender may leave",
         "servers keep 64 mails for 24 hours; ann accepts invoices; ann sends ben 1200000 bytes",
+    ),
+    (
+        "the sender may leave",
+        "servers keep 64 mails for 24 hours; ben accepts invoices; ben sends ann 1700000 bytes; ben sends ann 36 bytes",
     ),
     (
         "the sender may leave",
