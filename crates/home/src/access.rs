@@ -61,6 +61,11 @@ impl HomeDir {
         {
             return false;
         }
+        self.looks_old()
+    }
+
+    /// Whether an unmarked home comes from an earlier release.
+    fn looks_old(&self) -> bool {
         // A key that was copied into an empty directory makes no old home. Later files describe `open`.
         let is_old = |text: String| {
             GENERATED.iter().any(|start| text.starts_with(start)) && !text.contains("\n# open = ")
@@ -73,8 +78,11 @@ impl HomeDir {
         if self.dir().join(CLOSED).exists() || !self.is_initialised()? || backup::is_backup(self)? {
             return Ok(());
         }
-        // No node starts with an invalid file, and a later lock finds the same evidence.
         let Ok(settings) = Config::resolve(&self.config_path(), &Sources::default()) else {
+            // The environment can make the file valid, and a new home would pass for old once it has stores.
+            if !self.looks_old() {
+                self.mark_closed()?;
+            }
             return Ok(());
         };
         let migrate = || {
@@ -109,6 +117,19 @@ mod tests {
         home.init(&account, &Config::default(), &KeyLock::Open)
             .unwrap();
         home
+    }
+
+    #[test]
+    fn a_new_home_whose_file_is_invalid_by_itself_stays_closed() {
+        let dir = tempfile::tempdir().unwrap();
+        let home = new_home(&dir);
+        fs::remove_file(home.dir().join(CLOSED)).unwrap();
+        fs::write(home.config_path(), "metrics = \"0.0.0.0:9464\"\n").unwrap();
+        drop(home.lock().unwrap());
+
+        fs::create_dir(home.store_path()).unwrap();
+        fs::write(home.config_path(), "").unwrap();
+        assert!(!home.config().unwrap().open);
     }
 
     #[test]
