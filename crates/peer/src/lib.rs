@@ -301,10 +301,13 @@ impl Peer {
     fn policy_allows(&self, payload: &Verified<Payload>, from: Did) -> Result<(), Refusal> {
         let stream = payload.stream();
         if self.links.is_visitor(from) {
-            if self.visit_carries(payload, from) {
-                return Ok(());
+            if !self.visit_carries(payload, from) {
+                return Err(PolicyRefusal::from(Denied::NotMember(from)).into());
             }
-            return Err(PolicyRefusal::from(Denied::NotMember(from)).into());
+            if self.withholds(from, &payload.message()) {
+                return Err(PolicyRefusal::Suspended.into());
+            }
+            return Ok(());
         }
         self.policies.member(stream.origin)?;
         if stream.destination != self.did || payload.chunk().is_some() {

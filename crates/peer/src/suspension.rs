@@ -60,6 +60,9 @@ impl Peer {
             self.links.gone(link);
             self.router().links_changed(remote, now);
         }
+        for (link, ..) in self.links.visits() {
+            self.close_visit(link);
+        }
         self.services.delivery.report(Input::Suspended(false));
         // Holders still have the mail that was refused meanwhile, and this node may be one of them.
         self.mail_service(now).fetch_deferred();

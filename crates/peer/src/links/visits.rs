@@ -107,7 +107,7 @@ impl Peer {
         }
     }
 
-    fn close_visit(&mut self, link: LinkId) {
+    pub(crate) fn close_visit(&mut self, link: LinkId) {
         self.effects.push_back(Effect::Close { link });
         self.links.gone(link);
     }

@@ -286,6 +286,27 @@ fn law_a_reverted_owner_revives_no_ticket_and_no_token() {
 
 #[test]
 #[ignore = "slow"]
+fn cli_a_suspended_founder_admits_nothing_of_a_tickets_holder() {
+    let mut host = Host::running(&["--private"]);
+    fs::write(host.place.dir.path().join("file"), "confidential").expect("written");
+    let ticket = host.ok(&["share", "file"])["ticket"].take();
+    let fetch = ["fetch", ticket.as_str().expect("a ticket")];
+    host.ok(&["backup", "copy"]);
+    restore(&mut host);
+    host.start(&[]);
+    let stranger = Host::running(&["--private"]);
+    let references = || host.ok(&["status"])["references"].take();
+    let before = references();
+    let early = stranger.place.start(fetch);
+    std::thread::sleep(std::time::Duration::from_secs(3));
+    drop(early);
+    assert_eq!(references(), before);
+    host.ok(&["restore", "--confirm"]);
+    stranger.ok(&[&fetch[..], &["--wait", "60s"]].concat());
+}
+
+#[test]
+#[ignore = "slow"]
 fn cli_a_restore_suspends_only_a_home_that_had_granted_access() {
     type Grant<'a> = &'a dyn Fn(&Host);
     let guest = Host::init(&[]);
