@@ -159,6 +159,11 @@ impl Mailbox {
         self.end.is_none()
     }
 
+    /// Whether it has had a message of this sender.
+    pub(super) fn has_heard(&self, from: Did) -> bool {
+        self.expected.get(&from).is_some()
+    }
+
     /// Adds a message, whose `missed` is the node's count. That counts only for the listener's first one of a sender.
     pub(super) fn push(
         &mut self,

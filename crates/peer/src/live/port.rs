@@ -416,6 +416,14 @@ impl Shared {
         Some(())
     }
 
+    /// Whether a gap in a stream is a loss. A group's stream also has a gap for the time in which this node did not
+    /// listen, so there it counts only after a present listener has had a message of that sender.
+    pub(super) fn is_gap_lost(&self, from: Did, stream: &str) -> bool {
+        let mut mailboxes = self.mailboxes.get(stream).into_iter().flatten();
+        !stream.starts_with(super::rooms::STREAM_PREFIX)
+            || mailboxes.any(|mailbox| mailbox.has_heard(from))
+    }
+
     /// Gives a message to its namespace's listeners. Returns the senders of the messages that it has displaced from all
     /// of them, or `None` if nobody listens.
     pub(super) fn deliver(

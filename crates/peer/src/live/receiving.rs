@@ -229,7 +229,9 @@ impl Peer {
         let message = data.message?;
         let gap = gaps.advance(from, &message, is_late || !is_allowed);
         let mut shared = self.live.port.lock();
-        add(&mut shared.counts.lost, gap.lost);
+        if gap.lost > 0 && shared.is_gap_lost(from, message.namespace) {
+            add(&mut shared.counts.lost, gap.lost);
+        }
         if is_late || !is_allowed {
             shared.counts.rejected += u64::from(!is_allowed);
             shared.counts.late += u64::from(is_allowed);

@@ -101,6 +101,29 @@ fn cli_a_room_shows_who_is_here_and_carries_live_messages_until_a_removal() {
 
 #[test]
 #[ignore = "slow"]
+fn cli_what_a_room_sends_while_a_member_does_not_listen_is_no_loss() {
+    let (_host, _up, members) = group_of(2);
+    let [(ann, _), (ben, at_ben)] = &members[..] else {
+        panic!("two members");
+    };
+    let (mut who, _) = follow(ann);
+    let send = "send --live --group team --namespace heat x --json";
+    for _ in 0..2 {
+        let mut listener = listen(ben);
+        assert_change(&mut who, "joined", Some(at_ben.did()));
+        assert_eq!(ann.overlane(send.split(' ')).code, 0);
+        assert_eq!(listener.line()["text"], "x");
+        drop(listener);
+        assert_change(&mut who, "left", Some(at_ben.did()));
+        for _ in 0..3 {
+            ann.overlane(send.split(' '));
+        }
+    }
+    assert_eq!(run_json(ben, &["status"])["live"]["incoming"]["lost"], 0);
+}
+
+#[test]
+#[ignore = "slow"]
 fn cli_a_killed_host_makes_presence_unknown_and_health_says_so() {
     let (host, mut up, mut members) = group_of(2);
     let (ben, mut at_ben) = members.pop().expect("a member");
