@@ -32,6 +32,9 @@ const LEASE_DEFAULT: Duration = Duration::from_secs(30);
 /// However short `--timeout` is, a reader gets this long for a message. It may still be starting, or at work on the last.
 const READER_TIMEOUT_MIN: Duration = Duration::from_secs(5);
 
+/// After a signal, a reader may leave the current message unread for this long. It must be shorter than the signal's grace.
+const STOP_PATIENCE: Duration = Duration::from_secs(4);
+
 /// Larger bodies are not printed when they are saved, nor in hexadecimal on a terminal.
 pub(super) const SHORT_BODY_BYTES: u64 = 4_096;
 
@@ -112,7 +115,10 @@ async fn consume(mut consumer: Consumer, printer: &Printer, args: &Recv) -> Resu
         let (mut lines, rendered) = printer.render_all(&mut unread);
         let rendered_in = started.elapsed();
         let ending = loop {
-            let (count, offered) = handover.offer(&lines);
+            // After a signal, no further message follows the one that is in the pipe.
+            let is_last = consumer.polls.stop.is_requested() && handover.has_begun();
+            let first = lines.get(..1).filter(|_| is_last);
+            let (count, offered) = handover.offer(first.unwrap_or(&lines));
             taken = unread.drain(..count).collect();
             let sizes = Vec::from_iter(lines.drain(..count).map(|line| line.len() as u64));
             left -= count as u64;
@@ -160,7 +166,9 @@ async fn consume(mut consumer: Consumer, printer: &Printer, args: &Recv) -> Resu
 /// The command's result, if a signal or the timeout has ended the wait for a slow reader.
 fn give_up(handover: &Handover, stop: &Stop, args: &Recv) -> Option<Done> {
     if stop.is_requested() {
-        return Some(args.count.map_or(Done::Yes, |_| Done::No));
+        // A message that is left in the pipe would reach the reader twice, and a long one would first arrive cut off.
+        let is_finishing = handover.has_begun() && handover.stalled() < STOP_PATIENCE;
+        return (!is_finishing).then(|| args.count.map_or(Done::Yes, |_| Done::No));
     }
     let limit = args.timeout?.max(READER_TIMEOUT_MIN);
     (handover.stalled() >= limit).then(|| {

@@ -57,6 +57,11 @@ impl Handover {
         matches!(self.target, Target::File(_))
     }
 
+    /// Whether a record is partly or wholly written, but not yet taken.
+    pub(in crate::cli) fn has_begun(&self) -> bool {
+        self.written > 0
+    }
+
     /// For how long the reader has left a record unread.
     pub(in crate::cli) fn stalled(&self) -> Duration {
         match self.written {

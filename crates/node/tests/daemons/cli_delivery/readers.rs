@@ -82,6 +82,27 @@ fn a_timeout_or_a_signal_ends_the_wait_for_a_reader() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
+fn a_signal_lets_a_busy_reader_take_the_message_in_its_pipe() {
+    let place = Place::with_node();
+    let _daemon = place.daemon();
+    let line = "x".repeat(20_000) + "\n";
+    let sent = place.overlane_reading(["send", "self", "--lines"], line.repeat(3).as_bytes());
+    assert_eq!(sent.code, 0, "{sent:?}");
+    let (mut reader, writer) = std::io::pipe().expect("a pipe");
+    let mut recv = spawn(&place, "recv", writer);
+    reader.read_exact(&mut [0]).expect("output");
+    kill("-TERM", &recv.id().to_string());
+    // The reader is still at work when the command sees the signal.
+    std::thread::sleep(std::time::Duration::from_millis(500));
+    let mut rest = String::new();
+    reader.read_to_string(&mut rest).expect("output");
+    assert!(recv.wait().expect("its end").success());
+    assert!(rest.ends_with('\n'));
+    assert!(format!("x{rest}{}", out(&place, "recv --timeout 0")) == line.repeat(3));
+}
+
+#[test]
 fn one_file_or_binary_body_is_written_exactly() {
     let place = Place::with_node();
     let _daemon = place.daemon();
