@@ -29,6 +29,7 @@ use super::caller::Caller;
 use super::error::ApiError;
 use super::extract::bad_request;
 use super::live;
+use super::send_buffer::Shrink;
 use super::state::Daemon;
 
 /// The methods and paths that every application may use. A route belongs here only if it does all of
@@ -223,7 +224,11 @@ impl Confiner {
         // The request is routed again, which would add its path parameters twice.
         let caller = request.extensions_mut().remove::<ConnectInfo<Caller>>();
         let upgrade = request.extensions_mut().remove::<OnUpgrade>();
+        let shrink = request.extensions_mut().remove::<Shrink>();
         request.extensions_mut().clear();
+        if let Some(shrink) = shrink {
+            request.extensions_mut().insert(shrink);
+        }
         if let Some(upgrade) = upgrade.filter(|_| opens_session) {
             request.extensions_mut().insert(upgrade);
             request.extensions_mut().insert(Confinement {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::words::{
     backlog, declaration, depth, list, meaning, move_or_cancel, of_app, span, to_do,
 };
-use super::{FAILED_SENDS_MAX, Facts, Severity, Step};
+use super::{EXCERPTS_MAX, Facts, Severity, Step};
 use crate::api::{AppReport, BacklogReport, DeliveryReport, DepthReport, FailingReport, counted};
 
 const OUTBOX_WARNING_PERCENT: u64 = 80;
@@ -189,7 +189,7 @@ fn expired(report: &DeliveryReport, facts: &Facts) -> Option<Step> {
             .count();
         let messages = match kept {
             0 => "sent messages".to_owned(),
-            _ if facts.failed_sends.len() >= FAILED_SENDS_MAX => {
+            _ if facts.failed_sends.len() > EXCERPTS_MAX => {
                 format!("at least {}", counted(kept, "sent message"))
             }
             _ => counted(kept, "sent message"),
@@ -223,7 +223,10 @@ fn expired(report: &DeliveryReport, facts: &Facts) -> Option<Step> {
 fn lost(report: &DeliveryReport, overlane: &str) -> Option<Step> {
     let losses = report.lost.iter().map(|loss| {
         let messages = counted(loss.messages, "delivered message");
-        format!("{} has lost {messages}, from {} on", loss.to, loss.first)
+        format!(
+            "{} has lost {messages}, in a loss that began at {}",
+            loss.to, loss.first
+        )
     });
     let step = Step::good("lost", "look for lost deliveries", list(losses, "; "));
     let meaning = "its home was restored or reverted, so they are now unconfirmed; it may have processed them before";

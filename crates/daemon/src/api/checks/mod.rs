@@ -54,6 +54,9 @@ const DAY_MS: u64 = 86_400_000;
 /// The most failed messages that the remedy for expired ones considers.
 pub const FAILED_SENDS_MAX: usize = 8_192;
 
+/// The most failed sends whose bodies the checks look for. Each can cost a read of the store, during which no message moves.
+pub(super) const EXCERPTS_MAX: usize = 64;
+
 /// What the checks examine. A check is skipped if its facts are missing.
 #[derive(Debug)]
 pub struct Facts {

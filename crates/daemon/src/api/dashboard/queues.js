@@ -47,7 +47,7 @@ function warnings({ blocked_senders: blocked, parked, counters }) {
   return [
     blocked.length > 0 && warning("The receive queue is full for ", senders, more(blocked),
       ". The Queues view shows which application needs a consumer."),
-    parked > 0 && warning(`${count(parked, "message is", "messages are")} parked after repeated failures: `,
+    parked > 0 && warning(`${count(parked, "message is", "messages are")} parked: `,
       command("queue list --parked"), "."),
     counters.restore_gaps > 0 && warning("Messages delivered after the restored backup are missing: ",
       command("doctor"), "."),

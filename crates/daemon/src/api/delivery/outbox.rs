@@ -12,6 +12,7 @@ use utoipa::IntoParams;
 use super::headers::WithHeaders;
 use super::input::{Goal, LISTED_DEFAULT, count, new_message};
 use super::types::{ExcerptReport, MessageStatus, OutboxList, OutboxTally};
+use crate::api::checks::EXCERPTS_MAX;
 use crate::api::error::{ApiError, Refused};
 use crate::api::extract::{Answer, Params, Period, RawBody, idempotency_key};
 use crate::api::format::Format;
@@ -90,7 +91,7 @@ pub(super) async fn accept(
 pub(super) struct ListParams {
     /// Only messages to this destination.
     to: Option<String>,
-    /// List those that ended without a confirmed delivery in the last 7 days instead.
+    /// List those that ended without a confirmed delivery instead: those of the last 7 days, and all that can be retried.
     failed: Option<bool>,
     /// Like `failed`, without those that were sent again or have arrived after all.
     unresolved: Option<bool>,
@@ -153,12 +154,14 @@ impl Daemon {
         Ok(messages.collect())
     }
 
-    /// The messages that were not delivered; none if the store has failed.
+    /// The messages that were not delivered; none if the store has failed. Only the first [`EXCERPTS_MAX`] get an excerpt.
     pub(in crate::api) async fn failed_messages(&self, limit: usize) -> Vec<MessageStatus> {
         let failed = self.node.outbox().failed(None, None, limit).await;
-        self.with_excerpts(failed.unwrap_or_default())
-            .await
-            .unwrap_or_default()
+        let mut first = failed.unwrap_or_default();
+        let rest = first.split_off(first.len().min(EXCERPTS_MAX));
+        let mut messages = self.with_excerpts(first).await.unwrap_or_default();
+        messages.extend(rest.into_iter().map(|status| self.message_status(status)));
+        messages
     }
 }
 
