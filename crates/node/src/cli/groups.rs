@@ -89,10 +89,9 @@ fn run(home: &Home, asked: Groups, output: &Output) -> Result<Done, Failure> {
                             format_args!("{missing} missing from {author}, skipped {when}"),
                         );
                     }
-                    let posts = refused::fetch(home, &group.group).map_or(0, |it| it.posts.len());
-                    if posts > 0 {
+                    if full.refused > 0 {
                         let (overlane, name) = (&output.overlane, shell_word(&group.name));
-                        let posts = counted(posts, "post");
+                        let posts = counted(full.refused, "post");
                         fields.field(
                             "refused",
                             format_args!("{posts}; see {overlane} group refused {name}"),
