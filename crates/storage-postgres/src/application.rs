@@ -14,6 +14,7 @@ use overlane_core::Did;
 use overlane_core::store::StoreError;
 use overlane_delivery::{
     BATCH_MAX_BYTES, LOST, MessageId, NewMessage, QueuedMessage, SendState, SendStatus,
+    TTL_DEFAULT_MS,
 };
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use tokio_postgres::types::FromSql;
@@ -241,6 +242,20 @@ fn lane(sender: Did) -> i64 {
     (u64::from_be_bytes(head) >> 2).cast_signed()
 }
 
+/// The lifetime that a send gets in the outbox. The default one starts only there, because the outbox keeps an expired
+/// body only if the message had exactly that lifetime.
+fn outbox_lifetime(age_ms: u64, left_ms: i64) -> Duration {
+    // The database rounds both times.
+    let is_default = age_ms
+        .saturating_add_signed(left_ms)
+        .abs_diff(TTL_DEFAULT_MS)
+        <= 1;
+    Duration::from_millis(match is_default {
+        true => TTL_DEFAULT_MS,
+        false => u64::try_from(left_ms).unwrap_or_default(),
+    })
+}
+
 /// A send that an application committed, and that is not known to be in the outbox.
 #[derive(Debug)]
 #[non_exhaustive]
@@ -266,7 +281,7 @@ pub struct Outcome {
     pub state: SendState,
     /// Its id, if the outbox accepted it.
     pub id: Option<MessageId>,
-    /// Why it failed, or that its headers were dropped, as an error code.
+    /// Why it failed, as an error code.
     pub problem: Option<&'static str>,
 }
 
@@ -354,7 +369,9 @@ impl SendTable {
         let pending = |row| {
             let mut message = NewMessage::new(column::<Vec<u8>>(row, 5)?);
             (message.namespace, message.file_name) = (column(row, 2)?, column(row, 3)?);
-            (message.key, message.ttl_ms) = (column(row, 4)?, unsigned(row, 7)?);
+            message.key = column(row, 4)?;
+            let age_ms = unsigned(row, 6)?;
+            message = message.ttl(outbox_lifetime(age_ms, column(row, 7)?));
             let lines =
                 String::from_utf8_lossy(column::<Option<&[u8]>>(row, 8)?.unwrap_or_default());
             let headers = lines.lines().filter_map(|line| line.split_once('='));
@@ -363,7 +380,7 @@ impl SendTable {
                 ticket: column(row, 0)?,
                 to: parsed(row, 1)?,
                 message,
-                age_ms: unsigned(row, 6)?,
+                age_ms,
             })
         };
         rows.iter().map(pending).collect()

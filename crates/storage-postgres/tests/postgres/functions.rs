@@ -563,7 +563,9 @@ fn pending_sends_and_outcomes_are_bounded() {
 fn law_a_step_of_the_servers_clock_expires_and_deletes_nothing() {
     let fixture = Fixture::new();
     let (mut worker, mut owner) = (fixture.worker(), fixture.owner());
-    let (ended, _pending) = (worker.send("'ended'"), worker.send("'pending'"));
+    let ended = worker.send("'ended'");
+    worker.send("'pending', ttl => '167 hours'");
+    worker.send("'default lifetime'");
     let mut table = SendTable::open(&fixture.lease).unwrap();
     let outcome = Outcome {
         ticket: ended,
@@ -587,6 +589,7 @@ fn law_a_step_of_the_servers_clock_expires_and_deletes_nothing() {
         ));
         let mut table = SendTable::open(&fixture.lease).unwrap();
         let pending = table.pending(&BTreeSet::new()).unwrap();
+        assert_eq!(pending[1].message.ttl_ms, overlane_delivery::TTL_DEFAULT_MS);
         table.record(&[]).unwrap();
         let outcomes = owner
             .run("SELECT ticket FROM overlane.failed_sends()")
