@@ -205,6 +205,30 @@ impl Leftovers {
             left: self,
         });
         let bytes = saved.and_then(|saved| serde_json::to_vec(&saved).ok());
-        home.save_local_file(FILE, bytes.as_deref())
+        let result = home.save_local_file(FILE, bytes.as_deref());
+        if result.is_err() && bytes.is_some() && home.check_held().is_ok() {
+            // An empty file usually fits on a full disk, and it reads as unknown.
+            let _ = std::fs::File::create(home.dir().join(FILE));
+        }
+        result
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_report_that_cannot_be_saved_reads_as_unknown() {
+        let dir = tempfile::tempdir().unwrap();
+        let home = HomeDir::at(dir.path());
+        // The file is written under this name first.
+        std::fs::create_dir(dir.path().join("leftovers.new")).unwrap();
+        let left = Leftovers {
+            messages: Some(1),
+            ..Leftovers::default()
+        };
+        assert!(left.save(&home).is_err());
+        assert!(Leftovers::read(&home).is_unknown());
     }
 }
