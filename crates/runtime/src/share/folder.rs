@@ -250,7 +250,8 @@ fn walk(root: &Path) -> Result<(Vec<Found>, usize), ShareError> {
 
 /// Whether every user of this machine can read the file or directory.
 pub(super) fn is_public(path: &Path) -> bool {
-    overlane_os::access_at(path).is_ok_and(|access| access.mode & 0o004 != 0)
+    let needed = if path.is_dir() { 0o005 } else { 0o004 };
+    overlane_os::access_at(path).is_ok_and(|access| access.mode & needed == needed)
 }
 
 /// The time of creation or, where the file system has none, of the last change of status.

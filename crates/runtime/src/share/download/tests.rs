@@ -284,6 +284,9 @@ fn a_fetched_copy_is_no_more_readable_than_its_source() {
         others_read(fetch(&from.join("a/one"), "usual")),
         others_read(from.join("a/one"))
     );
+    fs::set_permissions(from.join("a"), fs::Permissions::from_mode(0o744)).unwrap();
+    assert!(!others_read(fetch(&from, "listed").join("a/one")));
+    fs::set_permissions(from.join("a"), fs::Permissions::from_mode(0o755)).unwrap();
     fs::set_permissions(from.join("a/one"), fs::Permissions::from_mode(0o600)).unwrap();
     assert!(!others_read(fetch(&from.join("a/one"), "file")));
     let folder = fetch(&from, "folder");
