@@ -28,6 +28,10 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             return None;
         }
         let owed = &mut self.stage.owed;
+        // Most followers have no envelope of their own in this commit, and need no search for each number.
+        let is_ack =
+            |(peer, frame): &(Did, _)| *peer == to && matches!(frame, QueuedFrame::Ack(..));
+        let has_acks = owed.iter().any(is_ack);
         let mut fed = Vec::new();
         for seq in seqs {
             let acknowledged = |(at, (peer, frame)): (usize, &(Did, QueuedFrame))| match frame {
@@ -36,7 +40,8 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
                 }
                 _ => None,
             };
-            let at = match owed.iter().enumerate().find_map(acknowledged) {
+            let searched = if has_acks { owed.as_slice() } else { &[] };
+            let at = match searched.iter().enumerate().find_map(acknowledged) {
                 Some((_, number)) if number == seq => continue,
                 Some((at, _)) => at,
                 None => owed.len(),
