@@ -411,8 +411,8 @@ export interface Status {
   unread: number;
   /** Refused incoming transactions, counted by error code. */
   refused: Record<string, number>;
-  /** Live messages since the node started, counted by outcome. Absent while a tab of an older release runs a shared node. */
-  live?: { outgoing: Record<string, number>; incoming: Record<string, number> };
+  /** Live messages since the node started, counted by outcome. */
+  live: { outgoing: Record<string, number>; incoming: Record<string, number> };
   /** Present once the node has closed, if it could not hand over everything or cannot tell. */
   left?: Leftovers;
   /** The failure that stopped the node. */

@@ -289,6 +289,10 @@ export class Group extends GroupReader {
    */
   async setRetention({ keepMs, posts, maxBytes, keepLatest, reset, ...unknown }) {
     refuseUnknown("setRetention", unknown);
+    // JSON has null for such a number, which the daemon takes for an omitted limit.
+    if ([keepMs, posts, maxBytes].some((limit) => typeof limit === "number" && !Number.isFinite(limit))) {
+      throw new RangeError("a limit must be finite; `reset: true` returns to the node's own limits");
+    }
     const fields = { keep_ms: keepMs, keep_posts: posts, keep_max_bytes: maxBytes, keep_latest: keepLatest, reset };
     const report = await this.#call("retention", fields);
     const { keep_posts: keepPosts, keep_max_bytes: keepMaxBytes } = report;

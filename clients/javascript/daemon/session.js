@@ -40,7 +40,6 @@ export class Session {
     const name = home?.path ?? String(url), address = home ? { socket: () => home.socket() } : { url };
     /** @type {Home | undefined} */
     this.home = home;
-    /** @type {boolean} */
     /** @type {Api} */
     this.api = new Api(name, address, { token, responseTimeoutMs, restarts: () => this.#onDemand && !this.#startFailed });
     // The daemon's lifetime is the business of the home's user, whichever application's token the calls have.

@@ -4,7 +4,7 @@ import { convert, OverlaneError } from "../errors.js";
 /** @import { NodeOptions } from "../records.js" */
 
 /** Tabs can run different releases of an application. They share a node only if this is equal. */
-export const VERSION = 2;
+export const VERSION = 3;
 
 export const TICK_MS = 1000;
 

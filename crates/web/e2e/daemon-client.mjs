@@ -253,6 +253,7 @@ test("a member joins from a point, reads the latest values and limits what it ke
   await group.postBatch(Array.from({ length: 258 }, (_, number) => `new ${number}`));
   const page = await group.readAfter(cursor, { limit: 1 });
   assert.deepEqual([texts(page.posts), page.missed, page.more], [["new 2"], 2, true]);
+  await assert.rejects(group.setRetention({ keepMs: Infinity }), RangeError);
   assert.deepEqual(await group.setRetention({ reset: true }), usual);
 
   await owner.close();
