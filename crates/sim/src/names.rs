@@ -272,8 +272,6 @@ named! {
         EarlyExpiry = "early-expiry",
         /// Messages get the default time to live instead of their own.
         NoExpiry = "no-expiry",
-        /// A restored outbox is not marked as restored.
-        UnmarkedRestore = "unmarked-restore",
         /// The queue store does not report how much room its volume has.
         BlindDisk = "blind-disk",
         /// Links take an early acknowledgement for a promise of early credit, as version 0.2.0 did.

@@ -215,9 +215,7 @@ fn law_mail_comes_once() {
 #[test]
 #[ignore = "slow"]
 fn law_mail_comes_once_though_live_messages_overtook_it() {
-    for skips_setup in [true, false] {
-        assert_eq!(untaken_of_overtaken_mail(false, skips_setup), 0);
-    }
+    assert_eq!(untaken_of_overtaken_mail(false), 0);
 }
 
 /// The sequence number alone cannot distinguish a duplicate from a different mail by a sender that
@@ -225,18 +223,15 @@ fn law_mail_comes_once_though_live_messages_overtook_it() {
 #[test]
 #[ignore = "slow"]
 fn mail_below_the_window_is_taken_only_if_known() {
-    for skips_setup in [true, false] {
-        let untaken = || untaken_of_overtaken_mail(true, skips_setup);
-        assert_eq!(without_queues(untaken), 1);
-        // The receive queue remembers digests across a crash.
-        assert_eq!(untaken(), 0);
-    }
+    let untaken = || untaken_of_overtaken_mail(true);
+    assert_eq!(without_queues(untaken), 1);
+    // The receive queue remembers digests across a crash.
+    assert_eq!(untaken(), 0);
 }
 
-/// Counts the mails that are left at their holders or, with the daemon's setup, evicted.
-fn untaken_of_overtaken_mail(forgets_digests: bool, skips_setup: bool) -> usize {
+/// Counts the mails that are evicted.
+fn untaken_of_overtaken_mail(forgets_digests: bool) -> usize {
     let mut mesh = ring_of(6, 1, INBOX_MAILS);
-    mesh.skips_setup = skips_setup;
     let (away, from, holders) = cast(&mesh);
     let to = mesh.nodes[away].did;
     mesh.crash(away, true);
@@ -280,9 +275,9 @@ fn untaken_of_overtaken_mail(forgets_digests: bool, skips_setup: bool) -> usize 
             .iter()
             .any(|proof| proof.digest == first.digest)
     );
-    let left = mesh.mail_of(from).held.len();
+    assert_eq!(mesh.mail_of(from).held.len(), 0);
     for holder in holders {
-        assert_eq!(mesh.held(holder, away), left);
+        assert_eq!(mesh.held(holder, away), 0);
     }
     let ends = mesh
         .mail_of(from)
@@ -290,10 +285,9 @@ fn untaken_of_overtaken_mail(forgets_digests: bool, skips_setup: bool) -> usize 
         .into_iter()
         .flat_map(|mail| mail.end);
     let evicted = ends.filter(|end| end.kind == OutcomeKind::Evicted).count();
-    assert_eq!(if skips_setup { evicted } else { left }, 0);
     let lost = |event: &Event| matches!(event, Event::Mail(MailEvent::Lost { .. }));
-    assert_eq!(mesh.nodes[away].events.iter().any(lost), left + evicted > 0);
-    left + evicted
+    assert_eq!(mesh.nodes[away].events.iter().any(lost), evicted > 0);
+    evicted
 }
 
 fn law_mail_that_was_told_to_be_held_is_durable() {

@@ -8,10 +8,10 @@ use overlane_peer::restore::{RestoredStores, mark_restored};
 use overlane_storage_native::disk::Image;
 
 use super::disk::Rows;
+use crate::Condition;
 use crate::check::queues::Undone;
 use crate::reverts::StoreCopies;
 use crate::world::World;
-use crate::{BrokenDelivery, Condition};
 
 #[derive(Debug)]
 pub(super) struct Backup {
@@ -65,7 +65,6 @@ impl World<'_> {
         close_invitations: impl FnOnce(),
     ) {
         let (now_ms, mut queues) = (self.now_at(node).wall_ms, self.disk_of(node));
-        let marks_queues = !self.delivery.is_broken(BrokenDelivery::UnmarkedRestore);
         let fenced = self.nodes.get_mut(node).map_or(Ok(()), |state| {
             state.restored = true;
             self.checks.sequences.forget(state.did);
@@ -73,7 +72,7 @@ impl World<'_> {
                 .then(|| state.group_disk.open_reverted())
                 .transpose()?;
             state.store.restore(replay, now_ms, |replay, fence| {
-                let queues = marks_queues.then_some(&mut queues as &mut dyn QueueStore);
+                let queues = Some(&mut queues as &mut dyn QueueStore);
                 let close = || {
                     close_invitations();
                     Ok(())

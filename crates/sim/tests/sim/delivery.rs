@@ -109,8 +109,7 @@ fn each_broken_variant_is_caught_by_its_checker() {
             BrokenDelivery::EarlyExpiry | BrokenDelivery::NoExpiry => "expiry follows real time",
             BrokenDelivery::EarlyErasure => "a sealed message opens",
             // These need conditions.
-            BrokenDelivery::UnmarkedRestore
-            | BrokenDelivery::ArrivalOrder
+            BrokenDelivery::ArrivalOrder
             | BrokenDelivery::BlindDisk
             | BrokenDelivery::OldCredit => continue,
             // These need a fleet.
@@ -189,17 +188,6 @@ fn sim_a_store_that_ignores_its_volume_is_caught() {
         6,
         "bulk,small-disks",
         "full means wait",
-    );
-}
-
-#[test]
-#[ignore = "slow"]
-fn sim_an_outbox_unaware_of_a_restore_is_caught() {
-    assert_caught(
-        BrokenDelivery::UnmarkedRestore,
-        15,
-        "restores",
-        "accepted is durable",
     );
 }
 

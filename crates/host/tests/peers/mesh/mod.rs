@@ -140,8 +140,6 @@ pub(crate) struct Mesh {
     /// Whether the lifecycle's timers advance the time, as they do once a test has reported a dial or has waited. Otherwise
     /// they only run as it passes, so that settling a new mesh takes no time.
     times_lifecycle: bool,
-    /// Whether nodes that start from now on skip the daemon's [`Setup`]. Their rejected mail then stays at its holders.
-    pub(crate) skips_setup: bool,
     /// Whether drivers delay putting a frame in its lane.
     pub(crate) slow_lanes: bool,
     /// Whether incoming offers are never answered.
@@ -179,7 +177,6 @@ impl Mesh {
             group_loss_permille: 0,
             broken: broken::now(),
             times_lifecycle: false,
-            skips_setup: false,
             holds_offers: false,
             slow_lanes: false,
             apart: BTreeSet::new(),
@@ -305,10 +302,7 @@ impl Mesh {
                 delegating: Delegating::new(delegating).unwrap(),
             },
         };
-        node.host = Some(match self.skips_setup {
-            true => Host::build(parts, now),
-            false => setup().build(parts, now),
-        });
+        node.host = Some(setup().build(parts, now));
         self.run_queues(index);
     }
 

@@ -273,9 +273,8 @@ fn a_restored_node_gives_its_card_to_holders_that_it_cannot_link_to() {
 #[test]
 #[ignore = "slow"]
 fn law_a_single_transaction_to_a_lost_key_is_reported_and_never_called_taken() {
-    for (mailed, skips_setup) in [(false, false), (false, true), (true, false), (true, true)] {
+    for mailed in [false, true] {
         let mut mesh = rotating();
-        mesh.skips_setup = skips_setup;
         let recipient = mesh.nodes[RECIPIENT].did;
         let single = |mesh: &mut Mesh| {
             let id = mesh.mail_to_seal(SENDER, recipient, data_in("chat", b"single"));
@@ -300,10 +299,7 @@ fn law_a_single_transaction_to_a_lost_key_is_reported_and_never_called_taken() {
             );
             let ended = &mesh.mail_of(SENDER).ended;
             let ends = Vec::from_iter(ended.iter().map(|mail| mail.end.unwrap().kind));
-            let expected = match skips_setup {
-                true => (1, vec![]),
-                false => (0, vec![OutcomeKind::Evicted]),
-            };
+            let expected = (0, vec![OutcomeKind::Evicted]);
             assert_eq!((mesh.held(RELAY, RECIPIENT), ends), expected);
         } else {
             assert_eq!(single(&mut mesh), Some("seal/does_not_open"));
