@@ -119,7 +119,9 @@ fn cli_what_a_room_sends_while_a_member_does_not_listen_is_no_loss() {
             ann.overlane(send.split(' '));
         }
     }
-    assert_eq!(run_json(ben, &["status"])["live"]["incoming"]["lost"], 0);
+    let incoming = run_json(ben, &["status"])["live"]["incoming"].take();
+    let counts = incoming.as_object().expect("counts");
+    assert!(!counts.contains_key("lost"), "{incoming}");
 }
 
 #[test]
