@@ -140,8 +140,8 @@ pub const ENTRIES: &[Entry] = &[
         "delivery/not_retryable",
         "The outbox has no body to send again. It keeps those of expired and unconfirmed messages \
          until they are discarded, or pending messages or the disk need the room. With a lifetime \
-         other than the default, it keeps them for 7 days.",
-        "`{overlane} outbox show ID` shows the state; if the message did not arrive, send it again",
+         other than the default of 7 days, it keeps them for 7 days.",
+        "`{overlane} outbox show ID` shows the state; if the message did not arrive, send it again, with the same key if it had one",
     ),
     entry(
         "delivery/offline",

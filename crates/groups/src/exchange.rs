@@ -105,7 +105,7 @@ impl Group {
 }
 
 impl<S: LogStore> Groups<S> {
-    /// Sends the roster with each history, and then alone, which is the form that all releases read.
+    /// Sends the roster with each history, and then alone, which ends the exchange.
     pub(super) fn send_roster(&mut self, to: Did, log: LogId) {
         self.send_keys_to_host(to, log);
         self.send_signed_periods(to, log);

@@ -47,7 +47,7 @@ impl Mailbox {
                 }
             }
         }
-        let take = |reply| Command::TakeMail(Some(digest), reply);
+        let take = |reply| Command::TakeMail(digest, reply);
         let taken = self.0.parts().waits.driver.request(take);
         taken.await.ok_or(InboxError::Closed)?
     }

@@ -26,7 +26,7 @@ impl Page {
             .is_some_and(|record| record.offset < offset)
     }
 
-    /// Whether its messages stay after their expiry, because their sender has set no other time to live.
+    /// Whether its messages stay after their expiry, because they had exactly the default time to live.
     pub(super) fn is_kept(&self) -> bool {
         self.expires.saturating_sub(self.accepted) == TTL_DEFAULT_MS
     }

@@ -35,7 +35,7 @@ impl MailContext<'_> {
     pub(super) fn reject_mail(&mut self, origin: Did, digest: TransactionDigest) {
         self.submit_own_frame(Discard::of(digest).to_bytes());
         self.sign_removals_soon();
-        // The holders report it too, but the sender would wait for one that is offline .
+        // The holders report it too, but the sender would wait for one that is offline.
         let outcome = Outcome {
             digest,
             destination: self.did(),

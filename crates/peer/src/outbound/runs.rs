@@ -4,7 +4,7 @@
 //! to fill, so runs grow only with load. This node's small transactions to the link's peer travel as one run frame.
 //! Large and relayed ones each have a frame, which carries their path.
 //!
-//! Invariant (**nothing older sees a run**): a signature is used only on the link that it was made for, and it is a
+//! Invariant (**only a link that accepts runs sees one**): a signature is used only on the link that it was made for, and it is a
 //! run only if that link announced runs. A payload that leaves for another neighbour gets single signatures first. So
 //! does one whose bytes are stored, mailed or returned to the application.
 

@@ -1,7 +1,7 @@
 //! Pauses a linked sender of single transactions while its share of the receive queue is full.
 //!
 //! The pause is a notice with a direct quota of zero. The sender then holds back its application's
-//! transactions and nothing else, so the link stays free. Version 0.2.0 slows to one message a second.
+//! transactions and nothing else, so the link stays free.
 
 use overlane_core::Did;
 use overlane_core::lane::QuotaHint;

@@ -120,8 +120,8 @@ pub(crate) enum Command {
     Wait(super::waits::Waiter),
     /// Sends blocks of a shared file.
     Blocks(SendBlocks),
-    /// Takes this mail from custody, or else the oldest.
-    TakeMail(Option<TransactionDigest>, TakeReply),
+    /// Takes this mail from custody.
+    TakeMail(TransactionDigest, TakeReply),
     /// Requests a transaction's receipt. It replaces an earlier request for the same one.
     Receipt(Admission, ReceiptReply),
     /// Cancels that request.
@@ -538,7 +538,7 @@ impl Driver {
             Command::Blocks(request) => self.refs.send_blocks(self.host.peer_mut(), request, now),
             Command::TakeMail(digest, reply) => {
                 let id = self.mail.note_take(reply);
-                self.host.peer_mut().take_mail(id, digest, now);
+                self.host.peer_mut().take_mail(id, Some(digest), now);
             }
             Command::Receipt(of, reply) => {
                 if self.host.peer_mut().ask_receipt(of, now) {
