@@ -111,7 +111,7 @@ class Client {
   /** @type {Identity | undefined} */
   #identity;
   /** @type {Status} */
-  #status = { links: [], peers: [], unread: 0, refused: {} };
+  #status = { links: [], peers: [], unread: 0, refused: {}, live: { outgoing: {}, incoming: {} } };
   /** @type {Map<number, Call>} The unanswered calls, oldest first. */
   #calls = new Map();
   #lastCall = 0;
