@@ -55,7 +55,10 @@ fn cli_a_message_that_a_restore_has_lost_is_repeated_under_its_id() {
     let pay = "send ann pay --id order-7 --wait 60";
     let id = hub.field(pay, "/id");
     ann.restore();
-    hub.sees("doctor", &format!("lost 1 delivered message, from {id}"));
+    hub.sees(
+        "doctor",
+        &format!("lost 1 delivered message, in a loss that began at {id}"),
+    );
     let lost = hub.json(&format!("outbox show {id}"));
     assert!(lost["state"] == "unconfirmed" && lost["problem"] == "delivery/lost");
     assert_eq!(hub.field(pay, "/state"), "delivered");
