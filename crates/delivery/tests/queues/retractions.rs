@@ -2,7 +2,7 @@
 
 use std::mem::take;
 
-use overlane_core::TransactionDigest;
+use overlane_core::{Did, TransactionDigest};
 use overlane_delivery::*;
 use overlane_storage_native::disk::Seeded;
 
@@ -19,6 +19,7 @@ struct Team {
     replacement: Option<(u64, TransactionDigest)>,
     /// The server's answers that are on their way.
     answers: Vec<Input>,
+    /// The retractions that were addressed to the server.
     retractions: usize,
     /// If receipts are lost: whether the sender holds such mail itself.
     lost_receipts: Option<bool>,
@@ -110,8 +111,11 @@ impl Team {
         let server = HOLDER;
         match action {
             Action::Retract {
-                to, token, mails, ..
-            } => {
+                to,
+                token,
+                mails,
+                servers,
+            } if servers.contains(&server) => {
                 mails.into_iter().for_each(|mail| self.delete(mail));
                 self.retractions += 1;
                 self.answers.push(Input::Retracted { to, token, server });
@@ -398,6 +402,28 @@ fn law_a_restored_server_deletes_cancelled_mail_again() {
         expected.push(3);
         assert_eq!(team.fetched(), expected);
     }
+}
+
+#[test]
+fn law_a_leaf_that_has_changed_its_server_retracts_at_the_previous_one() {
+    let mut team = Team::new(6);
+    let wrong = team.promise(1, 0);
+    let backup = team.copies.clone();
+    let other = Did([9; 20]);
+    team.ann.input(Input::Linked(other));
+    team.ann.input(Input::Servers {
+        servers: vec![other],
+        room: 6,
+    });
+    team.cancel(wrong);
+    team.run(100);
+    assert!(team.copies.is_empty());
+
+    team.ann.input(Input::Unlinked(HOLDER));
+    team.copies = backup;
+    team.ann.input(Input::Linked(HOLDER));
+    team.run(100);
+    assert!(team.copies.is_empty());
 }
 
 #[test]

@@ -77,6 +77,12 @@ fn sim_a_room_outlasts_its_hosts_restart_and_a_failover() {
 /// Each of these lives has once broken its promise.
 const REGRESSIONS: &[(&str, &str)] = &[
     (
+        "ended mail frees its room",
+        "the seed is 800995; the team has 2 servers; ann is a tab; ann has a round trip of 307 ms; ann has 255 kbit/s; \
+         ben has a round trip of 192 ms; ben starts; ann sends ben 100 bytes; ben stops; ann sends ben 442384 bytes; \
+         ann cancels all messages to ben before the server is restored; ann stays online",
+    ),
+    (
         "the sender may leave",
         "the seed is 300024; all routers are ordinary; ann has a round trip of 77 ms; ben is a tab; \
          ben has a round trip of 78 ms; ben has 161 kbit/s; ben starts; ann sends ben 100 bytes; ben stops; ben starts; \
