@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use futures_util::FutureExt;
 use overlane_core::identity::Account;
 use overlane_core::replay::DELEGATING_NAMESPACES;
 use overlane_core::replay::record::{FloorRecord, Record, RecordId};
@@ -256,15 +256,18 @@ async fn too_many_delegating_namespaces_are_refused() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_caller_that_goes_away_abandons_only_its_wait() {
     let (here, there) = pair().await;
-    {
-        let send = here.transaction(there.did(), message(Class::Application, b"all the same"));
-        let mut send = send.into_future();
-        // Poll the send once, then drop it.
-        let polled = std::future::poll_fn(|context| Poll::Ready(send.as_mut().poll(context)));
-        assert!(polled.await.is_pending());
+    // The node runs on other threads, so it can finish a send during the first poll.
+    for attempt in 0..=u8::MAX {
+        let body = [attempt];
+        let send = here.transaction(there.did(), message(Class::Application, &body));
+        let is_abandoned = send.into_future().now_or_never().is_none();
+        let delivery = there.messages().next().await.expect("a message");
+        assert_eq!(delivery.item().message().body(), body);
+        if is_abandoned {
+            break;
+        }
+        assert!(attempt < u8::MAX, "no send ever waits");
     }
-    let delivery = there.messages().next().await.expect("a message");
-    assert_eq!(delivery.item().message().body(), b"all the same");
     here.shutdown().await;
     there.shutdown().await;
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::json;
 
 use super::group_of;
-use crate::support::{Place, Running, run_json, text};
+use crate::support::{Place, Running, eventually, run_json, text};
 
 fn follow(place: &Place) -> (Running, BTreeSet<String>) {
     let mut who = place.start(["group", "who", "team", "--follow", "--json"]);
@@ -49,7 +49,13 @@ fn cli_a_room_shows_who_is_here_and_carries_live_messages_until_a_removal() {
     let [(ann, at_ann), (ben, at_ben)] = &members[..] else {
         panic!("two members");
     };
-    assert_eq!(run_json(ann, &["group", "who", "team"])["here"], json!([]));
+    eventually(|| {
+        let who = ann.overlane(["group", "who", "team", "--json"]).json();
+        // A busy machine can take longer to answer than the node waits.
+        let is_unknown = who["error"] == "live/no_host";
+        assert!(is_unknown || who["here"] == json!([]), "{who}");
+        !is_unknown
+    });
     let (mut who, here) = follow(ann);
     assert_eq!(here, [at_ann.did().to_owned()].into());
 

@@ -7,15 +7,11 @@ use super::queues::node_on;
 use crate::damaged_stores::{init, run, text, until};
 use crate::support::{Pair, Place};
 
-#[track_caller]
-fn assert_reports_a_full_disk(place: &Place) {
-    for command in ["health", "doctor"] {
+fn reports_a_full_disk(place: &Place) -> bool {
+    ["health", "doctor"].into_iter().all(|command| {
         let answer = place.overlane([command]);
-        assert!(
-            answer.code == 1 && answer.out.contains("the disk is full"),
-            "{answer:?}"
-        );
-    }
+        answer.code == 1 && answer.out.contains("the disk is full")
+    })
 }
 
 #[test]
@@ -29,11 +25,12 @@ fn cli_a_full_queue_disk_applies_backpressure() {
     let send = ["send", pair.receiver.did(), "--lines", "--wait", "0"];
     let sent = pair.here.overlane_reading(send, lines.as_bytes());
     assert_eq!(sent.code, 0, "{sent:?}");
+    // The first refusal need not last, because a checkpoint of the store's log returns some room.
     until(|| {
         let delivery = &run(&pair.here, &["status"])["delivery"];
         delivery["destinations"][0]["problem"] == "delivery/receiver_full"
+            && reports_a_full_disk(&pair.there)
     });
-    assert_reports_a_full_disk(&pair.there);
 
     // Another file takes the rest, whenever there is any.
     disk.fill();
@@ -77,7 +74,7 @@ fn cli_a_full_outbox_disk_refuses_sends() {
     disk.fill();
     let _daemon = place.daemon();
     disk.fill();
-    assert_reports_a_full_disk(&place);
+    assert!(reports_a_full_disk(&place));
     for sent in &accepted {
         run(&place, &["outbox", "cancel", text(&sent["id"])]);
     }
