@@ -86,7 +86,8 @@ def test_a_reader_that_blocks_its_loop_gets_the_latest(home: Path) -> None:
     async def main() -> LiveMessage | None:
         async with AsyncNode(home) as node, node.live("busy").listen(latest=True) as listener:
             with Node(home) as other:
-                for number in range(200):
+                # Without `latest`, the listener would keep all of them.
+                for number in range(MESSAGES_MAX - 1):
                     other.live("busy").send("self", str(number))
             time.sleep(1)  # noqa: ASYNC251
             return await listener.receive()

@@ -298,3 +298,33 @@ fn one_exchange_confirms_the_mail_around_a_cancelled_message_that_arrived() {
     pair.fetch(A);
     assert_states(&mut pair, &[first, last], SendState::Delivered);
 }
+
+#[test]
+fn a_later_tag_of_a_lost_history_moves_a_message_from_the_offset_that_it_skipped() {
+    for is_one_run in [true, false] {
+        for body in ["lost history", "second"] {
+            let mut pair = Pair::strangers();
+            mail(&mut pair, "selftest");
+            let image = pair.a.backup();
+            pair.holds = false;
+            let cancelled = pair.send(["cancelled"])[0];
+            pair.run(1);
+            pair.a.ask(Request::Cancel(cancelled)).unwrap();
+            pair.holds = true;
+            mail(&mut pair, "lost history");
+            pair.fetch(B);
+            assert_eq!(texts(&pair.b.drain()), ["selftest", "lost history"]);
+            pair.a.revert(image);
+            let first = mail(&mut pair, "first");
+            assert_ne!(first, cancelled);
+            if !is_one_run {
+                pair.a.restart();
+            }
+            let second = mail(&mut pair, body);
+            pair.a.restart();
+            settle(&mut pair);
+            assert_states(&mut pair, &[first, second], SendState::Delivered);
+            assert_eq!(texts(&pair.b.drain()), ["first", body]);
+        }
+    }
+}
