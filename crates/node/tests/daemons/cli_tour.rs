@@ -107,6 +107,7 @@ fn cli_fleet_recipe_works_as_printed() {
     let (trial, _) = page.split_once("## Real devices").expect("the section");
     let (trial, laptop) = trial
         .split_once("## An operator's laptop")
+        .or(is_of_a_release().then_some((trial, "")))
         .expect("the section");
     let mut blocks = blocks(trial);
     let first_of_laptop = blocks.len();
@@ -195,11 +196,10 @@ fn the_readme_quotes_the_python_guide() {
 #[ignore = "slow"]
 fn cli_guide_examples_work_as_printed() {
     let mut has_failed = false;
-    for (guide, heading) in [
+    let mut sections = vec![
         ("access", "Example"),
         ("access", "Name other nodes"),
         ("backups", "Example"),
-        ("backups", "When a store fails"),
         ("delivery", "Example"),
         ("diagnostics", "Example"),
         ("files", "Example"),
@@ -210,8 +210,13 @@ fn cli_guide_examples_work_as_printed() {
         ("operating", "Example"),
         ("receiving", "Example"),
         ("receiving", "Separate several programs"),
-        ("rooms", "Example"),
-    ] {
+    ];
+    if is_of_a_release() {
+        sections.push(("recovery", "Example"));
+    } else {
+        sections.extend([("backups", "When a store fails"), ("rooms", "Example")]);
+    }
+    for (guide, heading) in sections {
         // scripts/checks/examples needs the name of every example that fails.
         if std::panic::catch_unwind(|| run_section(guide, heading)).is_err() {
             println!("example failed: {guide}, {heading}");
@@ -263,6 +268,11 @@ fn packaged_readmes_have_no_relative_links() {
     }
 }
 
+/// Whether the pages are the last release's, which has other sections.
+fn is_of_a_release() -> bool {
+    std::env::var_os("MANUAL").is_some()
+}
+
 /// A page whose examples run. `MANUAL` names the directory of another release's pages.
 pub(crate) fn example_page(path: &str) -> String {
     let root = std::env::var_os("MANUAL").map_or_else(workspace, Into::into);
@@ -294,7 +304,7 @@ fn run(blocks: &[Block]) {
     let script = format!("trap '{CLEAN_UP}' EXIT\n{}", here(&script));
     let mut bash = Command::new("bash");
     // A broken example of a release can wait for a message for ever, and would hide the later ones.
-    if std::env::var_os("MANUAL").is_some() {
+    if is_of_a_release() {
         bash = Command::new("timeout");
         bash.args(["120", "bash"]);
     }
