@@ -289,7 +289,7 @@ impl Client {
 /// A client that stores its reference, so that the server must evict it.
 async fn visit(ticket: Ticket, in_ring: bool) -> Result<()> {
     let builder = NodeBuilder::in_memory()?.no_listen();
-    let node = builder.leaf(!in_ring).spawn().await?;
+    let node = builder.open_network(true).leaf(!in_ring).spawn().await?;
     let root = node.objects().redeem(&ticket).await?;
     root.reference().token(b"").await?;
     root.call::<String>("echo", "").await?;
