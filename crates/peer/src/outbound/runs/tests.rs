@@ -211,7 +211,7 @@ fn law_bytes_that_are_returned_or_held_have_single_signatures() {
 }
 
 #[test]
-fn law_a_run_is_signed_again_for_a_link_to_an_older_release() {
+fn law_a_run_is_signed_again_for_a_link_that_takes_none() {
     let (mut from, mut to) = pair_with_runs();
     burst(&mut from, to.did(), 5);
     assert!(payloads(&drain(&mut from, LaneAnswer::Full, NOW).frames)[0].has_run());
