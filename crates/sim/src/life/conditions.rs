@@ -216,7 +216,7 @@ impl Run<'_, '_> {
         )
     }
 
-    /// Begins to count retransmissions against this time. With zero, the promise's conditions have failed already.
+    /// Begins to count retransmissions against this time, on all lines, because any node can relay or hold mail. With zero, the promise's conditions have failed already.
     pub(super) fn leeway(&self, spare_ms: u64) -> Leeway {
         Leeway(self.world.net.resends_ms + spare_ms.min(RESENDS_MAX_MS))
     }

@@ -116,6 +116,18 @@ impl Run<'_, '_> {
         visitors
     }
 
+    /// Whether it needs no relay to whichever server is its host. A relayed member learns only later that its host has restarted.
+    fn is_direct(&self, who: Who) -> bool {
+        let is_linked = |server| who == server || self.is_linked(who, server);
+        self.servers().len() == 1 || self.servers().into_iter().all(is_linked)
+    }
+
+    fn direct_visitors(&mut self) -> Vec<Who> {
+        let mut visitors = self.prompt_visitors();
+        visitors.retain(|&who| self.is_direct(who));
+        visitors
+    }
+
     /// Starts a program that stays until it leaves or its node ends.
     pub(super) fn enter_room(&mut self, who: Who) -> Option<()> {
         self.start(who)?;
@@ -141,9 +153,8 @@ impl Run<'_, '_> {
         self.rooms.visitors.insert(who, visitor);
         self.wake(who)?;
         self.watch_for(self.link_ms(who) + ARRIVAL_MS);
-        // With a second server, a member may be relayed, and learn only later that its host has restarted.
-        let prompt = self.prompt_visitors();
-        if prompt.contains(&who) && self.servers().len() == 1 {
+        let prompt = self.direct_visitors();
+        if prompt.contains(&who) {
             for watcher in prompt {
                 self.check_shown(watcher, who, true);
                 self.check_shown(who, watcher, true);
@@ -153,14 +164,14 @@ impl Run<'_, '_> {
     }
 
     pub(super) fn leave_room(&mut self, who: Who) -> Option<()> {
-        let prompt = self.prompt_visitors();
+        let prompt = self.direct_visitors();
         if self.rooms.visitors.remove(&who).is_none() {
             return Some(());
         }
         let (port, channel) = self.port(who)?;
         port.end_sends_to_group(channel, self.world.now_at(who.node()));
         self.wake(who)?;
-        if prompt.contains(&who) && self.servers().len() == 1 {
+        if prompt.contains(&who) {
             let round_trips_ms = prompt.iter().map(|&end| self.round_trip_ms(end)).sum();
             self.watch_for(CLOSE_MS.max(round_trips_ms));
             for watcher in prompt.into_iter().filter(|&watcher| watcher != who) {
@@ -271,15 +282,19 @@ impl Run<'_, '_> {
         let has_stayed = entered_ms + self.link_ms(member) + ARRIVAL_MS < self.world.now_ms;
         // The only server is also the only route, so a host that outlives it sees everybody leave.
         let owner = self.group.as_ref()?.owner;
-        let has_route = owner == Who::Server || self.machine(Who::Server).stopped_ms <= entered_ms;
+        let is_only_host = |server| owner == server && self.servers().len() == 1;
+        let has_route = [member, watcher]
+            .map(|end| self.server_of(end))
+            .iter()
+            .all(|&server| {
+                is_only_host(server)
+                    || (self.is_on(server) && self.machine(server).stopped_ms <= entered_ms)
+            });
         // A host cannot tell the failure of its own line from that of one member's.
-        let has_lines = self.machine(owner).cut_until_ms == 0 && self.is_steady(owner);
-        if has_stayed
-            && has_route
-            && has_lines
-            && self.servers().len() == 1
-            && self.is_steady(member)
-            && self.is_steady(watcher)
+        let mut hosts = self.servers().into_iter().chain([owner]);
+        let has_lines =
+            hosts.all(|host| self.machine(host).cut_until_ms == 0 && self.is_steady(host));
+        if has_stayed && has_route && has_lines && self.is_steady(member) && self.is_steady(watcher)
         {
             self.check(PRESENT, false, |_| {
                 format!("{watcher} sees {member} leave, who has stayed")
@@ -320,8 +335,8 @@ impl Run<'_, '_> {
         self.as_program(from, |run| {
             run.watch_for(run.link_ms(from) + MOMENT_MS);
             let is_sender_quick =
-                run.has_quick_line(from) && run.is_steady(from) && run.servers().len() == 1;
-            let mut promised = run.prompt_visitors();
+                run.has_quick_line(from) && run.is_steady(from) && run.is_direct(from);
+            let mut promised = run.direct_visitors();
             promised.retain(|&to| is_sender_quick && !run.is_blocked(from, to));
             let (port, channel) = run.port(from)?;
             for _ in 0..count {

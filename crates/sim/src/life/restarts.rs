@@ -135,9 +135,11 @@ impl Run<'_, '_> {
             .mail
             .revert(&backup);
         // The backup lacks the mail that was deposited since, and has the mail that was fetched since.
+        let mut has_run = self.everybody();
+        has_run.retain(|&who| who == from || who == server || self.is_on(who));
         for letter in &mut self.letters.all {
             letter.may_be_lost |= letter.promise.is_none();
-            letter.may_lose_confirmation = true;
+            letter.may_lose_confirmation |= has_run.contains(&letter.to);
             letter.is_collected = false;
         }
         self.start(server)
