@@ -260,6 +260,7 @@ impl Lifecycle {
                 if stop.stop_by_ms.is_none() {
                     return false;
                 }
+                turn.peer.abandon_late_checks();
                 turn.peer
                     .update_references(now, |references| references.close(now));
                 stop.awaits_acks = stop.has_queues;
