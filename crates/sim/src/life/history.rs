@@ -163,6 +163,7 @@ impl Run<'_, '_> {
             letter.may_leave_mail |= letter.from == who;
         }
         if is_restore {
+            self.machine_mut(who).shared_mark = None;
             let others = self.everybody().into_iter();
             self.letters
                 .unaware

@@ -1,7 +1,7 @@
 //! The team's machines and lines: starts, stops and crashes.
 
 use overlane_delivery::QueueLimits;
-use overlane_host::lifecycle::{ANSWER_MS, GRACE_MS, READY_MS};
+use overlane_host::lifecycle::{ANSWER_MS, GRACE_MS, READY_MS, SharedMark};
 
 use super::conditions::{MOMENT_MS, PATIENCE_MS};
 use super::coverage::{BOUNDED, HANDED_OVER};
@@ -38,6 +38,8 @@ pub(super) struct Machine {
     pub(super) left_messages: u64,
     /// Whether that stop has named anything, or the run has ended without a report.
     has_leftovers: bool,
+    /// What a daemon saves in its home of the changes of membership that it has handed over.
+    pub(super) shared_mark: Option<SharedMark>,
 }
 
 /// What a stop says that it has left.
@@ -214,6 +216,10 @@ impl<'t> Run<'_, 't> {
         }
         self.restore_unsaved_removal(who);
         self.world.start(who.node());
+        if let Some(mark) = self.machine(who).shared_mark {
+            let host = &mut self.world.running(who.node())?.host;
+            host.restore_shared_mark(mark);
+        }
         if self.machine(who).has_leftovers {
             self.world.running(who.node())?.host.note_leftovers();
         }
@@ -298,6 +304,7 @@ impl<'t> Run<'_, 't> {
         if has_time {
             self.note_confirmations(who);
         }
+        self.save_shared_mark(who);
         self.world.exit(node)?;
         self.note_end(who);
         self.machine_mut(who).left_messages = left.messages;
@@ -329,6 +336,12 @@ impl<'t> Run<'_, 't> {
         self.check_team_handover(who, left, has_time)
     }
 
+    fn save_shared_mark(&mut self, who: Who) {
+        let running = self.world.running(who.node());
+        let mark = running.and_then(|node| node.host.shared_mark());
+        self.machine_mut(who).shared_mark = mark;
+    }
+
     /// Records that a node's process has ended. It has no record of the copies whose receipts were in flight.
     pub(super) fn note_end(&mut self, who: Who) {
         self.machine_mut(who).stopped_ms = self.world.now_ms;
@@ -340,6 +353,7 @@ impl<'t> Run<'_, 't> {
     pub(super) fn crash(&mut self, who: Who, end: fn(&mut World<'t>, usize)) -> Option<()> {
         self.await_restart(who)?;
         if self.is_on(who) {
+            self.save_shared_mark(who);
             end(self.world, who.node());
             self.machine_mut(who).has_leftovers = true;
             self.note_end(who);
@@ -353,6 +367,7 @@ impl<'t> Run<'_, 't> {
         self.finish_restart()?;
         let awake = Vec::from_iter(self.everybody().into_iter().filter(|&who| self.is_on(who)));
         for &who in &awake {
+            self.save_shared_mark(who);
             self.note_end(who);
         }
         self.world.switch_off(duration_ms);

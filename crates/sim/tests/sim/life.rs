@@ -77,6 +77,17 @@ fn sim_a_room_outlasts_its_hosts_restart_and_a_failover() {
 /// Each of these lives has once broken its promise.
 const REGRESSIONS: &[(&str, &str)] = &[
     (
+        "a stop hands over",
+        "1 guests join the team; ann sends ben 720 bytes; ben leaves the group; ann is cut off for 38 seconds; \
+         cat sends ben 100 bytes; ann removes a guest; ann sends ben 85 bytes",
+    ),
+    (
+        "a stop hands over",
+        "the seed is 901867; ben has a round trip of 279 ms; cat sends ben 140 bytes; ben runs a periodic job; \
+         all sleep for 27 hours; ben queues 2 readings for cat; ben sends cat 130 bytes; ben sends cat 19 bytes; \
+         cat stays online; ben queues 49 readings for cat",
+    ),
+    (
         "ended mail frees its room",
         "the seed is 800995; the team has 2 servers; ann is a tab; ann has a round trip of 307 ms; ann has 255 kbit/s; \
          ben has a round trip of 192 ms; ben starts; ann sends ben 100 bytes; ben stops; ann sends ben 442384 bytes; \
