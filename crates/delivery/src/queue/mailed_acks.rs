@@ -18,9 +18,6 @@ const DELAY_MS: u64 = 200;
 /// The same within a very large message, whose parts a slow line spaces out. Each would otherwise cause a mail.
 const BULK_DELAY_MS: u64 = 5_000;
 
-/// After a start, acknowledgements wait this long for a first link.
-const LINK_WAIT_MS: u64 = 5_000;
-
 /// Attempts in one run of the node. After that the sender deposits again and so asks for another.
 const TRIES_MAX: u32 = 8;
 
@@ -74,7 +71,9 @@ pub(crate) struct MailedAcks {
     tokens: OrderedSet<(Key, u64)>,
     /// Those that go to the holders without an attempt to deliver them live, which takes seconds.
     urgent: OrderedSet<Key>,
-    /// Those that this run has incurred. If only this node holds one, the next run mails it once more.
+    /// Those of earlier runs, until the first link. Without one, only this node would hold them again.
+    inherited: Vec<Key>,
+    /// Those that this run has incurred. If only this node holds one, the next run with a link mails it once more.
     fresh: OrderedSet<Key>,
     /// Those that only this node holds.
     held_here: OrderedSet<Key>,
@@ -84,12 +83,10 @@ pub(crate) struct MailedAcks {
 
 impl MailedAcks {
     pub(super) fn open(cx: &mut Context) -> Stored<Self> {
-        let mut acks = Self::default();
-        for key in cx.rows.all::<Key>(Table::Owed)? {
-            acks.due.set(key, (cx.after(LINK_WAIT_MS), 0));
-            acks.urgent.insert(key);
-        }
-        Ok(acks)
+        Ok(Self {
+            inherited: cx.rows.all(Table::Owed)?,
+            ..Self::default()
+        })
     }
 
     pub(super) fn owe(&mut self, cx: &mut Context, key: Key, expects_more: bool) {
@@ -111,8 +108,12 @@ impl MailedAcks {
         }
     }
 
-    /// Makes every acknowledgement due now.
+    /// Makes every acknowledgement due now, because a link has opened.
     pub(crate) fn hurry(&mut self) {
+        for key in std::mem::take(&mut self.inherited) {
+            self.due.set(key, (0, 0));
+            self.urgent.insert(key);
+        }
         while let Some(&(1.., key)) = self.due.by_time.last() {
             let retries = self.due.remove(key).unwrap_or_default();
             self.due.set(key, (0, retries));
@@ -219,6 +220,7 @@ impl MailedAcks {
     /// Forgets the debt of a conversation that is evicted.
     pub(super) fn forget(&mut self, cx: &mut Context, key: Key) {
         self.due.remove(key);
+        self.inherited.retain(|other| *other != key);
         for keys in [&mut self.urgent, &mut self.fresh, &mut self.held_here] {
             keys.remove(&key);
         }

@@ -121,6 +121,7 @@ fn law_refused_mail_blocks_nothing_and_one_fetch_tells_its_sender() {
             }
         }
         assert_notes_arrived(&mut pair, &letters);
+        pair.b.input(Input::Linked(HOLDER));
         pair.run(6);
         if seed % 5 == 0 {
             pair.a.restart();
@@ -217,6 +218,7 @@ fn law_mail_from_an_unblocked_account_passes_its_refused_mail() {
             pair.b.restart();
         }
         assert_eq!(texts(&pair.b.drain()), ["later"]);
+        pair.b.input(Input::Linked(HOLDER));
         pair.run(6);
         pair.fetch(A);
         assert_outcomes(&mut pair, &[Invoice, Note], &[refused, later]);
@@ -230,6 +232,7 @@ fn law_the_refusal_of_a_blocked_account_survives_a_stop() {
     pair.b.refuses = true;
     pair.fetch(B);
     pair.b.restart();
+    pair.b.input(Input::Linked(HOLDER));
     pair.run(6);
     pair.fetch(A);
     assert_outcomes(&mut pair, &[Invoice], &ids);

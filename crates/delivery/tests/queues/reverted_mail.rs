@@ -4,7 +4,7 @@ use bytes::Bytes;
 use overlane_delivery::*;
 
 use crate::node::{Contents, texts};
-use crate::pair::{A, B, DAY_MS, Pair};
+use crate::pair::{A, B, DAY_MS, HOLDER, Pair};
 use crate::rollbacks::{assert_states, settle};
 
 /// Two nodes without a link, and the image that the sender has gone back to. One delivered message
@@ -48,6 +48,7 @@ fn law_a_reverted_senders_mail_arrives_once_without_its_sender() {
         assert!(texts(&received) == bodies, "{} arrived", received.len());
         assert_eq!(pair.b.stats().rolled_back_peers, [A]);
         pair.b.restart();
+        pair.b.input(Input::Linked(HOLDER));
         pair.linked = live;
         settle(&mut pair);
         copies.into_iter().for_each(|copy| pair.b.arrive(copy));

@@ -160,6 +160,7 @@ fn a_pending_ack_survives_a_crash_or_stop() {
         assert_eq!(pair.a.status(id).state, SendState::Delivered);
         pair.b.queues.close();
         pair.b.restart();
+        pair.b.input(Input::Linked(HOLDER));
         pair.run(10);
         assert!(!pair.mails.contains_key(&A), "it is owed once");
     }

@@ -190,11 +190,20 @@ fn an_acknowledgement_that_only_its_author_holds_is_mailed_again() {
         pair.fetch(B);
         pair.run(2);
         pair.mails.clear();
-        pair.holder = holder;
-        match restarts {
-            true => pair.b.restart(),
-            false => pair.b.input(Input::NotAHolder(A)),
+        if restarts {
+            // A run without a link neither settles the debt nor fills the node's own mail store.
+            pair.b.restart();
+            pair.b.submit(Request::MailAcks);
+            pair.run(6);
+            assert!(pair.mails.is_empty());
+            pair.b.queues.close();
+            pair.b.restart();
         }
+        pair.holder = holder;
+        pair.b.input(match restarts {
+            true => Input::Linked(HOLDER),
+            false => Input::NotAHolder(A),
+        });
         pair.run(6);
         pair.fetch(A);
         assert_eq!(pair.a.status(id).state, SendState::Delivered);
