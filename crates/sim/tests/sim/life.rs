@@ -77,6 +77,20 @@ fn sim_a_room_outlasts_its_hosts_restart_and_a_failover() {
 /// Each of these lives has once broken its promise.
 const REGRESSIONS: &[(&str, &str)] = &[
     (
+        "a periodic job empties its outbox",
+        "the seed is 911059; ann is a tab; ann has a round trip of 569 ms; ben has a round trip of 69 ms; \
+         ben has 7000 kbit/s; ben needs 0 ms to dial and 520 ms to link; ben starts; ann sends ben 100 bytes; ben stops; \
+         1 guests join the team; 2 guests join the team; ann sends ben 440 bytes; 1 guests join the team; \
+         ann removes a guest; ann sends ben 60000001 bytes; 2 guests join the team; ann is cut off for 10 seconds; \
+         ann queues 1100 readings for ben; 12 seconds pass; ann runs a periodic job",
+    ),
+    (
+        "arrived means delivered",
+        "the seed is 911354; ben has a round trip of 150 ms; ann has a round trip of 470 ms; ann starts; \
+         ben sends ann 100 bytes; ann stops; ann reads without acknowledging; all sleep for 7 hours; \
+         all sleep for 7 hours; ann stays online; all sleep for 15 hours; ben stays online",
+    ),
+    (
         "a stop hands over",
         "1 guests join the team; ann sends ben 720 bytes; ben leaves the group; ann is cut off for 38 seconds; \
          cat sends ben 100 bytes; ann removes a guest; ann sends ben 85 bytes",
