@@ -77,6 +77,12 @@ fn sim_a_room_outlasts_its_hosts_restart_and_a_failover() {
 /// Each of these lives has once broken its promise.
 const REGRESSIONS: &[(&str, &str)] = &[
     (
+        "ended mail frees its room",
+        "servers keep 24 mails for 24 hours; ann sends cat 100 bytes; ann sends cat 550 bytes that expire in 280 seconds; \
+         ann sends cat 640000 bytes that expire in 49000 seconds; all sleep for 13 hours; ann sends cat 34000 bytes; \
+         all sleep for 2 hours; ann sends cat 12 bytes",
+    ),
+    (
         "a periodic job empties its outbox",
         "the seed is 911059; ann is a tab; ann has a round trip of 569 ms; ben has a round trip of 69 ms; \
          ben has 7000 kbit/s; ben needs 0 ms to dial and 520 ms to link; ben starts; ann sends ben 100 bytes; ben stops; \
