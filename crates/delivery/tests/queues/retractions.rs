@@ -254,6 +254,26 @@ fn law_cancelled_and_expired_mail_takes_no_room_from_new_mail() {
 }
 
 #[test]
+fn law_ended_mail_makes_room_at_a_full_server_for_mail_that_is_sealed_again() {
+    for has_earlier_mail in [false, true] {
+        let mut team = Team::new(6 + usize::from(has_earlier_mail));
+        let mut expected = vec![3, 4];
+        if has_earlier_mail {
+            team.promise(1, 0);
+            expected.insert(0, 1);
+        }
+        let wrong = team.promise(2, 4);
+        team.promise(3, 0);
+        team.ann.input(Input::NewKey { node: B });
+        team.run(100);
+        team.cancel(wrong);
+        team.run(600);
+        team.promise(4, 0);
+        assert_eq!(team.fetched(), expected);
+    }
+}
+
+#[test]
 fn law_a_retraction_survives_a_restart_and_a_stop_waits_for_it() {
     for has_successor in [false, true] {
         let mut team = Team::new(8);
@@ -478,11 +498,11 @@ fn law_a_restored_sender_retracts_nothing() {
 /// The sender may vanish after any step. Small messages share bundles.
 #[test]
 fn law_no_retraction_blocks_a_promised_message() {
-    for seed in 0..30 {
+    for seed in 0..60 {
         let mut random = Seeded::new(seed);
         let mut team = Team::new(6 + random.below(30) as usize);
         let (mut pending, mut promised) = (Vec::new(), Vec::new());
-        let restarts = seed % 3 == 0;
+        let restarts = seed < 30 && seed % 3 == 0;
         for mark in 0..40 {
             match random.below(10) {
                 0..5 => {
@@ -496,6 +516,7 @@ fn law_no_retraction_blocks_a_promised_message() {
                     promised.retain(|mark| *mark != cancelled);
                     team.cancel(id);
                 }
+                9 if seed >= 30 => team.ann.input(Input::NewKey { node: B }),
                 9 if restarts => {
                     team.restart();
                     team.link();

@@ -78,6 +78,12 @@ fn sim_a_room_outlasts_its_hosts_restart_and_a_failover() {
 const REGRESSIONS: &[(&str, &str)] = &[
     (
         "ended mail frees its room",
+        "servers keep 24 mails for 24 hours; cat starts; ann sends cat 100 bytes; cat stops; \
+         ann sends cat 550 bytes that expire in 280 seconds; ann sends cat 640000 bytes that expire in 49000 seconds; \
+         ann sends cat 70 bytes; all sleep for 13 hours; all sleep for 2 hours; ann sends cat 12 bytes",
+    ),
+    (
+        "ended mail frees its room",
         "servers keep 24 mails for 24 hours; ann sends cat 100 bytes; ann sends cat 550 bytes that expire in 280 seconds; \
          ann sends cat 640000 bytes that expire in 49000 seconds; all sleep for 13 hours; ann sends cat 34000 bytes; \
          all sleep for 2 hours; ann sends cat 12 bytes",
