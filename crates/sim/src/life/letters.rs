@@ -418,7 +418,12 @@ impl Run<'_, '_> {
         }
         let letter = self.letters.all.get_mut(index)?;
         letter.seen += 1;
-        letter.mailed_ms = message.source.mail.map(|_| message.source.received_ms);
+        // A message that has waited in its sender's outbox, and then came live, is held only from its arrival.
+        let source = &message.source;
+        let is_fetched = |mail: &overlane_delivery::MailInfo| {
+            mail.holder != source.from || mail.held_ms < source.received_ms
+        };
+        letter.mailed_ms = source.mail.filter(is_fetched).map(|_| source.received_ms);
         Some(())
     }
 }
