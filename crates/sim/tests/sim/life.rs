@@ -77,6 +77,16 @@ fn sim_a_room_outlasts_its_hosts_restart_and_a_failover() {
 /// Each of these lives has once broken its promise.
 const REGRESSIONS: &[(&str, &str)] = &[
     (
+        "a periodic job empties its outbox",
+        "the seed is 940428; the team has 3 servers; ann is a tab; ann has a round trip of 582 ms; \
+         ann is cut off for 10 seconds; ann queues 31 readings for ben; 12 seconds pass; ann runs a periodic job",
+    ),
+    (
+        "ended mail frees its room",
+        "ann has 160 kbit/s; cat sends ann 640000 bytes that expire in 48 seconds; all sleep for 3 hours; \
+         ann receives for 1600 ms; cat stays online",
+    ),
+    (
         "ended mail frees its room",
         "servers keep 24 mails for 24 hours; cat starts; ann sends cat 100 bytes; cat stops; \
          ann sends cat 550 bytes that expire in 280 seconds; ann sends cat 640000 bytes that expire in 49000 seconds; \
