@@ -198,12 +198,11 @@ fn an_acknowledgement_that_only_its_author_holds_is_mailed_again() {
             assert!(pair.mails.is_empty());
             pair.b.queues.close();
             pair.b.restart();
+            pair.b.input(Input::Linked(HOLDER));
+        } else {
+            pair.b.input(Input::NotAHolder(A));
         }
         pair.holder = holder;
-        pair.b.input(match restarts {
-            true => Input::Linked(HOLDER),
-            false => Input::NotAHolder(A),
-        });
         pair.run(6);
         pair.fetch(A);
         assert_eq!(pair.a.status(id).state, SendState::Delivered);
