@@ -211,16 +211,9 @@ impl Run<'_, '_> {
         // A mail crosses the line once for each holder.
         let transfer_ms = 2 * self.transfer_ms(who, bytes);
         let commits_ms = 2 * MOMENT_MS + bytes / PART_BYTES as u64 * PART_COMMITS_MS;
-        limit_ms.saturating_sub(self.deposit_ms(who) + transfer_ms + commits_ms)
-    }
-
-    /// Unless a server has more room than the ring, a mail waits for its holders' lookup, which can cross any line.
-    fn deposit_ms(&self, who: Who) -> u64 {
-        let needs_ring = self.life.room().0 <= overlane_relay::inbox::bounds::INBOX_MAILS;
-        let mut lines = self.everybody();
-        lines.retain(|&other| other == who || (needs_ring && self.is_on(other)));
-        let round_trips_ms = lines.into_iter().map(|end| self.round_trip_ms(end));
-        DEPOSIT_ROUND_TRIPS * round_trips_ms.max().unwrap_or_default()
+        limit_ms.saturating_sub(
+            DEPOSIT_ROUND_TRIPS * self.round_trip_ms(who) + transfer_ms + commits_ms,
+        )
     }
 
     /// Begins to count retransmissions against this time, on all lines, because any node can relay or hold mail. With zero, the promise's conditions have failed already.

@@ -49,9 +49,7 @@ impl Run<'_, '_> {
             return 0;
         }
         let spare_ms = self.letters.pending(who).map(|letter| {
-            // A restored recipient discards mail that is sealed to its lost key, and the sender then backs off.
-            let may_be_discarded = self.letters.unaware.contains(&(who, letter.to));
-            if !self.is_fresh(letter) || !self.has_taker(letter, None) || may_be_discarded {
+            if !self.is_fresh(letter) || !self.has_taker(letter, None) {
                 0
             } else if !self.is_on(letter.to) {
                 u64::MAX
