@@ -38,7 +38,7 @@ pub const HELD_WITHIN_MS: u64 = 10_000;
 /// How long the other holders have once one remote holder has sent its receipt, in milliseconds.
 pub const HELD_TOO_WITHIN_MS: u64 = 2_000;
 
-/// How long the lookup of the ring's holders may delay the copy at a team's server, in milliseconds.
+/// How long the lookup of the ring's holders may delay the copy at a server, in milliseconds.
 ///
 /// A node that has just joined the ring stalls the lookups near it until it has linked to its neighbours. On a slow
 /// line, that outlasts every run of a short program.
@@ -401,7 +401,9 @@ impl MailContext<'_> {
     }
 
     fn give_up_lookup(&mut self, digest: TransactionDigest) {
-        if !self.copy_to_ample_server(digest) {
+        if self.first_server(digest).is_some() {
+            self.copy_alone(digest);
+        } else {
             self.no_holders(digest, "ring/no_answer");
         }
     }
@@ -431,7 +433,7 @@ impl MailContext<'_> {
         if self.copy_without_ring(digest) {
             return;
         }
-        if self.has_ample_server(digest)
+        if self.first_server(digest).is_some()
             && let Some(sending) = self.state().sender.sending.get_mut(&digest)
         {
             sending.due_ms = now.steady_ms.saturating_add(LOOKUP_BEFORE_COPY_MS);
