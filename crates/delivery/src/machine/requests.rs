@@ -284,6 +284,12 @@ impl Queues {
         })
     }
 
+    /// The node is about to stop, so lost mail is replaced without a backoff.
+    #[doc(hidden)]
+    pub fn begin_drain(&mut self) {
+        self.outbox.begin_drain(&mut self.cx);
+    }
+
     /// What a stop can still hand over. Call it after a [`flush`](Self::flush). Failed queues have nothing.
     #[doc(hidden)]
     pub fn drain_state(&mut self) -> crate::OutboxDrain {

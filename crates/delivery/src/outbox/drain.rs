@@ -51,6 +51,14 @@ impl Outbox {
         })
     }
 
+    pub(crate) fn begin_drain(&mut self, cx: &mut Context) {
+        cx.is_draining = true;
+        let all = self.conversations.values();
+        let waiting = all.filter(|conversation| conversation.tx.has_lost_mail);
+        self.touched
+            .extend(waiting.map(|conversation| conversation.head.to));
+    }
+
     pub(crate) fn drain_state(&self, cx: &mut Context) -> Stored<OutboxDrain> {
         let mut state = OutboxDrain::default();
         for conversation in self.remote_pending() {
@@ -99,6 +107,19 @@ impl Outbox {
 }
 
 impl Conversation {
+    /// Ends the backoff after a lost mail, which would outlast a drain. Unlike a refusal, a loss does not show that the
+    /// holders are full. But a full inbox on the ring evicts mail for ever, so each loss must precede the last one.
+    pub(super) fn hurry_lost_mail(&mut self) {
+        let from = self.progress().deposits.last().map_or(0, |last| last.end);
+        let tx = &mut self.tx;
+        if std::mem::take(&mut tx.has_lost_mail)
+            && tx.replaced_from.is_none_or(|replaced| from < replaced)
+        {
+            tx.replaced_from = Some(from);
+            tx.deposit_at_ms = None;
+        }
+    }
+
     /// Adds the messages from offset `first` on.
     fn add_to(&self, mut state: OutboxDrain, cx: &Context, first: u64) -> OutboxDrain {
         let is_uploading =

@@ -161,6 +161,52 @@ fn lost_mail_is_deposited_again() {
 }
 
 #[test]
+fn a_stop_replaces_each_lost_mail_once_without_a_backoff() {
+    let mut pair = Pair::acquainted();
+    pair.linked = false;
+    for text in ["first", "second"] {
+        pair.send([text]);
+        pair.run(10);
+    }
+    // Loses a mail, by default the latest, and returns whether the outbox deposits at once.
+    let lose = |pair: &mut Pair, mail: Option<usize>| {
+        let mails = &pair.mails[&B];
+        let digest = mails[mail.unwrap_or(mails.len() - 1)].source.carrier.digest;
+        let taken = false;
+        pair.a.input(Input::MailEnded {
+            to: B,
+            digest,
+            taken,
+        });
+        is_depositing(pair)
+    };
+    assert!(!lose(&mut pair, Some(1)));
+    pair.a.queues.begin_drain();
+    pair.a.pass(0);
+    assert!(is_depositing(&pair));
+    pair.run(1);
+    assert!(lose(&mut pair, Some(0)));
+    pair.run(1);
+    assert!(
+        !lose(&mut pair, None),
+        "a full inbox would never let the stop end"
+    );
+}
+
+fn is_depositing(pair: &Pair) -> bool {
+    let is_mail = |action: &Action| {
+        matches!(
+            action,
+            Action::Send {
+                route: Route::Mail,
+                ..
+            }
+        )
+    };
+    pair.a.actions.iter().any(is_mail)
+}
+
+#[test]
 fn an_idempotency_key_returns_the_first_result() {
     let mut pair = Pair::acquainted();
     let send = |pair: &mut Pair, bodies: &[&'static str]| {

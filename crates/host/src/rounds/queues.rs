@@ -143,7 +143,10 @@ impl Machine for QueueMachine {
                 self.queues.handle(input, now);
             }
             QueueInput::Request(id, request) => self.queues.request(id, request, now),
-            QueueInput::Stop(StopRequest::Drain) => self.is_draining = true,
+            QueueInput::Stop(StopRequest::Drain) => {
+                self.is_draining = true;
+                self.queues.begin_drain();
+            }
             QueueInput::Stop(StopRequest::MailAcks) => {
                 self.is_draining = false;
                 self.queues.request(MAIL_ACKS, Request::MailAcks, now);
