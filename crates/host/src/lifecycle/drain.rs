@@ -86,10 +86,13 @@ impl Drain {
     ) -> Option<u64> {
         let linked_ms = linked_ms.max(sources.linked_ms);
         self.has_leftovers |= self.outbox.is_some_and(|outbox| outbox.has_leftovers);
-        // Trying every route to an absent recipient can take all the time that a slow dial has left, in every run. While the
-        // node is settling, a recipient that a detour reaches after all still gets its messages.
+        // Trying every route to an absent recipient can take all the time that a slow dial has left. While the node is
+        // settling, a recipient that a detour reaches after all still gets its messages. A reply is not mailed, so it
+        // waits for the detours, unless it could hold up what an earlier run has left.
         let is_settling = turn.is_before(linked_ms + SETTLING_MS);
-        turn.peer.mail_early(self.has_leftovers && is_settling);
+        let has_reply = self.outbox.is_some_and(|outbox| outbox.has_reply);
+        turn.peer
+            .mail_early(is_settling && (self.has_leftovers || !has_reply));
         let awaits_slow_dial = self.has_leftovers
             && self.grace_ms >= DRAIN_MS
             && sources

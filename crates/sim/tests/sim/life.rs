@@ -77,6 +77,28 @@ fn sim_a_room_outlasts_its_hosts_restart_and_a_failover() {
 /// Each of these lives has once broken its promise.
 const REGRESSIONS: &[(&str, &str)] = &[
     (
+        "a stop hands over",
+        "the seed is 1001774; the team has 3 servers; ann has a round trip of 420 ms; ben has a round trip of 152 ms; \
+         ben needs 4014 ms to dial and 3014 ms to link; ben starts; ann sends ben 100 bytes; ben stops; ben posts 1 times; \
+         server posts 1 times; ben reads the group; server posts 1 times; ann queues 1100 readings for ben",
+    ),
+    (
+        "a stop hands over",
+        "servers keep 24 mails for 24 hours; ann has a round trip of 140 ms; ann needs 0 ms to dial and 3500 ms to link; \
+         ben has a round trip of 460 ms; ben starts; ann sends everyone 4800 bytes; ann cancels the last message to ben",
+    ),
+    (
+        "a stop hands over",
+        "cat is restored after an exchange with server; ben queues 8100 readings for cat; ben starts; ben posts 2 times; \
+         all sleep for 7 hours; server refuses invoices; cat posts 2 times; ben stops",
+    ),
+    (
+        "a stop hands over",
+        "the seed is 970988; ann has a round trip of 300 ms; cat is restored after an exchange with ben; \
+         ann needs 0 ms to dial and 3400 ms to link; ann sends cat 820 bytes; ben queues 490 readings for cat; \
+         cat asks ann for 0 bytes",
+    ),
+    (
         "a periodic job empties its outbox",
         "the seed is 940428; the team has 3 servers; ann is a tab; ann has a round trip of 582 ms; \
          ann is cut off for 10 seconds; ann queues 31 readings for ben; 12 seconds pass; ann runs a periodic job",
