@@ -56,14 +56,13 @@ fn in_sources() -> BTreeSet<String> {
     ] {
         collect(
             &workspace().join("crates").join(krate).join("src"),
+            collect_in,
             &mut codes,
         );
     }
     // The reasons why a message waits are plain strings, not errors.
-    for file in fs::read_dir(workspace().join("crates/delivery/src/outbox")).expect("a folder") {
-        let source = fs::read_to_string(file.expect("an entry").path()).expect("text");
-        codes_in(&source, &mut codes);
-    }
+    let outbox = workspace().join("crates/delivery/src/outbox");
+    collect(&outbox, codes_in, &mut codes);
     // So are the reasons why a subscription is stuck, a copy is declined, or a frame is refused.
     for (file, marker) in [
         ("delivery/src/subscriptions.rs", "problem:"),
@@ -110,16 +109,16 @@ fn in_sources() -> BTreeSet<String> {
     codes
 }
 
-fn collect(folder: &Path, codes: &mut BTreeSet<String>) {
+fn collect(folder: &Path, find: fn(&str, &mut BTreeSet<String>), codes: &mut BTreeSet<String>) {
     for entry in fs::read_dir(folder).expect("a folder") {
         let path = entry.expect("an entry").path();
         if path.is_dir() {
             let name = path.file_name().and_then(|name| name.to_str());
             if !matches!(name, Some("tests" | "testkit")) {
-                collect(&path, codes);
+                collect(&path, find, codes);
             }
         } else if path.extension().is_some_and(|extension| extension == "rs") {
-            collect_in(&fs::read_to_string(&path).expect("text"), codes);
+            find(&fs::read_to_string(&path).expect("text"), codes);
         }
     }
 }
