@@ -40,8 +40,7 @@ impl Shares {
     /// any size is accepted.
     pub fn take(&mut self, of: Did, bytes: u64) -> bool {
         let own = self.held.get(&of).copied().unwrap_or_default();
-        let free = self.most.places.saturating_sub(self.all.places);
-        let may = own.places < free && self.fits(own, bytes);
+        let may = self.has_place(own.places) && self.fits(own, bytes);
         if may {
             self.add(of, 1, bytes);
         }
@@ -55,6 +54,11 @@ impl Shares {
             self.add(of, 0, bytes);
         }
         may
+    }
+
+    /// Whether a holder of `own_places` slots gets one more.
+    pub fn has_place(&self, own_places: usize) -> bool {
+        own_places < self.most.places.saturating_sub(self.all.places)
     }
 
     fn fits(&self, own: Usage, bytes: u64) -> bool {
@@ -94,7 +98,12 @@ impl Shares {
 
     /// Whether `of` holds a slot.
     pub fn holds(&self, of: Did) -> bool {
-        self.held.get(&of).is_some_and(|held| held.places > 0)
+        self.places_of(of) > 0
+    }
+
+    /// The number of slots that `of` holds.
+    pub fn places_of(&self, of: Did) -> usize {
+        self.held.get(&of).map_or(0, |held| held.places)
     }
 
     /// Whether every slot is held.

@@ -60,9 +60,23 @@ struct ClassSlots {
     pipeline: Pipeline,
     /// The most messages that both have held together.
     high_water: usize,
-    waiting: VecDeque<(Did, Charge)>,
+    waiting: VecDeque<Waiter>,
     /// The peers in `waiting`.
     waiters: OrderedSet<Did>,
+}
+
+/// A lane that waits for its turn.
+///
+/// Busy lanes are mostly over their shares, and each freed message starts a search among them. The search reads what
+/// a lane holds from here, because looking that up for hundreds of lanes costs more than admitting the message.
+///
+/// Invariant: `slots` and `pipeline_bytes` are never more than the lane holds, so the search skips no lane that fits.
+#[derive(Debug, Clone, Copy)]
+struct Waiter {
+    peer: Did,
+    wanted: Charge,
+    slots: usize,
+    pipeline_bytes: u64,
 }
 
 impl Default for ClassSlots {
@@ -82,10 +96,34 @@ impl ClassSlots {
         self.shares.places() + self.pipeline.transactions()
     }
 
+    fn waiter(&self, peer: Did, wanted: Charge) -> Waiter {
+        Waiter {
+            peer,
+            wanted,
+            slots: self.shares.places_of(peer),
+            pipeline_bytes: self.pipeline.bytes_of(peer),
+        }
+    }
+
+    /// Records that a lane holds less than before, if it waits.
+    fn update_waiter(&mut self, peer: Did) {
+        if self.waiters.contains(&peer)
+            && let Some(waiter) = self.waiting.iter_mut().find(|waiter| waiter.peer == peer)
+        {
+            waiter.slots = self.shares.places_of(peer);
+            waiter.pipeline_bytes = self.pipeline.bytes_of(peer);
+        }
+    }
+
+    fn may_fit(&self, waiter: &Waiter) -> bool {
+        self.shares.has_place(waiter.slots)
+            || matches!(waiter.wanted, Charge::Pipeline(bytes) if self.pipeline.has_room(waiter.pipeline_bytes, bytes))
+    }
+
     fn take(&mut self, peer: Did, wanted: Charge) -> Option<Charge> {
         let bytes = wanted.bytes();
-        let is_pipelined =
-            matches!(wanted, Charge::Pipeline(_)) && self.pipeline.has_room(peer, bytes);
+        let is_pipelined = matches!(wanted, Charge::Pipeline(_))
+            && self.pipeline.has_room(self.pipeline.bytes_of(peer), bytes);
         let charge = if is_pipelined && self.shares.take_bytes(peer, bytes) {
             self.pipeline.enter(peer, bytes);
             wanted
@@ -125,7 +163,7 @@ impl Dispatch {
         let charge = slots.take(peer, wanted);
         if charge.is_none() {
             slots.waiters.insert(peer);
-            slots.waiting.push_back((peer, wanted));
+            slots.waiting.push_back(slots.waiter(peer, wanted));
         }
         charge
     }
@@ -144,10 +182,8 @@ impl Dispatch {
             return None;
         }
         (0..slots.waiting.len()).find_map(|turn| {
-            let &(peer, wanted) = slots.waiting.get(turn)?;
-            if slots.shares.is_full() && matches!(wanted, Charge::Slot(_)) {
-                return None;
-            }
+            let waiter = slots.waiting.get(turn);
+            let &Waiter { peer, wanted, .. } = waiter.filter(|waiter| slots.may_fit(waiter))?;
             let charge = slots.take(peer, wanted)?;
             slots.waiting.remove(turn);
             slots.waiters.remove(&peer);
@@ -166,6 +202,7 @@ impl Dispatch {
             Charge::Service if slots.pipeline.leave_service(peer) => {}
             Charge::Service | Charge::Slot(_) => slots.shares.give_back(peer, charge.bytes()),
         }
+        slots.update_waiter(peer);
     }
 
     /// Frees a message's bytes, and turns its charge into [`Charge::Service`].
@@ -235,6 +272,10 @@ impl Dispatch {
 
 #[cfg(test)]
 mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+    use proptest::sample::Index;
+
     use super::*;
     use crate::PIPELINE_MAX;
 
@@ -330,6 +371,45 @@ mod tests {
         );
         assert_eq!(dispatch.next_turn(Class::Application), None);
         assert_eq!(dispatch.occupancy()[3], (half + 3, half + half / 2));
+    }
+
+    proptest! {
+        #[test]
+        fn prop_the_first_waiting_lane_that_fits_has_the_next_turn(
+            steps in vec((0..12_u8, 0..4_u8, any::<Index>()), 0..400),
+        ) {
+            let mut dispatch = Dispatch::default();
+            dispatch.set_max_bytes(1 << 20);
+            let mut held: Vec<(Did, Charge)> = Vec::new();
+            for (peer, step, index) in steps {
+                let peer = Did([peer; 20]);
+                if step < 2 || held.is_empty() {
+                    let wanted = [Charge::Slot, Charge::Pipeline][index.index(2)](100);
+                    let taken = std::iter::from_fn(|| dispatch.take(CLASS, peer, wanted));
+                    held.extend(taken.map(|charge| (peer, charge)));
+                    continue;
+                }
+                let (peer, mut charge) = held.swap_remove(index.index(held.len()));
+                if step == 2 {
+                    dispatch.pass_to_service(CLASS, peer, charge);
+                    charge = Charge::Service;
+                }
+                dispatch.free(CLASS, peer, charge);
+                loop {
+                    let ClassSlots { shares, pipeline, waiting, .. } = dispatch.get(CLASS);
+                    let fits = |waiter: &&Waiter| {
+                        shares.has_place(shares.places_of(waiter.peer))
+                            || waiter.wanted == Charge::Pipeline(100)
+                                && pipeline.has_room(pipeline.bytes_of(waiter.peer), 100)
+                    };
+                    let first = waiting.iter().find(fits).map(|waiter| waiter.peer);
+                    let turn = dispatch.next_turn(CLASS);
+                    prop_assert_eq!(turn.map(|(peer, _)| peer), first);
+                    let Some(turn) = turn else { break };
+                    held.push(turn);
+                }
+            }
+        }
     }
 
     #[test]

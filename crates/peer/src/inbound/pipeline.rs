@@ -72,8 +72,12 @@ impl Pipeline {
         self.bytes + OVERHEAD_BYTES >= self.max_bytes
     }
 
-    pub(super) fn has_room(&self, peer: Did, data_bytes: u64) -> bool {
-        let own_bytes = self.lanes.get(&peer).map_or(0, |lane| lane.bytes);
+    pub(super) fn bytes_of(&self, peer: Did) -> u64 {
+        self.lanes.get(&peer).map_or(0, |lane| lane.bytes)
+    }
+
+    /// Whether a lane that holds `own_bytes` gets room for one more transaction.
+    pub(super) fn has_room(&self, own_bytes: u64, data_bytes: u64) -> bool {
         data_bytes <= DATA_MAX_BYTES as u64
             && self.bytes + own_bytes + cost(data_bytes) <= self.max_bytes
     }
