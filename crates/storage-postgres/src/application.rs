@@ -346,6 +346,19 @@ impl SendTable {
         rows.first().map_or(Ok(0), |row| column(row, 0))
     }
 
+    /// The highest ticket that may have entered the outbox although its send is still pending.
+    pub fn submitted(&mut self) -> Stored<i64> {
+        const SQL: &str = "SELECT ticket FROM overlane_node.sql_submitted";
+        let rows = self.writer.read(SQL, &[])?;
+        rows.first().map_or(Ok(i64::MAX), |row| column(row, 0))
+    }
+
+    /// Sets that ticket.
+    pub fn set_submitted(&mut self, ticket: i64) -> Stored {
+        const SQL: &str = "UPDATE overlane_node.sql_submitted SET ticket = $1 WHERE ticket <> $1";
+        self.writer.write(&[(SQL, &[&ticket])])
+    }
+
     /// The ticket, lane and id of each send that is in the outbox.
     pub fn queued(&mut self) -> Stored<Vec<(i64, SendLane, MessageId)>> {
         const SQL: &str = "SELECT ticket, destination, message_id, app FROM overlane_node.sql_sends WHERE state = 'queued'";

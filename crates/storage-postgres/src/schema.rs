@@ -21,6 +21,7 @@ const MIGRATIONS: &[&str] = &[
     concat!(
         include_str!("sql/5_order.sql"),
         include_str!("sql/5_losses.sql"),
+        include_str!("sql/5_submissions.sql"),
     ),
 ];
 

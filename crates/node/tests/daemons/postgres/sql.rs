@@ -315,6 +315,38 @@ fn a_full_outbox_refuses_sql_sends_until_it_drains() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL: run scripts/postgres test"]
+fn sql_sends_outlast_a_week_without_their_node_unless_they_may_have_left() {
+    const A_WEEK_PASSES: &str = "UPDATE overlane_node.sql_sends \
+        SET sent_at = sent_at - interval '8 days', expires_at = expires_at - interval '8 days' WHERE state = 'pending'";
+    let (peer, mut service) = (Peer::new(), Service::new());
+    service.start(&[&peer], &["outbox.max_bytes=65536"]);
+    service.query(&format!("SELECT overlane.send_text('{OFFLINE}', rpad(n::text, 1000))::text FROM generate_series(1, 200) n"));
+    eventually(|| service.holds("EXISTS (SELECT FROM overlane_node.sql_congested)"));
+    eventually(|| service.holds("SELECT ticket = 0 FROM overlane_node.sql_submitted"));
+    service.stop();
+    // The stop may have interrupted another attempt for the full lane.
+    let forget = "UPDATE overlane_node.sql_submitted SET ticket = 0";
+    service.sql.batch(forget).expect("an update");
+    let waited = service.send(peer.daemon.did(), "'waited'");
+    service.sql.batch(A_WEEK_PASSES).expect("an update");
+    service.start(&[&peer], &[]);
+    assert_eq!(service.outcome(&waited), "delivered");
+    assert_eq!(recv(&peer.place, 1), ["waited"]);
+    assert!(service.holds("NOT EXISTS (SELECT FROM overlane.failed_sends())"));
+
+    // The node was killed just after it had submitted this send.
+    service.stop();
+    let unrecorded = format!(
+        "UPDATE overlane_node.sql_sends SET state = 'pending', body = 'waited', ended = NULL \
+        WHERE ticket = {waited}; {A_WEEK_PASSES}"
+    );
+    service.sql.batch(&unrecorded).expect("an update");
+    service.start(&[&peer], &[]);
+    assert_eq!(service.outcome(&waited), "expired_unconfirmed");
+}
+
+#[test]
 fn cli_an_invalid_sql_namespace_is_refused() {
     let place = Place::with_node();
     for (name, cause) in [

@@ -157,14 +157,23 @@ fn makes_room(error: &DeliveryError) -> bool {
     }
 }
 
-/// The outcome of a send that must not enter the outbox any more. An earlier run of the bridge may
-/// have submitted the tickets up to `inherited`.
-fn overdue(send: &PendingSend, inherited: i64) -> Option<Outcome> {
+/// The highest tickets from before this run of the bridge.
+#[derive(Clone, Copy)]
+struct Inherited {
+    /// If the database was restored, a send up to this one may have arrived without any record of it.
+    committed: i64,
+    /// An earlier run may have stopped after it submitted a send up to this one, and before it recorded that.
+    submitted: i64,
+}
+
+/// The outcome of a send that must not enter the outbox any more.
+fn overdue(send: &PendingSend, inherited: Inherited) -> Option<Outcome> {
     let expired = send.message.ttl_ms == 0;
-    let state = match send.ticket <= inherited {
-        true if expired || send.age_ms > RESUBMIT_MAX_MS => SendState::ExpiredUnconfirmed,
-        false if expired => SendState::Expired,
-        _ => return None,
+    let may_repeat = send.ticket <= inherited.submitted && send.age_ms > RESUBMIT_MAX_MS;
+    let state = if may_repeat || (expired && send.ticket <= inherited.committed) {
+        SendState::ExpiredUnconfirmed
+    } else {
+        expired.then_some(SendState::Expired)?
     };
     Some(unsent(send, state, None))
 }
@@ -209,7 +218,11 @@ fn lane_of(send: &PendingSend, apps: &[String]) -> SendLane {
 pub(super) fn run(link: &Link, runtime: &Runtime) -> Ended {
     let queues = &link.queues;
     let mut table = SendTable::open(&link.lease)?;
-    let (inherited, mut watched) = (table.last_ticket()?, Watched::default());
+    let inherited = Inherited {
+        committed: table.last_ticket()?,
+        submitted: table.submitted()?,
+    };
+    let mut watched = Watched::default();
     for (ticket, lane, id) in table.queued()? {
         watched.add(queues, ticket, lane, id);
     }
@@ -257,6 +270,10 @@ pub(super) fn run(link: &Link, runtime: &Runtime) -> Ended {
             }
             look = !sends.is_empty();
         }
+        let highest = sends.values().flatten().map(|send| send.ticket).max();
+        if let Some(ticket) = highest {
+            table.set_submitted(ticket.max(inherited.submitted))?;
+        }
         let submitted = sends
             .iter()
             .map(|(lane, sends)| submit(queues, lane.to, sends));
@@ -279,6 +296,10 @@ pub(super) fn run(link: &Link, runtime: &Runtime) -> Ended {
             if now >= prune_at {
                 prune_at = now + PRUNE;
             }
+        }
+        // The sends that stay pending were refused, and may wait for room for longer than a key lasts.
+        if highest.is_some() && !full.is_empty() {
+            table.set_submitted(inherited.submitted)?;
         }
         // This comes second, because the outcomes above may call a lost message delivered.
         if new_losses.is_some() {
