@@ -18,7 +18,7 @@ use crate::{DeliveryError, MessageId, REMEMBERED_MS, SendState, SendStatus, TTL_
 const APP_MARK: u8 = 0xff;
 
 /// Renewals for the sake of other messages: enough for the longest time to live and its final state.
-const RENEWALS_MAX: u64 = TTL_MAX_MS.div_ceil(REMEMBERED_MS);
+pub(super) const RENEWALS_MAX: u64 = TTL_MAX_MS.div_ceil(REMEMBERED_MS);
 
 /// A backlog of this age may still fail.
 const OVERDUE_MS: u64 = 3_600_000;

@@ -7,6 +7,7 @@
 
 use super::Outbox;
 use super::conversation::{Conversation, Ended};
+use super::keys::RENEWALS_MAX;
 use super::terms::Routing;
 use crate::codec::record;
 use crate::id::{ConversationId, Origin, conversation_id, prefix_of, run_id};
@@ -22,6 +23,8 @@ record! {
     struct Run {
         first: u64,
         term_name: u64,
+        /// When the term was dropped.
+        retired: u64,
     }
 }
 
@@ -64,6 +67,7 @@ impl Conversation {
             let run = Run {
                 first,
                 term_name: name(term),
+                retired: cx.clock.now(),
             };
             let until = cx.clock.after(2 * REMEMBERED_MS);
             cx.rows
@@ -162,7 +166,9 @@ impl Outbox {
                 .state(cx, last)?
                 .is_none_or(|state| state == SendState::Delivered));
         }
-        let first = cx.rows.get::<Run>(key)?.map_or(last, |run| run.first);
+        let Some(Run { first, retired, .. }) = cx.rows.get(key)? else {
+            return Ok(true);
+        };
         let ended = cx.rows.seek::<Ended>(Table::Ended, &own.id, first)?;
         let has_state = ended.is_some_and(|(_, ended)| {
             ended
@@ -170,8 +176,9 @@ impl Outbox {
                 .iter()
                 .any(|offset| (first..=last).contains(offset))
         });
-        // Its messages' keys are renewed in that case.
-        if has_state || self.has_unfinished_after(cx, own, first) {
+        // Its messages' keys are renewed in that case, but only so often.
+        let may_have_keys = cx.clock.since_ms(retired) <= (RENEWALS_MAX + 2) * REMEMBERED_MS;
+        if has_state || (may_have_keys && self.has_unfinished_after(cx, own, first)) {
             return Ok(false);
         }
         if let Some(own) = self.touch(own.id) {

@@ -1,5 +1,7 @@
 //! A new message never gets a used id.
 
+use std::time::Duration;
+
 use overlane_delivery::*;
 
 use crate::node::{Node, texts};
@@ -86,6 +88,27 @@ fn the_ids_of_earlier_runs_last_as_long_as_their_keys() {
     pair.a.pass(2 * REMEMBERED_MS);
     assert_unknown(&mut pair.a, id);
     assert!(pair.a.backup().rows.keys().all(|key| key[0] != 115));
+}
+
+#[test]
+fn earlier_runs_are_forgotten_although_later_messages_keep_expiring() {
+    let mut pair = Pair::acquainted();
+    for _ in 0..10 {
+        pair.send(["delivered"]);
+        pair.run(1);
+        pair.a.restart();
+    }
+    pair.link(false);
+    let mut has_runs_after = |days| {
+        for _ in 0..days / 5 {
+            let brief = NewMessage::new("brief").ttl(Duration::from_secs(60));
+            pair.a.statuses(Request::Send(B, vec![brief])).unwrap();
+            pair.a.pass(5 * DAY_MS);
+        }
+        pair.a.backup().rows.keys().any(|key| key[0] == 115)
+    };
+    assert!(has_runs_after(35), "their keys may still be renewed");
+    assert!(!has_runs_after(35));
 }
 
 #[test]
