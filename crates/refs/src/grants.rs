@@ -1,7 +1,8 @@
 //! Lets witnesses keep the revocations of access that is stored elsewhere: invitations and applications' tokens.
 //!
 //! The node passes in all its current grants. One that has left the stored list counts as revoked, however and whenever
-//! it ended, even while the node was stopped. A current one whose tag a witness returns was revived by a rollback.
+//! it ended, even while the node was stopped. A current one whose tag a witness returns was revived by a rollback, unless
+//! the node knows that tag too, because it has reopened the invitation.
 //!
 //! Invariant: a revived grant counts as known only once it has left the list. If the node stops before it has revoked
 //! the grant again, the next report repeats the revocation.
@@ -42,6 +43,11 @@ pub(super) struct Grants {
 }
 
 impl Grants {
+    /// Whether the tag stands for a current grant.
+    pub(super) fn has(&self, tag: &Tag) -> bool {
+        self.stored.values().any(|row| row.0.contains(tag))
+    }
+
     /// Takes returned tags that this node does not know as revoked. Returns whether any stands for a grant.
     pub(super) fn note_revoked(&mut self, tags: &OrderedSet<&Tag>) -> bool {
         let before = self.revived.len();

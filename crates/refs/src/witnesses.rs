@@ -257,6 +257,10 @@ impl References {
         }
         let stored = self.witnesses.tags.entry(owner).or_default();
         stored.0.extend(new);
+        if owner == self.did {
+            // The tag of a reopened invitation is evicted last. Once unknown, its return would prove a revert.
+            stored.0.sort_by_cached_key(|tag| self.grants.has(tag));
+        }
         stored
             .0
             .drain(..stored.0.len().saturating_sub(REVOCATIONS_MAX));

@@ -224,6 +224,35 @@ fn law_a_witness_returns_only_the_grants_that_have_ended() {
 }
 
 #[test]
+fn law_a_reopened_grant_outlasts_the_report_of_a_witness_that_was_away() {
+    const KIND: GrantKind = GrantKind::Invitation;
+    let set_grants = |net: &mut Net, grants: &[[u8; 32]]| {
+        let now = net.now(0);
+        net.peer(0).update_references(now, |references| {
+            references.set_grants(KIND, grants.iter().copied());
+        });
+        net.drain(0);
+        net.run_for(1_000);
+    };
+    let (mut net, reopened) = (Net::new(2, 0), [0; 32]);
+    set_grants(&mut net, &[reopened]);
+    set_grants(&mut net, &[]);
+    let before_its_absence = net.nodes[1].refs.rows.clone();
+    let others = (0..=u8::MAX).map(|last| std::array::from_fn(|at| if at == 0 { 1 } else { last }));
+    let all = Vec::from_iter(others.chain([reopened]));
+    assert!(all.len() > REVOCATIONS_MAX);
+    set_grants(&mut net, &all);
+    set_grants(&mut net, &[reopened]);
+
+    net.nodes[1].refs.rows = before_its_absence;
+    net.crash(1, false);
+    net.run_for(1_000);
+    let references = net.peer(0).references_mut().unwrap();
+    assert_eq!(references.poll_revived(KIND), None);
+    assert_eq!(references.reverted_ms(), None);
+}
+
+#[test]
 fn law_a_holder_of_a_ticket_cannot_report_it_as_revoked() {
     let mut net = Net::new(2, 0);
     net.share(0, SECRET);
