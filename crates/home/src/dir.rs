@@ -256,6 +256,15 @@ impl HomeDir {
         })
     }
 
+    /// Like [`init`](Self::init), but the node does not start until a recovery has set the fence.
+    #[doc(hidden)]
+    pub fn init_unfenced(&self, account: &Account, key_lock: &KeyLock) -> Result<(), HomeError> {
+        self.make(&Config::default(), false, || {
+            Pending::Fence.begin(self)?;
+            key::write(&self.key_path(), account, key_lock)
+        })
+    }
+
     /// Like [`init`](Self::init), for a home whose account key is kept elsewhere.
     ///
     /// # Errors

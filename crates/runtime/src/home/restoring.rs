@@ -25,15 +25,15 @@ impl Home {
     /// nothing that the account has admitted is admitted again.
     ///
     /// # Errors
-    /// The home has an account, or cannot be written.
+    /// A setting is invalid, or the home has an account or cannot be written.
     pub fn import_account(&self, account: &Account, key_lock: &KeyLock) -> Result<(), BackupError> {
-        self.init(account, &Config::default(), key_lock)?;
         let settings = self.settings(&Sources::of_process())?;
         // A database has its own record of what was admitted, and another daemon may be serving it.
-        if settings.config.postgres_url.is_none() {
-            recover(self, Loss::ReplayStore)?;
+        if settings.config.postgres_url.is_some() {
+            return Ok(self.init(account, &Config::default(), key_lock)?);
         }
-        Ok(())
+        self.init_unfenced(account, key_lock)?;
+        recover(self, Loss::ReplayStore).map(drop)
     }
 }
 

@@ -99,7 +99,7 @@ pub(in crate::cli) enum Key {
     },
     /// Create a home from an exported key
     ///
-    /// The home must have no account. Its replay store starts empty, so the node that used this key
+    /// The home must have no account. The import sets the fence. The node that used this key
     /// before must never run again.
     #[command(
         after_help = "Example: overlane key import account.sealed --passphrase-file secret.txt"
