@@ -238,11 +238,11 @@ impl Receiver {
         self.consumer.keeps_leases.store(true, Ordering::Relaxed);
     }
 
-    /// Whether the next message is here already.
+    /// Whether the next message is here already. A request does not count, because it may expire before it is taken.
     pub(super) fn has_prefetched(&self) -> bool {
         let is_held_back = self.consumer.failed.load(Ordering::Relaxed) && !self.filter.unordered;
-        let unread = self.unread.as_ref();
-        !is_held_back && unread.is_some_and(|unread| unread.messages.len() > 0)
+        let mut unread = self.unread.iter().flat_map(|it| it.messages.as_slice());
+        !is_held_back && unread.any(|message| message.timeout_ms.is_none())
     }
 
     pub(super) fn client(&self) -> &QueueClient {

@@ -333,3 +333,29 @@ async fn a_worker_acknowledges_prefetched_messages_together() -> Result<()> {
     assert_eq!(ben.queue_stats().await?.counters.acked, 5);
     Ok(())
 }
+
+#[tokio::test]
+async fn a_worker_acknowledges_a_message_whose_prefetched_successor_expires() -> Result<()> {
+    const TIMEOUT: Duration = Duration::from_secs(2);
+    let node = testing::node().await?;
+    let await_queued = async |count| -> Result<()> {
+        while node.queue_stats().await?.queue.messages != count {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        Ok(())
+    };
+    node.message_to("self", "slow").await?;
+    let request = node.request("self", "expires").timeout(TIMEOUT);
+    let work = async {
+        await_queued(2).await?;
+        let worker = Worker::new(node.receiver().prefetch(10)).run(|_| async {
+            tokio::time::sleep(TIMEOUT).await;
+            Ok(())
+        });
+        let _worker = tokio::spawn(worker);
+        await_queued(0).await
+    };
+    let (reply, emptied) = tokio::join!(request, tokio::time::timeout(PATIENCE, work));
+    assert!(reply.is_err());
+    emptied?
+}
