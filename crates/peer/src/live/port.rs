@@ -432,6 +432,8 @@ impl Shared {
         numbered: &Numbered<'_>,
         missed: Option<u64>,
     ) -> Option<Vec<Did>> {
+        let has_returned = numbered.start > 0 && !self.is_gap_lost(from, numbered.namespace);
+        let missed = missed.map(|missed| if has_returned { 0 } else { missed });
         let mailboxes = self
             .mailboxes
             .get_mut(numbered.namespace)

@@ -330,6 +330,25 @@ fn law_a_listener_that_was_cut_off_learns_how_many_it_has_missed() {
 }
 
 #[test]
+fn law_a_new_listener_has_not_missed_what_was_sent_while_none_listened() {
+    let mut room = Room::star(3);
+    let mut listener = room.listen(2);
+    room.send(1, "before").unwrap();
+    room.send(1, "before").unwrap();
+    assert_eq!(bodies(&mut listener).last().unwrap(), "before");
+    drop(listener);
+    room.run(5_000);
+    for _ in 0..20 {
+        room.send(1, "unheard").unwrap();
+    }
+    let mut listener = room.listen(2);
+    room.run(2_000);
+    room.send(1, "after").unwrap();
+    room.run(2_000);
+    assert_eq!(heard(&mut listener), [("after".to_owned(), Some(0))]);
+}
+
+#[test]
 #[ignore = "slow"]
 fn law_a_hosts_restart_shows_nobody_leaving_and_stops_no_message() {
     let mut room = Room::new(4, 1, &[[HOST, 1], [HOST, 2], [HOST, 3], [1, 2]]);
