@@ -243,12 +243,15 @@ export class Worker {
     this.#startedBeforePoll = new Map(this.started);
     this.#isTaking = false;
     const handled = this.#handled.splice(0);
-    const { leased, retryInMs = Infinity } = await source.poll({ max }, idleTimeoutMs, handled.map(({ id }) => id)).catch((error) => {
+    // Only the response confirms the acknowledgement, so it must come soon.
+    const isBrief = handled.length > 0 && (idleTimeoutMs ?? Infinity) > IDLE_POLL_MS;
+    const waitMs = isBrief ? IDLE_POLL_MS : idleTimeoutMs;
+    const { leased, retryInMs = Infinity } = await source.poll({ max }, waitMs, handled.map(({ id }) => id)).catch((error) => {
       this.#handled.push(...handled);
       throw error;
     });
     for (const received of handled) this.#forget(received);
-    if (idleTimeoutMs === undefined || leased > 0) return;
+    if (isBrief || idleTimeoutMs === undefined || leased > 0) return;
     if (wasIdle && retryInMs > RETRY_AWAITED_MS) this.halt();
     else if (idleTimeoutMs < IDLE_POLL_MS) await sleep(IDLE_POLL_MS);
   }

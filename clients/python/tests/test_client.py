@@ -11,6 +11,7 @@ import socket
 import subprocess
 import sys
 import threading
+import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
@@ -20,7 +21,7 @@ from typing import Any
 import pytest
 
 import overlane
-from overlane import AsyncNode, Message, Node, Outgoing, OverlaneError, Reply
+from overlane import AsyncNode, Message, Node, Outgoing, OverlaneError, Reply, _http
 
 MANUAL = Path(__file__).with_name("clients.md")
 PROGRAM = Path(sys.executable).with_name("overlane")
@@ -279,6 +280,39 @@ def test_a_consumer_outlasts_a_restart_during_its_handler(tmp_path: Path, stop: 
             node.close()
             assert second.poll() is None
             assert cli(home, "status")["delivery"]["queue"]["messages"] == 0
+
+
+def test_an_idle_consumer_knows_that_its_last_message_is_acknowledged(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    home = tmp_path / "home"
+    with daemon(home) as process, Node(home) as node, node.consume(lambda _: None) as consumer:
+        node.send("self", "last")
+        while node.queue() or consumer._consumer._worker._started:
+            time.sleep(0.05)
+        process.kill()
+        while "waits for its node" not in caplog.text:
+            time.sleep(0.05)
+    assert "not settled" not in caplog.text
+
+
+def test_a_connection_whose_response_was_read_late_is_not_used_again(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def main(listener: socket.socket) -> None:
+        pool = _http.Pool(_http.Address("mock", None, f"http://127.0.0.1:{listener.getsockname()[1]}", None))
+        first = await pool.take()
+        head = first.request(b"GET / HTTP/1.1\r\n\r\n", b"")
+        with listener.accept()[0] as server:
+            server.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
+            time.sleep(2 * _http.IDLE_SECONDS)  # noqa: ASYNC251
+            await (await head).read()
+            assert first.is_idle
+            pool.give_back(first)
+            assert await pool.take() is not first
+        await pool.close()
+
+    monkeypatch.setattr(_http, "IDLE_SECONDS", 0.1)
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        asyncio.run(main(listener))
 
 
 WORKER = """

@@ -290,6 +290,19 @@ test("a worker acknowledges prefetched messages together", LIMIT, async (context
   assert.deepEqual([queued.slice(4), await node.queue()], [[1], []]);
 });
 
+test("an idle worker knows that its last message is acknowledged", LIMIT, async (context) => {
+  const home = join(root, "idle"), warn = context.mock.method(console, "warn", () => {});
+  const stop = await daemon(home), node = await open(home);
+  await node.send("self", "last");
+  const consumer = await node.consume(() => {}, { concurrency: 1, prefetch: 2 });
+  while ((await node.usage()).queue.messages > 0) await sleep(20);
+  await sleep(1000);
+  await stop("SIGKILL");
+  await consumer.stop();
+  await node.close();
+  assert.doesNotMatch(warn.mock.calls.map((call) => call.arguments).join(), /not settled/);
+});
+
 test("a handler settles its own message, and closes its node", LIMIT, async (t) => {
   const node = await open(join(root, "closing"));
   await node.send("self", "job");

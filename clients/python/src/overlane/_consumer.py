@@ -272,6 +272,9 @@ class Worker:
         idle_timeout, was_idle = self._options.get("idle_timeout"), not self._runners
         wait = POLL_SECONDS if idle_timeout is None else idle_timeout
         handled, self._handled = self._handled, []
+        # Only the response confirms the acknowledgement, so it must come soon.
+        is_brief = bool(handled) and wait > RECONNECT_SECONDS
+        wait = RECONNECT_SECONDS if is_brief else wait
         query = {"consumer": self._name, "max": wanted, "wait": duration(wait), "ack": bool(handled) or None}
         self._started_before_poll = dict(self._started)
         try:
@@ -288,7 +291,7 @@ class Worker:
                 started.lease = message.lease
             else:
                 self._unread.append(message)
-        if idle_timeout is not None and not response["messages"]:
+        if idle_timeout is not None and not is_brief and not response["messages"]:
             if was_idle and response.get("retry_in_ms", math.inf) > RETRY_AWAITED_SECONDS * 1000:
                 self.stop()
             else:

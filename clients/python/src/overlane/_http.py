@@ -13,7 +13,7 @@ import httptools
 
 from . import _fork
 
-# An idle connection is not used after this time, because the daemon closes it after 10 s.
+# A connection is not used again this long after its last request, because the daemon closes an idle one after 10 s.
 IDLE_SECONDS = 5
 # A response whose reader is this far behind gets backpressure.
 BUFFER_BYTES = 1 << 17
@@ -114,10 +114,12 @@ class Connection(Stream):
         self._response: Response | None = None
         self._head: asyncio.Future[Response] | None = None
         self._is_reusable = False
-        self.idle_since = 0.0
+        self.used_at = 0.0
 
     def request(self, head: bytes, body: bytes) -> asyncio.Future[Response]:
         """The result has the response's head."""
+        # The daemon's idle time begins no earlier, however late a blocked loop reads the response.
+        self.used_at = time.monotonic()
         self._head = asyncio.get_running_loop().create_future()
         self._response, self._is_reusable = Response(), False
         if self.transport and not self.transport.is_closing():
@@ -190,7 +192,7 @@ class Pool:
     async def take(self) -> Connection:
         """The caller must give the connection back."""
         oldest = time.monotonic() - IDLE_SECONDS
-        while self._idle and not (self._idle[-1].is_idle and self._idle[-1].idle_since > oldest):
+        while self._idle and not (self._idle[-1].is_idle and self._idle[-1].used_at > oldest):
             self._idle.pop().abort()
         connection = self._idle.pop() if self._idle else await connect(self._address, Connection)
         self._busy.add(connection)
@@ -201,7 +203,6 @@ class Pool:
     def give_back(self, connection: Connection) -> None:
         self._busy.discard(connection)
         if connection.is_idle and not self.is_closed:
-            connection.idle_since = time.monotonic()
             self._idle.append(connection)
         else:
             connection.abort()
