@@ -68,7 +68,12 @@ fn charset(headers: &HeaderMap) -> Option<String> {
 fn carries_one_message(request: &Request) -> bool {
     matches!(
         request.uri().path(),
-        "/v1/messages" | "/v1/messages/many" | "/v1/request" | "/v1/reply" | "/v1/live"
+        "/v1/messages"
+            | "/v1/messages/many"
+            | "/v1/request"
+            | "/v1/reply"
+            | "/v1/live"
+            | "/v1/groups/live"
     )
 }
 

@@ -247,6 +247,16 @@ fn send_lines_drops_a_byte_order_mark_and_converts_utf16() {
 }
 
 #[test]
+fn a_live_message_to_a_group_may_be_compressed() {
+    let place = Place::with_node();
+    let _daemon = place.daemon();
+    assert_eq!(place.overlane(["group", "create", "team"]).code, 0);
+    let (gzip, body) = (["Content-Encoding: gzip"], b"\x1f\x8b\x08\0".to_vec());
+    let response = post(&place, "/v1/groups/live?group=team", &gzip, body);
+    assert_eq!(response.status(), "200");
+}
+
+#[test]
 fn only_a_request_that_can_succeed_later_gets_409() {
     let place = Place::with_node();
     let mut daemon = place.start(["run", "--json", "--set", "outbox.max_bytes=1MiB"]);
