@@ -452,7 +452,12 @@ fn a_failing_message_holds_its_successors_until_it_is_parked() {
     assert!(!ran.out.contains("good"), "{ran:?}");
     let waiting = object(&pair.there, "queue list");
     let id = text(&waiting["messages"][0]["id"]);
-    assert!(ran.err.contains(&format!("queue park {id}")), "{ran:?}");
+    let mut hints = ran.err.split('`');
+    let park = hints.find(|hint| hint.ends_with(&format!("queue park {id}")));
+    assert!(
+        park.is_some_and(|it| it.starts_with("overlane ")),
+        "{ran:?}"
+    );
     assert!(out(&pair.there, "health").contains(id));
 
     out(&pair.there, &format!("queue park {id}"));

@@ -181,6 +181,39 @@ fn a_member_cannot_be_opened_and_stays_closed_when_it_leaves() {
 }
 
 #[test]
+fn a_node_that_has_left_its_team_is_not_told_to_invite() {
+    let (place, mut daemon) = running(&[]);
+    daemon.running.terminate();
+    run_text(&place, &["member", "leave"]);
+    let _daemon = place.daemon();
+    let advice = place.overlane(["doctor"]).out;
+    assert!(advice.contains("start --team` to found one"), "{advice}");
+}
+
+#[test]
+fn a_failed_import_leaves_no_home_that_starts_without_the_fence() {
+    let (original, place) = (Place::with_node(), Place::new());
+    let key = original.dir.path().join("key");
+    let key = key.to_str().expect("text");
+    run_text(&original, &["key", "export", key, "--open"]);
+    let mut import = place.command(["key", "import", key]);
+    let refused = import.env("OVERLANE_LISTEN", "nonsense").output();
+    assert_eq!(refused.expect("a process").status.code(), Some(2));
+    assert!(!place.home().join("account.key").exists());
+
+    // This fails the import after it has written the key.
+    let obstacle = place.home().join("replay.marker");
+    std::fs::create_dir_all(&obstacle).expect("a directory");
+    assert_ne!(place.overlane(["key", "import", key]).code, 0);
+    std::fs::remove_dir(&obstacle).expect("a removal");
+    let started = place.overlane(["run"]);
+    assert!(
+        started.err.contains("recovery is unfinished"),
+        "{started:?}"
+    );
+}
+
+#[test]
 fn an_imported_or_restored_account_founds_no_team() {
     let first = home(&[]);
     let key = first.dir.path().join("exported.key");

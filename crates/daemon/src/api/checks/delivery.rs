@@ -1,11 +1,12 @@
 //! Checks of the outbox and the receive queue.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::words::{
     backlog, declaration, depth, list, meaning, move_or_cancel, of_app, span, to_do,
 };
 use super::{EXCERPTS_MAX, Facts, Severity, Step};
+use crate::api::delivery::MessageStatus;
 use crate::api::{AppReport, BacklogReport, DeliveryReport, DepthReport, FailingReport, counted};
 
 const OUTBOX_WARNING_PERCENT: u64 = 80;
@@ -204,15 +205,18 @@ fn expired(report: &DeliveryReport, facts: &Facts) -> Option<Step> {
     if found.is_empty() {
         return None;
     }
-    let failed = facts.failed_sends.iter();
-    let kept = failed.filter(|it| it.retried_as.is_none() && it.state.starts_with("expired"));
-    let mut destinations = report.evicted.keys().chain(kept.map(|it| &it.to));
-    let to = destinations
-        .next()
-        .map_or_else(|| "PEER".to_owned(), |to| facts.argument(to));
+    let kept = maybe_kept(facts).filter(|it| {
+        it.retried_as.is_none() && (it.state.starts_with("expired") || it.state == "unconfirmed")
+    });
+    let destinations = report.evicted.keys().chain(kept.map(|it| &it.to));
+    let mut names = BTreeSet::from_iter(destinations.map(|to| facts.argument(to)));
+    if names.is_empty() {
+        names.insert("PEER".to_owned());
+    }
+    let discard = |to| format!("`{} outbox discard --to {to}`", facts.overlane);
     next.push(format!(
-        "`{} outbox discard --to {to}` gives up on them, and ends this warning",
-        facts.overlane
+        "to give up on them and end this warning, run {}",
+        list(names.iter().map(discard), ", ")
     ));
     let meaning = "they may not have arrived; unless they had a lifetime of their own, their bodies stay until \
                    you retry or discard them, or pending messages or the disk need the room";
@@ -238,10 +242,16 @@ fn lost(report: &DeliveryReport, overlane: &str) -> Option<Step> {
     (!report.lost.is_empty()).then(|| step.but(Severity::Past, meaning, next).counting(messages))
 }
 
+/// The failed sends that may still have a body. Only the first ones have been looked up.
+fn maybe_kept(facts: &Facts) -> impl Iterator<Item = &MessageStatus> {
+    let sends = facts.failed_sends.iter().enumerate();
+    sends.filter_map(|(at, it)| (it.excerpt.is_some() || at >= EXCERPTS_MAX).then_some(it))
+}
+
 /// The command for each destination with messages that can be retried.
 fn retry_commands(facts: &Facts) -> String {
     let mut flags = BTreeMap::new();
-    for message in &facts.failed_sends {
+    for message in maybe_kept(facts) {
         let to = message.to.as_str();
         match message.state.as_str() {
             // A lost message has no body here.

@@ -240,6 +240,9 @@ fn links(status: &StatusReport, facts: &Facts) -> Step {
         let meaning = "the node cannot send or receive; sent messages wait in the outbox";
         let next = match status.peers.as_slice() {
             [] if status.open => format!("`{overlane} peer add URL`, or `{overlane} join TICKET`"),
+            [] if facts.overlay.as_ref().is_some_and(|it| it.role == "closed") => format!(
+                "`{overlane} join TICKET` to enter a team, or `{overlane} stop` and `{overlane} start --team` to found one"
+            ),
             [] => format!(
                 "`{overlane} invite NAME` for a newcomer, or `{overlane} join TICKET` to enter another team"
             ),

@@ -34,6 +34,8 @@ pub(super) struct Consumer {
 /// The requests that lease messages.
 pub(super) struct Polls {
     client: Client,
+    /// The command that selects this home in a hint.
+    overlane: String,
     name: String,
     receive: Call,
     connection: Connection,
@@ -56,6 +58,14 @@ impl Polls {
         self.own_retry = self
             .own_retry
             .max(delay.map(|delay| Instant::now() + delay));
+    }
+
+    /// Says why a consumer with a timeout gives up.
+    pub(super) fn report_stuck(&self, id: &str) {
+        notice(format_args!(
+            "{id} keeps failing, and its sender's later messages in that namespace wait; `{} queue park {id}` lets them pass",
+            self.overlane
+        ));
     }
 
     /// The longest wait for a retry, after a poll that began at `since`.
@@ -142,7 +152,7 @@ impl Polls {
                         }
                         self.is_stuck = leased.stuck.is_some();
                         if let Some(id) = &leased.stuck {
-                            notice(stuck(id));
+                            self.report_stuck(id);
                         }
                         if !self.connection.is_current() {
                             notice(
@@ -162,6 +172,7 @@ impl Consumer {
     /// A consumer with these parameters of `/v1/consumer`.
     pub(super) async fn open(
         client: &Client,
+        overlane: &str,
         params: impl FnOnce(Call) -> Call,
     ) -> Result<Self, Failure> {
         let open = params(Call::get("/v1/consumer"));
@@ -171,6 +182,7 @@ impl Consumer {
         Ok(Self {
             polls: Polls {
                 client: client.clone(),
+                overlane: overlane.to_owned(),
                 receive: Call::post("/v1/receive").param("consumer", &name),
                 name,
                 connection: client.connection(),
@@ -217,13 +229,6 @@ impl Consumer {
         let call = Call::post("/v1/nack?unread=true");
         settle(&mut self.settlements, call, messages).await
     }
-}
-
-/// Why a consumer with a timeout gives up.
-pub(super) fn stuck(id: &str) -> String {
-    format!(
-        "{id} keeps failing, and its sender's later messages in that namespace wait; `queue park {id}` lets them pass"
-    )
 }
 
 /// The lease token of a leased message.

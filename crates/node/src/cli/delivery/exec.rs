@@ -16,7 +16,7 @@ use overlane_node::home::Home;
 use tokio::sync::Mutex;
 
 use super::command::{self, Ended};
-use super::consumer::{lease, stuck};
+use super::consumer::lease;
 use super::stop::Stop;
 use super::{Consumer, failed, interrupted, notice};
 use crate::cli::args::Recv;
@@ -120,7 +120,7 @@ async fn dispatch<F: Future<Output = Result<Outcome, Failure>>>(
                 Outcome::Stuck(_) if timeout.is_none() => {}
                 // With a short backoff, stuck messages could keep each other due for ever.
                 Outcome::Stuck(id) if stuck_ids.contains(&id) => {
-                    notice(stuck(&id));
+                    consumer.polls.report_stuck(&id);
                     return Ok(Done::No);
                 }
                 Outcome::Stuck(id) => {

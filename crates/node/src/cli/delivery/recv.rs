@@ -63,7 +63,7 @@ pub(in crate::cli) fn recv(home: &Home, args: &Recv, output: &Output) -> Result<
                 .optional("requests", (!can_reply).then_some(false))
                 .optional("name", args.name.as_ref())
         };
-        let mut consumer = Consumer::open(&client, params).await?;
+        let mut consumer = Consumer::open(&client, &output.overlane, params).await?;
         consumer.polls.stop = stop.clone();
         consumer.polls.waits_for_retries = args.timeout != Some(Duration::ZERO);
         if args.prefetch.is_some() || (args.count.is_none() && has_reader()) {

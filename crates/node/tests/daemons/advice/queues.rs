@@ -26,7 +26,9 @@ fn cli_expired_messages_are_retried_once_whichever_end_advises_it() {
 #[ignore = "slow"]
 fn cli_discarding_expired_messages_ends_their_warning() {
     let hub = User::hub();
-    let ann = hub.colleague("ann");
+    let (ben, ann) = (hub.colleague("ben"), hub.colleague("ann"));
+    ann.sees("member list", "ben");
+    ben.ok("stop");
     hub.ok("stop");
     let ids = [(); 2].map(|()| ann.field("send hub late --ttl 2s --wait 0", "/id"));
     // The first one may end last, because its mail must be withdrawn.
@@ -40,8 +42,13 @@ fn cli_discarding_expired_messages_ends_their_warning() {
         &format!("outbox retry {}", ids[0]),
         "delivery/not_retryable",
     );
-    let said = ann.paste(&ann.prescribed("outbox discard").replace("PEER", "hub"));
-    assert!(said.contains("discarded 1 message"), "{said}");
+    let other = ann.field("send ben late --ttl 2s --wait 0", "/id");
+    ann.sees("outbox list --failed", &other);
+    // Each command ends the warning about its own destination.
+    for _ in 0..2 {
+        let said = ann.paste(&ann.prescribed("outbox discard"));
+        assert!(said.contains("discarded 1 message"), "{said}");
+    }
     ann.is_rid_of("outbox discard");
 }
 
