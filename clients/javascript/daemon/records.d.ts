@@ -152,7 +152,7 @@ export interface SubscriptionStatus {
 export interface Share {
   /** Names it for `revoke`, also after a restart. */
   number: number;
-  /** Anyone who has it can fetch the content. */
+  /** Lets its holder fetch the content. In a team with several members, only a member can. */
   ticket: string;
   /** A folder's ends with `/`. */
   name: string;

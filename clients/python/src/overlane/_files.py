@@ -26,7 +26,7 @@ class Share:
     number: int
     """Names it for `revoke`, also after a restart."""
     ticket: str
-    """Anyone who has it can fetch the content."""
+    """Lets its holder fetch the content. In a team with several members, only a member can."""
     name: str
     """A folder's ends with `/`."""
     size: int

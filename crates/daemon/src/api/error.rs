@@ -442,7 +442,7 @@ fn limit_status(code: &str) -> StatusCode {
         (
             _,
             "namespace_too_long" | "note_too_long" | "life_too_long" | "too_many_hops"
-            | "not_message" | "not_watching",
+            | "not_message",
         ) => StatusCode::BAD_REQUEST,
         ("request", "not_waiting") => StatusCode::NOT_FOUND,
         ("request", "failed" | "no_consumer" | "timed_out" | "unsupported") => {

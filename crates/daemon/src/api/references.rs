@@ -117,7 +117,7 @@ pub struct ShareRequest {
 pub struct SharedReport {
     /// The local reference number.
     pub number: u64,
-    /// The ticket. Anyone who has it can fetch the file.
+    /// Lets its holder fetch the file. In a team with several members, only a member can.
     pub ticket: String,
     /// The file.
     #[serde(flatten)]

@@ -91,7 +91,7 @@ pub enum Refusal {
     /// A live frame is invalid, and was discarded.
     #[error(transparent)]
     Session(SessionRefusal),
-    /// A session message came from an account whose encryption key is unknown.
+    /// A live session was offered by an account whose encryption key is unknown.
     #[error("cannot accept a session from {from}: its contact card is unknown")]
     NoSessionKey {
         /// The sender.

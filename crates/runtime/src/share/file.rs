@@ -24,7 +24,7 @@ use crate::refs::{
 pub struct Offer {
     /// The number of its reference.
     pub token: Token,
-    /// Lets anyone who has it fetch the content.
+    /// Lets its holder fetch the content. In a team with several members, only a member can.
     pub ticket: Ticket,
     /// Its name, size and hash.
     pub about: About,

@@ -1,7 +1,7 @@
 //! Opens a direct link once relayed traffic to a node is sustained, which takes that traffic off other nodes' lines.
 //!
-//! Invariant: an offer shows a node's addresses, so none is made until the destination has agreed. Configured leaves,
-//! tabs never agree, and neither end links to a node whose messages it would refuse.
+//! Invariant: an offer shows a node's addresses, so none is made until the destination has agreed. Configured leaves
+//! and tabs never agree, and neither end links to a node whose messages it would refuse.
 
 use overlane_core::ordered::OrderedMap;
 use overlane_core::ring::RoutingMessage;
