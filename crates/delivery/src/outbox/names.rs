@@ -176,7 +176,7 @@ impl Outbox {
                 .iter()
                 .any(|offset| (first..=last).contains(offset))
         });
-        // Its messages' keys are renewed in that case, but only so often.
+        // Unfinished later messages renew its keys. A key lasts for its first period and its renewals, and one more is a margin.
         let may_have_keys = cx.clock.since_ms(retired) <= (RENEWALS_MAX + 2) * REMEMBERED_MS;
         if has_state || (may_have_keys && self.has_unfinished_after(cx, own, first)) {
             return Ok(false);

@@ -432,6 +432,7 @@ impl Shared {
         numbered: &Numbered<'_>,
         missed: Option<u64>,
     ) -> Option<Vec<Did>> {
+        // What a group's member sent while nobody here listened was not dropped, so a new listener has not missed it.
         let has_returned = numbered.start > 0 && !self.is_gap_lost(from, numbered.namespace);
         let missed = missed.map(|missed| if has_returned { 0 } else { missed });
         let mailboxes = self
