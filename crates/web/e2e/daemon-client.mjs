@@ -294,9 +294,16 @@ test("an idle worker knows that its last message is acknowledged", LIMIT, async 
   const home = join(root, "idle"), warn = context.mock.method(console, "warn", () => {});
   const stop = await daemon(home), node = await open(home);
   await node.send("self", "last");
-  const consumer = await node.consume(() => {}, { concurrency: 1, prefetch: 2 });
-  while ((await node.usage()).queue.messages > 0) await sleep(20);
-  await sleep(1000);
+  // The polls take the message, acknowledge it, and wait for the next one.
+  let polls = 0, setIdle = () => {};
+  const isIdle = new Promise((resolve) => (setIdle = () => resolve(undefined)));
+  const onRequest = (/** @type {any} */ { request }) => {
+    if (request.path.startsWith("/v1/receive") && ++polls === 3) setIdle();
+  };
+  subscribe("http.client.request.start", onRequest);
+  const consumer = await node.consume(() => {});
+  await isIdle;
+  unsubscribe("http.client.request.start", onRequest);
   await stop("SIGKILL");
   await consumer.stop();
   await node.close();

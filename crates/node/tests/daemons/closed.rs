@@ -192,7 +192,8 @@ fn a_node_that_has_left_its_team_is_not_told_to_invite() {
 
 #[test]
 fn a_failed_import_leaves_no_home_that_starts_without_the_fence() {
-    let (original, place) = (Place::with_node(), Place::new());
+    let original = Place::with_node();
+    let place = Place::new();
     let key = original.dir.path().join("key");
     let key = key.to_str().expect("text");
     run_text(&original, &["key", "export", key, "--open"]);

@@ -191,17 +191,20 @@ fn law_a_peer_cannot_invent_a_mark() {
     assert_eq!(net.references(0).reverted_ms(), None);
 }
 
+const KIND: GrantKind = GrantKind::Invitation;
+
+/// Sets the invitations of node 0, and lets it report to its witnesses.
+fn set_grants(net: &mut Net, grants: &[[u8; 32]]) {
+    let now = net.now(0);
+    net.peer(0).update_references(now, |references| {
+        references.set_grants(KIND, grants.iter().copied());
+    });
+    net.drain(0);
+    net.run_for(1_000);
+}
+
 #[test]
 fn law_a_witness_returns_only_the_grants_that_have_ended() {
-    const KIND: GrantKind = GrantKind::Invitation;
-    let set_grants = |net: &mut Net, grants: &[[u8; 32]]| {
-        let now = net.now(0);
-        net.peer(0).update_references(now, |references| {
-            references.set_grants(KIND, grants.iter().copied());
-        });
-        net.drain(0);
-        net.run_for(1_000);
-    };
     let revived = |net: &mut Net| net.peer(0).references_mut().unwrap().poll_revived(KIND);
     let (mut net, ended, kept) = (Net::new(2, 0), [1; 32], [2; 32]);
     set_grants(&mut net, &[ended, kept]);
@@ -225,16 +228,8 @@ fn law_a_witness_returns_only_the_grants_that_have_ended() {
 
 #[test]
 fn law_a_reopened_grant_outlasts_the_report_of_a_witness_that_was_away() {
-    const KIND: GrantKind = GrantKind::Invitation;
-    let set_grants = |net: &mut Net, grants: &[[u8; 32]]| {
-        let now = net.now(0);
-        net.peer(0).update_references(now, |references| {
-            references.set_grants(KIND, grants.iter().copied());
-        });
-        net.drain(0);
-        net.run_for(1_000);
-    };
-    let (mut net, reopened) = (Net::new(2, 0), [0; 32]);
+    let mut net = Net::new(2, 0);
+    let reopened = [0; 32];
     set_grants(&mut net, &[reopened]);
     set_grants(&mut net, &[]);
     let before_its_absence = net.nodes[1].refs.rows.clone();

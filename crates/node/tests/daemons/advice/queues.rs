@@ -26,7 +26,8 @@ fn cli_expired_messages_are_retried_once_whichever_end_advises_it() {
 #[ignore = "slow"]
 fn cli_discarding_expired_messages_ends_their_warning() {
     let hub = User::hub();
-    let (ben, ann) = (hub.colleague("ben"), hub.colleague("ann"));
+    let ben = hub.colleague("ben");
+    let ann = hub.colleague("ann");
     ann.sees("member list", "ben");
     ben.ok("stop");
     hub.ok("stop");

@@ -319,7 +319,8 @@ fn a_full_outbox_refuses_sql_sends_until_it_drains() {
 fn sql_sends_outlast_a_week_without_their_node_unless_they_may_have_left() {
     const A_WEEK_PASSES: &str = "UPDATE overlane_node.sql_sends \
         SET sent_at = sent_at - interval '8 days', expires_at = expires_at - interval '8 days' WHERE state = 'pending'";
-    let (peer, mut service) = (Peer::new(), Service::new());
+    let peer = Peer::new();
+    let mut service = Service::new();
     service.start(&[&peer], &["outbox.max_bytes=65536"]);
     service.query(&format!("SELECT overlane.send_text('{OFFLINE}', rpad(n::text, 1000))::text FROM generate_series(1, 200) n"));
     eventually(|| service.holds("EXISTS (SELECT FROM overlane_node.sql_congested)"));

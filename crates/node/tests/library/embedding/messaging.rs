@@ -349,6 +349,7 @@ async fn a_worker_acknowledges_a_message_whose_prefetched_successor_expires() ->
     let work = async {
         await_queued(2).await?;
         let worker = Worker::new(node.receiver().prefetch(10)).run(|_| async {
+            // A prefetched request expires by the system's clock, which a test cannot advance.
             tokio::time::sleep(TIMEOUT).await;
             Ok(())
         });

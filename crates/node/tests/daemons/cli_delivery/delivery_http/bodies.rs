@@ -251,7 +251,8 @@ fn a_live_message_to_a_group_may_be_compressed() {
     let place = Place::with_node();
     let _daemon = place.daemon();
     assert_eq!(place.overlane(["group", "create", "team"]).code, 0);
-    let (gzip, body) = (["Content-Encoding: gzip"], b"\x1f\x8b\x08\0".to_vec());
+    let gzip = ["Content-Encoding: gzip"];
+    let body = b"\x1f\x8b\x08\0".to_vec();
     let response = post(&place, "/v1/groups/live?group=team", &gzip, body);
     assert_eq!(response.status(), "200");
 }
