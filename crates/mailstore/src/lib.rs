@@ -40,7 +40,7 @@ use overlane_relay::inbox::{
     Inboxes, InboxesError, MayHold, MayHoldFrom, Outcome,
 };
 
-pub use clock_readings::ClockReading;
+pub use clock_readings::StoredReading;
 use clock_readings::read_clock_readings;
 use copies::Copies;
 pub use copy_note::CopyNote;
@@ -458,7 +458,7 @@ impl<S: LogStore> Keeper<S> {
             return self.recall(recall, now_ms);
         }
         if by.slot == OWN_SLOT
-            && let Ok(reading) = from_slice::<ClockReading>(frame)
+            && let Ok(reading) = from_slice::<StoredReading>(frame)
         {
             self.keep_clock_reading(&reading);
             return Ok(());

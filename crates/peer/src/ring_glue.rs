@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use overlane_core::identity::{Signer, Verified};
-use overlane_core::replay::Engine;
+use overlane_core::replay::{ClockReading, Engine};
 use overlane_core::ring::{RequestId, RingAnswer, RingError};
 use overlane_core::transaction::{Data, Message, Payload, RelayFields};
 use overlane_core::{Class, Did, NetworkId, StreamKey, TransactionDigest};
@@ -55,8 +55,9 @@ impl Context for Peer {
         &self.engine
     }
 
-    fn handle_clock_reading(&mut self, origin: Did, issued_ms: u64) {
-        self.engine.handle_clock_reading(origin, issued_ms);
+    fn handle_clock_reading(&mut self, origin: Did, reading: ClockReading, now: Now) {
+        self.engine.handle_clock_reading(origin, reading);
+        self.mail_service(now).save_clock_reading(origin, reading);
     }
 
     fn accepts(&self, sender: Did) -> Result<(), PolicyRefusal> {

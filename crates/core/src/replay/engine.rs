@@ -43,7 +43,7 @@ use self::table::Tables;
 use super::bounds::Levels;
 use super::clock::{Now, Probation, Witness};
 use super::counters::{Counters, add, bump};
-use super::fence::{CLOCK_READINGS_MAX, Fence};
+use super::fence::{CLOCK_READINGS_MAX, ClockReading, Fence};
 use super::forks::{FORK_LOG_CAPACITY, HeaderRing};
 use super::lease::Lease;
 use super::outcome::{Candidate, Custodial, Outcome, Staged, Ticket};
@@ -342,17 +342,16 @@ impl<T: Candidate> Engine<T> {
         readings.len() < CLOCK_READINGS_MAX && !readings.contains_key(&origin)
     }
 
-    /// Whether `origin` has answered a challenge, and did so no later than `issued_ms` on its own clock.
-    pub fn follows_clock_reading(&self, origin: Did, issued_ms: u64) -> bool {
-        let reading = self.state.clock_readings.get(&origin);
-        reading.is_some_and(|at_ms| issued_ms >= *at_ms)
+    /// Whether the origin of `item` signed it after answering a challenge.
+    pub fn follows_clock_reading(&self, item: &impl Candidate) -> bool {
+        self.state.follows_clock_reading(item)
     }
 
-    /// `origin` signed over a nonce of this process at `issued_ms` on its own clock. Transactions
-    /// that it issues from then on pass the fence.
-    pub fn handle_clock_reading(&mut self, origin: Did, issued_ms: u64) {
+    /// `origin` signed `reading` together with a nonce of this process. Transactions that it signs from then on pass
+    /// the fence.
+    pub fn handle_clock_reading(&mut self, origin: Did, reading: ClockReading) {
         if self.wants_clock_reading(origin) {
-            self.state.clock_readings.insert(origin, issued_ms);
+            self.state.clock_readings.insert(origin, reading);
         }
     }
 

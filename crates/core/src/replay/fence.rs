@@ -5,7 +5,7 @@
 //! to have been signed after the recovery. The engine knows that in two cases:
 //!
 //! - The origin signed it for the link that it arrived on ([`Candidate::is_first_hand`]).
-//! - It was issued no earlier than the origin's answer to a challenge that followed the recovery.
+//! - It follows the origin's answer to a challenge that followed the recovery ([`ClockReading`]).
 //!
 //! Both rely on the origin, so only the origin itself could present a transaction twice.
 //!
@@ -13,10 +13,11 @@
 
 use std::sync::Arc;
 
+use super::outcome::Candidate;
 use super::record::Table;
 use super::unrestorable::Bad;
 use crate::identity::CLOCK_SKEW_MS;
-use crate::ids::StreamKey;
+use crate::ids::{Class, StreamKey};
 use crate::ordered::OrderedMap;
 use crate::store::{Change, Effect, Found, RecordName};
 use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
@@ -108,6 +109,46 @@ impl Fence {
     fn advance(&mut self, now_ms: u64) -> u64 {
         self.version = self.version.saturating_add(1).max(now_ms);
         now_ms.saturating_add(CLOCK_SKEW_MS)
+    }
+}
+
+/// For each class, a sequence above all that an origin has signed for one destination, and below none that it will sign.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
+pub struct NextSequences(pub [u64; Class::ALL.len()]);
+
+/// Where an origin stood when it answered a challenge.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ClockReading {
+    /// When it answered, by its own clock.
+    pub issued_ms: u64,
+    /// The sequences of its streams to this node.
+    pub next_sequences: NextSequences,
+}
+
+impl ClockReading {
+    /// Whether the origin signed `item` after its answer. Neither test is enough alone: its clock may have been set
+    /// back, or its own store may have lost sequences.
+    pub(super) fn precedes(&self, item: &impl Candidate) -> bool {
+        let next = self.next_sequences.0[usize::from(item.stream().class.index())];
+        item.issued_ms() >= self.issued_ms && item.sequence() >= next
+    }
+}
+
+/// One sequence for each class, in the order of their numbers.
+impl Encode for NextSequences {
+    fn encode(&self, writer: &mut Writer) {
+        writer.list(&self.0);
+    }
+}
+
+impl<'a> Decode<'a> for NextSequences {
+    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
+        let mut next = Self::default();
+        reader.expect_array(next.0.len())?;
+        for sequence in &mut next.0 {
+            *sequence = reader.uint()?;
+        }
+        Ok(next)
     }
 }
 

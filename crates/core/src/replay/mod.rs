@@ -52,7 +52,7 @@ pub use engine::{
     Batch, BatchId, Engine, EngineConfig, LEASE_LIFE_MS, NotInFlight, SIGN_WITHIN_MS, Signing,
     restored,
 };
-pub use fence::{CLOCK_READINGS_MAX, FENCED_RECORDS_MAX, Fence};
+pub use fence::{CLOCK_READINGS_MAX, ClockReading, FENCED_RECORDS_MAX, Fence, NextSequences};
 pub use forks::{FORK_LOG_CAPACITY, HEADER_MAX_BYTES, HEADER_RING_CAPACITY};
 pub use gaps::{GAPS_MAX, GAPS_MAX_BYTES, Gaps};
 pub use gather::{GATHER_RESULTS, Gather};

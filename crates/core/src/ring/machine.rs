@@ -299,7 +299,7 @@ impl Ring {
         let answer = match message {
             RingMessage::Ask { id } => self.state(id),
             RingMessage::Find { id, place } => self.found(from, id, place),
-            RingMessage::Ping { id } => RingMessage::Pong { id, hops },
+            RingMessage::Ping { id } => RingMessage::pong(id, hops),
             RingMessage::Where {
                 id,
                 destination,

@@ -8,6 +8,7 @@ use super::bounds::{
 };
 use crate::fault::{Coded, Fault};
 use crate::ids::{Did, TransactionDigest};
+use crate::replay::NextSequences;
 use crate::wire::bounds::SIGNAL_MAX_BYTES;
 use crate::wire::cbor::{CborError, CborReason, Decode, Encode, Kind, Reader, Writer, from_slice};
 
@@ -78,6 +79,8 @@ pub enum RingMessage {
         id: RequestId,
         /// How many hops the request took.
         hops: u8,
+        /// The sender's sequences for the receiver, which needs them if its replay store is fenced.
+        next_sequences: NextSequences,
     },
     /// Requests the receiver's next hop towards a node.
     Where {
@@ -178,6 +181,15 @@ impl RingMessage {
         let mut writer = Writer::append(RING_MARKER.to_vec());
         self.encode(&mut writer);
         writer.into_bytes()
+    }
+
+    /// A Pong without sequences, which only the replay engine knows. The peer adds them when it sends the message.
+    pub fn pong(id: RequestId, hops: u8) -> Self {
+        Self::Pong {
+            id,
+            hops,
+            next_sequences: NextSequences::default(),
+        }
     }
 
     /// Whether a control message's body is a ring message.
@@ -303,7 +315,16 @@ impl Encode for RingMessage {
                 successors,
             } => w.array(3).uint(6).value(predecessor).list(successors),
             Self::Ping { id } => w.array(2).uint(7).value(id),
-            Self::Pong { id, hops } => w.array(3).uint(8).value(id).value(hops),
+            Self::Pong {
+                id,
+                hops,
+                next_sequences,
+            } => w
+                .array(4)
+                .uint(8)
+                .value(id)
+                .value(hops)
+                .value(next_sequences),
             Self::Where {
                 id,
                 destination,
@@ -356,8 +377,8 @@ impl<'a> Decode<'a> for RingMessage {
         let wanted = match tag {
             2 => 1,
             0 | 7 => 2,
-            3 | 4 | 6 | 8 | 11..=13 | 15 => 3,
-            1 | 5 | 9 | 10 | 14 | 16 => 4,
+            3 | 4 | 6 | 11..=13 | 15 => 3,
+            1 | 5 | 8..=10 | 14 | 16 => 4,
             _ => return Err(Reader::invalid(at, "kind of ring message")),
         };
         if found != wanted {
@@ -393,6 +414,7 @@ impl<'a> Decode<'a> for RingMessage {
             8 => Self::Pong {
                 id: r.value()?,
                 hops: r.value()?,
+                next_sequences: r.value()?,
             },
             9 => Self::Where {
                 id: r.value()?,

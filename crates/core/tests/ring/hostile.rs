@@ -88,7 +88,7 @@ fn law_only_the_queried_node_answers_and_only_once() {
         Err("ring/unasked".into())
     );
     assert_eq!(
-        node.hears(150, RingMessage::Pong { id, hops: 1 }),
+        node.hears(150, RingMessage::pong(id, 1)),
         Err("ring/other_answer".into())
     );
     assert_eq!(*node.ring.members(), before);

@@ -414,11 +414,7 @@ fn a_malformed_ring_message_is_refused_and_counted() {
     mesh.inject(0, 1, Class::Control, frame);
     mesh.run_for(1_000);
     assert_eq!(mesh.refusals(1).get("ring/malformed"), Some(&1));
-    let answer = RingMessage::Pong {
-        id: RequestId(77),
-        hops: 1,
-    }
-    .to_body();
+    let answer = RingMessage::pong(RequestId(77), 1).to_body();
     let mesh_ref = &mesh;
     let draft_frame = {
         let draft = Draft {

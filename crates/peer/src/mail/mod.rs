@@ -32,12 +32,12 @@ use std::collections::{BTreeMap, VecDeque};
 
 use overlane_core::lane::bounds::BACKLOG_WAIT_MAX_MS;
 use overlane_core::ordered::{OrderedMap, OrderedSet};
-use overlane_core::replay::Now;
+use overlane_core::replay::{ClockReading, Now};
 use overlane_core::transaction::Payload;
 use overlane_core::wire::cbor::{from_slice, to_vec};
 use overlane_core::{Coded, Did, TransactionDigest};
 use overlane_logs::Peer as LogPeer;
-use overlane_mailstore::{ClockReading, Recall, STORE_FAILED, claims};
+use overlane_mailstore::{Recall, STORE_FAILED, StoredReading, claims};
 use overlane_relay::inbox::CopyFrame;
 
 use crate::counters::count;
@@ -234,7 +234,7 @@ impl MailContext<'_> {
             Told::Say(to, frame) if self.take_copy_output(to, &frame) => {}
             Told::Say(to, frame) if to == self.did() => match Recall::from_bytes(&frame) {
                 Ok(answer) => self.queues_mut().note_recalled(&answer),
-                Err(_) => match from_slice::<ClockReading>(&frame) {
+                Err(_) => match from_slice::<StoredReading>(&frame) {
                     Ok(reading) => self.restore_clock_reading(&reading),
                     Err(_) => self.submit_own_frame(frame),
                 },
@@ -542,9 +542,9 @@ impl MailContext<'_> {
     }
 
     /// Stores the answer to a challenge, so that the origin's later mail also passes the fence after a restart.
-    pub(crate) fn save_clock_reading(&mut self, origin: Did, issued_ms: u64) {
-        let reading = ClockReading::new(origin, issued_ms, self.engine().fence());
-        self.submit_own_frame(to_vec(&reading));
+    pub(crate) fn save_clock_reading(&mut self, origin: Did, reading: ClockReading) {
+        let stored = StoredReading::new(origin, reading, self.engine().fence());
+        self.submit_own_frame(to_vec(&stored));
     }
 
     /// Gives the mail store a frame from this node.

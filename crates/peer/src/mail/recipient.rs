@@ -513,8 +513,8 @@ impl MailContext<'_> {
     fn is_remembered(&self, mail: &impl Candidate) -> bool {
         let (engine, stream, issued_ms) = (self.engine(), mail.stream(), mail.issued_ms());
         // Mail that was issued after the answer to a challenge has no part in the lost history.
-        let is_new = issued_ms > engine.fence().until_ms(&stream)
-            || engine.follows_clock_reading(stream.origin, issued_ms);
+        let is_new =
+            issued_ms > engine.fence().until_ms(&stream) || engine.follows_clock_reading(mail);
         is_new && replay::spent_ms(stream.class, mail.last_ms()) >= engine.floor().mail_ms
     }
 

@@ -3,15 +3,17 @@
 //! After a recovery, the store cannot tell new transactions from replays. The fence therefore
 //! refuses every transaction issued up to `CLOCK_SKEW_MS` after the recovery, because an origin's
 //! clock may be that far ahead. A challenge, a ping with an unpredictable id, reads the origin's
-//! own clock. The pong was signed after this node started, so transactions that the origin issues
-//! from the pong's timestamp on cannot be replays from before the recovery.
+//! own clock and its next sequences. The pong was signed after this node started, so transactions
+//! that follow it in both cannot be replays from before the recovery.
 
-use overlane_core::Did;
+use std::borrow::Cow;
+
 use overlane_core::identity::{CLOCK_SKEW_MS, Verified};
 use overlane_core::ordered::OrderedMap;
-use overlane_core::replay::Candidate;
+use overlane_core::replay::{Candidate, ClockReading, NextSequences};
 use overlane_core::ring::{RequestId, RingMessage};
 use overlane_core::transaction::{HOP_BUDGET_MAX, Message, Payload};
+use overlane_core::{Class, Did, StreamKey};
 
 use super::{Context, RingState, Router};
 use crate::Now;
@@ -115,21 +117,56 @@ impl<C: Context> Router<'_, C> {
             let hops = HOP_BUDGET_MAX
                 .saturating_sub(relay.hop_budget)
                 .saturating_add(1);
-            let pong = RingMessage::Pong { id, hops };
+            let pong = RingMessage::pong(id, hops);
             self.send_control(origin, (relay.reply_via, None), &pong, now);
         }
         self.challenge_via(origin, relay.reply_via, now);
+    }
+
+    /// Completes a pong for `destination`, because any ping may be a challenge.
+    pub(super) fn with_sequences<'m>(
+        &self,
+        destination: Did,
+        message: &'m RingMessage,
+    ) -> Cow<'m, RingMessage> {
+        let &RingMessage::Pong { id, hops, .. } = message else {
+            return Cow::Borrowed(message);
+        };
+        let (engine, network, origin) = (self.cx.engine(), self.cx.network(), self.view().own);
+        let next_sequences = NextSequences(Class::ALL.map(|class| {
+            let stream = StreamKey {
+                network,
+                origin,
+                destination,
+                class,
+            };
+            // A retired stream ended below the floor, and a new one starts above it.
+            engine
+                .next_sequence(&stream)
+                .unwrap_or(engine.floor().sender_end)
+        }));
+        Cow::Owned(RingMessage::Pong {
+            id,
+            hops,
+            next_sequences,
+        })
     }
 
     /// Looks for the answer to a challenge. This precedes admission, which the fence would refuse.
     pub(crate) fn read_clock(&mut self, payload: &Verified<Payload>, now: Now) {
         if self.fence_is_near(now)
             && let Message::Control(body) = payload.message()
-            && RingMessage::from_body(body)
-                .is_ok_and(|message| self.view().answers_challenge(payload.origin(), &message))
+            && let Ok(RingMessage::Pong {
+                id, next_sequences, ..
+            }) = RingMessage::from_body(body)
+            && self.view().challenges.id(payload.origin()) == Some(id)
+            && self.cx.engine().wants_clock_reading(payload.origin())
         {
-            self.cx
-                .handle_clock_reading(payload.origin(), payload.issued_ms());
+            let reading = ClockReading {
+                issued_ms: payload.issued_ms(),
+                next_sequences,
+            };
+            self.cx.handle_clock_reading(payload.origin(), reading, now);
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use overlane_core::identity::{Signer, Verified};
-use overlane_core::replay::Engine;
+use overlane_core::replay::{ClockReading, Engine};
 use overlane_core::ring::{RequestId, RingAnswer, RingError};
 use overlane_core::transaction::{Data, Payload};
 use overlane_core::{Did, NetworkId, StreamKey, TransactionDigest};
@@ -43,8 +43,8 @@ pub(crate) trait Context: Protocols {
 
     fn engine(&self) -> &Engine<Verified<Payload>>;
 
-    /// Gives the replay fence the time at which `origin` answered a challenge.
-    fn handle_clock_reading(&mut self, origin: Did, issued_ms: u64);
+    /// Gives the replay fence the first answer of `origin` to a challenge, and stores it.
+    fn handle_clock_reading(&mut self, origin: Did, reading: ClockReading, now: Now);
 
     /// Whether the node accepts messages from `sender`.
     fn accepts(&self, sender: Did) -> Result<(), PolicyRefusal>;

@@ -150,7 +150,7 @@ impl<C: Context> Router<'_, C> {
         message: &RingMessage,
         now: Now,
     ) {
-        let body = message.to_body();
+        let body = self.with_sequences(to, message).to_body();
         let Ok(data) = Data::parse(to_vec(&Message::Control(&body))) else {
             tracing::error!(
                 kind = message.name(),

@@ -275,8 +275,7 @@ impl State {
         }
         let direct = matches!(introducer, Introducer::Slot(slot)
             if self.tables.slots.peer(slot) == Some(stream.origin));
-        let reading = self.clock_readings.get(&stream.origin);
-        if (direct && item.is_first_hand()) || reading.is_some_and(|at_ms| issued_ms >= *at_ms) {
+        if (direct && item.is_first_hand()) || self.follows_clock_reading(item) {
             return Ok(());
         }
         Err(Refusal::Fenced {
@@ -284,6 +283,11 @@ impl State {
             sequence: item.sequence(),
             until_ms,
         })
+    }
+
+    pub(super) fn follows_clock_reading(&self, item: &impl Candidate) -> bool {
+        let reading = self.clock_readings.get(&item.stream().origin);
+        reading.is_some_and(|reading| reading.precedes(item))
     }
 
     /// Refuses a transaction that a retired stream may already have admitted.

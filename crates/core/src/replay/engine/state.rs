@@ -11,6 +11,7 @@ use super::table::{Receiver, Sender, Tables};
 use crate::ids::{Did, StreamKey};
 use crate::ordered::OrderedMap;
 use crate::replay::clock::{Now, Probation, Witness};
+use crate::replay::fence::ClockReading;
 use crate::replay::lease::Lease;
 use crate::replay::quota::{Bucket, Quota};
 use crate::replay::record::{DeltaError, ForkRecord, Op, RecordId, Table};
@@ -32,8 +33,8 @@ pub(super) struct State {
     pub(super) is_standalone: bool,
     /// Whether a full sender table evicts a stream.
     pub(super) evicts_senders: bool,
-    /// For each origin that answered a challenge, the issue time of its answer.
-    pub(super) clock_readings: OrderedMap<Did, u64>,
+    /// For each origin that answered a challenge, its answer.
+    pub(super) clock_readings: OrderedMap<Did, ClockReading>,
     /// Transactions from links are fenced up to this issue time; zero without such a fence.
     pub(super) link_fence_ms: u64,
     pub(super) open: Touched,

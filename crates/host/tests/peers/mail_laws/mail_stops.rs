@@ -166,3 +166,40 @@ fn law_a_clock_reading_outlasts_a_restart_but_no_recovery() {
         assert_eq!(mesh.held(HOLDER, RECIPIENT), 0);
     }
 }
+
+#[test]
+fn law_an_origin_whose_clock_went_back_cannot_repeat_a_transaction_through_the_fence() {
+    for class in [Class::Control, Class::Application] {
+        let mut mesh = ring_of(2, 1, INBOX_MAILS);
+        let to = mesh.nodes[RECIPIENT].did;
+        mesh.set_clocks(&[SENDER], 4 * MINUTE_MS);
+        let id = mesh.send(SENDER, to, class, b"once");
+        mesh.run_for(1_000);
+        assert_eq!(mesh.taken_once(RECIPIENT).len(), 1);
+        let signed = mesh.nodes[SENDER].sent[&id]
+            .as_ref()
+            .unwrap()
+            .signed
+            .clone();
+        mesh.crash(RECIPIENT, true);
+        recover_replay_store(&mut mesh);
+        mesh.crash(SENDER, true);
+        mesh.set_clocks(&[SENDER], 0);
+        for node in [SENDER, RECIPIENT] {
+            mesh.start(node, true);
+            mesh.join_one(node);
+        }
+        mesh.link(RECIPIENT, SENDER);
+        mesh.run_for(5_000);
+        // The sender has answered the challenge, at a time before that of its first transaction.
+        let origin = mesh.nodes[SENDER].did;
+        assert!(!mesh.peer(RECIPIENT).engine().wants_clock_reading(origin));
+        let fenced = |mesh: &mut Mesh| mesh.refusals(RECIPIENT).get("replay/fenced").copied();
+        let before = fenced(&mut mesh).unwrap_or(0);
+        mesh.offer(SENDER, &signed, None);
+        mesh.send(SENDER, to, class, b"new");
+        mesh.run_for(5_000);
+        assert_eq!(mesh.taken_once(RECIPIENT).len(), 2, "{class}");
+        assert!(fenced(&mut mesh) > Some(before), "{class}");
+    }
+}

@@ -70,7 +70,7 @@ fn law_false_neighbour_lists_change_nothing() {
     let lies = [
         ("ring/disordered", state(id, own, vec![own, other])),
         ("ring/disordered", state(id, own, vec![other, other])),
-        ("ring/other_answer", RingMessage::Pong { id, hops: 1 }),
+        ("ring/other_answer", RingMessage::pong(id, 1)),
         ("ring/unasked", state(unasked, own, vec![other])),
         (
             "ring/disordered",

@@ -70,7 +70,7 @@ fn ring_kinds() -> Vec<Kind> {
         (SurvivesRepeats, RingMessage::Nearer { id, node, after: None }),
         (SurvivesRepeats, RingMessage::Leave { predecessor: None, successors: vec![] }),
         (SurvivesRepeats, RingMessage::Ping { id }),
-        (SurvivesRepeats, RingMessage::Pong { id, hops: 1 }),
+        (SurvivesRepeats, RingMessage::pong(id, 1)),
         (SurvivesRepeats, RingMessage::Where { id, destination: node, handed_off: false }),
         (SurvivesRepeats, RingMessage::There { id, next_hop: None, handed_off: false }),
         (SurvivesRepeats, RingMessage::Answer { id, answer: LeafMessage::Accepted.to_bytes() }),
