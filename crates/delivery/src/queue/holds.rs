@@ -44,7 +44,12 @@ impl Holds {
     pub(super) fn open(cx: &mut Context) -> Stored<Self> {
         let mut holds = Self::default();
         for hold in cx.rows.all::<Hold>(Table::Hold)? {
-            holds.index(cx, hold);
+            // A limit on failures, which may be new, lets the others pass a parked message.
+            if hold.is_parked && cx.limits.failures_max.is_some() {
+                cx.rows.delete(Table::Hold.number(hold.number));
+            } else {
+                holds.index(cx, hold);
+            }
         }
         Ok(holds)
     }

@@ -92,6 +92,24 @@ fn law_only_the_culprit_of_a_crash_is_parked() {
 }
 
 #[test]
+fn a_new_limit_on_failures_lets_the_others_pass_a_message_that_crashes_have_parked() {
+    let mut node = node_with(5, &["poison"]);
+    node.limits.failures_max = None;
+    node.restart();
+    while parked(&mut node).is_empty() {
+        assert_eq!(texts(&take(&mut node)), ["poison"]);
+        kill_worker(&mut node);
+    }
+    send(&mut node, "jobs", &["next"]);
+    assert!(node.lease(1, &Filter::default(), 9).is_empty());
+    node.limits.failures_max = Some(5);
+    node.restart();
+    assert_eq!(texts(&node.lease(1, &Filter::default(), 9)), ["next"]);
+    assert_eq!(texts(&parked(&mut node)), ["poison"]);
+    assert!(node.stats().failing.is_empty());
+}
+
+#[test]
 fn batches_grow_again_after_an_outage_of_their_consumer() {
     let mut node = node_with(5, &["row"; 1_000]);
     for _ in 0..2 {
