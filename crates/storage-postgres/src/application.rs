@@ -346,16 +346,21 @@ impl SendTable {
         rows.first().map_or(Ok(0), |row| column(row, 0))
     }
 
-    /// The highest ticket that may have entered the outbox although its send is still pending.
-    pub fn submitted(&mut self) -> Stored<i64> {
-        const SQL: &str = "SELECT ticket FROM overlane_node.sql_submitted";
-        let rows = self.writer.read(SQL, &[])?;
-        rows.first().map_or(Ok(i64::MAX), |row| column(row, 0))
+    /// The highest ticket that may have entered the outbox although its send is still pending, and for how many
+    /// milliseconds at most such a send has been there.
+    pub fn submitted(&mut self) -> Stored<(i64, u64)> {
+        const SQL: &str = "SELECT ticket, (extract(epoch FROM now() - since) * 1000)::bigint FROM overlane_node.sql_submitted";
+        match self.writer.read(SQL, &[])?.first() {
+            Some(row) => Ok((column(row, 0)?, unsigned(row, 1)?)),
+            None => Ok((i64::MAX, u64::MAX)),
+        }
     }
 
-    /// Sets that ticket.
+    /// Sets that ticket. The time starts again, unless a send up to the previous ticket is still pending.
     pub fn set_submitted(&mut self, ticket: i64) -> Stored {
-        const SQL: &str = "UPDATE overlane_node.sql_submitted SET ticket = $1 WHERE ticket <> $1";
+        const SQL: &str = "UPDATE overlane_node.sql_submitted mark SET ticket = $1, since = CASE
+            WHEN (SELECT min(ticket) FROM overlane_node.sql_sends WHERE state = 'pending') <= mark.ticket THEN since
+            ELSE now() END WHERE ticket <> $1";
         self.writer.write(&[(SQL, &[&ticket])])
     }
 

@@ -326,21 +326,22 @@ fn sql_sends_outlast_a_week_without_their_node_unless_they_may_have_left() {
     eventually(|| service.holds("EXISTS (SELECT FROM overlane_node.sql_congested)"));
     eventually(|| service.holds("SELECT ticket = 0 FROM overlane_node.sql_submitted"));
     service.stop();
-    // The stop may have interrupted another attempt for the full lane.
-    let forget = "UPDATE overlane_node.sql_submitted SET ticket = 0";
-    service.sql.batch(forget).expect("an update");
     let waited = service.send(peer.daemon.did(), "'waited'");
-    service.sql.batch(A_WEEK_PASSES).expect("an update");
+    // The node returned after a week, and was stopped during its first batch.
+    let interrupted = format!(
+        "{A_WEEK_PASSES}; UPDATE overlane_node.sql_submitted SET ticket = {waited} - 1, since = now()"
+    );
+    service.sql.batch(&interrupted).expect("an update");
     service.start(&[&peer], &[]);
     assert_eq!(service.outcome(&waited), "delivered");
     assert_eq!(recv(&peer.place, 1), ["waited"]);
     assert!(service.holds("NOT EXISTS (SELECT FROM overlane.failed_sends())"));
 
-    // The node was killed just after it had submitted this send.
+    // The node was killed just after it had submitted this send, and returns after a week.
     service.stop();
     let unrecorded = format!(
         "UPDATE overlane_node.sql_sends SET state = 'pending', body = 'waited', ended = NULL \
-        WHERE ticket = {waited}; {A_WEEK_PASSES}"
+        WHERE ticket = {waited}; {A_WEEK_PASSES}; UPDATE overlane_node.sql_submitted SET since = since - interval '8 days'"
     );
     service.sql.batch(&unrecorded).expect("an update");
     service.start(&[&peer], &[]);

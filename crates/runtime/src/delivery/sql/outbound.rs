@@ -164,12 +164,16 @@ struct Inherited {
     committed: i64,
     /// An earlier run may have stopped after it submitted a send up to this one, and before it recorded that.
     submitted: i64,
+    /// Until then the outbox still knows the key of such a send, however old the send is.
+    remembered_until: Instant,
 }
 
 /// The outcome of a send that must not enter the outbox any more.
 fn overdue(send: &PendingSend, inherited: Inherited) -> Option<Outcome> {
     let expired = send.message.ttl_ms == 0;
-    let may_repeat = send.ticket <= inherited.submitted && send.age_ms > RESUBMIT_MAX_MS;
+    let may_repeat = send.ticket <= inherited.submitted
+        && send.age_ms > RESUBMIT_MAX_MS
+        && Instant::now() >= inherited.remembered_until;
     let state = if may_repeat || (expired && send.ticket <= inherited.committed) {
         SendState::ExpiredUnconfirmed
     } else {
@@ -218,9 +222,12 @@ fn lane_of(send: &PendingSend, apps: &[String]) -> SendLane {
 pub(super) fn run(link: &Link, runtime: &Runtime) -> Ended {
     let queues = &link.queues;
     let mut table = SendTable::open(&link.lease)?;
+    let (submitted, submitted_age_ms) = table.submitted()?;
+    let remembered = Duration::from_millis(RESUBMIT_MAX_MS.saturating_sub(submitted_age_ms));
     let inherited = Inherited {
         committed: table.last_ticket()?,
-        submitted: table.submitted()?,
+        submitted,
+        remembered_until: Instant::now() + remembered,
     };
     let mut watched = Watched::default();
     for (ticket, lane, id) in table.queued()? {
