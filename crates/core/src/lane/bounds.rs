@@ -70,7 +70,8 @@ pub const LANE_WINDOW_FRAMES: u8 = 16;
 pub const LINK_WINDOW_MESSAGES: u64 = 128;
 
 /// The maximum number of a lane's payload frames in flight, batched or not, whatever the windows
-/// allow. It bounds the burst by which a paced stream can reach its destination's quota.
+/// allow. It bounds the burst by which a paced stream can reach its destination's quota. Only run frames exceed it,
+/// until enough of them are in flight for a grant to become due.
 pub const LANE_PAYLOADS_MAX: u64 = 512;
 
 /// The maximum factor by which a receiver scales the windows of its HELLO. A distant peer would otherwise exhaust a
@@ -234,6 +235,12 @@ const _: () = assert!(ROOM_TOLD_PLACES <= QUEUED_SHARED);
 const _: () = assert!(
     LANE_PAYLOADS_MAX >= LANE_WINDOW_FRAMES as u64 * BATCH_MAX_FRAMES as u64,
     "a near peer's window may be full of full batches"
+);
+const _: () = assert!(
+    LANE_PAYLOADS_MAX
+        >= LANE_WINDOW_FRAMES as u64 * WINDOW_SCALE_MAX as u64 / GRANT_FRACTION
+            * BATCH_MAX_FRAMES as u64,
+    "the batches that make a grant due are within the limit on payloads"
 );
 const _: () = assert!(LANES * LANE_RESERVE_BYTES < QUEUED_MAX_BYTES);
 const _: () = assert!(

@@ -85,7 +85,9 @@ impl Outgoing {
                 windows.link_bytes.min(pipe.max(least))
             }
         };
-        payloads <= LANE_PAYLOADS_MAX
+        // A few run frames reach the limit on payloads, but may be too few messages for a grant to become due.
+        let awaits_grant = self.unpassed_frames(class) >= windows.lane_frames / GRANT_FRACTION;
+        (payloads <= LANE_PAYLOADS_MAX || !awaits_grant)
             && self.unpassed_frames(class) < windows.lane_frames
             && self.unpassed_bytes(class).saturating_add(size) <= windows.lane_bytes
             && self.undrained_bytes().saturating_add(size) <= link_bytes

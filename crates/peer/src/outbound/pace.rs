@@ -10,7 +10,7 @@
 //! cannot accumulate.
 //!
 //! The same margins apply to an announced relayed quota. A direct quota needs none, because the
-//! destination enforces it by backpressure. Only direct traffic has run frames, which may exceed the pipe by one run.
+//! destination enforces it by backpressure. Only direct traffic has run frames, which may exceed the pipe.
 
 use overlane_core::replay::{Bucket, QuotaLimits, QuotaRefusal};
 use overlane_core::wire::bounds::MESSAGE_MAX_BYTES;

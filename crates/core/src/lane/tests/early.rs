@@ -7,9 +7,9 @@ use crate::Seeded;
 use crate::ids::Class;
 use crate::lane::LaneMutant;
 use crate::lane::bounds::{
-    ANSWER_DUE_FRAMES, LINK_WINDOW_DEFAULT_BYTES, STATEMENTS_ALONE_MAX, near,
+    ANSWER_DUE_FRAMES, LINK_WINDOW_DEFAULT_BYTES, STATEMENTS_ALONE_MAX, WINDOW_SCALE_MAX, near,
 };
-use crate::lane::control::Windows;
+use crate::lane::control::{Credit, Windows};
 use crate::lane::credit::Outgoing;
 use crate::lane::rules::Rules;
 
@@ -238,4 +238,30 @@ fn two_of_the_largest_frames_may_be_in_flight_to_a_near_peer() {
         room
     });
     assert_eq!(room, [true, true, false]);
+}
+
+#[test]
+fn law_a_sender_of_small_frames_waits_only_for_a_grant_that_becomes_due() {
+    let windows = Windows::default();
+    for scale in 1..=WINDOW_SCALE_MAX {
+        for payloads in 1..=crate::wire::bounds::RUN_PAYLOADS_MAX {
+            let (mut outgoing, mut credit) = (
+                Outgoing::default(),
+                Credit {
+                    scale,
+                    ..Credit::default()
+                },
+            );
+            outgoing.granted(&credit, windows).unwrap();
+            while outgoing.has_room((windows, Some(100), false), Class::Control, 1, payloads) {
+                outgoing.sent(Class::Control, 1, payloads);
+                credit.taken_frames[0] += 1;
+            }
+            let grant = outgoing.granted(&credit, windows).unwrap();
+            assert!(
+                grant.was_due,
+                "{payloads} payloads in each message, at scale {scale}"
+            );
+        }
+    }
 }
