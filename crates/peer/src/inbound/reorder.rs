@@ -188,10 +188,11 @@ impl<T> InboundLanes<T> {
         self.working.len()
     }
 
-    /// The number of queued frames whose link satisfies `counts`.
+    /// The number of queued frames whose link satisfies `counts`. A run frame counts once.
     pub(crate) fn count(&self, counts: impl Fn(LinkId) -> bool) -> usize {
         let slots = self.lanes.values().flatten();
-        slots.filter(|slot| counts(slot.link)).count()
+        let frames = slots.filter(|slot| !matches!(slot.state, State::ReadyInRun(_)));
+        frames.filter(|slot| counts(slot.link)).count()
     }
 }
 
@@ -218,6 +219,7 @@ mod tests {
         lanes.finish(tickets[1], vec![2, 3, 4]);
         lanes.finish(tickets[2], vec![5]);
         lanes.finish(tickets[0], vec![0, 1]);
+        assert_eq!(lanes.count(|_| true), 3);
         let left = Vec::from_iter(std::iter::from_fn(|| lanes.pop(LANE)));
         assert!(left.iter().map(|(_, number)| *number).eq(0..6));
         let last = left.iter().filter(|(carrier, _)| carrier.is_last);
