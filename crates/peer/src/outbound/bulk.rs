@@ -10,12 +10,14 @@
 //! - The sends to one destination keep their order, so a small one waits behind a large one.
 //! - All downloads through a link share its window in turn, however many there are.
 //! - A flood of messages slows a download, but cannot stop it: the link waits only for frames that were queued earlier.
+//! - A destination that pauses or paces its sender holds up no download to another.
 
 use std::collections::VecDeque;
 
 use overlane_core::ordered::OrderedMap;
 use overlane_core::{Class, Did};
 
+use super::OutKey;
 use crate::{BlockEvent, Effect, LinkId, Now, Outgoing, Peer, SendId};
 
 /// A smaller send needs no turn.
@@ -170,6 +172,19 @@ impl Peer {
         }
     }
 
+    /// Lets a link go on without the sends that wait for the pace of `stream`, which can take any time.
+    pub(super) fn bulk_paced(&mut self, stream: OutKey) {
+        let outbound = &self.outbound;
+        if outbound.bulk.unplaced.is_empty() || !outbound.paced_streams.contains_key(&stream) {
+            return;
+        }
+        let waiting = outbound.streams.get(&stream).map(|stream| &stream.waiting);
+        let ids = waiting.into_iter().flatten().map(|(id, _)| *id);
+        for id in Vec::from_iter(ids.filter(|id| outbound.bulk.unplaced.contains_key(id))) {
+            self.bulk_placed(id);
+        }
+    }
+
     /// Opens a link's next window, if it waited for this report.
     pub(super) fn bulk_drained(&mut self, link: LinkId, now: Now) {
         match self.outbound.bulk.windows.get_mut(&link) {
@@ -241,8 +256,8 @@ mod tests {
         peer.settle(NOW);
     }
 
-    #[test]
-    fn law_relayed_downloads_share_their_link_in_turn() {
+    /// A peer, its only neighbour, and three accounts behind that.
+    fn behind_a_relay() -> (Peer, Did, Vec<Did>) {
         let (mut sender, relay) = (peer(1), peer(2).did());
         sender.join_ring([1; 32], NOW);
         sender.handle_link_up(LINK, relay, None, NOW);
@@ -251,7 +266,28 @@ mod tests {
         let relayed = accounts.filter(|&to| sender.route_own(to, (None, None)).is_some());
         let relayed = Vec::from_iter(relayed.take(3));
         assert_eq!(relayed.len(), 3, "the relay leads to other accounts");
+        (sender, relay, relayed)
+    }
 
+    #[test]
+    fn law_a_paused_destination_holds_up_no_other_download() {
+        let (mut sender, relay, relayed) = behind_a_relay();
+        sender.quota.pauses.destinations.insert(relay, u64::MAX);
+        for (number, to) in [(10, relay), (11, relay), (20, relayed[0])] {
+            begin(&mut sender, number, to, BULK_MIN_BYTES);
+        }
+        assert!(placed(&mut sender, NOW).is_empty());
+        sender.handle_lane_room(LINK, Class::Application, NOW);
+        assert_eq!(placed(&mut sender, NOW), [20]);
+        sender.quota.pauses.destinations.clear();
+        sender.reserve((relay, Class::Application), NOW);
+        sender.settle(NOW);
+        assert_eq!(placed(&mut sender, NOW), [10, 11]);
+    }
+
+    #[test]
+    fn law_relayed_downloads_share_their_link_in_turn() {
+        let (mut sender, _, relayed) = behind_a_relay();
         // The tens of a send's number name its download.
         for (&to, numbers) in relayed.iter().zip([10..14, 20..22, 30..33]) {
             for number in numbers {

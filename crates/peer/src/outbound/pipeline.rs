@@ -227,6 +227,7 @@ impl Peer {
             let staged = Staged::Reservation(stream, id, Box::new(outgoing));
             self.staged.insert(ticket, staged);
         }
+        self.bulk_paced(stream);
     }
 
     /// Handles the engine's outcome for a sequence reservation, and signs the message.

@@ -36,7 +36,7 @@ pub(crate) struct Pauses {
     pub(super) renew_at_ms: Option<u64>,
     grace_used_bytes: u64,
     /// The linked destinations that have paused this node, and until when.
-    pub(super) destinations: OrderedMap<Did, u64>,
+    pub(crate) destinations: OrderedMap<Did, u64>,
 }
 
 impl Pauses {
