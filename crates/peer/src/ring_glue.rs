@@ -56,8 +56,9 @@ impl Context for Peer {
     }
 
     fn handle_clock_reading(&mut self, origin: Did, reading: ClockReading, now: Now) {
-        self.engine.handle_clock_reading(origin, reading);
-        self.mail_service(now).save_clock_reading(origin, reading);
+        if self.engine.handle_clock_reading(origin, reading) {
+            self.mail_service(now).save_clock_reading(origin, reading);
+        }
     }
 
     fn accepts(&self, sender: Did) -> Result<(), PolicyRefusal> {

@@ -43,7 +43,7 @@ use self::table::Tables;
 use super::bounds::Levels;
 use super::clock::{Now, Probation, Witness};
 use super::counters::{Counters, add, bump};
-use super::fence::{CLOCK_READINGS_MAX, ClockReading, Fence};
+use super::fence::{CLOCK_READINGS_MAX, ClockReading, Fence, follows};
 use super::forks::{FORK_LOG_CAPACITY, HeaderRing};
 use super::lease::Lease;
 use super::outcome::{Candidate, Custodial, Outcome, Staged, Ticket};
@@ -227,6 +227,7 @@ impl<T: Candidate> Engine<T> {
                 is_standalone: false,
                 evicts_senders: false,
                 clock_readings: OrderedMap::new(),
+                stored_readings: OrderedMap::new(),
                 link_fence_ms: 0,
                 open: Touched::default(),
             },
@@ -338,21 +339,31 @@ impl<T: Candidate> Engine<T> {
 
     /// Whether [`handle_clock_reading`](Self::handle_clock_reading) would have an effect.
     pub fn wants_clock_reading(&self, origin: Did) -> bool {
-        let readings = &self.state.clock_readings;
-        readings.len() < CLOCK_READINGS_MAX && !readings.contains_key(&origin)
+        let (fresh, stored) = (&self.state.clock_readings, &self.state.stored_readings);
+        fresh.len() + stored.len() < CLOCK_READINGS_MAX
+            && !fresh.contains_key(&origin)
+            && (self.state.link_fence_ms > 0 || !stored.contains_key(&origin))
     }
 
-    /// Whether the origin of `item` signed it after answering a challenge.
+    /// Whether the origin of `item` signed it after answering a challenge under the store's fence.
     pub fn follows_clock_reading(&self, item: &impl Candidate) -> bool {
-        self.state.follows_clock_reading(item)
+        follows(&self.state.clock_readings, item) || follows(&self.state.stored_readings, item)
     }
 
     /// `origin` signed `reading` together with a nonce of this process. Transactions that it signs from then on pass
-    /// the fence.
-    pub fn handle_clock_reading(&mut self, origin: Did, reading: ClockReading) {
-        if self.wants_clock_reading(origin) {
-            self.state.clock_readings.insert(origin, reading);
+    /// the fence. Returns whether it is the origin's first reading under the store's fence, which the caller may store.
+    pub fn handle_clock_reading(&mut self, origin: Did, reading: ClockReading) -> bool {
+        if !self.wants_clock_reading(origin) {
+            return false;
         }
+        self.state.clock_readings.insert(origin, reading);
+        self.fence().latest_ms() > 0 && !self.state.stored_readings.contains_key(&origin)
+    }
+
+    /// Takes a reading of an earlier process under the store's fence. It does not open the [fence of
+    /// links](Self::fence_links), because a revert may have erased what the node admitted after it.
+    pub fn restore_clock_reading(&mut self, origin: Did, reading: ClockReading) {
+        self.state.stored_readings.insert(origin, reading);
     }
 
     /// Stages the admission of a verified transaction whose final destination is this node.

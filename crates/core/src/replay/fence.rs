@@ -17,7 +17,7 @@ use super::outcome::Candidate;
 use super::record::Table;
 use super::unrestorable::Bad;
 use crate::identity::CLOCK_SKEW_MS;
-use crate::ids::{Class, StreamKey};
+use crate::ids::{Class, Did, StreamKey};
 use crate::ordered::OrderedMap;
 use crate::store::{Change, Effect, Found, RecordName};
 use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
@@ -125,13 +125,14 @@ pub struct ClockReading {
     pub next_sequences: NextSequences,
 }
 
-impl ClockReading {
-    /// Whether the origin signed `item` after its answer. Neither test is enough alone: its clock may have been set
-    /// back, or its own store may have lost sequences.
-    pub(super) fn precedes(&self, item: &impl Candidate) -> bool {
-        let next = self.next_sequences.0[usize::from(item.stream().class.index())];
-        item.issued_ms() >= self.issued_ms && item.sequence() >= next
-    }
+/// Whether the origin of `item` signed it after its answer. Neither test is enough alone: its clock may have been set
+/// back, or its own store may have lost sequences.
+pub(super) fn follows(readings: &OrderedMap<Did, ClockReading>, item: &impl Candidate) -> bool {
+    let stream = item.stream();
+    readings.get(&stream.origin).is_some_and(|reading| {
+        let next = reading.next_sequences.0[usize::from(stream.class.index())];
+        item.issued_ms() >= reading.issued_ms && item.sequence() >= next
+    })
 }
 
 /// One sequence for each class, in the order of their numbers.
@@ -210,7 +211,7 @@ impl<'a> Decode<'a> for Fence {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::{Class, Did, NetworkId};
+    use crate::ids::NetworkId;
 
     fn stream(origin: u8) -> StreamKey {
         StreamKey {

@@ -11,6 +11,7 @@ mod support;
 mod bad_records;
 mod bench_records;
 mod custody;
+mod fence;
 mod gaps;
 mod group_commit;
 mod leases;

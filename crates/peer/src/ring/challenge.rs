@@ -160,7 +160,6 @@ impl<C: Context> Router<'_, C> {
                 id, next_sequences, ..
             }) = RingMessage::from_body(body)
             && self.view().challenges.id(payload.origin()) == Some(id)
-            && self.cx.engine().wants_clock_reading(payload.origin())
         {
             let reading = ClockReading {
                 issued_ms: payload.issued_ms(),

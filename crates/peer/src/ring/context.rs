@@ -43,7 +43,7 @@ pub(crate) trait Context: Protocols {
 
     fn engine(&self) -> &Engine<Verified<Payload>>;
 
-    /// Gives the replay fence the first answer of `origin` to a challenge, and stores it.
+    /// Gives the replay fence the answer of `origin` to a challenge.
     fn handle_clock_reading(&mut self, origin: Did, reading: ClockReading, now: Now);
 
     /// Whether the node accepts messages from `sender`.

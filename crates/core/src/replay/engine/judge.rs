@@ -10,6 +10,7 @@ use crate::identity::CLOCK_SKEW_MS;
 use crate::ids::{Class, StreamKey};
 use crate::replay::clock::Now;
 use crate::replay::custody::{CUSTODY_CAPACITY, CustodyEntry};
+use crate::replay::fence::follows;
 use crate::replay::gaps::Gaps;
 use crate::replay::lease::{Lease, RESERVATION_MAX};
 use crate::replay::outcome::Candidate;
@@ -267,6 +268,9 @@ impl State {
     fn check_fence(&self, item: &impl Candidate, introducer: Introducer) -> Result<(), Refusal> {
         let (stream, issued_ms) = (item.stream(), item.issued_ms());
         let mut until_ms = self.tables.fence.until_ms(&stream);
+        if issued_ms <= until_ms && follows(&self.stored_readings, item) {
+            until_ms = 0;
+        }
         if introducer != Introducer::Inbox {
             until_ms = until_ms.max(self.link_fence_ms);
         }
@@ -275,7 +279,7 @@ impl State {
         }
         let direct = matches!(introducer, Introducer::Slot(slot)
             if self.tables.slots.peer(slot) == Some(stream.origin));
-        if (direct && item.is_first_hand()) || self.follows_clock_reading(item) {
+        if (direct && item.is_first_hand()) || follows(&self.clock_readings, item) {
             return Ok(());
         }
         Err(Refusal::Fenced {
@@ -283,11 +287,6 @@ impl State {
             sequence: item.sequence(),
             until_ms,
         })
-    }
-
-    pub(super) fn follows_clock_reading(&self, item: &impl Candidate) -> bool {
-        let reading = self.clock_readings.get(&item.stream().origin);
-        reading.is_some_and(|reading| reading.precedes(item))
     }
 
     /// Refuses a transaction that a retired stream may already have admitted.

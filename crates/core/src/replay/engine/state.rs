@@ -33,8 +33,10 @@ pub(super) struct State {
     pub(super) is_standalone: bool,
     /// Whether a full sender table evicts a stream.
     pub(super) evicts_senders: bool,
-    /// For each origin that answered a challenge, its answer.
+    /// For each origin that answered a challenge of this process, its answer.
     pub(super) clock_readings: OrderedMap<Did, ClockReading>,
+    /// The answers to earlier processes under the same fence.
+    pub(super) stored_readings: OrderedMap<Did, ClockReading>,
     /// Transactions from links are fenced up to this issue time; zero without such a fence.
     pub(super) link_fence_ms: u64,
     pub(super) open: Touched,
