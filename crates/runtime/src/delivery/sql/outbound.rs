@@ -268,12 +268,17 @@ pub(super) fn run(link: &Link, runtime: &Runtime) -> Ended {
         let mut sends = BTreeMap::<SendLane, Vec<PendingSend>>::new();
         let reads = (look || now >= prune_at) && watched.answers.len() < WATCHED_MAX;
         if reads {
+            let mut ended = Vec::new();
             for send in table.pending(&skipped)? {
                 let due = sends.entry(lane_of(&send, &apps)).or_default();
                 match overdue(&send, inherited) {
-                    Some(outcome) => outcomes.push(outcome),
+                    Some(outcome) => ended.push(outcome),
                     None => due.push(send),
                 }
+            }
+            // While these are pending, the next batch would inherit the time of an interrupted one.
+            if !ended.is_empty() {
+                table.record(&ended)?;
             }
             look = !sends.is_empty();
         }
