@@ -11,6 +11,7 @@ const POLL_MS: u64 = 20;
 pub(crate) struct Stopping {
     /// Whether the process outlasts its stop, so that a life can compare the report with the outbox.
     is_held: bool,
+    began_ms: u64,
     has_left_ring: bool,
     is_unlinking: bool,
 }
@@ -23,12 +24,13 @@ impl World<'_> {
 
     /// A process that `is_held` ends only with [`exit`](Self::exit). `None` if the node is off, or is stopping already.
     pub(crate) fn begin_stop(&mut self, node: usize, grace_ms: u64, is_held: bool) -> Option<()> {
-        let now = self.now_at(node);
+        let (now, began_ms) = (self.now_at(node), self.now_ms);
         let running = self
             .running(node)
             .filter(|running| running.stopping.is_none())?;
         running.stopping = Some(Stopping {
             is_held,
+            began_ms,
             ..Stopping::default()
         });
         running.host.begin_stop(grace_ms, 0, now);
@@ -97,6 +99,12 @@ impl World<'_> {
     pub(crate) fn exit(&mut self, number: usize) -> Option<()> {
         let running = self.running(number)?;
         if running.host.leftovers()?.has_hung_store {
+            let began_ms = running.stopping.as_ref()?.began_ms;
+            if self.nodes.get(number)?.stalled_until_ms <= began_ms {
+                let words =
+                    format!("the stop of node {number} gave up on a store that was not stalled");
+                self.record_violation("nothing stands still", words);
+            }
             self.kill(number);
             return Some(());
         }

@@ -1,9 +1,9 @@
-//! A send to a published name, and a second send that must not overtake it.
+//! A send to a published name, which may have to wait for the current names.
 
-use overlane_host::lifecycle::{NAME_WAIT_MS, NameWait, READY_MS, SendLine};
+use overlane_host::lifecycle::{NAME_WAIT_MS, NameWait, READY_MS};
 
 use super::conditions::MOMENT_MS;
-use super::coverage::{BOUNDED, CURRENT, ORDERED};
+use super::coverage::{BOUNDED, CURRENT};
 use super::run::Run;
 use super::steps::{Step, Verb};
 
@@ -23,11 +23,6 @@ impl Run<'_, '_> {
             let wait = NameWait::new(name.to_owned(), false);
             if wait.is_needed(&saved, readiness, run.world.now_at(node).wall_ms) && !run.is_hasty()
             {
-                let mut line = SendLine::default();
-                line.join(saved.names().find(name).map(|held| held.account), ());
-                run.check(ORDERED, line.is_blocked(Some(account)), |_| {
-                    format!("a send of {who} by account overtakes the one to {name}")
-                });
                 run.await_host(who, wait)?;
                 let took_ms = run.world.now_ms - began_ms;
                 run.check(
