@@ -516,7 +516,7 @@ impl Peer {
             }
             match self.outbound.next_freed() {
                 Some(stream) => self.reserve(stream, now),
-                None if self.router().pump(now) => {}
+                None if self.resume_bulk(now) || self.router().pump(now) => {}
                 None => return,
             }
         }

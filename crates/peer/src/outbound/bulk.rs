@@ -39,6 +39,10 @@ pub(super) struct Bulk {
     held: OrderedMap<Did, VecDeque<(SendId, Outgoing)>>,
     /// The sends that have had their turn, but are not in a lane yet.
     unplaced: OrderedMap<SendId, LinkId>,
+    /// The sends that gave up their turn to wait for their destination's pace. Its held sends wait for them.
+    paced: OrderedMap<SendId, Did>,
+    /// The destinations for which such a send has ended.
+    resumed: Vec<Did>,
 }
 
 #[derive(Debug)]
@@ -135,6 +139,7 @@ impl Peer {
     /// Begins the held sends to a destination, until one has to wait.
     fn release_held(&mut self, to: Did, now: Now) {
         while let Some((id, outgoing)) = self.outbound.bulk.held.get(&to).and_then(VecDeque::front)
+            && !self.outbound.bulk.paced.values().any(|&paced| paced == to)
         {
             let id = *id;
             // A send without a route begins too, and fails there.
@@ -145,7 +150,13 @@ impl Peer {
                 && !self.outbound.bulk.take_turn(link, id, now)
             {
                 let waiting = &mut self.outbound.bulk.window(link, now).waiting;
-                return waiting.push_back(Waiter::Held(to));
+                if !waiting
+                    .iter()
+                    .any(|it| matches!(it, Waiter::Held(held) if *held == to))
+                {
+                    waiting.push_back(Waiter::Held(to));
+                }
+                return;
             }
             let held = &mut self.outbound.bulk.held;
             let next = held.get_mut(&to).and_then(VecDeque::pop_front);
@@ -161,6 +172,7 @@ impl Peer {
     /// A send or a block is in a lane, or has failed.
     pub(crate) fn bulk_placed(&mut self, id: SendId) {
         let bulk = &mut self.outbound.bulk;
+        bulk.resumed.extend(bulk.paced.remove(&id));
         if let Some(link) = bulk.unplaced.remove(&id)
             && let Some(window) = bulk.windows.get_mut(&link)
             && window.is_used_up()
@@ -182,7 +194,14 @@ impl Peer {
         let ids = waiting.into_iter().flatten().map(|(id, _)| *id);
         for id in Vec::from_iter(ids.filter(|id| outbound.bulk.unplaced.contains_key(id))) {
             self.bulk_placed(id);
+            self.outbound.bulk.paced.insert(id, stream.0);
         }
+    }
+
+    /// Continues a download that has waited for its pace. Returns whether there was one.
+    pub(crate) fn resume_bulk(&mut self, now: Now) -> bool {
+        let resumed = self.outbound.bulk.resumed.pop();
+        resumed.map(|to| self.release_held(to, now)).is_some()
     }
 
     /// Opens a link's next window, if it waited for this report.
@@ -273,16 +292,28 @@ mod tests {
     fn law_a_paused_destination_holds_up_no_other_download() {
         let (mut sender, relay, relayed) = behind_a_relay();
         sender.quota.pauses.destinations.insert(relay, u64::MAX);
-        for (number, to) in [(10, relay), (11, relay), (20, relayed[0])] {
-            begin(&mut sender, number, to, BULK_MIN_BYTES);
+        for (to, numbers) in [(relay, 10..20), (relayed[0], 20..22)] {
+            for number in numbers {
+                begin(&mut sender, number, to, BULK_MIN_BYTES);
+            }
         }
-        assert!(placed(&mut sender, NOW).is_empty());
-        sender.handle_lane_room(LINK, Class::Application, NOW);
         assert_eq!(placed(&mut sender, NOW), [20]);
+        let mut now = NOW;
+        let mut next_window = |sender: &mut Peer| {
+            now.steady_ms += 2 * WINDOW_MS;
+            sender.handle_lane_room(LINK, Class::Application, now);
+            (placed(sender, now), now)
+        };
+        assert_eq!(next_window(&mut sender).0, [21]);
+        let (idle, resumed) = next_window(&mut sender);
+        assert!(idle.is_empty());
+
+        // After the pause, only the frame that has had its turn passes the window.
         sender.quota.pauses.destinations.clear();
-        sender.reserve((relay, Class::Application), NOW);
-        sender.settle(NOW);
-        assert_eq!(placed(&mut sender, NOW), [10, 11]);
+        sender.reserve((relay, Class::Application), resumed);
+        sender.settle(resumed);
+        assert_eq!(placed(&mut sender, resumed), [10, 11]);
+        assert_eq!(next_window(&mut sender).0, [12]);
     }
 
     #[test]
