@@ -130,8 +130,11 @@ pub struct ClockReading {
 pub(super) fn follows(readings: &OrderedMap<Did, ClockReading>, item: &impl Candidate) -> bool {
     let stream = item.stream();
     readings.get(&stream.origin).is_some_and(|reading| {
-        let next = reading.next_sequences.0[usize::from(stream.class.index())];
-        item.issued_ms() >= reading.issued_ms && item.sequence() >= next
+        let next = reading
+            .next_sequences
+            .0
+            .get(usize::from(stream.class.index()));
+        item.issued_ms() >= reading.issued_ms && next.is_some_and(|&next| item.sequence() >= next)
     })
 }
 
