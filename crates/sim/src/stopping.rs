@@ -24,7 +24,8 @@ impl World<'_> {
 
     /// A process that `is_held` ends only with [`exit`](Self::exit). `None` if the node is off, or is stopping already.
     pub(crate) fn begin_stop(&mut self, node: usize, grace_ms: u64, is_held: bool) -> Option<()> {
-        let (now, began_ms) = (self.now_at(node), self.now_ms);
+        let now = self.now_at(node);
+        let began_ms = self.now_ms;
         let running = self
             .running(node)
             .filter(|running| running.stopping.is_none())?;

@@ -339,7 +339,8 @@ impl<T: Candidate> Engine<T> {
 
     /// Whether [`handle_clock_reading`](Self::handle_clock_reading) would have an effect.
     pub fn wants_clock_reading(&self, origin: Did) -> bool {
-        let (fresh, stored) = (&self.state.clock_readings, &self.state.stored_readings);
+        let fresh = &self.state.clock_readings;
+        let stored = &self.state.stored_readings;
         fresh.len() + stored.len() < CLOCK_READINGS_MAX
             && !fresh.contains_key(&origin)
             && (self.state.link_fence_ms > 0 || !stored.contains_key(&origin))

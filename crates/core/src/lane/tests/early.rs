@@ -245,13 +245,11 @@ fn law_a_sender_of_small_frames_waits_only_for_a_grant_that_becomes_due() {
     let windows = Windows::default();
     for scale in 1..=WINDOW_SCALE_MAX {
         for payloads in 1..=crate::wire::bounds::RUN_PAYLOADS_MAX {
-            let (mut outgoing, mut credit) = (
-                Outgoing::default(),
-                Credit {
-                    scale,
-                    ..Credit::default()
-                },
-            );
+            let mut outgoing = Outgoing::default();
+            let mut credit = Credit {
+                scale,
+                ..Credit::default()
+            };
             outgoing.granted(&credit, windows).unwrap();
             while outgoing.has_room((windows, Some(100), false), Class::Control, 1, payloads) {
                 outgoing.sent(Class::Control, 1, payloads);
