@@ -4,7 +4,7 @@ hub      owns the overlay and a group; has two histories of `pump` in its queue;
 box      the group's second host, with a post that `hub` lacks
 sensor   a confined, metered leaf with an unsent message and unsent posts; killed
 pump     was reverted to `image`, so one of its messages has moved to another epoch; a later one is pending
-image    an older copy of `pump`. It has accepted a message under a used id, and has not yet noticed
+image    an older copy of `pump`. It has accepted a message at a used offset, and has not yet noticed
 """
 
 import json
@@ -61,17 +61,17 @@ def revert(program: Program) -> Json:
     shutil.copytree("image", "pump")
     pump.start()
     moved = send_offline(pump, hub, "moved")
-    expect(moved["id"], lost["id"], "id after a rollback")
     hub.start()
-    await_state(pump, moved["id"], "delivered")
-    moved["id"] = pump("outbox", "show", moved["id"])["retried_as"]
+    accepted = moved["id"]
+    await_state(pump, accepted, "delivered")
+    moved["id"] = pump("outbox", "show", accepted)["retried_as"]
     hub.stop()
     pending = send_offline(pump, hub, "pending")
     pump.stop()
     image.start()
-    expect(send_offline(image, hub, "not yet moved")["id"], lost["id"], "id in the image")
+    unmoved = send_offline(image, hub, "not yet moved")["id"]
     image.stop()
-    return {"received": [first, lost, moved], "pending": pending}
+    return {"received": [first, lost, moved], "pending": pending, "accepted": [accepted, unmoved]}
 
 
 def await_posts(home: Home, counts: dict[str, int]) -> None:
@@ -172,12 +172,14 @@ def verify_histories(program: Program, expected: Json) -> None:
     _, lost, moved = expected["received"]
     expect(hub.drain(3, "--namespace", "text"), expected["received"], "messages of both histories")
     pump.start()
-    expect(pump("outbox", "show", lost["id"]), {"state": "delivered", "retried_as": moved["id"]}, "moved message")
+    # Up to 0.11.0, both messages after the rollback were accepted under the id of the lost one.
+    accepted, unmoved = expected.get("accepted", [lost["id"]] * 2)
+    expect(pump("outbox", "show", accepted), {"state": "delivered", "retried_as": moved["id"]}, "moved message")
     await_state(pump, expected["pending"]["id"], "delivered")
     expect(hub.drain(1), [expected["pending"]], "message after the move")
     pump.stop()
     image.start()
-    await_state(image, lost["id"], "delivered")
+    await_state(image, unmoved, "delivered")
     expect(hub.drain(1), [{"text": "not yet moved"}], "message under a used id")
     image.stop()
 

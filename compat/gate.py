@@ -15,6 +15,7 @@ import feeds
 import fleet
 import handovers
 import homes
+import kept
 import members
 import midwork
 import origins
@@ -46,7 +47,7 @@ class Part(NamedTuple):
 
 PARTS = {
     module.__name__: Part(module.WORK_DIR, module.PORTS, module.create, (module.verify,))
-    for module in (homes, fleet, devices, feeds, members, restores, teams, origins, handovers, settings, postgres)
+    for module in (homes, fleet, devices, feeds, members, restores, teams, origins, handovers, settings, kept, postgres)
 } | {
     "queues": Part(queues.WORK_DIR, queues.PORTS, queues.create, (queues.verify_backup, queues.verify)),
     "midwork-team": Part(midwork.TEAM_DIR, midwork.TEAM_PORTS, partial(midwork.create, is_team=True), midwork.CHECKS),
