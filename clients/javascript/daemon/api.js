@@ -24,7 +24,7 @@ import { TIMER_MAX_MS } from "../worker.js";
 export { hasCode };
 
 /** This client works only with a daemon of the same protocol. */
-const PROTOCOL = 2;
+const PROTOCOL = 3;
 
 export const RECONNECT_MS = 200;
 /** How long the daemon may take beyond a call's own wait. */

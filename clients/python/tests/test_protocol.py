@@ -11,7 +11,7 @@ from overlane import Node, OverlaneError
 
 @pytest.mark.parametrize(
     ("stated", "status", "remedy"),
-    [(None, 200, "restart the daemon"), (None, 403, "restart the daemon"), ("3", 200, "upgrade this package")],
+    [(None, 200, "restart the daemon"), (None, 403, "restart the daemon"), ("4", 200, "upgrade this package")],
 )
 def test_a_daemon_of_another_protocol_is_refused(stated: str | None, status: int, remedy: str) -> None:
     requests: list[str] = []

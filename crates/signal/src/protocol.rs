@@ -3,7 +3,7 @@
 //! Both are attributes of the session description, so its signature covers them on every signalling path.
 
 /// The protocol of this release. Two nodes link only if their numbers are equal.
-pub const NUMBER: u32 = 2;
+pub const NUMBER: u32 = 3;
 
 /// The name of this release.
 pub const RELEASE: &str = env!("CARGO_PKG_VERSION");
@@ -71,9 +71,9 @@ mod tests {
     #[test]
     fn golden_a_description_without_a_number_is_protocol_1() {
         let sdp = announce(PLAIN);
-        let lines = format!("a=x-overlane-protocol:2\r\na=x-overlane-version:{RELEASE}\r\n");
+        let lines = format!("a=x-overlane-protocol:3\r\na=x-overlane-version:{RELEASE}\r\n");
         assert_eq!(sdp, format!("{PLAIN}{lines}"));
-        assert_eq!((number(&sdp), release(&sdp).as_deref()), (2, Some(RELEASE)));
+        assert_eq!((number(&sdp), release(&sdp).as_deref()), (3, Some(RELEASE)));
         assert_eq!((number(PLAIN), release(PLAIN)), (1, None));
         for bad in ["", "two", "-2", "2 3", "4294967298"] {
             assert_eq!(
@@ -92,10 +92,10 @@ mod tests {
         assert_eq!(
             difference("a", "b", 1, Some("0.11.0")),
             format!(
-                "b runs Overlane 0.11.0 with protocol 1, and a has protocol 2: upgrade b to Overlane {RELEASE}"
+                "b runs Overlane 0.11.0 with protocol 1, and a has protocol 3: upgrade b to Overlane {RELEASE}"
             )
         );
         assert!(difference("a", "b", 1, None).starts_with("b runs an older release with"));
-        assert!(difference("a", "b", 3, Some("9.0.0")).ends_with("upgrade a to Overlane 9.0.0"));
+        assert!(difference("a", "b", 4, Some("9.0.0")).ends_with("upgrade a to Overlane 9.0.0"));
     }
 }

@@ -127,11 +127,11 @@ def subscription_starts_later(stage: Stage) -> None:
 
 @scenario
 def daemon_of_another_protocol_is_named(stage: Stage) -> None:
-    headers = {"Overlane-Protocol": "2"}
+    headers = {"Overlane-Protocol": "3"}
     with mock_server(lambda _: (200, {"did": "", "open": False, "groups": []}, headers)) as (url, _):
         caller = stage.caller(stage.site, url=url, token="none")
         assert caller.call("node.groups") == []
-        headers["Overlane-Protocol"] = "3"
+        headers["Overlane-Protocol"] = "4"
         newer = caller.fails("node.groups")
         assert newer.startswith("api/other_protocol") and "upgrade this package" in newer
         headers.clear()

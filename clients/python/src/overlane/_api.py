@@ -18,7 +18,7 @@ log = logging.getLogger("overlane")
 
 CBOR = "application/cbor"
 # This client works only with a daemon of the same protocol.
-PROTOCOL = 2
+PROTOCOL = 3
 RECONNECT_SECONDS = 0.2
 # How long the daemon may take for a call that has no wait of its own, and beyond the wait of one that has.
 RESPONSE_SECONDS = 30

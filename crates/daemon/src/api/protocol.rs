@@ -14,7 +14,7 @@ use super::error::ApiError;
 const HEADER: HeaderName = HeaderName::from_static("overlane-protocol");
 
 /// [`NUMBER`] as text, so that a response needs no allocation for it.
-const STATED: &str = "2";
+const STATED: &str = "3";
 
 const _: () = assert!(matches!(u32::from_str_radix(STATED, 10), Ok(NUMBER)));
 

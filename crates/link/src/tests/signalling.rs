@@ -110,9 +110,9 @@ async fn law_an_offer_of_another_protocol_opens_nothing() {
     let sdp = description().await;
     for (line, outdated) in [
         ("", alice.signer().did()),
-        ("a=x-overlane-protocol:3\r\n", b.did()),
+        ("a=x-overlane-protocol:4\r\n", b.did()),
     ] {
-        let offer = sign(&alice, sdp.replace("a=x-overlane-protocol:2\r\n", line));
+        let offer = sign(&alice, sdp.replace("a=x-overlane-protocol:3\r\n", line));
         let refused = b.links.answer(&offer.to_bytes(), Source::Local).await;
         let refused = refused.unwrap_err();
         assert_eq!(refused.code(), "overlay/upgrade_required");

@@ -171,8 +171,8 @@ fn a_command_of_another_protocol_is_refused_and_other_programs_are_served() {
     let _daemon = place.daemon();
     for (agent, status) in [
         ("overlane/0.11.0", 400),
-        ("overlane/python protocol/3", 400),
-        ("overlane/python protocol/2", 200),
+        ("overlane/python protocol/4", 400),
+        ("overlane/python protocol/3", 200),
         ("curl/8", 200),
     ] {
         let stream = UnixStream::connect(place.home().join("overlane.sock")).expect("a daemon");
@@ -182,7 +182,7 @@ fn a_command_of_another_protocol_is_refused_and_other_programs_are_served() {
             response.starts_with(&format!("HTTP/1.1 {status}")),
             "{response}"
         );
-        assert!(response.contains("overlane-protocol: 2\r\n"), "{response}");
+        assert!(response.contains("overlane-protocol: 3\r\n"), "{response}");
         assert_eq!(response.contains("api/other_protocol"), status == 400);
     }
 }

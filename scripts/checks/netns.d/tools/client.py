@@ -60,7 +60,7 @@ class Client:
 
     def exchange(self, sdp: str) -> str:
         """Posts an offer and returns the answer's description, unverified."""
-        sdp += "a=x-overlane-protocol:2\r\n"
+        sdp += "a=x-overlane-protocol:3\r\n"
         print(sdp, flush=True)
         fields = [sdp, os.urandom(32), *life(30_000), self.delegation]
         signature = self.key.sign(digest("offer", [None, NETWORK, *fields]))
