@@ -4,7 +4,10 @@
 //! `overrides.json` holds the value that it has displaced. A backup leaves that file out, and so keeps the settings
 //! that were in effect.
 //!
-//! Invariant: no credential is copied from the environment to the disk.
+//! Invariants:
+//!
+//! - No credential is copied from the environment to the disk.
+//! - At every instant, a value in `config.toml` is the home's own, or `overrides.json` has the one that it displaces.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -65,7 +68,9 @@ impl HomeDir {
         // A managed file's own value returns once the variable is gone.
         let is_permanent = is_first_boot && !managed::is_managed(&path);
         let (earlier, saved) = (self.overrides(), documents(&before));
-        let (mut keys, mut after) = (BTreeMap::new(), before.clone());
+        let mut keys = BTreeMap::new();
+        let mut withdrawn = before.clone();
+        let mut after = before.clone();
         for spec in KEYS {
             let (table, last) = spec
                 .name
@@ -86,22 +91,27 @@ impl HomeDir {
                 if is_recorded(&given, spec.key) {
                     wanted = value_of(&given, spec.key);
                     entry.value.clone_from(&wanted);
-                    entry.displaced = if is_permanent { wanted.clone() } else { own };
+                    entry.displaced = if is_permanent { &wanted } else { &own }.clone();
                 }
                 keys.insert(spec.name.to_owned(), entry);
             }
+            let with = |text: &str, value: Option<String>| {
+                let value = value.and_then(|value| value.parse().ok());
+                edited(text, &path, table, last, value)
+            };
+            if own != current && keys.get(spec.name) != earlier.get(spec.name) {
+                withdrawn = with(&withdrawn, own)?;
+            }
             if wanted != current {
-                after = edited(
-                    &after,
-                    &path,
-                    table,
-                    last,
-                    wanted.and_then(|text| text.parse().ok()),
-                )?;
+                after = with(&after, wanted)?;
             }
         }
         if layers::resolve(&after, &path, sources).is_err() {
             return Ok(());
+        }
+        // An override leaves the file before its entry changes, and enters it only afterwards.
+        if withdrawn != before {
+            managed::save(&path, &withdrawn, mode)?;
         }
         if keys != earlier {
             let record = self.overrides_path();
@@ -112,7 +122,7 @@ impl HomeDir {
             let bytes = bytes.map_err(|error| HomeError::io("write", &record)(error.into()))?;
             files::replace(&record, &bytes, PRIVATE)?;
         }
-        if after == before {
+        if after == withdrawn {
             return Ok(());
         }
         managed::save(&path, &after, mode)
@@ -174,4 +184,42 @@ pub(super) fn value_in(
             .decorated("", "")
             .to_string(),
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use overlane_core::identity::Account;
+
+    use super::*;
+    use crate::{Config, KeyLock};
+
+    fn named(name: Option<&str>) -> Sources {
+        Sources::of_environment(name.map(|name| ("OVERLANE_NAME".to_owned(), name.to_owned())))
+    }
+
+    #[test]
+    fn law_an_interrupted_start_makes_no_override_permanent() {
+        // A directory in the place of a temporary file ends the start before that file's replacement.
+        for blocked in ["config.new", "overrides.new"] {
+            for interrupted in [None, Some("second")] {
+                let dir = tempfile::tempdir().unwrap();
+                let home = HomeDir::at(dir.path().join("home"));
+                let account = Account::ed25519([1; 32].into()).unwrap();
+                home.init(&account, &Config::default(), &KeyLock::Open)
+                    .unwrap();
+                home.record_settings(&named(Some("own"))).unwrap();
+                fs::create_dir(home.store_path()).unwrap();
+                home.record_settings(&named(Some("first"))).unwrap();
+
+                fs::create_dir(home.dir().join(blocked)).unwrap();
+                assert!(home.record_settings(&named(interrupted)).is_err());
+                fs::remove_dir(home.dir().join(blocked)).unwrap();
+                home.record_settings(&named(None)).unwrap();
+                let name = home.config().unwrap().name;
+                assert_eq!(name.as_deref(), Some("own"), "{blocked} {interrupted:?}");
+            }
+        }
+    }
 }
