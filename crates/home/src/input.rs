@@ -52,9 +52,17 @@ pub fn parse_duration_in(text: &str, unit: Duration) -> Result<Duration, String>
     let text = text.trim();
     let duration = match text.parse::<f64>() {
         Ok(count) => Duration::try_from_secs_f64(count * unit.as_secs_f64()).ok(),
-        Err(_) => humantime::parse_duration(text).ok(),
+        Err(_) => parse_with_units(text),
     };
     duration.ok_or_else(|| format!("{text:?} is not a duration; write it as 500ms, 5s, 1h or 30d"))
+}
+
+/// Refuses `M`, which the library reads as months, although people who type capitals mean minutes.
+fn parse_with_units(text: &str) -> Option<Duration> {
+    if text.contains('M') {
+        return None;
+    }
+    humantime::parse_duration(text).ok()
 }
 
 /// Parses a point in time into Unix milliseconds: a date, an RFC 3339 timestamp, Unix seconds or milliseconds, or a
@@ -73,14 +81,8 @@ pub fn parse_time(text: &str, now: SystemTime) -> Result<u64, String> {
         }
         Ok(_) => None,
         Err(_) => parse_timestamp(text).or_else(|| {
-            let ago = humantime::parse_duration(
-                text.trim_start_matches('-').trim_end_matches("ago").trim(),
-            );
-            Some(
-                now.checked_sub(ago.ok()?)
-                    .unwrap_or(UNIX_EPOCH)
-                    .max(UNIX_EPOCH),
-            )
+            let ago = parse_with_units(text.trim_start_matches('-').trim_end_matches("ago").trim());
+            Some(now.checked_sub(ago?).unwrap_or(UNIX_EPOCH).max(UNIX_EPOCH))
         }),
     };
     let ms =
@@ -252,11 +254,14 @@ mod tests {
                 "{text}"
             );
         }
-        for text in ["", "-1", "soon", "NaN", "inf", "1e300", "400d", "5 MiB"] {
+        for text in [
+            "", "-1", "soon", "NaN", "inf", "1e300", "400d", "5 MiB", "10M", "1h 5M",
+        ] {
             assert!(parse_duration(text).is_err(), "{text}");
         }
         let day = Duration::from_secs(86_400);
         assert_eq!(parse_duration_in("400", day), Ok(400 * day));
+        assert!(parse_time("10M", SystemTime::now()).is_err());
     }
 
     #[test]
