@@ -38,6 +38,12 @@ pub fn read(path: impl AsRef<Path>) -> io::Result<String> {
     Ok(decode(&std::fs::read(path)?)?.into_owned())
 }
 
+/// Reads a PEM file. Only its sections must be text: RFC 7468 allows any bytes around them.
+pub fn read_pem(path: impl AsRef<Path>) -> io::Result<Vec<u8>> {
+    let bytes = std::fs::read(path)?;
+    Ok(LineDecoder::new(&bytes, None).decode(&bytes, true)?.into())
+}
+
 /// Decodes lines that become the bodies of messages. They may be binary, so they stay as they are unless a byte-order
 /// mark or a declared character set says that they are UTF-16.
 pub struct LineDecoder {
@@ -109,6 +115,19 @@ mod tests {
             "é\n".as_bytes()
         );
         assert_eq!(read(b"\xff\xfea", None), Err(NotText));
+    }
+
+    #[test]
+    fn a_pem_file_may_have_a_comment_in_another_encoding() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for (saved, read) in [
+            (&b"\xe9\n-----"[..], &b"\xe9\n-----"[..]),
+            (b"\xef\xbb\xbf-", b"-"),
+            (b"\xff\xfe-\0", b"-"),
+        ] {
+            std::fs::write(&file, saved).unwrap();
+            assert_eq!(read_pem(&file).unwrap(), read);
+        }
     }
 
     #[test]

@@ -138,8 +138,8 @@ fn client_identity(
     key_file: &Path,
     provider: &CryptoProvider,
 ) -> Result<SingleCertAndKey, String> {
-    let key = overlane_os::text::read(key_file).map_err(unreadable(key_file))?;
-    let key = PrivateKeyDer::from_pem_slice(key.as_bytes())
+    let key = overlane_os::text::read_pem(key_file).map_err(unreadable(key_file))?;
+    let key = PrivateKeyDer::from_pem_slice(&key)
         .map_err(|cause| format!("{cause}; it must be an unencrypted PEM key"))
         .map_err(unreadable(key_file))?;
     let key = (provider.key_provider.load_private_key(key))
@@ -162,8 +162,8 @@ fn client_identity(
 }
 
 fn pem_file<T: PemObject>(path: &Path) -> Result<Vec<T>, String> {
-    let text = overlane_os::text::read(path).map_err(unreadable(path))?;
-    let all: Result<Vec<_>, _> = T::pem_slice_iter(text.as_bytes()).collect();
+    let pem = overlane_os::text::read_pem(path).map_err(unreadable(path))?;
+    let all: Result<Vec<_>, _> = T::pem_slice_iter(&pem).collect();
     let all = all.map_err(unreadable(path))?;
     match all.is_empty() {
         true => Err(unreadable(path)("it has no PEM section of the right kind")),

@@ -36,8 +36,8 @@ impl Roots {
             return Err(io::Error::other("not a regular file"));
         }
         let mut extra = RootCertStore::empty();
-        let text = overlane_os::text::read(path)?;
-        for certificate in CertificateDer::pem_slice_iter(text.as_bytes()) {
+        let pem = overlane_os::text::read_pem(path)?;
+        for certificate in CertificateDer::pem_slice_iter(&pem) {
             extra
                 .add(certificate.map_err(io::Error::other)?)
                 .map_err(io::Error::other)?;
