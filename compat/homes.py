@@ -157,6 +157,8 @@ def create(program: Program, archive: Path) -> None:
 def verify(program: Program, archive: Path) -> None:
     expected = unpack(archive)
     for home in nodes(program):
+        if not home.text("--version").endswith(archive.parent.name):
+            verify_doctor(home)
         expect(home("id"), expected[home.name]["id"], f"{home.name}: identity")
         home("config", "check")
     journal, files, _, _ = nodes(program)
@@ -165,6 +167,18 @@ def verify(program: Program, archive: Path) -> None:
     imported = Home(program, "imported")("key", "import", "exported.key", *PASSPHRASE)
     expect(imported["did"], journal.did, "imported key")
     verify_together(program, expected["tickets"])
+
+
+def verify_doctor(home: Home) -> None:
+    """The release that wrote the home must still be able to run it after a check."""
+
+    def files() -> dict[Path, bytes]:
+        return {path: path.read_bytes() for path in Path(home.name).rglob("*") if path.is_file()}
+
+    before = files()
+    home.text("doctor", exits=(0, 1))
+    changed = {str(path) for path, _ in before.items() ^ files().items()}
+    expect(sorted(changed), [], f"{home.name}: the files that doctor has changed")
 
 
 def verify_alone(home: Home, expected: dict[str, Any]) -> None:

@@ -65,7 +65,7 @@ impl HomeDir {
     }
 
     /// Whether an unmarked home comes from an earlier release.
-    fn looks_old(&self) -> bool {
+    pub(super) fn looks_old(&self) -> bool {
         // A key that was copied into an empty directory makes no old home. Later files describe `open`.
         let is_old = |text: String| {
             GENERATED.iter().any(|start| text.starts_with(start)) && !text.contains("\n# open = ")

@@ -542,6 +542,7 @@ pub fn restore(
         }
     }
     Pending::Restore.end(home)?;
+    home.record_release();
     Ok(backup)
 }
 

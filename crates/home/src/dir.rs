@@ -513,6 +513,7 @@ impl HomeDir {
         // Should the key go missing later, no restore may take the stores for its own copy.
         Pending::Restore.end(self)?;
         self.migrate_access()?;
+        self.record_release();
         Ok(lock)
     }
 

@@ -26,6 +26,7 @@ mod pending;
 mod presence;
 mod profile;
 mod recovery;
+mod release;
 mod review;
 mod sealed;
 mod secrets;

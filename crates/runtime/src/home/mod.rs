@@ -13,6 +13,7 @@
 //!   program.lock             locked by a program whose embedded node serves no local API
 //!   last-paths         0600  the URL, address and transport by which each peer was last reached
 //!   last-port          0600  the port that the node chose, and takes again if it is free
+//!   last-release       0600  the release that last locked the home
 //!   on-demand                lets clients restart a shared daemon; `overlane stop` deletes it
 //!   overlane.log       0600  the log of a node that `start` ran; `.1` is its previous part
 //!   overlane.sock      0600  the local API, while the daemon runs

@@ -125,6 +125,18 @@ fn other_release(home: &Home, output: &Output) -> Option<Step> {
     Some(step.but(Severity::Warning, meaning, next))
 }
 
+/// The warning that replaces the checks of a stopped node's stores, because opening them could upgrade them.
+fn of_other_release(output: &Output) -> Step {
+    let check = "compare the release that last used the home with this program's";
+    let step = Step::good("release", check, "another release has last used this home");
+    let meaning = "its stores were not checked, so that they stay as that release left them";
+    let next = format!(
+        "check them with that release's `doctor`, or upgrade the home with `{} start`",
+        output.overlane
+    );
+    step.but(Severity::Warning, meaning, next)
+}
+
 fn whole(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> {
     let mut steps = stopped::of_files(home, output);
     // A node runs on a full disk.
@@ -165,6 +177,12 @@ fn whole(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> {
             steps.extend(checks::of_machine(home));
             let meaning = "nothing is sent or received; the checks below show whether it can start";
             steps.push(not_running(Severity::Warning, meaning, output));
+            if home.is_of_other_release() {
+                steps.push(of_other_release(output));
+                steps.extend(stopped::of_start(home, false, output));
+                steps.extend(git::step(home));
+                return Ok(steps);
+            }
             if let Some((step, can_open)) = postgres::of_stopped(home, output) {
                 steps.push(step);
                 if !can_open {
