@@ -92,6 +92,22 @@ impl App {
         self.senders.is_empty() || self.senders.contains(&from)
     }
 
+    /// Takes from the `old` declaration each setting that this one omits, and that is not `reset`.
+    fn keep_omitted(&mut self, old: &Self, reset: AppReset) {
+        if !reset.budgets {
+            self.outbox_bytes = self.outbox_bytes.or(old.outbox_bytes);
+            self.queue_bytes = self.queue_bytes.or(old.queue_bytes);
+        }
+        if !reset.senders && self.senders.is_empty() {
+            self.senders.clone_from(&old.senders);
+        }
+        if !reset.groups && self.groups.is_empty() {
+            self.groups.clone_from(&old.groups);
+        }
+        // Without groups, `messages` has no meaning and is not stored.
+        self.messages |= !reset.messages && old.messages && !old.groups.is_empty();
+    }
+
     fn validate(&self) -> Result<(), DeliveryError> {
         check_namespace(self.name.as_bytes())?;
         if !is_name(&self.name) {
@@ -133,6 +149,30 @@ fn invalid(cause: impl Into<String>) -> DeliveryError {
     }
 }
 
+/// The settings that return to their defaults if a repeated declaration omits them.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, Default)]
+pub struct AppReset {
+    /// Both budgets.
+    pub budgets: bool,
+    /// [`App::senders`].
+    pub senders: bool,
+    /// [`App::groups`].
+    pub groups: bool,
+    /// [`App::messages`].
+    pub messages: bool,
+}
+
+impl AppReset {
+    /// Every setting.
+    pub const ALL: Self = Self {
+        budgets: true,
+        senders: true,
+        groups: true,
+        messages: true,
+    };
+}
+
 /// The hash of an application's API token. The token itself is never stored.
 pub type TokenHash = [u8; 32];
 
@@ -140,9 +180,11 @@ pub type TokenHash = [u8; 32];
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub enum AppRequest {
-    /// Declare an application with this token. If it exists, it keeps its token and takes the new
-    /// settings, and the answer has the old ones.
+    /// Declare an application with this token. If it exists, it keeps its token and the settings that
+    /// the declaration omits, and the answer has the old declaration.
     Add(App, TokenHash),
+    /// Like `Add`, but some omitted settings return to their defaults.
+    Reset(App, TokenHash, AppReset),
     /// Replace an application's token.
     SetToken(String, TokenHash),
     /// Remove a declaration. Its messages stay in both queues.
@@ -450,11 +492,13 @@ impl Apps {
     pub(crate) fn add(
         &mut self,
         rows: &mut Rows,
-        app: App,
+        mut app: App,
         token: TokenHash,
+        reset: AppReset,
     ) -> Result<Option<App>, DeliveryError> {
         app.validate()?;
         if let Ok(declared) = self.named_mut(&app.name) {
+            app.keep_omitted(&declared.app, reset);
             let old = std::mem::replace(&mut declared.app, app);
             declared.save(rows);
             return Ok(Some(old));

@@ -3,7 +3,7 @@
 use axum::extract::State;
 use overlane_core::Did;
 use overlane_core::group::GroupId;
-use overlane_runtime::delivery::{App, AppStats, Apps};
+use overlane_runtime::delivery::{App, AppReset, AppStats, Apps};
 use overlane_runtime::input::parse_size;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -34,26 +34,26 @@ impl ByteSize {
     }
 }
 
-/// The declaration of an application.
+/// The declaration of an application. One that exists keeps the settings that this omits.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct AddAppRequest {
     /// It owns this namespace and those below `NAME.`.
     pub name: String,
-    /// The peers that may send to it. By default any node may.
-    #[serde(default)]
-    pub allow: Vec<String>,
+    /// The peers that may send to it. By default, or with an empty list, any node may.
+    pub allow: Option<Vec<String>>,
     /// Its budget in the outbox. The default is `outbox.max_bytes`.
     pub outbox_max_bytes: Option<ByteSize>,
     /// Its budget in the receive queue. The default is `queue.max_bytes`.
     pub queue_max_bytes: Option<ByteSize>,
     /// Limits its token to these groups, by local name or id: it can post, read, subscribe and consume.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub groups: Vec<String>,
+    pub groups: Option<Vec<String>>,
     /// Lets a token that is limited to groups send messages too.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub messages: bool,
+    pub messages: Option<bool>,
+    /// Returns the omitted settings to their defaults.
+    #[serde(default)]
+    pub reset: bool,
 }
 
 impl AddAppRequest {
@@ -70,32 +70,33 @@ impl AddAppRequest {
         let mut app = App::new(self.name.as_str());
         app.outbox_bytes = bytes(&self.outbox_max_bytes)?;
         app.queue_bytes = bytes(&self.queue_max_bytes)?;
-        for peer in &self.allow {
+        for peer in self.allow.iter().flatten() {
             app.senders.insert(resolve(peer)?);
         }
-        for group in &self.groups {
+        for group in self.groups.iter().flatten() {
             let id = hex::FromHex::from_hex(group.trim()).map_err(|_| {
                 bad_request("only a running node knows its groups by name: start it, or give the group's id")
             })?;
             app.groups.insert(GroupId(id));
         }
-        app.messages = self.messages;
-        let (groups, messages) = (group_ids(&app), Some(app.can_send()));
-        let allow = app.senders.iter().map(Did::to_string).collect();
-        let token = apps.add(app).await?;
+        app.messages = self.messages.unwrap_or_default();
+        let reset = AppReset {
+            budgets: self.reset,
+            senders: self.reset || self.allow.is_some(),
+            groups: self.reset || self.groups.is_some(),
+            messages: self.reset || self.messages.is_some(),
+        };
+        let token = apps.declare(app, reset).await?;
+        let mut changed = AppChanged::new(&self.name, token.as_deref().map(String::as_str));
         // A failure here must not lose a new token.
         let all = apps.list().await.unwrap_or_default();
-        let stats = all.into_iter().find(|stats| stats.app.name == self.name);
-        Ok(AppChanged {
-            outside_subscriptions: stats
-                .map(|stats| stats.outside_subscriptions)
-                .unwrap_or_default(),
-            name: self.name.clone(),
-            allow: Some(allow),
-            groups,
-            messages,
-            token: token.map(|it| it.as_str().to_owned()),
-        })
+        if let Some(stats) = all.into_iter().find(|stats| stats.app.name == self.name) {
+            changed.allow = Some(stats.app.senders.iter().map(Did::to_string).collect());
+            changed.groups = group_ids(&stats.app);
+            changed.messages = Some(stats.app.can_send());
+            changed.outside_subscriptions = stats.outside_subscriptions;
+        }
+        Ok(changed)
     }
 }
 
@@ -169,7 +170,7 @@ pub(super) async fn list_apps(State(daemon): Shared) -> Answer<AppsReport> {
     Ok(Json(daemon.node.apps().list().await?.into()))
 }
 
-/// Declares an application. One that exists takes the new settings and keeps its token.
+/// Declares an application. One that exists keeps its token, and the settings that the request omits.
 #[utoipa::path(post, path = "/v1/apps", request_body = AddAppRequest,
     responses((status = 200, description = "the declaration is durable", body = AppChanged), Refused))]
 pub(super) async fn add_app(
@@ -177,7 +178,7 @@ pub(super) async fn add_app(
     asked: JsonRequest<AddAppRequest>,
 ) -> Answer<AppChanged> {
     let Json(Object(mut request)) = asked?;
-    for group in &mut request.groups {
+    for group in request.groups.iter_mut().flatten() {
         *group = match super::groups::named(&daemon.node, group).await {
             Ok(known) => known.id().to_string(),
             // The node may join this group later.

@@ -68,8 +68,11 @@ impl Queues {
                 return Ok(found.map(|it| it.app.clone()).collect());
             }
             AppRequest::Add(app, token) => {
+                return self.serve_app(AppRequest::Reset(app, token, crate::AppReset::default()));
+            }
+            AppRequest::Reset(app, token, reset) => {
                 let name = app.name.clone();
-                let old = cx.apps.add(&mut cx.rows, app, token)?;
+                let old = cx.apps.add(&mut cx.rows, app, token, reset)?;
                 if old.is_none() {
                     let number = cx.apps.number_of(name.as_bytes());
                     self.queue.adopt_partials(cx, number)?;

@@ -436,3 +436,29 @@ fn each_application_counts_only_its_own_messages() {
     assert_eq!(counts(&mut pair.b, "logs"), [0, 0, 3, 1]);
     assert_eq!(counts(&mut pair.b, "billing"), [0, 0, 1, 0]);
 }
+
+#[test]
+fn a_repeated_declaration_keeps_what_it_omits_unless_that_is_reset() {
+    let mut pair = Pair::acquainted();
+    let node = pair.node(A);
+    let declared = |node: &mut Node| match node.ask(Request::App(AppRequest::Authenticate(TOKEN))) {
+        Ok(Response::Apps(mut apps)) => apps.pop().unwrap(),
+        other => panic!("{other:?}"),
+    };
+    let mut whole = App::new("billing");
+    whole.outbox_bytes = Some(1 << 20);
+    whole.senders.insert(B);
+    whole.groups.insert(overlane_core::group::GroupId([1; 32]));
+    whole.messages = true;
+    declare(node, whole.clone());
+
+    let mut budget = App::new("billing");
+    budget.queue_bytes = Some(2 << 20);
+    declare(node, budget.clone());
+    whole.queue_bytes = budget.queue_bytes;
+    assert_eq!(declared(node), whole);
+
+    let reset = AppRequest::Reset(budget.clone(), TOKEN, AppReset::ALL);
+    node.ask(Request::App(reset)).unwrap();
+    assert_eq!(declared(node), budget);
+}

@@ -24,10 +24,14 @@ pub(super) fn app(home: &Home, args: App, output: &Output) -> Result<Done, Failu
             messages,
             outbox_max_bytes,
             queue_max_bytes,
+            reset,
         } => {
             let mut request = AddAppRequest::default();
-            (request.name, request.allow) = (name, allow);
-            (request.groups, request.messages) = (groups, messages);
+            request.name = name;
+            request.allow = allow;
+            request.groups = groups;
+            request.messages = messages.then_some(true);
+            request.reset = reset;
             request.outbox_max_bytes = outbox_max_bytes.map(ByteSize::Bytes);
             request.queue_max_bytes = queue_max_bytes.map(ByteSize::Bytes);
             let changed = change(home, (Method::POST, "/v1/apps"), &request, async |apps| {

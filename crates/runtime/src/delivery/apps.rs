@@ -6,7 +6,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use overlane_core::Did;
 use overlane_delivery::{
-    App, AppRequest, AppStats, DeliveryError, Grant, QueueStats, Queues, Request, TokenHash,
+    App, AppRequest, AppReset, AppStats, DeliveryError, Grant, QueueStats, Queues, Request,
+    TokenHash,
 };
 use parking_lot::Mutex;
 use zeroize::Zeroizing;
@@ -122,15 +123,32 @@ impl Apps {
     }
 
     /// Declares an application, and returns its token for the HTTP API. Only a hash of the token is
-    /// stored. An application that exists takes the new settings and keeps its token, which is not
-    /// returned.
+    /// stored. An application that exists keeps its token, which is not returned, and each setting
+    /// that `app` leaves at its default.
     ///
     /// # Errors
     /// The declaration is invalid or overlaps another, or the queue store is unavailable.
     pub async fn add(&self, app: App) -> Result<Option<Zeroizing<String>>, DeliveryError> {
+        self.declare(app, AppReset::default()).await
+    }
+
+    /// Like [`add`](Self::add), but an application that exists keeps only its token.
+    ///
+    /// # Errors
+    /// Those of `add`.
+    pub async fn replace(&self, app: App) -> Result<Option<Zeroizing<String>>, DeliveryError> {
+        self.declare(app, AppReset::ALL).await
+    }
+
+    #[doc(hidden)]
+    pub async fn declare(
+        &self,
+        app: App,
+        reset: AppReset,
+    ) -> Result<Option<Zeroizing<String>>, DeliveryError> {
         let token = new_token()?;
-        let old = self.ask(AppRequest::Add(app, hash(&token))).await?;
-        Ok(old.is_none().then_some(token))
+        let request = AppRequest::Reset(app, hash(&token), reset);
+        Ok(self.ask(request).await?.is_none().then_some(token))
     }
 
     /// Gives an application a new token. The old one stops working at once.

@@ -34,6 +34,8 @@ pub(crate) use destination::Recipient;
 pub use fanout::Fanout;
 pub(crate) use handover::HandOver;
 pub use outbox::{Outbox, SendHandle};
+#[doc(hidden)]
+pub use overlane_delivery::AppReset;
 pub use overlane_delivery::to_json;
 pub use overlane_delivery::{
     APP_SENDERS_MAX, APPS_MAX, App, AppCounters, AppDepth, AppStats, BACKLOG_FULL, BATCH_MAX,

@@ -8,7 +8,7 @@ pub(in crate::cli) enum App {
     /// Declare an application, and print its API token
     ///
     /// It owns the namespace NAME and those below NAME., with its own order, budgets and idempotency
-    /// keys. Declare it on its senders and its receivers. A repeat replaces all settings and keeps the token.
+    /// keys. Declare it on its senders and its receivers. A repeat keeps the token, and changes only the given options.
     #[command(
         after_help = "Example: overlane app add billing --allow shop --queue-max-bytes 64MiB\n         overlane app add feed --group team"
     )]
@@ -17,12 +17,12 @@ pub(in crate::cli) enum App {
         name: String,
         /// Accept its messages only from this peer; repeatable [default: any node]
         #[arg(long, value_name = "PEER", value_delimiter = ',')]
-        allow: Vec<String>,
+        allow: Option<Vec<String>>,
         /// Limit its token to posting, reading, subscribing and consuming in this group; repeatable
         #[arg(long = "group", value_name = "GROUP")]
-        groups: Vec<String>,
-        /// With --group: let the token send messages too
-        #[arg(long, requires = "groups")]
+        groups: Option<Vec<String>>,
+        /// Let a token that is limited to groups send messages too
+        #[arg(long)]
         messages: bool,
         /// Its budget in the outbox [default: outbox.max_bytes]
         #[arg(long, value_name = "SIZE", value_parser = parse_size)]
@@ -30,6 +30,9 @@ pub(in crate::cli) enum App {
         /// Its budget in the receive queue [default: queue.max_bytes]
         #[arg(long, value_name = "SIZE", value_parser = parse_size)]
         queue_max_bytes: Option<u64>,
+        /// Return the options that are not given to their defaults
+        #[arg(long)]
+        reset: bool,
     },
     /// List the applications with their queues
     #[command(after_help = "Example: overlane app list --json")]
