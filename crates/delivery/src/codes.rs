@@ -280,7 +280,7 @@ pub const ENTRIES: &[Entry] = &[
     ),
     entry(
         "send/to_itself",
-        "A message to this node itself must name it as `self`, and cannot bypass the outbox.",
+        "A message to this node itself must name it as `self`, cannot bypass the outbox, and gets no receipt.",
         "name another node, or send an ordinary message to `self`",
     ),
     entry(

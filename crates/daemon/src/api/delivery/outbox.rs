@@ -64,6 +64,9 @@ pub(super) async fn send_message(
     let WithHeaders(params, message_headers) = params?;
     let to = daemon.recipient(&params.to).await?;
     let goal = params.until.unwrap_or_default();
+    if goal == Goal::Receipt && to == daemon.node.did() {
+        return Err(DeliveryError::ReceiptFromItself.into());
+    }
     let mut message = new_message(body?, params.namespace, params.ttl)?;
     (message.file_name, message.headers) = (params.file_name, message_headers);
     message.key = idempotency_key(&headers)?;

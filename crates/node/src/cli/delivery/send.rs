@@ -94,6 +94,7 @@ pub(in crate::cli) fn send_durably(
         let (mut connection, bytes) = (Client::of(home).connection(), body.len() as u64);
         let call = request("/v1/messages?alone=true", args)
             .optional("file_name", file_name(args).as_ref())
+            .optional("until", args.receipt.is_wanted().then_some("receipt"))
             .duration("dial_wait", args.wait);
         let mut status = connection
             .send(call.body(body))

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use axum::body::Bytes;
+use overlane_core::Fault;
 use overlane_daemon::api::{Call, Client, ClientError, Connection, counted};
 use overlane_node::home::Home;
 use overlane_node::live::{BODY_MAX_BYTES, LISTENER_MESSAGES_MAX, LiveError};
@@ -67,7 +68,13 @@ pub(in crate::cli) fn send_live(
         })?;
         return Ok(Done::Yes);
     }
-    let body = Bytes::from(body(args)?);
+    let body = Bytes::from(body(args).map_err(|failure| match failure.code() {
+        "cli/too_large" => {
+            let message = format!("a live message has at most {BODY_MAX_BYTES} bytes");
+            Failure::new("live/too_large", Fault::Usage, message)
+        }
+        _ => failure,
+    })?);
     let bytes = body.len();
     check_size(bytes)?;
     let Accepted {
