@@ -5,6 +5,7 @@ import sys
 import time
 from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass, field
+from http import HTTPStatus
 from pathlib import Path
 from typing import Any, TypeVar, cast
 from urllib.parse import urlsplit
@@ -159,8 +160,14 @@ class Connection(Stream):
         if self._response:
             self._response.headers[name.decode("latin-1").lower()] = value.decode(errors="replace")
 
+    def _is_interim(self) -> bool:
+        """A proxy may send responses with a status below 200 before the final one (RFC 9110, 15.2)."""
+        return self._parser.get_status_code() < HTTPStatus.OK
+
     def on_headers_complete(self) -> None:
-        if self._response and self._head and not self._head.done():
+        if self._response and self._is_interim():
+            self._response.headers.clear()
+        elif self._response and self._head and not self._head.done():
             self._response.status = self._parser.get_status_code()
             self._head.set_result(self._response)
 
@@ -169,6 +176,8 @@ class Connection(Stream):
             self._response.content.feed_data(body)
 
     def on_message_complete(self) -> None:
+        if self._is_interim():
+            return
         response, self._response = self._response, None
         # After an early response, the rest of the request would be taken for the next one.
         is_sent = bool(self.transport and self.transport.get_write_buffer_size() == 0)
