@@ -58,6 +58,15 @@ async function probeAddress(wanted) {
 }
 
 /**
+ * Placeholders for the arguments, and an environment with their values, which other users cannot read.
+ * @param {string[]} settings
+ */
+function hide(settings) {
+  const variables = Object.fromEntries(settings.map((setting, number) => [`_OVERLANE_ARGUMENT_${number}`, setting]));
+  return { placeholders: settings.map(() => "(hidden)"), env: { ...process.env, ...variables } };
+}
+
+/**
  * Decodes the first line of `--json` output.
  * @param {import("node:stream").Readable} output
  */
@@ -105,11 +114,13 @@ export class Home {
 
   /**
    * @param {string[]} command
-   * @param {{ input?: string, signal?: AbortSignal }} [options]
+   * @param {{ input?: string, signal?: AbortSignal, settings?: string[] }} [options]
    * @returns {Promise<any>}
    */
-  async run(command, { input, signal } = {}) {
-    const child = spawn(this.#program, [`--home=${this.path}`, "--json", ...command], { stdio: ["pipe", "pipe", "inherit"], signal });
+  async run(command, { input, signal, settings = [] } = {}) {
+    const { placeholders, env } = hide(settings);
+    const words = [`--home=${this.path}`, "--json", ...command, ...placeholders];
+    const child = spawn(this.#program, words, { stdio: ["pipe", "pipe", "inherit"], signal, env });
     const exited = once(child, "exit");
     // The program may fail without reading its input.
     child.stdin.on("error", () => {}).end(input);
@@ -132,7 +143,7 @@ export class Home {
     const isNew = !existsSync(join(this.path, "config.toml"));
     const flags = [...(open ? ["--open"] : []), ...(isPrivate ? ["--private"] : []), ...(team ? ["--team"] : [])];
     // The port is saved, so that tickets outlive a restart.
-    await this.run(["init", "--if-missing", `--listen=${listen ?? (await freeAddress())}`, ...flags]);
+    await this.run(["init", "--if-missing"], { settings: [`--listen=${listen ?? (await freeAddress())}`, ...flags] });
     this.created ||= isNew;
   }
 
@@ -143,13 +154,14 @@ export class Home {
    */
   async start({ listen, open, settings = {} }, onExit) {
     const options = Object.entries(settings).map(([key, value]) => `--set=${key}=${value}`).concat(listen ? `--listen=${listen}` : []);
+    const { placeholders, env } = hide([...(open ? ["--open"] : []), ...options]);
     // The system closes the daemon's input even if this process is killed.
-    const command = [`--home=${this.path}`, "--json", "run", "--stop-when-unused", ...(open ? ["--open"] : []), ...options];
+    const command = [`--home=${this.path}`, "--json", "run", "--stop-when-unused", ...placeholders];
     // Elsewhere, a daemon that outlives this process releases its standard error by itself.
     const log = process.platform === "win32" ? openSync(join(this.path, "overlane.log"), "a") : "inherit";
     // In its own session, the daemon outlives a Ctrl-C for as long as this process needs it.
     const daemon = /** @type {import("node:child_process").ChildProcessWithoutNullStreams} */ (
-      spawn(this.#program, command, { stdio: ["pipe", "pipe", log], detached: true })
+      spawn(this.#program, command, { stdio: ["pipe", "pipe", log], detached: true, env })
     );
     if (log !== "inherit") closeSync(log);
     const exited = once(daemon, "exit");

@@ -14,7 +14,8 @@ import threading
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 from typing import Any
 
@@ -203,6 +204,37 @@ def test_a_message_to_many_has_one_id_and_a_state_for_each(tmp_path: Path) -> No
                 assert (await node.send_many("stop", tag="pumps", wait=60)).state == "delivered"
 
         asyncio.run(main())
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
+def test_no_setting_is_on_the_daemon_s_command_line(tmp_path: Path) -> None:
+    home = tmp_path / "home"
+    with Node(home, settings={"name": "unlisted"}):
+        assert cli(home, "status")["name"] == "unlisted"
+        lines = []
+        for path in Path("/proc").glob("[0-9]*/cmdline"):
+            with suppress(OSError):
+                lines.append(path.read_bytes())
+        (line,) = (line for line in lines if bytes(home) in line and b"--stop-when-unused" in line)
+        assert b"unlisted" not in line
+
+
+def test_an_interim_response_is_skipped() -> None:
+    class Proxy(BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            self.wfile.write(b"HTTP/1.1 103 Early Hints\r\nLink: </early>\r\n\r\n")
+            self.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nfinal")
+
+    async def get(port: int) -> tuple[int, dict[str, str], bytes]:
+        _, connection = await asyncio.get_running_loop().create_connection(_http.Connection, "127.0.0.1", port)
+        response = await connection.request(b"GET / HTTP/1.1\r\n\r\n", b"")
+        body = await response.read()
+        connection.abort()
+        return response.status, response.headers, body
+
+    with HTTPServer(("127.0.0.1", 0), Proxy) as server:
+        threading.Thread(target=server.handle_request, daemon=True).start()
+        assert asyncio.run(get(server.server_port)) == (200, {"content-length": "5"}, b"final")
 
 
 def test_an_application_s_token_confines_its_client(tmp_path: Path) -> None:

@@ -69,6 +69,16 @@ test("a new home saves no ephemeral port", LIMIT, async () => {
   assert.ok(Number(port) >= 1024 && Number(port) < 32768, port);
 });
 
+test("no setting is on the daemon's command line", LIMIT, async (context) => {
+  const home = join(root, "settings");
+  const node = await open(home, { settings: { name: "unlisted" } });
+  context.after(() => node.close());
+  assert.match(await run("overlane", "--home", home, "status"), /unlisted/);
+  const lines = (await run("ps", "-eww", "-o", "args")).split("\n").filter((line) => line.includes(home));
+  assert.equal(lines.length, 1);
+  assert.doesNotMatch(lines.join(), /unlisted/);
+});
+
 test("a node is closed unless opened, and refuses an option that its daemon contradicts", LIMIT, async (context) => {
   const [hub, ann] = await Promise.all([open(join(root, "opened"), { open: true }), open(join(root, "closed"))]);
   context.after(() => Promise.all([hub.close(), ann.close()]));

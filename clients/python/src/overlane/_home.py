@@ -11,7 +11,7 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import nullcontext, suppress
 from pathlib import Path
 from typing import Any
@@ -54,6 +54,12 @@ def free_address() -> str:
         return f"127.0.0.1:{probe.getsockname()[1]}"
 
 
+def hide(arguments: Sequence[str]) -> tuple[list[str], dict[str, str]]:
+    """Placeholders for the arguments, and an environment with their values, which other users cannot read."""
+    variables = {f"_OVERLANE_ARGUMENT_{number}": argument for number, argument in enumerate(arguments)}
+    return ["(hidden)"] * len(arguments), {**os.environ, **variables}
+
+
 def result(line: bytes) -> Any:
     """Decodes a line of `--json` output."""
     if not line:
@@ -92,8 +98,10 @@ class Home:
             raise FileNotFoundError(f"cannot find the program {name}; install the wheel, or pass its path as `program`")
         return [program, f"--home={self.path}", "--json", *arguments]
 
-    def run(self, *arguments: str, stdin: str = "") -> Any:
-        return result(subprocess.run(self._command(*arguments), input=stdin.encode(), stdout=subprocess.PIPE).stdout)
+    def run(self, *arguments: str, stdin: str = "", settings: Sequence[str] = ()) -> Any:
+        placeholders, env = hide(settings)
+        command = self._command(*arguments, *placeholders)
+        return result(subprocess.run(command, input=stdin.encode(), stdout=subprocess.PIPE, env=env).stdout)
 
     async def transfer(self, *arguments: str, stdin: str = "") -> Any:
         """Like `run`, for a command that may wait without end. A cancellation or `end_transfers` kills it."""
@@ -120,24 +128,25 @@ class Home:
 
     def create(self, listen: str | None, flags: list[str]) -> None:
         """Creates the account if there is none. The port is saved, so that tickets outlive a restart."""
-        self.run("init", "--if-missing", f"--listen={listen or free_address()}", *flags)
+        self.run("init", "--if-missing", settings=[f"--listen={listen or free_address()}", *flags])
 
     def start(self, listen: str | None, settings: Mapping[str, str]) -> None:
         """Returns when the daemon serves its API."""
         options = [f"--set={key}={value}" for key, value in settings.items()] + [f"--listen={listen}"] * bool(listen)
         with self._starting:
             self._release_daemon(False)
-            self._spawn("--stop-when-unused", *options)
+            self._spawn(options)
 
-    def _spawn(self, *options: str) -> None:
+    def _spawn(self, settings: Sequence[str]) -> None:
+        placeholders, env = hide(settings)
         # The system closes the daemon's input even if this process is killed.
-        command, pipe = self._command("run", *options), subprocess.PIPE
+        command, pipe = self._command("run", "--stop-when-unused", *placeholders), subprocess.PIPE
         # In its own session or group, the daemon outlives a Ctrl-C for as long as this process needs it.
         group = getattr(subprocess, "CREATE_NEW_PROCESS_GROUP", 0)
         # Elsewhere, a daemon that outlives this process releases its standard error by itself.
         with open(self.path / "overlane.log", "ab") if sys.platform == "win32" else nullcontext() as log:
             daemon = subprocess.Popen(
-                command, stdin=pipe, stdout=pipe, stderr=log, start_new_session=True, creationflags=group
+                command, stdin=pipe, stdout=pipe, stderr=log, env=env, start_new_session=True, creationflags=group
             )
         self._daemon = daemon
         assert daemon.stdin and daemon.stdout

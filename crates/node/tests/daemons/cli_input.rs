@@ -244,6 +244,39 @@ fn cli_an_overlong_option_is_not_blamed_on_the_node() {
 }
 
 #[test]
+fn cli_a_receipt_from_self_is_refused_before_the_message_is_sent() {
+    let place = Place::with_node();
+    let _daemon = place.daemon();
+    let refused = place.overlane(["send", "self", "contract", "--receipt"]);
+    assert_eq!(refused.code, 2, "{refused:?}");
+    assert!(refused.err.contains("no receipt"), "{refused:?}");
+    assert_eq!(place.overlane(["recv", "--timeout", "0"]).out, "");
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn cli_a_credential_is_hidden_also_under_the_dynamic_loader() {
+    let place = Place::with_node();
+    let maps = fs::read_to_string("/proc/self/maps").expect("read");
+    let loader = maps.split_whitespace().find(|word| word.contains("/ld-"));
+    let servers = r#"ice.servers=[{url="turn:127.0.0.1:9",username="u",credential="hunter2"}]"#;
+    let mut daemon = std::process::Command::new(loader.expect("a dynamic loader"))
+        .arg(env!("CARGO_BIN_EXE_overlane"))
+        .arg("--home")
+        .arg(place.home())
+        .args(["run", "--stop-on-eof", "--set", servers])
+        .stdin(std::process::Stdio::piped())
+        .stdout(std::process::Stdio::null())
+        .spawn()
+        .expect("a process");
+    succeeds(place.overlane(["health", "--wait", "60"]));
+    let listed = fs::read_to_string(format!("/proc/{}/cmdline", daemon.id())).expect("read");
+    assert!(listed.contains("--set") && !listed.contains("hunter2"));
+    drop(daemon.stdin.take());
+    assert!(daemon.wait().expect("ended").success());
+}
+
+#[test]
 #[cfg(target_os = "linux")]
 fn cli_a_ticket_does_not_stay_in_the_process_list() {
     let pair = Pair::linked();
