@@ -91,8 +91,8 @@ impl Folder {
             flush_above(vfs.as_ref(), path)?;
         }
         let folder = Self {
+            path: vfs.absolute(path),
             vfs,
-            path: path.to_owned(),
             settings,
             _lock: lock,
         };

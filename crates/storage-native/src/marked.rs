@@ -31,7 +31,7 @@ pub struct MarkerFile {
 impl MarkerFile {
     /// The marker at `path`, which must be outside the store's directory.
     pub fn at(vfs: Arc<dyn Vfs>, path: impl Into<PathBuf>) -> Self {
-        let path = path.into();
+        let path = vfs.absolute(&path.into());
         Self { vfs, path }
     }
 

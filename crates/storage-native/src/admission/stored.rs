@@ -71,6 +71,7 @@ struct Stored {
 
 impl Stored {
     fn at(folder: &Path, options: &Options) -> Self {
+        let folder = &options.vfs.absolute(folder);
         Self {
             vfs: Arc::clone(&options.vfs),
             segment_bytes: (options.capacity.next_power_of_two() * SEGMENT_BYTES_PER_STREAM)

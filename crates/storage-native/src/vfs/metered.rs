@@ -2,7 +2,7 @@
 
 use std::io;
 use std::ops::Range;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -67,6 +67,10 @@ impl Vfs for MeteredVfs {
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn VfsFile>> {
         self.inner.lock(path)
+    }
+
+    fn absolute(&self, path: &Path) -> PathBuf {
+        self.inner.absolute(path)
     }
 
     fn free_bytes(&self, path: &Path) -> Option<u64> {

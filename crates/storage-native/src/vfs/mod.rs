@@ -11,7 +11,7 @@ mod reserve;
 use std::fmt;
 use std::io;
 use std::ops::Range;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use overlane_core::store::StoreError;
 
@@ -107,6 +107,11 @@ pub trait Vfs: fmt::Debug + Send + Sync {
     /// # Errors
     /// `WouldBlock` if it is already locked, or any other I/O error.
     fn lock(&self, path: &Path) -> io::Result<Box<dyn VfsFile>>;
+
+    /// The path that a store keeps for `path`. It names the same place after the working directory has changed.
+    fn absolute(&self, path: &Path) -> PathBuf {
+        path.to_owned()
+    }
 
     /// The free space of the volume that holds `path`; `None` if it is unknown or unlimited.
     fn free_bytes(&self, _path: &Path) -> Option<u64> {

@@ -14,7 +14,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use super::{Entry, EntryKind, OpenMode, Vfs, VfsFile};
 
@@ -74,6 +74,14 @@ impl Vfs for RealVfs {
 
     fn lock(&self, path: &Path) -> io::Result<Box<dyn VfsFile>> {
         Ok(Box::new(RealFile::lock(path)?))
+    }
+
+    fn absolute(&self, path: &Path) -> PathBuf {
+        // A user who may not search the working directory's parents reaches it only by a relative path.
+        if path.is_absolute() || std::env::current_dir().and_then(fs::metadata).is_err() {
+            return path.to_owned();
+        }
+        std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
     }
 
     #[cfg(unix)]

@@ -29,7 +29,7 @@ pub struct ReserveVfs {
 impl ReserveVfs {
     /// Draws on the reserve in `folder`, if there is one. The queue store keeps it filled.
     pub fn new(inner: Arc<dyn Vfs>, folder: &Path) -> Self {
-        let folder = folder.into();
+        let folder = inner.absolute(folder).into();
         Self {
             inner,
             folder,
@@ -147,6 +147,10 @@ impl Vfs for ReserveVfs {
     }
 
     /// The reserve usually counts as free.
+    fn absolute(&self, path: &Path) -> PathBuf {
+        self.inner.absolute(path)
+    }
+
     fn free_bytes(&self, path: &Path) -> Option<u64> {
         let reserve_bytes = if self.counts_reserve { self.bytes() } else { 0 };
         Some(self.inner.free_bytes(path)?.saturating_add(reserve_bytes))

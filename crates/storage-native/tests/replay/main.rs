@@ -17,3 +17,4 @@ mod golden;
 mod journal;
 mod mutants;
 mod platform;
+mod relative;
