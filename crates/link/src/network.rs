@@ -13,6 +13,7 @@ use super::stun::{StunMode, StunPeers};
 use crate::driver::lock;
 use crate::sdp::Reach;
 
+mod adapter;
 mod ranking;
 pub(crate) mod resolver;
 pub(crate) mod scope;
@@ -170,7 +171,7 @@ impl Network {
     /// Watches the interfaces until it is dropped. Ends the connections of an address that is
     /// removed, and calls `on_new_address` when one is added.
     pub async fn watch(&self, on_new_address: impl Fn()) {
-        let watcher = netwatcher::watch_interfaces_async::<netwatcher::async_adapter::Tokio>();
+        let watcher = netwatcher::watch_interfaces_async::<adapter::Adapter>();
         let mut watcher = match watcher {
             Ok(watcher) => watcher,
             Err(error) => {
