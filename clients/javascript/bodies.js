@@ -21,7 +21,7 @@ function read(body) {
   }
   // Checked here as well as in the node, so that a huge file is never read into memory.
   if (body.size > BODY_MAX_BYTES) {
-    throw new OverlaneError("delivery/too_large", "refused_by_bound", `the body has ${body.size} bytes; the limit is ${BODY_MAX_BYTES}`);
+    throw new OverlaneError("delivery/too_large", "rejected", `the body has ${body.size} bytes; the limit is ${BODY_MAX_BYTES}`);
   }
   return body.arrayBuffer().then((buffer) => new Uint8Array(buffer));
 }

@@ -4,7 +4,7 @@
 export type Body = string | ArrayBuffer | ArrayBufferView | Blob;
 
 /** The category of an error, which says who must act. */
-export type Fault = "usage" | "unreachable" | "refused_by_bound" | "store_failed_closed" | "peer_misbehaved";
+export type Fault = "usage" | "unreachable" | "refused_by_bound" | "rejected" | "store_failed_closed" | "peer_misbehaved";
 
 export interface CodedError extends Error {
   /** A stable `area/reason` code. `overlane explain CODE` describes it. */

@@ -108,7 +108,7 @@ export class Groups {
       const size = bodies.reduce((sum, body) => sum + Buffer.byteLength(body), 0);
       if (size > POSTS_MAX_BYTES) {
         const message = `${size} bytes are too many: a post takes 60 KiB and a batch 120 KiB; split them, or use share`;
-        throw new OverlaneError("api/too_large", "refused_by_bound", message);
+        throw new OverlaneError("api/too_large", "rejected", message);
       }
       const json = { group, bodies: bodies.map((body) => Buffer.from(body).toString("hex")) };
       const posted = Promise.resolve(this.#posting.get(group)).then(() => (

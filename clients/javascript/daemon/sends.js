@@ -20,7 +20,7 @@ function fitsBatch({ query: { file_name, alone, namespace = "" } = {}, body = ""
 const entry = ({ call: { query, body = "", key, headers } }) => ({ hex: Buffer.from(body).toString("hex"), key, namespace: query?.namespace, headers });
 
 /** @param {unknown} error */
-const queuedNothing = (error) => error instanceof OverlaneError && ["usage", "refused_by_bound"].includes(error.fault) && !isGone(error);
+const queuedNothing = (error) => error instanceof OverlaneError && ["usage", "refused_by_bound", "rejected"].includes(error.fault) && !isGone(error);
 
 /**
  * Posts sends one call at a time, since separate connections could overtake each other.

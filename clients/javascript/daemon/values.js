@@ -98,7 +98,7 @@ export function encode(head, root, isReference) {
   const body = toCbor([VERSION, ...head, flatten(root, 0)]);
   if (body.length <= BODY_MAX_BYTES && slots.length <= REFERENCES_MAX) return { body, slots };
   const sizes = `${body.length} bytes and ${slots.length} objects (limits: about 61,900 and ${REFERENCES_MAX})`;
-  throw new OverlaneError("refs/too_large", "refused_by_bound", `the value has ${sizes}; send it in parts`);
+  throw new OverlaneError("refs/too_large", "rejected", `the value has ${sizes}; send it in parts`);
 }
 
 /** @param {number} initial */

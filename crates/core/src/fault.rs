@@ -1,18 +1,20 @@
 //! Error categories and stable error codes.
 
-/// The category of an error. It tells the caller whether to blame the peer, retry later, fix the
-/// request or stop the node.
+/// The category of an error. Repeating the same call can help only after [`RefusedByBound`](Self::RefusedByBound) and
+/// [`Unreachable`](Self::Unreachable). After the others, somebody must change something first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Fault {
     /// The peer violated the protocol.
     PeerMisbehaved,
-    /// A limit, expiry or policy refused the operation.
+    /// A limit or a policy refuses the operation for now. Retry later.
     RefusedByBound,
+    /// The refusal is final: a method or a handler has failed, access is denied or revoked, or the request can never fit.
+    Rejected,
     /// This node's store failed or is corrupt, and refuses further operations.
     StoreFailedClosed,
-    /// The request is invalid.
+    /// The request is invalid, or the node has shut down.
     Usage,
-    /// The peer is unreachable.
+    /// The peer is unreachable. Retry later.
     Unreachable,
 }
 

@@ -362,9 +362,8 @@ impl Coded for StoreError {
 
     fn fault(&self) -> Fault {
         match self {
-            Self::BudgetExhausted { .. }
-            | Self::CapacityExhausted { .. }
-            | Self::RecordTooLarge { .. } => Fault::RefusedByBound,
+            Self::BudgetExhausted { .. } | Self::CapacityExhausted { .. } => Fault::RefusedByBound,
+            Self::RecordTooLarge { .. } => Fault::Rejected,
             Self::UnknownRecord { .. } => Fault::Usage,
             _ => Fault::StoreFailedClosed,
         }

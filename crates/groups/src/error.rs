@@ -266,6 +266,8 @@ impl Coded for GroupsError {
 
     fn fault(&self) -> Fault {
         match self {
+            // The author is this node, which the group has removed.
+            Self::Group(GroupError::NotAMember { .. }) => Fault::Rejected,
             Self::Group(error) => error.fault(),
             Self::Log(refusal) => refusal.fault(),
             Self::StoreFailed { .. } | Self::NoRoom => Fault::StoreFailedClosed,
@@ -274,8 +276,7 @@ impl Coded for GroupsError {
             | Self::Diverged
             | Self::NoAnswer { .. }
             | Self::Unreachable { .. }
-            | Self::NotHere { .. }
-            | Self::Closed => Fault::Unreachable,
+            | Self::NotHere { .. } => Fault::Unreachable,
             _ => Fault::Usage,
         }
     }

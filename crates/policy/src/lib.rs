@@ -171,7 +171,12 @@ impl Coded for PolicyRefusal {
     }
 
     fn fault(&self) -> Fault {
-        Fault::RefusedByBound
+        match self {
+            Self::Overlay(denied) => denied.fault(),
+            Self::Sender { .. } => Fault::Rejected,
+            // The other hooks may limit a rate.
+            _ => Fault::RefusedByBound,
+        }
     }
 }
 

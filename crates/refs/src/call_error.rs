@@ -38,16 +38,17 @@ impl Coded for CallError {
         }
     }
 
-    /// A rejection is attributed to the other side, like misbehaviour, which gives exit code 1.
     fn fault(&self) -> Fault {
         match self {
-            Self::Broken(TakenBack { reason, .. }) => match *reason {
-                Reason::DISCONNECTED => Fault::Unreachable,
-                Reason::UNDELIVERABLE | Reason::BUSY => Fault::RefusedByBound,
+            Self::Broken(cause) => match cause.reason {
+                Reason::BUSY => Fault::RefusedByBound,
+                // Only a forwarding node's limit comes without an explanation.
+                Reason::UNDELIVERABLE if cause.text.is_empty() => Fault::RefusedByBound,
                 Reason::CANNOT_SEND_TO_DATA | Reason::RESOLVED_TO_PROMISE => Fault::Usage,
-                _ => Fault::PeerMisbehaved,
+                // A reference that is revoked or lost never works again.
+                _ => Fault::Rejected,
             },
-            Self::Refused(_) => Fault::PeerMisbehaved,
+            Self::Refused(_) => Fault::Rejected,
             Self::Closed => Fault::Usage,
         }
     }

@@ -139,12 +139,12 @@ impl Coded for ReferenceError {
             Self::Tables(error) => error.fault(),
             Self::ExportsFull
             | Self::KeptFull
-            | Self::NoteTooLong { .. }
             | Self::TicketsFull
             | Self::PeersFull
             | Self::OwnerFull { .. }
             | Self::TooManyWaiting { .. }
             | Self::HeldElsewhere { .. } => Fault::RefusedByBound,
+            Self::NoteTooLong { .. } => Fault::Rejected,
             Self::Unreachable { .. } | Self::NoAnswer { .. } => Fault::Unreachable,
             Self::NotKept { .. }
             | Self::NotOwn

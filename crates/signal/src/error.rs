@@ -135,6 +135,17 @@ impl LinkError {
     }
 }
 
+/// The codes with which a peer refuses every repeat of an offer too.
+const FINAL_REFUSALS: [&str; 7] = [
+    "overlay/not_member",
+    "overlay/removed",
+    "overlay/other_overlay",
+    "overlay/invitation_expired",
+    "overlay/invitation_used",
+    "overlay/invitation_revoked",
+    UPGRADE_REQUIRED,
+];
+
 impl Coded for LinkError {
     fn code(&self) -> &'static str {
         match self {
@@ -160,6 +171,10 @@ impl Coded for LinkError {
 
     fn fault(&self) -> Fault {
         match self {
+            Self::RefusedByPeer { code, .. } if FINAL_REFUSALS.contains(&code.as_str()) => {
+                Fault::Rejected
+            }
+            Self::OtherProtocol { .. } => Fault::Rejected,
             Self::Unknown(_) | Self::RefusedByPeer { .. } | Self::ShuttingDown => {
                 Fault::Unreachable
             }
@@ -173,7 +188,6 @@ impl Coded for LinkError {
             Self::Policy(refusal) => refusal.fault(),
             Self::Itself => Fault::Usage,
             Self::Crossed { .. }
-            | Self::OtherProtocol { .. }
             | Self::LinksFull { .. }
             | Self::HandshakesFull { .. }
             | Self::ShareFull { .. } => Fault::RefusedByBound,

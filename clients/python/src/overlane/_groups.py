@@ -283,7 +283,7 @@ class AsyncGroup:
         digits, deadline = [encode(body).hex() for body in bodies], time.monotonic() + wait
         if (size := sum(map(len, digits)) // 2) > POSTS_MAX_BYTES:
             message = f"{size} bytes are too many: a post takes 60 KiB and a batch 120 KiB; split them, or use share"
-            raise OverlaneError("api/too_large", "refused_by_bound", message)
+            raise OverlaneError("api/too_large", "rejected", message)
         async with self._node._session.post_locks[self.id]:
             posted = await self._call("post", {"bodies": digits}, key=key, wait=max(0, deadline - time.monotonic()))
         return [post["id"] for post in posted["posts"]]

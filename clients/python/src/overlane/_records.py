@@ -13,7 +13,7 @@ REASON_MAX_CHARS = 1000
 Body = bytes | bytearray | memoryview | str
 """A string is sent as UTF-8."""
 
-Fault = Literal["usage", "unreachable", "refused_by_bound", "store_failed_closed", "peer_misbehaved"]
+Fault = Literal["usage", "unreachable", "refused_by_bound", "rejected", "store_failed_closed", "peer_misbehaved"]
 
 SendState = Literal[
     "queued",

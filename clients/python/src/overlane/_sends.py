@@ -122,5 +122,5 @@ def _resolve(send: Send, report: Any) -> None:
 
 def _queued_nothing(error: Exception) -> bool:
     if isinstance(error, OverlaneError):
-        return error.fault in ("usage", "refused_by_bound") and error.code not in DAEMON_GONE
+        return error.fault in ("usage", "refused_by_bound", "rejected") and error.code not in DAEMON_GONE
     return isinstance(error, UnicodeEncodeError)

@@ -46,7 +46,7 @@ def encode(head: list[object], value: Any, is_spread: bool = False) -> tuple[byt
         body = body[:start] + wide_head + body[start + _head_bytes(body[start]) :]
     if len(body) > BODY_MAX_BYTES or len(slots) > REFERENCES_MAX:
         sizes = f"{len(body)} bytes and {len(slots)} objects (limits: about 61,900 and {REFERENCES_MAX})"
-        raise OverlaneError("refs/too_large", "refused_by_bound", f"the value has {sizes}; send it in parts")
+        raise OverlaneError("refs/too_large", "rejected", f"the value has {sizes}; send it in parts")
     return body, slots
 
 

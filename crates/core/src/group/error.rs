@@ -90,9 +90,8 @@ impl Coded for GroupError {
     fn fault(&self) -> Fault {
         match self {
             Self::Statement(error) => error.fault(),
-            Self::NoKey { .. } | Self::OverBound { .. } | Self::OldRevision { .. } => {
-                Fault::RefusedByBound
-            }
+            Self::NoKey { .. } | Self::OldRevision { .. } => Fault::RefusedByBound,
+            Self::OverBound { .. } => Fault::Rejected,
             _ => Fault::PeerMisbehaved,
         }
     }

@@ -66,7 +66,7 @@ impl Coded for MailError {
         match self {
             Self::Hold(error) => error.fault(),
             Self::Payload(error) => error.fault(),
-            Self::TooLarge { .. } => Fault::RefusedByBound,
+            Self::TooLarge { .. } => Fault::Rejected,
             _ => Fault::PeerMisbehaved,
         }
     }

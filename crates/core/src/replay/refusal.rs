@@ -272,13 +272,17 @@ impl Coded for Refusal {
             | Self::StreamUnavailable { .. } => Fault::StoreFailedClosed,
             Self::Replay { .. } | Self::Fork(_) | Self::Stale { .. } => Fault::PeerMisbehaved,
             Self::ReservationSize { .. } | Self::EvidenceTooLarge { .. } => Fault::Usage,
+            Self::Quota {
+                quota: QuotaRefusal::OverBurst { .. },
+                ..
+            }
+            | Self::SpentMail { .. }
+            | Self::Expired { .. } => Fault::Rejected,
             Self::Quota { .. }
             | Self::StreamShareFull { .. }
             | Self::SenderStreamsFull { .. }
             | Self::RelayCustodyFull { .. }
             | Self::NotInCustody { .. }
-            | Self::SpentMail { .. }
-            | Self::Expired { .. }
             | Self::ClockSuspect { .. }
             | Self::LinkLocalStreamsFull { .. }
             | Self::SequencesExhausted { .. }

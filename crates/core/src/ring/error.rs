@@ -124,11 +124,12 @@ impl Coded for RingError {
 
     fn fault(&self) -> Fault {
         match self {
-            Self::NoAnswer { .. } | Self::Unreachable { .. } | Self::NotSent { .. } => {
-                Fault::Unreachable
-            }
+            Self::NoAnswer { .. }
+            | Self::Unreachable { .. }
+            | Self::NotSent { .. }
+            | Self::NotJoined => Fault::Unreachable,
             Self::Declined { .. } | Self::TooManyRequests => Fault::RefusedByBound,
-            Self::NotJoined | Self::ToItself { .. } => Fault::Usage,
+            Self::ToItself { .. } => Fault::Usage,
         }
     }
 }

@@ -45,7 +45,7 @@ impl Coded for SealError {
 
     fn fault(&self) -> Fault {
         match self {
-            Self::TooLarge { .. } => Fault::RefusedByBound,
+            Self::TooLarge { .. } => Fault::Rejected,
             _ => Fault::PeerMisbehaved,
         }
     }

@@ -197,7 +197,7 @@ impl Coded for SignError {
     fn fault(&self) -> Fault {
         match self {
             Self::NotMessage(_) | Self::Unresolved(_) => Fault::Usage,
-            _ => Fault::RefusedByBound,
+            _ => Fault::Rejected,
         }
     }
 }

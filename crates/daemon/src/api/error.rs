@@ -298,7 +298,7 @@ impl Coded for ApiError {
             | Self::OriginNotAllowed
             | Self::NoToken
             | Self::Ticket(_) => Fault::Usage,
-            Self::Namespace(_) => Fault::RefusedByBound,
+            Self::Namespace(_) | Self::TooLarge { .. } => Fault::Rejected,
             Self::Stopping | Self::Standby { .. } => Fault::Unreachable,
             Self::Backup(error) => error.fault(),
             Self::Home(error) => error.fault(),
@@ -315,7 +315,7 @@ impl Coded for ApiError {
             Self::Contact(error) => error.fault(),
             Self::Delivery(error) => error.fault(),
             Self::Live(error) => error.fault(),
-            Self::TooLarge { .. } | Self::TooManyWaiting { .. } => Fault::RefusedByBound,
+            Self::TooManyWaiting { .. } => Fault::RefusedByBound,
             Self::NoSuchConsumer => Fault::Usage,
         }
     }
@@ -414,11 +414,12 @@ impl ApiError {
                 | Self::Standby { .. }
                 | Self::Node(NodeError::Closed)
                 | Self::Delivery(DeliveryError::Closed)
+                | Self::Groups(GroupsError::Closed)
                 | Self::Live(LiveError::Closed),
                 _,
             ) => StatusCode::SERVICE_UNAVAILABLE,
             (_, Fault::Usage) => StatusCode::BAD_REQUEST,
-            (_, Fault::RefusedByBound) => limit_status(self.code()),
+            (_, Fault::RefusedByBound | Fault::Rejected) => limit_status(self.code()),
             (_, Fault::StoreFailedClosed) => StatusCode::SERVICE_UNAVAILABLE,
             // The request depended on another node.
             (_, Fault::PeerMisbehaved | Fault::Unreachable) => StatusCode::FAILED_DEPENDENCY,
@@ -448,6 +449,10 @@ fn limit_status(code: &str) -> StatusCode {
         ("request", "failed" | "no_consumer" | "timed_out" | "unsupported") => {
             StatusCode::FAILED_DEPENDENCY
         }
+        ("refs", "refused" | "revoked" | "service_ended" | "unknown_ticket")
+        | ("group", "not_a_member")
+        | ("share", "not_a_file")
+        | ("link", "refused_by_peer") => StatusCode::FAILED_DEPENDENCY,
         ("delivery", "refused") => StatusCode::FORBIDDEN,
         _ => StatusCode::CONFLICT,
     }

@@ -13,8 +13,10 @@ use utoipa::ToSchema;
 pub enum FaultName {
     /// The peer violated the protocol.
     PeerMisbehaved,
-    /// A limit, expiry or policy refused the operation.
+    /// A limit or a policy refuses the operation for now.
     RefusedByBound,
+    /// The refusal is final, so a retry cannot help.
+    Rejected,
     /// A store failed and refuses further operations.
     StoreFailedClosed,
     /// The request is invalid.
@@ -28,6 +30,7 @@ impl From<Fault> for FaultName {
         match fault {
             Fault::PeerMisbehaved => Self::PeerMisbehaved,
             Fault::RefusedByBound => Self::RefusedByBound,
+            Fault::Rejected => Self::Rejected,
             Fault::StoreFailedClosed => Self::StoreFailedClosed,
             Fault::Usage => Self::Usage,
             Fault::Unreachable => Self::Unreachable,
@@ -40,6 +43,7 @@ impl From<FaultName> for Fault {
         match name {
             FaultName::PeerMisbehaved => Self::PeerMisbehaved,
             FaultName::RefusedByBound => Self::RefusedByBound,
+            FaultName::Rejected => Self::Rejected,
             FaultName::StoreFailedClosed => Self::StoreFailedClosed,
             FaultName::Usage => Self::Usage,
             FaultName::Unreachable => Self::Unreachable,

@@ -234,7 +234,7 @@ impl Failure {
         Self {
             code: code.to_owned(),
             message: message.into(),
-            exit: exit_code(fault),
+            exit: exit_code(code, fault),
             remedy: None,
             fields: Vec::new(),
         }
@@ -315,8 +315,19 @@ impl<E: Coded + std::error::Error> From<E> for Failure {
 }
 
 /// Maps an error's category to its exit code.
-const fn exit_code(fault: Fault) -> u8 {
+fn exit_code(code: &str, fault: Fault) -> u8 {
     match fault {
+        // A final refusal is a negative answer, a lack of access to a peer, or a limit.
+        Fault::Rejected => match code {
+            "refs/refused"
+            | "refs/revoked"
+            | "refs/service_ended"
+            | "refs/unknown_ticket"
+            | "group/not_a_member"
+            | "share/not_a_file" => 1,
+            "link/refused_by_peer" | "refs/disconnected" => 5,
+            _ => 3,
+        },
         Fault::PeerMisbehaved => 1,
         Fault::Usage => 2,
         Fault::RefusedByBound => 3,

@@ -117,7 +117,8 @@ impl Coded for LiveError {
     fn fault(&self) -> Fault {
         match self {
             Self::TooLarge { .. } | Self::Wildcard | Self::Closed => Fault::Usage,
-            Self::Refused { .. } | Self::Excluded { .. } | Self::Full => Fault::RefusedByBound,
+            Self::Refused { .. } | Self::Excluded { .. } => Fault::Rejected,
+            Self::Full => Fault::RefusedByBound,
             Self::NotMember { .. } | Self::TooManyListeners { .. } | Self::TooManyNamespaces => {
                 Fault::Usage
             }

@@ -180,7 +180,8 @@ impl Coded for InboxError {
         match self {
             Self::NoStore | Self::StoreFailed { .. } => Fault::StoreFailedClosed,
             Self::NotHoldable { error, .. } => error.fault(),
-            Self::TooManySends | Self::CustodyFull | Self::Refused { .. } => Fault::RefusedByBound,
+            Self::TooManySends | Self::CustodyFull => Fault::RefusedByBound,
+            Self::Refused { .. } => Fault::Rejected,
             Self::KeyLost { .. } | Self::NoHolder { .. } | Self::NotHeld { .. } => {
                 Fault::Unreachable
             }

@@ -52,7 +52,10 @@ impl Coded for Denied {
     }
 
     fn fault(&self) -> Fault {
-        Fault::RefusedByBound
+        match self {
+            Self::Full | Self::Unavailable => Fault::RefusedByBound,
+            _ => Fault::Rejected,
+        }
     }
 }
 
@@ -126,6 +129,9 @@ pub enum MembershipError {
     /// The change is not durable, so it was not made.
     #[error("cannot save the overlay membership: {0}")]
     NotSaved(String),
+    /// The node has shut down.
+    #[error("the node has shut down")]
+    Stopped,
     /// The change concerns administrators, the recovery key or published names, and this node is not the owner.
     #[error(
         "only the overlay's owner, {0}, can change its administrators, recovery key and published names"
@@ -178,6 +184,7 @@ impl Coded for MembershipError {
             Self::Signing(error) => error.code(),
             Self::Unreadable(_) => "overlay/unreadable",
             Self::NotSaved(_) => "overlay/not_saved",
+            Self::Stopped => "node/closed",
             Self::UnknownAdmin(_) => "overlay/unknown_admin",
             Self::TooManyAdmins => "overlay/too_many_admins",
             Self::Backlog => "overlay/backlog",
@@ -190,9 +197,8 @@ impl Coded for MembershipError {
 
     fn fault(&self) -> Fault {
         match self {
-            Self::Denied(_) | Self::TooManyInvitations | Self::TooManyAdmins | Self::Backlog => {
-                Fault::RefusedByBound
-            }
+            Self::Denied(denied) => denied.fault(),
+            Self::TooManyInvitations | Self::TooManyAdmins | Self::Backlog => Fault::RefusedByBound,
             Self::ForgedRoster => Fault::PeerMisbehaved,
             Self::Signing(error) => error.fault(),
             Self::Unreadable(_) | Self::NotSaved(_) => Fault::StoreFailedClosed,

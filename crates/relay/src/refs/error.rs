@@ -239,8 +239,8 @@ impl Coded for SendError {
             Self::TableFull(_)
             | Self::WindowFull(_)
             | Self::QueueFull
-            | Self::TooLarge
             | Self::TooManyResolutions => Fault::RefusedByBound,
+            Self::TooLarge => Fault::Rejected,
             Self::NoLink(_) => Fault::Unreachable,
             _ => Fault::Usage,
         }

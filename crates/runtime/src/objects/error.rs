@@ -107,7 +107,7 @@ impl Coded for ObjectError {
 
     fn fault(&self) -> Fault {
         match self {
-            Self::Failed { .. } => Fault::PeerMisbehaved,
+            Self::Failed { .. } => Fault::Rejected,
             Self::Timeout { .. } => Fault::Unreachable,
             Self::Reference(error) => error.fault(),
             Self::Call(error) => error.fault(),

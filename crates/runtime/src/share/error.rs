@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use overlane_core::manifest::ManifestError;
 use overlane_core::{Coded, Fault};
 
-use crate::refs::{CallError, RedeemError, ReferenceError};
+use crate::refs::{CallError, Reason, RedeemError, ReferenceError};
 
 /// Why a file or folder was not shared or fetched.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -137,12 +137,15 @@ impl Coded for ShareError {
             | Self::NotShared { .. }
             | Self::Exists { .. }
             | Self::Unwritable { .. } => Fault::Usage,
-            Self::FolderTooLarge { .. } | Self::NoRoom { .. } => Fault::RefusedByBound,
-            Self::NotAFile { .. } | Self::BadManifest(_) | Self::WrongHash { .. } => {
-                Fault::PeerMisbehaved
-            }
+            Self::NoRoom { .. } => Fault::RefusedByBound,
+            Self::FolderTooLarge { .. } | Self::NotAFile { .. } => Fault::Rejected,
+            Self::BadManifest(_) | Self::WrongHash { .. } => Fault::PeerMisbehaved,
             Self::Reference(error) => error.fault(),
             Self::Redeem(error) => error.fault(),
+            // Another fetch redeems the ticket again.
+            Self::Call(CallError::Broken(cause)) if cause.reason == Reason::DISCONNECTED => {
+                Fault::Unreachable
+            }
             Self::Call(error) => error.fault(),
         }
     }

@@ -90,7 +90,7 @@ impl Coded for Error {
         match self {
             Self::Invalid(error) => error.fault(),
             Self::NotRequest | Self::WrongDestination(_) => Fault::PeerMisbehaved,
-            Self::NotAllowed(_) => Fault::RefusedByBound,
+            Self::NotAllowed(_) => Fault::Rejected,
             Self::Refused(refusal) => refusal.fault(),
             Self::Damaged { .. } => Fault::StoreFailedClosed,
             Self::NeedsRepair(error) | Self::Store(error) => error.fault(),

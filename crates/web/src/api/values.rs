@@ -115,6 +115,7 @@ impl From<Error> for JsValue {
         let fault = match error.fault {
             Fault::PeerMisbehaved => "peer_misbehaved",
             Fault::RefusedByBound => "refused_by_bound",
+            Fault::Rejected => "rejected",
             Fault::StoreFailedClosed => "store_failed_closed",
             Fault::Usage => "usage",
             Fault::Unreachable => "unreachable",

@@ -173,7 +173,7 @@ fn request(file: &Ref, wanted: Wanted) -> Ask {
 
 fn not_a_file(cause: &str) -> Error {
     let message = format_args!("the ticket does not lead to a file: {cause}");
-    Error::new("share/not_a_file", Fault::PeerMisbehaved, message)
+    Error::new("share/not_a_file", Fault::Rejected, message)
 }
 
 fn other_node(wanted: Did, found: Did) -> Error {

@@ -287,7 +287,9 @@ impl Job<'_> {
                 .await
             {
                 Ok(_) => return Ok(Outcome::Acknowledged),
-                Err(error) if error.fault() == Fault::RefusedByBound => error.to_string(),
+                Err(error) if matches!(error.fault(), Fault::RefusedByBound | Fault::Rejected) => {
+                    error.to_string()
+                }
                 Err(error) => return Err(interrupted(error)),
             },
         };
