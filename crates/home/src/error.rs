@@ -215,6 +215,9 @@ pub enum HomeError {
         /// Where the home was.
         path: PathBuf,
     },
+    /// A handle has outlived its node, whose home may be another node's by now.
+    #[error("the node has shut down")]
+    Closed,
 }
 
 impl HomeError {
@@ -276,12 +279,14 @@ impl Coded for HomeError {
             Self::SecretMode { .. } => "key/secret_mode",
             Self::Io { .. } => "home/io",
             Self::Lost { .. } => "home/lost",
+            Self::Closed => "node/closed",
         }
     }
 
     fn fault(&self) -> Fault {
         match self {
             Self::Nowhere
+            | Self::Closed
             | Self::NotInitialised { .. }
             | Self::RestoreUnfinished { .. }
             | Self::AlreadyInitialised { .. }

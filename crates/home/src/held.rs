@@ -5,7 +5,8 @@
 //!
 //! Invariant: once the lock file has left its path, no flush of a store succeeds, so nothing more is confirmed, and a
 //! [held](HomeDir::held_by) home begins no write by path. Once a store's file has left its path, no flush of that store
-//! succeeds. The stores of a renamed home are left as after a crash.
+//! succeeds. The stores of a renamed home are left as after a crash. Nor does a held home begin a write by path once its
+//! lock is released.
 
 mod files;
 #[cfg(test)]
@@ -43,6 +44,7 @@ pub(crate) struct HomeWatch {
     lock_id: FileId,
     /// A loss is final, even if the file returns: writes have been refused in between.
     is_lost: AtomicBool,
+    pub(crate) is_unlocked: AtomicBool,
     stores: Vec<(StoreName, Arc<StoreFiles>)>,
 }
 
@@ -55,6 +57,7 @@ impl HomeWatch {
             lock_path: home.lock_path(),
             lock_id: file_id(&home.lock_path())?,
             is_lost: AtomicBool::new(false),
+            is_unlocked: AtomicBool::new(false),
             stores: StoreName::ALL.iter().map(files).collect(),
         })
     }
@@ -138,7 +141,8 @@ impl HomeDir {
         self.held.typed.as_deref().unwrap_or(&self.dir)
     }
 
-    /// Fails with [`HomeError::Lost`] if the [held](Self::held_by) home is lost.
+    /// Fails with [`HomeError::Lost`] if the [held](Self::held_by) home is lost, and with
+    /// [`HomeError::Closed`] if its lock has been released.
     #[doc(hidden)]
     pub fn check_held(&self) -> Result<(), HomeError> {
         let Some(watch) = &self.held.watch else {
@@ -148,6 +152,9 @@ impl HomeDir {
         if watch.is_lost() {
             let path = self.shown_dir().to_owned();
             return Err(HomeError::Lost { path });
+        }
+        if watch.is_unlocked.load(Ordering::SeqCst) {
+            return Err(HomeError::Closed);
         }
         Ok(())
     }

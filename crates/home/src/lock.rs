@@ -6,6 +6,7 @@ use std::io::ErrorKind::{QuotaExceeded, StorageFull};
 use std::io::{Read, Write};
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use overlane_os::LockFile;
 
@@ -44,6 +45,12 @@ impl HomeLock {
             _file: file,
             watch: Arc::new(watch),
         })
+    }
+}
+
+impl Drop for HomeLock {
+    fn drop(&mut self) {
+        self.watch.is_unlocked.store(true, Ordering::SeqCst);
     }
 }
 

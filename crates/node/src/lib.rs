@@ -86,11 +86,10 @@
 //!
 //! # Stop
 //!
-//! A node runs until [`Node::shutdown`], or until its last clone is dropped. Workers and receivers do not keep it
-//! alive, but the handles of groups, subscriptions, members, applications, objects, references, mail and
-//! delegatees each hold a clone.
+//! A node runs until [`Node::shutdown`], or until its last clone is dropped. No other handle keeps it alive, and
+//! those of a stopped node change nothing.
 //! `shutdown` lets running handlers finish, for [5 seconds](NodeBuilder::shutdown_grace) by default; one that
-//! takes longer runs again after a restart. For long jobs, await [`Worker::run_until`](delivery::Worker::run_until)
+//! takes longer is cancelled, and runs again after a restart. For long jobs, await [`Worker::run_until`](delivery::Worker::run_until)
 //! with the stop signal before `shutdown`: it waits for every running handler.
 //!
 //! `shutdown` then hands messages, replies, posts and changes of membership to the peers that are answering, within

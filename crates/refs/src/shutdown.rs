@@ -33,6 +33,13 @@ impl References {
         };
     }
 
+    /// The handler of `call` has ended without an answer, so a [`drain`](Self::drain) need not wait for it.
+    pub fn leave_unanswered(&mut self, call: CallId) {
+        if let Phase::Draining { running, .. } = &mut self.phase {
+            running.retain(|id| *id != call);
+        }
+    }
+
     /// Whether the calls that were running at [`drain`](Self::drain) are answered.
     pub fn is_drained(&self) -> bool {
         match &self.phase {

@@ -7,8 +7,7 @@ use crate::{Node, NodeError};
 
 /// The temporary keys that sign for a node's account, from [`Node::delegatees`].
 ///
-/// A node that has its account key replaces them by itself. Like a [`Node`], this handle keeps the node running until
-/// [`Node::shutdown`].
+/// A node that has its account key replaces them by itself.
 #[derive(Debug, Clone)]
 pub struct Delegatees(pub(crate) Node);
 

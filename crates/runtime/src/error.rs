@@ -77,7 +77,7 @@ pub enum NodeError {
     Groups(#[from] groups::OpenError),
     /// A link could not be opened.
     #[error(transparent)]
-    Link(#[from] LinkError),
+    Link(LinkError),
     /// A request through the ring failed.
     #[error(transparent)]
     Ring(#[from] RingError),
@@ -131,7 +131,7 @@ pub enum NodeError {
     Closed,
     /// An operation on a private overlay failed.
     #[error(transparent)]
-    Membership(#[from] MembershipError),
+    Membership(MembershipError),
     /// A ring node refused to serve this leaf.
     #[error("{peer} {}", match *code {
         "leaf/unsupported" => "runs a release that cannot serve leaves",
@@ -158,6 +158,25 @@ impl NodeError {
             _ => error.to_string(),
         };
         Self::Listen { address, cause }
+    }
+}
+
+impl From<LinkError> for NodeError {
+    fn from(error: LinkError) -> Self {
+        match error {
+            // The shutdown of a peer arrives as `RefusedByPeer`.
+            LinkError::ShuttingDown => Self::Closed,
+            error => Self::Link(error),
+        }
+    }
+}
+
+impl From<MembershipError> for NodeError {
+    fn from(error: MembershipError) -> Self {
+        match error {
+            MembershipError::Stopped => Self::Closed,
+            error => Self::Membership(error),
+        }
     }
 }
 

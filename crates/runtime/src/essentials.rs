@@ -140,7 +140,8 @@ impl Node {
     /// memory can still be read.
     ///
     /// Running calls to [references](crate::refs) get the same grace period. The node then releases the references
-    /// that are not stored, and waits up to 2 seconds for its peers to acknowledge that.
+    /// that are not stored, and waits up to 2 seconds for its peers to acknowledge that. Handlers and methods that still
+    /// run at the end are cancelled, except for one that has called this.
     ///
     /// Before the links close, the node hands its pending messages, replies, posts and changes of membership to their
     /// recipients or to a server. It waits only for nodes that are answering, and for at most 8 seconds, unless replies
@@ -159,6 +160,7 @@ impl Node {
     /// # Cancel safety
     /// Keeps its progress: once polled, the shutdown goes on in the background, and another call waits for its end.
     pub async fn shutdown(&self) {
+        crate::cancel::spare_current();
         let grace = self.lifecycle().grace();
         self.begin_shutdown(grace);
         self.queues().jobs().shutdown_ended().await;

@@ -132,7 +132,7 @@ impl Node {
 
     /// Returns a handle to the group with this id, without checking that it exists.
     pub fn group(&self, id: GroupId) -> Group {
-        let node = self.clone();
+        let node = self.unowned();
         Group { node, id }
     }
 
@@ -169,7 +169,7 @@ impl Node {
 
     /// Lists and finds this node's subscriptions. [`Group::subscribe`] creates one.
     pub fn subscriptions(&self) -> Subscriptions {
-        Subscriptions(self.clone())
+        Subscriptions(self.unowned())
     }
 
     async fn group_view(&self, ask: Ask) -> Result<GroupView, GroupsError> {

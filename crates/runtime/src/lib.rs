@@ -9,6 +9,7 @@ pub mod delivery;
 
 mod addresses;
 mod builder;
+mod cancel;
 #[doc(hidden)]
 pub mod codes;
 mod config_edits;

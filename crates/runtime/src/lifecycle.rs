@@ -1,4 +1,4 @@
-//! How a node ends: by `shutdown`, or when the program drops its last handle.
+//! How a node ends: by `shutdown`, or when the program drops its last `Node`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -50,26 +50,26 @@ impl Plan {
             stop_service: None,
             ..State::default()
         };
+        node.owner = Some(Arc::new(Owner(node.unowned())));
         let Some(start) = self.service else {
             return Ok(node);
         };
         node.queues().mark_embedded();
         let home = self.home.ok_or(NodeError::NoHome);
-        match home.and_then(|home| start(node.clone(), home)) {
+        match home.and_then(|home| start(node.unowned(), home)) {
             Ok(stop) => node.lifecycle().0.lock().stop_service = Some(stop),
             Err(error) => {
                 node.shutdown().await;
                 return Err(error);
             }
         }
-        node.owner = Some(Arc::new(Owner(node.clone())));
         Ok(node)
     }
 }
 
 impl NodeBuilder {
     /// Sets how long [`Node::shutdown`] waits for running handlers to finish and for their replies to leave;
-    /// [`SHUTDOWN_GRACE_DEFAULT`] by default. The message of a handler that takes longer comes again after the next
+    /// [`SHUTDOWN_GRACE_DEFAULT`] by default. A handler that takes longer is cancelled, and its message comes again after the next
     /// start. A shorter period than the default also limits the wait for pending messages and posts.
     pub fn shutdown_grace(mut self, grace: Duration) -> Self {
         self.plan.grace = grace;
@@ -108,7 +108,7 @@ impl Lifecycle {
     }
 }
 
-/// Shared by the program's handles. Dropping it shuts the node down, although a service still has handles.
+/// Shared by the program's clones of a [`Node`]. Dropping it shuts the node down, whatever other handles remain.
 pub(crate) struct Owner(Node);
 
 impl Drop for Owner {
@@ -195,7 +195,7 @@ impl Node {
             )
         };
         let (node, drained, shutdown) = (
-            self.clone(),
+            self.unowned(),
             queues.drain_jobs(grace),
             Shutdown(queues.clone()),
         );

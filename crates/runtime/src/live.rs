@@ -33,7 +33,7 @@ impl Node {
     /// ```
     pub fn live(&self, namespace: impl Into<String>) -> Live {
         Live {
-            node: self.clone(),
+            node: self.unowned(),
             namespace: namespace.into(),
         }
     }

@@ -29,7 +29,7 @@ pub struct SentMail {
 /// The mail that other nodes hold while this one is offline, from [`Node::mailbox`].
 ///
 /// The node fetches its mail by itself, and [`Node::receiver`] returns it like any other message. This handle
-/// inspects and tests that. Like a [`Node`], it keeps the node running until [`Node::shutdown`].
+/// inspects and tests that.
 #[derive(Debug, Clone)]
 pub struct Mailbox(pub(crate) Node);
 

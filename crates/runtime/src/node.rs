@@ -33,8 +33,8 @@ const LINK_OF_ITS_OWN: Duration = Duration::from_millis(500);
 /// How long an open link may take to reach the driver.
 const UP_WITHIN: Duration = Duration::from_secs(5);
 
-/// A handle to a running node. Clones share the node, which shuts down gracefully when the last
-/// handle is dropped or [`shutdown`](Self::shutdown) is called.
+/// A handle to a running node. Clones share the node, which stops when [`shutdown`](Self::shutdown) is called or the
+/// last clone is dropped. No other handle, such as a group or a receiver, keeps it running.
 ///
 /// Most programs need little beyond the [essentials](#essentials): [`open`](Self::open),
 /// [`join_ticket`](Self::join_ticket), [`message`](Self::message), [`request`](Self::request),
@@ -75,7 +75,7 @@ pub struct Node {
     parts: Arc<Shared>,
     /// The application that this handle's queues are confined to.
     grant: Option<Arc<Grant>>,
-    /// Set in the program's handles if the node runs a service, which has handles of its own.
+    /// Keeps the node running. Only the program's own clones have it.
     pub(crate) owner: Option<Arc<Owner>>,
 }
 
@@ -146,7 +146,7 @@ impl Node {
 
     /// Reads and replaces the temporary key that signs for the account.
     pub fn delegatees(&self) -> Delegatees {
-        Delegatees(self.clone())
+        Delegatees(self.unowned())
     }
 }
 
@@ -260,8 +260,9 @@ impl Node {
     /// [`peers`](Self::peers) shows why a dial fails, as it does for an invalid URL.
     ///
     /// # Errors
-    /// [`NodeError::PeersFull`].
+    /// [`NodeError::PeersFull`], or [`NodeError::Closed`].
     pub fn add_peer(&self, url: &str) -> Result<(), NodeError> {
+        self.check_running()?;
         // The caller may be a thread outside the runtime.
         let _runtime = self.parts().queues.runtime().enter();
         if self.parts().supervisor.add(url) {
@@ -406,12 +407,29 @@ impl Node {
         }
     }
 
-    pub(crate) fn confined(&self, grant: Arc<Grant>) -> Self {
+    /// A clone that does not keep the node running. Every other handle and every task holds one of these, because the node
+    /// may own them, as it does the state of an object.
+    pub(crate) fn unowned(&self) -> Self {
         Self {
             parts: Arc::clone(&self.parts),
-            grant: Some(grant),
-            owner: self.owner.clone(),
+            grant: self.grant.clone(),
+            owner: None,
         }
+    }
+
+    pub(crate) fn confined(&self, grant: Arc<Grant>) -> Self {
+        Self {
+            grant: Some(grant),
+            ..self.unowned()
+        }
+    }
+
+    /// Guards a call that would not otherwise notice that the node has ended.
+    pub(crate) fn check_running(&self) -> Result<(), NodeError> {
+        if self.parts().commands.is_closed() {
+            return Err(crate::home::loss::closed(self));
+        }
+        Ok(())
     }
 
     /// The application that this handle is confined to.
@@ -450,9 +468,9 @@ impl Shared {
     }
 }
 
+/// Stops a node whose start has failed or was cancelled, and which therefore has no [`Owner`].
 impl Drop for Shared {
     fn drop(&mut self) {
-        self.parts.queues.jobs().note_drop();
         self.stop();
     }
 }

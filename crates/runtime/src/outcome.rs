@@ -48,7 +48,7 @@ pub struct Outcomes {
 impl Outcomes {
     pub(crate) fn new(node: &Node) -> Self {
         Self {
-            node: node.clone(),
+            node: node.unowned(),
             events: node.events(),
         }
     }

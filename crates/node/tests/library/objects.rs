@@ -91,7 +91,8 @@ async fn a_wrong_call_fails_alone_and_names_its_method() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_float_may_arrive_as_an_integer() {
-    let objects = testing::node().await.unwrap().objects();
+    let node = testing::node().await.unwrap();
+    let objects = node.objects();
     let half = Object::new(()).method("half", async |(), (number, _): (f64, Remote)| {
         Ok(number / 2.0)
     });
@@ -111,7 +112,8 @@ async fn a_float_may_arrive_as_an_integer() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn golden_several_arguments_differ_from_one_list() {
-    let objects = testing::node().await.unwrap().objects();
+    let node = testing::node().await.unwrap();
+    let objects = node.objects();
     let show = objects.export(async |call: Call| Answer::refuse(&hex::encode(call.bytes)));
     let show = show.await.unwrap();
     for (call, body) in [
@@ -334,7 +336,8 @@ async fn a_published_ticket_outlasts_restarts_and_releases_but_not_its_revocatio
     server.objects().revoke("adder", "closed").await.unwrap();
     server.shutdown().await;
 
-    let objects = start(1, &store, folder.path()).await.objects();
+    let server = start(1, &store, folder.path()).await;
+    let objects = server.objects();
     assert_eq!(
         objects.publish("adder", adder()).await.unwrap_err().code(),
         "refs/revoked"

@@ -114,7 +114,7 @@ pub enum ContactError {
     /// The home cannot be read or written.
     #[error(transparent)]
     Home(#[from] HomeError),
-    /// The runtime is shutting down.
+    /// The node has shut down.
     #[error("the node has shut down")]
     Closed,
 }

@@ -26,6 +26,7 @@ mod tags;
 mod tickets;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use overlane_core::Did;
 use overlane_home::HomeDir;
@@ -52,6 +53,7 @@ pub use tickets::{named_ticket, ticket_name};
 ///
 /// A change is durable when its method returns, and applies to the next message. Each method
 /// returns whether it changed anything. A node that was not opened from a home keeps the list in memory.
+/// Once the node has stopped, every change fails with [`ContactError::Closed`].
 ///
 /// # Cancel safety
 /// A change completes once its future has been polled, and is safe to repeat.
@@ -65,6 +67,8 @@ struct Shared {
     /// Serializes edits, so that readers never wait for the disk. Holds whether the file lacks
     /// some of the list's guests.
     editing: Mutex<bool>,
+    /// Whether the node has stopped. It changes only under `editing`.
+    is_closed: AtomicBool,
     /// Signals each durable edit to the task that renews certificates.
     edited: tokio::sync::Notify,
     /// Wakes the task that publishes names.
@@ -134,6 +138,9 @@ impl Contacts {
         let contacts = self.clone();
         let edited = tokio::task::spawn_blocking(move || {
             let mut is_unsaved = contacts.0.editing.lock();
+            if contacts.0.is_closed.load(Ordering::Relaxed) {
+                return Err(ContactError::Closed);
+            }
             let before = contacts.list();
             let mut list = ContactList::clone(&before);
             edit(&mut list)?;
@@ -154,6 +161,12 @@ impl Contacts {
             Ok(is_changed)
         });
         edited.await.map_err(|_| ContactError::Closed)?
+    }
+
+    /// Blocks until an edit in progress is saved, and refuses later ones.
+    pub(crate) fn close(&self) {
+        let _editing = self.0.editing.lock();
+        self.0.is_closed.store(true, Ordering::Relaxed);
     }
 
     /// Waits for an edit since the last call.

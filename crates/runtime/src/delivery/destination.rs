@@ -46,7 +46,7 @@ impl Recipient {
     pub(crate) fn of(to: Destination<'_>, node: &Node) -> Self {
         match to {
             Destination::Text(name) if crate::membership::awaits_name(node, name) => {
-                Self::Awaited(node.clone(), name.to_owned())
+                Self::Awaited(node.unowned(), name.to_owned())
             }
             to => Self::Resolved(to.resolve(node)),
         }

@@ -115,8 +115,10 @@ impl Job {
         Some(Self(client.clone())).filter(|_| client.jobs().is_running())
     }
 
-    pub(super) async fn run<T>(&self, work: impl Future<Output = T>) -> T {
-        HANDLING.scope(self.0.clone(), work).await
+    /// Cancels `work` once the node has shut down. Before the stores are closed, that would count as a failure.
+    pub(super) async fn run<T>(&self, work: impl Future<Output = Option<T>>) -> Option<T> {
+        let work = crate::cancel::until(self.0.jobs().shutdown_ended(), work);
+        HANDLING.scope(self.0.clone(), work).await.flatten()
     }
 }
 

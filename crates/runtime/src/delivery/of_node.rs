@@ -88,6 +88,6 @@ impl Node {
 
     /// Inspects and tests the mail that other nodes hold while this one is offline.
     pub fn mailbox(&self) -> Mailbox {
-        Mailbox(self.clone())
+        Mailbox(self.unowned())
     }
 }

@@ -266,11 +266,11 @@ impl Worker {
         self.run_until(std::future::pending::<()>(), handler).await
     }
 
-    /// Handles messages until `stop` resolves or the node shuts down, then lets the running handlers
-    /// finish. An error or a panic of a handler is logged and counts as a failure.
+    /// Handles messages until `stop` resolves or the node shuts down, then waits for the running
+    /// handlers. An error or a panic of a handler is logged and counts as a failure.
     ///
     /// After `stop`, the handlers have all the time that they need. A [shutdown](crate::Node::shutdown) records
-    /// their results only within its [grace period](crate::NodeBuilder::shutdown_grace).
+    /// their results only within its [grace period](crate::NodeBuilder::shutdown_grace), and then cancels them.
     ///
     /// # Cancel safety
     /// Dropping this future cancels the running handlers, which counts as their failure. Pass the other branch of a

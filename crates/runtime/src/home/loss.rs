@@ -29,7 +29,7 @@ pub(crate) fn end_with_home(node: &Node, home: Home) {
             let Some(node) = node().filter(|node| !node.parts().commands.is_closed()) else {
                 return;
             };
-            if let Ok(Err(error)) = held {
+            if let Ok(Err(error @ HomeError::Lost { .. })) = held {
                 tracing::error!(%error, "the node stops");
                 node.queues().note_lost_home(home.0);
                 // Nothing can be recorded any more, so even a shutdown that has begun must not wait for its work.

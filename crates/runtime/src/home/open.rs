@@ -73,7 +73,7 @@ impl Home {
         let unlocked = Self(home.with_queue_keys(queue_keys));
         builder.home_stores = unlocked.stores(store, kind, settings.config.leaf, &stillness);
         Ok(OpenHome {
-            builder: home.with_files(builder, settings, ())?,
+            builder: home.with_files(builder, settings, Arc::clone(&lock))?,
             lock,
             stillness,
             replay,

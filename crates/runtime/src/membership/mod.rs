@@ -305,7 +305,7 @@ impl Node {
 
     /// Lists and removes the members of this node's private overlay, and manages its invitations and administrators.
     pub fn members(&self) -> Members {
-        Members(self.clone())
+        Members(self.unowned())
     }
 }
 

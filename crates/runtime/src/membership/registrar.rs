@@ -84,10 +84,10 @@ impl Disk {
         if membership.is_closed() {
             return Ok(());
         }
-        let cause = match self.is_closed {
-            true => "the node has shut down",
-            false => "the node has no membership store",
-        };
+        if self.is_closed {
+            return Err(MembershipError::Stopped);
+        }
+        let cause = "the node has no membership store";
         let store = self.store.as_mut();
         let store = store.ok_or_else(|| MembershipError::NotSaved(cause.to_owned()))?;
         let saved = store.save(membership);
@@ -398,6 +398,7 @@ impl Registrar {
         let close = |shared: &Shared, disk: &mut Disk| {
             shared.catch_up(disk);
             shared.save_records(disk);
+            shared.contacts.close();
             (disk.store, disk.is_closed) = (None, true);
             Ok(())
         };

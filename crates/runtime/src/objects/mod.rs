@@ -48,16 +48,16 @@ const PROBE_MAX: Duration = Duration::from_secs(3);
 impl Node {
     /// Publishes, exports and redeems [remote objects](crate::objects).
     pub fn objects(&self) -> Objects {
-        Objects(self.clone())
+        Objects(self.unowned())
     }
 
     /// Exports, stores and restores the untyped [references](crate::refs) below remote objects and shared files.
     pub fn refs(&self) -> Refs {
-        Refs(self.clone())
+        Refs(self.unowned())
     }
 }
 
-/// A node's remote objects. Like a [`Node`], it keeps the node running until [`Node::shutdown`].
+/// A node's remote objects. It does not keep the node running, so it may be the state of an object.
 #[derive(Debug, Clone)]
 pub struct Objects(Node);
 

@@ -1,5 +1,6 @@
 //! What a running handler can learn about its call.
 
+use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -8,15 +9,16 @@ use overlane_peer::refs::CallId;
 use overlane_relay::refs::table::LocalObject;
 use tokio::sync::Notify;
 
+use super::Shared;
+
 tokio::task_local! {
     static CURRENT: CallContext;
 }
 
 /// The call that a handler is answering.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub struct CallContext(Arc<Inner>);
 
-#[derive(Debug)]
 struct Inner {
     id: CallId,
     target: LocalObject,
@@ -24,6 +26,18 @@ struct Inner {
     is_repeat: bool,
     is_abandoned: AtomicBool,
     changed: Notify,
+    /// Whether [`CallContext::abandoned`] has ended because of this node's stop.
+    is_interrupted: AtomicBool,
+    shared: Arc<Shared>,
+}
+
+impl fmt::Debug for CallContext {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("CallContext")
+            .field("id", &self.0.id)
+            .field("caller", &self.0.caller)
+            .finish_non_exhaustive()
+    }
 }
 
 impl CallContext {
@@ -49,7 +63,23 @@ impl CallContext {
 
     /// Waits until nobody waits for the answer: the caller has timed out, dropped the call, restarted or shut down.
     /// The handler is not cancelled, and frees the call by returning.
+    ///
+    /// It also ends when this node begins to stop. The handler's answer is then discarded, because the caller has not
+    /// given up: a published object gets the call again after the next start, and any other fails it.
     pub async fn abandoned(&self) {
+        let mut is_draining = self.0.shared.is_draining.subscribe();
+        tokio::select! {
+            biased;
+            () = self.abandoned_by_caller() => return,
+            _ = is_draining.wait_for(|is_draining| *is_draining) => {}
+            () = self.0.shared.ended() => {}
+        }
+        self.0.is_interrupted.store(true, Ordering::SeqCst);
+    }
+
+    /// Like [`abandoned`](Self::abandoned), but ignores this node's stop, so that the answer still counts.
+    #[doc(hidden)]
+    pub async fn abandoned_by_caller(&self) {
         let changed = self.0.changed.notified();
         if !self.0.is_abandoned.load(Ordering::SeqCst) {
             changed.await;
@@ -67,6 +97,7 @@ impl CallContext {
         target: LocalObject,
         caller: Option<Did>,
         is_repeat: bool,
+        shared: Arc<Shared>,
     ) -> Self {
         Self(Arc::new(Inner {
             id,
@@ -75,7 +106,13 @@ impl CallContext {
             is_repeat,
             is_abandoned: AtomicBool::new(false),
             changed: Notify::new(),
+            is_interrupted: AtomicBool::new(false),
+            shared,
         }))
+    }
+
+    pub(super) fn is_interrupted(&self) -> bool {
+        self.0.is_interrupted.load(Ordering::SeqCst)
     }
 
     pub(crate) fn id(&self) -> CallId {

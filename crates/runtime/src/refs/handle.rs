@@ -70,6 +70,8 @@ pub(crate) struct Shared {
     /// Handles do not keep a node running.
     commands: WeakDriver,
     asks: Semaphore,
+    /// Whether a shutdown waits for the running calls.
+    pub(super) is_draining: watch::Sender<bool>,
     /// Makes the steps of publishing a name atomic.
     pub(crate) publishing: tokio::sync::Mutex<()>,
     pub(crate) blocks: Arc<super::Blocks>,
@@ -160,7 +162,7 @@ impl Ref {
         // This handle owns the sender, so only the driver's channel shows the node's end.
         tokio::select! {
             _ = states.wait_for(|state| *state != RefState::Live || is_over()) => {}
-            () = self.inner.shared.inputs.closed() => {}
+            () = self.inner.shared.ended() => {}
         }
     }
 
@@ -328,7 +330,13 @@ impl Shared {
             commands,
             publishing: tokio::sync::Mutex::default(),
             asks: Semaphore::new(ASKS_MAX),
+            is_draining: watch::Sender::new(false),
         })
+    }
+
+    /// Waits until the driver takes no more requests.
+    pub(super) async fn ended(&self) {
+        self.inputs.closed().await;
     }
 
     pub(crate) fn generation(&self) -> u64 {

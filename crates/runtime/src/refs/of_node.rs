@@ -55,6 +55,10 @@ impl Coded for RedeemError {
             Self::Node(error) => error.fault(),
             Self::OtherNode { .. } => Fault::Unreachable,
             Self::Reference(error) => error.fault(),
+            // Unlike a call, a repeat asks for a new reference.
+            Self::Call(CallError::Broken(cause)) if cause.reason == Reason::DISCONNECTED => {
+                Fault::Unreachable
+            }
             Self::Call(error) => error.fault(),
         }
     }
@@ -77,7 +81,7 @@ pub struct ReferenceStatus {
     pub counters: ReferenceCounters,
 }
 
-/// A node's references, from [`Node::refs`]. Like a [`Node`], it keeps the node running until [`Node::shutdown`].
+/// A node's references, from [`Node::refs`].
 #[derive(Debug, Clone)]
 pub struct Refs(pub(crate) Node);
 
@@ -221,6 +225,7 @@ impl Node {
         ticket: &Ticket,
         may_dial: bool,
     ) -> Result<Ref, RedeemError> {
+        self.check_running()?;
         if ticket.peer == self.did() {
             return Err(ReferenceError::ToItself { did: ticket.peer }.into());
         }

@@ -15,12 +15,13 @@ use tokio::sync::mpsc;
 use super::handle::Shared;
 use super::holders::RunningCall;
 use super::{Answer, Call, CallContext, Reason, Ref, ReferenceError};
+use crate::cancel;
 use crate::runtime::Operation;
 
 /// Handles the calls to a reference. Calls start in order of arrival and run concurrently.
 #[async_trait]
 pub trait Service: Send + Sync + 'static {
-    /// Handles one call. A panic rejects the call.
+    /// Handles one call. A panic rejects the call, and the end of the node cancels it.
     async fn call(&self, call: Call) -> Answer;
 }
 
@@ -59,7 +60,7 @@ pub(crate) async fn serve(service: Arc<dyn Service>, mut calls: Calls, shared: A
 
 /// Exempts a handler's first poll from Tokio's cooperative budget. The calls of a service share one budget, and those
 /// that found it spent would be woken in reverse.
-async fn start_at_once(handler: impl Future<Output = Answer>) -> Answer {
+async fn start_at_once<T>(handler: impl Future<Output = T>) -> T {
     let mut handler = pin!(handler);
     let mut has_started = false;
     poll_fn(|context| match std::mem::replace(&mut has_started, true) {
@@ -71,12 +72,22 @@ async fn start_at_once(handler: impl Future<Output = Answer>) -> Answer {
 
 async fn answer(service: &dyn Service, (context, call, _running): Incoming, shared: &Shared) {
     let id = context.id();
-    let called = context.scope(start_at_once(async { service.call(call).await }));
-    let answer = AssertUnwindSafe(called).catch_unwind().await;
-    let answer = answer.unwrap_or_else(|_| {
-        tracing::error!("a service panicked; the call is rejected");
-        Answer::refuse("the service failed")
-    });
+    let handler = cancel::until(shared.ended(), async { service.call(call).await });
+    let called = context.clone().scope(start_at_once(handler));
+    let answer = match AssertUnwindSafe(called).catch_unwind().await {
+        Ok(Some(answer)) if !context.is_interrupted() => answer,
+        // The caller still waits for a real answer, which a stored object gives after the next start.
+        Ok(_) => {
+            let _ = shared
+                .update(move |references, _| references.leave_unanswered(id))
+                .await;
+            return;
+        }
+        Err(_) => {
+            tracing::error!("a service panicked; the call is rejected");
+            Answer::refuse("the service failed")
+        }
+    };
     let (mut outcome, mut holds) = answer.into_outcome();
     // The result holds its objects, so they are released even if it cannot be sent.
     holds = holds.into_iter().map(Ref::into_holder).collect();

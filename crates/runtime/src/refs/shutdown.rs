@@ -11,11 +11,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 impl Node {
     /// Waits for the running calls, except for the one whose handler calls this.
     pub(crate) fn drain_calls(&self, grace: Duration) -> impl Future<Output = ()> + Send + use<> {
-        let (node, own) = (self.clone(), CallContext::current().map(|call| call.id()));
+        let (node, own) = (self.unowned(), CallContext::current().map(|call| call.id()));
         async move {
             let _ = node
                 .update_references(move |references, _| references.drain(own))
                 .await;
+            node.parts().refs.is_draining.send_replace(true);
             if !grace.is_zero()
                 && timeout(grace, node.until(References::is_drained))
                     .await

@@ -272,6 +272,8 @@ impl Driver {
                 }
             }
         };
+        // This ends the running methods of objects, and the waits of references.
+        drop(inbox.handles);
         self.finish(left, has_hung_store, inbox.commands).await;
     }
 

@@ -390,7 +390,7 @@ impl ReferenceWaiters {
             again,
             key: id.to_string(),
         };
-        let context = CallContext::new(id, target, from, again);
+        let context = CallContext::new(id, target, from, again, Arc::clone(&self.shared));
         self.running.insert(
             id,
             Running {

@@ -68,7 +68,7 @@ impl Fetch {
             try_direct_link(node, ticket.peer, wait).await;
         }
         Ok(Self {
-            node: node.clone(),
+            node: node.unowned(),
             file,
             token,
             about,

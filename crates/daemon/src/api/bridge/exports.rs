@@ -89,7 +89,7 @@ impl ExportUse {
                 let outcome = tokio::select! {
                     biased;
                     outcome = &mut answered => outcome,
-                    () = context.abandoned() => {
+                    () = context.abandoned_by_caller() => {
                         session.tables().output.push("abandoned", id, 0, |frame| frame);
                         answered.await
                     }

@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 use futures_util::FutureExt;
 use futures_util::future::{LocalBoxFuture, select_all};
 use overlane_node::delivery::{Audience, NewMessage, Until};
-use overlane_node::groups::{GroupCursor, GroupsError, Start};
+use overlane_node::groups::{Group, GroupCursor, GroupsError, Start};
 use overlane_node::objects::Object;
 use overlane_node::prelude::*;
 use overlane_node::refs::RefState;
@@ -86,6 +86,10 @@ async fn every_public_wait_ends_with_its_node() -> Result<()> {
             group.follow(0).next(),
             group.read_after(GroupCursor::default(), 1, HOUR),
             subscription.receiver().recv(),
+            async { node.live("pose").listen()?.recv().await },
+            async { group.live("pose").listen()?.recv().await },
+            changes(&group),
+            exported.call::<u8>("hang", ()),
             remote.call::<u8>("hang", ()).timeout(HOUR),
             remote.lost(),
             promise.resolved(),
@@ -110,6 +114,13 @@ async fn every_public_wait_ends_with_its_node() -> Result<()> {
     }
     assert!(matches!(remote.lost().await, RefState::Broken(_)));
     Ok(())
+}
+
+async fn changes(group: &Group) -> Result<()> {
+    let mut presence = group.presence()?;
+    loop {
+        presence.next().await?;
+    }
 }
 
 async fn closed<T: Clone>(mut events: tokio::sync::broadcast::Receiver<T>) {

@@ -4,11 +4,13 @@ mod cancellation;
 mod ended;
 #[cfg(all(unix, feature = "daemon"))]
 mod examples;
+mod faults;
 mod leftovers;
 mod life_cycle;
 mod messaging;
 mod rules;
 mod short_runs;
+mod stopped;
 mod teams;
 mod transactions;
 

@@ -134,7 +134,8 @@ async fn a_pipelined_object_equals_the_original() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_call_outlasts_its_service_until_it_has_crashed_four_times() {
-    let objects = testing::node().await.unwrap().objects();
+    let node = testing::node().await.unwrap();
+    let objects = node.objects();
     let (started, mut starts) = mpsc::unbounded_channel();
     let publish = async || {
         let reports = Object::new(started.clone()).method("build", async |started, ()| {

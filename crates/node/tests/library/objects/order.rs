@@ -9,7 +9,8 @@ const BURST: u32 = 300;
 
 #[tokio::test]
 async fn law_a_burst_of_calls_keeps_its_order_when_it_is_passed_on() {
-    let objects = testing::node().await.unwrap().objects();
+    let node = testing::node().await.unwrap();
+    let objects = node.objects();
     let (log, mut logged) = mpsc::channel(BURST as usize);
     let log = Object::new(log).method("append", async |log, number: u32| {
         Ok(log.send(number).await?)
@@ -29,12 +30,8 @@ async fn law_a_burst_of_calls_keeps_its_order_when_it_is_passed_on() {
 
 #[tokio::test]
 async fn law_a_burst_of_posts_keeps_its_order() {
-    let group = testing::node()
-        .await
-        .unwrap()
-        .create_group("log", &[])
-        .await
-        .unwrap();
+    let node = testing::node().await.unwrap();
+    let group = node.create_group("log", &[]).await.unwrap();
     let posts = (0..BURST).map(|number| group.post(vec![number.to_be_bytes().to_vec()]));
     assert!(
         try_join_all(posts)

@@ -59,6 +59,7 @@ impl Driver {
         drop((self.workers, self.refs, self.mail));
         self.registrar.close().await;
         self.mark_saver.close().await;
+        self.spares.close().await;
         // The stores hold the home's lock.
         if let Some(saver) = self.key_saver {
             let unsaved = self.host.peer().unsaved_daily_keys();
@@ -73,7 +74,6 @@ impl Driver {
         } else {
             self.stores.close().await;
         }
-        self.spares.close().await;
         if let Some(keeping) = self.keeping {
             keeping.close().await;
         }
