@@ -7,7 +7,7 @@ use overlane_core::Did;
 use overlane_core::overlay::InvitationId;
 use overlane_delivery::{Allowance, Input};
 
-use crate::refs::{GrantKind, References, Restrictions, WITNESSES_MAX};
+use crate::refs::{Forgotten, GrantKind, References, WITNESSES_MAX};
 use crate::{Now, Peer};
 
 impl Peer {
@@ -17,8 +17,9 @@ impl Peer {
         Some(InvitationId::of(&key))
     }
 
-    /// Blocks and uses of invitations that this node had before its home went back in time. The driver applies them again.
-    pub fn poll_forgotten_restrictions(&mut self) -> Option<Restrictions> {
+    /// Blocks and uses of invitations that this node had before its home went back in time. The driver saves them, and
+    /// then calls [`References::handle_restrictions_saved`].
+    pub fn poll_forgotten_restrictions(&mut self) -> Option<Forgotten> {
         self.references_mut()?.poll_restrictions()
     }
 

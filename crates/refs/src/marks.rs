@@ -8,6 +8,7 @@
 //! - A mark is stored before it is sent, so a node that does not know its own mark has gone back in time. A moved home
 //!   knows them all.
 //! - A peer can neither invent a mark nor read its restrictions, and each mark acts only once.
+//! - A node's marks have ascending times, whatever its clock does.
 
 use overlane_core::Did;
 use overlane_core::identity::CLOCK_SKEW_MS;
@@ -16,6 +17,7 @@ use overlane_core::transaction::PROOF_TTL_MAX_MS;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
 
 use super::notice::{Mark, Notice, RESTRICTIONS_MAX, Restrictions, Tag};
+use super::returned::Returned;
 use super::rows::Key;
 use super::{Now, References, WITNESSED_MAX};
 
@@ -35,6 +37,9 @@ const OWN_MARKS_MAX: usize = 512;
 const _: () =
     assert!((PROOF_TTL_MAX_MS + 2 * CLOCK_SKEW_MS) / MARK_EVERY_MS < OWN_MARKS_MAX as u64);
 
+/// While the clock is behind the latest mark, the next one follows it by up to this much.
+const SPREAD_MS: u64 = 1_000;
+
 const TAG_CONTEXT: &str = "overlane history mark";
 const CIPHER_CONTEXT: &str = "overlane history restrictions";
 const ROW_VERSION: u8 = 1;
@@ -51,8 +56,10 @@ pub(super) struct History {
 #[derive(Debug, Default)]
 pub(super) struct Marks {
     pub(super) history: History,
-    /// The latest mark of each peer. The oldest is evicted beyond [`WITNESSED_MAX`].
+    /// The latest mark of each peer. Beyond [`WITNESSED_MAX`], that of the peer which has been away longest is evicted.
     pub(super) held: OrderedMap<Did, Mark>,
+    /// When this process last got or returned each of those, on the monotonic clock.
+    used_ms: OrderedMap<Did, u64>,
     /// The latest mark of this process, and when it was made, on the monotonic clock.
     current: Option<(Mark, u64)>,
     /// The time of the mark that each linked peer was last given.
@@ -61,9 +68,8 @@ pub(super) struct Marks {
     /// Whether this process has had any restriction. The witnesses then get each change, also the end of the last.
     has_had_restrictions: bool,
     /// A write to a full disk would close the store, so no mark is then made or kept.
-    is_disk_full: bool,
-    /// The restrictions of forgotten marks, which the node has yet to apply.
-    returned: Vec<Restrictions>,
+    pub(super) is_disk_full: bool,
+    pub(super) returned: Returned,
 }
 
 impl History {
@@ -107,10 +113,12 @@ impl References {
         self.marks.is_disk_full = is_disk_full;
     }
 
-    /// Sets all the accounts that this node blocks.
-    pub fn set_blocks(&mut self, blocks: impl Iterator<Item = Did>) {
+    /// Sets all the accounts that this node blocks. The change must be saved already.
+    pub fn set_blocks(&mut self, blocks: &[Did]) {
+        // The witnesses must also learn that the last block was lifted while the node was stopped.
+        self.marks.has_had_restrictions |= self.note_blocks(blocks);
         self.set_restrictions(Restrictions {
-            blocks: blocks.take(RESTRICTIONS_MAX).collect(),
+            blocks: blocks.iter().copied().take(RESTRICTIONS_MAX).collect(),
             uses_left: self.marks.restrictions.uses_left.clone(),
         });
     }
@@ -145,11 +153,6 @@ impl References {
         }
     }
 
-    /// Restrictions that this node had before its home went back in time. They must be applied again.
-    pub fn poll_restrictions(&mut self) -> Option<Restrictions> {
-        self.marks.returned.pop()
-    }
-
     fn has_mark_within(&self, age_max_ms: u64, now: Now) -> bool {
         let current = self.marks.current.as_ref();
         current.is_some_and(|(_, made_ms)| now.steady_ms.saturating_sub(*made_ms) < age_max_ms)
@@ -177,8 +180,16 @@ impl References {
     fn make_mark(&mut self, now: Now) -> Option<Mark> {
         let history = &self.marks.history;
         // A mark from before the last revert proves nothing, and its time names it.
-        let earliest_ms = now.wall_ms.max(history.reverted_ms.saturating_add(1));
-        let at_ms = (earliest_ms..u64::MAX).find(|at_ms| !history.marks.contains(at_ms))?;
+        let latest_ms = history.marks.last().copied().unwrap_or_default();
+        let latest_ms = latest_ms.max(history.reverted_ms);
+        let at_ms = if now.wall_ms > latest_ms {
+            now.wall_ms
+        } else if now.wall_ms.saturating_add(SPREAD_MS) > latest_ms {
+            latest_ms.checked_add(1)?
+        } else {
+            // The clock was set back. Two runs from one copy of the home must still not choose the same times.
+            latest_ms.checked_add(1 + now.wall_ms % SPREAD_MS)?
+        };
         let mut sealed = to_vec(&self.marks.restrictions);
         let tag = self.tag_of_mark(at_ms, &sealed)?;
         self.apply_cipher(&tag, &mut sealed)?;
@@ -220,16 +231,19 @@ impl References {
         }
         self.change(Key::Mark(owner).holds(&mark));
         self.marks.held.insert(owner, mark);
-        let held = &self.marks.held;
-        if held.len() > WITNESSED_MAX
-            && let Some((&oldest, _)) = held.iter().min_by_key(|(_, mark)| mark.at_ms)
+        self.marks.used_ms.insert(owner, self.now_ms);
+        // A mark's own time is its sender's choice, so it has no say in the eviction.
+        let rank = |peer: &Did| (self.linked.contains(peer), self.marks.used_ms.get(peer));
+        if self.marks.held.len() > WITNESSED_MAX
+            && let Some(evicted) = self.marks.held.keys().copied().min_by_key(rank)
         {
-            self.drop_mark(oldest);
+            self.drop_mark(evicted);
         }
     }
 
     fn drop_mark(&mut self, owner: Did) {
         self.marks.held.remove(&owner);
+        self.marks.used_ms.remove(&owner);
         self.change(Key::Mark(owner).is_gone());
     }
 
@@ -241,6 +255,7 @@ impl References {
         if now.wall_ms.saturating_sub(mark.at_ms) > MARK_LIFE_MS {
             self.drop_mark(owner);
         } else {
+            self.marks.used_ms.insert(owner, self.now_ms);
             self.send_notice(owner, &Notice::Returned(mark));
         }
     }
@@ -255,9 +270,7 @@ impl References {
         };
         self.marks.history.remember(at_ms);
         self.change(Key::History.holds(&self.marks.history));
-        if restrictions != Restrictions::default() {
-            self.marks.returned.push(restrictions);
-        }
+        self.note_returned(at_ms, restrictions);
         // Another peer may have proved the same revert with an earlier mark.
         if at_ms > self.marks.history.reverted_ms {
             self.note_revert(now.wall_ms.max(at_ms));

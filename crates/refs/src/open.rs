@@ -152,6 +152,7 @@ impl References {
                 self.witnesses.tags.insert(owner, from_slice(value)?);
             }
             Key::History => self.marks.history = from_slice(value)?,
+            Key::Returned => self.marks.returned = from_slice(value)?,
             Key::Mark(owner) => {
                 self.marks.held.insert(owner, from_slice(value)?);
             }

@@ -67,6 +67,9 @@ pub(super) enum Key {
     Mark(Did),
     /// `[10]` and `[11]`: the node's unspent invitations and its applications' tokens, as `[1, [tag, …]]`.
     Grants(GrantKind),
+    /// `[12]`: what returned marks have restricted, as
+    /// `[1, at_ms, [blocked, …], [added, …], [[unblocked, at_ms], …], unsaved restrictions or null]`.
+    Returned,
 }
 
 /// The node's counters and its bootstrap object.
@@ -148,6 +151,7 @@ impl Encode for Key {
             Self::Mark(owner) => writer.array(2).uint(9).value(owner),
             Self::Grants(GrantKind::Invitation) => writer.array(1).uint(10),
             Self::Grants(GrantKind::Token) => writer.array(1).uint(11),
+            Self::Returned => writer.array(1).uint(12),
             Self::Call(call) | Self::Repeat(call) => writer
                 .array(5)
                 .uint(if matches!(self, Self::Call(_)) { 3 } else { 5 })
@@ -176,6 +180,7 @@ impl<'a> Decode<'a> for Key {
             (9, 2) => reader.value().map(Self::Mark),
             (10, 1) => Ok(Self::Grants(GrantKind::Invitation)),
             (11, 1) => Ok(Self::Grants(GrantKind::Token)),
+            (12, 1) => Ok(Self::Returned),
             _ => Err(Reader::invalid(at, "key of a peer row")),
         }
     }
@@ -324,6 +329,7 @@ mod tests {
             Key::Repeat(call),
             Key::FatalCalls,
             Key::Address(LinkId(9)),
+            Key::Returned,
         ];
         for key in keys {
             assert_eq!(Key::read(&key.is_gone().key).unwrap().unwrap(), key);

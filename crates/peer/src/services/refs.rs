@@ -35,8 +35,8 @@ const PRESENCE_PINGS_MAX: usize = 64;
 /// The peer's state for references.
 #[derive(Debug, Default)]
 pub(super) struct ReferenceService {
-    /// The accounts that the node blocks, which reopened references must learn again.
-    blocks: Vec<Did>,
+    /// The accounts that the node blocks, which reopened references must learn again. `None` until the driver sets them.
+    blocks: Option<Vec<Did>>,
     machine: Option<References>,
     /// The lanes whose messages hold a dispatch slot until their changes are durable, oldest first.
     slots: VecDeque<InboundLane>,
@@ -91,15 +91,17 @@ impl Peer {
 
     /// Sets the accounts that the node's contacts block, so that peers can return them after a revert.
     pub fn set_blocks(&mut self, blocks: Vec<Did>, now: Now) {
-        self.services.references.blocks = blocks;
+        self.services.references.blocks = Some(blocks);
         self.share_blocks_with_references();
         self.settle(now);
     }
 
     fn share_blocks_with_references(&mut self) {
         let service = &mut self.services.references;
-        if let Some(references) = &mut service.machine {
-            references.set_blocks(service.blocks.iter().copied());
+        if let Some(references) = &mut service.machine
+            && let Some(blocks) = &service.blocks
+        {
+            references.set_blocks(blocks);
         }
     }
 

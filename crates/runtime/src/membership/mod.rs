@@ -26,6 +26,7 @@ mod ready;
 mod refusals;
 mod registrar;
 mod renewals;
+mod reverts;
 mod sightings;
 mod start;
 mod tickets;

@@ -20,7 +20,6 @@ use overlane_core::{Coded, Did};
 use overlane_link::Admission;
 use overlane_peer::Event;
 use overlane_peer::membership::{AcceptedOffer, Gate, OtherProtocol};
-use overlane_peer::refs::Restrictions;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::task::spawn_blocking;
@@ -37,7 +36,7 @@ use crate::contacts::{ContactList, Contacts, valid_name};
 use crate::runtime::{Clock, Identity, WeakDriver};
 
 /// The delay before a failed save is retried.
-const SAVE_RETRY: Duration = Duration::from_secs(5);
+pub(super) const SAVE_RETRY: Duration = Duration::from_secs(5);
 
 /// A handle to the membership of a running node.
 #[derive(Clone)]
@@ -190,44 +189,6 @@ impl Registrar {
 
     pub(super) fn publishes_names(&self) -> bool {
         self.0.publishes_names.load(Ordering::SeqCst)
-    }
-
-    /// Revokes an invitation that a witness reports as revoked or used up.
-    pub(crate) fn revoke_again(&self, id: InvitationId) {
-        if self
-            .0
-            .apply(|membership, _| membership.end_revived(id))
-            .is_ok()
-        {
-            tracing::warn!(%id, "this home has gone back in time; revoked an invitation again");
-        }
-    }
-
-    /// Applies the blocks and the uses of invitations that a witness has returned.
-    pub(crate) fn restrict_again(&self, restrictions: Restrictions) {
-        for (key, uses_left) in restrictions.uses_left {
-            let id = InvitationId::of(&key);
-            let limited = self
-                .0
-                .apply(|membership, _| membership.limit_uses(id, uses_left));
-            if let Ok((true, _)) = limited {
-                tracing::warn!(%id, uses_left, "this home has gone back in time; lowered an invitation's uses again");
-            }
-        }
-        let contacts = self.contacts().clone();
-        tokio::spawn(async move {
-            for account in restrictions.blocks {
-                match contacts.block(account).await {
-                    Ok(true) => {
-                        tracing::warn!(%account, "this home has gone back in time; blocked an account again")
-                    }
-                    Ok(false) => {}
-                    Err(error) => {
-                        tracing::error!(%account, %error, "cannot block an account again")
-                    }
-                }
-            }
-        });
     }
 
     /// Merges a neighbour's page of names.

@@ -176,6 +176,8 @@ pub(crate) struct Driver {
     pub(crate) courier: Signalling,
     pub(crate) observer: Observer,
     pub(crate) registrar: Registrar,
+    /// For the tasks that report back to this driver.
+    pub(crate) weak: super::WeakDriver,
     /// The contacts whose blocks the peer has.
     pub(crate) shared_contacts: std::sync::Weak<crate::contacts::ContactList>,
     pub(crate) questions: BTreeMap<AskId, RingReply>,
@@ -285,10 +287,11 @@ impl Driver {
             self.roles.request_redial(url);
         }
         while let Some(id) = self.host.peer_mut().poll_revived_invitation() {
-            self.registrar.revoke_again(id);
+            tokio::spawn(self.registrar.clone().revoke_again(id, self.weak.clone()));
         }
-        while let Some(restrictions) = self.host.peer_mut().poll_forgotten_restrictions() {
-            self.registrar.restrict_again(restrictions);
+        while let Some(forgotten) = self.host.peer_mut().poll_forgotten_restrictions() {
+            let registrar = self.registrar.clone();
+            tokio::spawn(registrar.restrict_again(forgotten, self.weak.clone()));
         }
         self.share_blocks();
         self.mark_saver.update(self.host.shared_mark());

@@ -339,6 +339,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         courier: Signalling::new(links.clone(), weak_driver.clone(), observer.clone()),
         observer,
         registrar: registrar.clone(),
+        weak: weak_driver.clone(),
         shared_contacts: std::sync::Weak::new(),
         questions: BTreeMap::new(),
         receipts: BTreeMap::new(),

@@ -148,14 +148,122 @@ fn law_a_reverted_node_learns_it_once_and_admits_no_repeat() {
     assert_eq!(net.peer(0).counters().refused["replay/fenced"], 1);
 }
 
+/// Sets the blocks of node 0, and lets it give them to its witnesses.
+fn set_blocks(net: &mut Net, blocks: &[Did]) {
+    let now = net.now(0);
+    net.peer(0).set_blocks(blocks.to_vec(), now);
+    net.drain(0);
+    net.run_for(1_000);
+}
+
+fn report_saved(net: &mut Net, at_ms: u64) {
+    let now = net.now(0);
+    net.peer(0).update_references(now, |references| {
+        references.handle_restrictions_saved(at_ms);
+    });
+    net.drain(0);
+    net.run_for(1_000);
+}
+
+/// Links a witness to node 0, and changes that node's `blocks` as a driver does.
+fn meet(net: &mut Net, witness: usize, blocks: &mut Vec<Did>) {
+    net.link(0, witness);
+    net.run_for(1_000);
+    if let Some(forgotten) = net.peer(0).poll_forgotten_restrictions() {
+        blocks.retain(|account| !forgotten.unblocks.contains(account));
+        blocks.extend(forgotten.restrictions.blocks);
+        blocks.sort();
+        blocks.dedup();
+        set_blocks(net, blocks);
+        report_saved(net, forgotten.at_ms);
+    }
+}
+
+const LIFTED: Did = Did([201; 20]);
+const LATER: Did = Did([202; 20]);
+const OWN: Did = Did([203; 20]);
+
+/// Node 0 is reverted and has no link. Node 1 has a mark that blocks [`LIFTED`], and node 2 a newer one that blocks
+/// [`LATER`]. Between the two, the clock of node 0 was set back by `step_ms`.
+fn with_two_forgotten_marks(step_ms: u64) -> Net {
+    let mut net = Net::new(3, 0);
+    let snapshot = net.nodes[0].refs.rows.clone();
+    net.nodes[0].ahead_ms = step_ms;
+    set_blocks(&mut net, &[LIFTED]);
+    net.unlink(0, 1);
+    net.nodes[0].ahead_ms = 0;
+    set_blocks(&mut net, &[LATER]);
+    net.unlink(0, 2);
+    // A real clock does not show the same fraction of a second at every mark.
+    net.run_for(333);
+    net.nodes[0].refs.rows = snapshot;
+    net.crash(0, false);
+    net
+}
+
+#[test]
+fn law_only_the_newest_mark_counts_in_any_order() {
+    for step_ms in [0, 60_000] {
+        for [first, second] in [[1, 2], [2, 1]] {
+            let mut net = with_two_forgotten_marks(step_ms);
+            let mut blocks = vec![OWN];
+            set_blocks(&mut net, &blocks);
+            meet(&mut net, first, &mut blocks);
+            net.crash(0, false);
+            set_blocks(&mut net, &blocks);
+            meet(&mut net, second, &mut blocks);
+            assert_eq!(blocks, [LATER, OWN], "{first} first, step {step_ms}");
+        }
+    }
+}
+
+#[test]
+fn law_a_mark_undoes_no_later_unblocking() {
+    let mut net = with_two_forgotten_marks(0);
+    set_blocks(&mut net, &[LIFTED]);
+    // The operator lifts the block while the node is stopped.
+    net.crash(0, false);
+    let mut blocks = Vec::new();
+    set_blocks(&mut net, &blocks);
+    meet(&mut net, 1, &mut blocks);
+    assert!(net.references(0).reverted_ms().is_some());
+    assert_eq!(blocks, []);
+}
+
+#[test]
+fn law_future_dated_marks_displace_no_later_one() {
+    let mark = |at_ms: u64| {
+        let mut writer = Writer::new();
+        writer.array(2).uint(2).array(4).uint(1);
+        writer.uint(at_ms).value(&[7_u8; 16]).bytes(&[0; 3]);
+        writer.into_bytes()
+    };
+    let mut witness = alone(0);
+    let honest = Did([0; 20]);
+    let flood = (1..=WITNESSED_MAX as u64 + 1).map(|number| {
+        let hash = blake3::hash(&number.to_be_bytes());
+        (Did(*hash.as_bytes().first_chunk().unwrap()), u64::MAX)
+    });
+    let mut marks = Vec::from_iter(flood);
+    marks.insert(WITNESSED_MAX, (honest, NOW.wall_ms));
+    let mut now = NOW;
+    for (owner, at_ms) in marks {
+        now.steady_ms += 1;
+        witness.handle_linked(owner, now);
+        witness.handle_notice(owner, &mark(at_ms), now);
+        witness.handle_unlinked(owner, now);
+    }
+    let changes = witness.poll_commit().unwrap().changes;
+    let kept = Vec::from_iter(changes.iter().filter(|change| {
+        let value = change.value.as_ref();
+        value.is_some_and(|value| value.ends_with(&[7, 0x43, 0, 0, 0]))
+    }));
+    assert_eq!(kept.len(), WITNESSED_MAX);
+    assert!(kept.iter().any(|change| change.key.ends_with(&honest.0)));
+}
+
 #[test]
 fn law_a_reverted_node_gets_its_latest_restrictions_back_once() {
-    let set_blocks = |net: &mut Net, blocks: &[Did]| {
-        let now = net.now(0);
-        net.peer(0).set_blocks(blocks.to_vec(), now);
-        net.drain(0);
-        net.run_for(1_000);
-    };
     let mut net = Net::new(2, 0);
     let snapshot = net.nodes[0].refs.rows.clone();
     let blocks = Vec::from_iter((0..=RESTRICTIONS_MAX).map(|number| Did([number as u8; 20])));
@@ -171,8 +279,16 @@ fn law_a_reverted_node_gets_its_latest_restrictions_back_once() {
     net.crash(0, false);
     net.run_for(1_000);
     let returned = net.peer(0).poll_forgotten_restrictions().unwrap();
-    assert_eq!(returned.blocks, blocks[..RESTRICTIONS_MAX]);
+    assert_eq!(returned.restrictions.blocks, blocks[..RESTRICTIONS_MAX]);
     assert_eq!(net.references(0).counters().reverts, 1);
+
+    // The witness gets a mark without these blocks, and the node crashes before its driver has saved them.
+    set_blocks(&mut net, &[Did([200; 20])]);
+    net.crash(0, false);
+    net.run_for(1_000);
+    let again = net.peer(0).poll_forgotten_restrictions();
+    assert_eq!(again.as_ref(), Some(&returned));
+    report_saved(&mut net, returned.at_ms);
     net.crash(0, false);
     net.run_for(1_000);
     assert_eq!(net.peer(0).poll_forgotten_restrictions(), None);

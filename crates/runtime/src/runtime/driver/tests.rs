@@ -72,6 +72,7 @@ impl TestDriver {
         let peer = Peer::new(identity.signer(), None, clock.now());
         let driver = Driver {
             saved_servers: Vec::new(),
+            weak: WeakDriver::new(&commands_out),
             shared_contacts: std::sync::Weak::new(),
             publisher: WatchPublisher::new(&peer).0,
             host: Host::new(peer),
