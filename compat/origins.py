@@ -39,7 +39,7 @@ def create_unfinished(restoring: Home, recovering: Home) -> None:
     restoring("backup", "backup")
     shutil.rmtree(restoring.name)
     interrupt(restoring, "restore", "backup")
-    expect(pending(restoring), ["restore-1.pending"], "the restore")
+    expect("restore-1.pending" in pending(restoring), True, "the unfinished restore")
     interrupt(recovering, "replay", "recover", "--whole-home")
     expect(pending(recovering), ["fence-1.pending", "marks-1.pending"], "the recovery")
 

@@ -525,7 +525,6 @@ pub fn restore(
         })?;
         tree::flush(&path)?;
     }
-    home.review_backup()?;
     recover_locked(
         home,
         Loss::WholeHome,

@@ -256,11 +256,20 @@ impl HomeDir {
         })
     }
 
-    /// Like [`init`](Self::init), but the node does not start until a recovery has set the fence.
+    /// Like [`init`](Self::init), for an account that may have run elsewhere. It marks the home as having old state.
+    /// With `awaits_fence`, the node does not start until a recovery has set the fence.
     #[doc(hidden)]
-    pub fn init_unfenced(&self, account: &Account, key_lock: &KeyLock) -> Result<(), HomeError> {
+    pub fn init_imported(
+        &self,
+        account: &Account,
+        key_lock: &KeyLock,
+        awaits_fence: bool,
+    ) -> Result<(), HomeError> {
         self.make(&Config::default(), false, || {
-            Pending::Fence.begin(self)?;
+            self.mark_import()?;
+            if awaits_fence {
+                Pending::Fence.begin(self)?;
+            }
             key::write(&self.key_path(), account, key_lock)
         })
     }

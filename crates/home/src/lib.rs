@@ -68,5 +68,6 @@ pub mod internal {
     pub use crate::database::{Documents, MARKER_PREFIX, Mismatch, document_name, save_locally};
     pub use crate::encryption::{QueueKeys, is_locked};
     pub use crate::recovery::recover_locked;
+    pub use crate::review::served_references_in;
     pub use crate::store::open as open_replay_store;
 }

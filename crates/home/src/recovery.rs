@@ -70,7 +70,10 @@ pub fn recover_locked(
     let now_ms = begin_fence(home, now_ms)?;
     let is_whole_home = files::exists(&Pending::Marks.path(home))?;
     if is_whole_home {
-        home.start_review(home.read_served_references())?;
+        let queues = has_store(home, StoreName::Queues)?.then(|| home.open_queues());
+        let groups = has_store(home, StoreName::Groups)?.then(|| home.open_groups());
+        let references = home.read_served_references();
+        home.mark_copy(references, queues.transpose(), groups.transpose())?;
     }
     let path = home.store_path();
     let open = || -> Result<_, BackupError> {
@@ -130,7 +133,7 @@ fn begin_fence(home: &HomeDir, now_ms: u64) -> Result<u64, HomeError> {
 }
 
 /// Whether a store exists. Opening an emptied directory would hide its loss.
-pub(super) fn has_store(home: &HomeDir, store: StoreName) -> Result<bool, HomeError> {
+fn has_store(home: &HomeDir, store: StoreName) -> Result<bool, HomeError> {
     Ok(home.check_present(store).is_ok() && files::exists(&store.path(home))?)
 }
 

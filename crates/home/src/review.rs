@@ -1,7 +1,8 @@
-//! Records that a restore may have brought back access that was revoked after the backup.
+//! Records that a home has old state, which may grant access that was revoked later.
 //!
-//! A home cannot know what was revoked later, so `restore-review.json` stays until the operator
-//! confirms the current state. If the backup had granted any access, the node honours none until then.
+//! A home cannot know what was revoked later, so `restore-review.json` stays until the operator confirms the current
+//! state. Every procedure with which an operator brings back old state **marks** the home in that file, and
+//! [`HomeDir::is_suspended`] decides whether the node honours any access until then.
 
 use std::fs::{self, File, TryLockError};
 use std::io::ErrorKind;
@@ -9,14 +10,16 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use overlane_core::Did;
+use overlane_core::store::StoreError;
+use overlane_delivery::QueueStore;
+use overlane_logs::LogStore;
 use overlane_peer::Now;
 use overlane_peer::refs::{RefState, References, limits};
 use overlane_relay::refs::store::Store;
 use serde::{Deserialize, Serialize};
 
 use super::database::save_locally;
-use super::recovery::has_store;
-use super::{BackupError, HomeDir, HomeError, Sources, StoreName, files};
+use super::{HomeDir, HomeError, Sources, StoreName, files};
 use crate::clock::wall_ms;
 use crate::contacts::Accept;
 
@@ -25,6 +28,16 @@ const VERSION: u32 = 1;
 /// How long a confirmation waits for a running node, and how often it looks.
 const RESUMES_WITHIN: Duration = Duration::from_secs(10);
 const RESUMPTION_POLL: Duration = Duration::from_millis(20);
+
+/// The old state with which an operator has marked a home.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum OldState {
+    /// A backup, a snapshot or a restored database.
+    Copy,
+    /// Only the key of an account that may have run elsewhere.
+    Key,
+}
 
 /// A restore that the operator has not confirmed.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,9 +51,19 @@ pub struct RestoreReview {
     pub restored_ms: Option<u64>,
     /// The numbers of the shares and other references that the node served then; `None` if unknown.
     pub references: Option<Vec<u64>>,
-    /// Whether the node withholds the access that it has granted. Only a restore from a backup sets it.
+    /// Whether the copy grants access, which suspends the node whatever its overlay is.
     #[serde(default)]
     pub suspends_access: bool,
+    /// `None` after an automatic fence, and in the record of a release before 0.13.0.
+    #[serde(default)]
+    old_state: Option<OldState>,
+}
+
+impl RestoreReview {
+    /// Whether the home has got only a key, and so no earlier shares, contacts or tokens.
+    pub fn is_import(&self) -> bool {
+        self.old_state == Some(OldState::Key)
+    }
 }
 
 impl HomeDir {
@@ -61,9 +84,33 @@ impl HomeDir {
 
     /// Whether the node honours no member, group member, reference or application's token until
     /// [`confirm_restore`](Self::confirm_restore).
+    ///
+    /// A marked home is suspended if its copy grants access, or if it owns or administers an overlay. A running node
+    /// may learn the latter from a peer.
     pub fn is_suspended(&self) -> bool {
+        self.restore_review().is_some_and(|review| {
+            review.suspends_access || (review.old_state.is_some() && self.governs())
+        })
+    }
+
+    /// Whether an operator has brought back old state, and has not confirmed that.
+    #[doc(hidden)]
+    pub fn is_marked(&self) -> bool {
         self.restore_review()
-            .is_some_and(|review| review.suspends_access)
+            .is_some_and(|review| review.old_state.is_some())
+    }
+
+    fn governs(&self) -> bool {
+        let settings = self.settings(&Sources::default()).ok();
+        let chosen_owner = settings.and_then(|settings| settings.config.overlay_owner);
+        match self.read_membership() {
+            // Every new home founds a team, so the default one counts only with a member.
+            Ok(Some(membership)) => {
+                membership.governs_others() || (membership.is_owner() && chosen_owner.is_some())
+            }
+            Ok(None) => (self.account_key()).is_ok_and(|(key, _)| chosen_owner == Some(key.did())),
+            Err(_) => true,
+        }
     }
 
     /// The time of a restore by an earlier release, of which the group store may not know yet.
@@ -81,7 +128,7 @@ impl HomeDir {
     ///
     /// # Errors
     /// The home has no account, or cannot be written. After [`HomeError::NotResumed`], the confirmation stands, and the
-    /// node resumes when it next responds or starts.
+    /// node resumes when it next responds or starts. A node in PostgreSQL must respond, because it saves the confirmation.
     pub fn confirm_restore(&self) -> Result<bool, HomeError> {
         self.require_account()?;
         // A running node has taken the mark over at its start.
@@ -97,7 +144,12 @@ impl HomeDir {
         }
         let was_open = files::exists(&self.review_path())?;
         let record = File::open(self.review_path());
-        save_locally(&self.review_path(), None)?;
+        // A database has the mark too. Deleting it there takes the lease, so a running node does that itself.
+        if self.is_marked() && self.lock_review().is_some() {
+            self.delete_review()?;
+        } else {
+            save_locally(&self.review_path(), None)?;
+        }
         if record.is_ok_and(|record| !await_resumption(&record)) {
             let path = self.dir().to_owned();
             return Err(HomeError::NotResumed { path });
@@ -105,7 +157,7 @@ impl HomeDir {
         Ok(was_open)
     }
 
-    /// Locks the record of a restore, which makes a confirmation wait. A suspended node holds this until it has resumed.
+    /// Locks the record of a restore, which makes a confirmation wait. A marked node holds this until it has resumed.
     #[doc(hidden)]
     pub fn lock_review(&self) -> Option<File> {
         let record = File::open(self.review_path()).ok()?;
@@ -127,66 +179,109 @@ impl HomeDir {
         if !files::exists(&self.references_path()).ok()? {
             return Some(Vec::new());
         }
-        let rows = Store::rows(&mut self.open_references().ok()?).ok()?;
-        // Nothing is sent, so the node's DID does not matter. A restore has no key yet.
-        let now = Now {
-            wall_ms: wall_ms(),
-            steady_ms: 0,
-        };
-        let references = References::open(Did([0; 20]), limits(), &rows, now);
-        let references = references.ok()?;
-        let served = references.kept();
-        let served = served.filter(|it| it.own && it.state == RefState::Live);
-        Some(served.map(|it| it.id.0).collect())
+        served_references_in(&mut self.open_references().ok()?)
     }
 
-    /// Opens a review. A suspension lasts through it.
+    /// Opens the review of an automatic fence, which neither begins a suspension nor ends one.
     #[doc(hidden)]
-    pub fn start_review(&self, references: Option<Vec<u64>>) -> Result<(), HomeError> {
-        self.save_review(references, self.is_suspended())
+    pub fn start_review(&self) -> Result<(), HomeError> {
+        save_locally(
+            &self.review_path(),
+            Some(&self.next_review(None, None, false)),
+        )
     }
 
-    /// Opens the review of a backup that has just been copied into this locked home.
-    pub(super) fn review_backup(&self) -> Result<(), HomeError> {
-        let references = self.read_served_references();
-        // A store that cannot be read may grant access once it is repaired.
-        let serves_references = references.as_ref().is_none_or(|served| !served.is_empty());
-        let grants_access = serves_references || self.grants_other_access().unwrap_or(true);
-        self.save_review(references, grants_access)
+    /// Marks a home that is about to get the key of an existing account.
+    pub(super) fn mark_import(&self) -> Result<(), HomeError> {
+        let review = self.next_review(Some(OldState::Key), Some(Vec::new()), false);
+        save_locally(&self.review_path(), Some(&review))
     }
 
-    fn grants_other_access(&self) -> Result<bool, BackupError> {
-        let has_members = match self.read_membership() {
-            Ok(membership) => membership.is_some_and(|membership| membership.grants_access()),
-            Err(_) => true,
-        };
-        Ok(has_members
-            || self.settings(&Sources::default())?.config.accept == Accept::Contacts
-            || has_store(self, StoreName::Queues)?
-                && overlane_delivery::grants_access(&mut self.open_queues()?)?
-            || has_store(self, StoreName::Groups)?
-                && overlane_peer::groups::grants_access(&mut self.open_groups()?)?)
-    }
-
-    fn save_review(
+    /// Marks a locked home, or a database whose lease it holds, as an old copy. `references` are those that it serves,
+    /// if they can be read.
+    #[doc(hidden)]
+    pub fn mark_copy<G: LogStore>(
         &self,
         references: Option<Vec<u64>>,
-        suspends_access: bool,
+        queues: Result<Option<impl QueueStore>, StoreError>,
+        groups: Result<Option<G>, StoreError>,
     ) -> Result<(), HomeError> {
+        let is_without_grants = || {
+            let membership = self.read_membership().ok()?;
+            let accept = self.settings(&Sources::default()).ok()?.config.accept;
+            let has_apps = match queues.ok()? {
+                Some(mut queues) => overlane_delivery::grants_access(&mut queues).ok()?,
+                None => false,
+            };
+            let has_group_members = match groups.ok()? {
+                Some(mut groups) => overlane_peer::groups::grants_access(&mut groups).ok()?,
+                None => false,
+            };
+            let has_members = membership.is_some_and(|membership| membership.grants_access());
+            let has_grants =
+                has_members || has_apps || has_group_members || accept == Accept::Contacts;
+            Some(!has_grants && references.as_ref()?.is_empty())
+        };
+        // A store that cannot be read may grant access once it is repaired.
+        let grants_access = is_without_grants() != Some(true);
+        let review = self.next_review(Some(OldState::Copy), references, grants_access);
+        self.save_file(&self.review_path(), Some(&review))
+    }
+
+    /// Encodes a review that keeps the mark and the suspension of the open one.
+    fn next_review(
+        &self,
+        old_state: Option<OldState>,
+        references: Option<Vec<u64>>,
+        grants_access: bool,
+    ) -> Vec<u8> {
+        let open = self.restore_review().unwrap_or_default();
         let review = RestoreReview {
             version: VERSION,
             has_marked_groups: true,
             restored_ms: Some(wall_ms()),
             references,
-            suspends_access,
+            suspends_access: grants_access || open.suspends_access,
+            old_state: old_state.or(open.old_state),
         };
-        let bytes = serde_json::to_vec(&review).unwrap_or_default();
-        save_locally(&self.review_path(), Some(&bytes))
+        serde_json::to_vec(&review).unwrap_or_default()
     }
 
-    fn review_path(&self) -> PathBuf {
+    /// Replaces the home's record with that of its database. A record without a mark is the home's own, and stays.
+    #[doc(hidden)]
+    pub fn refresh_review(&self, stored: Option<&[u8]>) -> Result<(), HomeError> {
+        if stored.is_none() && !self.is_marked() {
+            return Ok(());
+        }
+        save_locally(&self.review_path(), stored)
+    }
+
+    /// Deletes the record, also from the home's database.
+    #[doc(hidden)]
+    pub fn delete_review(&self) -> Result<(), HomeError> {
+        self.save_file(&self.review_path(), None)
+    }
+
+    /// The record of a restore.
+    #[doc(hidden)]
+    pub fn review_path(&self) -> PathBuf {
         self.dir().join("restore-review.json")
     }
+}
+
+/// The numbers of the references that a node with this store would serve; `None` if the store cannot be read.
+#[doc(hidden)]
+pub fn served_references_in(store: &mut impl Store) -> Option<Vec<u64>> {
+    let rows = store.rows().ok()?;
+    // Nothing is sent, so the node's DID does not matter. A restore has no key yet.
+    let now = Now {
+        wall_ms: wall_ms(),
+        steady_ms: 0,
+    };
+    let references = References::open(Did([0; 20]), limits(), &rows, now).ok()?;
+    let served = references.kept();
+    let served = served.filter(|kept| kept.own && kept.state == RefState::Live);
+    Some(served.map(|kept| kept.id.0).collect())
 }
 
 /// Waits until no node has the lock on the record of a restore. Returns `false` if the time has run out first.

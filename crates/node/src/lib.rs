@@ -192,10 +192,10 @@ pub mod home {
     #[cfg(feature = "postgres")]
     pub use overlane_runtime::home::{ActiveHome, Mode, PostgresHome};
     pub use overlane_runtime::home::{
-        ApiConfig, BackupError, Config, Databases, GroupLeftovers, GroupsConfig, Home, HomeDir,
-        HomeError, HomeLock, HttpConfig, KeyConfig, KeyLock, Leftovers, LinksConfig, LockError,
-        LogFilter, LogsConfig, OpenHome, Origin, PostgresUrl, Repair, Setting, Settings, Sources,
-        Stillness, StoreName,
+        ApiConfig, Backup, BackupError, Config, Databases, GroupLeftovers, GroupsConfig, Home,
+        HomeDir, HomeError, HomeLock, HttpConfig, KeyConfig, KeyLock, Leftovers, LinksConfig,
+        LockError, LogFilter, LogsConfig, Loss, OpenHome, Origin, PostgresUrl, Recovered, Repair,
+        RestoreReview, Setting, Settings, Sources, Stillness, StoreName, backup, recover, restore,
     };
 }
 

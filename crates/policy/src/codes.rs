@@ -183,7 +183,7 @@ pub const ENTRIES: &[Entry] = &[
     ),
     entry(
         "policy/suspended",
-        "This node was restored from a backup, so it may have forgotten that access was revoked. Until the restore is confirmed, it exchanges no messages, posts or calls with other nodes, and accepts no application's token. Queued messages wait.",
+        "This node was restored, recovered or imported, so it may have forgotten that access was revoked. Until that is confirmed, it exchanges no messages, posts or calls with other nodes, hands out no mail, and accepts no application's token. Queued messages wait.",
         "review the access that `{overlane} doctor` lists, then run `{overlane} restore --confirm`",
     ),
     entry(

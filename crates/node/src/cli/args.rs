@@ -287,13 +287,14 @@ pub(super) enum Command {
     ///
     /// The original node must never run again. Sequence numbers are advanced so that none is signed
     /// twice, and the command reports how messages received since the backup are kept from being replayed.
-    /// The backup may grant access that was revoked since, so a node that had granted any serves nobody until `--confirm`.
+    /// The backup may grant access that was revoked since, so a node that had granted any, or that owns or administers an overlay,
+    /// serves nobody until `--confirm`.
     #[command(after_help = "Example: overlane --home /srv/overlane restore /mnt/backup/monday")]
     Restore {
         /// The backup directory
         #[arg(required_unless_present = "confirm")]
         from: Option<PathBuf>,
-        /// Accept the shares, contacts, tokens and members of a restored home, so that it serves them again
+        /// Accept the shares, contacts, tokens and members of a restored, recovered or imported home, so that it serves them again
         #[arg(long, conflicts_with = "from")]
         confirm: bool,
     },

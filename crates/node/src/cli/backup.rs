@@ -6,13 +6,13 @@
 use std::path::Path;
 
 use overlane_core::Fault;
-use overlane_daemon::api::{BackupLine, BackupReport, Client, Nothing};
+use overlane_daemon::api::{BackupLine, BackupReport, Client, Nothing, StatusReport};
 use overlane_runtime::home::{self, BackupError, BackupWriter, Home, Piece};
 use serde_json::json;
 
 use super::output::{Done, Failure, Output, Text};
 use super::progress::Progress;
-use super::{ask, depths};
+use super::{ask, depths, only_if_running};
 
 pub(super) fn backup(home: &Home, to: &Path, output: &Output) -> Result<Done, Failure> {
     let to = std::path::absolute(to).map_err(|cause| {
@@ -95,17 +95,27 @@ pub(super) fn restore(home: &Home, from: &Path, output: &Output) -> Result<Done,
         }
         text.line(format_args!("Start the node: {} start", output.overlane));
         if is_suspended {
-            text.line(format_args!(
-                "It serves nobody until you have reviewed its access with `{0} doctor`, and run `{0} restore --confirm`.",
-                output.overlane
-            ));
+            text.line(suspension(output));
         }
         text
     })?;
     Ok(Done::Yes)
 }
 
+/// Tells the operator of a suspended node what to do.
+pub(super) fn suspension(output: &Output) -> String {
+    format!(
+        "It serves nobody until you have reviewed its access with `{0} doctor`, and run `{0} restore --confirm`.",
+        output.overlane
+    )
+}
+
 pub(super) fn confirm(home: &Home, output: &Output) -> Result<Done, Failure> {
+    if home.is_in_postgres()? {
+        // A standby cannot confirm anything, and its refusal names the active node.
+        let client = Client::of(home);
+        ask(async { only_if_running(client.get::<StatusReport>("/v1/status").await) })?;
+    }
     let confirmed = home.confirm_restore()?;
     output.answer(&json!({"confirmed": confirmed}), |_| {
         Text::new(match confirmed {

@@ -20,6 +20,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(25);
 /// What `start`, `run` and `status` say about an open node.
 pub(super) const OPEN_ACCESS: &str = "open: anyone can join this node and send to it";
 
+pub(super) const CLOSED_ACCESS: &str =
+    "closed: it is in no overlay, and links to nobody; `doctor` says how to change that";
+
 const COLLEAGUES_SHOWN: usize = 12;
 
 /// The saved membership, if its overlay has published names.

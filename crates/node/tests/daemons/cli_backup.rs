@@ -2,6 +2,7 @@
 
 mod access;
 mod acknowledged;
+mod old_state;
 mod paths;
 mod rollback;
 

@@ -30,9 +30,20 @@ pub(crate) struct Host {
 
 impl Host {
     pub(crate) fn init(args: &[&str]) -> Self {
+        Self::init_in(Place::new(), args)
+    }
+
+    /// A running node with the team that a new home founds.
+    pub(crate) fn founder() -> Self {
+        let mut host = Self::init_in(Place::by_default(), &[]);
+        host.start(&[]);
+        host
+    }
+
+    fn init_in(place: Place, args: &[&str]) -> Self {
         let address = reserved_address().to_string();
         let mut host = Self {
-            place: Place::new(),
+            place,
             daemon: None,
             did: String::new(),
             url: format!("http://{address}"),
@@ -95,7 +106,7 @@ impl Host {
         text(&self.ok(&[&["invite"], args].concat())["ticket"])
     }
 
-    fn is_linked(&self, other: &Self) -> bool {
+    pub(crate) fn is_linked(&self, other: &Self) -> bool {
         let status = self.ok(&["status"]);
         let mut links = status["links"].as_array().expect("links").iter();
         links.any(|it| it["peer"] == *other.did && it["up"] == true)

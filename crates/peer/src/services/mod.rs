@@ -216,7 +216,7 @@ impl Peer {
     ) {
         let to = outgoing.destination;
         self.claim_send(owner, id, to);
-        if self.withholds(to, &outgoing.data.message()) {
+        if self.withholds_outgoing(to, &outgoing.data.message()) {
             return self.sent(id, Err(SendError::Suspended));
         }
         match self.check_send(to, now) {

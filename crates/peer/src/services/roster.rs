@@ -81,6 +81,7 @@ impl Peer {
         let Some(membership) = self.policies.gate().current() else {
             return;
         };
+        self.follow_suspension();
         self.review_visits();
         let mut linked = Vec::new();
         for (link, remote) in Vec::from_iter(self.links.iter()) {

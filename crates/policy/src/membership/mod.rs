@@ -261,6 +261,11 @@ impl Membership {
         unspent.map(|issued| issued.key)
     }
 
+    /// Whether this node owns or administers an overlay that has, or has had, another member.
+    pub fn governs_others(&self) -> bool {
+        self.authority.governs(self.account) && !self.is_alone()
+    }
+
     /// Whether this node decides who belongs, and has other members or has issued an invitation.
     pub fn grants_access(&self) -> bool {
         let is_other_member = |account| account != self.account && self.check(account).is_ok();

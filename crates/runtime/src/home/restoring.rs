@@ -7,12 +7,11 @@ use std::time::UNIX_EPOCH;
 use overlane_core::identity::Account;
 use overlane_home::internal::{is_backup, recover_locked};
 
-use super::{Backup, BackupError, Config, Home, KeyLock, Loss, Recovered, Sources};
+use super::{Backup, BackupError, Home, HomeError, KeyLock, Loss, Recovered, Sources};
 use crate::runtime::Clock;
 
-/// Restores the backup at `from` into a home without an account. The node can start at once. If the backup had granted
-/// access, the node honours none of it until [`confirm_restore`](super::HomeDir::confirm_restore). An interrupted call can be
-/// repeated.
+/// Restores the backup at `from` into a home without an account. The node can start at once. It may be
+/// [suspended](super::HomeDir::is_suspended) until [`Home::confirm_restore`]. An interrupted call can be repeated.
 ///
 /// # Errors
 /// [`BackupError`]. Nothing is written if the backup is incomplete or was modified.
@@ -22,18 +21,38 @@ pub fn restore(home: &Home, from: &Path) -> Result<Backup, BackupError> {
 
 impl Home {
     /// Creates a home for an account that may have run elsewhere. It sets the fence, as [`recover`] does, so that
-    /// nothing that the account has admitted is admitted again.
+    /// nothing that the account has admitted is admitted again. Once the node proves to own or administer an overlay, it is
+    /// [suspended](super::HomeDir::is_suspended) until [`confirm_restore`](Self::confirm_restore).
     ///
     /// # Errors
     /// A setting is invalid, or the home has an account or cannot be written.
     pub fn import_account(&self, account: &Account, key_lock: &KeyLock) -> Result<(), BackupError> {
         let settings = self.settings(&Sources::of_process())?;
         // A database has its own record of what was admitted, and another daemon may be serving it.
-        if settings.config.postgres_url.is_some() {
-            return Ok(self.init(account, &Config::default(), key_lock)?);
+        let is_embedded = settings.config.postgres_url.is_none();
+        self.init_imported(account, key_lock, is_embedded)?;
+        if is_embedded {
+            recover(self, Loss::ReplayStore)?;
         }
-        self.init_unfenced(account, key_lock)?;
-        recover(self, Loss::ReplayStore).map(drop)
+        Ok(())
+    }
+
+    /// Like [`HomeDir::confirm_restore`](super::HomeDir::confirm_restore), also for a stopped node in PostgreSQL.
+    ///
+    /// # Errors
+    /// Those of that method, or the database cannot be reached or is in use by another home.
+    pub fn confirm_restore(&self) -> Result<bool, HomeError> {
+        #[cfg(feature = "postgres")]
+        if self.is_in_postgres()? {
+            match self.lock_for_editing() {
+                Ok(leased) => return leased.home.0.confirm_restore(),
+                // The running node has the lease.
+                Err(crate::NodeError::Home(HomeError::InUse { .. })) => {}
+                Err(crate::NodeError::Home(error)) => return Err(error),
+                Err(error) => return Err(store_error(error).into()),
+            }
+        }
+        self.0.confirm_restore()
     }
 }
 
@@ -42,6 +61,7 @@ impl Home {
 /// The node then refuses every transaction that it may have admitted before, including all mail
 /// that was sent earlier. Outboxes retransmit their messages. Nothing is deleted.
 ///
+/// With [`Loss::WholeHome`], and on a database, the node may be [suspended](super::HomeDir::is_suspended) afterwards.
 /// After an interrupted call with [`Loss::WholeHome`], any call recovers the whole home.
 ///
 /// # Errors
@@ -71,11 +91,17 @@ pub fn recover(home: &Home, loss: Loss) -> Result<Recovered, BackupError> {
 fn of_node(error: crate::NodeError) -> BackupError {
     match error {
         crate::NodeError::Home(error) => error.into(),
-        crate::NodeError::Store(error) => error.into(),
         crate::NodeError::Backup(error) => error,
+        other => store_error(other).into(),
+    }
+}
+
+#[cfg(feature = "postgres")]
+fn store_error(error: crate::NodeError) -> overlane_core::store::StoreError {
+    match error {
+        crate::NodeError::Store(error) => error,
         other => overlane_core::store::StoreError::Poisoned {
             cause: other.to_string(),
-        }
-        .into(),
+        },
     }
 }

@@ -1,4 +1,4 @@
-//! Suspends the access that a restored home grants, until its operator confirms the restore.
+//! Suspends the access that a home with old state grants, until its operator confirms that state.
 //!
 //! Any process may confirm it, so the node watches the home's record. It keeps the record locked until it has resumed,
 //! and a confirmation waits for that lock.
@@ -15,37 +15,52 @@ use super::WeakDriver;
 /// How often a suspended node looks for the confirmation.
 const CHECK_EVERY: Duration = Duration::from_millis(200);
 
-/// A suspension that has yet to be confirmed.
+/// The same for a node that is only marked, which it may be for good.
+const MARKED_CHECK_EVERY: Duration = Duration::from_secs(2);
+
+/// A mark or a suspension that has yet to be confirmed.
 pub(super) struct Suspension {
     home: HomeDir,
+    gate: Gate,
     lock: Option<File>,
 }
 
-/// Suspends `gate` if the home asks for that. It must precede the opening of the stores.
+/// Marks or suspends `gate` if the home asks for that. It must precede the opening of the stores.
 pub(super) fn begin(home: &HomeDir, gate: &Gate) -> Option<Suspension> {
     // A confirmation that comes after this lock waits for the node, and one before it leaves no suspension.
     let lock = home.lock_review();
-    if !home.is_suspended() {
+    if home.is_suspended() {
+        gate.set_suspended(true);
+    } else if home.is_marked() {
+        gate.mark_old_state();
+    } else {
         return None;
     }
-    gate.set_suspended(true);
-    tracing::warn!(
-        "this home was restored, so it serves no other node and no application's token; review its access with `overlane doctor`, then run `overlane restore --confirm`"
-    );
-    let home = HomeDir::at(home.dir());
-    Some(Suspension { home, lock })
+    Some(Suspension {
+        home: home.clone(),
+        gate: gate.clone(),
+        lock,
+    })
 }
 
 impl Suspension {
     /// Resumes the node once the restore is confirmed. It ends with the driver.
     pub(super) async fn await_confirmation(self, driver: WeakDriver) {
-        let Self { home, lock } = self;
-        while driver.is_running() {
-            tokio::time::sleep(CHECK_EVERY).await;
+        let Self { home, gate, lock } = self;
+        let mut interval = MARKED_CHECK_EVERY;
+        loop {
+            if interval != CHECK_EVERY && gate.is_suspended() {
+                tracing::warn!(
+                    "this home was restored or imported, so it serves no other node and no application's token; review its access with `overlane doctor`, then run `overlane restore --confirm`"
+                );
+                interval = CHECK_EVERY;
+            }
+            tokio::time::sleep(interval).await;
+            if !driver.is_running() {
+                return;
+            }
             let home = home.clone();
-            // The record also vanishes with a home that is deleted or moved.
-            let is_confirmed = move || !home.is_suspended() && home.require_account().is_ok();
-            if let Ok(true) = spawn_blocking(is_confirmed).await {
+            if let Ok(true) = spawn_blocking(move || save_confirmation(&home)).await {
                 tracing::info!("the restore is confirmed; resuming");
                 let resume = driver.post(move |host, now| {
                     host.peer_mut().resume_access(now);
@@ -56,4 +71,12 @@ impl Suspension {
             }
         }
     }
+}
+
+/// Returns whether the operator has confirmed the restore, and the home's database, if any, knows that.
+fn save_confirmation(home: &HomeDir) -> bool {
+    // The record also vanishes with a home that is deleted or moved.
+    home.restore_review().is_none()
+        && home.require_account().is_ok()
+        && home.delete_review().is_ok()
 }

@@ -15,7 +15,7 @@ pub(super) fn suspension(facts: &Facts) -> Option<Step> {
         Step::good("suspension", "check that the node serves others", found)
             .but(
                 Severity::Unhealthy,
-                "messages and posts wait, and shares, objects and applications' tokens do not work",
+                "messages, mail and posts wait, and shares, objects and applications' tokens do not work",
                 format!("revoke any access that has come back, then run {confirm}"),
             )
             .in_brief(format!(
@@ -29,7 +29,10 @@ pub(super) fn steps(facts: &Facts) -> Vec<Step> {
     let mut steps = Vec::from_iter(groups.filter_map(|group| roster(group, facts)));
     let apps = facts.apps().iter();
     steps.extend(apps.filter_map(|app| outside_subscriptions(app, &facts.overlane)));
-    if let Some(review) = facts.home.restore_review() {
+    // An imported key alone brings back nothing to review.
+    if let Some(review) = facts.home.restore_review()
+        && (facts.is_suspended || !review.is_import())
+    {
         steps.extend(restored(facts, &review));
         steps.extend(untagged(facts));
     }

@@ -100,7 +100,8 @@ pub(in crate::cli) enum Key {
     /// Create a home from an exported key
     ///
     /// The home must have no account. The import sets the fence. The node that used this key
-    /// before must never run again.
+    /// before must never run again. The new home is closed until it joins or owns an overlay. If it
+    /// owns or administers one, it serves nobody until `restore --confirm`.
     #[command(
         after_help = "Example: overlane key import account.sealed --passphrase-file secret.txt"
     )]

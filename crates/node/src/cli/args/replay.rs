@@ -24,7 +24,8 @@ pub(in crate::cli) enum Replay {
     /// Make a lost, rolled-back or damaged replay store safe to start with
     ///
     /// The node then refuses transactions and mail that were signed earlier, because they could be
-    /// replays. Senders' outboxes retransmit their messages. Nothing is deleted.
+    /// replays. Senders' outboxes retransmit their messages. Nothing is deleted. With --whole-home, or on a
+    /// database, a node that grants access serves nobody until `restore --confirm`.
     #[command(after_help = "Example: overlane replay recover")]
     Recover {
         /// The whole home was reverted, for example to a disk snapshot; treat its queues as restored too

@@ -53,6 +53,8 @@ fn of_home(home: &Home, output: &Output) -> (Facts, Vec<Step>) {
             steps.push(failed("overlay", tried, &failure, meaning, output));
         }
     }
+    // Loading the members has refreshed the home's copy of a database's mark.
+    facts.is_suspended = home.is_suspended();
     (facts, steps)
 }
 

@@ -16,8 +16,11 @@ pub(super) fn recover(home: &Home, whole_home: bool, output: &Output) -> Result<
             output.overlane
         ));
         text.line("It refuses transactions that were signed before now; senders' outboxes retransmit their messages.");
-        if home.restore_review().is_some() {
+        if home.restore_review().is_some_and(|review| !review.is_import()) {
             text.line("Shares, contacts, tokens and members that were revoked since then may be back; see `doctor`.");
+        }
+        if home.is_suspended() {
+            text.line(crate::cli::backup::suspension(output));
         }
         if let Some(kept) = &recovered.kept {
             text.line(format!("The damaged store is kept in {}.", kept.display()));

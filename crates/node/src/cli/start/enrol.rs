@@ -135,11 +135,8 @@ fn create(home: &Home, config: &Config) -> Result<(), Failure> {
     identity::refuse_orphaned_stores(home)?;
     let key_lock = identity::configured_lock(config)?;
     match identity_file() {
-        Some(file) => home.init(
-            &keys::exported(&file, &key_lock)?,
-            &Config::default(),
-            &key_lock,
-        )?,
+        // The fence follows the enrolment, which takes a home with stores for one that has run.
+        Some(file) => home.init_imported(&keys::exported(&file, &key_lock)?, &key_lock, false)?,
         None => home.init_founder(&identity::new_account()?, &Config::default(), &key_lock)?,
     }
     Ok(())

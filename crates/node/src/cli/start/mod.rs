@@ -340,6 +340,12 @@ fn shown_name(home: &Home, started: &Started, output: &Output) -> Option<String>
     Some(if is_granted { configured } else { published }.to_owned())
 }
 
+fn is_closed(home: &Home) -> bool {
+    let settings = home.settings(&Sources::of_process()).ok();
+    let membership = settings.and_then(|settings| home.membership(&settings).ok()?);
+    membership.is_some_and(|membership| membership.is_closed())
+}
+
 fn describe(home: &Home, started: &Started, output: &Output) -> Text {
     let overlane = &output.overlane;
     let mut text = Text::new(match (started.was_running, started.created) {
@@ -370,10 +376,15 @@ fn describe(home: &Home, started: &Started, output: &Output) -> Text {
     };
     if started.open {
         text.field("access", team::OPEN_ACCESS);
+    } else if started.url.is_some() && is_closed(home) {
+        text.field("access", team::CLOSED_ACCESS);
     }
     text.field("home", &started.home);
     if let Some(log) = &started.log {
         text.field("log", log);
+    }
+    if started.url.is_some() && home.is_suspended() {
+        text.line(super::backup::suspension(output));
     }
     match &started.joined {
         Some(joined) => {

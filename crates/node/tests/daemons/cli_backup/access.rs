@@ -21,7 +21,7 @@ fn warnings(host: &Host) -> String {
     found.join("\n")
 }
 
-fn restore(host: &mut Host) -> Value {
+pub(super) fn restore(host: &mut Host) -> Value {
     host.stop();
     fs::remove_dir_all(host.place.home()).expect("removed");
     host.ok(&["restore", "copy"])
@@ -142,7 +142,7 @@ fn law_a_restored_owner_serves_nobody_until_it_is_confirmed() {
 }
 
 /// Copies the home of a node, which runs again afterwards.
-fn snapshot_of(host: &mut Host) -> std::path::PathBuf {
+pub(super) fn snapshot_of(host: &mut Host) -> std::path::PathBuf {
     host.stop();
     let snapshot = host.place.dir.path().join("snapshot");
     copy(&host.place.home(), &snapshot);
@@ -150,7 +150,7 @@ fn snapshot_of(host: &mut Host) -> std::path::PathBuf {
     snapshot
 }
 
-fn revert(host: &mut Host, snapshot: &std::path::Path) {
+pub(super) fn revert(host: &mut Host, snapshot: &std::path::Path) {
     host.stop();
     copy(snapshot, &host.place.home());
     host.start(&[]);
@@ -307,7 +307,7 @@ fn cli_a_suspended_founder_admits_nothing_of_a_tickets_holder() {
 
 #[test]
 #[ignore = "slow"]
-fn cli_a_restore_suspends_only_a_home_that_had_granted_access() {
+fn cli_a_restore_suspends_only_a_home_that_grants_access_or_owns_an_overlay() {
     type Grant<'a> = &'a dyn Fn(&Host);
     let guest = Host::init(&[]);
     let grants: [(Grant<'_>, bool); 6] = [
@@ -328,16 +328,27 @@ fn cli_a_restore_suspends_only_a_home_that_had_granted_access() {
         ),
     ];
     for (index, (grant, is_suspended)) in grants.into_iter().enumerate() {
-        let mut host = Host::running(&["--private"]);
+        let mut host = Host::founder();
         fs::write(host.place.dir.path().join("file"), "confidential").expect("written");
         grant(&host);
         host.ok(&["backup", "copy"]);
-        assert_eq!(restore(&mut host)["suspended"], is_suspended, "{index}");
-        // A recovery neither begins a suspension nor ends one.
-        host.ok(&["replay", "recover", "--whole-home"]);
+        host.stop();
         let home = Home::at(host.place.home());
+        host.ok(&["replay", "recover"]);
+        assert!(!home.is_suspended(), "{index}");
+        host.ok(&["replay", "recover", "--whole-home"]);
+        assert_eq!(home.is_suspended(), is_suspended, "{index}");
+
+        host.start(&[]);
+        assert_eq!(restore(&mut host)["suspended"], is_suspended, "{index}");
+        // The restore has revoked the invitation, and a recovery still ends no suspension.
+        host.ok(&["replay", "recover", "--whole-home"]);
         assert_eq!(home.is_suspended(), is_suspended, "{index}");
     }
+
+    let mut owner = Host::running(&["--private"]);
+    owner.ok(&["backup", "copy"]);
+    assert_eq!(restore(&mut owner)["suspended"], true);
 
     let [_owner, mut member, _other] = team();
     member.ok(&["backup", "copy"]);

@@ -192,6 +192,89 @@ fn cli_a_restored_database_is_refused_until_it_is_recovered() {
     assert_eq!(ok(&peer, "status --json").json()["replay"]["fork"], 0);
 }
 
+fn is_suspended(place: &Place) -> bool {
+    run(place, "health").out.contains("suspended")
+}
+
+#[test]
+#[ignore = "needs PostgreSQL: run scripts/postgres test"]
+fn law_every_home_obeys_the_mark_of_a_recovered_database() {
+    let database = TestDatabase::create();
+    let place = home_on(&database.url());
+    let mut daemon = active(&place);
+    ok(&place, "app add billing");
+    assert_eq!(daemon.running.terminate(), Some(0));
+    let other = standby_of(&place);
+    assert!(ok(&place, "replay recover").out.contains("--confirm"));
+
+    let mut daemon = active(&other);
+    assert!(is_suspended(&other));
+    assert_eq!(error(&place, "restore --confirm"), "postgres/in_use");
+    let mut standby = super::start(&place);
+    super::becomes(&mut standby, "standby");
+    assert_eq!(error(&place, "restore --confirm"), "api/standby");
+    ok(&other, "restore --confirm");
+    assert!(!is_suspended(&other));
+    assert_eq!(daemon.running.terminate(), Some(0));
+    super::becomes(&mut standby, "active");
+    assert!(!is_suspended(&place));
+    assert_eq!(standby.terminate(), Some(0));
+
+    // A stopped home confirms it too.
+    ok(&place, "replay recover");
+    let confirmed = ok(&other, "restore --confirm --json").json();
+    assert_eq!(confirmed["confirmed"], true);
+    let _daemon = active(&place);
+    assert!(!is_suspended(&place));
+}
+
+#[test]
+#[ignore = "needs PostgreSQL: run scripts/postgres test"]
+fn law_an_imported_key_marks_only_a_new_database() {
+    let [used, new] = [(); 2].map(|()| TestDatabase::create());
+    let place = home_on(&used.url());
+    let mut daemon = active(&place);
+    let did = daemon.did().to_owned();
+    assert_eq!(daemon.running.terminate(), Some(0));
+    let key = place.dir.path().join("key").display().to_string();
+    ok(&place, &format!("key export {key} --open"));
+    for (database, is_marked) in [(&used, false), (&new, true)] {
+        let imported = Place::new();
+        let mut import = imported.command(["key", "import", &key]);
+        let import = import.env("OVERLANE_POSTGRES_URL", database.url()).output();
+        assert!(import.expect("a process").status.success());
+        configure(&imported, &database.url());
+        ok(&imported, "config set listen 127.0.0.1:0");
+        ok(&imported, &format!("config set overlay.owner {did}"));
+        let other = standby_of(&imported);
+        for home in [&imported, &other] {
+            let mut daemon = active(home);
+            assert_eq!(is_suspended(home), is_marked);
+            assert_eq!(daemon.running.terminate(), Some(0));
+        }
+    }
+}
+
+#[test]
+#[ignore = "needs PostgreSQL: run scripts/postgres test"]
+fn law_a_migration_keeps_a_suspension() {
+    let database = TestDatabase::create();
+    let place = Place::with_node();
+    let mut daemon = place.daemon();
+    ok(&place, "app add billing");
+    assert_eq!(daemon.running.terminate(), Some(0));
+    ok(&place, "replay recover --whole-home");
+    configure(&place, &database.url());
+    ok(&place, "store migrate --to postgres");
+    let other = standby_of(&place);
+    let mut daemon = active(&other);
+    assert!(is_suspended(&other));
+    assert_eq!(daemon.running.terminate(), Some(0));
+    ok(&other, "store migrate --to embedded");
+    let _daemon = other.daemon();
+    assert!(is_suspended(&other));
+}
+
 #[tokio::test]
 #[ignore = "needs PostgreSQL: run scripts/postgres test"]
 async fn an_embedded_node_holds_the_lease_until_it_stops() {

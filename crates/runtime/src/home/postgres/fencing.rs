@@ -21,6 +21,7 @@ impl PostgresHome {
                 reason,
                 "the database may lack recent commits; fencing it as after a restore"
             );
+            tenure.home.start_review()?;
             self.fence(tenure, Clock::wall_ms)?;
         } else {
             tenure.lease.vouch()?;
@@ -35,7 +36,6 @@ impl PostgresHome {
         tenure: &Arc<Tenure>,
         now_ms: impl FnOnce() -> u64,
     ) -> Result<Recovered, NodeError> {
-        tenure.home.start_review(None)?;
         let mut store = ReplayStore::open(tenure)?;
         let scan = store.scan()?;
         // The clock is read under the lease, after the last admission of any node.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use overlane_core::store::StoreError;
 use overlane_delivery::{QueueLimits, QueueStats, QueueStore};
-use overlane_home::internal::{document_name, save_locally};
+use overlane_home::internal::{document_name, save_locally, served_references_in};
 use overlane_logs::LogStore;
 use overlane_relay::refs::store::Store;
 use overlane_storage_native::StoreAdmin;
@@ -55,7 +55,7 @@ impl PostgresHome {
         Ok(())
     }
 
-    /// Updates the home's copies of the contacts and the membership, without taking the lease.
+    /// Updates the home's copies of the contacts, the membership and the record of a restore, without taking the lease.
     ///
     /// # Errors
     /// The database cannot be reached or must not be used.
@@ -71,6 +71,11 @@ impl PostgresHome {
                 self.save_marker(true)?;
             }
             save_locally(&path, stored.as_deref())?;
+        }
+        if self.files_are_copies() {
+            let name = document_name(&self.0.home.review_path());
+            let stored = self.0.database.document(&name)?;
+            self.0.home.refresh_review(stored.as_deref())?;
         }
         Ok(())
     }
@@ -105,7 +110,14 @@ impl PostgresHome {
 
     fn recover(&self, now_ms: impl FnOnce() -> u64) -> Result<Recovered, NodeError> {
         let lease = self.0.database.acquire(Purpose::Recover)?;
-        self.fence(&Tenure::begin(self, lease)?, now_ms)
+        let tenure = Tenure::begin(self, lease)?;
+        let references = tenure.lease.references().ok();
+        tenure.home.mark_copy(
+            references.and_then(|mut store| served_references_in(&mut store)),
+            tenure.lease.queues().map(Some),
+            tenure.lease.logs(LogsKind::Groups).map(Some),
+        )?;
+        self.fence(&tenure, now_ms)
     }
 }
 

@@ -35,6 +35,12 @@ impl Tenure {
         postgres.save_marker(false)?;
         let documents = Arc::new(AssertUnwindSafe(lease.documents()));
         let mut home = postgres.0.home.clone();
+        let review = home.review_path();
+        // An imported key marks only a new database. In a used one, this home is a standby, and has forgotten nothing.
+        if home.is_marked() && lease.is_empty()? {
+            refresh(documents.as_ref(), &review, false)?;
+        }
+        home.refresh_review(documents.get(&document_name(&review))?.as_deref())?;
         let are_copies = postgres.files_are_copies();
         for path in [
             home.contacts_path(),

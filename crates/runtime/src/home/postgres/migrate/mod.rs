@@ -218,13 +218,17 @@ impl<'a> Migration<'a> {
         };
         let stores = copy(source, |store| self.remote(store), progress)?;
         let documents = self.lease.documents();
-        for path in [
+        let paths = [
             home.contacts_path(),
             home.membership_path(),
             home.last_seen_path(),
             home.neighbours_path(),
             home.daily_keys_path(),
-        ] {
+        ];
+        let mark = home.is_marked().then(|| home.review_path());
+        // A database that was migrated out earlier may still have a mark that was confirmed since.
+        documents.put(&document_name(&home.review_path()), None)?;
+        for path in paths.into_iter().chain(mark) {
             let read = || fs::read(&path).map_err(HomeError::io("read", &path));
             let (name, bytes) = (
                 document_name(&path),
