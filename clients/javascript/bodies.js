@@ -26,6 +26,15 @@ function read(body) {
   return body.arrayBuffer().then((buffer) => new Uint8Array(buffer));
 }
 
+/**
+ * The reason that fails a request whose reply is a Blob that is too large to read. The node sees to any other reply.
+ * @param {Body} body
+ */
+export function oversizedReply(body) {
+  if (!(body instanceof Blob) || body.size <= BODY_MAX_BYTES) return undefined;
+  return `its handler has run, but the reply has ${body.size} bytes and the limit is ${BODY_MAX_BYTES}`;
+}
+
 /** Submits bodies in call order, although reading a Blob is asynchronous. */
 export class BodyReader {
   /** @type {Promise<unknown> | undefined} Settles when every earlier call has been submitted. */

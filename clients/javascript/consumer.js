@@ -1,5 +1,5 @@
 // Leases and settles the messages of a node in a browser.
-import { decodeText } from "./bodies.js";
+import { decodeText, oversizedReply } from "./bodies.js";
 import { call, hasCode } from "./errors.js";
 import { refuseUnknown } from "./options.js";
 import { sleep, Worker } from "./worker.js";
@@ -165,6 +165,8 @@ export class Consumer {
       ack: () => settle(false, () => this.acknowledge([id])),
       reply: async (body, { headers, ...unknown } = {}) => {
         refuseUnknown("reply", unknown);
+        const reason = oversizedReply(body);
+        if (reason) await reply(reason, { failed: true });
         await reply(body, { headers });
       },
       replyError: (reason) => reply(String(reason), { failed: true }),

@@ -212,7 +212,10 @@ export interface Message extends MessageInfo {
   reply(body: Body, options?: Pick<SendOptions, "headers">): Promise<void>;
   /** Like `reply`, but the caller gets the error `request/failed` with this reason. */
   replyError(reason: string): Promise<void>;
-  /** Counts a failure and retries the message with backoff, or parks it. Does nothing once the lease has ended. */
+  /**
+   * Counts a failure and retries the message with backoff, or parks it. Without `delayMs` or `unread`, a request fails at
+   * once. Does nothing once the lease has ended.
+   */
   nack(options?: NackOptions): Promise<void>;
   /** Lets a timed lease end this long from now. Resolves to false if it had already ended. */
   extend(leaseMs: number): Promise<boolean>;

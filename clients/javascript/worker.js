@@ -30,7 +30,10 @@ const IDLE_POLL_MS = 200;
 /** @param {number} ms */
 export const sleep = (ms) => new Promise((resolve) => void setTimeout(resolve, ms));
 
-/** A handler throws this to retry its message after `delayMs` instead of with backoff. It counts a failure. */
+/**
+ * A handler throws this to retry its message after `delayMs` instead of with backoff. It counts a failure. Any other
+ * error fails a request at once.
+ */
 export class Retry extends Error {
   /**
    * @param {number} delayMs

@@ -1,4 +1,4 @@
-import { decodeText } from "../bodies.js";
+import { decodeText, oversizedReply } from "../bodies.js";
 import { refuseUnknown } from "../options.js";
 import { duration, hasCode } from "./api.js";
 import * as reports from "./reports.js";
@@ -43,7 +43,9 @@ export function leasedMessage(received, { api, bodies, settle, ordered }) {
     ack: () => settle("/v1/ack", { body: message.id }),
     reply: (body, { headers, ...unknown } = {}) => {
       refuseUnknown("reply", unknown);
-      return bodies.submit([body], ([body]) => reply({ body: Buffer.from(body), headers }));
+      const submit = () => bodies.submit([body], ([body]) => reply({ body: Buffer.from(body), headers }));
+      const reason = oversizedReply(body);
+      return reason ? methods.replyError(reason).then(submit) : submit();
     },
     replyError: (reason) => reply({ query: { error: true }, body: reasonText(reason) }),
     nack: async ({ delayMs, reason, unread, park, ...unknown } = {}) => {

@@ -178,13 +178,16 @@ def test_a_handler_cancels_its_own_task(tmp_path: Path) -> None:
     async def handle(message: Message) -> str:
         if task := asyncio.current_task():
             task.cancel()
-        if message.attempt == 1:
+        if message.text == "waits":
             await asyncio.sleep(60)
-        return str(message.attempt)
+        return message.text
 
     async def main() -> None:
-        async with AsyncNode(tmp_path / "home", settings={"queue.retry_ms": "1"}) as node, await node.consume(handle):
-            assert [(await node.request("self", "", timeout=60)).text for _ in range(2)] == ["2", "2"]
+        async with AsyncNode(tmp_path / "home") as node, await node.consume(handle):
+            for _ in range(2):
+                with fails("request/failed"):
+                    await node.request("self", "waits", timeout=60)
+                assert (await node.request("self", "returns", timeout=60)).text == "returns"
 
     asyncio.run(main())
 

@@ -240,7 +240,7 @@ pub const ENTRIES: &[Entry] = &[
     ),
     entry(
         "request/failed",
-        "The request's handler answered with an error, or it failed and no retry was left before the deadline.",
+        "The request's handler answered with an error or failed, its reply was too large, or its destination restarted. The handler may have done its work.",
         "correct the request as the reason says, or read the log of the destination's consumer",
     ),
     entry(

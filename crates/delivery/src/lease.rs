@@ -66,6 +66,7 @@ impl FromStr for LeaseToken {
 }
 
 /// How a leased message returns to the queue. By default it counts as failed, and is retried with backoff.
+/// A request fails at once instead, unless this has a delay or is `unread`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Nack {

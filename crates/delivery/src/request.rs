@@ -31,7 +31,8 @@ pub enum Until {
 pub enum Disposition {
     /// It is processed: delete it. Also deletes a parked message.
     Ack,
-    /// Processing failed: redeliver it with backoff, or park it if it has reached a limit of failures.
+    /// Processing failed: redeliver it with backoff, or park it if it has reached a limit of failures. A request fails
+    /// at once.
     Fail,
     /// It was not looked at: redeliver it without counting the attempt.
     Unread,

@@ -41,6 +41,7 @@ export async function startConsumers({ ErrorReply, Retry }, node, { group, time_
     console.error(`begin ${text()} ${attempt}`);
     await ((attempt === 1 && firstAttempt[action]) || everyAttempt[action])?.(argument, attempt);
     console.error(`end ${text()} ${attempt}`);
+    if (action === "oversize") return new Blob([new Uint8Array(61_000_000)]);
     return action === "object" ? { not: "a body" } : text();
   }
 

@@ -7,6 +7,7 @@ echo "begin $body $OVERLANE_ATTEMPT" >&2
 case ${body%% *}:$OVERLANE_ATTEMPT in
   fail:[1-7]) exit 1 ;;
   refuse:*) printf 'no such order' && exit 65 ;;
+  oversize:*) exec head -c 61000000 /dev/zero ;;
   cancel:1) kill -KILL $$ ;;
   hang:1) sleep 600 ;;
   hold:*) hold ;;

@@ -59,6 +59,8 @@ def waits(action: str) -> bool:
 
 def end(message: overlane.Message) -> object:
     note(f"end {message.text} {message.attempt}")
+    if message.text == "oversize":
+        return bytes(61_000_000)
     return {"not": "a body"} if message.text == "object" else message.text
 
 

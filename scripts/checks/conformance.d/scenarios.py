@@ -7,6 +7,7 @@ body. Actions with a star apply only to the first attempt.
     fail      fails seven times             fork*  leaves a child process behind, and holds
     refuse    answers with an error         call   holds, sends a request with a timeout of 1 s, and logs its error
     cancel*   is cancelled, or panics       hang*  never returns
+    oversize  replies with 61 MB
 
 The Python and Node.js handlers also know these:
 
@@ -217,10 +218,26 @@ def request_gets_an_error_reply(stage: Stage) -> None:
 
 @every_client
 @also_in_a_tab
-def request_runs_out_of_retries(stage: Stage) -> None:
+def request_fails_with_its_handler(stage: Stage) -> None:
     stage.ready_worker()
-    assert stage.request("cancel") == "cancel"
-    assert stage.request("fail").endswith("[request/failed]") and stage.count("begin fail") == 5
+    for action in "cancel", "fail":
+        error = stage.request(action)
+        assert error.endswith("[request/failed]") and "boom" not in error and stage.count(f"begin {action}") == 1
+
+
+@every_client
+@also_in_a_tab
+def reply_is_too_large(stage: Stage) -> None:
+    stage.ready_worker()
+    assert stage.request("oversize").endswith("61000000 bytes and the limit is 60000000 [request/failed]")
+    assert stage.request("ok") == "ok" and stage.count("begin oversize") == 1
+
+
+@daemon_libraries
+@also_in_a_tab
+def request_is_retried_after_a_delay(stage: Stage) -> None:
+    stage.ready_worker()
+    assert stage.request("delay 0.1") == "delay 0.1" and stage.count("begin delay") == 2
 
 
 @daemon_libraries
@@ -266,7 +283,7 @@ def error_has_no_text(stage: Stage) -> None:
 def reply_is_not_a_body(stage: Stage) -> None:
     stage.ready_worker()
     assert stage.request("object").endswith("[request/failed]")
-    assert stage.count("begin object") == 5 and stage.count(".*a body must be") and stage.request("ok") == "ok"
+    assert stage.count("begin object") == 1 and stage.count(".*a body must be") and stage.request("ok") == "ok"
 
 
 @daemon_libraries

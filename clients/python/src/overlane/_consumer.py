@@ -62,7 +62,10 @@ class ConsumeOptions(TypedDict, total=False):
 
 
 class Retry(Exception):
-    """A handler raises this to retry its message after `delay` seconds instead of with backoff. It counts a failure."""
+    """A handler raises this to retry its message after `delay` seconds instead of with backoff. It counts a failure.
+
+    Any other exception fails a request at once.
+    """
 
     def __init__(self, delay: float, reason: str = "the handler asked for a retry") -> None:
         super().__init__(delay, reason)

@@ -320,7 +320,7 @@ class AsyncNode:
         """Counts a failure, and retries the message after `delay` or with backoff.
 
         With `unread`, neither the attempt nor a failure counts. With `park`, the message is set aside instead, so that
-        later ones pass it.
+        later ones pass it. Without `delay` or `unread`, a request fails at once.
         """
         query = {"delay": duration(delay), "reason": reason and reason_text(reason), "unread": unread, "park": park}
         await self._api.call("POST", "/v1/nack", query, {"ids": [message.lease]})

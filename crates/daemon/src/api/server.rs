@@ -401,7 +401,8 @@ async fn checked<F: Future<Output = Response>>(
     mut request: Request,
     handler: impl FnOnce(Request) -> F,
 ) -> Response {
-    let streamed = request.uri().path() == "/v1/share/copy";
+    // An oversized reply must reach its route, which ends the request.
+    let streamed = matches!(request.uri().path(), "/v1/share/copy" | "/v1/reply");
     let is_oversized = request.body().size_hint().lower() > UPLOAD_MAX_BYTES as u64;
     let refused = match is_oversized {
         true if !streamed => Some(ApiError::TooLarge {

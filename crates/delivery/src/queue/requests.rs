@@ -4,6 +4,8 @@
 //! Time spent in transit, for example in the socket of a paused node, shows as a lag of the sender's
 //! wall clock. So does skew. A bundle that lags more than usual is therefore discarded: its sender
 //! transmits it again only if it still waits, which shows that the lag is skew.
+//!
+//! Invariant: the node answers each request that it gives up before its deadline.
 
 use overlane_core::Did;
 use overlane_core::ordered::{OrderedMap, OrderedSet};
@@ -46,6 +48,29 @@ fn row(id: MessageId) -> Vec<u8> {
     Table::Request.at(&id.conversation, id.offset)
 }
 
+/// Why the node answers a request itself.
+#[derive(Clone, Copy)]
+pub(crate) enum Declined {
+    NoConsumer,
+    Busy,
+    Failed,
+    Restarted,
+}
+
+impl Declined {
+    pub(crate) fn reply(self) -> (Answer, NewMessage) {
+        let empty = || NewMessage::new(bytes::Bytes::new());
+        let failure = |reason| (Answer::Consumer, NewMessage::failure(reason));
+        match self {
+            Self::NoConsumer => (Answer::NoConsumer, empty()),
+            Self::Busy => (Answer::Busy, empty()),
+            // The reason of a nack may name paths and queries, so it is only for this node's operator.
+            Self::Failed => failure("its handler failed; the destination has logged the reason"),
+            Self::Restarted => failure("its destination restarted; the handler may have run"),
+        }
+    }
+}
+
 #[derive(Default)]
 struct Lag {
     usual_ms: i128,
@@ -60,7 +85,7 @@ pub(crate) struct Requests {
     /// When each request arrived that no consumer has taken.
     untaken: OrderedMap<MessageId, u64>,
     /// Requests that the node answers in the next round, for itself or for a consumer that failed.
-    declined: Vec<(MessageId, Answer)>,
+    declined: Vec<(MessageId, Declined)>,
     check_ms: Option<u64>,
     /// Recent consumers, and when each was last active.
     consumers: OrderedMap<ConsumerId, (Filter, u64)>,
@@ -73,8 +98,13 @@ impl Requests {
     pub(super) fn open(cx: &mut Context, restored: bool) -> Stored<Self> {
         let mut requests = Self::default();
         for mut waiting in cx.rows.all::<Waiting>(Table::Request)? {
-            if restored || era_of(waiting.deadline) != era_of(cx.clock.now()) {
+            if cx.clock.seems_past(waiting.deadline) {
                 waiting.deadline = 0;
+            } else if restored || era_of(waiting.deadline) != era_of(cx.clock.now()) {
+                // The node may have been off for longer than its clock shows, and an expired request must not run.
+                // Its sender may also still wait, so it gets an answer.
+                waiting.deadline = cx.clock.after(cx.clock.until_ms(waiting.deadline));
+                requests.decline(waiting.id, Declined::Restarted);
             }
             requests.insert(waiting);
         }
@@ -84,6 +114,12 @@ impl Requests {
     fn insert(&mut self, waiting: Waiting) {
         self.deadlines.insert((waiting.deadline, waiting.id));
         self.waiting.insert(waiting.id, waiting);
+    }
+
+    /// Answers a request in the next round, before a consumer can get it.
+    fn decline(&mut self, id: MessageId, why: Declined) {
+        self.declined.push((id, why));
+        self.check_ms = Some(0);
     }
 
     pub(super) fn contains(&self, id: MessageId) -> bool {
@@ -131,7 +167,7 @@ impl Requests {
         };
         cx.rows.put(row(id), &waiting);
         if self.waiting.len() >= REQUESTS_MAX {
-            self.declined.push((id, Answer::Busy));
+            self.declined.push((id, Declined::Busy));
         }
         self.insert(waiting);
         self.untaken.insert(id, cx.now.steady_ms);
@@ -148,12 +184,18 @@ impl Requests {
     }
 
     /// Gives up a failed request unless it has a retry before its deadline.
-    pub(super) fn note_failure(&mut self, cx: &Context, id: MessageId, retry_in_ms: Option<u64>) {
+    pub(super) fn note_failure(
+        &mut self,
+        cx: &Context,
+        id: MessageId,
+        retry_in_ms: Option<u64>,
+        reason: Option<&str>,
+    ) {
         if let Some(waiting) = self.waiting.get(&id)
             && retry_in_ms.is_none_or(|delay_ms| delay_ms >= cx.clock.until_ms(waiting.deadline))
         {
-            self.declined.push((id, Answer::Consumer));
-            self.check_ms = Some(0);
+            tracing::info!(%id, reason, "a request has failed");
+            self.decline(id, Declined::Failed);
         }
     }
 
@@ -214,7 +256,10 @@ impl ReceiveQueue {
     }
 
     /// Deletes expired requests, and returns those that the node must answer itself.
-    pub(crate) fn sweep_requests(&mut self, cx: &mut Context) -> Stored<Vec<(MessageId, Answer)>> {
+    pub(crate) fn sweep_requests(
+        &mut self,
+        cx: &mut Context,
+    ) -> Stored<Vec<(MessageId, Declined)>> {
         while let Some(&(deadline, id)) = self.requests.deadlines.first()
             && cx.clock.until_ms(deadline) == 0
         {
@@ -241,7 +286,7 @@ impl ReceiveQueue {
                     && arrived_ms + CONSUMER_WAIT_MS <= now_ms
                     && !filters.iter().any(|by| by.selects(it.from, &it.namespace))
                 {
-                    requests.declined.push((*id, Answer::NoConsumer));
+                    requests.declined.push((*id, Declined::NoConsumer));
                 }
             }
             requests.check_ms = (!requests.untaken.is_empty()).then(|| cx.after(CHECK_MS));

@@ -230,8 +230,11 @@ impl ReceiveQueue {
             self.consumers.cursors.release();
         }
         if how == Disposition::Fail {
+            // A failed handler may have done its work, so only the caller or the handler itself may repeat a request.
+            let is_final = parked || (terms.ending == Ending::Answer && terms.delay_ms.is_none());
+            let retry_in_ms = (!is_final).then_some(delay_ms);
             self.requests
-                .note_failure(cx, id, (!parked).then_some(delay_ms));
+                .note_failure(cx, id, retry_in_ms, terms.reason);
         }
         let waits_in = (delay_ms > 0).then(|| page.lane(number)).flatten();
         let totals = &mut self.pages.totals;

@@ -1,5 +1,7 @@
 //! Requests and replies, and messages from a node to itself.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use overlane_core::{Coded, Did};
 use overlane_delivery::*;
@@ -98,20 +100,109 @@ fn an_error_reply_fails_the_call_with_its_reason() {
     assert_empty(&mut pair);
 }
 
+fn reason_of(pair: &mut Pair, call: RequestId) -> String {
+    match error_of(pair, call) {
+        RequestError::Failed { reason } => reason,
+        other => panic!("{other:?}"),
+    }
+}
+
 #[test]
-fn a_call_fails_as_soon_as_no_retry_is_left() {
-    for (failures_max, attempts) in [(None, 2), (Some(1), 1)] {
+fn law_a_failed_request_ends_at_once_and_its_reason_stays_local() {
+    type Failure = fn(&QueuedMessage) -> Request;
+    let failures: [Failure; 4] = [
+        |job| Request::Settle(vec![job.id], Disposition::Fail, None),
+        |job| Request::Nack(vec![job.lease], Nack::because("secret")),
+        |job| Request::Nack(vec![job.lease], Nack::because("secret").park()),
+        // This retry would come after the deadline.
+        |job| {
+            Request::Nack(
+                vec![job.lease],
+                Nack::because("secret").delay(Duration::MAX),
+            )
+        },
+    ];
+    for fail in failures {
         let mut pair = Pair::acquainted();
-        pair.b.limits.failures_max = failures_max;
+        pair.b.limits.retry_ms = 0;
+        pair.b.restart();
+        let call = call_to(&mut pair.a, B, "job", 60_000);
+        let request = deliver(&mut pair).remove(0);
+        pair.b.submit(fail(&request));
+        assert_eq!(take(&mut pair.b), []);
+        pair.run(1);
+        assert!(!reason_of(&mut pair, call).contains("secret"));
+        assert_empty(&mut pair);
+    }
+}
+
+#[test]
+fn a_request_runs_again_after_a_delayed_nack_or_the_end_of_its_consumer() {
+    type Ending = fn(&QueuedMessage) -> Request;
+    let endings: [Ending; 4] = [
+        |job| Request::Nack(vec![job.lease], Nack::default().delay(Duration::ZERO)),
+        |job| {
+            Request::Nack(
+                vec![job.lease],
+                Nack::default().delay(Duration::from_millis(500)),
+            )
+        },
+        |job| Request::Settle(vec![job.id], Disposition::Unread, None),
+        |_| Request::Close(ConsumerId(1)),
+    ];
+    for end in endings {
+        let mut pair = Pair::acquainted();
+        let call = call(&mut pair, "job");
+        let request = deliver(&mut pair).remove(0);
+        pair.b.submit(end(&request));
+        let again = deliver(&mut pair).remove(0);
+        reply(&mut pair.b, &again, "done").unwrap();
+        pair.run(1);
+        assert_eq!(result(&mut pair.a, call).unwrap(), "done");
+    }
+}
+
+#[test]
+fn law_a_restart_leaves_no_caller_waiting() {
+    type Restart = fn(&mut Node);
+    let restarts: [Restart; 2] = [Node::restart, |node| node.restore(node.backup())];
+    for restart in restarts {
+        let mut pair = Pair::acquainted();
+        // A link confirms the clock, so the next start cannot tell how long the node was off.
+        pair.link(true);
+        let running = call_to(&mut pair.a, B, "running", 600_000);
+        assert_eq!(texts(&deliver(&mut pair)), ["running"]);
+        let queued = call_to(&mut pair.a, B, "queued", 600_000);
+        pair.run(2);
+        restart(&mut pair.b);
+        assert_eq!(take(&mut pair.b), []);
+        pair.link(true);
+        pair.run(3);
+        for call in [running, queued] {
+            assert!(reason_of(&mut pair, call).contains("restarted"));
+        }
+        assert_empty(&mut pair);
+    }
+}
+
+#[test]
+fn an_oversized_reply_fails_its_request_and_names_the_limit() {
+    for (bytes, limit) in [(BODY_MAX_BYTES + 1, BODY_MAX_BYTES), (300_000, 200_000)] {
+        let mut pair = Pair::acquainted();
+        pair.b.limits.outbox_bytes = 200_000;
         pair.b.restart();
         let call = call(&mut pair, "job");
-        for _ in 0..attempts {
-            let requests = deliver(&mut pair);
-            assert_eq!(requests.len(), 1);
-            pair.b.settle(&requests, Disposition::Fail);
-            pair.run(1);
-        }
-        assert_eq!(result(&mut pair.a, call), Err("request/failed"));
+        let request = deliver(&mut pair).remove(0);
+        assert!(reply(&mut pair.b, &request, vec![0; bytes]).is_err());
+        pair.run(1);
+        let reason = reason_of(&mut pair, call);
+        let numbers = Vec::from_iter(
+            reason
+                .split(' ')
+                .filter_map(|word| word.parse::<usize>().ok()),
+        );
+        // The outbox also counts a message's overhead.
+        assert!(numbers[0] >= bytes && numbers[1] == limit, "{reason}");
         assert_empty(&mut pair);
     }
 }
@@ -182,13 +273,13 @@ fn each_failure_has_its_own_error_and_leaves_nothing_behind() {
 #[test]
 fn law_an_expired_request_is_never_handed_over() {
     type Disturbance = fn(&mut Node);
-    let disturbances: [Disturbance; 4] = [
-        |_| {},
-        Node::restart,
-        |it| it.now.wall_ms -= 7_200_000,
-        |it| it.restore(it.backup()),
+    let disturbances: [(Disturbance, _); 4] = [
+        (|_| {}, "request/timed_out"),
+        (Node::restart, "request/timed_out"),
+        (|it| it.now.wall_ms -= 7_200_000, "request/timed_out"),
+        (|it| it.restore(it.backup()), "request/failed"),
     ];
-    for disturb in disturbances {
+    for (disturb, code) in disturbances {
         let mut pair = Pair::acquainted();
         pair.send(["keeps the consumer busy"]);
         let busy = deliver(&mut pair);
@@ -196,7 +287,7 @@ fn law_an_expired_request_is_never_handed_over() {
         pair.run(2);
         disturb(&mut pair.b);
         pair.run(4);
-        assert_eq!(result(&mut pair.a, call), Err("request/timed_out"));
+        assert_eq!(result(&mut pair.a, call), Err(code));
         pair.b.settle(&busy, Disposition::Ack);
         assert_eq!(take(&mut pair.b).len(), 0);
         assert_empty(&mut pair);
@@ -271,11 +362,10 @@ fn a_reply_needs_no_room_and_a_request_names_a_full_queue() {
 #[test]
 fn a_failed_request_does_not_hold_back_the_next() {
     let mut pair = Pair::acquainted();
-    pair.b.limits.retry_ms = 60_000;
-    pair.b.restart();
     call(&mut pair, "poison");
-    let poison = deliver(&mut pair);
-    pair.b.settle(&poison, Disposition::Fail);
+    let poison = deliver(&mut pair).remove(0);
+    let nack = Nack::default().delay(Duration::from_secs(3));
+    pair.b.submit(Request::Nack(vec![poison.lease], nack));
     call(&mut pair, "next");
     assert_eq!(texts(&deliver(&mut pair)), ["next"]);
 }

@@ -30,6 +30,7 @@ async fn handle(outbox: Outbox, message: QueuedMessage) -> Result<Bytes, Handler
     match (word, attempt) {
         ("fail", ..8) => return Err(HandlerError::retry("boom")),
         ("refuse", _) => return Err(HandlerError::reject("no such order")),
+        ("oversize", _) => return Ok(vec![0; 61_000_000].into()),
         ("cancel", 1) => std::panic::resume_unwind(Box::new("cancelled")),
         ("hang", 1) => std::future::pending().await,
         ("hold", _) => released().await,

@@ -322,7 +322,7 @@ impl Stream for Receiver {
 }
 
 /// A leased message. Dropping it without [`ack`](Self::ack) counts as a failure: the message comes
-/// again with backoff, and its sender's later messages in that namespace wait for it.
+/// again with backoff, and its sender's later messages in that namespace wait for it. A request fails at once.
 #[derive(Debug)]
 pub struct Received {
     message: QueuedMessage,
@@ -341,7 +341,8 @@ impl Received {
     }
 
     /// Answers a [request](QueuedMessage::is_request) and acknowledges it in the same commit. Like
-    /// [`ack`](Self::ack), this is submitted at once. It fails if the sender has stopped waiting.
+    /// [`ack`](Self::ack), this is submitted at once. It fails if the sender has stopped waiting. If the reply is too
+    /// large, the request fails too.
     pub fn reply(self, body: impl Into<Bytes>) -> BoxFuture<'static, Result<(), DeliveryError>> {
         self.reply_with(NewMessage::new(body))
     }

@@ -24,14 +24,14 @@ use super::jobs::Job;
 use super::{Received, Receiver};
 
 /// Why a handler did not process its message. `?` turns any error into a retry with backoff, among them
-/// `anyhow::Error`, `Box<dyn Error>` and strings.
+/// `anyhow::Error`, `Box<dyn Error>` and strings. A request fails at once instead, and its sender does not get the reason.
 ///
 /// Only `Box<dyn Error + Send + Sync>` needs help: `.map_err(HandlerError::retry)?`, or [`retry_on_error`] around the
 /// whole handler.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum HandlerError {
-    /// The message is retried with backoff.
+    /// The message is retried with backoff. A request is retried only if this has a [delay](Nack::delay).
     Retry(Nack),
     /// A request fails at once, and its sender gets this reason. Any other message is retried.
     Reject(String),
@@ -40,7 +40,7 @@ pub enum HandlerError {
 }
 
 impl HandlerError {
-    /// A retry with backoff.
+    /// A retry with backoff. A request fails at once, and the reason stays on this node.
     pub fn retry(reason: impl Display) -> Self {
         Self::Retry(Nack::because(with_causes(&reason)))
     }
@@ -115,7 +115,7 @@ fn final_reason(reason: &dyn Display) -> String {
 }
 
 /// Adapts a handler that has its own error type, such as `anyhow::Error` or `Box<dyn Error + Send + Sync>`. Each of
-/// its errors causes a retry.
+/// its errors retries a message, or fails a request.
 ///
 /// ```
 /// # use overlane_runtime::delivery::*;

@@ -2,12 +2,15 @@
 
 use std::time::{Duration, Instant};
 
+use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, HeaderValue};
 use axum::response::{IntoResponse, Response};
 use data_encoding::HEXLOWER;
+use futures_util::TryStreamExt;
 use overlane_runtime::delivery::{
-    DeliveryError, Headers, NewMessage, REASON_MAX_BYTES, REQUEST_TIMEOUT_DEFAULT, RequestError,
+    BODY_MAX_BYTES, DeliveryError, Headers, NewMessage, REASON_MAX_BYTES, REQUEST_TIMEOUT_DEFAULT,
+    RequestError,
 };
 use overlane_runtime::internal::Internals;
 use percent_encoding::utf8_percent_encode;
@@ -132,6 +135,8 @@ pub(super) struct ReplyParams {
 }
 
 /// Sends the request body as the reply to a received request, and acknowledges that in the same commit.
+///
+/// A reply that is too large fails with `delivery/too_large`, and its request with `request/failed`.
 #[utoipa::path(post, path = "/v1/reply",
     params(ReplyParams,
         ("header" = Option<Vec<String>>, Query, nullable = false, description = "A header of the reply, as `NAME=VALUE`."),
@@ -143,9 +148,11 @@ pub(super) async fn send_reply(
     params: Result<WithHeaders<ReplyParams>, ApiError>,
     format: Format,
     http: HeaderMap,
-    body: RawBody,
+    body: Body,
 ) -> Result<Response, ApiError> {
+    let (mut body, bytes) = read_reply(body).await?;
     let WithHeaders(params, headers) = params?;
+    let id = params.id.parse()?;
     let mut reply = match params.error {
         Some(true) if !headers.is_empty() => {
             return Err(bad_request(
@@ -153,14 +160,31 @@ pub(super) async fn send_reply(
             ));
         }
         Some(true) => {
-            let mut reason = body?;
             // A character that this splits lies beyond the part that is sent.
-            reason.truncate(2 * REASON_MAX_BYTES);
-            NewMessage::failure(String::from_utf8_lossy(&reason).trim())
+            body.truncate(2 * REASON_MAX_BYTES);
+            NewMessage::failure(String::from_utf8_lossy(&body).trim())
         }
-        _ => NewMessage::new(body?),
+        _ if bytes > BODY_MAX_BYTES => {
+            let failure = NewMessage::oversized(bytes as u64, BODY_MAX_BYTES as u64);
+            daemon.node.queue().reply(id, failure).await?;
+            return Err(DeliveryError::TooLarge { bytes }.into());
+        }
+        _ => NewMessage::new(body),
     };
     (reply.headers, reply.key) = (headers, idempotency_key(&http)?);
-    let status = daemon.node.queue().reply(params.id.parse()?, reply).await?;
+    let status = daemon.node.queue().reply(id, reply).await?;
     Ok(format.respond(&daemon.message_status(status), 0))
+}
+
+/// Returns at most [`BODY_MAX_BYTES`] of a body, and its whole size.
+async fn read_reply(body: Body) -> Result<(Vec<u8>, usize), ApiError> {
+    let mut chunks = body.into_data_stream();
+    let mut start = Vec::new();
+    let mut bytes = 0_usize;
+    while let Some(mut chunk) = chunks.try_next().await.map_err(bad_request)? {
+        bytes = bytes.saturating_add(chunk.len());
+        chunk.truncate(BODY_MAX_BYTES - start.len());
+        start.extend_from_slice(&chunk);
+    }
+    Ok((start, bytes))
 }

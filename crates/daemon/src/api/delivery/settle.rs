@@ -128,7 +128,8 @@ struct NackRequest {
 }
 
 /// Returns leased messages for a retry with backoff, or parks them. Name
-/// each by its `lease`: an id ends whichever lease the message has by now.
+/// each by its `lease`: an id ends whichever lease the message has by now. Without `delay` or `unread`, a request fails
+/// at once.
 #[utoipa::path(post, path = "/v1/nack", params(NackParams),
     request_body(content((String = "text/plain"), (NackRequest = "application/json"), (NackRequest = "application/cbor"))),
     responses((status = 200, description = "the result is durable", content((Settled = "application/json"), (Settled = "application/cbor"))), Refused))]

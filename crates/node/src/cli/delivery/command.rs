@@ -20,6 +20,14 @@ pub(super) enum Ended {
     Overdue(Duration),
 }
 
+/// What a command has printed.
+#[derive(Default)]
+pub(super) struct Captured {
+    /// At most [`BODY_MAX_BYTES`] of it.
+    pub(super) start: Vec<u8>,
+    pub(super) bytes: u64,
+}
+
 /// Passes a message's headers to a command, in place of any that this process has inherited.
 fn set_headers(command: &mut Command, headers: &Headers) -> io::Result<()> {
     const PREFIX: &str = "OVERLANE_HEADER_";
@@ -43,7 +51,7 @@ pub(super) async fn run(
     command: &str,
     message: &ReceivedMessage,
     limit: Option<Duration>,
-    reply: Option<&mut Vec<u8>>,
+    reply: Option<&mut Captured>,
 ) -> Result<Ended, Failure> {
     let _running = crate::cli::watchdog::RunningHandler::begin();
     let body = body(message)?;
@@ -85,7 +93,10 @@ pub(super) async fn run(
         shell.stdout(stdout.try_clone()?);
         let ended = wait(shell, limit).await?;
         stdout.rewind()?;
-        stdout.take(BODY_MAX_BYTES as u64 + 1).read_to_end(reply)?;
+        reply.bytes = stdout.metadata()?.len();
+        stdout
+            .take(BODY_MAX_BYTES as u64)
+            .read_to_end(&mut reply.start)?;
         Ok(ended)
     };
     let cause = match spawn.await {

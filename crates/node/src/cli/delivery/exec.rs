@@ -8,14 +8,13 @@ use std::time::{Duration, Instant};
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use overlane_core::Fault;
 use overlane_daemon::api::delivery::{MessageList, MessageStatus, ReceivedMessage, Settled};
 use overlane_daemon::api::{Call, Client, Connection, Lines};
-use overlane_node::delivery::BODY_MAX_BYTES;
+use overlane_node::delivery::{BODY_MAX_BYTES, NewMessage};
 use overlane_node::home::Home;
 use tokio::sync::Mutex;
 
-use super::command::{self, Ended};
+use super::command::{self, Captured, Ended};
 use super::consumer::lease;
 use super::stop::Stop;
 use super::{Consumer, failed, interrupted, notice};
@@ -170,7 +169,7 @@ impl Handler<'_> {
             message: &message,
             connection: Client::of(self.home).connection(),
         };
-        let mut reply = (self.args.reply && message.request).then(Vec::new);
+        let mut reply = (self.args.reply && message.request).then(Captured::default);
         let unread = Call::post("/v1/nack?unread=true");
         let running = command::run(
             self.home,
@@ -230,8 +229,8 @@ impl Handler<'_> {
                 "parked {id}; to try again: {} queue retry {id}",
                 self.output.overlane
             )),
-            // The node ends a request instead of parking it.
-            None if job.message.request => notice(format_args!("request {id} has no retry left")),
+            // The node has ended it, and told its sender.
+            None if job.message.request => {}
             Some(state) if state.stuck => return Ok(Outcome::Stuck(state.id)),
             _ => return Ok(Outcome::Queued { retry_in_ms }),
         }
@@ -274,30 +273,38 @@ impl Job<'_> {
         })
     }
 
-    /// Sends a reply. If that is refused, the request is acknowledged all the same: its command has run.
-    async fn answer(&mut self, reply: Vec<u8>, is_error: bool) -> Result<Outcome, Failure> {
+    /// Sends a reply. If that is refused, the request fails, so that its command does not run again.
+    async fn answer(&mut self, reply: Captured, is_error: bool) -> Result<Outcome, Failure> {
+        // A reply would undo the command's own nack.
+        if !self.settle(Call::post("/v1/extend")).await?
+            && let Some(state) = self.state().await?
+            && state.failures > self.message.failures
+        {
+            return Ok(Outcome::Queued {
+                retry_in_ms: state.retry_in_ms,
+            });
+        }
+        let id = &self.message.id;
+        let limit = BODY_MAX_BYTES as u64;
+        let is_oversized = reply.bytes > limit && !is_error;
+        let body = if is_oversized {
+            notice(format_args!(
+                "the reply to {id} was not sent: it has {} bytes and the limit is {limit}",
+                reply.bytes
+            ));
+            NewMessage::oversized(reply.bytes, limit).body.to_vec()
+        } else {
+            reply.start
+        };
         let call = Call::post("/v1/reply")
             .param("id", lease(self.message))
-            .optional("error", is_error.then_some(true));
-        let cause = match reply.len() > BODY_MAX_BYTES {
-            true => format!("it has more than {BODY_MAX_BYTES} bytes"),
-            false => match self
-                .connection
-                .send::<MessageStatus>(call.body(reply))
-                .await
-            {
-                Ok(_) => return Ok(Outcome::Acknowledged),
-                Err(error) if matches!(error.fault(), Fault::RefusedByBound | Fault::Rejected) => {
-                    error.to_string()
-                }
-                Err(error) => return Err(interrupted(error)),
-            },
-        };
-        notice(format_args!(
-            "the reply to {} was not sent: {cause}",
-            self.message.id
-        ));
-        self.settle(Call::post("/v1/ack")).await?;
+            .optional("error", (is_error || is_oversized).then_some(true));
+        if let Err(error) = self.connection.send::<MessageStatus>(call.body(body)).await {
+            // If the node has stopped, this fails too, and ends the command.
+            self.settle(Call::post("/v1/nack").param("reason", &error))
+                .await?;
+            notice(format_args!("the reply to {id} was not sent: {error}"));
+        }
         Ok(Outcome::Acknowledged)
     }
 }

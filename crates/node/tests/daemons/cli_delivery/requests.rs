@@ -175,3 +175,47 @@ fn http_has_one_route_for_each_side() {
     let repeated = post(&pair.here, &target, &key, "ping").json();
     assert_eq!(repeated["error"], "request/repeated");
 }
+
+#[test]
+fn a_command_runs_a_request_again_only_after_its_own_delayed_nack() {
+    let place = Place::with_node();
+    let _daemon = place.daemon();
+    let handler = format!(
+        r#"job=$(cat); echo $job >>log
+        case $job$OVERLANE_ATTEMPT in
+            fail*) exit 1 ;;
+            delay1) '{}' nack $OVERLANE_LEASE --delay 100ms ;;
+            *) echo done ;;
+        esac"#,
+        env!("CARGO_BIN_EXE_overlane")
+    );
+    let _worker = place.start(["recv", "--reply", "--exec", &handler]);
+    eventually(|| object(&place, "queue list")["total_consumers"] == 1);
+    run(&place, "request self fail --timeout 90s --json").is_refused(3, "request/failed");
+    assert_eq!(out(&place, "request self delay --timeout 90s"), "done\n");
+    let log = fs::read_to_string(place.dir.path().join("log")).expect("a log");
+    assert_eq!(log, "fail\ndelay\ndelay\n");
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_oversized_reply_over_http_ends_its_request() {
+    let place = Place::with_node();
+    let _daemon = place.daemon();
+    // A lease shows that the namespace has a consumer.
+    out(&place, "send self first");
+    post(&place, "/v1/receive?lease=1h", &[], "");
+    for bytes in [60_000_001, 70_000_000] {
+        let failed = std::thread::scope(|scope| {
+            let asked = scope.spawn(|| post(&place, "/v1/request?to=self&timeout=90s", &[], ""));
+            let request = post(&place, "/v1/receive?raw=true&wait=90", &[], "");
+            let target = format!("/v1/reply?id={}", request.header("overlane-lease"));
+            let refused = post(&place, &target, &[], vec![0; bytes]).json();
+            assert_eq!(refused["error"], "delivery/too_large");
+            asked.join().expect("an error").json()
+        });
+        let sizes = format!("{bytes} bytes and the limit is 60000000");
+        assert_eq!(failed["error"], "request/failed");
+        assert!(text(&failed["message"]).ends_with(&sizes), "{failed}");
+    }
+}

@@ -5,7 +5,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use overlane_node::Node;
-use overlane_node::delivery::{HandlerError, QueuedMessage, Worker};
+use overlane_node::delivery::{HandlerError, Nack, QueuedMessage, Worker};
 use serde_json::{Value, json};
 
 use super::delivery_http::post;
@@ -285,7 +285,10 @@ async fn a_rust_worker_outlasts_every_failure_of_its_handler() {
             (Some("reject"), _) => Err(HandlerError::reject("no")),
             (Some("panic"), 1) => panic!("on purpose"),
             (Some("hang"), 1) => std::future::pending().await,
-            (_, 1) => Err(HandlerError::retry("busy")),
+            (Some("fail"), 1) => Err(HandlerError::retry("secret")),
+            (_, 1) => Err(HandlerError::Retry(
+                Nack::because("busy").delay(Duration::ZERO),
+            )),
             _ => Ok(message.reason.unwrap_or_default()),
         }
     };
@@ -295,13 +298,13 @@ async fn a_rust_worker_outlasts_every_failure_of_its_handler() {
                 .request(node.did(), body)
                 .timeout(Duration::from_secs(90))
         };
-        for (body, reason) in [
-            ("panic", "the handler panicked"),
-            ("hang", "exceeded its time limit of 50ms"),
-            ("fail", "busy"),
-        ] {
-            assert_eq!(call(body).await.expect("a reply").body, reason);
+        for body in ["panic", "hang", "fail"] {
+            assert_eq!(
+                call(body).await.expect_err("an error").to_string(),
+                "the request failed: its handler failed; the destination has logged the reason"
+            );
         }
+        assert_eq!(call("delay").await.expect("a reply").body, "busy");
         assert_eq!(
             call("reject").await.expect_err("an error").to_string(),
             "the request failed: no"

@@ -169,31 +169,46 @@ impl From<Refusal> for HandlerError {
 async fn handlers_take_every_kind_of_error() -> Result<()> {
     let limits = QueueLimits::default().retry_delay(Duration::from_millis(1));
     let [node] = linked_with(["ann"], |builder| builder.queue_limits(limits)).await?;
+    let (retried, mut reasons) = tokio::sync::mpsc::unbounded_channel();
+    let also_retried = retried.clone();
     tokio::spawn(
-        Worker::new(node.receiver().namespace("own")).run(|request| async move {
-            match (request.text(), request.failures) {
-                (Some("anyhow"), 0) => None.context("from anyhow")?,
-                (Some("boxed"), 0) => Err(Box::<dyn Error>::from("from a box"))?,
-                (Some("refuse"), _) => Err(Refusal)?,
-                // A guard is neither `Send` nor `'static`.
-                _ => drop(std::sync::Mutex::new(()).lock()?),
+        Worker::new(node.receiver().namespace("own")).run(move |message| {
+            let retried = retried.clone();
+            async move {
+                match (message.text(), message.failures) {
+                    (Some("anyhow"), 0) => None.context("from anyhow")?,
+                    (Some("boxed"), 0) => Err(Box::<dyn Error>::from("from a box"))?,
+                    (Some("refuse"), _) => Err(Refusal)?,
+                    // A guard is neither `Send` nor `'static`.
+                    _ => drop(std::sync::Mutex::new(()).lock()?),
+                }
+                Ok(retried.send(message.reason.unwrap_or_default())?)
             }
-            Ok(request.reason.unwrap_or_default())
         }),
     );
-    async fn shared(request: QueuedMessage) -> Result<String, Box<dyn Error + Send + Sync>> {
-        Ok(request.reason.ok_or("from a shared box")?)
-    }
-    tokio::spawn(Worker::new(node.receiver().namespace("shared")).run(retry_on_error(shared)));
+    let shared = retry_on_error(move |message: QueuedMessage| {
+        let retried = also_retried.clone();
+        async move {
+            retried.send(message.reason.ok_or("from a shared box")?)?;
+            Ok::<_, Box<dyn Error + Send + Sync>>(())
+        }
+    });
+    tokio::spawn(Worker::new(node.receiver().namespace("shared")).run(shared));
 
+    for (namespace, body, reason) in [
+        ("own", "anyhow", "from anyhow"),
+        ("own", "boxed", "from a box"),
+        ("shared", "", "from a shared box"),
+    ] {
+        node.message_to("self", body).namespace(namespace).await?;
+        let recorded = tokio::time::timeout(PATIENCE, reasons.recv()).await?;
+        assert_eq!(recorded.as_deref(), Some(reason));
+    }
     let ask = |namespace, body| {
         node.request("self", body)
             .namespace(namespace)
             .timeout(PATIENCE)
     };
-    assert_eq!(ask("own", "anyhow").await?.text(), Some("from anyhow"));
-    assert_eq!(ask("own", "boxed").await?.text(), Some("from a box"));
-    assert_eq!(ask("shared", "").await?.text(), Some("from a shared box"));
     assert_eq!(
         ask("own", "refuse").await.expect_err("refused").to_string(),
         "the request failed: refused"
