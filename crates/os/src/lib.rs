@@ -8,6 +8,7 @@ use std::io;
 use std::ops::{Deref, DerefMut};
 use std::path::Path;
 
+mod closed_stdout;
 mod heap;
 mod reader;
 mod shell;
@@ -21,6 +22,7 @@ mod windows;
 #[cfg(windows)]
 use windows as system;
 
+pub use closed_stdout::stdout_is_writable;
 pub use heap::{limit_heap_slack, trim_heap};
 pub use reader::StdoutReader;
 #[cfg(target_os = "linux")]

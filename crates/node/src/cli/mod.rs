@@ -173,6 +173,13 @@ fn run(
     {
         output.overlane = format!("overlane --home {}", shell_word(&dir.to_string_lossy()));
     }
+    if consumes_what_it_prints(&command) && !overlane_os::stdout_is_writable() {
+        let message =
+            "standard output is closed or read-only, so what this command prints would be lost";
+        let failure = Failure::new("cli/output", Fault::Usage, message)
+            .with_remedy("redirect it to a file, or to /dev/null to discard it");
+        return output.end(Err(failure));
+    }
     watchdog::arm(&home, &command);
     if let Err(failure) = tickets::resolve(&mut command, &output) {
         return output.end(Err(failure));
@@ -258,6 +265,15 @@ fn run(
     };
     git::warn_of_secrets(&secrets, &home);
     output.end(ended.map_err(|failure| embedded::explain(failure, &home)))
+}
+
+/// Whether running the command again would not print the same data.
+fn consumes_what_it_prints(command: &Command) -> bool {
+    match command {
+        Command::Recv(_) | Command::Request(_) => true,
+        Command::Group(args::Groups::Log(args)) => args.cursor_file.is_some(),
+        _ => false,
+    }
 }
 
 fn writes_data_to_stdout(command: &Command) -> bool {

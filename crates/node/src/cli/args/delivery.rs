@@ -20,7 +20,7 @@ Example: overlane recv                            print messages until Ctrl-C
 A terminal shows who wrote, and leaves files queued for --save. A pipe gets only the bodies, and a
 message is acknowledged once the pipe's reader has read it. Without --namespace, the messages of
 declared applications stay queued. SIGTERM lets the current messages finish.
-Exit code 1 if --timeout came before --count, the reader stalled, or a message was parked or keeps
+Exit code 1 if --timeout came before --count, a request failed, or a message was parked or keeps
 failing; 5 if the node stops.";
 
 /// Each running command takes a thread and up to three open files.
@@ -42,12 +42,11 @@ pub(in crate::cli) struct Recv {
     /// Stop after this many messages; with 1, a file or a binary body is written exactly
     #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..))]
     pub(in crate::cli) count: Option<u64>,
-    /// Stop after this long without a message, such as 5s; 0 reads only what is queued
+    /// Stop once the queue has been empty for this long, such as 5s; 0 reads only what is queued
     ///
     /// After a start, the time begins once the node has read the mail at its servers.
     /// It also waits for retries that are due within 5 minutes; 0 only for those of its own --exec command.
-    /// It waits neither for a message that has failed five times, nor for a reader that takes nothing for
-    /// this long and at least 5 s.
+    /// It does not wait for a message that has failed five times. The wait for a slow reader does not count.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     pub(in crate::cli) timeout: Option<Duration>,
     #[command(flatten)]
@@ -88,12 +87,13 @@ pub(in crate::cli) struct Recv {
     /// OVERLANE_FROM_PUBLISHED_NAME, OVERLANE_NAMESPACE, OVERLANE_FILE_NAME and
     /// OVERLANE_ATTEMPT. Headers are in OVERLANE_HEADERS as JSON, and one by one as in OVERLANE_HEADER_CONTENT_TYPE.
     /// A failed message is retried with backoff, and its sender's later ones in that namespace wait for it.
+    /// A failed request is not retried.
     #[arg(long, value_name = "CMD", conflicts_with_all = ["no_ack", "lease", "prefetch", "save"], value_parser = shell_command)]
     pub(in crate::cli) exec: Option<String>,
     /// Also take requests, and answer each with the command's standard output
     #[arg(long, requires = "exec")]
     pub(in crate::cli) reply: bool,
-    /// If the command exits with this code, the request fails at once, with its output as the reason
+    /// If the command exits with this code, the caller gets its output as the reason for the failure
     #[arg(long, value_name = "CODE", requires = "reply", value_parser = value_parser!(i32).range(1..=125))]
     pub(in crate::cli) error_exit: Option<i32>,
     /// Run up to this many commands at once; they may finish in any order [default: 1]
@@ -115,7 +115,7 @@ pub(in crate::cli) struct Nack {
     /// The `lease` of each message, or its id [default: from standard input]
     #[arg(value_name = "LEASE")]
     pub(in crate::cli) leases: Vec<String>,
-    /// Retry after this time instead of with backoff
+    /// Retry after this time instead of with backoff; without it, a request fails at once
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     pub(in crate::cli) delay: Option<Duration>,
     /// Why it failed, for `overlane queue list`

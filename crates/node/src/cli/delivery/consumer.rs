@@ -129,9 +129,11 @@ impl Polls {
                 let was_full = unacked >= window.size;
                 window.update(unacked, leased.messages.len() as u64);
                 if was_full && leased.messages.is_empty() {
-                    if !window.stall(timeout) {
+                    // The queue may not be empty, so the timeout does not run while the reader lives.
+                    if overlane_os::stdout_is_closed() {
                         break;
                     }
+                    window.stall();
                     since = Instant::now();
                     continue;
                 }

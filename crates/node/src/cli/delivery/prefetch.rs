@@ -102,17 +102,15 @@ impl Window {
         self.size = self.size.min(LEASES_MAX as u64);
     }
 
-    /// The window was full for a whole poll. Returns whether to go on waiting for the reader.
-    pub(super) fn stall(&mut self, timeout: Option<Duration>) -> bool {
+    /// The window was full for a whole poll. It grows if the reader seems to collect a batch.
+    pub(super) fn stall(&mut self) {
         let stalled = self.progress.elapsed();
         let can_grow = !self.fixed && self.size < LEASES_MAX as u64;
         if can_grow && stalled >= self.patience && matches!(unread_bytes(), None | Some(0)) {
             self.size = (self.size * 2).min(LEASES_MAX as u64);
             self.patience /= 2;
             self.progress = Instant::now();
-            return true;
         }
-        timeout.is_none_or(|timeout| stalled < timeout.max(self.lease))
     }
 
     pub(super) fn wrote(&mut self, lines: impl Iterator<Item = (String, u64)>) {

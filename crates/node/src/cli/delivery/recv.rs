@@ -18,19 +18,17 @@ use super::stop::Stop;
 use super::{Consumer, SaveDir, exec, reading};
 use crate::cli::args::Recv;
 use crate::cli::no_runtime;
-use crate::cli::output::{Done, Failure, Handover, Output, notice, span};
+use crate::cli::output::{Done, Failure, Handover, Output, notice};
 use crate::cli::watchdog::ask_within;
 
 /// Batches grow while they are written within this time. A slow reader thus leases few messages,
 /// and leaves the rest to other consumers.
 const BATCH_TIME: Duration = Duration::from_millis(100);
 
-const FIRST_BATCH: u64 = 16;
+/// A batch that takes longer than this has met a reader that slowed down. Its unread messages return to the queue.
+const BATCH_TIME_MAX: Duration = Duration::from_millis(500);
 
 const LEASE_DEFAULT: Duration = Duration::from_secs(30);
-
-/// However short `--timeout` is, a reader gets this long for a message. It may still be starting, or at work on the last.
-const READER_TIMEOUT_MIN: Duration = Duration::from_secs(5);
 
 /// After a signal, a reader may leave the current message unread for this long. It must be shorter than the signal's grace.
 const STOP_PATIENCE: Duration = Duration::from_secs(4);
@@ -97,7 +95,9 @@ pub(super) fn print_one(message: ReceivedMessage, output: &Output) -> Result<(),
 }
 
 async fn consume(mut consumer: Consumer, printer: &Printer, args: &Recv) -> Result<Done, Failure> {
-    let (mut left, mut batch) = (args.count.unwrap_or(u64::MAX), FIRST_BATCH);
+    let mut left = args.count.unwrap_or(u64::MAX);
+    // The reader's speed is still unknown.
+    let mut batch = 1;
     // With `--no-ack`, the reader acknowledges for itself.
     let mut handover = if args.no_ack {
         Handover::unchecked()
@@ -111,7 +111,8 @@ async fn consume(mut consumer: Consumer, printer: &Printer, args: &Recv) -> Resu
             let is_complete = args.count.is_none() && !consumer.polls.is_stuck;
             return Ok(if is_complete { Done::Yes } else { Done::No });
         }
-        let (started, leased) = (Instant::now(), unread.len() as u64);
+        let started = Instant::now();
+        let mut leased = unread.len() as u64;
         let (mut lines, rendered) = printer.render_all(&mut unread);
         let rendered_in = started.elapsed();
         let ending = loop {
@@ -139,10 +140,20 @@ async fn consume(mut consumer: Consumer, printer: &Printer, args: &Recv) -> Resu
             if lines.is_empty() {
                 break rendered.err().map(Err);
             }
-            if let Some(done) = give_up(&handover, &consumer.polls.stop, args) {
-                break Some(Ok(done));
+            // A message that is left in the pipe would reach the reader twice, and a long one would first arrive cut
+            // off. So only a signal ends the wait for a reader.
+            let is_finishing = handover.has_begun() && handover.stalled() < STOP_PATIENCE;
+            if consumer.polls.stop.is_requested() && !is_finishing {
+                break Some(Ok(args.count.map_or(Done::Yes, |_| Done::No)));
             }
             consumer.ack(&taken).await?;
+            if started.elapsed() >= BATCH_TIME_MAX && rendered.is_ok() {
+                // The first message may be in the pipe already.
+                let returned = unread.split_off(1);
+                lines.truncate(1);
+                leased -= returned.len() as u64;
+                consumer.unread(&returned).await?;
+            }
         };
         if let Some(ending) = ending {
             consumer.ack(&taken).await?;
@@ -161,23 +172,6 @@ async fn consume(mut consumer: Consumer, printer: &Printer, args: &Recv) -> Resu
         };
     }
     consumer.ack(&taken).await.map(|()| Done::Yes)
-}
-
-/// The command's result, if a signal or the timeout has ended the wait for a slow reader.
-fn give_up(handover: &Handover, stop: &Stop, args: &Recv) -> Option<Done> {
-    if stop.is_requested() {
-        // A message that is left in the pipe would reach the reader twice, and a long one would first arrive cut off.
-        let is_finishing = handover.has_begun() && handover.stalled() < STOP_PATIENCE;
-        return (!is_finishing).then(|| args.count.map_or(Done::Yes, |_| Done::No));
-    }
-    let limit = args.timeout?.max(READER_TIMEOUT_MIN);
-    (handover.stalled() >= limit).then(|| {
-        notice(format_args!(
-            "the reader has taken nothing for {}; unread messages stay in the queue",
-            span(u64::try_from(limit.as_millis()).unwrap_or(u64::MAX))
-        ));
-        Done::No
-    })
 }
 
 struct Printer {

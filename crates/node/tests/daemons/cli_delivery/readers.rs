@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io::Read;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
-use std::process::{Child, Stdio};
+use std::process::{Child, Command, Stdio};
 
 use super::{object, out, run};
 use crate::support::{Daemon, Place, eventually, kill};
@@ -61,24 +61,108 @@ fn law_a_reader_that_ends_early_loses_nothing() {
 #[test]
 #[cfg(target_os = "linux")]
 #[ignore = "slow"]
-fn a_timeout_or_a_signal_ends_the_wait_for_a_reader() {
+fn a_signal_ends_the_wait_for_a_reader() {
     let (place, _daemon) = node_with(9);
-    let endings = [
-        ("recv --timeout 0", None, 1),
-        ("recv", Some("-TERM"), 0),
-        ("recv", Some("-INT"), 130),
-    ];
-    for (number, (command, signal, code)) in endings.into_iter().enumerate() {
+    let endings = [("-TERM", 0), ("-INT", 130)];
+    for (number, (signal, code)) in endings.into_iter().enumerate() {
         let (mut reader, writer) = std::io::pipe().expect("a pipe");
-        let mut recv = spawn(&place, command, writer);
+        let mut recv = spawn(&place, "recv", writer);
         assert_eq!(head(&mut reader, 1), lines(number..number + 1));
-        if let Some(signal) = signal {
-            kill(signal, &recv.id().to_string());
-        }
+        kill(signal, &recv.id().to_string());
         assert_eq!(recv.wait().expect("its end").code(), Some(code));
         assert_eq!(object(&place, "queue list")["messages"][0]["attempt"], 0);
     }
-    assert_eq!(out(&place, "recv --timeout 0"), lines(3..9));
+    assert_eq!(out(&place, "recv --timeout 0"), lines(2..9));
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+#[ignore = "slow"]
+fn law_a_timeout_neither_repeats_nor_cuts_off_a_slow_readers_message() {
+    let place = Place::with_node();
+    let _daemon = place.daemon();
+    let text = ("x".repeat(10_000) + "\n").repeat(2);
+    let sent = place.overlane_reading(["send", "self", "--lines"], text.as_bytes());
+    assert_eq!(sent.code, 0, "{sent:?}");
+    let (mut reader, writer) = std::io::pipe().expect("a pipe");
+    let mut recv = spawn(&place, "recv --timeout 100ms", writer);
+    reader.read_exact(&mut [0]).expect("output");
+    // The reader's job takes longer than the timeout, and than the patience after a signal.
+    std::thread::sleep(std::time::Duration::from_secs(6));
+    let mut rest = String::new();
+    reader.read_to_string(&mut rest).expect("output");
+    assert!(recv.wait().expect("its end").success());
+    assert!(format!("x{rest}") == text);
+    assert_eq!(out(&place, "recv --timeout 0"), "");
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+#[ignore = "slow"]
+fn a_timeout_waits_for_a_reader_that_acknowledges_for_itself_until_it_has_gone() {
+    let (place, _daemon) = node_with(3);
+    let (reader, writer) = std::io::pipe().expect("a pipe");
+    let mut recv = spawn(&place, "recv --no-ack --lease 2s --timeout 100ms", writer);
+    eventually(|| object(&place, "status")["delivery"]["leased"] == 1);
+    // The reader is at work for longer than the lease.
+    std::thread::sleep(std::time::Duration::from_secs(3));
+    assert!(recv.try_wait().expect("its state").is_none());
+    drop(reader);
+    assert!(recv.wait().expect("its end").success());
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "only Linux reports unread bytes")]
+fn a_reader_that_slows_down_leaves_the_backlog_to_others() {
+    for read in [1, 40] {
+        let (place, _daemon) = node_with(100);
+        let (mut reader, writer) = std::io::pipe().expect("a pipe");
+        let mut recv = spawn(&place, "recv --timeout 0", writer);
+        assert_eq!(head(&mut reader, read), lines(0..read));
+        eventually(|| {
+            let depths = &object(&place, "status")["delivery"];
+            depths["leased"] == 1 && depths["queue"]["messages"] == 100 - read
+        });
+        assert_eq!(out(&place, "recv --timeout 0"), lines(read + 1..100));
+        assert_eq!(head(&mut reader, 1), lines(read..read + 1));
+        assert!(recv.wait().expect("its end").success());
+    }
+}
+
+#[test]
+fn law_an_output_that_cannot_be_written_consumes_nothing() {
+    let (place, _daemon) = node_with(3);
+    let shell = |command: &str| {
+        let mut shell = Command::new("sh");
+        shell.args([
+            "-c",
+            &format!("\"$0\" {command}"),
+            env!("CARGO_BIN_EXE_overlane"),
+        ]);
+        shell.env("OVERLANE_HOME", place.home());
+        shell
+            .current_dir(place.dir.path())
+            .output()
+            .expect("a shell")
+    };
+    for command in [
+        "recv --timeout 0 >&-",
+        "recv --timeout 0 <&- >&-",
+        "recv --timeout 0 1</dev/null",
+        "recv --timeout 0 --exec cat >&-",
+        "request self ping >&-",
+        "group log notes --cursor-file cursor >&-",
+    ] {
+        let ran = shell(command);
+        let error = String::from_utf8_lossy(&ran.stderr);
+        assert_eq!(ran.status.code(), Some(2), "{command}: {error}");
+        assert!(error.contains("standard output is closed"), "{error}");
+    }
+    // Python's `DEVNULL` is open for reading too.
+    for command in ["recv --count 1 >/dev/null", "recv --count 1 1<>/dev/null"] {
+        assert!(shell(command).status.success(), "{command}");
+    }
+    assert_eq!(out(&place, "recv --timeout 0"), lines(2..3));
 }
 
 #[test]
