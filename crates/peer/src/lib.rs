@@ -85,6 +85,7 @@ pub use inbound::refusal::Refusal;
 pub use inbound::reorder::VerifyTicket;
 pub use inbound::{ORPHAN_FRAMES_MAX, VerifyJob, VerifyResult};
 pub use limits::Limits;
+pub use links::visits::{NEW_VISITS_MIN, VISIT_IDLE_MS, VISITS_MAX};
 pub use links::{BAD_ORIGINS, DELEGATIONS_MAX, SlotUse};
 pub use outbound::pace::{PACE, PIPE_BYTES, PIPE_FRAMES};
 pub use outbound::request::{Outgoing, Receipt, SendError};
@@ -432,6 +433,7 @@ impl Peer {
         }
         self.live_timeout(now);
         self.checks_timeout(now);
+        self.visits_timeout(now);
         self.router().timeout(now);
         for subsystem in SUBSYSTEMS {
             subsystem.timeout(self, now);
@@ -477,6 +479,7 @@ impl Peer {
             self.ring.due_ms(),
             self.live.due_ms(),
             self.checks_due_ms(),
+            self.links.visits_due_ms,
             self.inbound.chunks.due_ms(),
             SUBSYSTEMS.iter().filter_map(|it| it.due_ms(self)).min(),
         ];

@@ -209,14 +209,7 @@ impl References {
         {
             return;
         }
-        let files = self
-            .kept
-            .values()
-            .filter(|row| Note::read(&row.note).is_some());
-        let ignored: OrderedSet<_> = files
-            .map(|row| row.local)
-            .chain(self.numbers.bootstrap.map(Local::Object))
-            .collect();
+        let ignored = self.files_and_bootstrap();
         let unreachable = self
             .remotes
             .iter()
@@ -225,6 +218,18 @@ impl References {
             self.check_presence(link, &ignored, now_ms);
             self.check_owner(link, &ignored, now_ms);
         }
+    }
+
+    /// The references whose holders need not stay reachable.
+    pub(super) fn files_and_bootstrap(&self) -> OrderedSet<Local> {
+        let files = self
+            .kept
+            .values()
+            .filter(|row| Note::read(&row.note).is_some());
+        files
+            .map(|row| row.local)
+            .chain(self.numbers.bootstrap.map(Local::Object))
+            .collect()
     }
 
     fn check_presence(
@@ -267,17 +272,28 @@ impl References {
         ignored: &OrderedSet<Local>,
         counts_imports: bool,
     ) -> bool {
+        self.shared(link, ignored, counts_imports).next().is_some()
+    }
+
+    /// The references that [`shares`](Self::shares) looks for.
+    pub(super) fn shared(
+        &self,
+        link: LinkId,
+        ignored: &OrderedSet<Local>,
+        counts_imports: bool,
+    ) -> impl Iterator<Item = Local> {
         let bootstrap = self
             .remotes
             .get(link)
             .and_then(|remote| remote.bootstrap)
             .map(Local::Object);
-        self.tables.names(link).any(|name| {
+        let names = self.tables.names(link).filter(move |name| {
             (name.ours || counts_imports)
                 && name.revoked.is_none()
                 && Some(name.local) != bootstrap
                 && !ignored.contains(&name.local)
-        })
+        });
+        names.map(|name| name.local)
     }
 
     pub(super) fn request_ping(&mut self, link: LinkId) {

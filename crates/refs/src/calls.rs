@@ -56,6 +56,12 @@ impl References {
         if self.numbers.bootstrap == Some(target) {
             return self.answer_bootstrap(from, &body, result, now_ms);
         }
+        // A call that has waited for a promise was received under an earlier membership.
+        if matches!(from, Source::Link(link) if self.has_lost_access(link)) {
+            self.counters.calls_refused += 1;
+            self.release_refs(&body, now_ms);
+            return self.answer_at_once(result, Outcome::broken(Reason::DISCONNECTED), now_ms);
+        }
         let row = CallRow {
             from,
             target,
@@ -130,7 +136,7 @@ impl References {
         now_ms: u64,
     ) {
         let outcome = match BootstrapCall::read(&body.bytes) {
-            Ok(BootstrapCall::Redeem(secret)) if self.may_redeem(from) => self.redeemed(&secret),
+            Ok(BootstrapCall::Redeem(secret)) => self.redeem_for(from, &secret, now_ms),
             _ => Outcome::broken(Reason::UNKNOWN_TICKET),
         };
         self.release_refs(body, now_ms);
@@ -138,17 +144,16 @@ impl References {
     }
 
     /// A team's tickets are for its members, also on a link that this node has opened for a stranger's ticket.
-    fn may_redeem(&self, from: Source) -> bool {
-        let Source::Link(link) = from else {
-            return true;
-        };
-        let gate = self.policies.gate();
-        let is_member = |did| gate.check(did).is_ok();
-        gate.serves_strangers()
-            || self
-                .remotes
-                .get(link)
-                .is_some_and(|remote| is_member(remote.did))
+    fn redeem_for(&mut self, from: Source, secret: &[u8; 32], now_ms: u64) -> Outcome<Local> {
+        if let Source::Link(link) = from {
+            if !self.serves(link) {
+                return Outcome::broken(Reason::UNKNOWN_TICKET);
+            }
+            if self.token_of(secret).is_some() {
+                self.note_redeemed(link, now_ms);
+            }
+        }
+        self.redeemed(secret)
     }
 
     fn redeemed(&mut self, secret: &[u8; 32]) -> Outcome<Local> {

@@ -86,6 +86,7 @@ impl References {
             postponed: None,
             base_ms: now.wall_ms.saturating_sub(now.steady_ms),
             linked: OrderedSet::new(),
+            visits: OrderedMap::new(),
             remotes: Remotes::default(),
             routes: super::routes::Routes::default(),
             witnesses: super::witnesses::Witnesses::default(),
@@ -134,8 +135,11 @@ impl References {
                     did,
                     floor,
                     bootstrap,
+                    has_redeemed,
                 } = from_slice(value)?;
-                self.remotes.load(link, Remote::new(did, floor, bootstrap));
+                let mut remote = Remote::new(did, floor, bootstrap);
+                remote.has_redeemed = has_redeemed;
+                self.remotes.load(link, remote);
             }
             Key::Kept(id) => {
                 let row: super::rows::KeptRow = from_slice(value)?;

@@ -11,6 +11,8 @@ use super::{GrantKind, NOTE_MAX_BYTES};
 /// number there.
 const PREFIX: [u8; 6] = *b"\x82\x64node";
 
+const REMOTE_VERSION: u8 = 2;
+
 /// Identifies a stored reference across restarts. Tokens are never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Token(pub u64);
@@ -49,7 +51,7 @@ pub(super) enum Key {
     Numbers,
     /// `[1, token]`: a kept reference, with its note, its revocation and its tickets' digests.
     Kept(Token),
-    /// `[2, link]`: a peer.
+    /// `[2, link]`: a peer, as `[2, account, epoch, its bootstrap object or null, whether it has redeemed a ticket]`.
     Remote(LinkId),
     /// `[3, link, epoch, frame, n]`: an unanswered call.
     Call(CallId),
@@ -98,6 +100,7 @@ pub(super) struct RemoteRow {
     pub(super) did: Did,
     pub(super) floor: Epoch,
     pub(super) bootstrap: Option<LocalObject>,
+    pub(super) has_redeemed: bool,
 }
 
 /// A call that was not answered yet.
@@ -242,18 +245,34 @@ impl<'a> Decode<'a> for KeptRow {
 
 impl Encode for RemoteRow {
     fn encode(&self, writer: &mut Writer) {
-        let writer = writer.array(3).value(&self.did);
+        let writer = writer.array(5).value(&REMOTE_VERSION).value(&self.did);
         writer.value(&self.floor).value(&self.bootstrap);
+        writer.value(&self.has_redeemed);
     }
 }
 
 impl<'a> Decode<'a> for RemoteRow {
     fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(3)?;
+        let at = reader.at();
+        let fields = reader.array()?;
+        // Releases before 0.13.0 stored `[account, epoch, bootstrap]`. Any peer with an epoch may then have redeemed.
+        let is_unversioned = fields == 3;
+        if !is_unversioned && (fields != 5 || reader.u8()? != REMOTE_VERSION) {
+            return Err(Reader::invalid(at, "peer: version"));
+        }
+        let did = reader.value()?;
+        let floor = reader.value()?;
+        let bootstrap: Option<LocalObject> = reader.value()?;
+        let has_redeemed = if is_unversioned {
+            bootstrap.is_some()
+        } else {
+            reader.value()?
+        };
         Ok(Self {
-            did: reader.value()?,
-            floor: reader.value()?,
-            bootstrap: reader.value()?,
+            did,
+            floor,
+            bootstrap,
+            has_redeemed,
         })
     }
 }
@@ -314,6 +333,16 @@ mod tests {
     }
 
     #[test]
+    fn a_peer_in_an_unversioned_row_counts_as_having_redeemed_a_ticket() {
+        let mut writer = Writer::new();
+        writer.array(3).value(&Did([1; 20])).value(&Epoch(2));
+        writer.value(&Some(LocalObject(3)));
+        let row: RemoteRow = from_slice(writer.as_bytes()).unwrap();
+        assert_eq!(row.floor, Epoch(2));
+        assert!(row.has_redeemed);
+    }
+
+    #[test]
     fn law_node_rows_round_trip() {
         let call = CallId {
             link: LinkId(1),
@@ -353,6 +382,7 @@ mod tests {
             did: Did([1; 20]),
             floor: Epoch(2),
             bootstrap: None,
+            has_redeemed: true,
         });
         again(&CallRow {
             from: Source::Link(LinkId(3)),

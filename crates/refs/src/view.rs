@@ -193,9 +193,9 @@ impl References {
         self.failure.as_deref()
     }
 
-    /// Whether another node may have a ticket or a reference of this one.
+    /// Whether another node may have a ticket of this one, or a reference that it got through one.
     pub fn has_shared(&self) -> bool {
-        !self.tickets.is_empty() || self.remotes.len() > 0
+        !self.tickets.is_empty() || self.remotes.iter().any(|(_, remote)| remote.has_redeemed)
     }
 
     /// The number of exported services.

@@ -23,7 +23,8 @@ use super::{Effect, IN_HAND_MAX, Now, References, Token};
 /// Begins the body of a notice. That is a control message, so a revocation waits behind neither mail nor messages.
 pub const NOTICE_MARKER: [u8; 4] = *b"OvWn";
 
-/// The most linked peers that an owner reports its revocations to.
+/// The most peers with a full link that an owner reports its revocations to. Visitors that have shown a ticket come on
+/// top, so they displace none.
 pub const WITNESSES_MAX: usize = 8;
 
 /// The most owners whose revocations a node keeps. At the limit, an unlinked one is evicted.
@@ -134,7 +135,10 @@ impl References {
                 receivers,
             }) => {
                 self.revoke_again(&receivers, now);
-                self.store_tags(from, &senders.0);
+                // A stranger could evict the rows of others.
+                if !self.is_ticketless_visitor(from) {
+                    self.store_tags(from, &senders.0);
+                }
                 self.send_notice(from, &Notice::Ack(serial));
             }
             Some(Notice::Ack(serial)) => {
@@ -143,6 +147,7 @@ impl References {
                     self.report_revocations(from, now_ms);
                 }
             }
+            Some(Notice::Mark(_)) if self.is_ticketless_visitor(from) => {}
             Some(Notice::Mark(mark)) => self.keep_mark(from, mark),
             Some(Notice::Returned(mark)) => self.check_mark(mark, now),
             None => self.counters.stale += 1,
@@ -170,21 +175,40 @@ impl References {
     }
 
     pub(super) fn witness_linked(&mut self, peer: Did, now_ms: u64) {
-        if self.witnesses.chosen.len() < WITNESSES_MAX {
+        // A visit may have replaced a full link, or the other way round.
+        self.witnesses.chosen.remove(&peer);
+        let is_witness = if self.visits.contains_key(&peer) {
+            self.has_redeemed(peer)
+        } else {
+            self.lacks_witness()
+        };
+        if is_witness {
             self.witnesses.chosen.insert(peer);
         }
+        self.replace_witness();
         self.witnesses.unacknowledged.remove(&peer);
         self.report_revocations(peer, now_ms);
     }
 
-    /// Another linked peer takes the place of a witness, and gets the next report.
     pub(super) fn witness_unlinked(&mut self, peer: Did) {
         self.witnesses.unacknowledged.remove(&peer);
-        let chosen = &mut self.witnesses.chosen;
-        if chosen.remove(&peer) {
-            let next = self.linked.difference(chosen).next().copied();
-            chosen.extend(next);
+        self.witnesses.chosen.remove(&peer);
+        self.replace_witness();
+    }
+
+    /// Another peer with a full link takes the place of a lost witness, and gets the next report.
+    fn replace_witness(&mut self) {
+        if self.lacks_witness() {
+            let mut others = self.linked.difference(&self.witnesses.chosen).copied();
+            let next = others.find(|peer| !self.visits.contains_key(peer));
+            self.witnesses.chosen.extend(next);
         }
+    }
+
+    fn lacks_witness(&self) -> bool {
+        let chosen = self.witnesses.chosen.iter();
+        let with_full_link = chosen.filter(|peer| !self.visits.contains_key(*peer));
+        with_full_link.count() < WITNESSES_MAX
     }
 
     pub(super) fn retry_reports(&mut self, now_ms: u64) {

@@ -11,6 +11,7 @@ mod refs_bounds;
 mod refs_epochs;
 mod rollbacks;
 mod slow_paths;
+mod visits;
 
 use overlane_core::Did;
 use overlane_host::Report;

@@ -41,6 +41,8 @@ pub(crate) struct LinkTable {
     by_peer: OrderedSet<(Did, LinkId)>,
     ups: u64,
     forwarded: Delegations<FORWARDED_DELEGATIONS_MAX>,
+    /// When the open visits are next checked, on the monotonic clock.
+    pub(crate) visits_due_ms: Option<u64>,
 }
 
 /// The connection slot of a link.
@@ -66,6 +68,8 @@ pub(crate) struct Link {
     gone: bool,
     /// Its position in the order in which links came up.
     order_up: u64,
+    /// When it came up, or as a visit was last found in use, on the monotonic clock.
+    used_ms: u64,
     /// The connection slot that new streams on it are charged to.
     pub(crate) slot: Slot,
     bad_origins: Bucket,
@@ -88,6 +92,7 @@ impl LinkTable {
             cut: false,
             gone: false,
             order_up: self.ups,
+            used_ms: steady_ms,
             slot,
             bad_origins: Bucket::full(&BAD_ORIGINS, steady_ms),
             known: Delegations::default(),

@@ -1,7 +1,10 @@
 //! Visits: links between nodes that share no overlay, for the holder of a ticket to a file or an object.
 //!
-//! Invariant: a visit carries only the references and blocks that its two ends exchange with each other. The table's
-//! other queries leave it out, so the ring, mail, queues and groups never see it.
+//! Invariants:
+//!
+//! - A visit carries only the references, blocks and witnesses' notices that its two ends exchange with each other. The
+//!   table's other queries leave it out, so the ring, mail, queues and groups never see it.
+//! - Only a holder of a reference displaces another holder.
 
 use overlane_core::Did;
 use overlane_core::identity::Verified;
@@ -9,19 +12,31 @@ use overlane_core::transaction::{Message, Payload, RelayFields};
 use overlane_policy::membership::Visit;
 
 use super::{Link, LinkTable};
-use crate::refs::{BLOCKS_NAMESPACE, REFERENCES_NAMESPACE};
+use crate::refs::{BLOCKS_NAMESPACE, REFERENCES_NAMESPACE, notice_in};
 use crate::services::namespace_of;
 use crate::{Effect, LinkId, Now, Peer, SendId};
 
-/// The most visits that a node hosts at once. A further one closes the oldest, whose node dials again if it needs to.
-const VISITS_MAX: usize = 16;
+/// The most holders of references that visit a node at once. A further one closes the visit that has been unused for
+/// longest, whose node dials again if it needs to.
+pub const VISITS_MAX: usize = 16;
+
+/// Visitors that hold no reference get the places that the holders leave, but at least this many, because a ticket is
+/// shown only over the link. A further one closes the oldest of their visits.
+pub const NEW_VISITS_MIN: usize = 4;
+
+/// A visitor closes a visit that has been unused for this long, in milliseconds. Its host waits twice as long, so that it
+/// closes no link on which an honest visitor is about to call.
+pub const VISIT_IDLE_MS: u64 = 30_000;
+
+/// The interval at which open visits are checked, in milliseconds.
+const CHECK_MS: u64 = 5_000;
 
 /// Whether a visit may carry `message`.
 pub(crate) fn is_for_visits(message: &Message<'_>) -> bool {
     matches!(
         namespace_of(message),
         Some(REFERENCES_NAMESPACE | BLOCKS_NAMESPACE)
-    )
+    ) || notice_in(message).is_some()
 }
 
 impl LinkTable {
@@ -35,6 +50,11 @@ impl LinkTable {
     /// The link for references to `peer`, which may be a visit.
     pub(crate) fn any_to(&self, peer: Did) -> Option<LinkId> {
         self.to(peer).or_else(|| self.visit_to(peer))
+    }
+
+    /// This node's part in the visit, if that is its only link to `peer`.
+    pub(crate) fn sole_visit(&self, peer: Did) -> Option<Visit> {
+        self.link(self.any_to(peer)?)?.visit
     }
 
     /// Whether the frames of `peer` come from a visit. They may outlast their link.
@@ -65,6 +85,13 @@ impl Peer {
         self.policies.gate().visit(peer).is_some()
     }
 
+    /// The visits that are up, including those that are closing. [`links`](Self::links) leaves them out.
+    pub fn visit_links(&self) -> impl Iterator<Item = LinkId> {
+        let links = self.links.links.iter();
+        let visits = links.filter(|(_, link)| link.up && link.visit.is_some());
+        visits.map(|(&id, _)| id)
+    }
+
     /// Whether references reach `peer` directly, over a full link or a visit.
     pub fn has_reference_link(&self, peer: Did) -> bool {
         self.links.any_to(peer).is_some()
@@ -80,13 +107,51 @@ impl Peer {
         if let Some(state) = self.links.links.get_mut(&link) {
             state.visit = Some(visit);
         }
-        let mut hosted = self.links.visits();
-        hosted.retain(|(.., visit)| *visit == Visit::Hosted);
-        for &(link, ..) in hosted.iter().rev().skip(VISITS_MAX) {
+        self.reference_link_changed(peer, now);
+        self.close_surplus_visits(now);
+        self.settle(now);
+    }
+
+    pub(crate) fn visits_timeout(&mut self, now: Now) {
+        let due_ms = self.links.visits_due_ms;
+        if due_ms.is_some_and(|due_ms| due_ms <= now.steady_ms) {
+            self.close_surplus_visits(now);
+        }
+    }
+
+    /// Closes the visits that are idle or beyond a limit, and schedules the next check.
+    fn close_surplus_visits(&mut self, now: Now) {
+        let mut holders = Vec::new();
+        let mut newcomers = Vec::new();
+        for (link, peer, visit) in self.links.visits() {
+            let references = self.references();
+            let is_holder = references.is_some_and(|references| references.is_holder(peer));
+            let last_use_ms = references.and_then(|references| references.last_use_ms(peer, now));
+            let Some(state) = self.links.links.get_mut(&link) else {
+                continue;
+            };
+            state.used_ms = state.used_ms.max(last_use_ms.unwrap_or_default());
+            let used_ms = state.used_ms;
+            let idle_ms = now.steady_ms.saturating_sub(used_ms);
+            match visit {
+                Visit::Made if idle_ms >= VISIT_IDLE_MS => self.close_visit(link),
+                Visit::Made => {}
+                Visit::Hosted if idle_ms >= 2 * VISIT_IDLE_MS => self.close_visit(link),
+                Visit::Hosted if is_holder => holders.push((used_ms, link)),
+                Visit::Hosted => newcomers.push(link),
+            }
+        }
+        let newcomers_max = VISITS_MAX.saturating_sub(holders.len()).max(NEW_VISITS_MIN);
+        // The sort is stable, so the older of two equally idle visits closes first.
+        holders.sort_by_key(|(used_ms, _)| *used_ms);
+        for &(_, link) in holders.iter().rev().skip(VISITS_MAX) {
             self.close_visit(link);
         }
-        self.reference_link_changed(peer, now);
-        self.settle(now);
+        for &link in newcomers.iter().rev().skip(newcomers_max) {
+            self.close_visit(link);
+        }
+        let has_visits = self.links.links.values().any(Link::is_open_visit);
+        self.links.visits_due_ms = has_visits.then_some(now.steady_ms.saturating_add(CHECK_MS));
     }
 
     pub(crate) fn visit_down(&mut self, link: LinkId, peer: Did, now: Now) {

@@ -17,7 +17,7 @@ use overlane_core::replay::Engine;
 use overlane_core::ring::RequestId;
 use overlane_core::transaction::{Data, Message, Payload};
 use overlane_core::{Did, TransactionDigest};
-use overlane_policy::membership::Gate;
+use overlane_policy::membership::{Gate, Visit};
 use zeroize::Zeroizing;
 
 use super::{Inbound, SendResult, Services, Stage, Subsystem};
@@ -147,6 +147,11 @@ impl<'a, S: Service> Context<'a, S> {
     /// Whether there is a link to `remote` that carries references, if nothing else.
     pub(crate) fn has_reference_link(&self, remote: Did) -> bool {
         self.peer.has_reference_link(remote)
+    }
+
+    /// This node's part in the visit, if that is its only link to `remote`.
+    pub(crate) fn sole_visit(&self, remote: Did) -> Option<Visit> {
+        self.peer.links.sole_visit(remote)
     }
 
     pub(crate) fn linked_peers(&self) -> OrderedSet<Did> {

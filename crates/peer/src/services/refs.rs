@@ -312,15 +312,19 @@ impl Service for ReferenceService {
 
     fn link_up(cx: &mut Context<'_, Self>, remote: Did) {
         let now = cx.now();
+        let visit = cx.sole_visit(remote);
         if let Some(references) = &mut cx.state().machine {
-            references.handle_linked(remote, now);
+            match visit {
+                Some(visit) => references.handle_visit(remote, visit, now),
+                None => references.handle_linked(remote, now),
+            }
         }
     }
 
     fn link_down(cx: &mut Context<'_, Self>, remote: Did) {
         // A visit may have replaced the link.
         if cx.has_reference_link(remote) {
-            return;
+            return Self::link_up(cx, remote);
         }
         let now = cx.now();
         if let Some(references) = &mut cx.state().machine {

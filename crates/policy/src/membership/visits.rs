@@ -95,7 +95,7 @@ impl Gate {
         }
     }
 
-    /// Notes whether another node may have a ticket or a reference of this one.
+    /// Notes whether another node may have a ticket of this one, or a reference that it got through one.
     pub fn note_shared(&self, has_shared: bool) {
         self.visits().has_shared = has_shared;
     }

@@ -52,6 +52,17 @@ impl Net {
         Self(mesh)
     }
 
+    /// As [`new`](Self::new), without any link.
+    pub(crate) fn unlinked(count: usize) -> Self {
+        let mut mesh = Mesh::new(count, 0);
+        mesh.schedule = Schedule::Frames;
+        for index in 0..count {
+            mesh.with_references(index);
+            mesh.nodes[index].refs.echoes = true;
+        }
+        Self(mesh)
+    }
+
     /// Submits a request, runs every step that takes no time, and returns the answer.
     pub(crate) fn asked(&mut self, at: usize, ask: Ask) -> Result<Reply, ReferenceError> {
         let id = self.ask_references(at, ask);
