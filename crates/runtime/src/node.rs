@@ -325,6 +325,7 @@ impl Node {
                 renews_itself: identity.renews_itself(),
                 delegation_ends_ms: identity.signer().delegation().life().last_ms(),
                 links: peer.links().collect(),
+                visits: peer.visit_links().collect(),
                 slots: peer.slots().collect(),
                 peers_via: (peers.iter().filter_map(|configured| configured.did))
                     .filter_map(|did| Some((did, peer.route(did).next_hop()?)))

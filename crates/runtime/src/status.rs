@@ -30,6 +30,8 @@ pub struct Status {
     pub renews_itself: bool,
     /// The open links, oldest first.
     pub links: Vec<(LinkId, Did)>,
+    /// The open visits, which carry only references and are not among the `links`.
+    pub visits: Vec<LinkId>,
     /// The replay protection slot of each link.
     pub slots: BTreeMap<LinkId, SlotUse>,
     /// The URL and last result of each STUN and TURN server.

@@ -60,9 +60,13 @@ pub(super) fn status(
     account: &AccountKey,
     home: String,
     store: StoreReport,
-    links: &[Link],
+    links: Vec<Link>,
     status: &Status,
 ) -> StatusReport {
+    // A visit reaches no node of the overlay, so no check or metric may count it as a link.
+    let (visits, links): (Vec<_>, Vec<_>) = links
+        .into_iter()
+        .partition(|link| status.visits.contains(&link.status.link));
     let queues = status.queues.iter().map(|queue| QueueReport {
         class: queue.class.into(),
         held: queue.held,
@@ -78,11 +82,12 @@ pub(super) fn status(
         renews_itself: status.renews_itself,
         store,
         links: links.iter().map(|it| link(it, status)).collect(),
+        visits: visits.iter().map(|visit| link(visit, status)).collect(),
         ice_servers: status.ice_servers.iter().map(ice_server).collect(),
         nat: (!status.ice_servers.is_empty()).then(|| status.nat.word().to_owned()),
         attempts: status.attempts.iter().map(attempt).collect(),
-        peers: peers(status, links),
-        neighbours: neighbours(status, links),
+        peers: peers(status, &links),
+        neighbours: neighbours(status, &links),
         place_confirmed_ago_ms: status.place_confirmed_ago_ms,
         queues: queues.collect(),
         pending_sends: status.pending_sends,

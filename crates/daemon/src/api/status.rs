@@ -38,7 +38,7 @@ impl Daemon {
             mail,
             api: self.tcp.get().cloned(),
             api_refused: self.refusals.counts(),
-            ..report::status(&account, home, store, &links, &status)
+            ..report::status(&account, home, store, links, &status)
         })
     }
 

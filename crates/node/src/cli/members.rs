@@ -130,6 +130,7 @@ pub(super) fn member(home: &Home, command: &Member, output: &Output) -> Result<D
 }
 
 fn leave(home: &Home, output: &Output) -> Result<(), Failure> {
+    const REVOKED: &str = "any files and objects that only members could use are revoked";
     let overlane = &output.overlane;
     let own = home.account_key()?.0.did();
     let owner = home
@@ -141,12 +142,14 @@ fn leave(home: &Home, output: &Output) -> Result<(), Failure> {
         })?;
     output.answer(&json!({"left": owner.to_string()}), |_| {
         if owner == own {
-            return Text::new(
-                "ended this node's own overlay and its tickets; the node stays closed",
-            );
+            return Text::from_iter([
+                "ended this node's own overlay and its tickets; the node stays closed".to_owned(),
+                REVOKED.to_owned(),
+            ]);
         }
         Text::from_iter([
             format!("left the private overlay of {owner}; the node stays closed"),
+            REVOKED.to_owned(),
             format!("its members refuse this node; stop dialling them: {overlane} peer drop URL"),
         ])
     })

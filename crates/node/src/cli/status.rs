@@ -83,6 +83,13 @@ fn in_words(home: &Home, report: &StatusReport, output: &Output) -> Text {
             text.append(link_details(link));
         }
     }
+    if !report.visits.is_empty() {
+        let count = report.visits.len();
+        text.line("").line(format_args!("visits: {count}"));
+        for visit in &report.visits {
+            text.line(format_args!("  {}", link_summary(visit)));
+        }
+    }
     let peers = report
         .peers
         .iter()

@@ -181,6 +181,53 @@ fn a_member_cannot_be_opened_and_stays_closed_when_it_leaves() {
 }
 
 #[test]
+fn law_leaving_opens_no_share_of_a_team() {
+    let (hub, _hub) = running(&[]);
+    let (ann, mut daemon) = running(&[]);
+    run_text(&ann, &["join", &ticket(&hub, &["invite"])]);
+    let shared = share(&ann, b"payroll");
+    daemon.running.terminate();
+    assert!(run_text(&ann, &["member", "leave"]).contains("are revoked"));
+    let _daemon = ann.daemon();
+    let (eve, _eve) = running(&[]);
+    let refused = eve.overlane(["fetch", &shared, "-o", "fetched.bin", "--json"]);
+    assert!(
+        refused.code != 0 && refused.out.contains("has left"),
+        "{refused:?}"
+    );
+    assert_eq!(fetched(&eve, &share(&ann, b"public")), b"public");
+}
+
+#[test]
+fn a_lone_founder_keeps_its_shares_when_it_leaves() {
+    let (ann, mut daemon) = running(&[]);
+    let shared = share(&ann, b"public");
+    daemon.running.terminate();
+    run_text(&ann, &["member", "leave"]);
+    let _daemon = ann.daemon();
+    let (ben, _ben) = running(&[]);
+    assert_eq!(fetched(&ben, &shared), b"public");
+}
+
+#[test]
+fn a_visit_is_listed_but_counts_as_no_link() {
+    let (ann, _ann) = running(&[]);
+    let (ben, _ben) = running(&[]);
+    assert_eq!(fetched(&ben, &share(&ann, b"notes")), b"notes");
+    for place in [&ann, &ben] {
+        let status = run_json(place, &["status"]);
+        assert!(status["visits"][0]["peer"].is_string(), "{status}");
+        assert!(run_text(place, &["status"]).contains("links: 0\n\nvisits: "));
+        assert_ne!(place.overlane(["health", "--links", "1"]).code, 0);
+        let metrics = run_text(place, &["metrics"]);
+        assert!(
+            !metrics.contains("overlane_links{state=\"up\"} 1"),
+            "{metrics}"
+        );
+    }
+}
+
+#[test]
 fn a_node_that_has_left_its_team_is_not_told_to_invite() {
     let (place, mut daemon) = running(&[]);
     daemon.running.terminate();
@@ -285,7 +332,7 @@ fn law_a_lone_founders_ticket_opens_only_its_file() {
     assert_eq!(joined["was_member"], false, "{joined}");
     run_text(&ben, &["send", daemon.did(), "joined", "--wait", "60"]);
     assert_eq!(waiting(&ann), ["joined"]);
-    eventually(|| run_json(&cem, &["status"])["links"][0].is_null());
+    eventually(|| run_json(&cem, &["status"])["visits"][0].is_null());
     let (late, _late) = running(&[]);
     for holder in [&late, &cem] {
         let refused = holder.overlane(["fetch", &shared, "-o", "again.bin", "--json"]);

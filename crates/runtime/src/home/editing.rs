@@ -2,9 +2,12 @@
 
 use std::fmt;
 
+use overlane_core::store::StoreError;
+use overlane_home::files;
 #[cfg(not(feature = "postgres"))]
 use overlane_home::internal::Mismatch;
 use overlane_home::internal::is_backup;
+use overlane_relay::refs::store::Store;
 
 use super::{BackupError, Home, HomeError, HomeLock, StoreName};
 use crate::NodeError;
@@ -15,7 +18,11 @@ use crate::contacts::{Accept, ContactError, Contacts};
 pub struct EditableHome {
     pub(super) home: Home,
     pub(super) _held: Box<dyn Send + Sync>,
+    pub(super) open_references: Box<dyn Fn() -> OpenedReferences + Send + Sync>,
 }
+
+/// The reference store of a stopped home; `None` if it has none yet.
+pub(super) type OpenedReferences = Result<Option<Box<dyn Store<Error = StoreError>>>, NodeError>;
 
 impl std::ops::Deref for EditableHome {
     type Target = Home;
@@ -45,10 +52,20 @@ impl Home {
             return postgres.edit();
         }
         let lock: HomeLock = self.lock()?;
+        let home = self.clone();
         Ok(EditableHome {
             home: self.clone(),
             _held: Box::new(lock),
+            open_references: Box::new(move || home.embedded_references()),
         })
+    }
+
+    fn embedded_references(&self) -> OpenedReferences {
+        self.check_present(StoreName::References)?;
+        if !files::exists(&self.references_path())? {
+            return Ok(None);
+        }
+        Ok(Some(Box::new(self.open_references()?)))
     }
 
     /// Refuses a home that needs a database.

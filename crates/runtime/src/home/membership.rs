@@ -10,9 +10,11 @@ use std::path::{Path, PathBuf};
 use overlane_core::Did;
 use overlane_home::internal::{save_locally, write_value};
 use overlane_home::{HomeDir, files};
+use overlane_peer::Now;
+use overlane_peer::refs::References;
 use zeroize::Zeroizing;
 
-use super::{Home, HomeError, Settings, Sources};
+use super::{EditableHome, Home, HomeError, Settings, Sources};
 use crate::NodeError;
 use crate::contacts::{ContactList, save_guests};
 use crate::membership::{
@@ -156,8 +158,11 @@ impl Home {
     /// Takes a member's home out of its overlay, which leaves it closed, and returns the former owner. The node
     /// must be stopped. The owner can leave once it is the only member, which ends its invitations.
     ///
+    /// The files and objects that only members could use are revoked.
+    ///
     /// # Errors
-    /// The home is in use, is in no overlay, or owns an overlay that may have other members.
+    /// The home is in use, is in no overlay, or owns an overlay that may have other members, or its reference store
+    /// cannot be opened.
     pub fn leave_overlay(&self) -> Result<Did, NodeError> {
         let own = self.account_key()?.0.did();
         let home = self.lock_for_editing()?;
@@ -169,6 +174,12 @@ impl Home {
         };
         if owner == own {
             self.give_up_ownership()?;
+        }
+        // A closed node serves every holder of a ticket. This comes first, so that an interrupted leave opens nothing.
+        if !matches!(self.read_membership(), Ok(Some(saved)) if saved.is_alone()) {
+            revoke_references(&home, own)?;
+        }
+        if owner == own {
             self.drop_team_settings()?;
         }
         self.end_founding()?;
@@ -273,6 +284,21 @@ impl Home {
         }
         self.configure_owner(owner)
     }
+}
+
+fn revoke_references(home: &EditableHome, own: Did) -> Result<(), NodeError> {
+    let Some(mut store) = (home.open_references)()? else {
+        return Ok(());
+    };
+    let now = Now {
+        wall_ms: Clock::wall_ms(),
+        steady_ms: 0,
+    };
+    let changes = References::revoke_all(own, &store.rows()?, now)?;
+    if !changes.is_empty() {
+        store.commit(changes)?;
+    }
+    Ok(())
 }
 
 /// The [`MembershipStore`] of a home.

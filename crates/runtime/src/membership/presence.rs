@@ -30,7 +30,7 @@ impl Members {
         let pings =
             iter(unlinked).map(|(_, index, did)| async move { (index, self.0.ping(did).await) });
         let results: Vec<_> = pings.buffer_unordered(IN_FLIGHT_MAX).collect().await;
-        let has_link = !self.0.links().is_empty();
+        let has_link = !self.0.parts().up.borrow().is_empty();
         for (index, result) in results {
             // A limit of this node says nothing about the member.
             let is_refused = result

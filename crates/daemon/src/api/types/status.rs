@@ -32,6 +32,9 @@ pub struct StatusReport {
     pub store: StoreReport,
     /// The links, including those that are still opening.
     pub links: Vec<LinkReport>,
+    /// The open visits: links to nodes outside the overlay, which carry only references.
+    #[serde(default)]
+    pub visits: Vec<LinkReport>,
     /// The STUN and TURN servers, with the last result of each.
     pub ice_servers: Vec<IceServerReport>,
     /// The type of NAT that those servers observe; null if none are configured.

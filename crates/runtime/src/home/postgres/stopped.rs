@@ -84,7 +84,8 @@ impl PostgresHome {
         let tenure = self.take_lease()?;
         Ok(EditableHome {
             home: tenure.home.clone(),
-            _held: Box::new(tenure),
+            _held: Box::new(Arc::clone(&tenure)),
+            open_references: Box::new(move || Ok(Some(Box::new(tenure.lease.references()?)))),
         })
     }
 
