@@ -122,7 +122,7 @@ pub struct QueueLimits {
     pub retry_ms: u64,
     /// The time to live of a message that does not set one.
     pub ttl_ms: u64,
-    /// Whether expired messages that never left this node are sent again when their destination returns.
+    /// Whether expired messages that have not arrived are sent again when their destination returns.
     pub resends_expired: bool,
 }
 

@@ -92,7 +92,7 @@ impl QueueLimits {
         self
     }
 
-    /// Sets whether expired messages that never left this node are sent again when their destination returns.
+    /// Sets whether expired messages that have not arrived are sent again when their destination returns.
     #[must_use]
     pub fn resend_expired(mut self, resends: bool) -> Self {
         self.resends_expired = resends;

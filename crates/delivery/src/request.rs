@@ -154,7 +154,8 @@ pub enum Request {
     /// List the consumers, and at most this many leased messages that the filter selects. Answered
     /// with `Activity`.
     Activity(Filter, usize),
-    /// Stop waiting: answers that request, if it still waits, and this one with `Done`.
+    /// Stop waiting: answers that request, if it still waits, and this one with `Done`. A send that waits for its
+    /// destination is accepted without that.
     Abandon(RequestId),
     /// Answered with `Stats`.
     Stats,

@@ -204,6 +204,10 @@ record! {
         pub nonce: u64,
         /// As in [`Bundle::acked`]. Zero if the receiver may have evicted the conversation.
         pub acked: u64,
+    } later {
+        /// `[first, end]`: every message below `end` has ended at the sender. The receiver skips those that it lacks,
+        /// and its answer says what became of the offsets from `first` on.
+        pub ended: Option<(u64, u64)>,
     }
 }
 
@@ -335,7 +339,9 @@ impl Parsed {
                     && lineage.as_ref().is_none_or(Lineage::is_valid)
             }
             Self::Ack(ack, proof) => proof.as_ref().is_none_or(|proof| proof.is_valid(ack.next)),
-            Self::Probe(_) => true,
+            Self::Probe(probe) => {
+                (probe.ended).is_none_or(|(first, end)| first < end && end <= POSITION_END)
+            }
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Limits how long one call may wait for news: the current names, a group's first sync, or the first read of the inbox.
+//! Limits how long one call may wait for news: the current names, a group's first sync, the first read of the inbox,
+//! or the answer that a repeated send needs from its destination.
 //!
 //! Those waits lie deep below the methods that a route calls, so the limit belongs to the task and is no argument.
 //!
@@ -61,6 +62,11 @@ impl Deadline {
             deadline.allow(allowance);
             deadline.0.began.get_or_init(Instant::now);
         });
+    }
+
+    /// Whether the present call runs under a deadline.
+    pub(crate) fn exists() -> bool {
+        CURRENT.try_with(|_| ()).is_ok()
     }
 
     /// The part of the present call's own `wait` that its deadline leaves.

@@ -5,7 +5,8 @@ use overlane_core::replay::Now;
 use overlane_core::store::StoreError;
 
 use super::calls::Job;
-use super::{INPUT_BYTES, Output, Queues, Submission};
+use super::sends::Submission;
+use super::{INPUT_BYTES, Output, Queues};
 use crate::label::Answer;
 use crate::outbox::Operation;
 use crate::rows::Stored;
@@ -92,7 +93,7 @@ impl Queues {
             )
         {
             // An earlier repeat would otherwise find its message cancelled, and send it again.
-            self.accept_sends()?;
+            self.accept_sends(false)?;
             self.outbox.seal(&mut self.cx);
         }
         let Self {
@@ -102,13 +103,12 @@ impl Queues {
         Ok(match request {
             Request::Send(to, messages) => {
                 self.round_bytes += messages.iter().map(|it| it.body.len()).sum::<usize>();
-                self.sends.push((id, Submission::One(to, messages)));
+                self.submit(id, Submission::One(to, messages));
                 None
             }
             Request::SendMany(audience, message) => {
                 self.round_bytes += message.body.len() + audience.recipients.len() * INPUT_BYTES;
-                self.sends
-                    .push((id, Submission::Many(audience, Box::new(message))));
+                self.submit(id, Submission::Many(audience, Box::new(message)));
                 None
             }
             Request::Fanout(fanout, crate::FanoutAction::Cancel)
@@ -159,8 +159,7 @@ impl Queues {
                     .iter()
                     .map(|message| message.body.len())
                     .sum::<usize>();
-                self.sends
-                    .push((id, Submission::Piped(position, to, messages)));
+                self.submit(id, Submission::Piped(position, to, messages));
                 None
             }
             Request::MoveBacklog {
@@ -275,6 +274,7 @@ impl Queues {
                 if queue.abandon(other) || outbox.abandon(other) {
                     cx.respond(other, Response::Done);
                 }
+                self.hurry_send(other);
                 Some(Response::Done)
             }
             Request::Stats => Some(Response::Stats(self.read_stats()?)),

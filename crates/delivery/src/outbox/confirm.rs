@@ -61,6 +61,7 @@ impl Conversation {
             cx.peers.note_rolled_back(self.head.to);
         }
         self.note_moved_mails(cx, proof.moved_mails);
+        self.note_fates(&proof);
         let (mut at, mut resumable) = (self.base(), true);
         for extent in &proof.extents {
             if extent.first > at.max(self.progress().low) {

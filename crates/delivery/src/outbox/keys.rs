@@ -5,10 +5,13 @@
 
 use bytes::Bytes;
 use overlane_core::Did;
+use overlane_core::ordered::OrderedMap;
 
-use super::conversation::Conversation;
+use super::conversation::{Conversation, Ended};
+use super::expired::ExpiredPage;
 use super::{Outbox, expired, shared};
 use crate::codec::{CborError, Field, Reader, Writer, record};
+use crate::id::ConversationId;
 use crate::machine::Context;
 use crate::privacy::hashed;
 use crate::rows::{Stored, Table};
@@ -84,6 +87,76 @@ impl Field for Keyed {
     }
 }
 
+/// The rows of one table that were read, by conversation and last offset. Each has the lowest offset that leads to it.
+type Listings = OrderedMap<(ConversationId, u64), (u64, Option<Ended>)>;
+
+/// What the keys of one round have read. Hundreds of keys share a page, which is thus decoded only once for them.
+#[derive(Default)]
+pub(crate) struct PageCache {
+    states: Listings,
+    bodies: Listings,
+}
+
+impl PageCache {
+    pub(super) fn clear(&mut self) {
+        self.states.clear();
+        self.bodies.clear();
+    }
+
+    fn final_state(&mut self, cx: &mut Context, id: MessageId) -> Stored<Option<SendState>> {
+        look_up(&mut self.states, id, || {
+            cx.rows.seek(Table::Ended, &id.conversation, id.offset)
+        })
+    }
+
+    /// Whether a message's body [stays](ExpiredPage::stays).
+    fn has_staying_body(&mut self, cx: &mut Context, id: MessageId) -> Stored<bool> {
+        let state = look_up(&mut self.bodies, id, || {
+            let row = (cx.rows).seek::<ExpiredPage>(Table::Expired, &id.conversation, id.offset)?;
+            Ok(row.map(|(last, row)| {
+                let records = if row.stays(cx) {
+                    &row.page.records[..]
+                } else {
+                    &[]
+                };
+                let offsets = records.iter().map(|record| record.offset).collect();
+                (
+                    last,
+                    Ended {
+                        state: row.state,
+                        offsets,
+                    },
+                )
+            }))
+        })?;
+        Ok(state.is_some())
+    }
+}
+
+/// The state under which a row lists a message. `seek` reads the first row that ends at or after its offset.
+fn look_up(
+    listings: &mut Listings,
+    id: MessageId,
+    seek: impl FnOnce() -> Stored<Option<(u64, Ended)>>,
+) -> Stored<Option<SendState>> {
+    let state_in = |row: Option<&Ended>| {
+        let row = row.filter(|row| row.offsets.binary_search(&id.offset).is_ok());
+        row.map(|row| row.state)
+    };
+    let later = (id.conversation, id.offset)..=(id.conversation, u64::MAX);
+    if let Some((_, (from, row))) = listings.range(later).next()
+        && *from <= id.offset
+    {
+        return Ok(state_in(row.as_ref()));
+    }
+    let (last, row) = seek()?.unzip();
+    let first = row.as_ref().and_then(|row| row.offsets.first());
+    let from = first.map_or(id.offset, |first| id.offset.min(*first));
+    let state = state_in(row.as_ref());
+    listings.insert((id.conversation, last.unwrap_or(u64::MAX)), (from, row));
+    Ok(state)
+}
+
 impl Outbox {
     /// The message that a repeat of a key returns or replaces.
     pub(super) fn keyed_status(
@@ -129,7 +202,13 @@ impl Outbox {
     }
 
     /// A key's timer has fired. Returns whether the key needs another.
-    pub(super) fn expire_key(&mut self, cx: &mut Context, due: u64, row: &[u8]) -> Stored<bool> {
+    pub(super) fn expire_key(
+        &mut self,
+        cx: &mut Context,
+        due: u64,
+        row: &[u8],
+        pages: &mut PageCache,
+    ) -> Stored<bool> {
         let Some(keyed) = cx.rows.get::<Keyed>(row)? else {
             return Ok(false);
         };
@@ -147,12 +226,14 @@ impl Outbox {
         let count = count.saturating_add(cx.clock.since_ms(due) / REMEMBERED_MS);
         let needed = match self.conversations.get(&id.conversation) {
             Some(own) => {
-                state = own
-                    .state(cx, id.offset)?
+                state = (pages.final_state(cx, id)?)
+                    .or(own.implied_state(id.offset))
                     .filter(|state| state.is_final())
                     .or(state);
                 own.progress().low <= id.offset
-                    || expired::is_kept(cx, id)?
+                    // A repeat that came in time may be waiting.
+                    || self.verifications.contains_key(&own.id)
+                    || pages.has_staying_body(cx, id)?
                     || (self.has_unfinished_after(cx, own, id.offset) && count < RENEWALS_MAX)
             }
             None => shared::find(cx, id.conversation)?.is_some(),

@@ -3,47 +3,42 @@
 //! Bundles and probes say how much the destination has acknowledged, and its answer names the offsets that it lacks.
 //! The outbox keeps no delivered bodies, so those messages become unconfirmed, and their sender can repeat them.
 //!
-//! Invariant: after a link has come up, the destination is probed until it answers or the link closes.
+//! Invariant: after a link has come up, the destination is probed until it answers or the link closes. Without a link, a
+//! [repeat](super::repeats) starts the probes.
 
 use overlane_core::Backoff;
 
-use super::Outbox;
 use super::conversation::{Conversation, Ended};
-use crate::id::ConversationId;
+use super::fillers;
 use crate::machine::Context;
 use crate::rows::{Stored, Table};
-use crate::wire::{Ack, Flow, Record};
+use crate::wire::{Ack, Flow};
 use crate::{CONVERSATIONS_MAX, LossStats, REMEMBERED_MS, SendState, TTL_MAX_MS};
 
 /// The time between unanswered probes. A destination that was just restored refuses the first ones.
 const REPROBE: Backoff = Backoff::new(2_000, 300_000);
 
-/// The most offsets of one loss that get a state. Earlier ones are forgotten.
-const LOST_MAX: u64 = 1 << 20;
-
 /// The most lost messages in one row.
 const ROW_MESSAGES_MAX: usize = 4_096;
 
-/// The most ranges of fillers. Each offset of an earlier one counts as a message if it is lost.
-const FILLERS_MAX: usize = 64;
-
 #[derive(Default)]
 pub(super) struct Losses {
-    /// When an idle conversation next probes its linked destination.
+    /// When an idle conversation next probes its destination.
     pub(super) due_ms: Option<u64>,
     probes: u32,
     /// The latest loss, which further acknowledgements repeat.
     latest: Option<(u64, u64)>,
-    /// The starts and ends of delivered offsets at which no message begins: later parts, requests and replies.
-    fillers: Vec<(u64, u64)>,
+    /// Whether a [repeat](super::repeats) has asked for a probe that is still unanswered.
+    pub(super) is_asked: bool,
+    /// A repeat that comes by this monotonic time needs no probe of its own.
+    pub(super) verified_until_ms: Option<u64>,
+    /// Whether its [fillers](super::fillers) are known to have their timer.
+    pub(super) has_fillers: bool,
 }
 
 impl Losses {
-    pub(super) fn load(cx: &mut Context, id: ConversationId) -> Stored<Self> {
-        Ok(Self {
-            fillers: cx.rows.get(&Table::Fillers.key(&id))?.unwrap_or_default(),
-            ..Self::default()
-        })
+    pub(super) fn schedule_probe(&mut self, cx: &Context) {
+        self.due_ms = Some(cx.after(REPROBE.next_ms(&mut self.probes)));
     }
 }
 
@@ -105,39 +100,13 @@ impl Conversation {
             .losses
             .due_ms
             .take_if(|due_ms| *due_ms <= cx.now.steady_ms);
-        if due.is_some() && self.linked {
+        if due.is_some() && (self.linked || (self.losses.is_asked && self.remembered_acked(cx) > 0))
+        {
             if self.progress().messages == 0 {
                 self.probe(cx);
                 self.tx.reset(&self.head.progress);
             }
-            self.losses.due_ms = Some(cx.after(REPROBE.next_ms(&mut self.losses.probes)));
-        }
-    }
-
-    /// Notes the fillers among records that were delivered.
-    pub(super) fn note_fillers(&mut self, cx: &mut Context, records: &[Record]) {
-        let fillers = &mut self.losses.fillers;
-        let was_empty = fillers.is_empty();
-        let mut has_changed = false;
-        for record in records
-            .iter()
-            .filter(|record| record.part > 0 || record.is_call())
-        {
-            let joined = fillers.pop_if(|&mut (_, end)| end == record.offset);
-            fillers.push((
-                joined.map_or(record.offset, |(first, _)| first),
-                record.offset + 1,
-            ));
-            has_changed = true;
-        }
-        if has_changed {
-            fillers.drain(..fillers.len().saturating_sub(FILLERS_MAX));
-            let key = Table::Fillers.key(&self.id);
-            if was_empty {
-                cx.rows
-                    .expire_at(cx.clock.after(TTL_MAX_MS), vec![key.clone().into()]);
-            }
-            cx.rows.put(key, &*fillers);
+            self.losses.schedule_probe(cx);
         }
     }
 
@@ -145,6 +114,8 @@ impl Conversation {
     pub(super) fn note_loss(&mut self, cx: &mut Context, ack: &Ack) -> Stored {
         if ack.echo.is_some() || ack.flow == Flow::NoQueue {
             self.losses.due_ms = None;
+            self.losses.probes = 0;
+            self.losses.is_asked = false;
         }
         let Some((first, end)) = ack.lost.filter(|_| ack.lost != self.losses.latest) else {
             return Ok(());
@@ -155,8 +126,8 @@ impl Conversation {
         let mut from = first
             .max(self.progress().known_from)
             .max(self.epoch_start());
-        if end.saturating_sub(from) > LOST_MAX {
-            from = end - LOST_MAX;
+        if from < self.tracked_from() {
+            from = self.tracked_from();
             self.progress_mut().known_from = from;
         }
         // Only the offsets between the rows of other final states were delivered.
@@ -165,13 +136,7 @@ impl Conversation {
             let (other, last) = ended.map_or((end, end), |(last, ended)| {
                 (ended.offsets.first().copied().unwrap_or(last), last)
             });
-            let fillers = &self.losses.fillers;
-            let is_message = |offset: &u64| {
-                !fillers
-                    .iter()
-                    .any(|&(first, end)| (first..end).contains(offset))
-            };
-            let lost = Vec::from_iter((from..other.min(end)).filter(is_message));
+            let lost = fillers::messages_in(&mut cx.rows, self.id, from..other.min(end))?;
             for offsets in lost.chunks(ROW_MESSAGES_MAX) {
                 self.mark_lost(cx, offsets)?;
             }
@@ -216,19 +181,5 @@ pub(super) fn note_resent(cx: &mut Context, to: overlane_core::Did) {
         if loss.messages == 0 {
             cx.peers.losses.remove(&to);
         }
-    }
-}
-
-impl Outbox {
-    /// The timer of a conversation's fillers has fired. Returns whether their row can be deleted.
-    pub(super) fn expire_fillers(&mut self, cx: &Context, id: ConversationId) -> bool {
-        let Some(conversation) = self.conversations.get_mut(&id) else {
-            return true;
-        };
-        let is_idle = conversation.remembered_acked(cx) == 0;
-        if is_idle {
-            conversation.losses.fillers.clear();
-        }
-        is_idle
     }
 }

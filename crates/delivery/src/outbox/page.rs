@@ -7,16 +7,27 @@ use crate::TTL_DEFAULT_MS;
 use crate::codec::{CborError, Field, Reader, Writer};
 use crate::wire::{Record, parts};
 
+/// Orders expired messages: the stamp and the offset with which a message was first accepted.
+pub(crate) type Rank = (u64, u64);
+
 /// Consecutive records that were accepted together. Its times are stamps.
 ///
 /// It is stored as `[accepted, expires, alone, records]`. A page that shares its body has the stubs
-/// of exactly one message, and is stored as `[accepted, expires, alone, first stub, body]`.
+/// of exactly one message, and is stored as `[accepted, expires, alone, first stub, body]`. The two numbers
+/// of `resent` may follow either form.
 pub(super) struct Page {
     pub(super) accepted: u64,
     pub(super) expires: u64,
     pub(super) alone: bool,
     pub(super) records: Vec<Record>,
     pub(super) shared: Option<BodyId>,
+    /// For records that are sent again: the stamp of their [`Rank`], and what to add to their offsets for the rest of it.
+    pub(super) resent: Option<(u64, u64)>,
+}
+
+/// The [`Page::resent`] of a message with this rank, which is appended at an offset.
+pub(super) fn resent_at(offset: u64, rank: Option<Rank>) -> Option<(u64, u64)> {
+    rank.map(|(accepted, first)| (accepted, first.wrapping_sub(offset)))
 }
 
 impl Page {
@@ -24,6 +35,16 @@ impl Page {
         self.records
             .first()
             .is_some_and(|record| record.offset < offset)
+    }
+
+    pub(super) fn rank_of(&self, offset: u64) -> Rank {
+        let (accepted, shift) = self.resent.unwrap_or((self.accepted, 0));
+        (accepted, offset.wrapping_add(shift))
+    }
+
+    /// The rank of its first record.
+    pub(super) fn rank(&self) -> Rank {
+        self.rank_of(self.records.first().map_or(0, |first| first.offset))
     }
 
     /// Whether its messages stay after their expiry, because they had exactly the default time to live.
@@ -63,7 +84,7 @@ impl Field for Page {
 
     fn write(&self, writer: &mut Writer) {
         let shared = self.records.first().zip(self.shared);
-        writer.array(if shared.is_some() { 5 } else { 4 });
+        writer.array(4 + usize::from(shared.is_some()) + 2 * usize::from(self.resent.is_some()));
         self.accepted.write(writer);
         self.expires.write(writer);
         self.alone.write(writer);
@@ -74,6 +95,10 @@ impl Field for Page {
             }
             None => self.records.write(writer),
         }
+        if let Some((accepted, shift)) = self.resent {
+            accepted.write(writer);
+            shift.write(writer);
+        }
     }
 
     fn read(reader: &mut Reader<'_>, source: &Bytes) -> Result<Self, CborError> {
@@ -81,12 +106,16 @@ impl Field for Page {
         let (accepted, expires) = (u64::read(reader, source)?, u64::read(reader, source)?);
         let alone = bool::read(reader, source)?;
         let (records, shared) = match fields {
-            4 => (Field::read(reader, source)?, None),
-            5 => (
+            4 | 6 => (Field::read(reader, source)?, None),
+            5 | 7 => (
                 stubs(&Record::read(reader, source)?),
                 Some(Field::read(reader, source)?),
             ),
             _ => return Err(Reader::invalid(at, "outbox page")),
+        };
+        let resent = match fields {
+            4 | 5 => None,
+            _ => Some((u64::read(reader, source)?, u64::read(reader, source)?)),
         };
         Ok(Self {
             accepted,
@@ -94,6 +123,7 @@ impl Field for Page {
             alone,
             records,
             shared,
+            resent,
         })
     }
 }

@@ -407,12 +407,18 @@ impl ReceiveQueue {
         arrival: &Arrival,
         probe: Probe,
     ) -> Stored {
-        self.prepare(cx, (arrival.source.from, probe.epoch), arrival.via)?;
-        self.intake.owed.insert(
-            (arrival.source.from, probe.epoch),
-            (arrival.via, Some(probe)),
-        );
-        Ok(())
+        let key = (arrival.source.from, probe.epoch);
+        self.prepare(cx, key, arrival.via)?;
+        let Some((first, to)) = probe.ended else {
+            self.intake.owed.insert(key, (arrival.via, Some(probe)));
+            return Ok(());
+        };
+        let epoch = probe.epoch;
+        self.skip(cx, arrival, (Skip { epoch, to }, probe.acked), false)?;
+        self.intake.histories.prove_from(key, first);
+        // A later bundle of this round would move the start of the proof again.
+        self.send_answers(cx, key, arrival.via, Cause::Probe(probe))
+            .map(drop)
     }
 
     /// Drops the incomplete messages in a sender's other epochs. They would keep its share of the queue.

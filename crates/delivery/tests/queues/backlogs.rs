@@ -9,7 +9,7 @@ use crate::node::texts;
 use crate::pair::{A, B, DAY_MS, Pair};
 
 /// A sender that holds its own mail, so that nothing leaves it.
-fn cut_off(mut pair: Pair, limits: QueueLimits) -> Pair {
+pub(crate) fn cut_off(mut pair: Pair, limits: QueueLimits) -> Pair {
     (pair.a.limits, pair.holder) = (limits, A);
     pair.link(false);
     pair.a.restart();
@@ -111,9 +111,7 @@ fn a_full_backlog_moves_whole_once_and_in_order_across_a_restart() {
 #[test]
 fn a_message_that_may_have_arrived_is_neither_moved_nor_resent_unasked() {
     let mut pair = Pair::acquainted();
-    pair.a.limits = QueueLimits::default()
-        .ttl(Duration::from_secs(100))
-        .resend_expired(true);
+    pair.a.limits = QueueLimits::default().ttl(Duration::from_secs(100));
     pair.link(false);
     pair.a.restart();
     pair.send(["held elsewhere"]);

@@ -36,6 +36,7 @@ fn contents(disk: &Disk) -> (usize, u64, String) {
             epoch: 1,
             nonce: 0,
             acked: 0,
+            ended: None,
         })
         .encode(),
     ));

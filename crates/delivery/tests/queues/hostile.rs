@@ -62,12 +62,27 @@ fn golden_frames() {
             Frame::Probe(Probe {
                 epoch: 7,
                 nonce: 9,
-                acked: 0
+                acked: 0,
+                ended: None,
             })
             .encode()
         ),
         "83010283070900"
     );
+    let asking = |ended| {
+        Frame::Probe(Probe {
+            epoch: 7,
+            nonce: 9,
+            acked: 0,
+            ended: Some(ended),
+        })
+        .encode()
+    };
+    assert_eq!(hex::encode(asking((2, 5))), "83010284070900820205");
+    Frame::decode(&asking((2, 5))).unwrap();
+    for ended in [(5, 5), (0, u64::MAX)] {
+        Frame::decode(&asking(ended)).unwrap_err();
+    }
 }
 
 #[test]

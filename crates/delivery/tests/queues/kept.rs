@@ -119,3 +119,27 @@ fn a_send_to_many_is_kept_and_discarded_under_its_own_id() {
     assert_eq!(discard(&mut node, Request::Discard(status.id)), 2);
     assert_eq!(node.stats().expired_bytes, 0);
 }
+
+#[test]
+fn law_renewing_or_replacing_keys_reads_no_page_for_each_key() {
+    let mut node = Node::new(A, QueueLimits::default());
+    let import = || {
+        let line = |index: u32| NewMessage::new(vec![7; 100]).key(index.to_string());
+        Request::Send(B, (0..2_000).map(line).collect())
+    };
+    // Nothing leaves a suspended node, so the messages end as `expired`.
+    node.input(Input::Suspended(true));
+    let first = node.statuses(import()).unwrap()[0].id;
+    pass_weeks(&mut node, 2);
+    let before = node.backup().read_bytes;
+    pass_weeks(&mut node, 1);
+    let read_bytes = node.backup().read_bytes - before;
+    assert!(read_bytes < 4 * node.stored_bytes(), "{read_bytes}");
+    pass_weeks(&mut node, 10);
+    let before = node.backup().read_bytes;
+    let again = node.statuses(import()).unwrap()[0].id;
+    let read_bytes = node.backup().read_bytes - before;
+    assert!(read_bytes < 10 * node.stored_bytes(), "{read_bytes}");
+    assert_eq!(node.status(first).retried_as, Some(again));
+    assert_eq!(node.stats().expired_bytes, 0);
+}

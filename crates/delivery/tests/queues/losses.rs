@@ -236,3 +236,62 @@ fn a_destination_that_may_have_evicted_an_idle_conversation_has_lost_nothing() {
     restore_and_link(&mut pair, &Contents::default());
     assert_eq!(failed(&mut pair.a), []);
 }
+
+#[test]
+fn law_only_ids_that_a_send_has_returned_are_reported_as_lost() {
+    let mut pair = Pair::acquainted();
+    let backup = pair.b.backup();
+    // The later parts of a message that was not delivered are no messages either.
+    let mut ids = pair.send([vec![7; 3 * PART_BYTES]]);
+    pair.a.ask(Request::Cancel(ids[0])).unwrap();
+    pair.a.actions.clear();
+    pair.link(true);
+    // These take several rows of fillers, in far more ranges than one row could list.
+    for index in 0..90 {
+        ids.push(pay(&mut pair, &index.to_string(), 5).id);
+        for _ in 0..12 {
+            let mut request = NewMessage::new("job");
+            request.ttl_ms = 5_000;
+            pair.a.submit(Request::Call(B, request));
+        }
+        pair.run(1);
+    }
+    ids.push(pay(&mut pair, "large", 2 * PART_BYTES).id);
+    pair.run(10);
+    pair.a.restart();
+    restore_and_link(&mut pair, &backup);
+    assert_eq!(failed(&mut pair.a), ids);
+    assert_eq!(pair.a.stats().lost[0].messages, 91);
+    for _ in 0..10 {
+        pair.a.pass(REMEMBERED_MS);
+    }
+    let rows = pair.a.backup().rows;
+    assert!(rows.keys().all(|key| key[0] != FILLERS), "rows leak");
+}
+
+/// The tag of the rows of fillers.
+const FILLERS: u8 = 118;
+
+#[test]
+fn the_fillers_of_version_5_are_migrated() {
+    let mut pair = Pair::acquainted();
+    let backup = pair.b.backup();
+    let ids = pair.send([vec![7; 3 * PART_BYTES], vec![7]]);
+    pair.run(2);
+    let mut stored = pair.a.backup();
+    let key = stored
+        .rows
+        .keys()
+        .find(|key| key[0] == FILLERS)
+        .unwrap()
+        .clone();
+    stored.rows.remove(&key);
+    // One range, with the offsets 2 and 3.
+    stored
+        .rows
+        .insert(key[..13].to_vec(), vec![0x81, 0x82, 2, 4]);
+    stored.rows.insert(vec![0], vec![5]);
+    pair.a.revert(stored);
+    restore_and_link(&mut pair, &backup);
+    assert_lost(&mut pair, &ids);
+}

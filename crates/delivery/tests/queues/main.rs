@@ -34,6 +34,8 @@ mod reclaim;
 mod refusals;
 mod refused_mail;
 mod repair;
+mod repeats;
+mod resends;
 mod restored;
 mod retractions;
 mod retries;

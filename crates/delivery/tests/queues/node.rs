@@ -16,6 +16,8 @@ pub(crate) struct Contents {
     /// The size of its volume, if that is small.
     pub(crate) volume_bytes: Option<u64>,
     pub(crate) compactions: u64,
+    /// The size of all values that were read.
+    pub(crate) read_bytes: usize,
 }
 
 #[derive(Clone, Default)]
@@ -23,9 +25,11 @@ pub(crate) struct Memory(pub(crate) Arc<Mutex<Contents>>);
 
 impl QueueStore for Memory {
     fn first(&mut self, from: &[u8], to: &[u8]) -> Result<Option<Row>, StoreError> {
-        let contents = self.0.lock().unwrap();
+        let mut contents = self.0.lock().unwrap();
         let row = contents.rows.range(from.to_vec()..=to.to_vec()).next();
-        Ok(row.map(|(key, value)| (key.clone(), value.clone())))
+        let row = row.map(|(key, value)| (key.clone(), value.clone()));
+        contents.read_bytes += row.as_ref().map_or(0, |(_, value)| value.len());
+        Ok(row)
     }
 
     fn room(&mut self) -> Option<u64> {
@@ -257,7 +261,12 @@ impl Node {
     }
 
     pub(crate) fn ask(&mut self, request: Request) -> Result<Response, DeliveryError> {
+        let is_send = matches!(request, Request::Send(..) | Request::SendMany(..));
         let id = self.submit(request);
+        if is_send && !self.responses.contains_key(&id) {
+            // A repeat waits for its destination, which nothing lets answer here.
+            self.pass(5_000);
+        }
         self.responses.remove(&id).unwrap()
     }
 

@@ -226,7 +226,8 @@ fn an_idempotency_key_returns_the_first_result() {
         (false, true, first[0].id)
     );
     pair.run(1);
-    pair.a.pass(REMEMBERED_MS - 2_000);
+    // The repeat waits 5 s for an answer.
+    pair.a.pass(REMEMBERED_MS - 7_000);
     pair.a.restart();
     let again = send(&mut pair, &["pay 100"]).unwrap().remove(0);
     assert_eq!((again.id, again.state), (first[0].id, SendState::Delivered));

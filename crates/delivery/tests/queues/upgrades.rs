@@ -74,13 +74,13 @@ fn the_first_open_raises_the_version_and_deletes_the_retired_rows() {
                     .all(|key| ![13, 23, 40, 41, 42].contains(&key[0]))
             );
         }
-        assert_eq!(pair.a.backup().rows[&[0][..]], [5]);
+        assert_eq!(pair.a.backup().rows[&[0][..]], [6]);
     }
 }
 
 #[test]
 fn sealing_a_store_does_not_skip_its_migration() {
-    for (stored, sealed) in [(3, 4), (4, 4), (5, 5)] {
+    for (stored, sealed) in [(3, 4), (4, 4), (5, 5), (6, 6)] {
         let row = privacy::hash_keys(&[0; 32], (vec![0], vec![stored])).unwrap();
         assert_eq!(row.1, [sealed]);
     }

@@ -528,8 +528,8 @@ pub const KEYS: &[KeySpec] = &[
         name: "outbox.resend_expired",
         kind: BOOLEAN,
         unit: "",
-        what: "Whether expired messages that never left this node are kept while the outbox has room, and sent as \
-               new messages when their destination returns. It suits readings, but not commands.",
+        what: "Whether expired messages are kept while the outbox has room, and sent as new messages when their \
+               destination returns without them. It suits readings, but not commands.",
     },
     KeySpec {
         key: Key::QueueMaxBytes,

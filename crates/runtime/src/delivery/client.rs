@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use futures_util::future::BoxFuture;
 use overlane_core::{Coded, Did};
@@ -23,7 +23,7 @@ use super::jobs::Jobs;
 use super::leasing::Answers;
 use super::ordered_permits::OrderedPermits;
 use super::turns::Turns;
-use crate::deadline::inherited;
+use crate::deadline::{Deadline, bounded, inherited};
 use crate::groups::SubscriptionSyncs;
 use crate::runtime::{QueueInput, Reply, Worker};
 
@@ -32,6 +32,9 @@ const SUBMITTED_MAX_BYTES: u32 = 32 << 20;
 
 /// The overhead that each message counts towards that budget.
 const MESSAGE_BYTES: usize = 256;
+
+/// A send without an answer after this long may be waiting for its destination.
+const HELD_AFTER: Duration = Duration::from_millis(50);
 
 /// What these messages count towards the budget of submissions.
 pub(super) fn submitted_bytes(messages: &[NewMessage]) -> usize {
@@ -283,6 +286,7 @@ impl QueueClient {
         Pending {
             client: self.clone(),
             answer,
+            id,
             abandon: id.filter(|_| waits),
             uncertain: sends && id.is_some(),
         }
@@ -351,8 +355,33 @@ impl QueueClient {
         pending.ok_or(DeliveryError::Closed)
     }
 
-    async fn answer<R>(&self, pending: Pending<R>) -> Answer<R> {
-        let answer = pending.await;
+    /// Holds a send that waits for its destination to the caller's deadline. After `None`, the answer needs only a commit.
+    async fn answer_by_deadline<R>(&self, pending: &mut Pending<R>) -> Option<Answer<R>> {
+        let id = pending.id.filter(|_| Deadline::exists())?;
+        // If a later request is answered first, the delay is not the disk's.
+        let overtaken = async {
+            tokio::time::sleep(HELD_AFTER).await;
+            let nothing = Request::Abandon(RequestId(self.next_id()));
+            self.ask::<()>(nothing).await
+        };
+        tokio::select! {
+            biased;
+            answer = &mut *pending => return Some(answer),
+            _ = overtaken => {}
+        }
+        let answer = bounded(pending).await;
+        if answer.is_none() {
+            self.post(Request::Abandon(id), None);
+        }
+        answer
+    }
+
+    async fn answer<R>(&self, mut pending: Pending<R>) -> Answer<R> {
+        let early = self.answer_by_deadline(&mut pending).await;
+        let answer = match early {
+            Some(answer) => answer,
+            None => pending.await,
+        };
         answer.inspect_err(|error| *self.refused().entry(error.code()).or_default() += 1)
     }
 
@@ -382,6 +411,7 @@ impl QueueClient {
 pub(super) struct Pending<T> {
     client: QueueClient,
     answer: oneshot::Receiver<Answer<T>>,
+    id: Option<RequestId>,
     abandon: Option<RequestId>,
     /// Whether the request may have taken effect if it gets no answer.
     uncertain: bool,

@@ -243,6 +243,7 @@ fn a_malformed_link_frame_or_an_oversized_block_cuts_the_link() {
         epoch: 1,
         nonce: 2,
         acked: 0,
+        ended: None,
     })
     .encode();
     for frames in [
@@ -262,6 +263,7 @@ fn only_acknowledgements_of_the_delivery_frames_are_link_frames() {
         epoch: 1,
         nonce: 2,
         acked: 0,
+        ended: None,
     });
     for (announced, frame, expected) in [
         (true, Frame::Ack(ACK), true),
