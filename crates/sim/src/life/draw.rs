@@ -154,6 +154,7 @@ pub(super) fn steps(seed: u64) -> Vec<Step> {
     draw.ending(&verbs);
     draw.go_back();
     draw.meet();
+    draw.repeat_between_leaves(seed);
     draw.steps
 }
 
@@ -602,6 +603,32 @@ impl Draw {
         if let Some(later) = self.steps.get_mut(position..) {
             later.rotate_right(1);
         }
+    }
+
+    /// Some lives without a meeting end with a repeat between two leaves, whose destination has gone back in time.
+    fn repeat_between_leaves(&mut self, seed: u64) {
+        // With a stream of its own, this draw and the earlier steps of a seed do not depend on each other.
+        self.rng = Seeded::new(seed ^ 0x1eaf);
+        if self.has(Verb::Watch, Who::default()) || !self.permille(300) {
+            return;
+        }
+        if self.recipient.is_server() {
+            self.recipient = if self.sender == Who::Ben {
+                Who::Ann
+            } else {
+                Who::Ben
+            };
+        }
+        for who in [self.sender, self.recipient] {
+            self.add(Verb::BecomeLeaf, who, [0; 2]);
+        }
+        let verb = self.any(&[Verb::RepeatAfterRestore, Verb::RepeatAfterRevert]);
+        let destination = self.any(&[self.sender, self.recipient]);
+        self.add(
+            verb.unwrap_or(Verb::RepeatAfterRevert),
+            destination.unwrap_or(self.recipient),
+            [0; 2],
+        );
     }
 
     /// Nothing heals. The lines stay as they are, and the two laptops never meet again: first the recipient is alone

@@ -9,11 +9,18 @@ use overlane_delivery::{
 };
 
 use super::conditions::{CALM_MS, PATIENCE_MS};
-use super::coverage::BACK_IN_TIME;
+use super::coverage::{BACK_IN_TIME, REPEATABLE};
 use super::letters::Letter;
 use super::run::Run;
-use super::steps::Who;
+use super::steps::{Verb, Who};
 use crate::world::World;
+
+pub(super) const VERBS: [Verb; 4] = [
+    Verb::Restore,
+    Verb::Revert,
+    Verb::RepeatAfterRestore,
+    Verb::RepeatAfterRevert,
+];
 
 pub(super) const NAMESPACE: &str = "history";
 const CONSUMER: ConsumerId = ConsumerId(1);
@@ -30,6 +37,9 @@ const SETTLING_MS: u64 = 20_000;
 
 /// How long a suspended node is watched.
 const SUSPENDED_MS: u64 = 10_000;
+
+/// The time in which the servers learn the route to a node that has linked.
+const ROUTING_MS: u64 = 3_000;
 
 const POLL_MS: u64 = 500;
 
@@ -50,8 +60,14 @@ struct Tokens {
 }
 
 impl Run<'_, '_> {
-    /// Copies the home of `who`, lets it exchange messages with `peer`, and puts the copy back.
-    pub(super) fn go_back(&mut self, who: Who, peer: Who, is_restore: bool) -> Option<()> {
+    /// Follows a `step` that copies the home of `who`, lets it exchange messages with `peer`, and puts the copy back.
+    pub(super) fn go_back(
+        &mut self,
+        who: Who,
+        peer: Who,
+        is_restore: bool,
+        step: fn(&mut Self, Who, Who, bool) -> Option<()>,
+    ) -> Option<()> {
         self.finish_restart()?;
         // A tab has no backups.
         if who.is_server() || self.is_tab(who) {
@@ -60,7 +76,7 @@ impl Run<'_, '_> {
         self.as_program(peer, |run| {
             run.as_program(who, |run| {
                 if run.can_go_back(who, peer)? {
-                    run.forget_exchange(who, peer, is_restore)?;
+                    step(run, who, peer, is_restore)?;
                 }
                 Some(())
             })
@@ -104,7 +120,7 @@ impl Run<'_, '_> {
         )
     }
 
-    fn forget_exchange(&mut self, who: Who, peer: Who, is_restore: bool) -> Option<()> {
+    pub(super) fn forget_exchange(&mut self, who: Who, peer: Who, is_restore: bool) -> Option<()> {
         let mut tokens = None;
         if self.world.permille(500) {
             tokens = Some(self.declare_tokens(who)?);
@@ -154,6 +170,65 @@ impl Run<'_, '_> {
         if is_witnessed && !is_restore {
             self.check_proofs(who, known_ms, tokens)?;
         }
+        Some(())
+    }
+
+    /// `peer` repeats a message that `who` has lost, and sends nothing else that could reveal the loss.
+    pub(super) fn repeat_lost(&mut self, who: Who, peer: Who, is_restore: bool) -> Option<()> {
+        self.stop(who)?;
+        let copy = self.world.copy_home(who.node())?;
+        self.start(who)?;
+        let lost = self.send_note(peer, who, "lost")?;
+        let first_id = self.await_note(&lost)?;
+        self.stop(who)?;
+        let has_application = self.machine(who).has_application;
+        self.world
+            .put_back(who.node(), copy, is_restore, has_application)?;
+        self.note_going_back(who, is_restore);
+        self.letters.lost.insert(first_id);
+
+        // The repeat may come from a program that has just started, and while its destination is still off.
+        let is_new_run = self.world.permille(400);
+        let is_early = self.world.permille(200);
+        if is_new_run {
+            self.stop(peer)?;
+        }
+        if !is_early {
+            self.return_from_copy(who, peer, is_restore)?;
+        }
+        self.start(peer)?;
+        let is_promised = !is_early && self.has_quick_line(who) && self.has_quick_line(peer);
+        let leeway = self.leeway(u64::MAX);
+        let repeat = self.submit_note(peer, who, &lost.text)?;
+        if is_promised && self.is_within(leeway) {
+            // A holder may have brought the message back.
+            let is_true = repeat.state != SendState::Delivered || self.has_note(who, first_id)?;
+            self.check(REPEATABLE, is_true, |_| {
+                format!("the repeat of {lost:?} is delivered, although its destination has lost it")
+            });
+        }
+        if is_early {
+            self.return_from_copy(who, peer, is_restore)?;
+        }
+        self.make_up_for(&lost, first_id, &[])?;
+        self.await_state(&lost, SendState::Delivered)?;
+        let again = self.submit_note(peer, who, &lost.text)?;
+        let copy = self.take_note(who)?;
+        self.check(REPEATABLE, again.duplicate && copy.is_none(), |_| {
+            format!("a further repeat of {lost:?} returns {again:?}, and {who} gets {copy:?}")
+        });
+        self.letters.unaware.remove(&(peer, who));
+        Some(())
+    }
+
+    /// Starts a node on its copy, and waits until others can reach it.
+    fn return_from_copy(&mut self, who: Who, peer: Who, is_restore: bool) -> Option<()> {
+        self.start(who)?;
+        if is_restore && self.world.gate_of(who.node()).is_suspended() {
+            self.confirm_restore(who, peer)?;
+        }
+        self.await_link(who);
+        self.pass(ROUTING_MS + 4 * self.round_trip_ms(who));
         Some(())
     }
 
@@ -264,6 +339,9 @@ impl Run<'_, '_> {
     fn confirm_restore(&mut self, who: Who, peer: Who) -> Option<()> {
         self.pass(SUSPENDED_MS);
         for end in [who, peer] {
+            if !self.is_on(end) {
+                continue;
+            }
             let early = self.take_note(end)?;
             self.check(BACK_IN_TIME, early.is_none(), |_| {
                 format!("{end} gets {early:?} before the restore of {who} is confirmed")
@@ -327,17 +405,21 @@ impl Run<'_, '_> {
     }
 
     fn send_note(&mut self, from: Who, to: Who, name: &str) -> Option<Note> {
+        let text = format!("{name} in step {}", self.position);
+        let id = self.submit_note(from, to, &text)?.id;
+        Some(Note { from, to, text, id })
+    }
+
+    fn submit_note(&mut self, from: Who, to: Who, text: &str) -> Option<SendStatus> {
         self.draft(from, to, 0)?;
         for end in [from, to] {
             *self.letters.stray_mails.entry(end).or_default() += 2;
         }
-        let text = format!("{name} in step {}", self.position);
-        let message = NewMessage::new(text.clone().into_bytes())
+        let message = NewMessage::new(text.as_bytes().to_vec())
             .namespace(NAMESPACE)
-            .key(text.clone());
+            .key(text);
         let send = Request::Send(self.world.account_of(to.node())?, vec![message]);
-        let id = self.status_of(from, send)?.id;
-        Some(Note { from, to, text, id })
+        self.status_of(from, send)
     }
 
     fn status_of(&mut self, who: Who, request: Request) -> Option<SendStatus> {
@@ -372,8 +454,18 @@ impl Run<'_, '_> {
         Some(taken.map_or(note.id, |(id, _)| id))
     }
 
+    /// Whether a message is the next in a queue. It stays there.
+    fn has_note(&mut self, who: Who, id: MessageId) -> Option<bool> {
+        let next = self.settle_note(who, Disposition::Unread)?;
+        Some(next.is_some_and(|(next, _)| next == id))
+    }
+
     /// Acknowledges the next message of this step's namespace, if there is one. Returns its id and text.
     fn take_note(&mut self, who: Who) -> Option<Option<(MessageId, String)>> {
+        self.settle_note(who, Disposition::Ack)
+    }
+
+    fn settle_note(&mut self, who: Who, how: Disposition) -> Option<Option<(MessageId, String)>> {
         let receive = Request::Receive {
             consumer: CONSUMER,
             filter: Filter::default().namespace(NAMESPACE),
@@ -387,8 +479,8 @@ impl Run<'_, '_> {
         let Some(message) = messages.first() else {
             return Some(None);
         };
-        let ack = Request::Settle(vec![message.id], Disposition::Ack, None);
-        self.call(who, ack)?.ok()?;
+        let settle = Request::Settle(vec![message.id], how, None);
+        self.call(who, settle)?.ok()?;
         let text = String::from_utf8_lossy(&message.body).into_owned();
         Some(Some((message.id, text)))
     }

@@ -381,6 +381,16 @@ impl<'t> Run<'_, 't> {
         awake.into_iter().try_for_each(|who| self.start(who))
     }
 
+    /// Makes a laptop link only to its server, which takes a restart. The group's owner stays its host.
+    pub(super) fn become_leaf(&mut self, who: Who) -> Option<()> {
+        let owner = self.life.setting(Verb::Owner).map(|step| step.who);
+        if who.is_server() || (owner == Some(who) && self.life.has_group()) {
+            return Some(());
+        }
+        self.stage()?.leaves.insert(who.node());
+        self.reconfigure(who, |limits| limits)
+    }
+
     /// Changes the budgets, which takes a restart.
     pub(super) fn reconfigure(
         &mut self,

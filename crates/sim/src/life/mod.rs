@@ -113,8 +113,7 @@ impl Life {
     }
 
     fn run_with(&self, trace: Trace<'_>) -> LifeReport {
-        let goes_back =
-            self.setting(Verb::Restore).is_some() || self.setting(Verb::Revert).is_some();
+        let goes_back = (self.steps.iter()).any(|step| history::VERBS.contains(&step.verb));
         let config = SimConfig {
             nodes: NODES,
             minutes: 1,

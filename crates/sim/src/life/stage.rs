@@ -1,6 +1,6 @@
 //! What the rest of the simulator knows of a life, and the event loop of its steps.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use overlane_core::{Defect, TransactionDigest};
 use overlane_delivery::{DeliveryError, QueueLimits, Response};
@@ -29,6 +29,8 @@ pub(crate) struct Stage {
     pub(crate) replies: BTreeMap<u64, Result<Reply, GroupsError>>,
     /// The budgets that users have set, by node.
     pub(super) limits: BTreeMap<usize, QueueLimits>,
+    /// The nodes that users have made leaves.
+    pub(super) leaves: BTreeSet<usize>,
     pub(super) late_mail: BTreeMap<usize, LateMail>,
     pub(super) relayed: Relayed,
     /// The restart that interrupts the current step.
@@ -69,6 +71,7 @@ impl Stage {
         if let Some(&limits) = self.limits.get(&node) {
             setup.queue_limits = limits;
         }
+        setup.is_leaf |= self.leaves.contains(&node);
         setup.repeats_live =
             Defect::injected_if(self.life.broken == Some(BrokenLife::RepeatedLive));
         setup.keeps_silent_members =
@@ -104,6 +107,7 @@ impl Sim<'_> {
             responses: BTreeMap::new(),
             replies: BTreeMap::new(),
             limits: BTreeMap::new(),
+            leaves: BTreeSet::new(),
             late_mail: BTreeMap::new(),
             relayed: Relayed::default(),
             restart: None,

@@ -97,10 +97,13 @@ verbs! {
     PowerCut = "A loses power";
     RestartDuring = "A stops N ms into the next step for M ms", 10_000, 10_000;
     KillDuring = "A is killed N ms into the next step for M ms", 10_000, 10_000;
+    BecomeLeaf = "A becomes a leaf";
     Wait = "N seconds pass", 3_600;
     Sleep = "all sleep for N hours", 30 * 24;
     Restore = "A is restored after an exchange with B";
     Revert = "A is reverted after an exchange with B";
+    RepeatAfterRestore = "A is restored before B repeats a message";
+    RepeatAfterRevert = "A is reverted before B repeats a message";
     CancelBeforeRestore = "A cancels all messages to B before the server is restored";
 
     Send = "A sends B N bytes", BYTES;

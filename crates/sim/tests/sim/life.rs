@@ -59,6 +59,23 @@ fn sim_a_home_goes_back_in_time_without_a_command() {
 
 #[test]
 #[ignore = "slow"]
+fn sim_a_repeat_between_leaves_finds_its_message_lost() {
+    // The seed decides whether the sender has just started, and whether the destination has.
+    for (seed, step) in (1..).zip([
+        "ben is reverted before ann repeats a message",
+        "ben is restored before ann repeats a message",
+        "ann is restored before ben repeats a message",
+        "the team has 2 servers; ben is reverted before ann repeats a message",
+        "ann is a tab; ben is restored before ann repeats a message",
+        "ben has 200 kbit/s; ann has a round trip of 600 ms; ben is restored before ann repeats a message",
+    ]) {
+        let steps = format!("the seed is {seed}; ann becomes a leaf; ben becomes a leaf; {step}");
+        assert_keeps("a retry is safe", &steps);
+    }
+}
+
+#[test]
+#[ignore = "slow"]
 fn sim_a_room_outlasts_its_hosts_restart_and_a_failover() {
     for trouble in [
         "server is killed; server starts",
