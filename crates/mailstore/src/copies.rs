@@ -40,8 +40,6 @@ pub(crate) struct Copies {
     /// The unregistered nodes that were asked to register since the start.
     invited: OrderedSet<Did>,
     held: OrderedMap<Did, Held>,
-    /// The senders of each recipient's copies, as the peer knows them.
-    senders: OrderedMap<Did, Vec<Did>>,
     /// Queued reconciliations, and the one that is running: the recipient, and the other server.
     waiting: OrderedSet<(Did, Did)>,
     running: Option<(Did, Did)>,
@@ -100,7 +98,7 @@ impl<S: LogStore> Keeper<S> {
                     self.send(node, &CopyFrame::Offer);
                 }
             }
-            CopyNote::Processed(..) | CopyNote::Count(..) | CopyNote::Senders(..) => {}
+            CopyNote::Processed(..) | CopyNote::Count(..) | CopyNote::RemovalsChanged => {}
         }
     }
 
@@ -161,6 +159,7 @@ impl<S: LogStore> Keeper<S> {
                 self.replicate_retraction(recipient, &deleted);
                 self.send(from, &CopyFrame::Retracted { nonce, recipient });
             }
+            CopyFrame::Survey(survey) => self.handle_survey(from, survey, now_ms)?,
             CopyFrame::Listing(listing) => self.handle_listing(from, listing)?,
             CopyFrame::Mail(digest, mail) => match self.drain.handle_copy(&mail, now_ms) {
                 Ok(mail) => {
@@ -344,7 +343,7 @@ impl<S: LogStore> Keeper<S> {
         Ok(())
     }
 
-    fn replicate_retraction(&mut self, owner: Did, deleted: &[TransactionDigest]) {
+    pub(crate) fn replicate_retraction(&mut self, owner: Did, deleted: &[TransactionDigest]) {
         for digests in deleted.chunks(REMOVAL_DIGESTS_MAX) {
             self.replicate(
                 owner,
@@ -431,7 +430,7 @@ impl<S: LogStore> Keeper<S> {
 
     // Outputs.
 
-    /// Reports the numbers and senders of copies that have changed.
+    /// Reports the numbers of copies that have changed.
     pub(crate) fn report_copies(&mut self) -> Fatal<S::Error> {
         let mut owners = self.touched.clone();
         if self.reports_holdings {
@@ -447,18 +446,11 @@ impl<S: LogStore> Keeper<S> {
                 };
                 self.notify_peer(&CopyNote::Count(owner, mails));
             }
-            let senders = self.inboxes.copy_senders(&owner)?;
-            if self.copies.senders.remove(&owner).unwrap_or_default() != senders {
-                self.notify_peer(&CopyNote::Senders(owner, senders.clone()));
-            }
-            if !senders.is_empty() {
-                self.copies.senders.insert(owner, senders);
-            }
         }
         Ok(())
     }
 
-    fn send(&mut self, to: Did, frame: &CopyFrame) {
+    pub(crate) fn send(&mut self, to: Did, frame: &CopyFrame) {
         self.told.push(Told::Say(to, frame.to_bytes()));
     }
 

@@ -3,7 +3,7 @@
 use overlane_core::wire::cbor::{CborError, Reader, Writer};
 use overlane_core::{Did, TransactionDigest};
 use overlane_relay::inbox::CopyFrame;
-use overlane_relay::inbox::bounds::{COPIES_MAX, SERVERS_MAX};
+use overlane_relay::inbox::bounds::SERVERS_MAX;
 
 /// No inbox frame has this kind.
 const KIND: u64 = 66;
@@ -26,8 +26,8 @@ pub enum CopyNote {
     /// To the store: this fetched mail stays with its holders, and is not fetched again before a
     /// [`Job::NotKept`](crate::Job::NotKept).
     Deferred(TransactionDigest),
-    /// To the peer: the senders of the copies that are here for this account.
-    Senders(Did, Vec<Did>),
+    /// To the store: the overlay has removed or readmitted a member. The store reads the roster before each job.
+    RemovalsChanged,
     /// To the store: the first mail, which is the next copy to keep, replaces the second.
     Replaces(TransactionDigest, TransactionDigest),
 }
@@ -44,7 +44,7 @@ impl CopyNote {
             Self::Processed(server, frame) => writer.array(3).uint(3).value(server).value(frame),
             Self::Count(owner, mails) => writer.array(3).uint(4).value(owner).uint(*mails),
             Self::Deferred(digest) => writer.array(2).uint(5).value(digest),
-            Self::Senders(owner, senders) => writer.array(3).uint(6).value(owner).list(senders),
+            Self::RemovalsChanged => writer.array(1).uint(6),
             Self::Replaces(new, old) => writer.array(3).uint(7).value(new).value(old),
         };
         writer.into_bytes()
@@ -64,7 +64,7 @@ impl CopyNote {
             (KIND, 3, 3) => Self::Processed(reader.value()?, reader.value()?),
             (KIND, 3, 4) => Self::Count(reader.value()?, reader.uint()?),
             (KIND, 2, 5) => Self::Deferred(reader.value()?),
-            (KIND, 3, 6) => Self::Senders(reader.value()?, reader.list(COPIES_MAX as usize)?),
+            (KIND, 1, 6) => Self::RemovalsChanged,
             (KIND, 3, 7) => Self::Replaces(reader.value()?, reader.value()?),
             _ => return Err(Reader::invalid(0, "copy note")),
         })

@@ -164,6 +164,8 @@ pub enum Told {
 pub struct Holdings {
     /// The number of mails by recipient, including inboxes that are now empty.
     pub inboxes: BTreeMap<Did, u64>,
+    /// The number of copies that this server has set aside, by removed sender.
+    pub set_aside: BTreeMap<Did, u64>,
     /// Mails stored since the start.
     pub kept: u64,
     /// Mails that expired or were evicted since the start.

@@ -14,12 +14,13 @@ mod job;
 mod ledger;
 mod own_mail;
 mod rows;
+mod set_aside;
 #[cfg(any(test, feature = "testkit"))]
 #[doc(hidden)]
 pub mod testkit;
 mod wire;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::mpsc;
 
 use overlane_core::identity::{Signer, VerifyContext};
@@ -29,9 +30,7 @@ use overlane_core::replay::Now;
 use overlane_core::transaction::Payload;
 use overlane_core::wire::cbor::from_slice;
 use overlane_core::{Coded, Did, Fault, NetworkId, TransactionDigest};
-use overlane_logs::{
-    Frame as LogFrame, LogId, LogStore, LogsError, Peer as LogPeer, Refusal, SEPARATE_SLOT,
-};
+use overlane_logs::{Frame as LogFrame, LogId, LogStore, Peer as LogPeer, Refusal, SEPARATE_SLOT};
 use overlane_policy::membership::Removals;
 use overlane_policy::{Holding, Policies, PolicyRefusal};
 use overlane_relay::inbox::bounds::INBOX_MAILS;
@@ -82,7 +81,7 @@ pub struct MailSettings {
     pub copies_max: u64,
     /// How long it holds a mail.
     pub lifetime_ms: u64,
-    /// They judge the mail that other holders hand off. The mail of their overlay's removed members is deleted.
+    /// They judge the mail that other holders hand off. The mail of their overlay's removed members is withheld.
     pub policies: Policies,
 }
 
@@ -257,7 +256,7 @@ impl<S: LogStore> Keeper<S> {
 
     fn do_job(&mut self, job: Job, now_ms: u64) -> Fatal<S::Error> {
         if let Some(removed) = self.removals.poll() {
-            self.delete_mail_from(&removed, now_ms)?;
+            self.handle_removed_members(&removed, now_ms)?;
         }
         // Another node's message was admitted, so its clock agrees with this one.
         if let Job::Deposit { by, .. } | Job::Log { by, .. } | Job::Frame { by, .. } = &job
@@ -359,37 +358,6 @@ impl<S: LogStore> Keeper<S> {
             }
         }
         Ok(())
-    }
-
-    /// Deletes the mail of removed members, which a recipient that was offline would still accept.
-    fn delete_mail_from(&mut self, removed: &BTreeSet<Did>, now_ms: u64) -> Fatal<S::Error> {
-        // The store lists only committed mail.
-        self.inboxes.flush(now_ms)?;
-        for &member in removed {
-            self.unregister(member);
-        }
-        let inboxes = self
-            .inboxes
-            .owners()
-            .into_iter()
-            .map(|owner| (owner, LogId::inbox(&owner)));
-        let copies = self
-            .inboxes
-            .copy_owners()
-            .into_iter()
-            .map(|owner| (owner, LogId::copies(&owner)));
-        for (owner, log) in inboxes.chain(copies) {
-            let entries = self.inboxes.logs().store().entries(&log, 0, usize::MAX);
-            let entries = entries.map_err(LogsError::Store)?;
-            for entry in entries.iter().filter(|it| removed.contains(&it.author)) {
-                if self.inboxes.logs().is_full() {
-                    self.inboxes.flush(now_ms)?;
-                }
-                self.inboxes.evict(log, owner, entry, now_ms)?;
-                self.touched.insert(owner);
-            }
-        }
-        self.inboxes.flush(now_ms)
     }
 
     fn deposit(
@@ -695,10 +663,12 @@ impl<S: LogStore> Keeper<S> {
             let mails = self.inboxes.held(&owner)?;
             inboxes.insert(owner, mails);
         }
+        let set_aside = self.inboxes.set_aside()?.into_iter().collect();
         let outcomes_lost = self.inboxes.outcomes_lost();
         let counters = self.inboxes.logs().counters();
         Ok(Holdings {
             inboxes,
+            set_aside,
             kept: counters.kept,
             let_go: counters.let_go,
             refused: counters.refused,

@@ -33,7 +33,7 @@ pub const ENTRIES: &[Entry] = &[
     entry(
         "overlay/closed",
         "The ticket or the option needs an open node, and this one is closed. A node is open only if the setting `open` is true, because anyone who knows a URL in its network can then send to it.",
-        "use an invitation to a team, from `overlane invite` or `Node::invite`; or open the node with `{overlane} stop` and `{overlane} start --open`, or with OVERLANE_OPEN=1 for a service",
+        "use a team's ticket from `overlane invite` or `Node::invite`; or open the node with `{overlane} stop` and `{overlane} start --open`, or with OVERLANE_OPEN=1 for a service",
     ),
     entry(
         "overlay/forged_roster",
@@ -43,7 +43,7 @@ pub const ENTRIES: &[Entry] = &[
     entry(
         "overlay/full",
         "The private overlay has reached its member limit. The invitation was not used up.",
-        "ask the owner to remove a member with `overlane member remove DID`",
+        "if this node owns or administers the overlay, make room with `{overlane} member remove DID`; otherwise ask the owner",
     ),
     entry(
         "overlay/invitation_expired",
@@ -66,6 +66,11 @@ pub const ENTRIES: &[Entry] = &[
         "to run an open node as well, create another home with `overlane --home DIR init`",
     ),
     entry(
+        "overlay/mail_not_discarded",
+        "A readmission was to discard the member's mail, but a server did not answer or this node's mail store has failed. The account stays removed, so that no server releases its mail.",
+        "start the server, check this node's links with `{overlane} doctor`, and repeat the command",
+    ),
+    entry(
         "overlay/no_recovery_key",
         "The owner created no recovery key, or this node has been offline since it did.",
         "link this node to another member, or recover on one; without a recovery key, restore the owner from a backup or create a new overlay",
@@ -73,7 +78,7 @@ pub const ENTRIES: &[Entry] = &[
     entry(
         "overlay/not_member",
         "One node is in a private overlay and the named account is not a member of it. Its links, messages and mail are refused.",
-        "the overlay's owner runs `overlane invite`, and the named account runs `overlane join TICKET`",
+        "the named account needs a ticket from `overlane invite`; if it is this node, then run `{overlane} join TICKET`",
     ),
     entry(
         "overlay/not_owner",
@@ -93,12 +98,12 @@ pub const ENTRIES: &[Entry] = &[
     entry(
         "overlay/other_overlay",
         "The two nodes belong to different private overlays. Each new node founds its own.",
-        "stop dialling that node with `{overlane} peer drop URL`; or its overlay's owner runs `overlane invite`, and this node runs `{overlane} join TICKET`",
+        "stop dialling that node with `{overlane} peer drop URL`; or ask its overlay's owner for a ticket from `overlane invite`, and run `{overlane} join TICKET`",
     ),
     entry(
         "overlay/other_recovery_key",
         "Two members trust different recovery keys, each the first that it saw. The owner made a second one after a restore, or its key is stolen.",
-        "compare `overlane member list` on both; on the node with the wrong key, move the `membership` file away and restart it linked to a member with the right one",
+        "compare `{overlane} member list` with `overlane member list` on the other node; on the node with the wrong key, move the `membership` file away and restart it linked to a member with the right one",
     ),
     entry(
         "overlay/recovery_key_exists",
@@ -108,7 +113,7 @@ pub const ENTRIES: &[Entry] = &[
     entry(
         "overlay/removed",
         "The overlay's owner or an administrator removed the named account. Its links, messages and mail are refused.",
-        "the account needs a ticket issued after the removal, or `overlane member readmit DID` on the owner's node; or its operator can make it an open node with `overlane stop`, then `overlane member leave`",
+        "if this node owns or administers the overlay, `{overlane} member readmit DID` undoes the removal; otherwise ask the owner for that, or for a new ticket; if this node is the removed one, `{overlane} doctor` says how to leave",
     ),
     entry(
         "overlay/too_many_admins",
@@ -123,7 +128,7 @@ pub const ENTRIES: &[Entry] = &[
     entry(
         "overlay/unavailable",
         "The inviting node could not sign or save an admission. The invitation was not used up.",
-        "ask its operator to run `overlane doctor`; this node keeps dialling",
+        "ask its operator to run `overlane doctor` there; this node keeps dialling",
     ),
     entry(
         "overlay/unknown_admin",
@@ -153,7 +158,7 @@ pub const ENTRIES: &[Entry] = &[
     entry(
         "overlay/wrong_recovery_key",
         "The text is not a recovery key, or is another overlay's.",
-        "use the file that `overlane member recovery-key` wrote for this overlay",
+        "use the file written by `overlane member recovery-key` for this overlay",
     ),
     entry(
         "policy/broken",

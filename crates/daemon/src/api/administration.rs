@@ -13,15 +13,26 @@ use super::error::Refused;
 use super::extract::{Answer, JsonRequest};
 use super::json::Json;
 use super::object::Object;
-use super::overlay::{DeletedMailReport, OverlayReport};
+use super::overlay::OverlayReport;
 use super::state::Shared;
 
-/// An account to appoint, dismiss or readmit.
+/// An account to appoint or dismiss.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct MemberRequest {
     /// Its DID or contact name.
     member: String,
+}
+
+/// An account to readmit.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ReadmitRequest {
+    /// Its DID or contact name.
+    member: String,
+    /// Whether the servers delete the mail that they have set aside, instead of releasing it.
+    #[serde(default)]
+    discard_mail: bool,
 }
 
 /// The recovery key to register.
@@ -89,22 +100,25 @@ pub(super) async fn dismiss_admin(
     Ok(OverlayReport::of_running(&daemon))
 }
 
-/// Admit a former member again without a ticket.
-#[utoipa::path(post, path = "/v1/overlay/readmit", request_body = MemberRequest,
+/// Admit a former member again without a ticket, and release or discard its mail.
+#[utoipa::path(post, path = "/v1/overlay/readmit", request_body = ReadmitRequest,
     responses((status = 200, description = "The overlay after the change", body = OverlayReport), Refused))]
 pub(super) async fn readmit_member(
     State(daemon): Shared,
-    asked: JsonRequest<MemberRequest>,
+    asked: JsonRequest<ReadmitRequest>,
 ) -> Answer<OverlayReport> {
-    let Json(Object(MemberRequest { member })) = asked?;
-    let member = daemon.resolve(&member).await?;
-    daemon
-        .node
-        .members()
-        .administration()
-        .readmit(member)
-        .await?;
-    Ok(OverlayReport::of_running(&daemon))
+    let Json(Object(request)) = asked?;
+    let member = daemon.resolve(&request.member).await?;
+    let administration = daemon.node.members().administration();
+    let mail = if request.discard_mail {
+        administration.readmit_discarding_mail(member).await?
+    } else {
+        // Recipients collect the mail as soon as it is released, so it is counted first.
+        let mail = administration.set_aside_mail(member).await?;
+        administration.readmit(member).await?;
+        mail
+    };
+    Ok(OverlayReport::with_mail(&daemon, member, &mail))
 }
 
 /// Register the key that can replace the overlay's owner. This is final.
@@ -144,16 +158,9 @@ pub(super) async fn recover_overlay(
     let members = daemon.node.members();
     // The report must name the owner that the recovery removes, which may have changed while this node was off.
     members.ready().await;
-    let deleted_mail = match members.membership().map(|membership| membership.owner()) {
-        Some(owner) if owner != daemon.node.did() => {
-            Some(DeletedMailReport::of(&daemon, owner).await?)
-        }
-        _ => None,
-    };
+    let membership = members.membership().ok_or(MembershipError::NotPrivate);
+    let owner = membership.map_err(NodeError::from)?.owner();
     members.administration().recover(&key).await?;
-    let Json(report) = OverlayReport::of_running(&daemon);
-    Ok(Json(OverlayReport {
-        deleted_mail,
-        ..report
-    }))
+    let mail = members.administration().set_aside_mail(owner).await?;
+    Ok(OverlayReport::with_mail(&daemon, owner, &mail))
 }

@@ -51,6 +51,8 @@ pub struct InboxReport {
     pub ended: Vec<EndedReport>,
     /// The inboxes that this node holds for other accounts.
     pub inboxes: Vec<HeldInboxReport>,
+    /// The number of mails that this server has set aside, by the DID of their removed sender.
+    pub set_aside: BTreeMap<String, u64>,
 }
 
 /// An unread mail.
@@ -197,6 +199,7 @@ pub(super) fn numbers(status: &MailStatus) -> (Option<String>, BTreeMap<String, 
     } = &status.counters;
     let Holdings {
         inboxes,
+        set_aside,
         kept,
         let_go,
         refused,
@@ -214,6 +217,7 @@ pub(super) fn numbers(status: &MailStatus) -> (Option<String>, BTreeMap<String, 
         ("held_elsewhere", count(status.held.len())),
         ("inboxes_here", count(inboxes.len())),
         ("mails_here", inboxes.values().sum()),
+        ("set_aside_here", set_aside.values().sum()),
         ("delivered", *delivered),
         ("held", *held),
         ("not_held", *not_held),
@@ -250,7 +254,11 @@ impl InboxReport {
             owner: owner.to_string(),
             mails,
         });
+        let set_aside = mail.holdings.set_aside.iter();
         Self {
+            set_aside: set_aside
+                .map(|(sender, &mails)| (sender.to_string(), mails))
+                .collect(),
             has_store: mail.has_store,
             failed: mail.failure.clone(),
             waiting: mail.waiting.iter().map(waiting).collect(),

@@ -203,8 +203,8 @@ pub use names::{ClassName, FaultName};
 #[doc(hidden)]
 pub use openapi::PublishedOpenApi;
 pub use overlay::{
-    DeletedMailReport, InvitationReport, InviteReport, InviteRequest, MemberReport, MismatchReport,
-    OverlayReport, RefusedNodeReport,
+    InvitationReport, InviteReport, InviteRequest, MemberReport, MismatchReport, OverlayReport,
+    RefusedNodeReport, SetAsideMailReport,
 };
 pub use queue_status::{
     AppDepthReport, AppReport, BacklogReport, DeliveryReport, DepthReport, FailingReport,

@@ -10,7 +10,7 @@ use overlane_runtime::NodeError;
 use overlane_runtime::contacts::ContactList;
 use overlane_runtime::membership::{
     Denied, Invitation, InviteOptions, IssuedInvitation, MemberStatus, Membership, MembershipError,
-    RefusedNode,
+    RefusedNode, SetAsideMail,
 };
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -54,29 +54,42 @@ pub struct OverlayReport {
     pub refused: Vec<RefusedNodeReport>,
     /// Whether this node publishes its members' names; null unless it runs.
     pub publishes_names: Option<bool>,
-    /// The mail that a removal deletes. Only the responses to a removal and to a recovery have it.
+    /// The member's uncollected mail. Only the responses to a removal, a recovery and a readmission have it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub deleted_mail: Option<DeletedMailReport>,
+    pub set_aside_mail: Option<SetAsideMailReport>,
 }
 
-/// The uncollected mail of a removed member, which every holder deletes.
+/// The uncollected mail of a removed member, which servers set aside. A readmission releases or discards it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]
-pub struct DeletedMailReport {
-    /// The removed member's DID.
+pub struct SetAsideMailReport {
+    /// The member's DID.
     pub from: String,
-    /// The DIDs for which this node kept its messages or confirmations as a server. Other nodes may have held more.
+    /// The recipients' DIDs.
     pub to: Vec<String>,
+    /// The number of mails. Each has one or more messages, a part of a large one, or a confirmation.
+    pub mails: u64,
+    /// Their encrypted size.
+    pub bytes: u64,
+    /// When the first of them expires, in Unix milliseconds.
+    pub expires_ms: Option<u64>,
+    /// Whether a server has not answered, so that there may be more.
+    pub partial: bool,
 }
 
-impl DeletedMailReport {
-    /// Call it before the removal, while the mail is still there.
-    pub(super) async fn of(daemon: &Daemon, member: Did) -> Result<Self, NodeError> {
-        let recipients = daemon.node.mailbox().recipients_of(member).await?;
-        Ok(Self {
+impl OverlayReport {
+    /// The response to a change that concerns this mail of `member`.
+    pub(super) fn with_mail(daemon: &Daemon, member: Did, mail: &SetAsideMail) -> Json<Self> {
+        let Json(mut report) = Self::of_running(daemon);
+        report.set_aside_mail = Some(SetAsideMailReport {
             from: member.to_string(),
-            to: recipients.iter().map(Did::to_string).collect(),
-        })
+            to: mail.recipients.iter().map(Did::to_string).collect(),
+            mails: mail.mails,
+            bytes: mail.bytes,
+            expires_ms: mail.expires_ms,
+            partial: mail.is_partial,
+        });
+        Json(report)
     }
 }
 
@@ -326,7 +339,7 @@ impl OverlayReport {
             confined: membership.is_some_and(Membership::is_confined),
             refused: Vec::new(),
             publishes_names: None,
-            deleted_mail: None,
+            set_aside_mail: None,
         }
     }
 
@@ -493,7 +506,7 @@ pub(super) async fn join_overlay(
     Ok(Json(PeerChanged { url, changed }))
 }
 
-/// Remove a member, and revoke the invitation that admitted it unless that is shared.
+/// Remove a member, and revoke the invitation that admitted it unless that is shared. Servers set its mail aside.
 #[utoipa::path(post, path = "/v1/overlay/remove", request_body = RemoveMemberRequest,
     responses((status = 200, description = "The overlay after the removal", body = OverlayReport), Refused))]
 pub(super) async fn remove_member(
@@ -503,7 +516,6 @@ pub(super) async fn remove_member(
     let Json(Object(request)) = asked?;
     let member = daemon.resolve_for_removal(&request.member).await?;
     let node = &daemon.node;
-    let deleted_mail = Some(DeletedMailReport::of(&daemon, member).await?);
     match request.keep_invitation {
         true => {
             node.members()
@@ -513,11 +525,12 @@ pub(super) async fn remove_member(
         }
         false => node.members().remove(member).await?,
     }
-    let Json(report) = OverlayReport::of_running(&daemon);
-    Ok(Json(OverlayReport {
-        deleted_mail,
-        ..report
-    }))
+    let mail = node
+        .members()
+        .administration()
+        .set_aside_mail(member)
+        .await?;
+    Ok(OverlayReport::with_mail(&daemon, member, &mail))
 }
 
 /// Revoke an invitation. The accounts that it admitted stay members.

@@ -10,6 +10,7 @@
 //! | `first_sync` | How long a group's first read waits, and for which host |
 //! | `inbox` | When the waiting mail has been read, so that an idle limit may begin |
 //! | `changes` | Whether another node has this node's own changes of membership |
+//! | `survey` | When the servers have counted or deleted a removed member's mail |
 //! | `drain` | When a stop has handed over all that it can |
 //! | `stop` | The stages of a stop, which ends with the [`Leftovers`] |
 //!
@@ -28,6 +29,7 @@ mod names;
 mod ping;
 mod ready;
 mod stop;
+mod survey;
 mod wait;
 
 use overlane_core::Did;
@@ -51,6 +53,7 @@ use ready::Sources;
 pub use ready::{Dial, Readiness};
 use stop::Stop;
 pub use stop::{GRACE_MS, HUNG_MS, StopAnswer, StopRequest};
+pub use survey::{SetAsideMail, SurveyWait};
 pub use wait::{Freshness, Wait};
 
 /// A peer that has not answered for this long counts as absent. With less, a lost packet would give a stale name.

@@ -5,8 +5,10 @@ mod table;
 use std::collections::BTreeSet;
 
 use overlane_core::Fault;
+use overlane_daemon::api::checks::words::{list, size};
 use overlane_daemon::api::{
-    InvitationReport, MemberReport, OverlayReport, StatusReport, counted, instant,
+    InvitationReport, MemberReport, OverlayReport, SetAsideMailReport, StatusReport, counted,
+    instant,
 };
 use overlane_node::home::{Home, Sources};
 use overlane_node::membership::{Invitation, MembershipError};
@@ -61,14 +63,22 @@ pub(super) fn member(home: &Home, command: &Member, output: &Output) -> Result<D
                     "note: a ticket that another node issued stays valid only if it is --shared",
                 );
             }
-            warn_of_deleted_mail(&report, did.trim());
+            note_set_aside_mail(&report, did.trim(), output);
             stranded_notes(home, output).into_iter().for_each(notice);
             explain_replacement(home, did.trim(), output);
         }
-        Member::Readmit { did } => {
-            let report: OverlayReport =
-                request::post(home, "/v1/overlay/readmit", &json!({"member": did}))?;
+        Member::Readmit { did, discard_mail } => {
+            let body = json!({"member": did, "discard_mail": discard_mail});
+            let report: OverlayReport = request::post(home, "/v1/overlay/readmit", &body)?;
             output.answer(&report, |_| format!("readmitted {}", did.trim()))?;
+            let fate = if *discard_mail {
+                "discarded"
+            } else {
+                "released"
+            };
+            if let Some(mail) = &report.set_aside_mail {
+                note_mail(mail, did.trim(), fate);
+            }
         }
         Member::Appoint { did } => {
             let report: OverlayReport =
@@ -304,20 +314,34 @@ fn explain_replacement(home: &Home, name: &str, output: &Output) {
     }
 }
 
-/// Says whose mail a removal deletes. Its sender may have been told that it can leave.
-pub(super) fn warn_of_deleted_mail(report: &OverlayReport, member: &str) {
-    let Some(deleted) = &report.deleted_mail else {
+/// Says how much mail a removal sets aside. Its sender may have been told that it can leave.
+pub(super) fn note_set_aside_mail(report: &OverlayReport, member: &str, output: &Output) {
+    let Some(mail) = &report.set_aside_mail else {
         return;
     };
-    if deleted.to.is_empty() {
+    note_mail(mail, member, "set aside");
+    if let Some(expires_ms) = mail.expires_ms {
         notice(format_args!(
-            "note: any mail from {member} that has not been collected is deleted"
+            "note: the first expires on {}; until then, `{} member readmit {}` releases the mail",
+            instant(expires_ms),
+            output.overlane,
+            mail.from
         ));
-    } else {
-        let recipients = Vec::from_iter(deleted.to.iter().map(|did| names::label(did))).join(", ");
+    }
+}
+
+fn note_mail(mail: &SetAsideMailReport, member: &str, fate: &str) {
+    if mail.mails > 0 {
         notice(format_args!(
-            "warning: this deletes the uncollected mail (messages or confirmations) from {member} to {recipients}; \
-             on the removed node, `outbox list` shows the messages that were not delivered"
+            "{fate} {} ({}) from {member} to {}",
+            counted(mail.mails, "uncollected mail"),
+            size(mail.bytes),
+            list(mail.to.iter().map(|did| names::label(did)), ", ")
+        ));
+    }
+    if mail.partial {
+        notice(format_args!(
+            "warning: a server did not answer; any mail that it has from {member} is {fate} once it learns of this"
         ));
     }
 }

@@ -10,7 +10,7 @@ use overlane_node::membership::{MembershipError, RecoveryKey};
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
-use super::members::{report, warn_of_deleted_mail};
+use super::members::{note_set_aside_mail, report};
 use super::output::{Done, Failure, Output, Text, notice};
 use super::{files, request};
 
@@ -63,7 +63,7 @@ pub(super) fn recover(home: &Home, file: &Path, output: &Output) -> Result<Done,
             format!("check who is a member: {overlane} member list"),
         ])
     })?;
-    warn_of_deleted_mail(&report, "the previous owner");
+    note_set_aside_mail(&report, "the previous owner", output);
     for it in &report.mismatches {
         let (did, error) = (&it.did, &it.error);
         notice(format_args!(

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use overlane_core::replay::CUSTODY_CAPACITY;
 use overlane_core::{Did, TransactionDigest};
+use overlane_policy::membership::Removals;
 
 use super::send_queue::SendQueues;
 use super::{Effect, Job, MailContext, MailStatus, Said, TakeId, Told};
@@ -18,6 +19,7 @@ impl Peer {
     /// `seed` must be random: transaction ids are derived from it.
     pub(crate) fn open_inbox(&mut self, seed: [u8; 32], now: Now) {
         self.services.mail.open = true;
+        self.services.mail.removals = Removals::new(self.policies.gate().clone());
         self.services.mail.out = SendQueues::new(seed);
         self.services.mail.next_tick_ms = now.steady_ms;
     }

@@ -37,7 +37,8 @@ use overlane_core::transaction::Payload;
 use overlane_core::wire::cbor::{from_slice, to_vec};
 use overlane_core::{Coded, Did, TransactionDigest};
 use overlane_logs::Peer as LogPeer;
-use overlane_mailstore::{Recall, STORE_FAILED, StoredReading, claims};
+use overlane_mailstore::{CopyNote, Recall, STORE_FAILED, StoredReading, claims};
+use overlane_policy::membership::Removals;
 use overlane_relay::inbox::CopyFrame;
 
 use crate::counters::count;
@@ -66,6 +67,8 @@ pub use overlane_mailstore::{
     FORGET_EVERY, GONE_SLOT, Holdings, INBOX_NAMESPACE, Job, Keeper, MailSettings, OWN_SLOT,
     RECONCILE_WAITING_MAX, RECONCILED_AT_ONCE, Said, Told, Work,
 };
+#[doc(hidden)]
+pub use overlane_relay::inbox::{CopyTotals, Survey};
 pub use recipient::{FETCHED_MAX, FETCHED_MAX_BYTES, GATHER_MS, SIGN_AFTER_MS};
 pub use send_queue::{SAYING_ALL_MAX_BYTES, SAYING_AT_ONCE, SAYING_MAX_BYTES};
 pub use sender::{
@@ -141,6 +144,7 @@ pub(crate) struct MailState {
     recipient: Recipient,
     admitted: Admitted,
     holdings: Holdings,
+    removals: Removals,
     /// This node's predecessor. When it changes, so do the chains that include this node.
     before: Option<Did>,
     counters: MailCounters,
@@ -478,6 +482,10 @@ impl MailContext<'_> {
         if !self.state().open {
             // A node without a mail store still confirms arrivals.
             return self.pump_freed();
+        }
+        // An idle store would miss a removal that is undone before its next job.
+        if self.state().removals.poll().is_some() {
+            self.notify_store(&CopyNote::RemovalsChanged);
         }
         let mut any = self.pump_freed() | self.serve_copies();
         if !self.state().begun.is_empty() {

@@ -161,6 +161,11 @@ pub enum MembershipError {
     /// The owner was to replace itself.
     #[error("this node owns the overlay already; to replace it, recover on another member")]
     AlreadyOwner,
+    /// A removed member's mail was to be discarded, and a server that may have some has not answered.
+    #[error(
+        "a server has not confirmed that it discards the mail of {0}, so that account stays removed"
+    )]
+    MailNotDiscarded(Did),
 }
 
 impl Coded for MembershipError {
@@ -192,6 +197,7 @@ impl Coded for MembershipError {
             Self::NoRecoveryKey => "overlay/no_recovery_key",
             Self::WrongRecoveryKey | Self::MalformedRecoveryKey(_) => "overlay/wrong_recovery_key",
             Self::AlreadyOwner => "overlay/already_owner",
+            Self::MailNotDiscarded(_) => "overlay/mail_not_discarded",
         }
     }
 
@@ -200,6 +206,7 @@ impl Coded for MembershipError {
             Self::Denied(denied) => denied.fault(),
             Self::TooManyInvitations | Self::TooManyAdmins | Self::Backlog => Fault::RefusedByBound,
             Self::ForgedRoster => Fault::PeerMisbehaved,
+            Self::MailNotDiscarded(_) => Fault::Unreachable,
             Self::Signing(error) => error.fault(),
             Self::Unreadable(_) | Self::NotSaved(_) => Fault::StoreFailedClosed,
             _ => Fault::Usage,

@@ -43,6 +43,30 @@ pub struct Listing {
     pub next: Option<Listed>,
 }
 
+/// An administrator's request about the copies of one sender.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Survey {
+    /// Tells this request from an earlier one about the same sender.
+    pub nonce: u64,
+    /// The sender of the copies.
+    pub sender: Did,
+    /// Whether the server is to delete them. It does so only if it knows that the sender is removed.
+    pub discards: bool,
+}
+
+/// The unexpired copies of one sender at one server.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct CopyTotals {
+    /// Their number.
+    pub mails: u64,
+    /// Their size.
+    pub bytes: u64,
+    /// When the first of them expires.
+    pub expires_ms: Option<u64>,
+    /// Their first [`LISTING_MAX`] recipients.
+    pub recipients: Vec<Did>,
+}
+
 /// A frame about copies.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
@@ -131,6 +155,10 @@ pub enum CopyFrame {
         /// The sender's earlier mail for the same destination.
         replaced: TransactionDigest,
     },
+    /// Asks a server to count or delete the copies of one sender.
+    Survey(Survey),
+    /// Answers `Survey` with the copies that the server had, once any deletion is durable.
+    Surveyed(Survey, CopyTotals),
 }
 
 impl CopyFrame {
@@ -224,6 +252,8 @@ impl Encode for CopyFrame {
                 .bytes(payload)
                 .value(is_deposit)
                 .value(replaced),
+            Self::Survey(survey) => writer.array(2).uint(18).value(survey),
+            Self::Surveyed(survey, totals) => writer.array(3).uint(19).value(survey).value(totals),
         };
     }
 }
@@ -288,6 +318,8 @@ impl<'a> Decode<'a> for CopyFrame {
                 is_deposit: reader.value()?,
                 replaced: reader.value()?,
             },
+            (18, 2) => Self::Survey(reader.value()?),
+            (19, 3) => Self::Surveyed(reader.value()?, reader.value()?),
             _ => return Err(Reader::invalid(at, "copy frame")),
         })
     }
@@ -310,6 +342,46 @@ impl<'a> Decode<'a> for Listed {
             origin: reader.value()?,
             sequence: reader.uint()?,
             digest: reader.value()?,
+        })
+    }
+}
+
+impl Encode for Survey {
+    fn encode(&self, writer: &mut Writer) {
+        writer
+            .array(3)
+            .uint(self.nonce)
+            .value(&self.sender)
+            .value(&self.discards);
+    }
+}
+
+impl<'a> Decode<'a> for Survey {
+    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
+        reader.expect_array(3)?;
+        Ok(Self {
+            nonce: reader.uint()?,
+            sender: reader.value()?,
+            discards: reader.value()?,
+        })
+    }
+}
+
+impl Encode for CopyTotals {
+    fn encode(&self, writer: &mut Writer) {
+        writer.array(4).uint(self.mails).uint(self.bytes);
+        writer.value(&self.expires_ms).list(&self.recipients);
+    }
+}
+
+impl<'a> Decode<'a> for CopyTotals {
+    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
+        reader.expect_array(4)?;
+        Ok(Self {
+            mails: reader.uint()?,
+            bytes: reader.uint()?,
+            expires_ms: reader.value()?,
+            recipients: reader.list(LISTING_MAX)?,
         })
     }
 }
@@ -360,6 +432,33 @@ mod tests {
             has_room: true,
         };
         assert_eq!(checked.to_bytes(), [0x83, 7, 1, 0x84, 14, 1, 2, 0xf5]);
+    }
+
+    #[test]
+    fn golden_surveys_have_their_own_tags_and_are_bounded() {
+        let survey = Survey {
+            nonce: 1,
+            sender: Did([2; 20]),
+            discards: true,
+        };
+        let answer = |recipients| {
+            let totals = CopyTotals {
+                mails: 3,
+                bytes: 4,
+                expires_ms: Some(5),
+                recipients: vec![Did([6; 20]); recipients],
+            };
+            CopyFrame::Surveyed(survey, totals)
+        };
+        for (frame, start) in [
+            (CopyFrame::Survey(survey), [0x82, 18, 0x83, 1]),
+            (answer(LISTING_MAX), [0x83, 19, 0x83, 1]),
+        ] {
+            let bytes = frame.to_bytes();
+            assert_eq!(bytes[3..7], start);
+            assert_eq!(CopyFrame::from_bytes(&bytes), Ok(frame));
+        }
+        assert!(CopyFrame::from_bytes(&answer(LISTING_MAX + 1).to_bytes()).is_err());
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 mod copies;
 mod retraction;
+mod set_aside;
 
 use super::bounds::{
     COPIES_MAX, OUTCOME_LIFE_MS, OUTCOMES_MAX, OUTCOMES_PER_FRAME, OUTCOMES_PER_ORIGIN,

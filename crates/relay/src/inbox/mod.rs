@@ -35,7 +35,7 @@ mod repair;
 mod rules;
 
 #[doc(hidden)]
-pub use copy_frame::{CopyFrame, CopyTerms, Listed, Listing};
+pub use copy_frame::{CopyFrame, CopyTerms, CopyTotals, Listed, Listing, Survey};
 pub use discard::Discard;
 pub use drain::{Drain, DrainEvent};
 pub use frame::Frame;

@@ -125,6 +125,10 @@ pub struct InboxRules {
     pub(super) retention: Retention,
     /// The most copies per recipient. Zero stands for the limit of an inbox.
     pub(super) copies_max: u64,
+    /// The accounts that the overlay has removed.
+    pub(super) removed: OrderedSet<Did>,
+    /// How many of a log's copies are theirs, as of its last use.
+    pub(super) set_aside: OrderedMap<LogId, u64>,
 }
 
 impl fmt::Debug for InboxRules {
@@ -148,6 +152,16 @@ impl InboxRules {
             retracted: OrderedMap::new(),
             retention: retention(settings.mails_max.clamp(1, INBOX_MAILS_MAX)),
             copies_max: 0,
+            removed: OrderedSet::new(),
+            set_aside: OrderedMap::new(),
+        }
+    }
+
+    /// The most copies per recipient, beside those that are set aside.
+    pub(super) fn copies_room(&self) -> u64 {
+        match self.copies_max {
+            0 => self.retention.entries,
+            mails => mails,
         }
     }
 
@@ -317,15 +331,16 @@ impl Rules for InboxRules {
     }
 
     fn retention(&self, log: &LogId) -> Retention {
-        match self.copies_max > 0 && self.is_copies(log) {
-            true => retention(self.copies_max),
-            false => self.retention,
+        if !self.is_copies(log) {
+            return self.retention;
         }
+        // A stolen device may have filled the room, which must not shut out the other senders until its mail expires.
+        retention(self.copies_room() + self.set_aside.get(log).copied().unwrap_or(0))
     }
 
     fn separate_bytes(&self, log: &LogId) -> Option<u64> {
         self.is_copies(log)
-            .then(|| ALL_BYTES.max(COPIES_FULL_RECIPIENTS * self.retention(log).bytes))
+            .then(|| ALL_BYTES.max(COPIES_FULL_RECIPIENTS * retention(self.copies_room()).bytes))
     }
 
     fn name(&self, envelope: &[u8]) -> EnvelopeId {

@@ -2,9 +2,12 @@
 
 use overlane_core::Did;
 use overlane_core::identity::Signer;
+use overlane_host::lifecycle::{SetAsideMail, SurveyWait};
 use zeroize::Zeroizing;
 
-use super::{Anchor, Members, Membership, MembershipError, Mismatch, RecoveryKey, Registrar};
+use super::{
+    Anchor, Denied, Members, Membership, MembershipError, Mismatch, RecoveryKey, Registrar,
+};
 use crate::NodeError;
 use crate::runtime::{Clock, Waits};
 
@@ -68,16 +71,55 @@ impl Administration {
 
     /// As [`Members::remove`], but this node's invitations stay valid for other accounts.
     pub async fn remove_keeping_invitation(&self, account: Did) -> Result<(), NodeError> {
-        self.remove_by(account, move |membership, signer, now_ms| {
+        self.edit(move |membership, signer, now_ms| {
             membership.remove_keeping_invitation(account, signer, now_ms)
         })
         .await
     }
 
-    /// Admits a former member again without a ticket, overriding every earlier removal.
+    /// Admits a former member again without a ticket, overriding every earlier removal. Servers then release
+    /// [its mail](Self::set_aside_mail).
     pub async fn readmit(&self, account: Did) -> Result<(), NodeError> {
         self.edit(move |it, signer, now_ms| it.readmit(account, signer, now_ms))
             .await
+    }
+
+    /// As [`readmit`](Self::readmit), but the servers first delete the mail that they have set aside, which this returns.
+    /// If a server does not answer, it fails with `overlay/mail_not_discarded`, and the account stays removed.
+    pub async fn readmit_discarding_mail(&self, account: Did) -> Result<SetAsideMail, NodeError> {
+        // The trial and the count find the usual reasons for a failure before any mail is deleted.
+        self.edit(move |membership, signer, now_ms| {
+            membership.clone().readmit(account, signer, now_ms)
+        })
+        .await?;
+        let mail = self.set_aside_mail(account).await?;
+        if mail.is_partial || self.survey_removed(account, true).await?.is_partial {
+            return Err(MembershipError::MailNotDiscarded(account).into());
+        }
+        self.readmit(account).await?;
+        Ok(mail)
+    }
+
+    /// Asks the servers how much uncollected mail of a removed member they keep from its recipients. They keep it until
+    /// it expires, and release it on a readmission. There is none unless the account is removed.
+    pub async fn set_aside_mail(&self, account: Did) -> Result<SetAsideMail, NodeError> {
+        self.survey_removed(account, false).await
+    }
+
+    async fn survey_removed(
+        &self,
+        account: Did,
+        discards: bool,
+    ) -> Result<SetAsideMail, NodeError> {
+        self.waits.ready().await;
+        if !matches!(
+            self.registrar.gate().check(account),
+            Err(Denied::Removed(_))
+        ) {
+            return Ok(SetAsideMail::default());
+        }
+        let ended = self.waits.run(SurveyWait::new(account, discards)).await;
+        Ok(ended.ok_or(NodeError::Closed)?.1)
     }
 
     /// At the owner, registers the public half of the recovery key. It cannot be replaced.
@@ -91,36 +133,18 @@ impl Administration {
     pub async fn recover(&self, key: &RecoveryKey) -> Result<(), NodeError> {
         // The new owner signs the whole roster, so it must not leave out the changes that this node has missed.
         self.waits.ready().await;
-        let membership = self.registrar.gate().current();
-        let owner = membership.ok_or(MembershipError::NotPrivate)?.owner();
+        self.registrar
+            .gate()
+            .current()
+            .ok_or(MembershipError::NotPrivate)?;
         let key = key.clone();
-        self.remove_by(owner, move |membership, signer, now_ms| {
-            membership.recover(&key, signer, now_ms)
-        })
-        .await
+        self.edit(move |membership, signer, now_ms| membership.recover(&key, signer, now_ms))
+            .await
     }
 
     /// The members that cannot follow these changes, among those that linked since the node started.
     pub fn mismatches(&self) -> Vec<(Did, Mismatch)> {
         self.registrar.gate().mismatches()
-    }
-
-    /// Makes a change that removes `account`, and logs whose mail that deletes.
-    pub(super) async fn remove_by(
-        &self,
-        account: Did,
-        change: impl Change,
-    ) -> Result<(), NodeError> {
-        let recipients = self
-            .waits
-            .driver
-            .call(move |host, _| host.peer().recipients_of_copies(account))
-            .await;
-        self.edit(change).await?;
-        for recipient in recipients.into_iter().flatten() {
-            tracing::warn!(removed = %account, %recipient, "the removal deletes mail that its recipient has not collected");
-        }
-        Ok(())
     }
 
     pub(super) async fn edit(&self, change: impl Change) -> Result<(), NodeError> {

@@ -46,6 +46,7 @@ pub use overlane_core::overlay::{
     ADMINS_MAX, Anchor, Charter, Invitation, InvitationId, MEMBERS_MAX, NotARecoveryKey, OverlayId,
     RecoveryKey, Roster, Standing,
 };
+pub use overlane_host::lifecycle::SetAsideMail;
 pub use overlane_peer::membership::{
     Denied, INVITATION_LIFETIME_MAX_MS, INVITATIONS_MAX, IssuedInvitation, Membership,
     MembershipError, Mismatch, NAME_PINS_MAX, PublishedName, PublishedNames,
@@ -367,17 +368,15 @@ impl Members {
     /// As the owner or an administrator, removes a member and revokes the invitation that admitted
     /// it, unless that is shared. Each member closes its links to it on learning of this.
     ///
-    /// The log names each invitation that [stays open](MemberStatus::open_invitations), and the
-    /// [recipients](crate::Mailbox::recipients_of) of the mail that the removal deletes. To remove a member by its name,
+    /// The log names each invitation that [stays open](MemberStatus::open_invitations). Servers
+    /// [set aside](Administration::set_aside_mail) the member's uncollected mail. To remove a member by its name,
     /// use [`resolve_for_removal`](Self::resolve_for_removal).
     ///
     /// # Errors
     /// [`NodeError::Membership`]
     pub async fn remove(&self, account: Did) -> Result<(), NodeError> {
         self.administration()
-            .remove_by(account, move |membership, signer, now_ms| {
-                membership.remove(account, signer, now_ms)
-            })
+            .edit(move |membership, signer, now_ms| membership.remove(account, signer, now_ms))
             .await?;
         self.warn_of_open_invitations(account);
         Ok(())

@@ -12,6 +12,7 @@ import { command, count, did, nameOf } from "./words.js";
 /** @typedef {import("./members.js").Overlay} Overlay */
 /** @typedef {import("./overview.js").Group} Group */
 /** @typedef {{ ticket: string }} Ticket */
+/** @typedef {{ set_aside_mail: { mails: number, partial: boolean } }} WithMail */
 
 const PEER = { name: "account", label: "Contact name or DID", list: "contact-names" };
 
@@ -44,6 +45,10 @@ const showFileTicket = ({ ticket }) => showTicket("File ticket", "The recipient 
  */
 const wholeMessage = async (id) => (await call("GET", `/v1/queue?${new URLSearchParams({ id, text: "true" })}`)).messages[0];
 
+/** @type {(overlay: WithMail, fate: string) => unknown} */
+const mailNote = ({ set_aside_mail: { mails, partial } }, fate) => [mails > 0 && ` Its uncollected mail (${count(mails, "mail", "mails")}) is ${fate}.`,
+  partial && " A server did not answer, so its mail is not counted."];
+
 /** @param {string} id */
 const resend = async (id) => `The message was sent again, and ${describe(await call("POST", `/v1/outbox/${id}/retry`))}.`;
 
@@ -75,7 +80,7 @@ const ACTIONS = {
 
   resendUnconfirmed: (id) => prompt({ title: "Send this message again?", text: "It may have arrived, and would then arrive twice.", verb: "Send again" }, () => resend(id)),
 
-  discard: (id) => prompt({ title: "Discard this message?", text: "Its body is deleted, so it cannot be sent again.", verb: "Discard" },
+  discard: (id) => prompt({ title: "Discard this message?", text: "Its body is deleted, so it cannot be sent again. A copy that has left this node may still arrive.", verb: "Discard" },
     () => call("POST", `/v1/outbox/${id}/discard`).then(() => "Discarded.")),
 
   showMore: async (listing) => lengthen(listing),
@@ -117,20 +122,23 @@ const ACTIONS = {
 
   async member(member) {
     const { title, content, rename, change } = describeMember(member);
-    const chosen = await choose(title, content, ["Copy DID", rename, change]);
+    const chosen = await choose(title, content, ["Copy DID", rename, change, change === "Readmit" && "Readmit without its mail"]);
     if (chosen === undefined) return undefined;
     if (chosen === "Copy DID") return copy(member);
     if (chosen === "Rename") return renameMember(member);
-    if (chosen === "Readmit") {
-      return prompt({ title: "Readmit this account?", text: ["Whoever has the key of ", did(member), " can link again, without an invitation."], verb: "Readmit" },
-        () => call("POST", "/v1/overlay/readmit", { member }).then(() => `Readmitted ${title}.`));
+    if (chosen === "Readmit" || chosen === "Readmit without its mail") {
+      const discard_mail = chosen !== "Readmit";
+      const fate = discard_mail ? "discarded" : "released";
+      return prompt({ title: "Readmit this account?", verb: "Readmit",
+        text: ["Whoever has the key of ", did(member), ` can link again, without an invitation. Its uncollected mail is ${fate}.`] },
+      () => call("POST", "/v1/overlay/readmit", { member, discard_mail }).then((overlay) => [`Readmitted ${title}.`, mailNote(overlay, fate)]));
     }
     return prompt({ title: "Remove this member?", verb: "Remove",
       text: ["No member will link to ", did(member), " or accept its messages. The invitation that admitted it is revoked, unless it is shared."] },
-    () => call("POST", "/v1/overlay/remove", { member }).then((/** @type {Overlay} */ { invitations }) => {
-      const open = invitations.find(({ state, admitted }) => state === "open" && admitted.includes(member));
+    () => call("POST", "/v1/overlay/remove", { member }).then((/** @type {Overlay & WithMail} */ overlay) => {
+      const open = overlay.invitations.find(({ state, admitted }) => state === "open" && admitted.includes(member));
       const warning = open && ` It can join again with a new account until you revoke invitation ${open.id}.`;
-      return [`Removed ${title}.`, warning];
+      return [`Removed ${title}.`, mailNote(overlay, "set aside until it expires"), warning];
     }));
   },
 

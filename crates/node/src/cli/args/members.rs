@@ -70,6 +70,7 @@ pub(in crate::cli) enum Member {
     ///
     /// Run this on the owner's or an administrator's node. Online members close their links to the
     /// account at once. An offline member does so when it next links to an informed member.
+    /// Servers set its uncollected mail aside until it expires. Repeat the command to count that mail again.
     #[command(after_help = "Example: overlane member remove ben")]
     Remove {
         /// The member's DID or name
@@ -79,10 +80,16 @@ pub(in crate::cli) enum Member {
         keep_ticket: bool,
     },
     /// Admit a former member again, without a ticket
-    #[command(after_help = "Example: overlane member readmit ann")]
+    ///
+    /// Servers then release the mail that they set aside at its removal.
+    #[command(after_help = "Example: overlane member readmit ann
+         overlane member readmit ann --discard-mail")]
     Readmit {
         /// The account's DID or contact name
         did: String,
+        /// Delete that mail instead, such as when a thief may have written it
+        #[arg(long)]
+        discard_mail: bool,
     },
     /// Make a member an administrator, who can invite and remove while the owner is offline
     #[command(after_help = "Example: overlane member appoint ann")]

@@ -43,7 +43,7 @@ fn cli_a_file_beyond_a_ring_inbox_outlasts_its_sender_and_a_restart_of_the_serve
 
 #[test]
 #[ignore = "slow"]
-fn cli_a_removal_says_whose_mail_it_deletes() {
+fn cli_a_removal_says_whose_mail_it_sets_aside() {
     let mut hub = Host::init(&[]);
     hub.start(TEAM);
     let [mut ben, mut ann] = [(); 2].map(|()| Host::member_of(&hub));
@@ -59,11 +59,11 @@ fn cli_a_removal_says_whose_mail_it_deletes() {
 
     let warning = hub.place.overlane(["member", "remove", &ann.did]).err;
     assert!(
-        warning.contains("deletes the uncollected mail") && warning.contains("to ben;"),
+        warning.contains("set aside 1 uncollected mail") && warning.contains("to ben\n"),
         "{warning}"
     );
     let log = hub.place.overlane(["log", "--lines"]).out;
-    assert_eq!(log.matches("the removal deletes mail").count(), 1, "{log}");
+    assert_eq!(log.matches("mail is set aside").count(), 1, "{log}");
     ann.start(&[]);
     let pending = || ann.ok(&["outbox", "list"])["messages"][0].clone();
     until("the sender learns of its removal", || {
@@ -77,8 +77,11 @@ fn cli_a_removal_says_whose_mail_it_deletes() {
         "{message}"
     );
 
-    let deleted = &hub.ok(&["member", "remove", "ben"])["deleted_mail"];
-    assert_eq!(deleted["from"], *ben.did);
+    let mail = &hub.ok(&["member", "remove", "ben"])["set_aside_mail"];
+    assert!(
+        mail["from"] == *ben.did && mail["partial"] == false,
+        "{mail}"
+    );
 }
 
 #[test]

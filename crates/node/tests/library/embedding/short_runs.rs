@@ -248,7 +248,7 @@ async fn a_recovery_reports_the_owner_that_took_over_while_the_node_was_off() ->
             &json!({"key": key.to_string()}),
         )
         .await?;
-    assert_eq!(report["deleted_mail"]["from"], ben.did().to_string());
+    assert_eq!(report["set_aside_mail"]["from"], ben.did().to_string());
     Ok(())
 }
 

@@ -79,22 +79,14 @@ impl<S: LogStore> Inboxes<S> {
         self.logs.rules().owners(true).collect()
     }
 
-    /// The number of copies for an account, including staged changes.
+    /// The number of copies that an account can fetch, including staged changes.
     pub fn copies_held(&mut self, owner: &Did) -> Result<u64, S> {
         let log = LogId::copies(owner);
-        match self.logs.rules().is_copies(&log) {
-            true => Ok(self.logs.size(&log)?.0),
-            false => Ok(0),
-        }
-    }
-
-    /// The senders of an account's copies, ascending.
-    pub fn copy_senders(&mut self, owner: &Did) -> Result<Vec<Did>, S> {
-        let log = LogId::copies(owner);
         if !self.logs.rules().is_copies(&log) {
-            return Ok(Vec::new());
+            return Ok(0);
         }
-        Ok(self.logs.present_authors(&log)?)
+        let set_aside = self.count_set_aside(log)?;
+        Ok(self.logs.size(&log)?.0.saturating_sub(set_aside))
     }
 
     /// Opens an account's log of copies, which these other servers may then reconcile.
@@ -105,6 +97,7 @@ impl<S: LogStore> Inboxes<S> {
             self.logs
                 .put_row(row(OWNER_ROWS, &log.0, &[]), Some(owner.0.to_vec()));
         }
+        self.count_set_aside(log)?;
         let rules = self.logs.rules();
         if let Some(inbox) = rules.inboxes.get_mut(&log) {
             inbox.chain = servers.iter().copied().chain([rules.own]).collect();
@@ -141,9 +134,10 @@ impl<S: LogStore> Inboxes<S> {
         if self.is_retracted(digest) {
             return Err(InboxRefusal::Removed { digest }.into());
         }
-        let room = self.logs.rules().retention(&log).entries;
+        let owner = payload.stream().destination;
+        let room = self.logs.rules().copies_room();
         // After a long downtime, maintenance keeps expired copies for an hour, in case the clock is wrong.
-        if self.logs.size(&log)?.0 >= usable_room(room, self.logs.entries_by(&log, &author)?) {
+        if self.copies_held(&owner)? >= usable_room(room, self.logs.entries_by(&log, &author)?) {
             while self.logs.expire_some(&log, true, &[], now_ms)? {}
         }
         let own = self.logs.entries_by(&log, &author)?;
@@ -153,7 +147,7 @@ impl<S: LogStore> Inboxes<S> {
         };
         // A repeated deposit needs no room, and gets its receipt again.
         if replaced.is_none()
-            && self.logs.size(&log)?.0 >= usable_room(room, own)
+            && self.copies_held(&owner)? >= usable_room(room, own)
             && self.logs.entry_of(&log, &mail_id(digest))?.is_none()
         {
             return Err(Refusal::ShareFull { log, author }.into());
@@ -200,11 +194,10 @@ impl<S: LogStore> Inboxes<S> {
         let log = LogId::copies(owner);
         let cached = self.sequences.remove(&log).unwrap_or_default();
         let (mut sequences, mut items) = (OrderedMap::new(), Vec::new());
-        for entry in self
-            .entries(&log)?
-            .iter()
-            .filter(|entry| entry.expires_ms >= now_ms)
-        {
+        for entry in &self.entries(&log)? {
+            if entry.expires_ms < now_ms || self.is_set_aside(entry) {
+                continue;
+            }
             let sequence = match cached.get(&entry.id) {
                 Some(sequence) => Some(*sequence),
                 None => self.envelope(&log, entry)?.as_deref().and_then(sequence_of),
@@ -248,11 +241,8 @@ impl<S: LogStore> Inboxes<S> {
                 present.insert(CopyFrame::short_digest(TransactionDigest(entry.id.0)));
             }
         }
-        let room = match self.copy_terms().mails {
-            0 => self.logs.rules().retention.entries,
-            mails => mails,
-        };
-        let has_room = (entries.len() as u64) < usable_room(room, present.len() as u64);
+        let room = self.logs.rules().copies_room();
+        let has_room = self.copies_held(owner)? < usable_room(room, present.len() as u64);
         for outcome in self
             .outcomes
             .get(&origin)
@@ -267,7 +257,7 @@ impl<S: LogStore> Inboxes<S> {
         Ok((missing, has_room))
     }
 
-    /// A durable copy, as held mail.
+    /// A durable copy, as held mail, unless it is set aside.
     pub fn read_copy(
         &mut self,
         owner: &Did,
@@ -275,8 +265,8 @@ impl<S: LogStore> Inboxes<S> {
     ) -> Result<Option<Vec<u8>>, S> {
         let log = LogId::copies(owner);
         match self.logs.entry_of(&log, &mail_id(digest))? {
-            Some(entry) => self.envelope(&log, &entry),
-            None => Ok(None),
+            Some(entry) if !self.is_set_aside(&entry) => self.envelope(&log, &entry),
+            _ => Ok(None),
         }
     }
 
@@ -299,7 +289,7 @@ impl<S: LogStore> Inboxes<S> {
         }
     }
 
-    fn entries(&mut self, log: &LogId) -> Result<Vec<Entry>, S> {
+    pub(super) fn entries(&mut self, log: &LogId) -> Result<Vec<Entry>, S> {
         let entries = self.logs.store().entries(log, 0, usize::MAX);
         Ok(entries.map_err(LogsError::Store)?)
     }

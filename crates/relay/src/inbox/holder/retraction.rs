@@ -61,15 +61,6 @@ impl<S: LogStore> Inboxes<S> {
         Ok(copies)
     }
 
-    /// Deletes a mail whose origin has been removed from the overlay. The origin gets the outcome only if it is
-    /// readmitted and makes contact.
-    pub fn evict(&mut self, log: LogId, owner: Did, entry: &Entry, now_ms: u64) -> Result<(), S> {
-        let digests = [TransactionDigest(entry.id.0)];
-        self.delete(log, owner, &digests, OutcomeKind::Evicted, now_ms)?;
-        self.fresh.remove(&entry.author);
-        Ok(())
-    }
-
     /// Whether a copy was retracted or replaced here.
     pub fn is_retracted(&mut self, digest: TransactionDigest) -> bool {
         self.logs.rules().retracted.contains_key(&digest)
