@@ -333,7 +333,7 @@ export class Api {
     const doubt = response.headers["overlane-name-doubt"];
     if (typeof doubt === "string" && (doubt.endsWith(" shadowing") || !this.#doubts.has(doubt))) {
       this.#doubts.add(doubt);
-      const warning = `a recipient's name is in doubt (${doubt}); \`overlane doctor\` has the remedy`;
+      const warning = `a recipient's name is in doubt (${doubt}); \`overlane --home DIR doctor\` has the remedy`;
       process.emitWarning(warning, { type: "OverlaneWarning", code: "OVERLANE_NAME_IN_DOUBT" });
     }
     if (response.statusCode === (outgoing.hasHeader("upgrade") ? 101 : 200)) return ofOwnProtocol(response);
@@ -355,7 +355,7 @@ export class Api {
     const { code, syscall } = /** @type {NodeJS.ErrnoException} */ (cause);
     if (code === "EACCES") return new OverlaneError("api/not_ours", "usage", `the node on ${this.#name} runs as another user`);
     if (syscall === "connect" || code === "ECONNREFUSED") {
-      return new OverlaneError("api/not_running", "unreachable", `no node is running on ${this.#name}; start it with \`overlane run\``);
+      return new OverlaneError("api/not_running", "unreachable", `no node is running on ${this.#name}; start it with \`overlane --home DIR start\``);
     }
     const message = `the connection to ${this.#name} broke (${cause}); the call may or may not have taken effect`;
     return new OverlaneError("api/broken", "unreachable", message);

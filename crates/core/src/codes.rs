@@ -154,7 +154,7 @@ pub const ENTRIES: &[Entry] = &[
     entry(
         "delegation/malformed",
         "The text is not a complete delegation or delegation request.",
-        "copy the whole output of `overlane key request` or `overlane key delegate`",
+        "copy the whole output of `overlane key request`, or the whole output of `overlane key delegate`",
     ),
     entry(
         "delegation/other_account",
@@ -563,7 +563,7 @@ pub const ENTRIES: &[Entry] = &[
     entry(
         "replay/relay_custody_full",
         "This node has reached its limit of unread mail. Further mail stays with its holders.",
-        "read the waiting mail with `{overlane} recv`",
+        "read the waiting mail with `{overlane} recv --save downloads`",
     ),
     entry(
         "replay/replay",

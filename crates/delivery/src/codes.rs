@@ -173,8 +173,8 @@ pub const ENTRIES: &[Entry] = &[
         "delivery/receiver_full",
         "This sender's share of the destination's receive queue is full, or the destination's disk \
          is. The message stays in the outbox; a single transaction is refused before admission.",
-        "do not resend; delivery resumes when the destination consumes messages (`overlane recv`), \
-         frees disk space or raises `queue.max_bytes`",
+        "do not resend; delivery resumes when the destination consumes messages, frees disk space or raises `queue.max_bytes`; \
+         `overlane doctor` there says how",
     ),
     entry(
         "delivery/refused",

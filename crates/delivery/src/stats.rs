@@ -29,6 +29,8 @@ pub struct DestinationStats {
     pub to: Did,
     /// Pending messages.
     pub messages: u64,
+    /// The bytes that they take of the outbox's budget. Those of applications are not counted.
+    pub bytes: u64,
     /// The age of the oldest.
     pub oldest_age_ms: u64,
     /// How long the destination has been linked without taking any of one application's messages.

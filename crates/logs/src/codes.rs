@@ -73,8 +73,8 @@ pub const ENTRIES: &[Entry] = &[
     entry(
         "log/number_too_high",
         "A host assigned an impossibly high post number.",
-        "this node keeps all posts and numbers them locally from now on; the owner can remove the \
-         host with `overlane group remove GROUP DID`",
+        "this node keeps all posts and numbers them locally from now on; if it owns the group, \
+         `{overlane} group remove GROUP DID` removes the host",
     ),
     entry(
         "log/peers_full",

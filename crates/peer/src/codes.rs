@@ -32,7 +32,7 @@ pub const ENTRIES: &[Entry] = &[
         "inbox/custody_full",
         "This node has reached its limit of unread mail. Further mail stays with its holders, and \
          probes cannot run.",
-        "read the waiting mail with `{overlane} recv`",
+        "read the waiting mail with `{overlane} recv --save downloads`",
     ),
     entry(
         "inbox/empty",
@@ -162,7 +162,7 @@ pub const ENTRIES: &[Entry] = &[
     entry(
         "payload/wrong_destination",
         "The transaction is addressed to another node, and this node cannot forward it.",
-        "link the sender directly to the destination with `overlane peer add URL`",
+        "link the sender directly to the destination, with `overlane peer add URL` on the sender",
     ),
     entry(
         "payload/wrong_hop",
@@ -226,7 +226,7 @@ pub const ENTRIES: &[Entry] = &[
         "seal/required",
         "An unencrypted message was admitted and discarded, because this node accepts only sealed \
          messages.",
-        "ask the sender to use `overlane send`, which always encrypts",
+        "use `overlane send` on the sender, which always encrypts",
     ),
     entry(
         "seal/stopped",

@@ -131,7 +131,7 @@ pub const ENTRIES: &[Entry] = &[
     entry(
         "contact/own",
         "The identifier or ticket belongs to this node.",
-        "use the output of `overlane id` or `overlane invite` from the other node",
+        "use what `overlane id` prints on the other node, or a ticket from `overlane invite` there",
     ),
     entry(
         "contact/too_many_tags",
@@ -247,7 +247,7 @@ pub const ENTRIES: &[Entry] = &[
         "The home, its `overlane.lock` or a file of one of its stores was deleted, moved or replaced while the node \
          was running. The node has stopped.",
         "if the home was only moved, start it where it is now: `overlane --home DIR start`; if a copy was put back, \
-         first run `overlane replay recover --whole-home`; otherwise restore a backup or create a new node",
+         first run `{overlane} replay recover --whole-home`; otherwise restore a backup or create a new node",
     ),
     entry(
         "home/not_asked_for",

@@ -28,7 +28,7 @@ pub const ENTRIES: &[Entry] = &[
     entry(
         "link/mixed_content",
         "A page served over HTTPS was given the http URL of a node on another machine. Browsers block such requests.",
-        "put the node behind an HTTPS reverse proxy, and make the ticket with `overlane invite --url` and that URL",
+        "put the node behind an HTTPS reverse proxy, and use a ticket from `overlane invite --url URL` there",
     ),
     entry(
         "link/not_a_node",

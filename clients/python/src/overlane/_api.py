@@ -116,7 +116,7 @@ class Api:
     def _warn_of_doubt(self, doubt: str | None) -> None:
         if doubt and (doubt.endswith(" shadowing") or doubt not in self._doubts):
             self._doubts.add(doubt)
-            log.warning("a recipient's name is in doubt (%s); `overlane doctor` has the remedy", doubt)
+            log.warning("a recipient's name is in doubt (%s); `overlane --home DIR doctor` has the remedy", doubt)
 
     async def close(self) -> None:
         await self._pool.close()
@@ -234,7 +234,7 @@ async def first_line(response: Response) -> bytes:
 def unreachable(name: str, cause: OSError) -> OverlaneError:
     if isinstance(cause, PermissionError):
         return OverlaneError("api/not_ours", "usage", f"the node on {name} runs as another user")
-    message = f"no node is running on {name}; start it with `overlane start`"
+    message = f"no node is running on {name}; start it with `overlane --home DIR start`"
     return OverlaneError("api/not_running", "unreachable", message)
 
 

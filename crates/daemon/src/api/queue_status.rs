@@ -192,6 +192,8 @@ pub struct BacklogReport {
     pub to: String,
     /// Pending messages.
     pub messages: u64,
+    /// The bytes that they take of the outbox's budget. Those of applications are not counted.
+    pub bytes: u64,
     /// The age of the oldest.
     pub oldest_age_ms: u64,
     /// How long the destination has been linked without taking any of one application's messages.
@@ -251,6 +253,7 @@ impl From<QueueStats> for DeliveryReport {
         let destinations = stats.destinations.iter().map(|it| BacklogReport {
             to: it.to.to_string(),
             messages: it.messages,
+            bytes: it.bytes,
             oldest_age_ms: it.oldest_age_ms,
             stalled_ms: it.stalled_ms,
             problem: it.problem.map(str::to_owned),
@@ -344,6 +347,7 @@ mod tests {
             let backlog = |stalled_ms| BacklogReport {
                 to: String::new(),
                 messages: 1,
+                bytes: 1,
                 oldest_age_ms: u64::MAX,
                 stalled_ms,
                 problem: problem.map(str::to_owned),

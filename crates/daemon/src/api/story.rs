@@ -315,8 +315,7 @@ fn forks(peer: &Peer, of: StoryOf, stories: &[&Story], facts: &mut Vec<FactRepor
                 .any(|it| it.stream == fork.stream && it.sequence == fork.sequence),
         };
         if asked {
-            let says = "the sender signed two transactions with this sequence number; `overlane replay \
-                 forks` shows the evidence";
+            let says = "the sender signed two transactions with this sequence number; the replay store keeps the evidence";
             facts.push(fact(
                 ("forks", "evidence"),
                 says.to_owned(),
@@ -349,7 +348,7 @@ fn mail(peer: &Peer, of: StoryOf, stories: &[&Story], facts: &mut Vec<FactReport
         facts.push(fact(("mail", "ended"), says, None, Some(ended.digest)));
     }
     for waits in mail.waiting.iter().filter(|it| asked(it.digest)) {
-        let says = "unread mail: read it with `overlane recv`".to_owned();
+        let says = "unread mail: it waits for a consumer".to_owned();
         facts.push(fact(("mail", "waits"), says, None, Some(waits.digest)));
     }
 }

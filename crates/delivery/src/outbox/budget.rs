@@ -62,7 +62,7 @@ impl Claim {
 
 impl Conversation {
     /// The number of the application whose budget it uses.
-    fn app_number(&self, cx: &Context) -> u64 {
+    pub(super) fn app_number(&self, cx: &Context) -> u64 {
         let declared = self.scope.app.as_ref().and_then(|name| cx.apps.named(name));
         declared.map_or(UNDECLARED, |app| app.number)
     }

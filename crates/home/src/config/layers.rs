@@ -482,7 +482,7 @@ impl Reader<'_> {
 }
 
 const ALREADY_SET: &str =
-    "the file already sets it; remove this line, and use `overlane config set KEY VALUE`";
+    "the file already sets it; remove this line, and change the value with `config set`";
 
 /// The parser's message, and the likely mistake of someone who pasted that line.
 pub(super) fn syntax_cause(text: &str, error: &TomlError) -> String {

@@ -1,9 +1,11 @@
 //! The top-level help: the everyday commands on one screen, or all of them, grouped by task.
 
 use std::ffi::OsString;
+use std::path::PathBuf;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Command, CommandFactory};
+use overlane_daemon::api::checks::words::COMMAND;
 
 use super::args::Cli;
 
@@ -95,6 +97,7 @@ pub(super) fn requested(typed: &[OsString]) -> Option<clap::Error> {
 /// For an unknown command, suggests the commands with that meaning instead of one with a similar spelling.
 /// For options that conflict with `--live`, names the remedy.
 pub(super) fn suggest(mut error: clap::Error, typed: &[OsString]) -> clap::Error {
+    let overlane = &super::invocation(typed_home(typed).as_deref());
     if error.kind() == ErrorKind::InvalidSubcommand
         && let Ok(parsed) = Cli::command()
             .allow_external_subcommands(true)
@@ -104,7 +107,7 @@ pub(super) fn suggest(mut error: clap::Error, typed: &[OsString]) -> clap::Error
         error.remove(ContextKind::SuggestedSubcommand);
         error.insert(
             ContextKind::Suggested,
-            ContextValue::StyledStrs(vec![tip.into()]),
+            ContextValue::StyledStrs(vec![tip.replace(COMMAND, overlane).into()]),
         );
     }
     let live_tip = tip_for_live(&error);
@@ -117,10 +120,24 @@ pub(super) fn suggest(mut error: clap::Error, typed: &[OsString]) -> clap::Error
         error.remove(ContextKind::SuggestedSubcommand);
         error.insert(
             ContextKind::Suggested,
-            ContextValue::StyledStrs(vec![tip.into()]),
+            ContextValue::StyledStrs(vec![tip.replace(COMMAND, overlane).into()]),
         );
     }
     error
+}
+
+/// The value of `--home` in a command line that the parser has refused.
+fn typed_home(typed: &[OsString]) -> Option<PathBuf> {
+    let mut words = typed.iter().map(|word| word.to_string_lossy());
+    while let Some(word) = words.next() {
+        if word == "--home" {
+            return words.next().map(|dir| dir.into_owned().into());
+        }
+        if let Some(dir) = word.strip_prefix("--home=") {
+            return Some(dir.into());
+        }
+    }
+    None
 }
 
 /// The remedy for a word whose task belongs to another command.
@@ -132,10 +149,10 @@ fn tip_for_other_command(error: &clap::Error, typed: &[OsString]) -> Option<&'st
     };
     let has = |word: &str| typed.iter().any(|typed| typed == word);
     match unknown?.to_string().as_str() {
-        "watch" => Some("`overlane recv` reads messages, and `overlane events` prints events"),
-        "take" if has("inbox") => Some("`overlane recv` reads mail like any other message"),
+        "watch" => Some("`{overlane} recv` reads messages, and `{overlane} events` prints events"),
+        "take" if has("inbox") => Some("`{overlane} recv` reads mail like any other message"),
         "--plain" | "--class" | "--no-hold" | "--keep" | "--signed" if has("send") => Some(
-            "`send` is always encrypted and durable; this option belongs to `overlane transaction`, which can lose the message",
+            "`send` is always encrypted and durable; this option belongs to `{overlane} transaction`, which can lose the message",
         ),
         _ => None,
     }
@@ -162,14 +179,14 @@ fn tip_for_live(error: &clap::Error) -> Option<&'static str> {
 
 fn tip_for(word: &str) -> Option<String> {
     if matches!(word, "restart" | "reload") {
-        return Some("run `overlane stop`, then `overlane start`".to_owned());
+        return Some("run `{overlane} stop`, then `{overlane} start`".to_owned());
     }
     let program = Cli::command();
     let parents = program
         .get_subcommands()
         .filter(|parent| parent.find_subcommand(word).is_some());
     let commands =
-        Vec::from_iter(parents.map(|parent| format!("`overlane {} {word}`", parent.get_name())));
+        Vec::from_iter(parents.map(|parent| format!("`{COMMAND} {} {word}`", parent.get_name())));
     (!commands.is_empty()).then(|| format!("use {}", commands.join(" or ")))
 }
 

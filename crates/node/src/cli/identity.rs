@@ -81,7 +81,7 @@ pub(super) fn init(home: &Home, init: &Init, output: &Output) -> Result<Done, Fa
     };
     let next = match &init.delegated_by {
         Some(_) => "key request, then `overlane key delegate` on the machine with the account key",
-        None if is_private => "run, then `overlane invite` for each member",
+        None if is_private => &format!("run, then `{} invite` for each member", output.overlane),
         None if init.kind.as_deref() == Some("secp256k1") => {
             "run; or keep this home offline, and sign a node's `key request` here with `key delegate`"
         }

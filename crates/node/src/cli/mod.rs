@@ -73,7 +73,7 @@ mod watchdog;
 use std::ffi::OsString;
 use std::future::{Future, poll_fn};
 use std::io::IsTerminal;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::process::ExitCode;
 use std::task::{Context, Poll};
@@ -165,14 +165,7 @@ fn run(
         Ok(home) => home,
         Err(error) => return output.end(Err(error.into())),
     };
-    // Suggested commands need no `--home` if the environment already selects it.
-    let by_environment = std::env::var_os("OVERLANE_HOME").map(PathBuf::from);
-    if let Some(dir) = global
-        .home
-        .filter(|dir| by_environment.as_ref() != Some(dir))
-    {
-        output.overlane = format!("overlane --home {}", shell_word(&dir.to_string_lossy()));
-    }
+    output.overlane = invocation(global.home.as_deref());
     if consumes_what_it_prints(&command) && !overlane_os::stdout_is_writable() {
         let message =
             "standard output is closed or read-only, so what this command prints would be lost";
@@ -321,6 +314,16 @@ fn only_if_running<T>(answer: Result<T, ClientError>) -> Result<Option<T>, Failu
         Ok(answer) => Ok(Some(answer)),
         Err(ClientError::NotRunning { .. }) => Ok(None),
         Err(error) => Err(Failure::of_daemon(&error)),
+    }
+}
+
+/// How a suggested command begins, given the value of `--home`.
+fn invocation(home: Option<&Path>) -> String {
+    // It needs no `--home` if the environment already selects that.
+    let by_environment = std::env::var_os("OVERLANE_HOME").map(PathBuf::from);
+    match home.filter(|dir| by_environment.as_deref() != Some(*dir)) {
+        Some(dir) => format!("overlane --home {}", shell_word(&dir.to_string_lossy())),
+        None => "overlane".to_owned(),
     }
 }
 

@@ -160,7 +160,7 @@ pub(super) fn read(path: &Path, max_bytes: usize) -> Result<Vec<u8>, Failure> {
     let bytes = files::read_limited(path, max_bytes)?;
     if bytes.len() > max_bytes {
         let message = format!(
-            "{} is larger than the limit of {max_bytes} bytes; use `overlane share` for large files",
+            "{} is larger than the limit of {max_bytes} bytes",
             files::input_name(path)
         );
         return Err(Failure::new(

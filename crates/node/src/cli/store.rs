@@ -56,7 +56,7 @@ pub(super) fn store(home: &Home, asked: &Store, output: &Output) -> Result<Done,
     for store in StoreName::ALL.iter().copied().filter(wanted) {
         let mut report = match store {
             StoreName::Replay => replay(home, output)?,
-            _ if url.is_some() => in_postgres(home, store)?,
+            _ if url.is_some() => in_postgres(home, store, output)?,
             _ => database(home, store, repairs, output)?,
         };
         report.path = url.clone().unwrap_or(report.path);
@@ -71,14 +71,17 @@ pub(super) fn store(home: &Home, asked: &Store, output: &Output) -> Result<Done,
     Ok(if ok { Done::Yes } else { Done::No })
 }
 
-fn in_postgres(home: &Home, store: StoreName) -> Result<Report, Failure> {
+fn in_postgres(home: &Home, store: StoreName, output: &Output) -> Result<Report, Failure> {
     let mut report = Report::new(home, store, State::Intact);
     let verified = home.stopped_postgres()?.map(|it| it.verify(store));
     match verified.transpose().map_err(Failure::from) {
         Err(failure) if failure.code() == "store/damaged" => {
             (report.state, report.cause) = (State::Damaged, Some(failure.message().to_owned()));
-            let next = "restore the database from a backup, then run `overlane replay recover`";
-            report.next = Some(next.to_owned());
+            let next = format!(
+                "restore the database from a backup, then run `{} replay recover`",
+                output.overlane
+            );
+            report.next = Some(next);
         }
         other => drop(other?),
     }

@@ -171,11 +171,10 @@ impl ContactList {
     /// Where the names of members come from, as the end of an error.
     pub(super) fn source_of_names(&self) -> &'static str {
         match self.overlay.0.current() {
-            Some(membership) if !membership.names().is_empty() => {
-                "; `overlane member list` shows the members' names"
-            }
+            // The error's remedy names the command that lists them.
+            Some(membership) if !membership.names().is_empty() => "",
             Some(membership) if !membership.is_confined() && !membership.is_owner() => {
-                "; members know each other by name if the owner runs `overlane start --team`, which sets overlay.names"
+                "; members know each other by name after `overlane start --team` on the owner's node, which sets overlay.names"
             }
             _ => "",
         }

@@ -47,7 +47,7 @@ pub fn of_peer(facts: &Facts, mut report: DeliveryReport, did: &str) -> Vec<Step
         steps.push(Step::good("delivery", "check pending messages", found));
     }
     steps.extend(blocked(&report, overlane));
-    steps.extend(report.apps.iter().map(|it| app(it, overlane)));
+    steps.extend(report.apps.iter().map(|each| app(each, &report, overlane)));
     steps
 }
 
@@ -67,12 +67,12 @@ pub(super) fn steps(facts: &Facts) -> Vec<Step> {
     steps.extend(disk_full(report, overlane));
     steps.extend(daily_keys(report));
     steps.extend(blocked(report, overlane));
-    steps.extend(report.apps.iter().map(|it| app(it, overlane)));
+    steps.extend(report.apps.iter().map(|each| app(each, report, overlane)));
     steps.extend(failing(report, overlane));
     steps.extend(parked(report, overlane));
     steps.extend(unplaced_mail(report));
     steps.extend(restore_gaps(report));
-    steps.extend(skipped(report, facts));
+    steps.extend(skipped(report));
     steps.extend(undated_expiries(report, overlane));
     steps.extend(rollbacks(report, overlane));
     steps
@@ -115,7 +115,7 @@ fn outbox(report: &DeliveryReport, facts: &Facts) -> Step {
     let largest = report
         .destinations
         .iter()
-        .max_by_key(|backlog| backlog.messages);
+        .max_by_key(|backlog| backlog.bytes);
     let to = format!(
         "--to {}",
         facts.argument(largest.map_or("PEER", |backlog| &backlog.to))
@@ -299,13 +299,46 @@ fn disk_full(report: &DeliveryReport, overlane: &str) -> Option<Step> {
 fn make_room(report: &DeliveryReport, overlane: &str) -> String {
     if report.disk_full {
         return format!(
-            "free some space, or drain the queues with `{overlane} recv` and `{overlane} outbox \
-             cancel --to PEER`; delivery resumes by itself"
+            "free some space, move received messages to another disk with `{overlane} recv --timeout 5s --save DIR`, or \
+             drop sent ones with `{overlane} outbox cancel --to PEER`; delivery resumes by itself"
         );
     }
     format!(
-        "consume messages with `{overlane} recv`, or raise `queue.max_bytes` and restart the node"
+        "{}, or raise `queue.max_bytes` and restart the node",
+        drain(report, None, overlane)
     )
+}
+
+/// The commands that empty the receive queue, or an application's part of it, in the order in which to run them.
+pub(super) fn drain(report: &DeliveryReport, app: Option<&str>, overlane: &str) -> String {
+    let mut steps = Vec::new();
+    // No consumer gets a message that is leased, parked or waiting for a retry, but it takes room.
+    if report.leased > 0 {
+        steps.push(format!(
+            "restart any consumer that hangs in `{overlane} queue list`"
+        ));
+    }
+    if report.parked > 0 {
+        steps.push(format!(
+            "return the parked messages with `{overlane} queue retry --all`"
+        ));
+    }
+    if report.retrying > 0 {
+        let ids = Vec::from_iter(report.failing.iter().map(|message| message.id.as_str()));
+        let ids = if ids.is_empty() {
+            "ID".to_owned()
+        } else {
+            ids.join(" ")
+        };
+        steps.push(format!(
+            "end the wait of failed messages with `{overlane} queue retry {ids}`"
+        ));
+    }
+    // Without `--save`, a terminal leaves files in the queue.
+    let mut consume = format!("{overlane} recv --timeout 5s --save downloads");
+    consume.extend(app.map(|name| format!(" --namespace '{name}.*'")));
+    steps.push(format!("consume messages with `{consume}`"));
+    steps.join(", then ")
 }
 
 fn queue(report: &DeliveryReport, overlane: &str) -> Step {
@@ -346,7 +379,7 @@ fn blocked(report: &DeliveryReport, overlane: &str) -> Option<Step> {
     })
 }
 
-fn app(app: &AppReport, overlane: &str) -> Step {
+fn app(app: &AppReport, report: &DeliveryReport, overlane: &str) -> Step {
     let (name, (outbox, queue)) = (&app.name, of_app(app));
     let found = format!("application {name}: outbox {outbox}; receive queue {queue}");
     let step = Step::good("app", "measure an application's queues", found);
@@ -362,7 +395,8 @@ fn app(app: &AppReport, overlane: &str) -> Step {
         let meaning =
             "its senders wait, and so do the other messages of a sender that has not declared it";
         let next = format!(
-            "consume with `{overlane} recv --namespace '{name}.*'`, {}",
+            "{}, {}",
+            drain(report, Some(name), overlane),
             raise(&larger)
         );
         let brief = format!("the receive queue of the application {name} is full");
@@ -489,7 +523,7 @@ fn restore_gaps(report: &DeliveryReport) -> Option<Step> {
     Some(step.but(Severity::Past, meaning, next).counting(*gaps))
 }
 
-fn skipped(report: &DeliveryReport, facts: &Facts) -> Option<Step> {
+fn skipped(report: &DeliveryReport) -> Option<Step> {
     let senders = report.skipped.iter().map(|skip| {
         format!(
             "up to {} from {}, noticed {} ago",
@@ -504,28 +538,17 @@ fn skipped(report: &DeliveryReport, facts: &Facts) -> Option<Step> {
         list(senders, "; "),
     );
     let meaning = "they expired, or were cancelled or rejected; they are missing unless their sender has retried them";
-    let next = format!(
-        "on the sender, `overlane outbox list --failed`, then `overlane outbox retry --to {} --unconfirmed`{MAY_REPEAT}",
-        own_name(facts).as_deref().unwrap_or("PEER")
-    );
+    // Only the sender can tell an expired message from a cancelled one, which leaves nothing to retry.
+    let next = "`overlane outbox list --failed` on the sender says what became of each; if any can be sent again, \
+                `overlane doctor` there suggests the command"
+        .to_owned();
     let latest_ms = report.skipped.iter().map(|skip| skip.age_ms).min()?;
     // Only the sender learns that they were retried or are no longer wanted, and its own warning lasts until then.
     Some(if latest_ms < SKIP_WARNING_MS {
         step.but(Severity::Past, meaning, next)
     } else {
-        step.but(
-            Severity::Routine,
-            format!("{meaning}; to find out, run {next}"),
-            None,
-        )
+        step.but(Severity::Routine, format!("{meaning}; {next}"), None)
     })
-}
-
-/// How other members name this node.
-fn own_name(facts: &Facts) -> Option<String> {
-    let did = &facts.running.as_ref()?.status.identity.did;
-    let published = facts.contacts.published_name(did.parse().ok()?);
-    Some(published.unwrap_or_else(|| did.clone()))
 }
 
 fn undated_expiries(report: &DeliveryReport, overlane: &str) -> Option<Step> {
@@ -560,6 +583,7 @@ mod tests {
             let backlog = BacklogReport {
                 to: "09".repeat(20),
                 messages: 1,
+                bytes: 1,
                 oldest_age_ms: 86_400_000,
                 stalled_ms: 86_400_000,
                 problem,
@@ -573,7 +597,6 @@ mod tests {
 
     #[test]
     fn skipped_messages_become_a_note() {
-        let facts = Facts::new(&crate::home::Home::at("unused"), "overlane");
         let step = |age_ms| {
             let skip = crate::api::queue_status::SkipReport {
                 from: "09".repeat(20),
@@ -584,7 +607,7 @@ mod tests {
                 skipped: vec![skip],
                 ..DeliveryReport::default()
             };
-            let step = skipped(&report, &facts).unwrap();
+            let step = skipped(&report).unwrap();
             (step.severity, step.next.is_some())
         };
         assert_eq!(step(SKIP_WARNING_MS - 1), (Severity::Past, true));

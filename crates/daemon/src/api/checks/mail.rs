@@ -1,8 +1,9 @@
 //! Checks of mail: its holders, custody, and what was lost or declined.
 
-use super::words::{is_full, mailbox_full, to_do};
+use super::delivery::drain;
+use super::words::{is_full, list, mailbox_full, to_do};
 use super::{Facts, Running, Severity, Step};
-use crate::api::{InboxReport, StatusReport, counted};
+use crate::api::{DeliveryReport, InboxReport, StatusReport, counted};
 
 /// A failed mail store has its step among the stores.
 pub(super) fn steps(facts: &Facts, running: &Running) -> Vec<Step> {
@@ -11,9 +12,10 @@ pub(super) fn steps(facts: &Facts, running: &Running) -> Vec<Step> {
         return Vec::new();
     };
     let (status, overlane) = (&running.status, &facts.overlane);
-    let mut steps = vec![holders(inbox, status), custody(inbox, overlane)];
+    let mut steps = vec![holders(inbox, status), custody(inbox, facts)];
     steps.extend(lost(status, overlane));
     steps.extend(declined(status, overlane));
+    steps.extend(set_aside(inbox, facts));
     steps
 }
 
@@ -48,7 +50,7 @@ fn holders(report: &InboxReport, status: &StatusReport) -> Step {
     step
 }
 
-fn custody(report: &InboxReport, overlane: &str) -> Step {
+fn custody(report: &InboxReport, facts: &Facts) -> Step {
     let (held, most) = (report.custody, report.custody_max);
     let found = format!(
         "{held} of {most} mail slots in use, {} unread",
@@ -59,7 +61,8 @@ fn custody(report: &InboxReport, overlane: &str) -> Step {
         "count collected mail that is still unread",
         found,
     );
-    let take = format!("{overlane} recv --timeout 5s");
+    let unknown = DeliveryReport::default();
+    let take = drain(facts.queues().unwrap_or(&unknown), None, &facts.overlane);
     match is_full(report) {
         true => {
             let meaning = mailbox_full(report);
@@ -106,4 +109,30 @@ fn declined(status: &StatusReport, overlane: &str) -> Option<Step> {
             next,
         ),
     )
+}
+
+/// Names the removed members whose mail this server keeps from its recipients.
+fn set_aside(report: &InboxReport, facts: &Facts) -> Option<Step> {
+    let first = facts.argument(report.set_aside.keys().next()?);
+    let senders = report.set_aside.iter();
+    let senders =
+        senders.map(|(sender, mails)| format!("{} from {sender}", counted(mails, "mail")));
+    let found = format!("set aside: {}", list(senders, ", "));
+    let meaning = "the sender is removed, so this mail expires unless it is readmitted";
+    let is_governor = facts
+        .membership
+        .as_ref()
+        .is_some_and(|membership| membership.is_owner() || membership.is_admin());
+    let next = if is_governor {
+        format!(
+            "if its key is safe, `{} member readmit {first}` releases the mail",
+            facts.overlane
+        )
+    } else {
+        format!(
+            "if its key is safe, `overlane member readmit {first}` on the owner's node releases the mail"
+        )
+    };
+    let step = Step::good("set_aside", "look for the mail of removed members", found);
+    Some(step.but(Severity::Routine, meaning, next))
 }

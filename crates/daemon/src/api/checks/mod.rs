@@ -5,7 +5,8 @@
 //!
 //! To add a check, return its step from a function in `CHECKS`. [`Step::but`] makes it a problem, which every interface
 //! shows. Choose its [`Severity`] by what this node can still do: nothing that another node does may make it unhealthy,
-//! except its removal from the overlay.
+//! except its removal from the overlay. Begin each suggested command with [`Facts::overlane`], and list the check in
+//! `node/tests/daemons/advice/checks.rs`, with the test that follows its advice.
 
 mod access;
 mod consumers;

@@ -20,10 +20,16 @@ pub(super) fn own(facts: &Facts) -> Option<Step> {
         && (report.excluded || !has_links && cause.error != "overlay/other_overlay")
     {
         let found = format!("{} ({})", cause.message, cause.error);
-        let (meaning, next) = (
-            "the overlay refuses this node's links",
-            to_do(&cause.error, overlane),
-        );
+        let meaning = "the overlay refuses this node's links";
+        // The catalogue cannot suggest leaving, because the members that refuse this node report the same code.
+        let next = if report.excluded && cause.error == "overlay/removed" {
+            Some(format!(
+                "ask for a new ticket, or for `overlane member readmit DID` on the owner's node; \
+                 to leave the overlay instead, run `{overlane} stop`, then `{overlane} member leave`"
+            ))
+        } else {
+            to_do(&cause.error, overlane)
+        };
         // A refusal that is no removal may be the peer's fault, as when its roster is out of date.
         let (severity, brief) = if report.excluded {
             (

@@ -196,7 +196,7 @@ async fn accounts_of(
             let audience = daemon.node.members().with_tag(tag)?;
             if audience.recipients.is_empty() {
                 return Err(bad_request(format!(
-                    "no contact has the tag {tag:?}: `overlane contact list` shows the tags"
+                    "no contact has the tag {tag:?}; the list of contacts shows the tags"
                 )));
             }
             Ok((audience.name, audience.recipients))

@@ -221,6 +221,8 @@ Exit code 1 if --to left out messages that may have arrived.")]
         unconfirmed: bool,
     },
     /// Delete the kept bodies of expired or unconfirmed messages, and end the warning about them
+    ///
+    /// An unconfirmed message has left this node, so it may have arrived, or may still arrive from a holder of mail.
     #[command(after_help = "Example: overlane outbox discard ID
          overlane outbox discard --to ben
 

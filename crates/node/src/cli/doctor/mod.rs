@@ -104,7 +104,10 @@ pub(super) fn steps_as_json(home: &Home, output: &Output) -> serde_json::Value {
         Ok(mut steps) => {
             let config = steps.iter_mut().filter(|step| step.step == "config");
             for step in config.filter(|step| step.is_failure()) {
-                step.found = "the configuration is invalid; run `overlane config check`".to_owned();
+                step.found = format!(
+                    "the configuration is invalid; run `{} config check`",
+                    output.overlane
+                );
             }
             json!(steps)
         }

@@ -284,3 +284,141 @@ fn a_command_that_cannot_be_pasted_is_found() {
         assert_eq!(objections(&program, text).0.len(), 1, "{text}");
     }
 }
+
+/// The commands that read no home.
+const WITHOUT_HOME: [&str; 7] = [
+    "explain",
+    "config explain",
+    "api --openapi",
+    "bench",
+    "man ",
+    "demo",
+    "help",
+];
+
+/// After a command, these say that it is for another machine, whose home this one cannot know.
+const ELSEWHERE: [&str; 12] = [
+    " there",
+    " on the other",
+    " on every other",
+    " on another",
+    " on that node",
+    " on their machines",
+    " on the owner's node",
+    " on the sender",
+    " on the device",
+    " on the machine with",
+    " where the account key is",
+    " in the home ",
+];
+
+/// Before a command, these say that it has run already.
+const MENTIONS: [&str; 4] = ["output of ", "ticket from ", "written by ", "default of "];
+
+/// The commands in a text that would act on the default home if they were pasted here.
+fn commands_without_home(text: &str) -> Vec<String> {
+    let mut found = Vec::new();
+    for (at, _) in text.match_indices("`overlane ") {
+        let before = &text[..at];
+        let Some((command, after)) = text[at + "`overlane ".len()..].split_once('`') else {
+            continue;
+        };
+        let clause = after.split([';', ',', '`', '"']).next().unwrap_or_default();
+        let is_safe = command.starts_with("--home ")
+            || command.ends_with("--help")
+            || WITHOUT_HOME.iter().any(|name| command.starts_with(name))
+            || ELSEWHERE.iter().any(|place| clause.contains(place))
+            || MENTIONS.iter().any(|mention| before.ends_with(mention));
+        if !is_safe {
+            found.push(command.to_owned());
+        }
+    }
+    found
+}
+
+/// A file's product code in one line, without its comments and its log lines.
+fn texts_in(source: &str) -> String {
+    let product = source
+        .split("#[cfg(test)]\nmod tests")
+        .next()
+        .unwrap()
+        .lines();
+    let code = product
+        .map(str::trim)
+        .filter(|line| !line.starts_with("//"));
+    let joined = Vec::from_iter(code).join(" ").replace("\\ ", "");
+    let mut parts = joined.split("tracing::");
+    let mut texts = parts.next().unwrap().to_owned();
+    texts.extend(parts.map(|part| part.split_once(");").map_or(part, |(_, rest)| rest)));
+    texts
+}
+
+#[test]
+fn no_suggested_command_lacks_its_home() {
+    // Help and generated pages describe the program, and the catalogue is checked entry by entry.
+    let skipped = [
+        "args",
+        "args.rs",
+        "explain",
+        "metrics",
+        "metrics.rs",
+        "codes.rs",
+        "tests",
+        "tests.rs",
+    ];
+    let mut texts =
+        Vec::from_iter(entries().map(|entry| (entry.code.to_owned(), entry.to_do.to_owned())));
+    let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let folders = [
+        "daemon/src",
+        "delivery/src",
+        "node/src/cli",
+        "policy/src",
+        "refs/src",
+        "runtime/src",
+    ];
+    let mut paths = Vec::from(folders.map(|folder| crates.join(folder)));
+    while let Some(path) = paths.pop() {
+        if skipped.iter().any(|name| path.ends_with(name)) {
+            continue;
+        }
+        if path.is_dir() {
+            paths.extend(
+                std::fs::read_dir(path)
+                    .unwrap()
+                    .map(|file| file.unwrap().path()),
+            );
+        } else if path.extension().is_some_and(|ending| ending == "rs") {
+            let source = std::fs::read_to_string(&path).unwrap();
+            texts.push((path.display().to_string(), texts_in(&source)));
+        }
+    }
+    let mut mistakes = Vec::new();
+    for (origin, text) in &texts {
+        let commands = commands_without_home(text);
+        mistakes.extend(
+            commands
+                .iter()
+                .map(|command| format!("{origin}: {command}")),
+        );
+    }
+    assert!(
+        mistakes.is_empty(),
+        "write {COMMAND} for this node, or say after the command where it runs: {mistakes:#?}"
+    );
+    assert!(
+        texts
+            .iter()
+            .any(|(origin, _)| origin.ends_with("overlay.rs"))
+    );
+}
+
+#[test]
+fn a_command_without_its_home_is_found() {
+    let text = "`overlane member readmit DID` on the owner's node; or its operator runs `overlane stop`, \
+                then `{overlane} start` and `overlane doctor` there";
+    assert_eq!(commands_without_home(text), ["stop"]);
+    let source =
+        "// `overlane id`\ntracing::warn!(\"`overlane doctor`\");\n\"run `overlane \\\n  stop`\"";
+    assert_eq!(commands_without_home(&texts_in(source)), ["stop"]);
+}

@@ -222,11 +222,11 @@ fn cli_an_invited_name_has_not_joined_yet() {
 fn cli_an_unknown_command_is_explained_by_its_meaning() {
     let ann = User::new();
     assert!(
-        !ann.refused("restart", "`overlane stop`, then")
+        !ann.refused("restart", "`overlane --home home stop`, then")
             .contains("restore")
     );
     assert!(
-        !ann.refused("ping ben", "`overlane peer ping`")
+        !ann.refused("ping ben", "`overlane --home home peer ping`")
             .contains("api")
     );
     ann.refused("stauts", "'status'");

@@ -82,8 +82,8 @@ fn cli_a_removal_is_completed_or_undone_as_advised() {
 
     hub.ok(&format!("member remove {}", ben.did()));
     let said = ben.sees("doctor", "member leave");
-    ben.paste_from_afar(&hint(&said, "stop"));
-    ben.paste_from_afar(&hint(&said, "member leave"));
+    ben.follow(&said, "stop");
+    ben.follow(&said, "member leave");
     ben.refused("member list", "overlay/not_private");
 }
 

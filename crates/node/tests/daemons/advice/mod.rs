@@ -1,6 +1,7 @@
 //! Advice is tested by following it. Each test brings a state about, cuts the suggested command out of the program's
 //! output, runs it in a shell, and checks that it helps and that nothing is lost or doubled.
 
+mod checks;
 mod first_steps;
 mod groups;
 mod homes;
@@ -175,6 +176,51 @@ impl User {
             &self.repeat("doctor", |said| find_hint(said, command).is_some()),
             command,
         )
+    }
+
+    /// Waits until a check of `doctor` gives advice, and returns the commands in it that are for this home.
+    #[track_caller]
+    fn commands_of(&self, check: &str) -> Vec<String> {
+        let advice = |said: &str| {
+            let mut steps = said
+                .lines()
+                .filter_map(|line| serde_json::from_str::<Value>(line).ok());
+            let step = steps.find(|step| step["step"] == check && step["finding"] != "good")?;
+            Some(step["next"].as_str()?.to_owned())
+        };
+        let said = self.repeat("--json doctor", |said| advice(said).is_some());
+        let next = advice(&said).expect("advice");
+        let commands = next.split('`').filter(|part| part.starts_with(PROGRAM));
+        commands.map(str::to_owned).collect()
+    }
+
+    /// Runs a check's commands on a terminal, in their order, and waits until the check passes.
+    #[track_caller]
+    fn mends(&self, check: &str) {
+        for command in self.commands_of(check) {
+            self.paste(&format!("script -qec \"{command}\" /dev/null"));
+        }
+        self.passes(check);
+    }
+
+    #[track_caller]
+    fn passes(&self, check: &str) {
+        self.repeat("--json doctor", |said| {
+            let mut steps = said
+                .lines()
+                .filter_map(|line| serde_json::from_str::<Value>(line).ok());
+            said.contains("\"step\"")
+                && steps.all(|step| step["step"] != check || step["finding"] == "good")
+        });
+    }
+
+    /// The contents of the files that `recv --save downloads` has written, sorted.
+    fn downloads(&self) -> Vec<String> {
+        let files = fs::read_dir(self.0.dir.path().join("downloads")).expect("a folder");
+        let read = |file: std::io::Result<fs::DirEntry>| fs::read_to_string(file?.path());
+        let mut bodies = Vec::from_iter(files.map(|file| read(file).expect("a file")));
+        bodies.sort();
+        bodies
     }
 
     #[track_caller]

@@ -14,7 +14,13 @@ fn cli_expired_messages_are_retried_once_whichever_end_advises_it() {
         ann.sees("outbox list --failed", &id);
         hub.ok("start");
         hub.gets(&ann, &[]);
-        let retry = adviser.prescribed("outbox retry");
+        // The recipient cannot know what became of the message, so it refers to the sender's own advice.
+        let said = if std::ptr::eq(adviser, &hub) {
+            ann.paste_from_afar(&hint(&hub.sees("doctor", "on the sender"), "doctor"))
+        } else {
+            ann.sees("doctor", "outbox retry")
+        };
+        let retry = hint(&said, "outbox retry");
         ann.paste_from_afar(&retry);
         ann.shell(&format!("OVERLANE_HOME=home {retry}"));
         hub.gets(&ann, &["late"]);
@@ -105,19 +111,23 @@ fn cli_full_queues_are_drained_as_advised() {
     for body in &bodies {
         ann.ok(&format!("send hub {body} --wait 0"));
     }
-    let received = hub.paste(&(hub.prescribed("recv") + " --count 3 --timeout 90"));
-    assert!(received.lines().eq(&bodies));
+    hub.paste(&hub.prescribed("recv").replace("5s", "90 --count 3"));
+    assert_eq!(hub.downloads(), bodies);
     hub.gets(&ann, &[]);
 
     hub.ok("stop");
-    ann.ok("send hub kept --wait 0");
+    // The advice names the destination with the most bytes, and not that with the most messages.
+    let kept = ["kept"; 4];
+    for body in kept {
+        ann.ok(&format!("send hub {body} --wait 0"));
+    }
     for body in &bodies {
         ann.ok(&format!("send {} {body} --wait 0", "7".repeat(40)));
     }
     ann.paste(&ann.prescribed("outbox cancel"));
     ann.is_rid_of("outbox is full");
     hub.ok("start");
-    hub.gets(&ann, &["kept"]);
+    hub.gets(&ann, &kept);
 }
 
 #[test]
@@ -140,11 +150,8 @@ fn cli_advice_for_an_application_keeps_its_other_settings() {
     let said = hub.sees("doctor", "app add");
     hub.follow(&said, "app add");
     hub.sees("app list", "2 messages");
-    assert!(
-        hub.paste(&(hint(&said, "recv") + " --count 2 --timeout 60"))
-            .lines()
-            .eq(&bodies)
-    );
+    hub.follow(&said, "recv");
+    assert_eq!(hub.downloads(), bodies);
     ann.ok("stop");
     hub.ok(&format!(
         "send ann {} --namespace feed --wait 0",
@@ -198,4 +205,42 @@ fn expired_messages_are_counted_until_they_are_resolved() {
     let said = hub.sees("doctor", "1 sent message expired");
     hub.follow(&said, "outbox discard");
     hub.is_rid_of("expired or stayed");
+}
+
+#[test]
+#[ignore = "needs script from util-linux"]
+fn cli_a_queue_is_drained_on_a_terminal_whatever_fills_it() {
+    let ann = User::started("");
+    ann.ok("config set queue.max_bytes 30000");
+    ann.restart();
+    let bodies = ["a", "b", "c"].map(|letter| letter.repeat(13_000));
+    let obstacles = [None, Some("queue park ID"), Some("nack ID --delay 1h")];
+    for (round, obstacle) in obstacles.into_iter().enumerate() {
+        std::fs::write(ann.0.dir.path().join("report.txt"), &bodies[round]).unwrap();
+        ann.ok("send self --file report.txt");
+        if let Some(command) = obstacle {
+            let id = ann.field("recv --no-ack --count 1 --timeout 60", "/id");
+            ann.ok(&command.replace("ID", &id));
+        }
+        ann.mends("queue");
+        assert!(ann.downloads() == bodies[..=round], "{obstacle:?}");
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn cli_a_cancelled_message_brings_no_advice_to_retry_it() {
+    let hub = User::hub();
+    let ann = hub.colleague("ann");
+    hub.gets(&ann, &[]);
+    hub.ok("stop");
+    let id = ann.field("send hub withdrawn --wait 0", "/id");
+    ann.ok(&format!("outbox cancel {id}"));
+    hub.ok("start");
+    hub.gets(&ann, &[]);
+    let said = hub.sees("doctor", "on the sender");
+    let listed = ann.paste_from_afar(&hint(&said, "outbox list"));
+    assert!(listed.contains("cancelled"), "{listed}");
+    let referred = ann.paste_from_afar(&hint(&said, "doctor"));
+    assert!(!(said + &referred).contains("outbox retry"));
 }
