@@ -1,6 +1,6 @@
 //! Access that a restore may have brought back or that a subscription keeps, and groups whose rosters are stuck.
 
-use super::words::{declaration, list, to_do};
+use super::words::{list, to_do};
 use super::{DAY_MS, Facts, Severity, Step};
 use crate::api::{AppReport, GroupReport, counted, instant};
 use crate::home::RestoreReview;
@@ -55,10 +55,11 @@ fn outside_subscriptions(app: &AppReport, overlane: &str) -> Option<Step> {
     if app.groups.is_empty() {
         return Some(step);
     }
+    // `--group` replaces the list, so the command repeats the groups that the application has.
+    let groups = app.groups.join(" --group ");
     let next = format!(
-        "`{} group unsubscribe {first}`, or give it the group with `{} --group GROUP`",
-        overlane,
-        declaration(app, overlane)
+        "`{overlane} group unsubscribe {first}`, or give it the group with `{overlane} app add {} --group {groups} --group GROUP`",
+        app.name
     );
     Some(step.but(
         Severity::Warning,

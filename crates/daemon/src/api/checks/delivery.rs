@@ -2,9 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::words::{
-    backlog, declaration, depth, list, meaning, move_or_cancel, of_app, span, to_do,
-};
+use super::words::{backlog, depth, list, meaning, move_or_cancel, of_app, span, to_do};
 use super::{EXCERPTS_MAX, Facts, Severity, Step};
 use crate::api::delivery::MessageStatus;
 use crate::api::{AppReport, BacklogReport, DeliveryReport, DepthReport, FailingReport, counted};
@@ -383,28 +381,24 @@ fn app(app: &AppReport, report: &DeliveryReport, overlane: &str) -> Step {
     let (name, (outbox, queue)) = (&app.name, of_app(app));
     let found = format!("application {name}: outbox {outbox}; receive queue {queue}");
     let step = Step::good("app", "measure an application's queues", found);
-    let mut larger = app.clone();
-    let raise = |larger: &AppReport| {
-        format!(
-            "or double its budget with `{}`",
-            declaration(larger, overlane)
-        )
+    let raise = |option: &str, max_bytes: u64| {
+        let doubled = max_bytes.saturating_mul(2);
+        format!("or double its budget with `{overlane} app add {name} {option} {doubled}`")
     };
     if !app.blocked_senders.is_empty() {
-        larger.queue.max_bytes = app.queue.max_bytes.saturating_mul(2);
         let meaning =
             "its senders wait, and so do the other messages of a sender that has not declared it";
         let next = format!(
             "{}, {}",
             drain(report, Some(name), overlane),
-            raise(&larger)
+            raise("--queue-max-bytes", app.queue.max_bytes)
         );
         let brief = format!("the receive queue of the application {name} is full");
         step.but(Severity::Bad, meaning, next).in_brief(brief)
     } else if app.outbox_is_nearly_full() {
-        larger.outbox.max_bytes = app.outbox.max_bytes.saturating_mul(2);
         let meaning = "its outbox is full or nearly full; a message that does not fit is refused";
-        let next = format!("wait for deliveries, {}", raise(&larger));
+        let raise = raise("--outbox-max-bytes", app.outbox.max_bytes);
+        let next = format!("wait for deliveries, {raise}");
         let brief = format!("the outbox of the application {name} is full or nearly full");
         step.but(Severity::Warning, meaning, next).in_brief(brief)
     } else {

@@ -162,22 +162,6 @@ pub fn list(items: impl IntoIterator<Item = String>, separator: &str) -> String 
     first_few(items).join(separator)
 }
 
-/// The command that declares an application as it is. `app add` replaces every setting, so a shorter command would
-/// open the application to all senders.
-pub fn declaration(app: &AppReport, overlane: &str) -> String {
-    let mut command = format!("{overlane} app add {}", app.name);
-    // After a space, the output would show a published name for the DID, which grants nothing.
-    command.extend(app.allow.iter().map(|did| format!(" --allow={did}")));
-    command.extend(app.groups.iter().map(|id| format!(" --group {id}")));
-    if !app.groups.is_empty() && app.messages == Some(true) {
-        command += " --messages";
-    }
-    format!(
-        "{command} --outbox-max-bytes {} --queue-max-bytes {}",
-        app.outbox.max_bytes, app.queue.max_bytes
-    )
-}
-
 /// Whether fetched mail waits for a slot, or for room in the receive queue.
 pub fn is_full(report: &InboxReport) -> bool {
     let answered = report.holders.iter().all(|holder| holder.drained);
