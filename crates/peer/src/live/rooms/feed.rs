@@ -19,7 +19,7 @@ const SLOW_RETURN_MS: u64 = 90_000;
 /// The same for the programs on a host that has restarted. They need no link.
 const OWN_RETURN_MS: u64 = 10_000;
 
-/// The members that an outage has hidden. Each counts as here until it returns or its time is over.
+/// The members that an outage has hidden. Each counts as here until it returns or its time is over. The roster bounds them.
 #[derive(Debug, Default)]
 pub(super) struct Awaited(OrderedMap<Did, (Seat, u64)>);
 
@@ -28,8 +28,10 @@ impl Awaited {
         self.0.remove(&member);
     }
 
-    pub(super) fn expire(&mut self, now_ms: u64) {
-        self.0.retain(|_, (_, ends_ms)| now_ms < *ends_ms);
+    /// Also drops the accounts that are no members, of which a host could name new ones in each table.
+    pub(super) fn expire(&mut self, members: &[Did], now_ms: u64) {
+        self.0
+            .retain(|account, (_, ends_ms)| now_ms < *ends_ms && members.contains(account));
     }
 
     pub(super) fn due_ms(&self) -> Option<u64> {

@@ -197,7 +197,8 @@ impl Room {
         let roster_due_ms = *self.roster_due_ms.get_or_insert(now_ms + ROSTER_WAIT_MS);
         self.lacks_roster = roster.is_none() && now_ms >= roster_due_ms;
         self.is_missing |= self.lacks_roster && turn.has_rosters;
-        self.awaited.expire(now_ms);
+        let members = roster.map(|roster| roster.members.as_slice());
+        self.awaited.expire(members.unwrap_or_default(), now_ms);
         self.hosting.expire(roster, turn);
         let request = self.request(turn);
         self.advance_feeds(request.as_ref(), turn);
@@ -360,4 +361,69 @@ impl Room {
 fn topic(namespace: &str) -> Topic {
     let [a, b, c, d, ..] = blake3::derive_key("overlane live topic", namespace.as_bytes());
     Topic::from_le_bytes([a, b, c, d])
+}
+
+#[cfg(test)]
+mod tests {
+    use overlane_core::group::GROUP_MEMBERS_MAX;
+    use overlane_policy::Policies;
+
+    use super::super::note::{Reason, Row, Update};
+    use super::*;
+    use crate::links::LinkTable;
+
+    #[test]
+    fn law_a_hosts_tables_leave_only_members_awaited() {
+        let [own, host, member] = [1, 2, 3].map(|number| Did([number; 20]));
+        let group = GroupId([1; 32]);
+        let mut room = Room {
+            roster: Some(Arc::new(RoomRoster {
+                group,
+                name: "team".to_owned(),
+                revision: 1,
+                members: vec![own, host, member],
+                hosts: vec![host],
+                is_member: true,
+            })),
+            watchers: 1,
+            ..Room::default()
+        };
+        let mut turn = Turn {
+            own,
+            group,
+            now_ms: 0,
+            is_metered: false,
+            is_dialling: false,
+            has_rosters: true,
+            policies: &Policies::default(),
+            links: &LinkTable::default(),
+            versions: &mut 0,
+            notes: &mut Vec::new(),
+            syncs: &mut OrderedSet::new(),
+        };
+        room.advance(&mut turn);
+        let seat = Seat {
+            is_slow: true,
+            topics: Vec::new(),
+        };
+        for table in 0..20 {
+            let invented = (1..GROUP_MEMBERS_MAX).map(|number| {
+                let mut account = [100 + table; 20];
+                account[0] = number as u8;
+                Did(account)
+            });
+            let accounts = invented.chain((table == 0).then_some(member));
+            let update = Update {
+                version: *turn.versions,
+                number: 0,
+                reason: Reason::Table,
+                revision: 1,
+                age_ms: 0,
+                rows: Vec::from_iter(accounts.map(|account| Row(account, Some(seat.clone())))),
+            };
+            room.handle_note(host, Body::Update(update), true, &mut turn);
+            room.advance(&mut turn);
+        }
+        assert_eq!(Vec::from_iter(room.awaited.table().into_keys()), [member]);
+    }
 }
