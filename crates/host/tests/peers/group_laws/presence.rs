@@ -442,6 +442,37 @@ fn law_a_relayed_member_is_here_until_it_closes_or_falls_silent() {
 }
 
 #[test]
+fn law_a_restarted_hosts_first_list_and_message_include_a_relayed_listener() {
+    let mut room = Room::new(4, 1, &[[HOST, 1], [1, 2], [1, 3]]);
+    let mut listener = room.listen(2);
+    room.run(1_000);
+    // Every member answers in the first round. In the second, one is off.
+    for wait_ms in [500, 3_000] {
+        room.net.crash(HOST);
+        room.restart(HOST);
+        room.run(2_000);
+        let mut presence = room.open(HOST);
+        room.send(HOST, "first").unwrap();
+        let first = BTreeSet::from_iter(room.follow(&mut presence, wait_ms));
+        assert_eq!(first, set(["here 0", "here 2", "current"]));
+        assert_eq!(bodies(&mut listener), ["first"]);
+        room.net.crash(3);
+    }
+}
+
+#[test]
+fn law_a_restarted_host_gives_a_newcomer_its_relayed_members() {
+    let mut room = Room::new(3, 1, &[[HOST, 1], [1, 2]]);
+    let _relayed = room.watch(2);
+    room.net.crash(HOST);
+    room.restart(HOST);
+    room.run(2_000);
+    let mut presence = room.open(1);
+    let first = BTreeSet::from_iter(room.follow(&mut presence, 1_000));
+    assert_eq!(first, set(["here 1", "here 2", "current"]));
+}
+
+#[test]
 fn law_a_removed_member_gets_and_gives_nothing() {
     let mut room = Room::star(4);
     let mut listeners = [room.listen(1), room.listen(2)];

@@ -145,6 +145,17 @@ impl Feed {
         self.subscribe(turn);
     }
 
+    /// A host has restarted. Returns whether the feed has subscribed there again.
+    pub(super) fn handle_recall(&mut self, from: Did, turn: &mut Turn<'_>) -> bool {
+        // A feed without an answer may be trying another host, which is off.
+        let is_wanted = self.host == Some(from) || self.is_lost && self.hosts.contains(&from);
+        if is_wanted {
+            self.attempts = 0;
+            self.subscribe_at(Some(from), turn);
+        }
+        is_wanted
+    }
+
     /// A host has dropped the subscription. It is asked again, or the next one is, when the wait for an answer ends.
     pub(super) fn handle_refusal(&mut self, from: Did, turn: &Turn<'_>) {
         if self.host == Some(from) && !std::mem::replace(&mut self.is_waiting, true) {
@@ -154,10 +165,14 @@ impl Feed {
 
     /// Asks the host whose turn it is for its table. Linked hosts come first.
     fn subscribe(&mut self, turn: &mut Turn<'_>) {
-        let (mut order, relayed): (Vec<_>, Vec<_>) =
+        let (mut order, relayed): (Vec<Did>, Vec<Did>) =
             self.hosts.iter().partition(|host| turn.is_linked(**host));
         order.extend(relayed);
-        let host: Option<Did> = order.into_iter().cycle().nth(self.attempts);
+        let host = order.into_iter().cycle().nth(self.attempts);
+        self.subscribe_at(host, turn);
+    }
+
+    fn subscribe_at(&mut self, host: Option<Did>, turn: &mut Turn<'_>) {
         if let Some(former) = self
             .host
             .filter(|former| Some(*former) != host && !self.is_waiting)

@@ -29,6 +29,15 @@ pub(super) struct Hosting {
     is_behind: bool,
 }
 
+/// The parts of a host's table whose wait has ended.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Completeness {
+    /// The members that use this host.
+    pub(super) has_members: bool,
+    /// Those that use the other hosts.
+    pub(super) has_mirrors: bool,
+}
+
 #[derive(Debug)]
 struct Subscriber {
     version: u64,
@@ -60,6 +69,10 @@ impl Subscriber {
 impl Hosting {
     pub(super) fn has_subscribers(&self) -> bool {
         !self.subscribers.is_empty()
+    }
+
+    pub(super) fn has_subscriber(&self, node: Did) -> bool {
+        self.subscribers.contains_key(&node)
     }
 
     /// Whether a member uses this host.
@@ -164,12 +177,12 @@ impl Hosting {
         });
     }
 
-    /// Sends each subscriber what it lacks. Members wait for their tables until `is_complete`.
+    /// Sends each subscriber what it lacks. Its first table waits while that would be incomplete.
     pub(super) fn publish(
         &mut self,
         (local, all): (Table, &Table),
         revision: u64,
-        is_complete: bool,
+        completeness: Completeness,
         turn: &mut Turn<'_>,
     ) {
         self.is_behind = self.has_subscribers() && turn.now_ms < self.next_publish_ms;
@@ -199,7 +212,7 @@ impl Hosting {
                         .then_some(Row(*member, seat))
                 };
                 changed.iter().filter_map(row).collect()
-            } else if is_complete || is_mirror {
+            } else if completeness.has_members && (completeness.has_mirrors || is_mirror) {
                 let rows = after.iter().map(|(member, seat)| {
                     Row(*member, subscriber.sees(*member, Some(seat), &governors))
                 });

@@ -10,7 +10,8 @@
 //!   cannot add one.
 //! - **Nothing stored.** A note travels in a link frame, or through relays in a live session. Neither is admitted.
 //! - **An outage shows nobody leaving.** A member that an outage has hidden counts as here until it has had time to return.
-//! - **Unused is free.** A member without a handle sends nothing, gets nothing and has no timer.
+//! - **Unused is free.** A member without a handle sends nothing, gets nothing and has no timer. It only answers a host
+//!   that has restarted (`recall`).
 
 mod feed;
 mod hosting;
@@ -18,6 +19,7 @@ mod note;
 mod outlet;
 mod port;
 mod presence;
+mod recall;
 mod room;
 
 use std::sync::Arc;
@@ -40,6 +42,7 @@ use note::{Body, Note, Seat};
 pub use outlet::FAN_OUT_MAX_BYTES;
 pub use port::Channel;
 pub use presence::{Presence, PresenceChange};
+use recall::Recall;
 use room::Room;
 
 /// How long a host may take to answer.
@@ -207,7 +210,7 @@ impl Peer {
     pub fn handle_rosters(&mut self, rosters: Vec<Arc<RoomRoster>>, now: Now) {
         let mut shared = self.live.port.lock();
         let rooms = &mut shared.rooms;
-        rooms.has_rosters = true;
+        let is_start = !std::mem::replace(&mut rooms.has_rosters, true);
         for (group, room) in rooms.rooms.iter_mut() {
             if !rosters.iter().any(|roster| roster.group == *group) {
                 room.is_missing |= room.roster.take().is_some();
@@ -229,6 +232,10 @@ impl Peer {
                 outlet.keep_only(&roster.members);
             }
             room.is_missing = false;
+            if is_start && roster.hosts.contains(&self.did) {
+                let has_link = self.links.iter().next().is_some();
+                room.recall = Some(Recall::new(has_link, now.steady_ms));
+            }
             if room.roster.replace(roster).is_none() {
                 room.hosting.since_ms = now.steady_ms;
             }
@@ -262,7 +269,7 @@ impl Peer {
         let shared = self.live.port.lock();
         let is_deaf = shared.rooms.keeps_silent_members.is_injected();
         let rooms = shared.rooms.rooms.iter().filter(|(_, room)| {
-            room.is_active()
+            (room.is_active() || room.recall.is_some())
                 && !(is_deaf && room.has_host(self.did))
                 && (is_only || room.has_member(remote) || room.has_host(remote))
         });
@@ -311,7 +318,7 @@ impl Peer {
                 Body::Subscribe {
                     wants_table: true,
                     ..
-                }
+                } | Body::Recall
             )
         {
             self.live.port.restart(from);

@@ -87,6 +87,8 @@ pub(super) enum Body {
     Unsubscribe,
     /// The subscriber is not on the host's roster.
     Refusal,
+    /// The host has restarted. The member answers with `Subscribe` or `Unsubscribe`.
+    Recall,
 }
 
 /// A message between a host of a group and a subscriber.
@@ -146,6 +148,7 @@ impl Encode for Note {
             }
             Body::Unsubscribe => writer.array(2).uint(2).value(&self.group),
             Body::Refusal => writer.array(2).uint(3).value(&self.group),
+            Body::Recall => writer.array(2).uint(4).value(&self.group),
         };
     }
 }
@@ -176,6 +179,7 @@ impl<'a> Decode<'a> for Note {
             }),
             (2, 2) => Body::Unsubscribe,
             (2, 3) => Body::Refusal,
+            (2, 4) => Body::Recall,
             _ => return Err(Reader::invalid(at, "kind of presence note")),
         };
         Ok(Self { group, body })
@@ -217,7 +221,7 @@ mod tests {
             age_ms: 6,
             rows: vec![Row(Did([b'd'; 20]), None)],
         });
-        let cases: [(Body, &[u8], &[u8]); 4] = [
+        let cases: [(Body, &[u8], &[u8]); 5] = [
             (
                 subscribe,
                 b"\x87\x00",
@@ -230,6 +234,7 @@ mod tests {
             ),
             (Body::Unsubscribe, b"\x82\x02", b""),
             (Body::Refusal, b"\x82\x03", b""),
+            (Body::Recall, b"\x82\x04", b""),
         ];
         for (body, head, tail) in cases {
             let group = GroupId([1; 32]);

@@ -7,6 +7,7 @@ use overlane_core::ordered::OrderedMap;
 
 use super::super::window::cost;
 use super::LiveError;
+use super::recall::SHORT_WAIT_MS;
 
 /// The most bytes that the copies of one message may take on this node's line. Each copy counts 512 bytes more. Beyond
 /// it, the send fails with `live/too_many_listeners`.
@@ -16,6 +17,8 @@ pub const FAN_OUT_MAX_BYTES: u64 = 256 << 10;
 /// `not_ready`.
 const WAITING_MAX: usize = 16;
 const WAIT_MS: u64 = 3_000;
+
+const _: () = assert!(SHORT_WAIT_MS < WAIT_MS);
 
 /// How long after a send the node is still here.
 const HERE_MS: u64 = 10_000;
@@ -77,6 +80,11 @@ impl Outlet {
 
     pub(super) fn oldest_ms(&self) -> Option<u64> {
         self.waiting.front().map(|(since_ms, _)| *since_ms)
+    }
+
+    /// When the waiting messages stop waiting for the subscribers of a host's last run.
+    pub(super) fn recall_ends_ms(&self) -> Option<u64> {
+        Some(self.oldest_ms()? + SHORT_WAIT_MS)
     }
 
     /// The next waiting message and the time of its send, once the listeners are known.

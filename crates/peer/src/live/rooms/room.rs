@@ -9,9 +9,10 @@ use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_groups::RoomRoster;
 
 use super::feed::{Awaited, Feed};
-use super::hosting::{Hosting, serves};
+use super::hosting::{Completeness, Hosting, serves};
 use super::note::{Body, Request, Scope, Seat, Topic};
 use super::outlet::Outlet;
+use super::recall::{Recall, SHORT_WAIT_MS};
 use super::{ANSWER_MS, LiveError, Table, Turn};
 
 /// How long a host waits for the tables of the other hosts before it serves its own.
@@ -60,6 +61,8 @@ pub(super) struct Room {
     complete_ms: u64,
     awaited: Awaited,
     pub(super) hosting: Hosting,
+    /// At a host that has yet to hear from the subscribers of its last run.
+    pub(super) recall: Option<Recall>,
     pub(super) due_ms: Option<u64>,
 }
 
@@ -108,7 +111,7 @@ impl Room {
     /// Whether presence may travel between this node and `node`.
     pub(super) fn expects(&self, own: Did, node: Did) -> bool {
         let is_subscriber = self.has_host(own) && (self.has_member(node) || self.has_host(node));
-        is_subscriber || self.feeds.iter().any(|feed| feed.uses(node))
+        is_subscriber || self.has_host(node) || self.feeds.iter().any(|feed| feed.uses(node))
     }
 
     pub(super) fn handle_note(
@@ -118,6 +121,11 @@ impl Room {
         is_on_link: bool,
         turn: &mut Turn<'_>,
     ) {
+        if let Some(recall) = &mut self.recall
+            && matches!(body, Body::Subscribe { .. } | Body::Unsubscribe)
+        {
+            recall.handle_answer(from);
+        }
         let feed = self.feeds.iter_mut().find(|feed| feed.uses(from));
         match (body, feed) {
             (
@@ -167,11 +175,28 @@ impl Room {
                 turn.request_sync();
             }
             (Body::Refusal, None) => {}
+            (Body::Recall, _) => self.handle_recall(from, turn),
+        }
+    }
+
+    fn handle_recall(&mut self, from: Did, turn: &mut Turn<'_>) {
+        if !self.has_host(from) {
+            return;
+        }
+        let mut is_subscribed = false;
+        for feed in &mut self.feeds {
+            is_subscribed |= feed.handle_recall(from, turn);
+        }
+        if !is_subscribed {
+            turn.send(from, Body::Unsubscribe);
         }
     }
 
     pub(super) fn handle_link(&mut self, remote: Did, is_only: bool, turn: &mut Turn<'_>) {
         self.hosting.handle_link(remote, turn);
+        if let Some(recall) = &mut self.recall {
+            recall.handle_link(remote, turn);
+        }
         for feed in &mut self.feeds {
             feed.handle_link(remote, is_only, turn);
         }
@@ -202,6 +227,9 @@ impl Room {
         self.hosting.expire(roster, turn);
         let request = self.request(turn);
         self.advance_feeds(request.as_ref(), turn);
+        self.advance_recall(request.is_some(), turn);
+        let recall_ms = self.recall_ends_ms(ANSWER_MS, now_ms);
+        let short_recall_ms = self.recall_ends_ms(SHORT_WAIT_MS, now_ms);
 
         let own_seat = request.as_ref().and_then(|request| request.seat.clone());
         let mut local = self.hosting.seats();
@@ -228,20 +256,56 @@ impl Room {
         };
         self.show(&all, served.as_ref(), awaits_sync, turn);
         if let Some(roster) = roster.filter(|_| is_host) {
+            let completeness = Completeness {
+                has_members: short_recall_ms.is_none(),
+                has_mirrors: is_complete,
+            };
             self.hosting
-                .publish((local, &all), roster.revision, is_complete, turn);
+                .publish((local, &all), roster.revision, completeness, turn);
         }
 
         let timers = [
             (roster.is_none() && !self.lacks_roster).then_some(roster_due_ms),
             (!is_complete).then_some(self.complete_ms),
             awaits_sync.then_some(self.sync_due_ms),
+            short_recall_ms.or(recall_ms),
+            recall_ms.and_then(|_| {
+                let outlets = self.outlets.values();
+                outlets
+                    .filter_map(Outlet::recall_ends_ms)
+                    .filter(|ends_ms| now_ms < *ends_ms)
+                    .min()
+            }),
             self.awaited.due_ms(),
             self.hosting.due_ms().filter(|_| is_host),
         ];
         let feeds = self.feeds.iter().filter_map(Feed::due_ms);
         self.due_ms = timers.into_iter().flatten().chain(feeds).min();
         self.wakers.drain(..).for_each(Waker::wake);
+    }
+
+    /// Asks the members to subscribe again, once a program or a subscriber needs the table.
+    fn advance_recall(&mut self, is_used: bool, turn: &mut Turn<'_>) {
+        let Some((recall, roster)) = self.recall.as_mut().zip(self.roster.as_ref()) else {
+            return;
+        };
+        if is_used || self.hosting.has_subscribers() {
+            let own = turn.own;
+            let policies = turn.policies;
+            let absent = roster.members.iter().copied().filter(|member| {
+                *member != own
+                    && !self.hosting.has_subscriber(*member)
+                    && policies.member(*member).is_ok()
+            });
+            recall.ask(absent, turn);
+        }
+        if recall.advance(turn) {
+            self.recall = None;
+        }
+    }
+
+    fn recall_ends_ms(&self, wait_ms: u64, now_ms: u64) -> Option<u64> {
+        self.recall.as_ref()?.wait_ends_ms(wait_ms, now_ms)
     }
 
     /// What this node's programs need of a host, if anything.
@@ -338,9 +402,12 @@ impl Room {
     fn show(&mut self, table: &Table, served: Option<&Request>, is_partial: bool, turn: &Turn<'_>) {
         let is_confined = turn.policies.confines_groups();
         let is_shown = |member: &Did| !is_confined || turn.policies.gate().accepts(*member);
+        let is_recalling = self.recall_ends_ms(ANSWER_MS, turn.now_ms).is_some();
         self.view = match served {
             _ if self.is_cut_off() => View::Unknown,
-            _ if is_partial && !matches!(self.view, View::Known(_)) => View::Pending,
+            _ if (is_partial || is_recalling) && !matches!(self.view, View::Known(_)) => {
+                View::Pending
+            }
             Some(served) if served.scope != Scope::Listeners => {
                 View::Known(table.keys().copied().filter(is_shown).collect())
             }
@@ -348,6 +415,11 @@ impl Room {
         };
         for (namespace, outlet) in self.outlets.iter_mut() {
             let topic = topic(namespace);
+            // A message that would otherwise be dropped goes to the members that have returned so far.
+            let is_urgent = outlet
+                .recall_ends_ms()
+                .is_some_and(|ends_ms| ends_ms <= turn.now_ms);
+            let is_partial = is_partial || is_recalling && !is_urgent;
             let is_served = served.is_some_and(|served| served.topics.contains(&topic))
                 && (!is_partial || outlet.listeners.is_some());
             let listeners = table
