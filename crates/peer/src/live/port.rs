@@ -337,7 +337,7 @@ impl Shared {
         })
     }
 
-    /// Queues a presence note for a node that has no link to this one.
+    /// Queues a presence note in the session with a node.
     pub(super) fn push_note(&mut self, to: Did, note: Vec<u8>, now: Now) {
         self.use_outflow(to, |flow, _| flow.push_note(note, now.steady_ms));
     }

@@ -120,7 +120,8 @@ impl GroupLive {
             .unwrap_or(Err(LiveError::NoHost { group }))
     }
 
-    /// Starts a listener. The senders learn of it from a host, and it gets their messages from then on.
+    /// Starts a listener. The senders learn of it from a host, and it gets their messages from then on. A member that gets
+    /// a later message of this node knows of it too, so listen before you ask.
     ///
     /// # Errors
     /// The namespace is invalid, this node is no member, or it has too many listeners.

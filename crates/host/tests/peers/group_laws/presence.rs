@@ -293,6 +293,60 @@ fn law_a_message_reaches_exactly_the_members_that_listen() {
 }
 
 #[test]
+fn law_a_listener_gets_the_answer_to_a_later_send() {
+    let (asker, answerer) = (1, 2);
+    for is_host_off in [false, true] {
+        let mut room = Room::new(3, 1, &[[HOST, asker], [HOST, answerer], [asker, answerer]]);
+        let answers = Channel {
+            namespace: "answers",
+            ..room.channel()
+        };
+        let [asking, answering] = [asker, answerer].map(|node| room.net.peer(node).live().clone());
+        let mut questions = room.listen(answerer);
+        answering
+            .send_to_group(answers, b"unheard", room.net.now())
+            .unwrap();
+        room.run(1_000);
+        room.send(asker, "warm-up").unwrap();
+        assert_eq!(bodies(&mut questions), ["warm-up"]);
+        if is_host_off {
+            room.net.crash(HOST);
+            room.run(5_000);
+        }
+
+        // This uses the host's round, so it publishes the listener only later.
+        let _presence = room.open(asker);
+        room.run(0);
+        let mut listener = asking.listen_in_group(answers).unwrap();
+        asking
+            .send_to_group(room.channel(), b"question", room.net.now())
+            .unwrap();
+        room.run(0);
+        room.net.run_until(|_| questions.try_recv().is_some());
+        answering
+            .send_to_group(answers, b"answer", room.net.now())
+            .unwrap();
+        room.run(1_000);
+        assert_eq!(bodies(&mut listener), ["answer"]);
+
+        drop(listener);
+        room.run(6_000);
+        let mut context = Context::from_waker(Waker::noop());
+        let listeners = answering.poll_listeners(answers, &mut context, room.net.now());
+        assert_eq!(listeners, Poll::Ready(Ok(Vec::new())));
+    }
+}
+
+#[test]
+fn law_a_listener_gets_its_own_nodes_next_message() {
+    let mut room = Room::star(2);
+    room.send(1, "unheard").unwrap();
+    let mut listener = room.listen(1);
+    room.send(1, "own").unwrap();
+    assert_eq!(bodies(&mut listener), ["own"]);
+}
+
+#[test]
 fn law_a_stop_waits_for_a_first_message_to_the_group() {
     let mut room = Room::star(3);
     let mut listener = room.listen(2);

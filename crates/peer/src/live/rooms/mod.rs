@@ -10,9 +10,11 @@
 //!   cannot add one.
 //! - **Nothing stored.** A note travels in a link frame, or through relays in a live session. Neither is admitted.
 //! - **An outage shows nobody leaving.** A member that an outage has hidden counts as here until it has had time to return.
+//! - **Answers arrive.** A member that gets a message knows the listeners that its sender had opened (`announce`).
 //! - **Unused is free.** A member without a handle sends nothing, gets nothing and has no timer. It only answers a host
 //!   that has restarted (`recall`).
 
+mod announce;
 mod feed;
 mod hosting;
 mod note;

@@ -89,9 +89,11 @@ pub(super) enum Body {
     Refusal,
     /// The host has restarted. The member answers with `Subscribe` or `Unsubscribe`.
     Recall,
+    /// The namespaces in which a member listens. It precedes that member's live messages.
+    Listening(Vec<Topic>),
 }
 
-/// A message between a host of a group and a subscriber.
+/// A message between a host of a group and a subscriber, or between two members.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Note {
     pub(super) group: GroupId,
@@ -149,6 +151,7 @@ impl Encode for Note {
             Body::Unsubscribe => writer.array(2).uint(2).value(&self.group),
             Body::Refusal => writer.array(2).uint(3).value(&self.group),
             Body::Recall => writer.array(2).uint(4).value(&self.group),
+            Body::Listening(topics) => writer.array(3).uint(5).value(&self.group).list(topics),
         };
     }
 }
@@ -180,6 +183,7 @@ impl<'a> Decode<'a> for Note {
             (2, 2) => Body::Unsubscribe,
             (2, 3) => Body::Refusal,
             (2, 4) => Body::Recall,
+            (3, 5) => Body::Listening(reader.list(ROOM_NAMESPACES_MAX)?),
             _ => return Err(Reader::invalid(at, "kind of presence note")),
         };
         Ok(Self { group, body })
@@ -221,7 +225,7 @@ mod tests {
             age_ms: 6,
             rows: vec![Row(Did([b'd'; 20]), None)],
         });
-        let cases: [(Body, &[u8], &[u8]); 5] = [
+        let cases: [(Body, &[u8], &[u8]); 6] = [
             (
                 subscribe,
                 b"\x87\x00",
@@ -235,6 +239,7 @@ mod tests {
             (Body::Unsubscribe, b"\x82\x02", b""),
             (Body::Refusal, b"\x82\x03", b""),
             (Body::Recall, b"\x82\x04", b""),
+            (Body::Listening(vec![5]), b"\x83\x05", b"\x81\x05"),
         ];
         for (body, head, tail) in cases {
             let group = GroupId([1; 32]);

@@ -4,10 +4,12 @@ use std::task::{Context, Poll, Waker};
 
 use overlane_core::Did;
 use overlane_core::group::GroupId;
+use overlane_core::wire::cbor::to_vec;
 use overlane_delivery::{AppRules, Grant};
 
 use super::super::port::{Shared, is_wildcard};
 use super::super::{BODY_MAX_BYTES, LiveListener};
+use super::note::{Body, Note};
 use super::outlet::Outlet;
 use super::{LiveError, LivePort, ROOM_NAMESPACES_MAX, stream_name};
 use crate::Now;
@@ -121,12 +123,21 @@ impl LivePort {
         }
         let stream = stream_name(group, namespace);
         let id = shared.listen(&stream, grant)?;
-        *shared
-            .rooms
-            .change(group)
-            .listeners
-            .entry(namespace.to_owned())
-            .or_default() += 1;
+        let own = shared.own;
+        let room = shared.rooms.change(group);
+        let count = room.listeners.entry(namespace.to_owned()).or_default();
+        *count += 1;
+        if *count == 1 {
+            room.announcements.reset();
+        }
+        // A send on this node can come before the peer's next turn.
+        if let Some(own) = own
+            && let Some(outlet) = room.outlets.get_mut(namespace)
+            && let Some(listeners) = &mut outlet.listeners
+            && !listeners.contains(&own)
+        {
+            listeners.push(own);
+        }
         Ok(LiveListener {
             port: self.clone(),
             namespace: stream,
@@ -227,6 +238,7 @@ impl Shared {
         self.counts.congested += u64::from(copies.is_err());
         let stream = stream_name(group, namespace);
         for (listener, missed) in copies? {
+            self.announce(group, listener, now);
             if missed > 0 {
                 self.skip(listener, &stream, missed, now);
             }
@@ -234,6 +246,19 @@ impl Shared {
             let _ = self.push(listener, &stream, body, now);
         }
         Ok(())
+    }
+
+    /// Queues this node's listeners for a member, unless it has them. A session sends its notes before its messages.
+    fn announce(&mut self, group: GroupId, to: Did, now: Now) {
+        let room = self.rooms.room(group);
+        if room.listeners.is_empty() || self.own == Some(to) {
+            return;
+        }
+        let is_cut_off = room.is_cut_off();
+        if room.announcements.take_due(to, is_cut_off, now.steady_ms) {
+            let body = Body::Listening(room.topics());
+            self.push_note(to, to_vec(&Note { group, body }), now);
+        }
     }
 
     /// Sends or drops the messages that wait for a room's listeners.

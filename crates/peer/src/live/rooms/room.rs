@@ -8,6 +8,7 @@ use overlane_core::group::GroupId;
 use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_groups::RoomRoster;
 
+use super::announce::Announcements;
 use super::feed::{Awaited, Feed};
 use super::hosting::{Completeness, Hosting, serves};
 use super::note::{Body, Request, Scope, Seat, Topic};
@@ -51,6 +52,7 @@ pub(super) struct Room {
     /// The count of listeners in each namespace.
     pub(super) listeners: OrderedMap<String, usize>,
     pub(super) outlets: OrderedMap<String, Outlet>,
+    pub(super) announcements: Announcements,
     pub(super) view: View,
     pub(super) wakers: Vec<Waker>,
 
@@ -101,6 +103,14 @@ impl Room {
         self.watchers > 0
             || !self.listeners.is_empty()
             || outlets.any(|outlet| now_ms < outlet.follows_until_ms)
+    }
+
+    /// The topics in which this node listens.
+    pub(super) fn topics(&self) -> Vec<Topic> {
+        self.listeners
+            .keys()
+            .map(|namespace| topic(namespace))
+            .collect()
     }
 
     /// Whether a program uses it, and no host answers.
@@ -176,6 +186,8 @@ impl Room {
             }
             (Body::Refusal, None) => {}
             (Body::Recall, _) => self.handle_recall(from, turn),
+            // The advance that follows drops that of a stranger.
+            (Body::Listening(topics), _) => self.announcements.receive(from, topics, turn.now_ms),
         }
     }
 
@@ -194,6 +206,7 @@ impl Room {
 
     pub(super) fn handle_link(&mut self, remote: Did, is_only: bool, turn: &mut Turn<'_>) {
         self.hosting.handle_link(remote, turn);
+        self.announcements.forget(remote);
         if let Some(recall) = &mut self.recall {
             recall.handle_link(remote, turn);
         }
@@ -222,8 +235,10 @@ impl Room {
         let roster_due_ms = *self.roster_due_ms.get_or_insert(now_ms + ROSTER_WAIT_MS);
         self.lacks_roster = roster.is_none() && now_ms >= roster_due_ms;
         self.is_missing |= self.lacks_roster && turn.has_rosters;
-        let members = roster.map(|roster| roster.members.as_slice());
-        self.awaited.expire(members.unwrap_or_default(), now_ms);
+        let members = roster.map_or(&[][..], |roster| &roster.members);
+        self.awaited.expire(members, now_ms);
+        let is_member = |node: Did| members.contains(&node) && turn.policies.member(node).is_ok();
+        self.announcements.expire(is_member, now_ms);
         self.hosting.expire(roster, turn);
         let request = self.request(turn);
         self.advance_feeds(request.as_ref(), turn);
@@ -277,6 +292,7 @@ impl Room {
                     .min()
             }),
             self.awaited.due_ms(),
+            self.announcements.due_ms(),
             self.hosting.due_ms().filter(|_| is_host),
         ];
         let feeds = self.feeds.iter().filter_map(Feed::due_ms);
@@ -320,11 +336,7 @@ impl Room {
             || outlets().any(|(_, outlet)| turn.now_ms < outlet.here_until_ms);
         let seat = Seat {
             is_slow: turn.is_metered,
-            topics: self
-                .listeners
-                .keys()
-                .map(|namespace| topic(namespace))
-                .collect(),
+            topics: self.topics(),
         };
         let scope = match self.watchers {
             0 => Scope::Listeners,
@@ -422,10 +434,12 @@ impl Room {
             let is_partial = is_partial || is_recalling && !is_urgent;
             let is_served = served.is_some_and(|served| served.topics.contains(&topic))
                 && (!is_partial || outlet.listeners.is_some());
-            let listeners = table
+            let seats = table
                 .iter()
                 .filter(|(_, seat)| seat.topics.contains(&topic));
-            outlet.listeners = is_served.then(|| listeners.map(|(member, _)| *member).collect());
+            let mut listeners = OrderedSet::from_iter(seats.map(|(member, _)| *member));
+            listeners.extend(self.announcements.listeners(topic));
+            outlet.listeners = is_served.then(|| listeners.into_iter().collect());
         }
     }
 }
