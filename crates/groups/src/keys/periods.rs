@@ -83,6 +83,12 @@ impl Group {
         *account == self.row.owner || since_ms.is_some_and(|since_ms| since_ms <= at_ms)
     }
 
+    /// Whether an ended membership of this account is on record.
+    pub(super) fn knows_periods_of(&self, account: &Did) -> bool {
+        let mut periods = self.keyring.periods.0.iter();
+        periods.any(|period| period.account == *account)
+    }
+
     /// Whether a current member was also one at this Unix time.
     pub(super) fn was_member_at(&self, account: &Did, at_ms: u64, now: Now) -> bool {
         let removed_ms = self.histories.merged.removed_ms(account);

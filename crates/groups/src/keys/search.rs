@@ -411,7 +411,14 @@ impl<S: LogStore> Groups<S> {
             owner,
             author,
         } = attempt.denials;
+        let since_removal_ms = now
+            .wall_ms
+            .saturating_sub(group.histories.merged.removed_ms(&own));
+        let is_new = age_ms < uptime_ms.min(since_removal_ms);
         let may_come = match want {
+            // The post lies outside the memberships on record, and readers may have passed it before. To stop there now
+            // would hide the posts that they have read.
+            Want::Epoch(_) if !is_new && group.knows_periods_of(&own) => false,
             // The node may have been off ever since the post arrived.
             _ if age_ms >= GAP_WAIT_MAX_MS => is_recent(attempt.noted_ms) || attempt.tries == 0,
             Want::Epoch(_) => !host || age_ms < GREETING_MS,

@@ -27,5 +27,6 @@ mod retention;
 mod room;
 mod scenes;
 mod slow_paths;
+mod standing;
 mod starts;
 mod unshared;

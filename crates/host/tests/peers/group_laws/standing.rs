@@ -1,0 +1,54 @@
+//! What a removed, readmitted or foreign member is told.
+
+use overlane_core::group::GroupId;
+use overlane_peer::groups::Ask;
+
+use super::fixture::Net;
+
+const OWNER: usize = 0;
+const MEMBER: usize = 1;
+
+fn remove(net: &mut Net, group: GroupId) {
+    let account = net.nodes[MEMBER].did;
+    net.asked(OWNER, Ask::Remove { group, account }).unwrap();
+    net.run_for(2_000);
+}
+
+fn post(net: &mut Net, group: GroupId, body: &str) {
+    net.post(OWNER, group, &[body]);
+    net.run_for(2_000);
+}
+
+/// The posts that the member's readers get and can decrypt.
+fn readable(net: &mut Net, group: GroupId) -> Vec<String> {
+    let posts = net.read(MEMBER, group, true).into_iter();
+    let bodies = posts.filter_map(|post| post.body);
+    bodies
+        .map(|body| String::from_utf8(body).unwrap())
+        .collect()
+}
+
+#[test]
+fn law_a_readmission_hides_no_post_that_was_read() {
+    let mut net = Net::linked(2, 3);
+    let group = net.create(OWNER, &[]);
+    post(&mut net, group, "before");
+    let ticket = net.invite(OWNER, group, MEMBER);
+    net.join(MEMBER, ticket);
+    let mut read = Vec::new();
+    for body in ["first", "second", "third"] {
+        post(&mut net, group, body);
+        read.push(body);
+        assert_eq!(readable(&mut net, group), read);
+        remove(&mut net, group);
+        post(&mut net, group, "between");
+        net.invite(OWNER, group, MEMBER);
+        net.asked(MEMBER, Ask::Sync { group, with: None }).unwrap();
+        assert_eq!(readable(&mut net, group), read);
+    }
+    for node in [OWNER, MEMBER] {
+        net.crash(node);
+    }
+    net.start(MEMBER);
+    assert_eq!(readable(&mut net, group), read);
+}
