@@ -242,6 +242,8 @@ pub struct GroupView {
     pub hosts: Vec<Did>,
     /// Whether this node is a member, and has not been told of its removal.
     pub member: bool,
+    /// Whether this node was removed. It then gets no posts, and its own fail.
+    pub removed: bool,
     /// Whether this node hosts it.
     pub host: bool,
     /// The host whose post numbering this node uses; `None` if it numbers posts itself.
@@ -336,7 +338,7 @@ pub enum GroupEvent {
         /// The group.
         group: GroupId,
     },
-    /// The roster changed.
+    /// The roster changed, or this node has learned of its removal.
     Roster {
         /// The group.
         group: GroupId,

@@ -150,6 +150,7 @@ mod rosters;
 mod rows;
 mod send_queue;
 mod signatures;
+mod standing;
 mod state;
 mod status;
 mod sync;

@@ -72,7 +72,8 @@ impl<S: LogStore> Groups<S> {
         let page = Page {
             posts,
             next,
-            is_current: false,
+            // The driver knows whether the node has synced.
+            is_current: !has_stopped && self.check_standing(group).is_ok(),
         };
         Ok(StoredPage { page, nonces })
     }

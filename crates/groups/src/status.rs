@@ -1,17 +1,13 @@
 //! What stands between a group's posts and their readers: unsent and held posts, gaps, and a removal.
 
 use overlane_core::Did;
-use overlane_core::group::{GroupError, GroupId, Roster};
+use overlane_core::group::GroupId;
 use overlane_logs::{LogId, LogStore, LogsError};
 
-use super::rows::{REMOVED_ROWS, key};
-use super::wire::WireMessage;
-use super::{FetchFrom, Gap, GroupRetention, Groups, GroupsError, Now, PAUSE_MS, Unshared};
+use super::{FetchFrom, Gap, GroupRetention, Groups, GroupsError, Now, Unshared};
 
 /// The entries that one read examines when unsent posts are counted.
 const COUNTED_PER_READ: usize = 1_024;
-
-const ROW_VERSION: u8 = 1;
 
 /// The problems of one group on this node.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
@@ -117,7 +113,6 @@ impl<S: LogStore> Groups<S> {
         let known = self.groups.get(log);
         let known = known.ok_or(GroupsError::NotKnown { group })?;
         let (held, waited_ms) = known.order.held(self.logs.stamp_ms(now.wall_ms));
-        let is_listed = known.has(&self.did) || known.is_host(&self.did);
         Ok(GroupStatus {
             group,
             name: known.row.name.clone(),
@@ -127,7 +122,7 @@ impl<S: LogStore> Groups<S> {
             refused,
             refused_dropped,
             at_limit: at_limit && (unsent > 0 || known.is_host(&self.did)),
-            removed: known.is_removed || known.roster.is_some() && !is_listed,
+            removed: self.check_standing(group).is_err(),
             held,
             held_since_ms: waited_ms.map(|waited_ms| now.wall_ms.saturating_sub(waited_ms)),
             gaps: known.order.gaps().to_vec(),
@@ -187,23 +182,6 @@ impl<S: LogStore> Groups<S> {
         Ok(waiting + count.posts)
     }
 
-    /// A host has answered that it does not list this node. Only the owner knows for certain, so
-    /// the primary host is believed only once no host serves this node.
-    pub(super) fn note_not_listed(&mut self, log: LogId, from: Did) {
-        let (own, primary) = (self.did, self.primary_host(&log));
-        let group = self.groups.get(&log);
-        let Some(group) = group.filter(|group| group.has(&own) && group.row.owner != own) else {
-            return;
-        };
-        let sync_with = |host: &Did| group.syncs.get(host);
-        let others = || group.hosts().iter().filter(|host| **host != own);
-        let all_fail = others()
-            .all(|host| sync_with(host).is_some_and(|sync| sync.failing_since_ms.is_some()));
-        if from == group.row.owner || all_fail && primary == Some(from) {
-            self.set_removed(log, true);
-        }
-    }
-
     /// Checks that a group which this node has still has a host in its private overlay. Nothing is stored about that,
     /// so a host's readmission revives the group.
     ///
@@ -221,56 +199,5 @@ impl<S: LogStore> Groups<S> {
 
     pub(super) fn are_all_excluded(&self, hosts: &[Did]) -> bool {
         !hosts.is_empty() && hosts.iter().all(|host| self.excluded.contains(host))
-    }
-
-    /// Refuses a removed member's post. It also asks the hosts again, in case of a new invitation.
-    pub(super) fn check_not_removed(&mut self, log: LogId, now: Now) -> Result<(), GroupsError> {
-        let Some(known) = self.groups.get_mut(&log).filter(|group| group.is_removed) else {
-            return Ok(());
-        };
-        for sync in known.syncs.values_mut() {
-            let soon_ms = sync.ended_ms.saturating_add(PAUSE_MS).max(now.steady_ms);
-            sync.due_ms = sync.due_ms.min(soon_ms);
-        }
-        let (group, author) = (GroupId(log.0), self.did);
-        Err(GroupError::NotAMember { group, author }.into())
-    }
-
-    pub(super) fn set_removed(&mut self, log: LogId, is_removed: bool) {
-        let group = self.groups.get_mut(&log);
-        let Some(group) = group.filter(|group| group.is_removed != is_removed) else {
-            return;
-        };
-        group.is_removed = is_removed;
-        self.has_unreported_rosters = true;
-        if is_removed {
-            tracing::warn!(group = %GroupId(log.0), "this node is no longer on the group's roster");
-        }
-        let value = is_removed.then(|| vec![ROW_VERSION]);
-        self.logs.put_row(key(REMOVED_ROWS, &log, &[]), value);
-    }
-
-    /// At the owner: notifies the members of the previous roster that the current one omits.
-    pub(super) fn notify_removed(&mut self, log: LogId, previous: &Roster) {
-        let group = self.groups.get(&log);
-        let Some(group) = group.filter(|group| group.row.owner == self.did) else {
-            return;
-        };
-        let members = previous
-            .subject()
-            .members()
-            .iter()
-            .map(|membership| membership.member);
-        let removed: Vec<_> = members
-            .filter(|did| !group.has(did) && !group.is_host(did))
-            .collect();
-        // A follower asks in turn, so the notice does not interrupt an exchange.
-        let notice = |did| match group.followers.contains_key(&did) {
-            true => (did, WireMessage::News(log)),
-            false => (did, WireMessage::NotHere(log)),
-        };
-        for (did, notice) in removed.into_iter().map(notice).collect::<Vec<_>>() {
-            self.send(did, &notice);
-        }
     }
 }

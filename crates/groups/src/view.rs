@@ -127,6 +127,7 @@ impl<S: LogStore> Groups<S> {
             failures: sync.failures,
             error: stuck.map(str::to_owned).or_else(|| sync.error.clone()),
         });
+        let removed = self.check_standing(id).is_err();
         Ok(GroupView {
             group: id,
             network: self.network,
@@ -138,7 +139,8 @@ impl<S: LogStore> Groups<S> {
             roster_ends_ms: roster.map_or(0, |it| it.life().last_ms()),
             members: members.unwrap_or_default(),
             hosts: group.hosts().to_vec(),
-            member: group.has(&self.did) && !group.is_removed,
+            member: group.has(&self.did) && !removed,
+            removed,
             host: group.is_host(&self.did),
             follows,
             asks,

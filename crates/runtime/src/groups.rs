@@ -275,14 +275,16 @@ impl Group {
     /// [`follow`](Self::follow) does that for you. This node's [`unsent`](Self::unsent) posts have no number yet.
     ///
     /// The first read after a start, a join or an outage waits up to 5 seconds for a sync, if the host is answering.
-    /// [`Page::is_current`] says whether that has completed.
+    /// [`Page::is_current`] says whether that has completed. It is false after a removal, and while the page ends at a post
+    /// whose key is in flight.
     ///
     /// # Errors
     /// [`GroupsError`]
     pub async fn read(&self, from: u64, most: usize) -> Result<Page, GroupsError> {
-        let is_current = self.await_first_sync().await;
-        let page = self.page(from, most).await?;
-        Ok(Page { is_current, ..page })
+        let has_synced = self.await_first_sync().await;
+        let mut page = self.page(from, most).await?;
+        page.is_current &= has_synced;
+        Ok(page)
     }
 
     /// Like [`read`](Self::read), from a cursor, which stays valid if this node goes back in time. Store the page's
@@ -292,7 +294,8 @@ impl Group {
     /// evicted before the reader reached them.
     ///
     /// # Errors
-    /// [`GroupsError::NotKnown`] if the node has left the group, or the cursor is of another group.
+    /// [`GroupsError::NotKnown`] if the node has left the group, or the cursor is of another group. A call that
+    /// would wait fails if this node was removed.
     pub async fn read_after(
         &self,
         mut cursor: GroupCursor,
@@ -300,7 +303,7 @@ impl Group {
         wait: Duration,
     ) -> Result<CursorPage, GroupsError> {
         let (started, mut watch, mut missed) = (Instant::now(), self.watch(), 0);
-        let is_current = self.await_first_sync().await;
+        let has_synced = self.await_first_sync().await;
         loop {
             let mut page = self
                 .node
@@ -312,10 +315,11 @@ impl Group {
             let left = wait.saturating_sub(started.elapsed());
             if !page.posts.is_empty() || !page.has_more && left.is_zero() {
                 self.hide_refused(&mut page.posts);
-                page.is_current = is_current;
+                page.is_current &= has_synced;
                 return Ok(page);
             }
             if !page.has_more {
+                self.check_standing().await?;
                 let _ = timeout(left, watch.changed()).await;
             }
             (cursor, missed) = (page.cursor, page.missed);
@@ -343,7 +347,7 @@ impl Group {
     }
 
     /// Streams stored posts and then new ones, starting at number `from`, in the order of
-    /// [`read`](Self::read).
+    /// [`read`](Self::read). If this node is removed, the stream fails after the last post that it has.
     ///
     /// ```
     /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -522,6 +526,15 @@ impl Group {
     fn is_granted(&self) -> bool {
         let grant = self.node.grant();
         grant.is_none_or(|grant| grant.groups.contains(&self.id))
+    }
+
+    /// Fails if this node was removed, so that no post will come.
+    async fn check_standing(&self) -> Result<(), GroupsError> {
+        let group = self.id;
+        let groups = &self.node.parts().groups;
+        groups
+            .query(move |groups, _| groups.check_standing(group))
+            .await
     }
 
     fn watch(&self) -> GroupWatch {

@@ -335,7 +335,7 @@ pub(super) async fn remove(
     }))
 }
 
-/// Streams posts until the client disconnects, the node leaves the group, or the node stops.
+/// Streams posts until the client disconnects, the node leaves the group or is removed, or the node stops.
 #[utoipa::path(post, path = "/v1/groups/follow", request_body = ReadGroupRequest,
     responses((status = 200, description = "success", body = FollowLine, content_type = "application/x-ndjson"), Refused))]
 pub(super) async fn follow(

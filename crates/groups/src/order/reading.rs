@@ -59,6 +59,7 @@ impl<S: LogStore> Groups<S> {
         }
         let StoredPage { page, nonces } = self.page(group, read.cursor.next, most, true, now)?;
         read.has_more = page.next.is_some();
+        read.is_current = page.is_current;
         if page.posts.is_empty() && read.cursor.next > 0 && !read.is_renumbered {
             let Backlog { end, posts, missed } = self.backlog(group, read.cursor.next, now)?;
             if posts == 0 && missed > 0 {
@@ -180,7 +181,7 @@ impl<S: LogStore> Groups<S> {
             missed: 0,
             has_more: false,
             is_renumbered,
-            is_current: false,
+            is_current: self.check_standing(group).is_ok(),
         })
     }
 

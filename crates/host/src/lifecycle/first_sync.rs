@@ -55,9 +55,9 @@ impl FirstSync {
         Some(Self::new(group, Some(host)))
     }
 
-    /// Whether a read is current without a wait. It is not while the group's first roster is missing.
+    /// Whether a read is current without a wait. It is not while the group's first roster is missing, or after a removal.
     pub fn is_current(group: &GroupView, readiness: Readiness) -> bool {
-        group.revision > 0 && Self::before_read(group, readiness).is_none()
+        group.revision > 0 && !group.removed && Self::before_read(group, readiness).is_none()
     }
 
     /// The wait before a reader takes the end of the log as its position. Posts that the node lacks would look new on

@@ -28,6 +28,7 @@ impl Follow {
             from,
             page: VecDeque::new(),
             more: true,
+            may_be_out: false,
         };
         let posts = stream::unfold(reader, |mut reader| async move {
             Some((reader.next().await, reader))
@@ -42,7 +43,7 @@ impl Follow {
     /// Waits for the next post. It is cancel safe: dropping the future loses no post.
     ///
     /// # Errors
-    /// [`GroupsError`] if the node has left the group or shut down.
+    /// [`GroupsError`] if the node has left the group, was removed, or has shut down.
     pub async fn next(&mut self) -> Result<PostView, GroupsError> {
         self.posts()
             .next()
@@ -83,6 +84,8 @@ struct Reader {
     page: VecDeque<PostView>,
     /// Whether there may be posts that were not read.
     more: bool,
+    /// Whether the last page was not current, as after a removal.
+    may_be_out: bool,
 }
 
 impl Reader {
@@ -92,6 +95,11 @@ impl Reader {
                 return Ok(post);
             }
             if !self.more {
+                if self.may_be_out && self.group.check_standing().await.is_err() {
+                    // The node may have been invited again while it was off.
+                    self.group.await_first_sync().await;
+                    self.group.check_standing().await?;
+                }
                 self.watch.changed().await;
                 self.more = true;
             }
@@ -99,6 +107,7 @@ impl Reader {
             let after_last = page.posts.last().map(|last| last.seq.saturating_add(1));
             self.from = page.next.or(after_last).unwrap_or(self.from);
             self.more = page.next.is_some();
+            self.may_be_out = !page.is_current;
             self.page = page.posts.into();
         }
     }

@@ -167,6 +167,12 @@ impl Node {
             .await
     }
 
+    /// Fails if this node was removed, so that no post will come.
+    async fn check_standing(&self, group: GroupId) -> Result {
+        self.query_groups(move |groups, _| groups.check_standing(group))
+            .await
+    }
+
     fn join_lock(&self, group: GroupId) -> Rc<Mutex<()>> {
         let mut joining = self.shared.joining.borrow_mut();
         joining.retain(|(_, lock)| lock.strong_count() > 0);
@@ -224,13 +230,15 @@ impl Node {
         (from, most): (u64, usize),
         wait: bool,
     ) -> Result<Page> {
-        let is_current = self.await_first_sync(group).await?;
+        let has_synced = self.await_first_sync(group).await?;
         loop {
             let changed = self.next_change(group);
-            let page = self.read_page(group, (from, most), true).await?;
+            let mut page = self.read_page(group, (from, most), true).await?;
             if !wait || !page.posts.is_empty() {
-                return Ok(Page { is_current, ..page });
+                page.is_current &= has_synced;
+                return Ok(page);
             }
+            self.check_standing(group).await?;
             self.answer(changed).await?;
         }
     }
@@ -243,7 +251,7 @@ impl Node {
         most: usize,
         wait: bool,
     ) -> Result<CursorPage> {
-        let is_current = self.await_first_sync(group).await?;
+        let has_synced = self.await_first_sync(group).await?;
         loop {
             let changed = self.next_change(group);
             let read =
@@ -251,10 +259,11 @@ impl Node {
             let mut page = read.await?;
             if !wait || !page.posts.is_empty() || page.missed > 0 || page.has_more {
                 self.hide_refused_authors(&mut page.posts);
-                page.is_current = is_current;
+                page.is_current &= has_synced;
                 return Ok(page);
             }
             cursor = page.cursor;
+            self.check_standing(group).await?;
             self.answer(changed).await?;
         }
     }
@@ -274,6 +283,7 @@ impl Node {
         complete: bool,
     ) -> Result<Page> {
         let (mut posts, mut next) = (Vec::new(), Some(from));
+        let mut is_current = true;
         while let Some(from) = next.filter(|_| posts.len() < most) {
             let read = Ask::Read {
                 group,
@@ -287,11 +297,12 @@ impl Node {
             self.hide_refused_authors(&mut step.posts);
             posts.extend(step.posts);
             next = step.next;
+            is_current = step.is_current;
         }
         Ok(Page {
             posts,
             next,
-            is_current: false,
+            is_current,
         })
     }
 }

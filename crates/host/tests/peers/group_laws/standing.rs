@@ -1,7 +1,8 @@
 //! What a removed, readmitted or foreign member is told.
 
+use overlane_core::Coded;
 use overlane_core::group::GroupId;
-use overlane_peer::groups::Ask;
+use overlane_peer::groups::{Ask, GroupCursor, GroupEvent};
 
 use super::fixture::Net;
 
@@ -51,4 +52,31 @@ fn law_a_readmission_hides_no_post_that_was_read() {
     }
     net.start(MEMBER);
     assert_eq!(readable(&mut net, group), read);
+}
+
+fn is_current(net: &mut Net, group: GroupId) -> bool {
+    let now = net.now();
+    let page = net
+        .groups(MEMBER)
+        .read_after(group, GroupCursor::default(), 10, now);
+    page.unwrap().is_current
+}
+
+#[test]
+fn law_a_removal_wakes_the_readers_and_no_later_read_is_current() {
+    let mut net = Net::linked(2, 3);
+    let group = net.team();
+    post(&mut net, group, "first");
+    assert!(is_current(&mut net, group));
+    net.nodes[MEMBER].groups.events.clear();
+    remove(&mut net, group);
+    let events = &net.nodes[MEMBER].groups.events;
+    assert!(
+        matches!(events[..], [GroupEvent::Roster { .. }]),
+        "{events:?}"
+    );
+    let refusal = net.groups(MEMBER).check_standing(group).unwrap_err();
+    assert_eq!(refusal.code(), "group/not_a_member");
+    assert!(!is_current(&mut net, group));
+    assert_eq!(readable(&mut net, group), ["first"]);
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use overlane_core::Fault;
 use overlane_daemon::api::{
-    Client, Connection, FollowLine, GroupsReport, ListedGroupReport, PageReport, PostReport,
+    Call, Client, Connection, FollowLine, GroupsReport, ListedGroupReport, PageReport, PostReport,
     ReadGroupRequest, UnsentPostsReport, UnsentPostsRequest, counted, instant,
 };
 use overlane_node::groups::GroupCursor;
@@ -41,20 +41,22 @@ fn print_log(home: &Home, args: &GroupLog, output: &Output) -> Result<Done, Fail
         from: 0,
         most: None,
     };
-    let client = Client::of(home);
     match (args.from, &args.cursor_file) {
         (LogStart::Number(number), None) if args.last.is_none() => asked.from = number,
-        _ => return print_after_cursor(client, asked, args, output),
+        _ => return print_after_cursor(home, asked, args, output),
     }
     match args.follow {
-        true => ask(print_stream(client, asked, args.count, output)),
-        false => print_pages(client, asked, args.count, output),
+        true => ask(print_stream(Client::of(home), asked, args.count, output)),
+        false => print_pages(home, asked, args.count, output),
     }
 }
 
 /// The read reports any failure.
 fn look_up(home: &Home, group: &str) -> Option<ListedGroupReport> {
-    let report: GroupsReport = request::get(home, "/v1/groups").ok()?;
+    find_listed(super::listed(home).ok()?, group)
+}
+
+fn find_listed(report: GroupsReport, group: &str) -> Option<ListedGroupReport> {
     let mut groups = report.groups.into_iter();
     groups.find(|full| full.group.name == group || full.group.group == group)
 }
@@ -119,7 +121,7 @@ fn explain_empty_log(args: &GroupLog, known: Option<&ListedGroupReport>) {
 
 /// Reads with a cursor. If there is a cursor file, it follows the posts that the output has taken.
 fn print_after_cursor(
-    client: Client,
+    home: &Home,
     mut asked: ReadGroupRequest,
     args: &GroupLog,
     output: &Output,
@@ -141,7 +143,10 @@ fn print_after_cursor(
     // Nothing is printed unless the position can be kept. An empty file has no position yet.
     let is_position = !matches!(cursor.as_str(), "now" | "last");
     save(if is_position { &cursor } else { "" })?;
-    let (mut connection, mut left) = (client.connection(), args.count.unwrap_or(u64::MAX));
+    let (mut connection, mut left) = (
+        Client::of(home).connection(),
+        args.count.unwrap_or(u64::MAX),
+    );
     let wait = args.follow.then_some(Duration::from_secs(1));
     let mut has_warned = false;
     let mut handover = path.map_or_else(Handover::unchecked, |_| Handover::checked());
@@ -151,7 +156,8 @@ fn print_after_cursor(
             let page = connection.read_posts_after(&asked, &cursor, wait).await;
             let page = page.map_err(|error| Failure::of_daemon(&error))?;
             if !page.current && !std::mem::replace(&mut has_warned, true) {
-                warn_of_unfinished_sync(&output.overlane, &asked.group);
+                let listed = connection.send(Call::get("/v1/groups")).await.ok();
+                warn_of_stale_log(listed, &output.overlane, &asked.group);
             }
             let Some(after) = page.cursor else {
                 let message = "the node's page of posts has no cursor";
@@ -223,7 +229,13 @@ async fn cursor_within(
     next.unwrap_or_else(|| cursor.to_owned())
 }
 
-fn warn_of_unfinished_sync(overlane: &str, group: &str) {
+fn warn_of_stale_log(listed: Option<GroupsReport>, overlane: &str, group: &str) {
+    if listed
+        .and_then(|report| find_listed(report, group))
+        .is_some_and(|known| known.removed)
+    {
+        return notice("warning: this node was removed, so it gets no newer posts of the group");
+    }
     notice(format_args!(
         "warning: the sync with the group's host has not finished, so newer posts may be missing; to wait for it, run {overlane} group sync {}",
         shell_word(group)
@@ -253,13 +265,14 @@ async fn print_stream(
 
 /// Prints each page while another thread fetches the next.
 fn print_pages(
-    client: Client,
+    home: &Home,
     asked: ReadGroupRequest,
     count: Option<u64>,
     output: &Output,
 ) -> Result<Done, Failure> {
     let (sender, pages) = std::sync::mpsc::sync_channel::<Vec<PostReport>>(1);
-    let overlane = output.overlane.clone();
+    let group = asked.group.clone();
+    let client = Client::of(home);
     let fetch = async move {
         let (mut connection, mut asked, mut left) =
             (client.connection(), asked, count.unwrap_or(u64::MAX));
@@ -276,11 +289,7 @@ fn print_pages(
             left -= posts.len() as u64;
             match (sender.send(posts), next) {
                 (Ok(()), Some(next)) if left > 0 => asked.from = next,
-                _ if current => return Ok(Done::Yes),
-                _ => {
-                    warn_of_unfinished_sync(&overlane, &asked.group);
-                    return Ok(Done::Yes);
-                }
+                _ => return Ok(current),
             }
         }
     };
@@ -288,9 +297,13 @@ fn print_pages(
     pages.iter().try_for_each(|posts| {
         output.named_answers(&posts, PostReport::to_json, line_format(output))
     })?;
-    fetcher
+    let is_current = fetcher
         .join()
-        .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+        .unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
+    if !is_current {
+        warn_of_stale_log(super::listed(home).ok(), &output.overlane, &group);
+    }
+    Ok(Done::Yes)
 }
 
 fn line_format(output: &Output) -> fn(&PostReport) -> String {

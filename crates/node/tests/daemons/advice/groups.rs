@@ -418,3 +418,34 @@ fn cli_a_full_subscription_resumes_once_its_parked_posts_are_retried() {
     ann.is_rid_of("is stuck");
     assert!(ann.texts("recv --namespace feed --timeout 0").is_empty());
 }
+
+#[test]
+#[ignore = "slow"]
+fn cli_every_reader_of_a_removed_member_says_so() {
+    let hub = User::hub();
+    let ann = hub.colleague("ann");
+    hub.room("ops", &[&ann]);
+    ann.ok("group subscribe ops feed");
+    hub.ok("group post ops early");
+    ann.reads("ops", &["early"]);
+    std::thread::scope(|scope| {
+        let readers = ["", "--from last"].map(|start| {
+            let follow = format!("group log ops --follow {start}");
+            let ann = &ann;
+            scope.spawn(move || ann.refused(&follow, "group/not_a_member"))
+        });
+        hub.ok("group remove ops ann");
+        for reader in readers {
+            assert!(reader.join().unwrap().contains("early"));
+        }
+    });
+    for read in ["group log ops", "group log ops --last 1"] {
+        let said = ann.ok(read);
+        assert!(
+            said.contains("early") && said.contains("was removed"),
+            "{said}"
+        );
+    }
+    ann.refused("group subscriptions", "group/not_a_member");
+    assert_eq!(ann.texts("recv --namespace feed --count 1"), ["early"]);
+}

@@ -101,6 +101,7 @@ impl SubscriptionStatus {
             }
             None => Err(feeder::UNREADABLE_CURSOR),
         };
+        let standing = node.group(group).check_standing().await;
         let status = node.group(group).status().await;
         let only_publishes = status.is_ok_and(|status| status.fetch == FetchFrom::Nothing);
         let evicted = unread.iter().filter(|_| has_begun);
@@ -118,6 +119,7 @@ impl SubscriptionStatus {
             problem: unread
                 .err()
                 .or(state.problem)
+                .or(standing.err().map(|error| error.code()))
                 .or(only_publishes.then_some(PublishOnly.code())),
         }
     }
@@ -181,6 +183,7 @@ impl Group {
         spec: &mut SubscriptionSpec,
         start: Start,
     ) -> Result<(), SubscriptionError> {
+        self.check_standing().await?;
         let view = self.view().await?;
         if view.revision > 0 && !view.member {
             let (group, author) = (self.id, self.node.did());

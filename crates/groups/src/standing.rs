@@ -1,0 +1,114 @@
+//! Whether this node is still in a group, and how it returns.
+//!
+//! Invariant: one check decides that a node is out. Its posts and its waiting readers then fail, and none of its reads
+//! is current.
+
+use overlane_core::Did;
+use overlane_core::group::{GroupError, GroupId, Roster};
+use overlane_logs::{LogId, LogStore};
+
+use super::rows::{REMOVED_ROWS, key};
+use super::state::Group;
+use super::wire::WireMessage;
+use super::{Effect, GroupEvent, Groups, GroupsError, Now, PAUSE_MS};
+
+const ROW_VERSION: u8 = 1;
+
+impl Group {
+    /// Whether a host has told this node of its removal, or its own roster omits it.
+    pub(super) fn is_out(&self, own: &Did) -> bool {
+        self.is_removed || self.roster.is_some() && !self.has(own) && !self.is_host(own)
+    }
+
+    /// The event that makes the waiting readers check this node's standing.
+    fn wake_readers(&self, log: LogId) -> Effect {
+        Effect::Event(GroupEvent::Roster {
+            group: GroupId(log.0),
+            revision: self.revision(),
+        })
+    }
+}
+
+impl<S: LogStore> Groups<S> {
+    /// Checks that this node has not been removed from a group. A reader that has every post asks this before it waits.
+    ///
+    /// # Errors
+    /// [`GroupError::NotAMember`]
+    pub fn check_standing(&self, group: GroupId) -> Result<(), GroupsError> {
+        let Some(known) = self.groups.get(&LogId::group(group)) else {
+            return Ok(());
+        };
+        if known.is_out(&self.did) {
+            let author = self.did;
+            return Err(GroupError::NotAMember { group, author }.into());
+        }
+        Ok(())
+    }
+
+    /// A host has answered that it does not list this node. Only the owner knows for certain, so
+    /// the primary host is believed only once no host serves this node.
+    pub(super) fn note_not_listed(&mut self, log: LogId, from: Did) {
+        let (own, primary) = (self.did, self.primary_host(&log));
+        let group = self.groups.get(&log);
+        let Some(group) = group.filter(|group| group.has(&own) && group.row.owner != own) else {
+            return;
+        };
+        let sync_with = |host: &Did| group.syncs.get(host);
+        let others = || group.hosts().iter().filter(|host| **host != own);
+        let all_fail = others()
+            .all(|host| sync_with(host).is_some_and(|sync| sync.failing_since_ms.is_some()));
+        if from == group.row.owner || all_fail && primary == Some(from) {
+            self.set_removed(log, true);
+        }
+    }
+
+    /// Refuses a removed member's post. It also asks the hosts again, in case of a new invitation.
+    pub(super) fn check_not_removed(&mut self, log: LogId, now: Now) -> Result<(), GroupsError> {
+        if let Some(known) = self.groups.get_mut(&log).filter(|group| group.is_removed) {
+            for sync in known.syncs.values_mut() {
+                let soon_ms = sync.ended_ms.saturating_add(PAUSE_MS).max(now.steady_ms);
+                sync.due_ms = sync.due_ms.min(soon_ms);
+            }
+        }
+        self.check_standing(GroupId(log.0))
+    }
+
+    pub(super) fn set_removed(&mut self, log: LogId, is_removed: bool) {
+        let group = self.groups.get_mut(&log);
+        let Some(group) = group.filter(|group| group.is_removed != is_removed) else {
+            return;
+        };
+        group.is_removed = is_removed;
+        self.has_unreported_rosters = true;
+        if is_removed {
+            tracing::warn!(group = %GroupId(log.0), "this node is no longer on the group's roster");
+            self.held.push(group.wake_readers(log));
+        }
+        let value = is_removed.then(|| vec![ROW_VERSION]);
+        self.logs.put_row(key(REMOVED_ROWS, &log, &[]), value);
+    }
+
+    /// At the owner: notifies the members of the previous roster that the current one omits.
+    pub(super) fn notify_removed(&mut self, log: LogId, previous: &Roster) {
+        let group = self.groups.get(&log);
+        let Some(group) = group.filter(|group| group.row.owner == self.did) else {
+            return;
+        };
+        let members = previous
+            .subject()
+            .members()
+            .iter()
+            .map(|membership| membership.member);
+        let removed: Vec<_> = members
+            .filter(|did| !group.has(did) && !group.is_host(did))
+            .collect();
+        // A follower asks in turn, so the notice does not interrupt an exchange.
+        let notice = |did| match group.followers.contains_key(&did) {
+            true => (did, WireMessage::News(log)),
+            false => (did, WireMessage::NotHere(log)),
+        };
+        for (did, notice) in removed.into_iter().map(notice).collect::<Vec<_>>() {
+            self.send(did, &notice);
+        }
+    }
+}
