@@ -508,6 +508,7 @@ impl<S: LogStore> Groups<S> {
         self.confirm_feeds(now);
         self.continue_key_searches(now);
         self.report_withheld_syncs(now);
+        self.answer_rejoins(now);
         self.correct_posted();
         self.report_rosters();
         self.out.extend(std::mem::take(&mut self.held));

@@ -139,6 +139,16 @@ impl<S: LogStore> Groups<S> {
         self.check_hosts(ticket.group)?;
         let log = LogId::group(ticket.group);
         if let Some(known) = self.groups.get_mut(&log) {
+            // A readmitted node may have learned of its return before its user joins.
+            let was_removed =
+                known.is_out(&self.did) || known.histories.merged.removed_ms(&self.did) > 0;
+            if was_removed
+                && known.roster.is_some()
+                && name.is_none_or(|name| name == known.row.name)
+            {
+                self.rejoin(id, log, now);
+                return Ok(());
+            }
             // A repeat ends with the join in progress, so that its caller finds the group ready too.
             if !known.joining.is_empty() {
                 known.joining.push(id);

@@ -33,6 +33,7 @@ impl<S: LogStore> Groups<S> {
         let revision = roster.subject().revision();
         let known = self.groups.get(&log);
         let last = known.and_then(|it| it.roster.clone());
+        let is_first = last.is_none();
         let before = known.map(|it| it.hosts().to_vec());
         let epoch = roster.subject().epoch();
         let has_new_key = last.as_ref().is_some_and(|it| it.subject().epoch() < epoch);
@@ -52,6 +53,7 @@ impl<S: LogStore> Groups<S> {
         if let Some(last) = last {
             self.store_previous_roster(log, &last);
             self.notify_removed(log, &last);
+            self.notify_readmitted(log, &last);
         }
         if self
             .groups
@@ -102,8 +104,10 @@ impl<S: LogStore> Groups<S> {
                 sync.due_ms = sync.due_ms.min(now.steady_ms);
                 sync.again = true;
             }
-            let joins = std::mem::take(&mut group.joining);
-            self.answer_joins(log, joins);
+            if is_first || !group.is_out(&own) {
+                let joins = std::mem::take(&mut group.joining);
+                self.answer_joins(log, joins);
+            }
         }
         let group = GroupId(log.0);
         let told = GroupEvent::Roster { group, revision };

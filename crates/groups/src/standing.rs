@@ -8,9 +8,9 @@ use overlane_core::group::{GroupError, GroupId, Roster};
 use overlane_logs::{LogId, LogStore};
 
 use super::rows::{REMOVED_ROWS, key};
-use super::state::Group;
+use super::state::{Group, HostSync, Stage};
 use super::wire::WireMessage;
-use super::{Effect, GroupEvent, Groups, GroupsError, Now, PAUSE_MS};
+use super::{AskId, Effect, GroupEvent, Groups, GroupsError, Now, PAUSE_MS};
 
 const ROW_VERSION: u8 = 1;
 
@@ -110,5 +110,81 @@ impl<S: LogStore> Groups<S> {
         for (did, notice) in removed.into_iter().map(notice).collect::<Vec<_>>() {
             self.send(did, &notice);
         }
+    }
+
+    /// At a host: notifies the former members that the current roster lists again. They ask ever more rarely by themselves.
+    pub(super) fn notify_readmitted(&mut self, log: LogId, previous: &Roster) {
+        let group = self.groups.get(&log);
+        let Some(group) = group.filter(|group| group.is_host(&self.did)) else {
+            return;
+        };
+        let members = group
+            .roster
+            .iter()
+            .flat_map(|roster| roster.subject().members());
+        let readmitted = members.map(|listed| listed.member).filter(|member| {
+            !previous.subject().has(member) && group.histories.merged.removed_ms(member) > 0
+        });
+        for member in Vec::from_iter(readmitted) {
+            if member != self.did {
+                self.send(member, &WireMessage::News(log));
+            }
+        }
+    }
+
+    /// A removed node joins again. It asks every host at once, because its own may have changed.
+    pub(super) fn rejoin(&mut self, id: AskId, log: LogId, now: Now) {
+        let Some(group) = self.groups.get_mut(&log) else {
+            return;
+        };
+        group.joining.push(id);
+        self.waiting += 1;
+        for sync in group.syncs.values_mut() {
+            sync.due_ms = now.steady_ms;
+        }
+        self.update_syncs(log, now);
+    }
+
+    /// Answers those joins once a host lists this node, or every host has been tried.
+    pub(super) fn answer_rejoins(&mut self, now: Now) {
+        if self.waiting == 0 {
+            return;
+        }
+        let rejoining = self
+            .groups
+            .iter()
+            .filter(|(_, group)| !group.joining.is_empty() && group.roster.is_some());
+        for log in Vec::from_iter(rejoining.map(|(log, _)| *log)) {
+            let standing = self.check_standing(GroupId(log.0));
+            let Some(group) = self.groups.get_mut(&log) else {
+                continue;
+            };
+            let Err(mut error) = standing else {
+                let joins = std::mem::take(&mut group.joining);
+                self.answer_joins(log, joins);
+                continue;
+            };
+            let mut syncs = group.syncs.values();
+            if !syncs.all(|sync| sync.stage == Stage::Idle && sync.due_ms > now.steady_ms) {
+                continue;
+            }
+            // Without a host's refusal, the node cannot tell whether it has been invited again.
+            if !group.syncs.values().any(HostSync::is_refused)
+                && let Some(&host) = group.syncs.keys().next()
+            {
+                error = GroupsError::NoAnswer { host };
+            }
+            for id in std::mem::take(&mut group.joining) {
+                self.waiting = self.waiting.saturating_sub(1);
+                self.held.push(Effect::Answer(id, Err(error.clone())));
+            }
+        }
+    }
+}
+
+impl HostSync {
+    /// Whether the host has last answered that its roster does not list this node.
+    fn is_refused(&self) -> bool {
+        self.error.as_deref() == Some("group/not_here")
     }
 }

@@ -53,7 +53,7 @@ pub(super) struct Group {
     pub(super) home: Option<Did>,
     /// Whether posts still wait for a former host's numbers, and must be numbered here.
     pub(super) numbers_waiting: bool,
-    /// The join requests that wait for the first roster.
+    /// The join requests that wait for the first roster, or at a removed node for a host's answer.
     pub(super) joining: Vec<AskId>,
     /// A follower has all of the host's posts below this place in the log. After a failover, a host
     /// has confirmed the member's own posts below it.
@@ -237,7 +237,8 @@ impl Group {
     /// name.
     pub(super) fn counterparts(&self, own: &Did, home: Option<Did>, gone: bool) -> OrderedSet<Did> {
         let owner = self.row.owner;
-        let all = *own == owner || self.is_host(own) || self.roster.is_none() || gone;
+        let is_joining = self.roster.is_none() || !self.joining.is_empty();
+        let all = *own == owner || self.is_host(own) || is_joining || gone;
         let mut them: OrderedSet<Did> = match all {
             true => self.hosts().iter().copied().collect(),
             false => home.into_iter().collect(),

@@ -3,7 +3,7 @@
 use overlane_core::group::GroupId;
 use overlane_logs::{LogId, LogStore, Numbering};
 
-use super::{CourseView, GroupView, Groups, GroupsError};
+use super::{CourseView, GroupTicket, GroupView, Groups, GroupsError};
 
 /// Group event counts since the node started.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -59,6 +59,22 @@ pub struct GroupNumbers {
     pub counters: GroupCounters,
     /// The log store's event counts.
     pub logs: overlane_logs::Counters,
+}
+
+impl GroupView {
+    /// A ticket with which this node joins the group again.
+    #[doc(hidden)]
+    pub fn ticket(&self) -> GroupTicket {
+        GroupTicket {
+            network: self.network,
+            group: self.group,
+            owner: self.owner,
+            revision: self.revision,
+            hosts: self.hosts.clone(),
+            name: self.name.clone(),
+            url: None,
+        }
+    }
 }
 
 impl<S: LogStore> Groups<S> {

@@ -91,7 +91,7 @@ impl Node {
     /// the node first dials the ticket's URL.
     ///
     /// Returns once the roster has arrived or every host has been tried. In the second case, the
-    /// node keeps retrying in the background.
+    /// node keeps retrying in the background. A node that was removed from the group succeeds only if a host lists it again.
     ///
     /// # Cancel safety
     /// A join that is past its dial goes on in the background. A repeat waits for it, then fails with

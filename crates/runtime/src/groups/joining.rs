@@ -68,7 +68,7 @@ impl TicketDials {
 
 impl Members {
     /// Joins the group `name`, whose ticket it finds as [`group_ticket`](Self::group_ticket) does. A group that this
-    /// node has under that name is returned without the network.
+    /// node has under that name is returned without the network, unless this node was removed from it.
     ///
     /// # Errors
     /// Those of [`group_ticket`](Self::group_ticket) and [`Node::join_group_with`].
@@ -83,6 +83,12 @@ impl Members {
         {
             let view = group.view().await?;
             if owner.is_none_or(|owner| owner == view.owner) {
+                if view.removed {
+                    return self
+                        .0
+                        .join_by_ticket(&view.ticket(), options.exist_ok(true))
+                        .await;
+                }
                 return group.rejoined(None).await;
             }
         }

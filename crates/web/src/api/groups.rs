@@ -105,6 +105,7 @@ impl WebNode {
                     .await?
                     .filter(|_| name.is_none())
                 {
+                    Some(view) if view.removed => view.ticket(),
                     Some(view) => {
                         node.check_group_hosts(view.group).await?;
                         return Ok(values::group_reply(Reply::Group(Box::new(view))));

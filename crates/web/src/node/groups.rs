@@ -129,7 +129,8 @@ impl Node {
         let lock = self.join_lock(ticket.group);
         let _turn = lock.lock().await;
         self.check_group_hosts(ticket.group).await?;
-        if let Some(known) = self.known_group(ticket.group).await? {
+        let known = self.known_group(ticket.group).await?;
+        if let Some(known) = known.filter(|known| !known.removed) {
             return match name.is_none_or(|name| name == known.name) {
                 true => Ok(Reply::Group(Box::new(known))),
                 false => Err(GroupsError::KnownAlready { name: known.name }.into()),

@@ -316,7 +316,10 @@ impl Machine for Stores {
                 self.groups
                     .handle(GroupInput::Message(from, body, account), now);
             }
-            Input::Join { id, .. } if self.groups.groups.numbers().groups >= GROUPS_MAX => {
+            Input::Join { id, ticket, .. }
+                if self.groups.groups.numbers().groups >= GROUPS_MAX
+                    && self.groups.groups.check_standing(ticket.group).is_ok() =>
+            {
                 let full = groups::Effect::Answer(id, Err(groups::GroupsError::Full));
                 self.outputs.push_back(Output::Groups(full));
             }

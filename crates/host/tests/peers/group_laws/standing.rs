@@ -2,9 +2,10 @@
 
 use overlane_core::Coded;
 use overlane_core::group::GroupId;
-use overlane_peer::groups::{Ask, GroupCursor, GroupEvent};
+use overlane_peer::groups::{Ask, GroupCursor, GroupEvent, GroupTicket};
 
 use super::fixture::Net;
+use super::scenes::view;
 
 const OWNER: usize = 0;
 const MEMBER: usize = 1;
@@ -79,4 +80,49 @@ fn law_a_removal_wakes_the_readers_and_no_later_read_is_current() {
     assert_eq!(refusal.code(), "group/not_a_member");
     assert!(!is_current(&mut net, group));
     assert_eq!(readable(&mut net, group), ["first"]);
+}
+
+fn refusal_of_join(net: &mut Net, ticket: GroupTicket) -> &'static str {
+    let join = Ask::Join { ticket, name: None };
+    net.asked(MEMBER, join).unwrap_err().code()
+}
+
+#[test]
+fn law_a_removed_nodes_join_succeeds_exactly_if_it_is_a_member_again() {
+    let mut net = Net::linked(2, 3);
+    let group = net.team();
+    let ticket = view(&mut net, MEMBER).ticket();
+    remove(&mut net, group);
+    assert_eq!(
+        refusal_of_join(&mut net, ticket.clone()),
+        "group/not_a_member"
+    );
+    net.unlink(OWNER, MEMBER);
+    assert_eq!(refusal_of_join(&mut net, ticket.clone()), "group/no_answer");
+    net.link(OWNER, MEMBER);
+    net.run_for(200_000);
+
+    // The notice of the invitation is lost.
+    net.nodes[MEMBER].groups.is_deaf = true;
+    net.invite(OWNER, group, MEMBER);
+    net.run_for(100);
+    net.intercept(OWNER, MEMBER);
+    net.nodes[MEMBER].groups.is_deaf = false;
+    assert!(view(&mut net, MEMBER).removed);
+    assert!(net.join(MEMBER, ticket).member);
+    net.post(MEMBER, group, &["back"]);
+    net.run_for(1_000);
+    assert_eq!(net.bodies(OWNER, group), ["back"]);
+}
+
+#[test]
+fn law_a_readmission_takes_effect_without_a_join_and_allows_one() {
+    let mut net = Net::linked(2, 3);
+    let group = net.team();
+    remove(&mut net, group);
+    net.run_for(200_000);
+    let ticket = net.invite(OWNER, group, MEMBER);
+    net.run_for(500);
+    assert!(view(&mut net, MEMBER).member);
+    assert!(net.join(MEMBER, ticket).member);
 }

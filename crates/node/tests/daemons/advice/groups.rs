@@ -449,3 +449,18 @@ fn cli_every_reader_of_a_removed_member_says_so() {
     ann.refused("group subscriptions", "group/not_a_member");
     assert_eq!(ann.texts("recv --namespace feed --count 1"), ["early"]);
 }
+
+#[test]
+#[ignore = "slow"]
+fn cli_a_removed_member_joins_by_name_only_once_it_is_invited_again() {
+    let hub = User::hub();
+    let ann = hub.colleague("ann");
+    hub.room("ops", &[&ann]);
+    hub.ok("group remove ops ann");
+    ann.sees("group list", "no longer a member");
+    ann.refused("group join ops", "group/not_a_member");
+    hub.ok("group invite ops ann");
+    ann.ok("group join ops");
+    ann.ok("group post ops back");
+    hub.reads("ops", &["back"]);
+}
