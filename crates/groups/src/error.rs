@@ -195,6 +195,11 @@ pub enum GroupsError {
         /// The group's local name, or `None` if this node has not joined it.
         name: Option<String>,
     },
+    /// This node's private overlay has removed it, so it reaches no other member of the group.
+    #[error(
+        "this node was removed from its overlay, so it has no part in the group: ask the overlay's owner to readmit it"
+    )]
+    RemovedFromOverlay,
     /// The group belongs to another network.
     #[error("the ticket is for a group on network {invited}, but this node is on network {own}")]
     OtherNetwork {
@@ -257,6 +262,7 @@ impl Coded for GroupsError {
             Self::Diverged => "group/diverged",
             Self::Excluded { .. } => "group/excluded",
             Self::HostsRemoved { .. } => "group/hosts_removed",
+            Self::RemovedFromOverlay => "overlay/removed",
             // The HTTP API has released these two codes.
             Self::OtherNetwork { .. } => "api/group_of_other_network",
             Self::NoKey { .. } => "api/no_key",

@@ -105,6 +105,9 @@ impl<S: LogStore> Groups<S> {
         let log = LogId::group(group);
         let known = self.groups.get(&log);
         let known = known.ok_or(GroupsError::NotKnown { group })?;
+        if self.is_removed_from_overlay {
+            self.check_standing(group)?;
+        }
         if known.roster.is_none() {
             return Err(GroupsError::NoRoster);
         }

@@ -364,6 +364,8 @@ pub struct Groups<S: LogStore> {
     losing: OrderedSet<LogId>,
     /// The accounts that this node keeps out of its own groups.
     excluded: BTreeSet<Did>,
+    /// Whether the private overlay refuses this node as removed.
+    is_removed_from_overlay: bool,
     /// Where the pruning of each kind of rows continues.
     pruned_to: OrderedMap<u8, Vec<u8>>,
     /// Whether a roster has changed, or a group has come or gone, since the last [`Effect::Rosters`].

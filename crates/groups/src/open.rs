@@ -154,6 +154,7 @@ impl<S: LogStore> Groups<S> {
             losing: OrderedSet::new(),
             excluded: BTreeSet::new(),
             pruned_to: OrderedMap::new(),
+            is_removed_from_overlay: false,
             has_unreported_rosters: true,
             last: now,
             failure: None,

@@ -136,6 +136,9 @@ impl<S: LogStore> Groups<S> {
         name: Option<String>,
         now: Now,
     ) -> Result<(), GroupsError> {
+        if self.is_removed_from_overlay {
+            return Err(GroupsError::RemovedFromOverlay);
+        }
         self.check_hosts(ticket.group)?;
         let log = LogId::group(ticket.group);
         if let Some(known) = self.groups.get_mut(&log) {

@@ -6,7 +6,7 @@ use overlane_core::Did;
 use overlane_core::group::GroupId;
 use overlane_logs::{LogId, LogStore};
 
-use super::{Effect, Groups, Now};
+use super::{Effect, Groups, GroupsError, Now};
 
 /// Who may be in a group's room, and who hosts it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -23,6 +23,8 @@ pub struct RoomRoster {
     pub hosts: Vec<Did>,
     /// Whether this node is a member or is still joining, and has not been told of its removal.
     pub is_member: bool,
+    /// Whether the private overlay's removal of this node keeps it from the other members.
+    pub is_removed_from_overlay: bool,
 }
 
 impl<S: LogStore> Groups<S> {
@@ -51,6 +53,8 @@ impl<S: LogStore> Groups<S> {
                 members: members.map(|listed| listed.member).collect(),
                 hosts: roster.map_or(Vec::new(), |roster| roster.hosts().to_vec()),
                 is_member: !group.is_removed && (roster.is_none() || group.has(&self.did)),
+                is_removed_from_overlay: self.check_standing(GroupId(log.0))
+                    == Err(GroupsError::RemovedFromOverlay),
             })
         });
         self.out.push_back(Effect::Rosters(rosters.collect()));

@@ -33,16 +33,31 @@ impl<S: LogStore> Groups<S> {
     /// Checks that this node has not been removed from a group. A reader that has every post asks this before it waits.
     ///
     /// # Errors
-    /// [`GroupError::NotAMember`]
+    /// [`GroupsError::RemovedFromOverlay`] or [`GroupError::NotAMember`].
     pub fn check_standing(&self, group: GroupId) -> Result<(), GroupsError> {
         let Some(known) = self.groups.get(&LogId::group(group)) else {
             return Ok(());
         };
+        // A group of this node alone needs no overlay.
+        if self.is_removed_from_overlay && (known.row.owner != self.did || known.others() > 0) {
+            return Err(GroupsError::RemovedFromOverlay);
+        }
         if known.is_out(&self.did) {
             let author = self.did;
             return Err(GroupError::NotAMember { group, author }.into());
         }
         Ok(())
+    }
+
+    /// The private overlay has begun or ceased to refuse this node as removed.
+    pub fn set_removed_from_overlay(&mut self, is_removed: bool) {
+        self.is_removed_from_overlay = is_removed;
+        self.has_unreported_rosters = true;
+        if is_removed {
+            let groups = self.groups.iter();
+            self.held
+                .extend(groups.map(|(log, group)| group.wake_readers(*log)));
+        }
     }
 
     /// A host has answered that it does not list this node. Only the owner knows for certain, so

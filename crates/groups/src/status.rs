@@ -27,7 +27,7 @@ pub struct GroupStatus {
     pub refused_dropped: u64,
     /// Whether the group is at its default size limit here, or this node's unsent posts wait because it is at its host.
     pub at_limit: bool,
-    /// Whether the owner has removed this node. Its posts then fail.
+    /// Whether the group's owner or the private overlay has removed this node. Its posts then fail.
     pub removed: bool,
     /// Stored posts that cannot be read until an earlier post of their author arrives.
     pub held: u64,

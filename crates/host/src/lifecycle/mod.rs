@@ -149,6 +149,7 @@ impl Host {
 
     /// Updates the readiness and the stop, once every output has been carried out. Returns whether there are new outputs.
     pub fn advance(&mut self, now: Now) -> bool {
+        let has_told_groups = self.peer.review_own_removal(now);
         let state = &mut self.lifecycle;
         state.sources.is_wanted |= self.peer.take_live_wants_ready();
         // The stop needs the rest of the state, and the turn borrows the pings.
@@ -174,6 +175,7 @@ impl Host {
         state.due_ms = turn.due_ms;
         state.pings = pings;
         has_outputs
+            || has_told_groups
             || !state.stop.outputs.is_empty()
             || state.reported != state.sources.readiness.dials
     }

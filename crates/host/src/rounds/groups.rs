@@ -72,6 +72,9 @@ impl<S: LogStore> Machine for GroupMachine<S> {
             }
             GroupInput::Peer(Heard::Linked(remote)) => groups.handle_linked(remote, now),
             GroupInput::Peer(Heard::Behind(group)) => groups.handle_behind(group, now),
+            GroupInput::Peer(Heard::RemovedFromOverlay(is_removed)) => {
+                groups.set_removed_from_overlay(is_removed)
+            }
             GroupInput::Peer(Heard::Unlinked(remote)) => groups.handle_unlinked(remote, now),
             GroupInput::Peer(Heard::Said { to, result }) => groups.handle_said(to, result, now),
             GroupInput::Message(from, body, account) => {

@@ -54,6 +54,11 @@ pub enum LiveError {
         /// The group.
         group: GroupId,
     },
+    /// This node's private overlay has removed it, so it reaches no other member of the group.
+    #[error(
+        "this node was removed from its overlay, so it has no part in the group's room: ask the overlay's owner to readmit it"
+    )]
+    RemovedFromOverlay,
     /// No host of the group answers, so its listeners are unknown.
     #[error(
         "no host of the group {group} answers, so this node cannot tell who is here: start one"
@@ -105,6 +110,7 @@ impl Coded for LiveError {
             Self::Offline { .. } => "live/offline",
             Self::Full => "live/full",
             Self::NotMember { .. } => "live/not_a_member",
+            Self::RemovedFromOverlay => "overlay/removed",
             Self::NoHost { .. } => "live/no_host",
             Self::TooManyListeners { .. } => "live/too_many_listeners",
             Self::TooManyNamespaces => "live/too_many_namespaces",
@@ -123,6 +129,7 @@ impl Coded for LiveError {
                 Fault::Usage
             }
             Self::Offline { .. } | Self::NoHost { .. } => Fault::Unreachable,
+            Self::RemovedFromOverlay => Fault::Usage,
             Self::Invalid(error) => error.fault(),
         }
     }

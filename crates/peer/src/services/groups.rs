@@ -40,6 +40,8 @@ pub enum Heard {
     Unlinked(Did),
     /// A host's presence has shown that it has another roster of this group.
     Behind(GroupId),
+    /// The private overlay has begun or ceased to refuse this node as removed.
+    RemovedFromOverlay(bool),
     /// One of the worker's sends finished.
     Said {
         /// The destination.
@@ -54,6 +56,8 @@ pub enum Heard {
 pub(super) struct GroupService {
     /// The lanes whose messages hold a dispatch slot, oldest first. `None` without a worker.
     slots: Option<VecDeque<InboundLane>>,
+    /// What the worker was last told in [`Heard::RemovedFromOverlay`].
+    is_removed_from_overlay: bool,
 }
 
 impl Peer {
@@ -84,6 +88,23 @@ impl Peer {
     pub fn send_group_message(&mut self, to: Did, data: Data, now: Now) {
         Context::<GroupService>::new(self, now).send(to, data);
         self.settle(now);
+    }
+
+    /// Tells the worker if a dial has been refused because this node was removed, or if that has ended. Returns whether
+    /// it did.
+    #[doc(hidden)]
+    pub fn review_own_removal(&mut self, now: Now) -> bool {
+        let has_links = self.links.iter().next().is_some();
+        let is_removed = self.policies.gate().own_refusal(has_links) == Some("overlay/removed");
+        let told = &mut self.services.groups.is_removed_from_overlay;
+        let has_changed = std::mem::replace(told, is_removed) != is_removed;
+        if has_changed {
+            notify(
+                &mut Context::new(self, now),
+                Heard::RemovedFromOverlay(is_removed),
+            );
+        }
+        has_changed
     }
 
     /// Whether the messages of groups go to their worker.

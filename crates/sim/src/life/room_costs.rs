@@ -72,6 +72,7 @@ impl Room {
             members: accounts.collect(),
             hosts: vec![room.world.account_of(host).unwrap()],
             is_member: true,
+            is_removed_from_overlay: false,
         });
         for node in room.members.clone().chain([SERVER]) {
             let now = room.world.now_at(node);

@@ -464,3 +464,46 @@ fn cli_a_removed_member_joins_by_name_only_once_it_is_invited_again() {
     ann.ok("group post ops back");
     hub.reads("ops", &["back"]);
 }
+
+#[test]
+#[ignore = "slow"]
+fn cli_the_groups_of_a_node_that_the_team_has_removed_say_so() {
+    let hub = User::hub();
+    let ann = hub.colleague("ann");
+    hub.room("ops", &[&ann]);
+    ann.ok("group subscribe ops feed");
+    ann.ok("group create notes");
+    std::thread::scope(|scope| {
+        let streams = [
+            "group log ops --follow",
+            "group who ops --follow",
+            "recv --live --group ops",
+        ]
+        .map(|stream| {
+            let ann = &ann;
+            scope.spawn(move || ann.refused(stream, "overlay/removed"))
+        });
+        hub.sees("group who ops", "ann");
+        hub.ok("member remove ann");
+        for stream in streams {
+            stream.join().unwrap();
+        }
+    });
+    for call in [
+        "post ops x",
+        "sync ops",
+        "join ops",
+        "who ops",
+        "subscriptions",
+    ] {
+        ann.refused(&format!("group {call}"), "overlay/removed");
+    }
+    ann.ok("group post notes alone");
+
+    hub.ok(&format!("member readmit {}", ann.did()));
+    hub.ok(&format!("group invite ops {}", ann.field("id", "/did_key")));
+    ann.restart();
+    ann.sees("group sync ops --json", "\"settled\":true");
+    ann.ok("group post ops back");
+    hub.reads("ops", &["back"]);
+}

@@ -76,6 +76,13 @@ impl Room {
         own: Did,
         only_reads: bool,
     ) -> Result<(), LiveError> {
+        if self
+            .roster
+            .as_ref()
+            .is_some_and(|roster| roster.is_removed_from_overlay)
+        {
+            return Err(LiveError::RemovedFromOverlay);
+        }
         let is_excluded = self.roster.as_ref().map_or(self.is_missing, |roster| {
             !(roster.is_member || only_reads && roster.hosts.contains(&own))
         });
@@ -470,6 +477,7 @@ mod tests {
                 members: vec![own, host, member],
                 hosts: vec![host],
                 is_member: true,
+                is_removed_from_overlay: false,
             })),
             watchers: 1,
             ..Room::default()
