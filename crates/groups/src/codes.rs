@@ -161,6 +161,11 @@ pub const ENTRIES: &[Entry] = &[
         "ask the owner to make the change",
     ),
     entry(
+        "group/other_overlay",
+        "No host of the group is a member of this node's private overlay, or this node is open and the hosts are not.",
+        "get a ticket from `overlane invite` on the group's owner, run `{overlane} join TICKET`, and then join the group again",
+    ),
+    entry(
         "group/owner_stays",
         "The owner cannot leave while the group has other members, because nobody else can change \
          the roster.",

@@ -200,6 +200,14 @@ pub enum GroupsError {
         "this node was removed from its overlay, so it has no part in the group: ask the overlay's owner to readmit it"
     )]
     RemovedFromOverlay,
+    /// No host of the group is in this node's overlay.
+    #[error(
+        "the group's owner, {owner}, is not in this node's team, and neither is any other host: a group's members must all be in one team, or all be open"
+    )]
+    OtherOverlay {
+        /// The group's owner.
+        owner: Did,
+    },
     /// The group belongs to another network.
     #[error("the ticket is for a group on network {invited}, but this node is on network {own}")]
     OtherNetwork {
@@ -263,6 +271,7 @@ impl Coded for GroupsError {
             Self::Excluded { .. } => "group/excluded",
             Self::HostsRemoved { .. } => "group/hosts_removed",
             Self::RemovedFromOverlay => "overlay/removed",
+            Self::OtherOverlay { .. } => "group/other_overlay",
             // The HTTP API has released these two codes.
             Self::OtherNetwork { .. } => "api/group_of_other_network",
             Self::NoKey { .. } => "api/no_key",

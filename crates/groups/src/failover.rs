@@ -109,7 +109,7 @@ impl<S: LogStore> Groups<S> {
             self.check_standing(group)?;
         }
         if known.roster.is_none() {
-            return Err(GroupsError::NoRoster);
+            return Err(self.missing_roster(group, known));
         }
         match with {
             Some(host) if host != self.did && known.is_host(&host) => Ok(host),

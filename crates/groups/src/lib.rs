@@ -215,6 +215,7 @@ pub use restored::{compares_rosters, grants_access, mark_restored};
 pub use retention::GroupRetention;
 pub use room_rosters::RoomRoster;
 pub use signatures::{Task, Workers};
+pub use standing::Overlay;
 pub use status::GroupStatus;
 pub use ticket::{BadGroupTicket, GROUP_TICKET_URL_MAX_BYTES, GroupTicket};
 pub use unsent::UnsentPost;
@@ -366,6 +367,7 @@ pub struct Groups<S: LogStore> {
     excluded: BTreeSet<Did>,
     /// Whether the private overlay refuses this node as removed.
     is_removed_from_overlay: bool,
+    overlay: Option<Box<dyn Overlay>>,
     /// Where the pruning of each kind of rows continues.
     pruned_to: OrderedMap<u8, Vec<u8>>,
     /// Whether a roster has changed, or a group has come or gone, since the last [`Effect::Rosters`].

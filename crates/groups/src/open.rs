@@ -155,6 +155,7 @@ impl<S: LogStore> Groups<S> {
             excluded: BTreeSet::new(),
             pruned_to: OrderedMap::new(),
             is_removed_from_overlay: false,
+            overlay: None,
             has_unreported_rosters: true,
             last: now,
             failure: None,

@@ -164,6 +164,7 @@ impl<S: LogStore> Groups<S> {
         if self.are_all_excluded(&ticket.hosts) {
             return Err(GroupsError::HostsRemoved { name: None });
         }
+        self.check_overlay(ticket.owner, &ticket.hosts)?;
         if self.leaf && ticket.owner != self.did && ticket.hosts.contains(&self.did) {
             return Err(GroupsError::LeafCannotHost);
         }
@@ -222,7 +223,10 @@ impl<S: LogStore> Groups<S> {
         }
         let known = self.groups.get(&log);
         let known = known.ok_or(GroupsError::NotKnown { group })?;
-        let roster = known.roster.as_ref().ok_or(GroupsError::NoRoster)?;
+        let roster = known
+            .roster
+            .as_ref()
+            .ok_or_else(|| self.missing_roster(group, known))?;
         let (author, epoch) = (self.did, roster.subject().epoch());
         if !known.has(&author) {
             return Err(GroupError::NotAMember { group, author }.into());

@@ -14,6 +14,12 @@ use super::{AskId, Effect, GroupEvent, Groups, GroupsError, Now, PAUSE_MS};
 
 const ROW_VERSION: u8 = 1;
 
+/// The accounts that this node can exchange messages with.
+pub trait Overlay: std::fmt::Debug + Send + Sync {
+    /// Whether this account is one of them.
+    fn has(&self, account: Did) -> bool;
+}
+
 impl Group {
     /// Whether a host has told this node of its removal, or its own roster omits it.
     pub(super) fn is_out(&self, own: &Did) -> bool {
@@ -47,6 +53,35 @@ impl<S: LogStore> Groups<S> {
             return Err(GroupError::NotAMember { group, author }.into());
         }
         Ok(())
+    }
+
+    /// Without it, any account may host a group.
+    pub fn set_overlay(&mut self, overlay: Box<dyn Overlay>) {
+        self.overlay = Some(overlay);
+    }
+
+    /// Checks that a node which may have a group's first roster is in this node's overlay.
+    pub(super) fn check_overlay(&self, owner: Did, hosts: &[Did]) -> Result<(), GroupsError> {
+        if let Some(overlay) = &self.overlay
+            && !overlay.has(owner)
+            && !hosts
+                .iter()
+                .any(|host| *host != self.did && overlay.has(*host))
+        {
+            return Err(GroupsError::OtherOverlay { owner });
+        }
+        Ok(())
+    }
+
+    /// Why a group that this node is joining has no roster.
+    pub(super) fn missing_roster(&self, group: GroupId, known: &Group) -> GroupsError {
+        let owner = known.row.owner;
+        if known.syncs.get(&owner).is_some_and(HostSync::is_refused) {
+            let author = self.did;
+            return GroupError::NotAMember { group, author }.into();
+        }
+        let in_overlay = self.check_overlay(owner, known.hosts());
+        in_overlay.err().unwrap_or(GroupsError::NoRoster)
     }
 
     /// The private overlay has begun or ceased to refuse this node as removed.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use overlane_core::Did;
 use overlane_core::identity::{AccountKey, Signer};
 use overlane_logs::LogStore;
-use overlane_peer::groups::{GroupDrain, Groups};
+use overlane_peer::groups::{GroupDrain, Groups, Overlay};
 use overlane_peer::membership::{Gate, Removals};
 use overlane_peer::{Heard, Now};
 
@@ -39,8 +39,18 @@ pub struct GroupMachine<S: LogStore> {
     is_count_due: bool,
 }
 
+#[derive(Debug)]
+struct Members(Gate);
+
+impl Overlay for Members {
+    fn has(&self, account: Did) -> bool {
+        self.0.check(account).is_ok()
+    }
+}
+
 impl<S: LogStore> GroupMachine<S> {
-    pub(crate) fn new(groups: Groups<S>, gate: Gate) -> Self {
+    pub(crate) fn new(mut groups: Groups<S>, gate: Gate) -> Self {
+        groups.set_overlay(Box::new(Members(gate.clone())));
         Self {
             groups,
             removals: Removals::new(gate),

@@ -4,17 +4,21 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use overlane_core::Did;
-use overlane_link::LinkStatus;
+use overlane_link::{LinkError, LinkStatus};
 use overlane_peer::groups::TicketSearch;
 use parking_lot::Mutex;
 use tokio::time::{Duration, Instant, sleep, timeout};
 
 use super::{FetchFrom, Group, GroupTicket, GroupsError};
+use crate::NodeError;
 use crate::membership::Members;
 use crate::node::Node;
 
 /// How long joining a group waits for a link that is already being opened.
 const LINK_WITHIN: Duration = Duration::from_secs(2);
+
+/// How long a join waits for the overlay's roster to list a host that has just been admitted.
+const ADMISSION_WITHIN: Duration = Duration::from_secs(1);
 
 /// How long a list of invitations waits for members that do not answer.
 const INVITATIONS_WITHIN: Duration = Duration::from_millis(1_500);
@@ -211,13 +215,24 @@ impl Node {
         }
         let group = self.group(ticket.group);
         // A repeat dials too, because the ticket's address may be this node's only way to the host.
-        self.link_for(ticket).await;
-        let (copy, name, from) = (ticket.clone(), options.name.clone(), options.fetch);
-        let join = self
-            .parts()
-            .groups
-            .command(move |groups, id, now| groups.join_from(id, copy, name, from, now));
-        match join.await {
+        if let Err(error) = self.link_for(ticket).await
+            && group.view().await.is_err()
+        {
+            return Err(error);
+        }
+        let join = || {
+            let ticket = ticket.clone();
+            let JoinOptions { name, fetch, .. } = options.clone();
+            let groups = &self.parts().groups;
+            groups.command(move |groups, id, now| groups.join_from(id, ticket, name, fetch, now))
+        };
+        let mut joined = join().await;
+        if matches!(joined, Err(GroupsError::OtherOverlay { .. })) {
+            self.members().ready().await;
+            sleep(ADMISSION_WITHIN).await;
+            joined = join().await;
+        }
+        match joined {
             Err(GroupsError::KnownAlready { .. }) if options.exist_ok => {
                 group.rejoined(options.name.as_deref()).await
             }
@@ -225,17 +240,19 @@ impl Node {
         }
     }
 
-    async fn link_for(&self, ticket: &GroupTicket) {
+    /// Fails only if this node is open, and the ticket's node is in a private overlay.
+    async fn link_for(&self, ticket: &GroupTicket) -> Result<(), GroupsError> {
         self.parts().groups.first_syncs.forget(ticket.group);
         // The link that is opening may lead to a host, and a second dial would replace it.
         self.parts().waits.opened().await;
         let Some(url) = &ticket.url else {
-            return;
+            return Ok(());
         };
         let lock = self.parts().groups.dials.lock_of(url);
         let Ok(_dialling) = lock.try_lock() else {
             // The dial in progress serves this join too.
-            return drop(lock.lock().await);
+            drop(lock.lock().await);
+            return Ok(());
         };
         let serves = |link: &LinkStatus| {
             link.peer == ticket.owner
@@ -244,13 +261,23 @@ impl Node {
         };
         let is_up = |link: &LinkStatus| self.parts().up.borrow().contains_key(&link.link);
         if self.links().iter().any(|link| serves(link) && is_up(link)) {
-            return;
+            return Ok(());
         }
         // The host may still be reachable through the ring, or through a link that is being opened.
         if let Err(error) = self.connect_for_ticket(url, None).await {
             tracing::debug!(%error, "no link to where the ticket says");
+            // A private node has its roster to tell by.
+            if self.membership().is_none()
+                && let NodeError::Link(LinkError::RefusedByPeer { code, .. }) = &error
+                && code.starts_with("overlay/")
+            {
+                return Err(GroupsError::OtherOverlay {
+                    owner: ticket.owner,
+                });
+            }
             let host = ticket.hosts.first().copied().unwrap_or(ticket.owner);
             let _ = timeout(LINK_WITHIN, self.await_route(host)).await;
         }
+        Ok(())
     }
 }

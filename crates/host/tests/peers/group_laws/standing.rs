@@ -126,3 +126,14 @@ fn law_a_readmission_takes_effect_without_a_join_and_allows_one() {
     assert!(view(&mut net, MEMBER).member);
     assert!(net.join(MEMBER, ticket).member);
 }
+
+#[test]
+fn an_uninvited_nodes_post_names_the_missing_invitation() {
+    let mut net = Net::linked(2, 3);
+    let group = net.create(OWNER, &[]);
+    let ticket = view(&mut net, OWNER).ticket();
+    assert_eq!(net.join(MEMBER, ticket).revision, 0);
+    let bodies = vec![b"x".to_vec()];
+    let refusal = net.asked(MEMBER, Ask::Post { group, bodies }).unwrap_err();
+    assert_eq!(refusal.code(), "group/not_a_member");
+}

@@ -507,3 +507,27 @@ fn cli_the_groups_of_a_node_that_the_team_has_removed_say_so() {
     ann.ok("group post ops back");
     hub.reads("ops", &["back"]);
 }
+
+#[test]
+#[ignore = "slow"]
+fn cli_a_node_outside_the_team_cannot_join_its_group() {
+    let hub = User::hub();
+    hub.ok("group create ops");
+    let invite = |user: &User| {
+        let key = user.field("id", "/did_key");
+        hub.field(&format!("group invite ops {key}"), "/ticket")
+    };
+    let strangers = ["", "--open"].map(User::started);
+    for stranger in &strangers {
+        stranger.refused(
+            &format!("group join {}", invite(stranger)),
+            "group/other_overlay",
+        );
+        assert_eq!(stranger.json("group list")["groups"], serde_json::json!([]));
+    }
+    let [ann, _] = &strangers;
+    ann.ok(&format!("join {}", hub.ticket("ann")));
+    ann.ok("group join ops");
+    ann.ok("group post ops hello");
+    hub.reads("ops", &["hello"]);
+}
