@@ -136,8 +136,8 @@ export interface PostOptions extends Tab.PostOptions {
 /** The progress of a subscription, in posts. */
 export interface SubscriptionStatus {
   name: string;
-  /** The posts on this node that have not been acknowledged, including the parked ones. */
-  lag: number;
+  /** The unacknowledged posts, including the parked ones. Absent while this node is not in sync with a host. */
+  lag?: number;
   parked: number;
   acked: number;
   /** The posts that this node cannot decrypt, or whose author it refuses. */

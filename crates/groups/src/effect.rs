@@ -259,6 +259,8 @@ pub struct GroupView {
     pub waiting: usize,
     /// The number of epoch keys that this node has.
     pub keys: usize,
+    /// Whether posts may be missing whatever an earlier sync has found: one is fetching posts, or no host answers this member.
+    pub is_behind: bool,
     /// The sync state for each host.
     pub courses: Vec<CourseView>,
 }

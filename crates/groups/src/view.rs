@@ -3,6 +3,7 @@
 use overlane_core::group::GroupId;
 use overlane_logs::{LogId, LogStore, Numbering};
 
+use super::state::{HostSync, Stage};
 use super::{CourseView, GroupTicket, GroupView, Groups, GroupsError};
 
 /// Group event counts since the node started.
@@ -125,6 +126,8 @@ impl<S: LogStore> Groups<S> {
             Numbering::Of(host) => Some(host),
         };
         let asks = self.primary_host(log);
+        let end = self.logs.next_seq(log);
+        let end = self.check(end)?;
         let id = GroupId(log.0);
         let group = self.groups.get(log);
         let group = group.ok_or(GroupsError::NotKnown { group: id })?;
@@ -143,6 +146,8 @@ impl<S: LogStore> Groups<S> {
             failures: sync.failures,
             error: stuck.map(str::to_owned).or_else(|| sync.error.clone()),
         });
+        let is_fetching = |sync: &HostSync| sync.stage == Stage::Syncing && sync.covers_below < end;
+        let is_cut_off = asks.is_some() && group.syncs.values().all(|sync| sync.failures > 0);
         let removed = self.check_standing(id).is_err();
         Ok(GroupView {
             group: id,
@@ -164,6 +169,7 @@ impl<S: LogStore> Groups<S> {
             bytes,
             waiting,
             keys: group.keyring.epochs(),
+            is_behind: is_cut_off || group.syncs.values().any(is_fetching),
             courses: syncs.collect(),
         })
     }

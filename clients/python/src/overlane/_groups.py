@@ -160,8 +160,8 @@ class SubscriptionStatus:
     """The progress of a subscription, in posts."""
 
     name: str
-    lag: int
-    """The posts on this node that have not been acknowledged, including the parked ones."""
+    lag: int | None
+    """The unacknowledged posts, including the parked ones. None while this node is not in sync with a host."""
     parked: int
     acked: int
     skipped: int

@@ -15,7 +15,7 @@ import { allNames, bytes, clock, command, count, did, isContact, isOwn, label, n
  * @typedef {{ step: string, severity: string, finding: string, found: string, meaning?: string, next?: string }} Check
  * @typedef {{ id: string, from: string, namespace: string, bytes: number, received_ms: number, sealed: boolean, text: string | null, file_name?: string }} Received
  * @typedef {{ group: string, name: string, owned: boolean, member: boolean, members: string[], posts: number, waiting: number, no_room: boolean, courses: { error: string | null }[] }} Group
- * @typedef {{ name: string, group: string, lag: number, missed: number, skipped: number, problem: string | null }} Subscription
+ * @typedef {{ name: string, group: string, lag: number | null, missed: number, skipped: number, problem: string | null }} Subscription
  * @typedef {{ number: number, kind: string, state: string, reason: { text: string } | null, holders: string[], file: { name: string, size: number } | null }} Share
  */
 
@@ -98,7 +98,8 @@ function contact({ did: account, name, tags, blocked }, linked, removed, isPubli
 }
 
 /** @param {Subscription} subscription */
-const progress = ({ name, lag, missed, skipped, problem }) => detail("Subscription ", peerText(name), `: ${count(lag, "post", "posts")} behind`,
+const progress = ({ name, lag, missed, skipped, problem }) => detail("Subscription ", peerText(name),
+  lag === null ? ": lag unknown, not synced" : `: ${count(lag, "post", "posts")} behind`,
   missed > 0 && [", ", el("strong", { class: "bad" }, `${number(missed)} missed`)],
   skipped > 0 && [", ", el("strong", { class: "warning" }, `${number(skipped)} unreadable`)],
   problem && [", stuck: ", code(problem)]);

@@ -360,11 +360,11 @@ fn of_subscription(status: &SubscriptionStatus) -> impl Iterator<Item = GroupPro
         code: None,
         is_failure: false,
     };
+    let known_lag = status.unread + status.queued;
+    let at_least = if status.is_current { "" } else { "at least " };
+    let lag = format!("a lag of {at_least}{}", counted(known_lag, "post"));
     let stuck = status.problem.map(|code| {
-        let found = format!(
-            "is stuck ({code}), with a lag of {}",
-            counted(status.lag(), "post")
-        );
+        let found = format!("is stuck ({code}), with {lag}");
         GroupProblem {
             code: Some(code.to_owned()),
             is_failure: true,
@@ -381,9 +381,9 @@ fn of_subscription(status: &SubscriptionStatus) -> impl Iterator<Item = GroupPro
         let found = format!("has missed {}", lost.join(" and "));
         problem(GroupProblemKind::SubscriptionMissed, found)
     });
-    let is_behind = status.unread > 0 && status.lag() > SUBSCRIPTION_WINDOW;
+    let is_behind = status.unread > 0 && known_lag > SUBSCRIPTION_WINDOW;
     let behind = (is_behind && stuck.is_none()).then(|| {
-        let found = format!("has a lag of {}", counted(status.lag(), "post"));
+        let found = format!("has {lag}");
         problem(GroupProblemKind::SubscriptionBehind, found)
     });
     stuck.into_iter().chain(missed).chain(behind)

@@ -1,6 +1,8 @@
 //! Creates, lists and removes subscriptions. Their posts are consumed on the routes of the receive queue.
 
 use axum::extract::{Query, State};
+use futures_util::future::join_all;
+use overlane_runtime::Node;
 use overlane_runtime::groups::{GroupView, Start, SubscriptionError, SubscriptionStatus};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -62,8 +64,10 @@ pub struct SubscriptionReport {
     pub created: bool,
     /// The time before which posts are left out, in Unix milliseconds.
     pub since_ms: Option<u64>,
-    /// Posts on this node that consumers have yet to acknowledge: `unread` plus `queued`.
-    pub lag: u64,
+    /// Posts that consumers have yet to acknowledge: `unread` plus `queued`. It is null while this node has not caught up
+    /// with the group.
+    #[schema(required)]
+    pub lag: Option<u64>,
     /// Posts on this node that have yet to enter the queue.
     pub unread: u64,
     /// Unacknowledged posts in the queue, parked ones included.
@@ -151,7 +155,7 @@ pub(in crate::api) struct SubscriptionsParams {
     group: Option<String>,
 }
 
-/// Lists the subscriptions with their lag.
+/// Lists the subscriptions with their lag. After a start or an outage, it first waits for a sync, as a read does.
 #[utoipa::path(get, path = "/v1/groups/subscriptions", params(SubscriptionsParams),
     responses((status = 200, description = "success", body = SubscriptionsReport), Refused))]
 pub(in crate::api) async fn list_subscriptions(
@@ -164,6 +168,10 @@ pub(in crate::api) async fn list_subscriptions(
         let group = named(&daemon.node, &group).await?;
         statuses.retain(|status| status.group == group.id());
     }
+    let synced = statuses
+        .into_iter()
+        .map(|status| after_first_sync(&daemon.node, status));
+    let statuses = join_all(synced).await;
     // A failed group store is each subscription's problem.
     let groups = daemon.node.groups().await.unwrap_or_default();
     let subscriptions = statuses
@@ -171,6 +179,14 @@ pub(in crate::api) async fn list_subscriptions(
         .map(|status| report(status, &groups))
         .collect();
     Ok(Json(SubscriptionsReport { subscriptions }))
+}
+
+async fn after_first_sync(node: &Node, status: SubscriptionStatus) -> SubscriptionStatus {
+    if status.is_current {
+        return status;
+    }
+    let subscription = node.subscriptions().get(&status.name);
+    subscription.status().await.unwrap_or(status)
 }
 
 /// Deletes a subscription and its posts in the queue, and returns its last state.

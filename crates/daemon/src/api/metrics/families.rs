@@ -369,10 +369,10 @@ pub(super) const FAMILIES: &[Family] = &[
     gauge(
         "subscription_lag_posts",
         &["subscription"],
-        "Posts on this node that a subscription's consumers have not acknowledged",
+        "Posts that a subscription's consumers have not acknowledged; absent while the node has not caught up with the group",
         |sample| {
             let all = sample.status.subscriptions.iter();
-            all.map(|report| (vec![report.name.clone()], report.lag as f64))
+            all.filter_map(|report| Some((vec![report.name.clone()], report.lag? as f64)))
                 .collect()
         },
     ),

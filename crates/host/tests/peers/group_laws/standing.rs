@@ -137,3 +137,23 @@ fn an_uninvited_nodes_post_names_the_missing_invitation() {
     let refusal = net.asked(MEMBER, Ask::Post { group, bodies }).unwrap_err();
     assert_eq!(refusal.code(), "group/not_a_member");
 }
+
+#[test]
+fn law_a_member_is_behind_while_it_fetches_and_while_no_host_answers() {
+    let mut net = Net::linked(2, 3);
+    let group = net.team();
+    net.run_for(2_000);
+    let is_behind = |net: &mut Net| net.groups(MEMBER).view_of(group).unwrap().is_behind;
+    assert!(!is_behind(&mut net));
+    net.unlink(OWNER, MEMBER);
+    let body = "x".repeat(1_500);
+    net.post(OWNER, group, &[body.as_str(); 900]);
+    net.run_for(15_000);
+    assert!(is_behind(&mut net));
+    net.link(OWNER, MEMBER);
+    net.run_until(|net| net.held(MEMBER, group) > 0);
+    assert!(is_behind(&mut net));
+    net.run_until_all_hold(&[MEMBER], group, 900);
+    net.run_for(1_000);
+    assert!(!is_behind(&mut net));
+}

@@ -74,7 +74,7 @@ pub(super) fn list(home: &Home, group: Option<&str>, output: &Output) -> Result<
 pub(super) fn unsubscribe(home: &Home, name: &str, output: &Output) -> Result<Done, Failure> {
     let last: SubscriptionReport =
         request::post(home, "/v1/groups/unsubscribe", &json!({"name": name}))?;
-    output.answer(&last, |last| match last.lag {
+    output.answer(&last, |last| match last.unread + last.queued {
         0 => format!("unsubscribed {}", last.name),
         lag => format!(
             "unsubscribed {} with {} unhandled; the group keeps its posts",
@@ -110,9 +110,16 @@ pub(super) fn unread_loss(
 
 fn fields(report: &SubscriptionReport, output: &Output) -> Text {
     let (overlane, name) = (&output.overlane, shell_word(&report.name));
+    let lag = match report.lag {
+        Some(lag) => counted(lag, "post"),
+        None => format!(
+            "unknown, because this node is not in sync with a host; it has {} to handle",
+            counted(report.unread + report.queued, "post")
+        ),
+    };
     let mut text = Text::default();
     text.field("group", report.group_name.as_ref().unwrap_or(&report.group))
-        .field("lag", counted(report.lag, "post"))
+        .field("lag", lag)
         .field("acked", counted(report.acked, "post"))
         .detail("in queue", counted(report.queued, "post"));
     if let Some(since_ms) = report.since_ms {

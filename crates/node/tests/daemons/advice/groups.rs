@@ -531,3 +531,24 @@ fn cli_a_node_outside_the_team_cannot_join_its_group() {
     ann.ok("group post ops hello");
     hub.reads("ops", &["hello"]);
 }
+
+#[test]
+#[ignore = "slow"]
+fn cli_a_subscriptions_lag_is_unknown_until_its_node_has_synced() {
+    let hub = User::hub();
+    let ann = hub.colleague("ann");
+    hub.room("ops", &[&ann]);
+    ann.ok("group subscribe ops feed");
+    ann.sees("group subscriptions --json", "\"lag\":0");
+    ann.ok("stop");
+    hub.ok("group post ops meanwhile");
+    hub.ok("stop");
+    ann.ok("start");
+    assert!(
+        ann.ok("group subscriptions --json")
+            .contains("\"lag\":null")
+    );
+    assert!(ann.ok("group subscriptions").contains("unknown"));
+    hub.ok("start");
+    ann.sees("group subscriptions --json", "\"lag\":1");
+}

@@ -117,7 +117,10 @@ async fn a_receiver_that_has_caught_up_has_the_waiting_mail_and_posts() -> Resul
 
     orders.post(vec!["order".into(); 3]).await?;
     let job = Node::open(dir.path().join("job")).await?;
-    assert_eq!(job.subscriptions().get("billing").status().await?.lag(), 3);
+    assert_eq!(
+        job.subscriptions().get("billing").status().await?.lag(),
+        Some(3)
+    );
     job.shutdown().await;
 
     hub.shutdown().await;

@@ -7,6 +7,7 @@ use futures_util::future::join_all;
 use overlane_core::group::{GroupError, GroupId};
 use overlane_core::{Coded, Fault};
 use overlane_delivery::{DeliveryError, SubscriptionRequest, SubscriptionSpec, SubscriptionState};
+use overlane_host::lifecycle::FirstSync;
 
 use super::{FetchFrom, Group, GroupCursor, GroupsError};
 use crate::Node;
@@ -81,14 +82,16 @@ pub struct SubscriptionStatus {
     pub skipped: u64,
     /// Posts that retention evicted before they entered the queue, counted from their eviction on.
     pub missed: u64,
+    /// Whether this node has caught up with the group. Otherwise the counts lack the posts that only a host has.
+    pub is_current: bool,
     /// Why it gets no posts, as an error code.
     pub problem: Option<&'static str>,
 }
 
 impl SubscriptionStatus {
-    /// How many posts on this node consumers have yet to acknowledge.
-    pub fn lag(&self) -> u64 {
-        self.unread + self.queued
+    /// How many posts consumers have yet to acknowledge. It is unknown unless this node [is current](Self::is_current).
+    pub fn lag(&self) -> Option<u64> {
+        self.is_current.then_some(self.unread + self.queued)
     }
 
     async fn of(node: &Node, state: SubscriptionState) -> Self {
@@ -104,6 +107,10 @@ impl SubscriptionStatus {
         let standing = node.group(group).check_standing().await;
         let status = node.group(group).status().await;
         let only_publishes = status.is_ok_and(|status| status.fetch == FetchFrom::Nothing);
+        let view = node.group(group).view().await;
+        let readiness = node.parts().waits.readiness();
+        let has_synced =
+            view.is_ok_and(|view| !view.is_behind && FirstSync::is_current(&view, readiness));
         let evicted = unread.iter().filter(|_| has_begun);
         let evicted: u64 = evicted.map(|backlog| backlog.missed).sum();
         Self {
@@ -116,6 +123,7 @@ impl SubscriptionStatus {
             acked: totals.acked,
             skipped: totals.skipped,
             missed: totals.missed + evicted,
+            is_current: has_synced && unread.is_ok() && !only_publishes,
             problem: unread
                 .err()
                 .or(state.problem)
