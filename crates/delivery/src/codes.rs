@@ -291,9 +291,10 @@ pub const ENTRIES: &[Entry] = &[
     ),
     entry(
         "subscription/full",
-        "A subscription takes no more posts, because its parked or held posts fill its share of the receive queue or \
-         the disk is nearly full. Later posts wait in the group's log until retention evicts them.",
-        "retry or delete the posts of `{overlane} queue list --parked --namespace NAME`, or free disk space",
+        "A subscription takes no more posts, because its parked posts or those behind a failing one fill its share of the \
+         receive queue, or the disk is nearly full. Later posts wait in the group's log until retention evicts them.",
+        "retry or delete the posts of `{overlane} queue list --parked --namespace NAME`, park the failing post that `{overlane} health` names, \
+         or free disk space",
     ),
     entry(
         "subscription/invalid",

@@ -19,7 +19,7 @@ use crate::queue::post_conversation;
 use crate::repair::{MayHaveLost, lost_in};
 use crate::rows::{Rows, Stored, Table, corrupt};
 use crate::wire::check_namespace;
-use crate::{DeliveryError, NewMessage, RequestId};
+use crate::{DeliveryError, MessageId, NewMessage, RequestId};
 
 /// Subscriptions on one node.
 pub const SUBSCRIPTIONS_MAX: usize = 256;
@@ -120,6 +120,8 @@ pub struct SubscriptionState {
     pub created: bool,
     /// Why it takes no more posts although consumers keep up, as an error code.
     pub problem: Option<&'static str>,
+    /// The oldest failing post, if it is full of the posts behind such ones.
+    pub failing: Option<MessageId>,
     /// The posts that its feeder must submit again after a repair. Consumers get none of its posts until then.
     pub refill: Option<Refill>,
 }
@@ -215,8 +217,8 @@ pub(crate) struct Subscription {
     pub(crate) spec: SubscriptionSpec,
     pub(crate) totals: SubscriptionTotals,
     pub(crate) refill: Option<RefillRow>,
-    /// Its failed posts that hold later ones.
-    pub(crate) holds: usize,
+    /// Its failed posts that hold later ones, by their numbers in the queue.
+    pub(crate) holds: OrderedMap<u64, MessageId>,
     /// Whether `totals` must be written.
     pub(crate) changed: bool,
 }
@@ -272,7 +274,7 @@ impl Subscription {
 
     pub(crate) fn has_room(&self, rows: &mut Rows) -> bool {
         // One author's held posts could fill the window, which would stop every other author.
-        let is_in_window = self.holds > 0
+        let is_in_window = !self.holds.is_empty()
             || self.totals.queued.saturating_sub(self.totals.parked) < SUBSCRIPTION_WINDOW;
         // Consumers cannot make room before a refill.
         self.refill.is_some()
@@ -280,14 +282,17 @@ impl Subscription {
     }
 
     pub(crate) fn state(&self, rows: &mut Rows) -> SubscriptionState {
-        let is_stuck = self.totals.parked == self.totals.queued || self.holds > 0;
-        let is_full = self.totals.bytes >= SUBSCRIPTION_MAX_BYTES || self.lacks_disk(rows);
+        let is_stuck = self.totals.parked == self.totals.queued || !self.holds.is_empty();
+        let is_at_limit = self.totals.bytes >= SUBSCRIPTION_MAX_BYTES;
+        let is_full = is_at_limit || self.lacks_disk(rows);
+        let oldest_hold = self.holds.values().next().copied();
         SubscriptionState {
             spec: self.spec.clone(),
             key: self.key,
             totals: self.totals,
             created: false,
             problem: (is_stuck && is_full).then_some("subscription/full"),
+            failing: if is_at_limit { oldest_hold } else { None },
             refill: self.refill.clone().map(|row| Refill { key: self.key, row }),
         }
     }
@@ -358,7 +363,7 @@ impl Subscriptions {
             spec,
             totals,
             refill: None,
-            holds: 0,
+            holds: OrderedMap::new(),
             changed: false,
         })
     }

@@ -60,7 +60,7 @@ impl Holds {
             && let Some(key) = hold.subscription
             && let Some(subscription) = cx.subscriptions.by_key.get_mut(&key)
         {
-            subscription.holds += 1;
+            subscription.holds.insert(hold.number, hold.id);
         }
         self.by_number.insert(hold.number, hold);
     }
@@ -88,7 +88,7 @@ impl Holds {
         if let Some(key) = hold.subscription
             && let Some(subscription) = cx.subscriptions.by_key.get_mut(&key)
         {
-            subscription.holds = subscription.holds.saturating_sub(1);
+            subscription.holds.remove(&number);
         }
         true
     }

@@ -106,10 +106,16 @@ fn step(problem: &GroupProblem, overlane: &str) -> Option<Step> {
             "readers and subscriptions get only the posts of the overlay's owner and administrators",
             Some(format!("if it should read other devices, `{overlane} config set groups.confined off` and restart it")),
         ),
-        GroupProblemKind::SubscriptionStuck => (
-            "its consumers get no new posts",
-            remedy.map(|remedy| for_subscription(&remedy, &name, overlane)),
-        ),
+        GroupProblemKind::SubscriptionStuck => match &problem.failing {
+            Some(id) => (
+                "the posts behind it fill the subscription, so those of other authors wait too",
+                Some(format!("`{overlane} queue show {id}` says why it fails; repair the handler, or let the others pass with `{overlane} queue park {id}`")),
+            ),
+            None => (
+                "its consumers get no new posts",
+                remedy.map(|remedy| for_subscription(&remedy, &name, overlane)),
+            ),
+        },
         GroupProblemKind::SubscriptionMissed => (
             "retention overtook it, they precede an invitation without `--history`, or this node lacks their keys or hides their authors",
             Some(format!("`{overlane} group log {}` shows the posts that remain; to clear this warning, let its consumers finish while nobody posts, then `{overlane} group unsubscribe {name}` and `{overlane} group subscribe {0} {name} --from now`", problem.group)),

@@ -79,6 +79,9 @@ pub struct GroupProblem {
     pub code: Option<String>,
     /// Whether posts are stuck until somebody acts.
     pub is_failure: bool,
+    /// The message id of the failing post behind which a subscription has filled up.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failing: Option<String>,
 }
 
 /// Something in a group that needs attention, and is none of the kinds of problem. Later releases may add codes.
@@ -230,6 +233,7 @@ fn problem(view: &GroupView, kind: GroupProblemKind, found: &str) -> GroupProble
         message: format!("group {}: {found}", view.name),
         code: None,
         is_failure: false,
+        failing: None,
     }
 }
 
@@ -359,13 +363,18 @@ fn of_subscription(status: &SubscriptionStatus) -> impl Iterator<Item = GroupPro
         message: format!("subscription {} {found}", status.name),
         code: None,
         is_failure: false,
+        failing: None,
     };
     let known_lag = status.unread + status.queued;
     let at_least = if status.is_current { "" } else { "at least " };
     let lag = format!("a lag of {at_least}{}", counted(known_lag, "post"));
     let stuck = status.problem.map(|code| {
-        let found = format!("is stuck ({code}), with {lag}");
+        let behind = status
+            .failing
+            .map_or(String::new(), |id| format!(" behind the failing post {id}"));
+        let found = format!("is stuck ({code}){behind}, with {lag}");
         GroupProblem {
+            failing: status.failing.map(|id| id.to_string()),
             code: Some(code.to_owned()),
             is_failure: true,
             ..problem(GroupProblemKind::SubscriptionStuck, found)

@@ -82,6 +82,9 @@ pub struct SubscriptionReport {
     pub missed: u64,
     /// Why it gets no posts, as an error code.
     pub problem: Option<String>,
+    /// The message id of the failing post behind which it has filled up.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failing: Option<String>,
 }
 
 /// The subscriptions of this node.
@@ -107,6 +110,7 @@ pub(super) fn report(status: SubscriptionStatus, groups: &[GroupView]) -> Subscr
         skipped: status.skipped,
         missed: status.missed,
         problem: status.problem.map(str::to_owned),
+        failing: status.failing.map(|id| id.to_string()),
         name: status.name,
     }
 }

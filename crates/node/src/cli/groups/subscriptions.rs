@@ -145,6 +145,12 @@ fn fields(report: &SubscriptionReport, output: &Output) -> Text {
     for (label, posts, note) in exceptions.into_iter().filter(|(_, posts, _)| *posts > 0) {
         text.field(label, format_args!("{}; {note}", counted(posts, "post")));
     }
+    if let Some(id) = &report.failing {
+        text.field(
+            "failing",
+            format_args!("{id}; to let the other posts pass: {overlane} queue park {id}"),
+        );
+    }
     if let Some(code) = &report.problem {
         text.field(
             "problem",

@@ -552,3 +552,26 @@ fn cli_a_subscriptions_lag_is_unknown_until_its_node_has_synced() {
     hub.ok("start");
     ann.sees("group subscriptions --json", "\"lag\":1");
 }
+
+#[test]
+#[ignore = "slow"]
+fn cli_a_subscription_that_is_full_behind_a_failing_post_resumes_once_that_is_parked() {
+    let ann = User::started("");
+    ann.ok("group create ops");
+    ann.ok("group subscribe ops feed");
+    ann.paste(&format!(
+        "printf '%050000d\\n' $(seq 0 350) | {PROGRAM}group post ops --lines"
+    ));
+    let fail = "recv --namespace feed --exec false --timeout 1";
+    let said = ann.sees(
+        &format!("{fail} 2>/dev/null; {PROGRAM}doctor"),
+        "behind the failing post",
+    );
+    let id = ann.field("group subscriptions", "/subscriptions/0/failing");
+    assert!(ann.said("health").contains(&format!("failing post {id}")));
+    ann.follow(&said, &format!("queue park {id}"));
+    let handled = ann.ok("recv --namespace feed --count 350 --timeout 90");
+    let numbers = handled.lines().map(|line| line.parse::<u32>().unwrap());
+    assert!(numbers.eq(1..=350));
+    ann.is_rid_of("is stuck");
+}

@@ -6,7 +6,9 @@ mod feeder;
 use futures_util::future::join_all;
 use overlane_core::group::{GroupError, GroupId};
 use overlane_core::{Coded, Fault};
-use overlane_delivery::{DeliveryError, SubscriptionRequest, SubscriptionSpec, SubscriptionState};
+use overlane_delivery::{
+    DeliveryError, MessageId, SubscriptionRequest, SubscriptionSpec, SubscriptionState,
+};
 use overlane_host::lifecycle::FirstSync;
 
 use super::{FetchFrom, Group, GroupCursor, GroupsError};
@@ -86,6 +88,8 @@ pub struct SubscriptionStatus {
     pub is_current: bool,
     /// Why it gets no posts, as an error code.
     pub problem: Option<&'static str>,
+    /// The failing post behind which it has filled up. Parking that post lets the others pass.
+    pub failing: Option<MessageId>,
 }
 
 impl SubscriptionStatus {
@@ -123,6 +127,7 @@ impl SubscriptionStatus {
             acked: totals.acked,
             skipped: totals.skipped,
             missed: totals.missed + evicted,
+            failing: state.failing,
             is_current: has_synced && unread.is_ok() && !only_publishes,
             problem: unread
                 .err()
