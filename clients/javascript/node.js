@@ -378,7 +378,9 @@ export class OverlaneNode {
    * @param {string} name
    */
   async group(name) {
-    const group = (await this.groups()).find((group) => group.name === name || group.id === name);
+    const groups = await this.groups(), fold = (/** @type {string} */ text) => String(text).trim().normalize("NFC").toLowerCase();
+    const alike = groups.filter((group) => fold(group.name) === fold(name));
+    const group = groups.find((group) => group.name === name || group.id === name) ?? (alike.length === 1 && alike[0]);
     if (group) return group;
     throw new OverlaneError("api/no_such_group", "usage", `this node has no group "${name}"; join it first`);
   }

@@ -85,7 +85,7 @@ export class Groups {
 
   /** @param {string} name */
   async find(name) {
-    const report = (await this.list()).find((report) => report.name === name || report.group === name);
+    const [report] = (await this.api.call("GET", "/v1/groups", { query: { group: String(name) } })).groups;
     if (report) return report;
     throw new OverlaneError("api/no_such_group", "usage", `this node has no group "${name}"; create or join it first`);
   }

@@ -9,7 +9,7 @@ use overlane_core::ordered::OrderedMap;
 use overlane_logs::{Access, LogStore};
 
 use super::wire::WireMessage;
-use super::{GroupTicket, Groups, GroupsError, LINES_MAX};
+use super::{GroupTicket, Groups, GroupsError, LINES_MAX, is_same_name};
 
 /// The most tickets in an answer. Those with the requested name come first.
 pub(super) const TICKETS_MAX: usize = 8;
@@ -106,13 +106,13 @@ impl TicketSearch {
     ///
     /// `owner`, or else the first node, is asked alone at first. If it has a match, nobody else is asked.
     pub fn new(name: &str, owner: Option<Did>, mut nodes: Vec<Did>) -> Option<Self> {
-        let name = name.trim();
+        let name = super::name::stored(name);
         if let Some(at) = nodes.iter().position(|node| Some(*node) == owner) {
             nodes.swap(0, at);
         }
         nodes.truncate(LINES_MAX);
-        (super::is_name(name) && !name.starts_with("group:")).then(|| Self {
-            name: name.to_owned(),
+        (super::is_name(&name) && !name.starts_with("group:")).then(|| Self {
+            name,
             owner,
             nodes,
             asked: 1,
@@ -169,7 +169,14 @@ impl TicketSearch {
     }
 
     fn matches(&self) -> impl Iterator<Item = &GroupTicket> {
-        self.found.iter().filter(|ticket| ticket.name == self.name)
+        // An owner can have namesakes from an earlier release, which only their spelling tells apart.
+        let is_meant = move |ticket: &&GroupTicket| {
+            let is_exact =
+                |other: &GroupTicket| other.owner == ticket.owner && other.name == self.name;
+            is_exact(ticket)
+                || is_same_name(&ticket.name, &self.name) && !self.found.iter().any(is_exact)
+        };
+        self.found.iter().filter(is_meant)
     }
 
     fn add(&mut self, from: Did, ticket: &GroupTicket) {
@@ -242,7 +249,7 @@ impl<S: LogStore> Groups<S> {
             if self.access(&log, &from) != Access::None
                 && let Ok(ticket) = self.ticket(GroupId(log.0))
             {
-                let at = if ticket.name == name {
+                let at = if is_same_name(&ticket.name, name) {
                     0
                 } else {
                     tickets.len()

@@ -128,6 +128,7 @@ mod inbound;
 mod invitation;
 mod keys;
 mod leaving;
+mod name;
 mod open;
 mod order;
 mod owner;
@@ -199,6 +200,7 @@ pub use keys::PeriodList;
 pub use keys::SHARED_KEYS_MAX;
 pub use keys::{EARLIER_MAX, EARLIER_MAX_BYTES};
 pub use leaving::{LEAVING_MAX, LEAVING_MS};
+pub use name::{find_by_name, is_same_name};
 pub use open::{OpenError, Own, Settings};
 pub use order::{AuthorProgress, AuthorStart, rename_copy};
 pub use order::{
@@ -228,6 +230,7 @@ pub use wire::{FRAMES_PER_MESSAGE, GROUPS_NAMESPACE};
 pub use wire::{FrameBytes, WireMessage};
 
 use leaving::Leaving;
+use name::is_name;
 use send_queue::SendQueue;
 use state::Group;
 
@@ -669,9 +672,4 @@ impl<S: LogStore> Groups<S> {
         self.drawn = self.drawn.wrapping_add(1);
         Zeroizing::new(*drawn.as_bytes())
     }
-}
-
-/// Whether the text is a valid group name.
-fn is_name(name: &str) -> bool {
-    (1..=NAME_MAX_BYTES).contains(&name.len()) && !name.chars().any(char::is_control)
 }

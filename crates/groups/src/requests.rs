@@ -11,7 +11,7 @@ use super::rows::GroupRow;
 use super::state::{Group, HostRequest};
 use super::{
     ASKS_WAITING_MAX, Admissions, Ask, AskId, GROUPS_MAX, GroupTicket, GroupView, Groups,
-    GroupsError, POSTS_PER_ASK, POSTS_WAITING_MAX, Posted, Reply, is_name,
+    GroupsError, POSTS_PER_ASK, POSTS_WAITING_MAX, Posted, Reply, is_name, is_same_name,
 };
 use crate::Now;
 
@@ -100,7 +100,7 @@ impl<S: LogStore> Groups<S> {
         mut hosts: Vec<Did>,
         now: Now,
     ) -> Result<GroupView, GroupsError> {
-        self.check_name(&name)?;
+        let name = self.check_name(&name)?;
         hosts.iter().try_for_each(|it| self.check_allowed(*it))?;
         let drawn = self.draw();
         let nonce: [u8; 16] = drawn.first_chunk().copied().unwrap_or_default();
@@ -147,7 +147,7 @@ impl<S: LogStore> Groups<S> {
                 known.is_out(&self.did) || known.histories.merged.removed_ms(&self.did) > 0;
             if was_removed
                 && known.roster.is_some()
-                && name.is_none_or(|name| name == known.row.name)
+                && name.is_none_or(|name| is_same_name(&name, &known.row.name))
             {
                 self.rejoin(id, log, now);
                 return Ok(());
@@ -168,8 +168,7 @@ impl<S: LogStore> Groups<S> {
         if self.leaf && ticket.owner != self.did && ticket.hosts.contains(&self.did) {
             return Err(GroupsError::LeafCannotHost);
         }
-        let name = name.unwrap_or(ticket.name);
-        self.check_name(&name)?;
+        let name = self.check_name(&name.unwrap_or(ticket.name))?;
         let row = GroupRow {
             name,
             owner: ticket.owner,
@@ -345,18 +344,23 @@ impl<S: LogStore> Groups<S> {
         }
     }
 
-    fn check_name(&self, name: &str) -> Result<(), GroupsError> {
-        if !is_name(name) {
+    /// Returns the name as it is stored.
+    fn check_name(&self, name: &str) -> Result<String, GroupsError> {
+        let name = super::name::stored(name);
+        if !is_name(&name) {
             return Err(GroupsError::BadName);
         }
-        if let Some(namesake) = self.find(name) {
+        let mut groups = self.groups.iter();
+        if let Some((log, namesake)) =
+            groups.find(|(_, group)| is_same_name(&group.row.name, &name))
+        {
             // The new group probably replaces this one, so leaving it is a better remedy than another name.
-            self.check_hosts(namesake)?;
-            let name = name.to_owned();
+            self.check_hosts(GroupId(log.0))?;
+            let name = namesake.row.name.clone();
             return Err(GroupsError::NameTaken { name });
         }
         match self.groups.len() < GROUPS_MAX {
-            true => Ok(()),
+            true => Ok(name),
             false => Err(GroupsError::Full),
         }
     }

@@ -4,7 +4,7 @@ use overlane_core::group::GroupId;
 use overlane_logs::{LogId, LogStore, Numbering};
 
 use super::state::{HostSync, Stage};
-use super::{CourseView, GroupTicket, GroupView, Groups, GroupsError};
+use super::{CourseView, GroupTicket, GroupView, Groups, GroupsError, find_by_name};
 
 /// Group event counts since the node started.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -101,10 +101,13 @@ impl<S: LogStore> Groups<S> {
         self.failure.as_deref()
     }
 
-    /// The group with this local name.
+    /// The group with this local name, in any case and Unicode normal form.
     pub fn find(&self, name: &str) -> Option<GroupId> {
-        let named = self.groups.iter().find(|(_, group)| group.row.name == name);
-        named.map(|(log, _)| GroupId(log.0))
+        let groups = self.groups.iter();
+        find_by_name(
+            groups.map(|(log, group)| (group.row.name.as_str(), GroupId(log.0))),
+            name,
+        )
     }
 
     /// The view of one group.

@@ -55,6 +55,7 @@ def groups_are_found_and_left(stage: Stage) -> None:
     owner, member = make_group(stage)
     group = member.call("node.group", stage.namespace)
     assert group in member.call("node.groups") and owner.call("node.group", group["id"]) == group
+    assert member.call("node.group", stage.namespace.upper()) == group
     assert owner.call("node.create_group", stage.namespace, exist_ok=True) == group
     assert owner.fails("node.create_group", stage.namespace).startswith("group/name_taken")
     assert member.fails("node.create_group", stage.namespace, exist_ok=True).startswith("group/name_taken")

@@ -201,9 +201,8 @@ async def _statuses(node: "AsyncNode") -> list[Any]:
 
 
 async def find_group(node: "AsyncNode", name: str) -> Any:
-    for report in (await node._api.call("GET", "/v1/groups"))["groups"]:
-        if name in (report["name"], report["group"]):
-            return report
+    if found := (await node._api.call("GET", "/v1/groups", {"group": name}))["groups"]:
+        return found[0]
     raise OverlaneError("api/no_such_group", "usage", f"this node has no group {name!r}; create or join it first")
 
 

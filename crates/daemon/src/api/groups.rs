@@ -12,7 +12,7 @@ pub(super) mod unsent;
 
 use std::collections::BTreeMap;
 
-use axum::extract::State;
+use axum::extract::{Query, State};
 use axum::response::Response;
 use futures_util::stream::unfold;
 use overlane_runtime::Node;
@@ -21,10 +21,10 @@ use overlane_runtime::groups::{
 };
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
 use super::error::{ApiError, Refused};
-use super::extract::{Answer, JsonRequest};
+use super::extract::{Answer, JsonRequest, Params};
 use super::group_status::{GroupRemovalReport, GroupsReport};
 use super::json::Json;
 use super::object::Object;
@@ -293,11 +293,26 @@ pub struct LeftReport {
     pub owned: bool,
 }
 
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(super) struct ListParams {
+    /// Only the group with this local name or id, if the node has it.
+    group: Option<String>,
+}
+
 /// Lists the node's groups.
-#[utoipa::path(get, path = "/v1/groups",
+#[utoipa::path(get, path = "/v1/groups", params(ListParams),
     responses((status = 200, description = "success", body = GroupsReport), Refused))]
-pub(super) async fn list(State(daemon): Shared) -> Answer<GroupsReport> {
-    let groups = daemon.node.groups().await?;
+pub(super) async fn list(
+    State(daemon): Shared,
+    params: Params<ListParams>,
+) -> Answer<GroupsReport> {
+    let Query(params) = params?;
+    let mut groups = daemon.node.groups().await?;
+    if let Some(name) = params.group {
+        let wanted = daemon.node.find_group(&name).await?.map(|group| group.id());
+        groups.retain(|view| Some(view.group) == wanted);
+    }
     let groups = groups.iter().map(report).collect();
     let statuses = daemon.node.inspect().group_statuses().await?;
     Ok(Json(GroupsReport::new(groups, &statuses)))

@@ -16,12 +16,14 @@ use std::io::IsTerminal;
 use overlane_core::{Fault, NetworkId};
 use overlane_daemon::api::{
     CreateGroupRequest, GroupRemovalReport, GroupReport, GroupRequest, GroupsReport, LeftReport,
-    PlanReport, RemoveGroupRequest, StatusReport, SyncedReport, counted, instant,
+    ListedGroupReport, PlanReport, RemoveGroupRequest, StatusReport, SyncedReport, counted,
+    instant,
 };
 use overlane_home::internal::wall_ms;
 use overlane_node::groups::{GroupId, GroupTicket};
 use overlane_node::home::Home;
 use overlane_peer::groups::GROUP_TICKET_URL_MAX_BYTES;
+use overlane_peer::groups::find_by_name;
 use serde::Serialize;
 use serde_json::json;
 
@@ -348,11 +350,17 @@ fn listed(home: &Home) -> Result<GroupsReport, Failure> {
 }
 
 fn find(report: GroupsReport, name: &str) -> Option<GroupReport> {
-    report
-        .groups
-        .into_iter()
-        .map(|listed| listed.group)
-        .find(|group| group.name == name || group.group == name)
+    Some(find_listed(report, name)?.group)
+}
+
+/// The group with this id or name.
+fn find_listed(report: GroupsReport, name: &str) -> Option<ListedGroupReport> {
+    let groups = report.groups.iter();
+    let names = groups
+        .clone()
+        .map(|listed| (listed.group.name.as_str(), listed));
+    let with_id = groups.clone().find(|listed| listed.group.group == name);
+    with_id.or_else(|| find_by_name(names, name)).cloned()
 }
 
 fn fields(group: &GroupReport) -> Text {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use overlane_core::Did;
 use overlane_link::{LinkError, LinkStatus};
-use overlane_peer::groups::TicketSearch;
+use overlane_peer::groups::{TicketSearch, is_same_name};
 use parking_lot::Mutex;
 use tokio::time::{Duration, Instant, sleep, timeout};
 
@@ -193,7 +193,7 @@ impl Group {
     /// The result of a repeated join, which asks for this local name.
     async fn rejoined(self, name: Option<&str>) -> Result<Self, GroupsError> {
         let view = self.view().await?;
-        if name.is_some_and(|name| name != view.name) {
+        if name.is_some_and(|name| !is_same_name(name, &view.name)) {
             return Err(GroupsError::KnownAlready { name: view.name });
         }
         self.status().await?.check_hosts()?;

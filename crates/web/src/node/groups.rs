@@ -11,7 +11,7 @@ use overlane_logs::LogImage;
 use overlane_peer::Now;
 use overlane_peer::groups::{
     Ask, AskId, CursorPage, Effect, FetchFrom, GroupCursor, GroupEvent, GroupTicket, GroupView,
-    Groups, GroupsError, Page, PostView, Reply,
+    Groups, GroupsError, Page, PostView, Reply, is_same_name,
 };
 
 use super::peers::REJOIN_MS;
@@ -131,7 +131,7 @@ impl Node {
         self.check_group_hosts(ticket.group).await?;
         let known = self.known_group(ticket.group).await?;
         if let Some(known) = known.filter(|known| !known.removed) {
-            return match name.is_none_or(|name| name == known.name) {
+            return match name.is_none_or(|name| is_same_name(&name, &known.name)) {
                 true => Ok(Reply::Group(Box::new(known))),
                 false => Err(GroupsError::KnownAlready { name: known.name }.into()),
             };

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use overlane_daemon::api::{GroupFetchReport, GroupReport, InvitedGroupsReport, counted, instant};
 use overlane_node::groups::Start;
 use overlane_node::home::Home;
-use overlane_peer::groups::NAME_MAX_BYTES;
+use overlane_peer::groups::{NAME_MAX_BYTES, is_same_name};
 use serde_json::{Map, Value};
 
 use crate::cli::args::GroupJoin;
@@ -93,7 +93,7 @@ pub(in crate::cli) fn list_invitations(home: &Home, output: &Output) {
             command += &format!(" --owner {owner} --name={}", shell_word(&local));
         } else if groups
             .iter()
-            .any(|other| other.name == group.name && other != group)
+            .any(|other| is_same_name(&other.name, &group.name) && other != group)
         {
             command += &format!(" --owner {owner}");
         }
@@ -111,7 +111,7 @@ pub(in crate::cli) fn list_invitations(home: &Home, output: &Output) {
 fn reserve_name(wanted: &str, taken: &mut BTreeSet<String>) -> String {
     let mut name = wanted.to_owned();
     let mut number = 1_usize;
-    while !taken.insert(name.clone()) {
+    while taken.iter().any(|other| is_same_name(other, &name)) {
         number += 1;
         let suffix = format!("-{number}");
         wanted.clone_into(&mut name);
@@ -120,6 +120,7 @@ fn reserve_name(wanted: &str, taken: &mut BTreeSet<String>) -> String {
         }
         name += &suffix;
     }
+    taken.insert(name.clone());
     name
 }
 

@@ -10,7 +10,7 @@ use overlane_daemon::api::{
 use overlane_node::groups::GroupCursor;
 use overlane_node::home::Home;
 
-use super::cursor_file;
+use super::{cursor_file, find_listed};
 use crate::cli::args::{GroupLog, LogStart};
 use crate::cli::delivery::{interrupted, stopped, stopped_early};
 use crate::cli::output::{Done, Failure, Handover, Output, names, notice};
@@ -54,11 +54,6 @@ fn print_log(home: &Home, args: &GroupLog, output: &Output) -> Result<Done, Fail
 /// The read reports any failure.
 fn look_up(home: &Home, group: &str) -> Option<ListedGroupReport> {
     find_listed(super::listed(home).ok()?, group)
-}
-
-fn find_listed(report: GroupsReport, group: &str) -> Option<ListedGroupReport> {
-    let mut groups = report.groups.into_iter();
-    groups.find(|full| full.group.name == group || full.group.group == group)
 }
 
 /// Says on standard error that the log lacks this node's unsent posts. A node that numbers posts itself shows them.

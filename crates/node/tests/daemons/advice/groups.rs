@@ -575,3 +575,20 @@ fn cli_a_subscription_that_is_full_behind_a_failing_post_resumes_once_that_is_pa
     assert!(numbers.eq(1..=350));
     ann.is_rid_of("is stuck");
 }
+
+#[test]
+#[ignore = "slow"]
+fn cli_a_groups_name_matches_in_any_case_and_normal_form() {
+    let hub = User::hub();
+    let ann = hub.colleague("ann");
+    hub.ok("group create Caf\u{e9}");
+    hub.refused("group create cafe\u{301}", "group/name_taken");
+    hub.ok("group invite CAFE\u{301} ann");
+    hub.ok("group post caf\u{e9} hello");
+    for _ in 0..2 {
+        assert_eq!(ann.field("group join cafe\u{301}", "/name"), "Caf\u{e9}");
+    }
+    ann.reads("CAF\u{c9}", &["hello"]);
+    ann.sees("group who caf\u{e9} --json", "\"here\":[]");
+    ann.ok("group leave cafe\u{301}");
+}
