@@ -114,7 +114,10 @@ impl Poster<'_> {
         // An empty batch checks the node and the group before any input is consumed.
         self.submit(Bytes::new(), 1).await.map_err(Self::failure)?;
         import
-            .run(self, InputLines::of(input).cutting_at(POST_BODY_MAX_BYTES))
+            .run(
+                self,
+                InputLines::of(input).cutting_at(POST_BODY_MAX_BYTES + "\r".len()),
+            )
             .await
     }
 
@@ -156,8 +159,10 @@ impl Destination for Poster<'_> {
             .duration("wait", wait);
         let (mut rest, mut bodies) = (&lines[..], Vec::new());
         while let (start, Ok(length @ 1..)) = (rest, rest.skip_until(b'\n')) {
-            let line = start.get(..length.min(READ_MAX_BYTES)).unwrap_or_default();
-            bodies.push(line.strip_suffix(b"\n").unwrap_or(line));
+            let line = start.get(..length).unwrap_or_default();
+            let ended = line.strip_suffix(b"\r\n").or(line.strip_suffix(b"\n"));
+            let body = ended.unwrap_or(line);
+            bodies.push(body.get(..READ_MAX_BYTES).unwrap_or(body));
         }
         self.post(call, &bodies).await
     }

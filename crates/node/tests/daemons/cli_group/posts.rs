@@ -398,3 +398,20 @@ fn cli_health_and_doctor_report_refused_and_held_posts_and_recent_gaps() {
         );
     }
 }
+
+#[test]
+fn cli_posted_lines_lose_their_endings_as_sent_lines_do() {
+    let place = Place::with_node();
+    let _up = place.daemon();
+    out(&place, "group create team");
+    let longest = "x".repeat(POST_BODY_MAX_BYTES);
+    let imported = import(
+        &place,
+        &format!("pump\r\n\r\na\rb\n{longest}\r\nlast\r"),
+        "",
+    );
+    assert_eq!(imported.code, 0, "{}", imported.err);
+    let posts = objects(&place, "group log team");
+    let bodies = Vec::from_iter(posts.iter().map(|post| text(&post["text"])));
+    assert_eq!(bodies, ["pump", "", "a\rb", &longest, "last\r"]);
+}
