@@ -47,6 +47,18 @@ pub struct PresenceLine {
     pub name: Option<String>,
 }
 
+impl PresenceLine {
+    /// The line for the time in which the node itself does not answer.
+    #[doc(hidden)]
+    pub fn unknown() -> Self {
+        Self {
+            change: "unknown".to_owned(),
+            member: None,
+            name: None,
+        }
+    }
+}
+
 /// Who is here in a group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[non_exhaustive]

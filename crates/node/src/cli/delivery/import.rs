@@ -24,7 +24,7 @@ const FULL_PAUSE: Duration = Duration::from_millis(20);
 const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
 
 /// The codes of a node that is stopping, stopped or not yet active.
-pub(super) const NODE_AWAY: [&str; 7] = [
+pub(in crate::cli) const NODE_AWAY: [&str; 7] = [
     "api/not_running",
     "api/broken",
     "api/stopping",

@@ -132,6 +132,30 @@ fn cli_what_a_room_sends_while_a_member_does_not_listen_is_no_loss() {
 
 #[test]
 #[ignore = "slow"]
+fn cli_a_follower_of_the_presence_outlasts_its_daemon() {
+    let (host, up, mut members) = group_of(2);
+    let (ann, mut at_ann) = members.pop().expect("a member");
+    let (ben, at_ben) = &members[0];
+    let (leaves, _) = follow(ben);
+    let (mut who, here) = follow(&ann);
+    assert_eq!(here.len(), 2);
+
+    at_ann.running.kill();
+    assert_change(&mut who, "unknown", None);
+    let (mut at_host, _) = follow(&host);
+    drop(leaves);
+    while at_host.line()["member"] != at_ben.did() {}
+    let _at_ann = ann.daemon();
+    assert_change(&mut who, "left", Some(at_ben.did()));
+    assert_change(&mut who, "joined", Some(up.did()));
+    assert_change(&mut who, "current", None);
+
+    run_json(&host, &["group", "remove", "team", at_ann.did()]);
+    assert_eq!(who.line()["error"], "live/not_a_member");
+}
+
+#[test]
+#[ignore = "slow"]
 fn cli_a_killed_host_makes_presence_unknown_and_health_says_so() {
     let (host, mut up, mut members) = group_of(2);
     let (ben, mut at_ben) = members.pop().expect("a member");

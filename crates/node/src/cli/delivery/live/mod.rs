@@ -22,7 +22,7 @@ fn path(group: Option<&String>) -> &'static str {
 }
 
 /// Why the node has ended the stream that `call` opened. A refusal of the same call says so, and otherwise it is stopping.
-pub(in crate::cli) async fn stream_ended(home: &Home, call: &Call) -> Failure {
+async fn stream_ended(home: &Home, call: &Call) -> Failure {
     match Client::of(home).lines(call.target()).await {
         Err(error) if !NODE_AWAY.contains(&error.code()) => failed(error),
         _ => super::stopped(),
