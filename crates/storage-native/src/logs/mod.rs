@@ -426,6 +426,9 @@ impl LogStore for LogsStore {
     }
 
     fn maintain(&mut self) -> Result<bool, StoreError> {
+        if !self.front.fits(&self.database) {
+            self.write_removals()?;
+        }
         self.maintain_all()
     }
 }

@@ -157,7 +157,7 @@ impl LogsStore {
         Ok(true)
     }
 
-    /// Indexes the envelopes of a log that was recovered.
+    /// Indexes the changes that only the log has, as after its recovery.
     pub(super) fn index_recovered(&mut self) -> Result<(), StoreError> {
         for change in self.logged_changes()? {
             let (log, seq, id, is_added) = match change {
@@ -189,6 +189,26 @@ impl LogsStore {
             .names
             .insert((log, id), is_added.then_some(seq));
         self.pending.changes.entry(log).or_default().push(change);
+    }
+
+    /// The removals in the log whose envelopes the database still has, and the size of those envelopes.
+    pub(super) fn logged_removals(&self) -> Result<(Vec<Change>, u64), StoreError> {
+        let envelopes = self.database.begin(ENVELOPES)?;
+        let invalid = || self.damaged("cannot decode an envelope of its log".to_owned());
+        let mut removals = Vec::new();
+        let mut bytes = 0;
+        for (key, value) in self.front.overlay.changes() {
+            let (Some((log, seq)), None) = (place_of(key), value) else {
+                continue;
+            };
+            let stored = envelopes.get(&numbered(&log, seq)[..]);
+            if let Some(stored) = stored.map_err(|error| self.database.named(&error.into()))? {
+                let id = entry_in(seq, stored.value()).ok_or_else(invalid)?.id;
+                removals.push(Change::Remove { log, seq, id });
+                bytes += stored.value().len() as u64;
+            }
+        }
+        Ok((removals, bytes))
     }
 
     /// The changes that bring the database up to date with the log.

@@ -15,6 +15,11 @@ use super::recent::NameChange;
 use super::{ENVELOPES, LogsStore, NAMES, ROWS, named, numbered};
 use crate::mutant::broken;
 use crate::wal;
+use crate::wal::front::CHECKPOINT_MIN_BYTES;
+use crate::wal::log::Position;
+
+/// On a full volume, each transaction needs few new pages, and later ones reuse those that it has freed.
+const REMOVALS_PER_TRANSACTION: usize = 256;
 
 /// The changes to one index, in order: each record, and whether it is added or removed.
 type IndexChange = Vec<(Record, bool)>;
@@ -38,16 +43,49 @@ impl LogsStore {
     pub(super) fn write_through(&mut self, mut changes: Vec<Change>) -> Result<(), StoreError> {
         self.reading = None;
         changes.splice(..0, self.logged_changes()?);
-        let position = self.front.position();
-        let plan = self.plan(&changes)?;
+        self.write_changes(&changes, self.front.position())?;
+        self.front.cover();
+        self.pending = Pending::default();
+        Ok(())
+    }
+
+    /// Deletes from the database the envelopes that the log has removed, ahead of a checkpoint that has no room. The
+    /// log keeps its frames, and a recovery that applies them again finds those envelopes gone.
+    pub(super) fn write_removals(&mut self) -> Result<(), StoreError> {
+        self.database.check()?;
+        let written = self.try_write_removals();
+        self.database.poison_on(written)
+    }
+
+    fn try_write_removals(&mut self) -> Result<(), StoreError> {
+        let (removals, bytes) = self.logged_removals()?;
+        // A transaction takes pages itself, and fails the store if there are none.
+        if bytes < CHECKPOINT_MIN_BYTES {
+            return Ok(());
+        }
+        self.reading = None;
+        for batch in removals.chunks(REMOVALS_PER_TRANSACTION) {
+            self.write_changes(batch, self.front.uncovered_position())?;
+        }
+        self.pending = Pending::default();
+        self.index_recovered()
+    }
+
+    /// Writes the changes and the log's position in one transaction.
+    fn write_changes(
+        &mut self,
+        changes: &[Change],
+        position: Option<Position>,
+    ) -> Result<(), StoreError> {
+        let plan = self.plan(changes)?;
         if broken!(IndexApart) {
-            self.database.write(|it| write_envelopes(it, &changes))?;
+            self.database.write(|it| write_envelopes(it, changes))?;
         }
         let (directories, recent) = (&self.directories, &self.recent);
         let (mut changed, mut late) = (Vec::new(), Vec::new());
         let (deleted, written) = self.database.write(|transaction| {
             wal::set_position(transaction, position)?;
-            let bytes = write_envelopes(transaction, &changes)?;
+            let bytes = write_envelopes(transaction, changes)?;
             for (log, namings) in &plan.late {
                 late.push((*log, recent.write(transaction, log, namings)?));
             }
@@ -67,8 +105,6 @@ impl LogsStore {
             Ok(bytes)
         })?;
         self.database.account(deleted, written);
-        self.front.cover();
-        self.pending = Pending::default();
         for (key, leaves) in changed {
             if let Some(directory) = self.directories.get_mut(&key) {
                 directory.take_over(&leaves);

@@ -32,7 +32,7 @@ const IDLE_DELETIONS: usize = 32;
 const FRAME_EXTRA_BYTES: usize = 1 << 10;
 
 /// The pages that even the smallest checkpoint may write.
-const CHECKPOINT_MIN_BYTES: u64 = 256 << 10;
+pub(crate) const CHECKPOINT_MIN_BYTES: u64 = 256 << 10;
 
 /// The format in which the store in this folder is opened: `earlier` until it first has a log, so that reading a store
 /// does not upgrade it.
@@ -136,6 +136,11 @@ impl Front {
         self.log.as_ref().map(|log| log.position(log.last))
     }
 
+    /// The position that a transaction must store if it takes only deletions from the log, whose frames stay needed.
+    pub(crate) fn uncovered_position(&self) -> Option<Position> {
+        self.log.as_ref().map(|log| log.position(log.covered))
+    }
+
     /// The database durably has the overlay's rows.
     pub(crate) fn cover(&mut self) {
         self.overlay = Overlay::default();
@@ -145,7 +150,7 @@ impl Front {
     }
 
     /// Whether the database has room for the overlay's rows.
-    fn fits(&self, database: &Database) -> bool {
+    pub(crate) fn fits(&self, database: &Database) -> bool {
         let free_bytes = database.free_bytes();
         let spare_bytes = free_bytes.map(|free| free.saturating_sub(CHECKPOINT_MIN_BYTES));
         spare_bytes.is_none_or(|spare| self.overlay.bytes() as u64 <= capacity_of(spare))

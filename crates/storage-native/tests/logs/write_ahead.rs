@@ -164,3 +164,50 @@ fn law_logs_verify_and_salvage_cover_the_write_ahead_log() {
         assert_eq!(numbers(&mut copy), Vec::from_iter(kept));
     }
 }
+
+#[test]
+fn law_logs_removals_return_space_while_a_checkpoint_has_no_room() {
+    let large = |seq| {
+        let mut change = append(LOG, seq);
+        if let Change::Append { envelope, .. } = &mut change {
+            *envelope = vec![7; 40_000];
+        }
+        change
+    };
+    let remove = |seq| Change::Remove {
+        log: LOG,
+        seq,
+        id: id(seq),
+    };
+    // The store is killed after this many steps of its background work.
+    for steps in [Some(0), Some(1), None] {
+        let disk = Disk::new();
+        let mut store = open(&disk);
+        store.commit((1..=100).map(large).collect()).unwrap();
+        for seq in 101..=115 {
+            store.commit(vec![large(seq)]).unwrap();
+        }
+        while store.maintain().unwrap() {}
+        disk.set_capacity(u64::MAX);
+        let used_bytes = disk.used_bytes().unwrap();
+        disk.set_capacity(used_bytes + (512 << 10));
+
+        // The last of these envelopes is only in the log.
+        let removed = (1..=90).chain([101]);
+        store.commit(removed.map(remove).collect()).unwrap();
+        let kept = Vec::from_iter((91..=100).chain(102..=115));
+        if let Some(steps) = steps {
+            (0..steps).for_each(|_| _ = store.maintain().unwrap());
+            store.verify(&LOG).unwrap();
+            disk.cut_off(|| drop(store));
+            store = open(&disk);
+            assert_eq!(numbers(&mut store), kept);
+        }
+        while store.maintain().unwrap() {}
+        let freed_bytes = used_bytes.saturating_sub(disk.used_bytes().unwrap());
+        assert!(freed_bytes > 2 << 20, "{steps:?}: {freed_bytes} bytes");
+        store.verify(&LOG).unwrap();
+        drop(store);
+        assert_eq!(numbers(&mut open(&disk)), kept);
+    }
+}
