@@ -209,7 +209,7 @@ pub use order::{
 };
 pub use overlane_logs::group::GROUPS_MAX;
 pub use partial::FetchFrom;
-pub use quiet::{QUIET_SYNC_MS, REMINDERS_MAX};
+pub use quiet::{LINK_REMINDERS_MAX, QUIET_SYNC_MS, REMINDERS_MAX};
 pub use refused::{REFUSED_MAX, RefusedPost};
 pub use repair::repair;
 #[doc(hidden)]
@@ -399,6 +399,7 @@ impl<S: LogStore> Groups<S> {
         self.note(now);
         for group in self.groups.values_mut() {
             group.keyring.search.note_reachable(peer, now);
+            group.remind_after_link(now);
             for sync in group.syncs.values_mut() {
                 sync.regreetings.has_new_route = true;
             }
@@ -463,6 +464,7 @@ impl<S: LogStore> Groups<S> {
             self.hurry_drain(now);
         }
         self.repeat_greetings(now);
+        self.send_link_reminders(now);
         self.resume_with_room(now);
         if self.maintain_ms <= now.steady_ms {
             self.maintain_ms = now.steady_ms.saturating_add(MAINTAIN_MS);

@@ -5,6 +5,9 @@
 //! only when it is notified or gets a new link, and once in [`QUIET_SYNC_MS`]. A leaf that is a host
 //! itself also asks the other hosts not to poll it, and polls them until they have agreed.
 //!
+//! A notification cannot leave a host that is offline. Each new link may lead to any follower, so the host then repeats
+//! the unanswered ones within seconds.
+//!
 //! A host that has new posts while another is offline also notifies the members that do not follow
 //! it. They then check their own host, and fail over if that is the offline one.
 //!
@@ -18,7 +21,7 @@ use overlane_logs::{LogId, LogStore};
 use super::history::roles;
 use super::state::{Group, Stage};
 use super::wire::WireMessage;
-use super::{EVERY_MS, GREETING_MS, Groups, MAINTAIN_MS};
+use super::{EVERY_MS, GREETING_MS, Groups, MAINTAIN_MS, PAUSE_MS};
 use crate::Now;
 
 /// The interval at which a leaf syncs a quiet group, in milliseconds.
@@ -32,6 +35,15 @@ const REMINDER_PAUSE_MAX_MS: u64 = 3_600 * 1_000;
 
 /// The delays between those repeats. Maintenance sends them.
 const REMIND: Backoff = Backoff::new(MAINTAIN_MS, REMINDER_PAUSE_MAX_MS);
+
+/// The repeats after a new link. There are several, because a relay drops frames until the host has joined the ring.
+const REPEATS_PER_LINK: u32 = 5;
+
+/// The delays before those repeats.
+const REMIND_LINKED: Backoff = Backoff::new(PAUSE_MS, MAINTAIN_MS);
+
+/// How often new links make a host repeat one unanswered notification. Further links cause no repeat.
+pub const LINK_REMINDERS_MAX: u32 = 30;
 
 /// An account that polls has greeted its host after this long, and needs no reminder.
 const POLLED_WITHIN_MS: u64 = EVERY_MS + GREETING_MS;
@@ -47,6 +59,16 @@ pub(super) struct Quiet {
     has_changed: bool,
     /// The hosts that this node does not poll, because it relies on their notifications.
     hosts: OrderedSet<Did>,
+    /// At a host: the running repeats after a new link.
+    linked: Option<LinkRepeats>,
+}
+
+#[derive(Debug)]
+struct LinkRepeats {
+    /// The delays that have begun since the last new link.
+    attempts: u32,
+    /// On the monotonic clock.
+    due_ms: u64,
 }
 
 /// What a host knows about an account.
@@ -64,7 +86,11 @@ struct Account {
 struct Reminder {
     /// Whether the first notification was sent.
     is_notified: bool,
+    /// Whether the group has changed in this run. After a start, a missed change is only presumed.
+    has_change: bool,
     repeats: u32,
+    /// The further repeats that new links have caused.
+    link_repeats: u32,
     /// On the monotonic clock.
     due_ms: u64,
 }
@@ -101,6 +127,11 @@ impl Quiet {
         }
     }
 
+    /// When the next repeat after a new link is due, on the monotonic clock.
+    pub(super) fn due_ms(&self) -> Option<u64> {
+        self.linked.as_ref().map(|linked| linked.due_ms)
+    }
+
     /// Whether this node relies on the host's notifications.
     pub(super) fn is_notified_by(&self, host: &Did) -> bool {
         self.hosts.contains(host)
@@ -111,7 +142,9 @@ impl Account {
     fn remind_after(&mut self, delay_ms: u64, now: Now) -> &mut Reminder {
         self.reminder.get_or_insert(Reminder {
             is_notified: false,
+            has_change: false,
             repeats: 0,
+            link_repeats: 0,
             due_ms: now.steady_ms.saturating_add(delay_ms),
         })
     }
@@ -133,6 +166,31 @@ impl Group {
                 sync.due_ms = sync.due_ms.min(sync.ended_ms.saturating_add(pause_ms));
             }
         }
+    }
+
+    /// The accounts that have not answered a change, which a new link may carry to them.
+    fn unanswered(&mut self) -> impl Iterator<Item = (Did, &mut Reminder)> {
+        // The stored record covers what an earlier run could not send.
+        let has_unshared = !self.pending.is_empty();
+        let accounts = self.quiet.accounts.iter_mut();
+        accounts.filter_map(move |(did, account)| {
+            let reminder = account.reminder.as_mut()?;
+            let is_due =
+                (reminder.has_change || has_unshared) && reminder.link_repeats < LINK_REMINDERS_MAX;
+            is_due.then_some((*did, reminder))
+        })
+    }
+
+    /// Starts the repeats after a new link. A further link prolongs them, and never postpones the next.
+    pub(super) fn remind_after_link(&mut self, now: Now) {
+        if self.unanswered().next().is_none() {
+            return;
+        }
+        let mut attempts = 0;
+        let delay_ms = REMIND_LINKED.next_ms(&mut attempts);
+        let due_ms = now.steady_ms.saturating_add(delay_ms);
+        let due_ms = due_ms.min(self.quiet.due_ms().unwrap_or(u64::MAX));
+        self.quiet.linked = Some(LinkRepeats { attempts, due_ms });
     }
 
     /// The other hosts that fail their syncs, or ignore notifications.
@@ -191,6 +249,7 @@ impl<S: LogStore> Groups<S> {
                 continue;
             }
             let reminder = account.remind_after(GREETING_MS, now);
+            reminder.has_change = true;
             if !group.feeds.contains_key(did) && !std::mem::replace(&mut reminder.is_notified, true)
             {
                 let follower = group.followers.get(did);
@@ -260,6 +319,29 @@ impl<S: LogStore> Groups<S> {
             }
         }
         for did in overdue {
+            self.send(did, &WireMessage::News(log));
+        }
+    }
+
+    /// Sends the repeats that are due after a new link.
+    pub(super) fn send_link_reminders(&mut self, now: Now) {
+        let mut due = Vec::new();
+        for (log, group) in &mut self.groups {
+            let is_due = |linked: &mut LinkRepeats| linked.due_ms <= now.steady_ms;
+            let Some(mut linked) = group.quiet.linked.take_if(is_due) else {
+                continue;
+            };
+            for (did, reminder) in group.unanswered() {
+                reminder.link_repeats += 1;
+                due.push((did, *log));
+            }
+            if linked.attempts < REPEATS_PER_LINK {
+                let delay_ms = REMIND_LINKED.next_ms(&mut linked.attempts);
+                linked.due_ms = now.steady_ms.saturating_add(delay_ms);
+                group.quiet.linked = Some(linked);
+            }
+        }
+        for (did, log) in due {
             self.send(did, &WireMessage::News(log));
         }
     }

@@ -58,6 +58,7 @@ impl Group {
             .chain(regreetings)
             .chain(withheld.map(|withheld| withheld.due_ms))
             .chain(self.keyring.search.due_ms())
+            .chain(self.quiet.due_ms())
             .min()
     }
 }

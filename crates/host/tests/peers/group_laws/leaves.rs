@@ -1,8 +1,11 @@
 //! A leaf does not poll a quiet group, and still learns of every change.
 
+use overlane_core::Did;
 use overlane_core::group::GroupId;
 use overlane_logs::Retention;
-use overlane_peer::groups::{Ask, EVERY_MS, FOLLOW_MS, FetchFrom, REMINDERS_MAX};
+use overlane_peer::groups::{
+    Ask, EVERY_MS, FOLLOW_MS, FetchFrom, LINK_REMINDERS_MAX, REMINDERS_MAX,
+};
 
 use crate::group_laws::fixture::Net;
 use crate::group_laws::parts::{ANN, BEN, CEM, add_host, join_from, list, post, read, status};
@@ -62,6 +65,52 @@ fn law_a_lost_notification_is_repeated_a_bounded_number_of_times() {
     net.post(0, group, &["unheard"]);
     let repeats = traffic(&mut net, 0, 48 * HOUR_MS);
     assert_eq!(repeats, u64::from(REMINDERS_MAX) + 1);
+}
+
+/// Tells Ann's groups of a link to a node that is on no roster, such as a relay.
+fn link_to_relay(net: &mut Net) {
+    let now = net.now();
+    net.groups(ANN).handle_linked(Did([9; 20]), now);
+    net.flush_groups(ANN);
+}
+
+#[test]
+fn law_a_post_written_offline_leaves_when_its_host_links() {
+    for (offline_ms, restarts) in [(4_000, false), (5 * HOUR_MS, false), (4_000, true)] {
+        let (mut net, group) = resting_member();
+        net.group_loss_permille = 1_000;
+        net.post(ANN, group, &["on the train"]);
+        net.run_for(offline_ms);
+        if restarts {
+            net.reopen_groups(ANN);
+        }
+        // The relay drops the first repeat.
+        link_to_relay(&mut net);
+        net.run_for(2_000);
+        assert_eq!(net.held(BEN, group), 0);
+        net.group_loss_permille = 0;
+        net.run_for(2_000);
+        assert_eq!(net.held(BEN, group), 1, "{offline_ms} ms, {restarts}");
+
+        // A link costs nothing once the member has answered.
+        net.run_for(2 * FOLLOW_MS);
+        link_to_relay(&mut net);
+        assert_eq!(traffic(&mut net, ANN, EVERY_MS), 0);
+    }
+}
+
+#[test]
+fn law_new_links_repeat_a_notification_a_bounded_number_of_times() {
+    let (mut net, group) = resting_member();
+    net.crash(BEN);
+    net.post(ANN, group, &["unheard"]);
+    net.run_for(48 * HOUR_MS);
+    let mut repeats = 0;
+    for _ in 0..10 {
+        link_to_relay(&mut net);
+        repeats += traffic(&mut net, ANN, EVERY_MS);
+    }
+    assert_eq!(repeats, u64::from(LINK_REMINDERS_MAX));
 }
 
 #[test]
