@@ -13,13 +13,14 @@
 //!   gets the next number, and is counted as late.
 //! - **No silent loss.** A skipped post leaves a number unused, which readers count as missed.
 //! - **Durable with the log.** The state changes only in the log's own transactions.
-//! - **No cost per post.** Posts that arrive in order take no memory and no row.
+//! - **No cost per post.** Posts that arrive in order take no memory, and hundreds share one row of [`dates`].
 //!
 //! The numbers depend only on the order of the log, unless a gap is skipped. A host and its
 //! followers thus compute the same ones.
 
 mod author;
 mod cursor;
+mod dates;
 mod mark;
 mod numbers;
 mod pass;
@@ -115,6 +116,8 @@ pub(super) struct Order {
     // The rest is not stored.
     /// A host's progress, to which the next pass skips.
     confirmed: Option<progress::Confirmed>,
+    /// `None` until this run has scanned a post.
+    open_block: Option<dates::OpenBlock>,
     /// The term of this run, once it is drawn.
     term: Option<u64>,
     /// Whether this process created or joined the group.
@@ -143,6 +146,7 @@ impl Default for Order {
             holes: 0,
             has_start: false,
             confirmed: None,
+            open_block: None,
             authors: OrderedMap::new(),
             unblocked: Vec::new(),
             is_catching_up: false,

@@ -8,6 +8,7 @@ use overlane_core::group::StoredPost;
 use overlane_core::ordered::OrderedMap;
 use overlane_logs::{Entry, EnvelopeId, LogId, LogStore, LogsError};
 
+use super::dates::OpenBlock;
 use super::mark::{Mark, Place};
 use super::rows::{HeldPost, RowChange, held_prefix, jumps_row, runs_row};
 use super::{BRANCH_DEPTH_MAX, Order};
@@ -24,6 +25,7 @@ pub(super) struct Arrival {
     pub(super) seq: u64,
     pub(super) author: Did,
     pub(super) mark: Option<Mark>,
+    pub(super) written_ms: u64,
 }
 
 impl Arrival {
@@ -34,6 +36,7 @@ impl Arrival {
             seq: entry.seq,
             author: entry.author,
             mark: post.and_then(|post| Mark::of_nonce(post.nonce())),
+            written_ms: post.map_or(entry.stored_ms, |post| post.written_ms()),
         }
     }
 }
@@ -166,7 +169,13 @@ impl<'a, S: LogStore> Pass<'a, S> {
     /// Numbers a post, or holds it and returns `None`. `later` are the posts that come next in the log.
     fn take(&mut self, arrival: &Arrival, later: &[Arrival]) -> Passed<Option<u64>, S> {
         let order = &mut *self.order;
-        let is_late = arrival.seq < order.scanned;
+        let scanned = order.scanned;
+        let block = order
+            .open_block
+            .get_or_insert_with(|| OpenBlock::resume(scanned));
+        let row = block.note(self.store, &self.context.log, arrival)?;
+        self.outcome.rows.extend(row);
+        let is_late = arrival.seq < scanned;
         if !is_late {
             order.scan_to(arrival.seq);
             order.scanned = arrival.seq.saturating_add(1);

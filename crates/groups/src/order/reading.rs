@@ -3,8 +3,7 @@
 //! Invariant: from its first use on, a cursor counts every post that is evicted before it is read.
 
 use overlane_core::group::GroupId;
-use overlane_core::identity::CLOCK_SKEW_MS;
-use overlane_logs::{LogId, LogStore, LogsError, Wanted};
+use overlane_logs::{LogId, LogStore, LogsError};
 use overlane_recon::Storage;
 
 use super::cursor::UNRESOLVED;
@@ -192,17 +191,10 @@ impl<S: LogStore> Groups<S> {
         since_ms: u64,
         now: Now,
     ) -> Result<Option<u64>, GroupsError> {
-        // An author whose clock is ahead dates a post after its arrival here.
-        let wanted = Wanted::Recent {
-            after: None,
-            age_ms: now
-                .wall_ms
-                .saturating_sub(since_ms)
-                .saturating_add(CLOCK_SKEW_MS),
-            from: 0,
+        let start = self.first_seq_since(log, since_ms, now);
+        let Some(start) = self.check(start)? else {
+            return Ok(None);
         };
-        let located = self.logs.locate(log, &self.did, wanted, now.wall_ms);
-        let start = self.check(located)?.start.seq;
         // A post that was held has a higher number than some that the log stores after it.
         let mut from = 0;
         while let runs = self.runs_from(log, from)?

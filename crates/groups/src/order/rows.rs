@@ -9,7 +9,9 @@ use super::mark::{Mark, Marker, Place};
 use super::numbers::{JUMPS_MAX, Jump, Numbers, RUNS_PER_ROW, Run, TERMS_MAX, Term};
 use super::pass::Passed;
 use super::{BRANCH_DEPTH_MAX, GAPS_MAX, Gap, Order};
-use crate::rows::{AUTHOR_ORDER_ROWS, HELD_ROWS, JUMP_ROWS, ORDER_ROWS, RUN_ROWS, key, of_key};
+use crate::rows::{
+    AUTHOR_ORDER_ROWS, DATE_ROWS, HELD_ROWS, JUMP_ROWS, ORDER_ROWS, RUN_ROWS, key, of_key,
+};
 
 const ROW_VERSION: u8 = 1;
 
@@ -21,12 +23,13 @@ const START_ROW_VERSION: u8 = 3;
 const HEAD_VERSION: u8 = 2;
 
 /// The kinds of rows that a log's reading order has.
-pub(crate) const KINDS: [u8; 5] = [
+pub(crate) const KINDS: [u8; 6] = [
     ORDER_ROWS,
     AUTHOR_ORDER_ROWS,
     RUN_ROWS,
     HELD_ROWS,
     JUMP_ROWS,
+    DATE_ROWS,
 ];
 
 /// A row's key, and its new value or `None` to delete it.

@@ -59,7 +59,8 @@ impl<S: LogStore> Groups<S> {
             self.apply_due_progress(&log, now);
             let kept = self
                 .end_waits(&log, now)
-                .and_then(|()| self.prune_order(&log));
+                .and_then(|()| self.prune_order(&log))
+                .and_then(|()| self.prune_dates(&log));
             if self.check(kept).is_err() {
                 return;
             }

@@ -1,7 +1,7 @@
 //! Starts that hold on every host: readers from `now` and `last`, returned posts, and counted losses.
 
 use overlane_core::group::GroupId;
-use overlane_logs::Retention;
+use overlane_logs::{Change, LogStore, Retention};
 use overlane_peer::groups::{Ask, AskId, EVERY_MS, FetchFrom, GroupCursor, Reply};
 
 use super::fixture::Net;
@@ -227,20 +227,77 @@ fn group_cursors_start_at_a_count_or_a_time_and_the_status_shows_the_excess() {
     }
 }
 
+/// Reads Ann's posts from a time on. Also returns how many stored posts that took.
+fn read_since(net: &mut Net, group: GroupId, since_ms: u64) -> (Vec<u64>, u64) {
+    let before = net.groups(ANN).logs().store().envelopes_read;
+    let (posts, missed) = drain(net, ANN, group, &mut GroupCursor::since(since_ms));
+    assert_eq!(missed, 0);
+    let read = net.groups(ANN).logs().store().envelopes_read - before;
+    (posts, read)
+}
+
+/// The keys of the rows with the dates of Ann's posts.
+fn date_rows(net: &mut Net) -> Vec<Vec<u8>> {
+    let rows = net.groups(ANN).logs().store().rows(&[0xbd]).unwrap();
+    rows.into_iter().map(|(key, _)| key).collect()
+}
+
+#[test]
+fn law_a_reader_from_a_time_reads_at_most_one_block_of_older_posts() {
+    let mut net = Net::linked(1, 6);
+    let group = net.team();
+    let mut starts = Vec::new();
+    // The node restarts within a block, and at the end of one.
+    for posts in [0..300, 300..511, 511..1_100, 1_100..1_103] {
+        starts.push((net.now().wall_ms, posts.start));
+        post(&mut net, ANN, group, posts);
+        net.reopen_groups(ANN);
+    }
+    starts.push((net.now().wall_ms, 1_103));
+    for &(since_ms, first) in &starts {
+        let (posts, read) = read_since(&mut net, group, since_ms);
+        assert_eq!(posts, list(first..1_103));
+        assert!(read <= 256 + 1_103 - first, "{read} posts from {first}");
+    }
+
+    // The rows go with their posts.
+    assert_eq!(date_rows(&mut net).len(), 4);
+    net.groups(ANN).logs().rules().set_retention(Retention {
+        entries: 500,
+        ..Retention::GROUP
+    });
+    net.run_for(3 * EVERY_MS);
+    assert_eq!(date_rows(&mut net).len(), 2);
+    assert_eq!(read_since(&mut net, group, 0).0, list(603..1_103));
+}
+
+#[test]
+fn law_a_reader_from_a_time_gets_a_post_that_arrived_before_its_date() {
+    let mut net = Net::linked(2, 6);
+    let group = net.team();
+    net.set_clock(BEN, 120_000);
+    post(&mut net, BEN, group, 0..1);
+    // Only the store has that post's date when its block is closed.
+    net.reopen_groups(ANN);
+    post(&mut net, ANN, group, 1..300);
+    let since_ms = net.now().wall_ms;
+    post(&mut net, ANN, group, 300..301);
+    assert_eq!(read_since(&mut net, group, since_ms).0, [0, 300]);
+}
+
 #[test]
 #[ignore = "slow"]
-fn law_a_reader_from_a_time_does_not_read_the_whole_log() {
+fn law_a_reader_from_a_time_does_not_read_a_whole_log_without_dates() {
     let mut net = Net::linked(1, 6);
     let group = net.team();
     post(&mut net, ANN, group, 0..9_000);
     net.run_for(10 * EVERY_MS);
-    let mut since = GroupCursor::since(net.now().wall_ms);
+    let since_ms = net.now().wall_ms;
     post(&mut net, ANN, group, 9_000..9_003);
-    let before = net.groups(ANN).logs().store().envelopes_read;
-    assert_eq!(
-        drain(&mut net, ANN, group, &mut since),
-        (list(9_000..9_003), 0)
-    );
-    let read = net.groups(ANN).logs().store().envelopes_read - before;
+    let rows = date_rows(&mut net).into_iter();
+    let deletions = rows.map(|key| Change::Row { key, value: None }).collect();
+    net.groups(ANN).logs().store().commit(deletions).unwrap();
+    let (posts, read) = read_since(&mut net, group, since_ms);
+    assert_eq!(posts, list(9_000..9_003));
     assert!(read < 4_500, "{read} posts were read");
 }
