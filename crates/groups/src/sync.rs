@@ -223,6 +223,8 @@ impl<S: LogStore> Groups<S> {
         };
         if revision == 0 {
             group.compared.insert(from);
+            // It has started, perhaps after a repair, and through a relay no lost link shows that.
+            self.logs.distrust_settled(&from);
         }
         let own = group.revision();
         if own > revision && (group.compared.contains(&from) || !group.is_host(&self.did)) {

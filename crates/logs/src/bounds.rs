@@ -69,7 +69,14 @@ pub const RETRY_AWAITED_MS: u64 = 130_000;
 /// Milliseconds after which a follower compares its whole log again, and not only the newest numbers.
 pub const FULL_COMPARISON_MS: u64 = 50_000;
 
-/// A follower with fewer settled envelopes than this always compares them all.
+/// A log with its own numbers waits this many milliseconds for each of its envelopes, if that is longer. Its full
+/// comparisons load every ID, and so take the same share of the time at any size. That is one an hour at 100,000.
+pub const FULL_COMPARISON_MS_PER_ENVELOPE: u64 = 36;
+
+/// The most envelopes that a reconciliation of recent ones covers on either side. Beyond this, whole logs are compared.
+pub const RECENT_MAX: usize = 16_384;
+
+/// A log with fewer settled envelopes than this always compares them all.
 pub const SKIPPED_MIN: usize = 1_024;
 
 /// A follower compares a multiple of this many of its oldest envelopes by one fingerprint, and loads their IDs only if

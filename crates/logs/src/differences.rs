@@ -10,6 +10,7 @@
 //! A follower also skips the host's numbers below its newest eviction, so its cost does not grow with the host's log.
 
 mod overflow;
+mod recent;
 
 use overlane_core::Did;
 use overlane_core::ordered::OrderedSet;
@@ -29,6 +30,8 @@ use super::rules::Rules;
 use super::store::{Entry, LogStore};
 
 pub(super) use overflow::{Overflow, SHARE_FULL};
+use recent::Settled;
+pub(super) use recent::Tracking;
 
 /// The reason recorded for an item that the peer lacks and that is not sent. It appears in no report.
 pub(super) const NOT_SENT: &str = "not sent";
@@ -58,6 +61,10 @@ pub(super) struct Difference {
     compared_ms: Option<u64>,
     /// The number of items that the last reconciliation loaded.
     loaded: usize,
+    /// Where the next reconciliation in the shared space may start.
+    settled: Option<Settled>,
+    /// Whether the last reconciliation covered only the envelopes from there on.
+    is_recent_only: bool,
 }
 
 /// The number from which a follower loads its log's IDs.
@@ -94,6 +101,8 @@ pub(super) struct Progress {
     pub(super) vanished: Vec<(EnvelopeId, &'static str)>,
     /// For an inbox, the mail that one side had no room for.
     pub(super) overflow: Option<Overflow>,
+    /// Set for a large log in the shared space.
+    pub(super) tracking: Option<Tracking>,
 }
 
 impl Difference {
@@ -109,6 +118,8 @@ impl Difference {
             complete_below: 0,
             compared_ms: None,
             loaded: 0,
+            settled: None,
+            is_recent_only: false,
         }
     }
 
@@ -119,7 +130,7 @@ impl Difference {
     fn item(&self, seq: u64, id: EnvelopeId) -> Item {
         let seq = match self.space {
             Space::Numbered => seq,
-            Space::Shared => shared_place(&id),
+            Space::Shared | Space::Recent(_) => shared_place(&id),
         };
         Item { seq, id }
     }
@@ -146,7 +157,8 @@ impl Progress {
 
     /// A host that lacks any of the compared envelopes may have lost skipped ones too.
     pub(super) fn needs_full_comparison(&self) -> bool {
-        self.is_partial && self.lacked > 0
+        // In the shared space, the peer is expected to lack new envelopes, and its point reveals a loss.
+        self.is_partial && self.lacked > 0 && self.tracking.is_none()
     }
 
     /// Records a push from the followed host. `done` is false if it was refused and may be accepted
@@ -162,6 +174,9 @@ impl Progress {
     pub(super) fn acknowledged(&mut self, space: Space, id: EnvelopeId, seq: u64) {
         if space == Space::Numbered && seq == self.covered_below {
             self.covered_below = seq.saturating_add(1);
+        }
+        if let Some(tracking) = &mut self.tracking {
+            tracking.note_transfer(id, seq);
         }
         if self.acknowledged.len() < MISSING_TRACKED_MAX {
             self.acknowledged.insert(id);
@@ -182,8 +197,16 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
     /// before the comparison began.
     #[doc(hidden)]
     pub fn is_only_at(&self, log: &LogId, with: &Did, id: EnvelopeId) -> bool {
-        let (difference, seq) = (self.differences.get(&(*log, *with)), shared_place(&id));
-        difference.is_some_and(|difference| difference.only_there.contains(&Item { seq, id }))
+        let seq = shared_place(&id);
+        self.differences
+            .get(&(*log, *with))
+            .is_some_and(|difference| {
+                // A comparison of recent envelopes leaves the presumptions about all others untested.
+                let settled = difference.settled.as_ref();
+                let is_tested = !difference.is_recent_only
+                    || settled.is_some_and(|settled| settled.has_transferred(&id));
+                is_tested && difference.only_there.contains(&Item { seq, id })
+            })
     }
 
     /// The number of IDs that the last reconciliation with `with` loaded and hashed, as a measure of its cost.
@@ -239,7 +262,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
     }
 
     /// Makes the next reconciliations with a peer compare everything, since it may have been restored from a backup.
-    pub(super) fn distrust_settled(&mut self, peer: &Did) {
+    pub fn distrust_settled(&mut self, peer: &Did) {
         for (_, difference) in self
             .differences
             .iter_mut()
@@ -304,6 +327,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             }
         }
         difference.loaded = set.len();
+        difference.is_recent_only = false;
         if progress.is_partial {
             for item in difference
                 .only_here
@@ -424,6 +448,12 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             return;
         };
         difference.settled_below = progress.covered_below;
+        let tracking = progress.tracking.as_ref();
+        let reached = tracking.and_then(|tracking| tracking.settle(progress.covered_below, report));
+        // Whatever a comparison of recent envelopes has left to fetch is still behind the earlier points.
+        if reached.is_some() || !progress.is_partial {
+            difference.settled = reached;
+        }
         if !progress.is_partial {
             difference.compares_all =
                 progress.from > 0 && (difference.compares_all || progress.witnesses == 0);

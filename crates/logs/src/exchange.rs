@@ -27,10 +27,10 @@ use overlane_recon::{
     Bound, End, Initiator, Item, ItemSet, Message, Patience, Refused, Report, Request,
 };
 
-/// How a follower may avoid loading the IDs of a large log.
+/// How an exchange may avoid loading the IDs of a large log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Shortcut {
-    /// It skips the numbers that earlier reconciliations settled, or else summarises them.
+    /// It skips the numbers that earlier reconciliations settled, or else a follower summarises them.
     Skip,
     /// It compares the older numbers by one fingerprint from the store's index.
     Summary,
@@ -127,8 +127,9 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
     }
 
     /// Lets a reconciliation that has just been started skip the numbers that earlier ones settled, so that its cost
-    /// does not grow with the log. It still compares everything after a lost link, if the host lacks anything that is
-    /// compared, and once in [`FULL_COMPARISON_MS`](super::bounds::FULL_COMPARISON_MS).
+    /// does not grow with the log. It still compares everything after a lost link, if the peer seems to have lost
+    /// envelopes, and once in [`FULL_COMPARISON_MS`](super::bounds::FULL_COMPARISON_MS) or, for a log with its own
+    /// numbers, in a [longer time](super::bounds::FULL_COMPARISON_MS_PER_ENVELOPE).
     pub fn skip_settled(&mut self, log: LogId, with: Did) {
         if let Some(exchange) = self.exchanges.get_mut(&(log, with)) {
             exchange.shortcut = Shortcut::Skip;
@@ -223,7 +224,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         let judged = self.rules.judge(&log, envelope, &with, now_ms);
         let place = match space {
             Space::Numbered => NumberSource::At(seq),
-            Space::Shared => NumberSource::Next,
+            Space::Shared | Space::Recent(_) => NumberSource::Next,
         };
         let (id, taken) = match judged {
             Err(refusal) => (self.rules.name(envelope), Err(refusal)),
@@ -247,11 +248,15 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         }
         let position = match space {
             Space::Numbered => *taken.as_ref().unwrap_or(&seq),
-            Space::Shared => shared_place(&id),
+            Space::Shared | Space::Recent(_) => shared_place(&id),
         };
         let done = taken.is_ok() || evicted;
         if done {
             self.note_pushed((log, with), Item { seq: position, id }, !evicted);
+        }
+        let exchange = self.exchanges.get_mut(&(log, with)).filter(|_| done);
+        if let Some(tracking) = exchange.and_then(|exchange| exchange.progress.tracking.as_mut()) {
+            tracking.note_transfer(id, seq);
         }
         let seq = if is_tail { seq } else { position };
         let item = Item { seq, id };
@@ -337,7 +342,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         }
         let seq = match exchange.wire_space() {
             Space::Numbered => seq,
-            Space::Shared => shared_place(&id),
+            Space::Shared | Space::Recent(_) => shared_place(&id),
         };
         if let Some((initiator, set)) = &mut exchange.opened
             && initiator.handle_ack(set, id, seq, now_ms).is_err()
@@ -404,6 +409,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         &mut self,
         with: Did,
         log: LogId,
+        space: Space,
         payload: &[u8],
         now_ms: u64,
     ) -> Closing<(), S> {
@@ -418,6 +424,12 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             let summarised_below = std::mem::take(&mut exchange.summarised_below);
             let differs = |answer: Message<'_>| answer.skipped_below() < summarised_below;
             if summarised_below > 0 && Message::decode(payload).is_ok_and(differs) {
+                exchange.start_again(Shortcut::None);
+                return Ok(());
+            }
+            if let (Some(tracking), Space::Recent(end)) = (&mut exchange.progress.tracking, space)
+                && !tracking.note_answer(end)
+            {
                 exchange.start_again(Shortcut::None);
                 return Ok(());
             }
@@ -576,7 +588,13 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             if report.end == Some(End::Settled)
                 && (has_caught_up || exchange.progress.needs_full_comparison())
             {
-                exchange.start_again(Shortcut::Summary);
+                // A tail adds only envelopes that are recent on both sides.
+                let shortcut = if has_caught_up {
+                    exchange.shortcut
+                } else {
+                    Shortcut::Summary
+                };
+                exchange.start_again(shortcut);
                 self.exchanges.insert((log, with), exchange);
                 return;
             }
@@ -660,7 +678,11 @@ impl Exchange {
     }
 
     fn wire_space(&self) -> Space {
-        self.tail.map_or(self.space, |_| Space::Numbered)
+        match (self.tail, &self.progress.tracking) {
+            (Some(_), _) => Space::Numbered,
+            (None, Some(tracking)) => Space::Recent(tracking.after),
+            (None, None) => self.space,
+        }
     }
 
     /// Makes the next flush open the exchange again, after a tail or a shortcut that failed.

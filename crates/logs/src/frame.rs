@@ -5,6 +5,7 @@
 
 use super::bounds::{CODE_MAX_BYTES, ENVELOPE_MAX_BYTES, FRAME_MAX_BYTES, NAMED_MAX};
 use super::id::{EnvelopeId, LogId};
+use super::locate::Bookmark;
 use overlane_core::wire::cbor::{
     CborError, CborReason, Decode, Encode, Reader, Writer, from_slice, to_vec,
 };
@@ -16,6 +17,9 @@ pub enum Space {
     Numbered,
     /// Positions derived from envelope IDs. Used between two holders that number independently.
     Shared,
+    /// The shared space, with a point in the responder's log. A request covers the envelopes behind that point, or all
+    /// if it has none. An answer names the end of the log, or none if the request's point is of no use.
+    Recent(Option<Bookmark>),
 }
 
 /// The role of a RECON payload in its exchange.
@@ -102,7 +106,7 @@ pub enum Frame<'a> {
         /// The envelope.
         envelope: &'a [u8],
     },
-    /// `[3, log, space, turn, payload]`: a message of a reconciliation or a dry run.
+    /// `[3, log, space, turn, payload]`: a message of a reconciliation or a dry run. [`Space::Recent`] appends its point.
     Recon {
         /// The log.
         log: LogId,
@@ -193,14 +197,21 @@ impl Encode for Frame<'_> {
                 turn,
                 payload,
             } => {
-                let writer = writer.array(5).uint(3).value(&log.0);
+                let (fields, number) = match space {
+                    Space::Numbered => (5, 0),
+                    Space::Shared => (5, 1),
+                    Space::Recent(_) => (6, 2),
+                };
+                let writer = writer.array(fields).uint(3).value(&log.0);
                 let turn = match turn {
                     Turn::Ask => 0,
                     Turn::Answer => 1,
                     Turn::Plan => 2,
                 };
-                let writer = writer.uint(u64::from(*space == Space::Shared));
-                writer.uint(turn).bytes(payload);
+                let writer = writer.uint(number).uint(turn).bytes(payload);
+                if let Space::Recent(point) = space {
+                    writer.value(point);
+                }
             }
             Self::Refuse {
                 log,
@@ -256,6 +267,12 @@ impl<'a> Decode<'a> for Frame<'a> {
                 },
                 turn: turn(reader)?,
                 payload: reader.bytes()?,
+            },
+            (3, 6) if reader.u8()? == 2 => Self::Recon {
+                log,
+                turn: turn(reader)?,
+                payload: reader.bytes()?,
+                space: Space::Recent(reader.value()?),
             },
             (4, 5) => Self::Refuse {
                 log,

@@ -24,7 +24,7 @@ use super::store::{Entry, LogStore};
 const PAGE: usize = 256;
 
 /// A point between two numbers of a holder's log. The holder can tell from it whether it has lost envelopes since.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[doc(hidden)]
 pub struct Bookmark {
     /// The number after the point.
@@ -383,7 +383,11 @@ impl<S: LogStore, R: Rules> Search<'_, S, R> {
 }
 
 /// The last entry with a number below `seq`.
-fn before<S: LogStore>(store: &mut S, log: &LogId, seq: u64) -> Result<Option<Entry>, S::Error> {
+pub(super) fn before<S: LogStore>(
+    store: &mut S,
+    log: &LogId,
+    seq: u64,
+) -> Result<Option<Entry>, S::Error> {
     let mut index = store.index(log)?;
     let position = index.position(seq)?.checked_sub(1);
     let seq = position

@@ -16,7 +16,9 @@ use super::rules::{Access, Rules};
 use super::store::LogStore;
 use overlane_core::Did;
 use overlane_recon::bounds::TOP;
-use overlane_recon::{Limits, Response, StepError, Storage, respond, respond_in_order};
+use overlane_recon::{
+    Limits, RECORD_BYTES, Response, StepError, Storage, respond, respond_in_order,
+};
 
 /// The limits on outgoing RECON messages.
 pub(super) fn limits() -> Limits {
@@ -62,7 +64,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             {
                 match turn {
                     Turn::Ask | Turn::Plan => self.answer(peer, log, space, turn, &payload)?,
-                    Turn::Answer => self.advance(peer, log, &payload, now_ms)?,
+                    Turn::Answer => self.advance(peer, log, space, &payload, now_ms)?,
                 }
             }
         }
@@ -78,12 +80,25 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         payload: &[u8],
     ) -> Closing<(), S> {
         let response = match self.check_caught_up(&log, &peer) {
-            Err(refusal) if space == Space::Shared => Err(refusal.into()),
+            Err(refusal) if space != Space::Numbered => Err(refusal.into()),
             _ => self.respond(peer, log, space, payload),
         };
         match response {
-            Ok(response) => {
+            Ok(None) => {
+                // The initiator then compares everything.
+                let space = Space::Recent(None);
+                self.owe(
+                    peer,
+                    QueuedFrame::Recon(log, space, Turn::Answer, Vec::new()),
+                );
+                Ok(())
+            }
+            Ok(Some(response)) => {
                 self.counters.answered += 1;
+                let space = match space {
+                    Space::Recent(_) => Space::Recent(self.own_end(&log)?),
+                    space => space,
+                };
                 let answer = QueuedFrame::Recon(log, space, Turn::Answer, response.reply);
                 if self.is_broken(Mutant::AnswerFirst) {
                     self.owe(peer, answer.clone());
@@ -95,7 +110,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
                     // In the shared space, an item's position is not its sequence number.
                     numbers.extend(match space {
                         Space::Numbered => Some(item.seq),
-                        Space::Shared => self.find(&log, &item.id)?,
+                        Space::Shared | Space::Recent(_) => self.find(&log, &item.id)?,
                     });
                 }
                 // Oldest first, so that the peer stores them in this order, and keeps the newest if its log overflows.
@@ -137,18 +152,31 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         Ok(())
     }
 
+    /// Returns `None` if the request starts at a point that this log cannot compare from.
     fn respond(
         &mut self,
         peer: Did,
         log: LogId,
         space: Space,
         payload: &[u8],
-    ) -> Result<Response, S> {
-        let loads = space == Space::Shared && self.is_broken(Mutant::LoadTheShared);
+    ) -> Result<Option<Response>, S> {
+        let loads = space != Space::Numbered && self.is_broken(Mutant::LoadTheShared);
         let shared_limits = self.shared_limits(&log);
+        if let Space::Recent(Some(end)) = space {
+            let Some(mut set) = self.stored_after(&log, end)? else {
+                return Ok(None);
+            };
+            let work = set.len() * RECORD_BYTES + payload.len();
+            self.peer(&peer)?.budget.charge(work as u64, 0);
+            return match respond(&mut set, payload, &shared_limits) {
+                Ok(response) => Ok(Some(response)),
+                Err(StepError::Refused(refusal)) => Err(of_payload(&refusal).into()),
+                Err(StepError::Storage(never)) => match never {},
+            };
+        }
         let index = match space {
             Space::Numbered => self.store.index(&log),
-            Space::Shared => self.store.shared_index(&log),
+            Space::Shared | Space::Recent(_) => self.store.shared_index(&log),
         };
         let mut index = index.map_err(LogsError::Store)?;
         let before = index.work_bytes();
@@ -158,7 +186,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         }
         let response = match space {
             Space::Numbered => respond_in_order(&mut index, payload, &limits().push_ids(PUSH_IDS)),
-            Space::Shared => respond(&mut index, payload, &shared_limits),
+            Space::Shared | Space::Recent(_) => respond(&mut index, payload, &shared_limits),
         };
         let work = index.work_bytes().saturating_sub(before);
         drop(index);
@@ -168,7 +196,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         });
         let budget = &mut self.peer(&peer)?.budget;
         budget.charge(work.saturating_add(payload.len() as u64), 0);
-        response
+        response.map(Some)
     }
 
     /// Encodes a queued frame, reading its envelope now. Returns `None` if the envelope is gone or

@@ -5,7 +5,7 @@ use overlane_recon::bounds::TOP;
 use overlane_recon::{End, Initiator, Item, ItemSet, Patience, Record, Storage};
 
 use super::{Exchange, Shortcut};
-use crate::differences::Progress;
+use crate::differences::{Progress, Tracking};
 use crate::frame::Space;
 use crate::id::{LogId, shared_place};
 use crate::logs::{Closing, Logs};
@@ -61,10 +61,11 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             tail,
             ..
         } = *exchange;
-        let fetches = exchange.plan.is_none() && !is_few(&self.rules.retention(&log));
+        let is_plan = exchange.plan.is_some();
+        let fetches = !is_plan && !is_few(&self.rules.retention(&log));
         let wanted_from = match space {
             Space::Numbered => self.rules.wanted_from(&log),
-            Space::Shared => 0,
+            Space::Shared | Space::Recent(_) => 0,
         };
         if wanted_from == TOP {
             self.end_uncompared(log, with, End::Settled);
@@ -91,6 +92,14 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             );
             return self.begin_rounds((log, with), (initiator, set), progress, 0, now_ms);
         }
+        let tracks = space == Space::Shared && !is_plan && self.tracks_recent(&log)?;
+        if tracks
+            && shortcut == Shortcut::Skip
+            && let Some((mut set, progress)) = self.expect_recent((log, with), now_ms)?
+        {
+            let initiator = self.open_shared(&log, &mut set, now_ms);
+            return self.begin_rounds((log, with), (initiator, set), progress, 0, now_ms);
+        }
         let start = match (space, shortcut) {
             (Space::Shared, _) | (_, Shortcut::None) => None,
             (_, Shortcut::Summary) => self.summary((log, with))?,
@@ -100,14 +109,15 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             },
         };
         let index = match space {
-            Space::Shared => self.store.shared_index(&log),
+            Space::Shared | Space::Recent(_) => self.store.shared_index(&log),
             Space::Numbered => self.store.index(&log),
         };
         let mut set = set_of(
             index.map_err(LogsError::Store)?,
             start.map_or(0, |start| start.seq),
         )?;
-        let progress = self.expect_at_peer((log, with), space, &mut set, start, now_ms)?;
+        let mut progress = self.expect_at_peer((log, with), space, &mut set, start, now_ms)?;
+        progress.tracking = tracks.then(Tracking::default);
         let exchange = self.exchanges.get(&(log, with));
         let own = exchange.and_then(|exchange| exchange.own_elsewhere.as_ref());
         for &id in own.into_iter().flatten() {
@@ -119,13 +129,8 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             progress.from.max(wanted_from),
             start.and_then(|start| start.below),
         );
-        let mut initiator = match space {
-            Space::Shared => Initiator::open(
-                &mut set,
-                self.shared_limits(&log),
-                Patience::default(),
-                now_ms,
-            ),
+        let initiator = match space {
+            Space::Shared | Space::Recent(_) => self.open_shared(&log, &mut set, now_ms),
             Space::Numbered => Initiator::open_following(
                 &mut set,
                 from,
@@ -135,9 +140,6 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
                 now_ms,
             ),
         };
-        if space == Space::Shared {
-            initiator.assume_fixed_seqs();
-        }
         let summarised_below = below.map_or(0, |_| from);
         self.begin_rounds(
             (log, with),
@@ -146,6 +148,13 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
             summarised_below,
             now_ms,
         )
+    }
+
+    fn open_shared(&self, log: &LogId, set: &mut ItemSet, now_ms: u64) -> Initiator {
+        let limits = self.shared_limits(log);
+        let mut initiator = Initiator::open(set, limits, Patience::default(), now_ms);
+        initiator.assume_fixed_seqs();
+        initiator
     }
 
     /// Takes what the first pass of a tail has learned, once it has ended.

@@ -58,7 +58,7 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
         for Named { seq, id, bytes } in Named::read(items) {
             let seq = match space {
                 Space::Numbered => seq,
-                Space::Shared => shared_place(&id),
+                Space::Shared | Space::Recent(_) => shared_place(&id),
             };
             let held = self.find(&log, &id)?.is_some();
             let Some(exchange) = self.exchanges.get_mut(&(log, from)) else {

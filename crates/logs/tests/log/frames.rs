@@ -45,6 +45,15 @@ fn golden_log_frames() {
             },
         ),
         (
+            "03",
+            Frame::Recon {
+                log,
+                space: Space::Recent(None),
+                turn: Turn::Ask,
+                payload: b"x",
+            },
+        ),
+        (
             "06",
             Frame::Feed {
                 log,
@@ -117,6 +126,17 @@ fn law_frames_hold_to_their_bounds() {
         let send = Frame::Send { log, envelope }.to_bytes();
         assert_eq!(Frame::from_bytes(&send).is_ok(), fits);
     }
+    let point = overlane_logs::Bookmark {
+        seq: overlane_logs::bounds::NUMBER_MAX,
+        stored_ms: u64::MAX,
+    };
+    let largest = Frame::Recon {
+        log,
+        space: Space::Recent(Some(point)),
+        turn: Turn::Answer,
+        payload: &vec![0; overlane_logs::bounds::RECON_MAX_BYTES],
+    };
+    assert_eq!(Frame::from_bytes(&largest.to_bytes()).unwrap(), largest);
     let payload = &vec![0; FRAME_MAX_BYTES][..];
     let large = Frame::Recon {
         log,

@@ -19,6 +19,7 @@ mod hostile;
 mod late;
 mod mutants;
 mod order;
+mod recent;
 mod shared;
 mod support;
 mod sync;

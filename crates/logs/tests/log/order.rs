@@ -13,7 +13,7 @@ use overlane_recon::{End, Report};
 const HOST: u8 = 9;
 const MEMBER: u8 = 1;
 
-fn fill(node: &mut Node, author: u8, numbers: Range<u64>) {
+pub(crate) fn fill(node: &mut Node, author: u8, numbers: Range<u64>) {
     for number in numbers {
         if node.is_full() {
             node.flush(NOW_MS).unwrap();

@@ -2,10 +2,10 @@
 
 use overlane_core::group::GroupId;
 use overlane_logs::LogId;
-use overlane_peer::groups::{Ask, EVERY_MS, FEED_WINDOW};
+use overlane_peer::groups::{Ask, EVERY_MS, FEED_WINDOW, FetchFrom};
 
 use super::fixture::Net;
-use super::parts::{ANN, BEN, CEM, list, post, read, status};
+use super::parts::{ANN, BEN, CEM, add_host, join_from, list, post, read, status};
 
 /// Ann hosts the group, and Ben and Cem have nothing left to do.
 fn at_rest(seed: u64) -> (Net, GroupId) {
@@ -144,4 +144,38 @@ fn law_a_member_that_posts_during_its_syncs_comes_to_rest() {
     assert_eq!(read(&mut net, CEM, group), list(0..40));
     let settled = net.counters(BEN).settled - before;
     assert!(settled <= 2, "{settled} syncs");
+}
+
+#[test]
+fn law_a_post_costs_no_more_in_a_long_log_with_two_hosts_and_a_failover() {
+    let mut net = Net::linked(3, 9);
+    let group = net.create(ANN, &[]);
+    join_from(&mut net, group, FetchFrom::All);
+    add_host(&mut net, group);
+    let with = Some(net.nodes[CEM].did);
+    net.asked(BEN, Ask::Sync { group, with }).unwrap();
+    post(&mut net, ANN, group, 0..1_100);
+    net.run_for(5_000);
+    post(&mut net, ANN, group, 1_100..1_101);
+    net.run_for(5_000);
+
+    let log = LogId::group(group);
+    let work = |net: &mut Net| {
+        [ANN, BEN, CEM].map(|node| net.groups(node).logs().store().index_bytes(&log))
+    };
+    for (number, author) in (1_101..).zip([ANN, BEN, CEM]) {
+        let before = work(&mut net);
+        post(&mut net, author, group, number..number + 1);
+        // That includes the sync in which the other host confirms the post.
+        net.run_for(3_000);
+        for (after, before) in work(&mut net).into_iter().zip(before) {
+            // The index of the whole log has 44,000 bytes.
+            assert!(after - before < 8_000, "{} bytes", after - before);
+        }
+        for node in [ANN, BEN, CEM] {
+            assert_eq!(net.held(node, group), number + 1);
+            assert_eq!(status(&mut net, node, group).unshared, None);
+        }
+    }
+    assert_eq!(read(&mut net, BEN, group), list(0..1_104));
 }
