@@ -381,24 +381,22 @@ fn app(app: &AppReport, report: &DeliveryReport, overlane: &str) -> Step {
     let (name, (outbox, queue)) = (&app.name, of_app(app));
     let found = format!("application {name}: outbox {outbox}; receive queue {queue}");
     let step = Step::good("app", "measure an application's queues", found);
-    let raise = |option: &str, max_bytes: u64| {
-        let doubled = max_bytes.saturating_mul(2);
-        format!("or double its budget with `{overlane} app add {name} {option} {doubled}`")
-    };
     if !app.blocked_senders.is_empty() {
         let meaning =
             "its senders wait, and so do the other messages of a sender that has not declared it";
         let next = format!(
-            "{}, {}",
+            "{}, or double its budget with `{overlane} app add {name} --queue-max-bytes {}`",
             drain(report, Some(name), overlane),
-            raise("--queue-max-bytes", app.queue.max_bytes)
+            app.queue.max_bytes.saturating_mul(2)
         );
         let brief = format!("the receive queue of the application {name} is full");
         step.but(Severity::Bad, meaning, next).in_brief(brief)
     } else if app.outbox_is_nearly_full() {
         let meaning = "its outbox is full or nearly full; a message that does not fit is refused";
-        let raise = raise("--outbox-max-bytes", app.outbox.max_bytes);
-        let next = format!("wait for deliveries, {raise}");
+        let next = format!(
+            "wait for deliveries, or double its budget with `{overlane} app add {name} --outbox-max-bytes {}`",
+            app.outbox.max_bytes.saturating_mul(2)
+        );
         let brief = format!("the outbox of the application {name} is full or nearly full");
         step.but(Severity::Warning, meaning, next).in_brief(brief)
     } else {
