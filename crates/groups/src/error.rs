@@ -283,6 +283,7 @@ impl Coded for GroupsError {
         match self {
             // The author is this node, which the group has removed.
             Self::Group(GroupError::NotAMember { .. }) => Fault::Rejected,
+            Self::RemovedFromOverlay => Fault::Rejected,
             Self::Group(error) => error.fault(),
             Self::Log(refusal) => refusal.fault(),
             Self::StoreFailed { .. } | Self::NoRoom => Fault::StoreFailedClosed,

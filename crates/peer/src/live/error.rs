@@ -123,13 +123,14 @@ impl Coded for LiveError {
     fn fault(&self) -> Fault {
         match self {
             Self::TooLarge { .. } | Self::Wildcard | Self::Closed => Fault::Usage,
-            Self::Refused { .. } | Self::Excluded { .. } => Fault::Rejected,
+            Self::Refused { .. } | Self::Excluded { .. } | Self::RemovedFromOverlay => {
+                Fault::Rejected
+            }
             Self::Full => Fault::RefusedByBound,
             Self::NotMember { .. } | Self::TooManyListeners { .. } | Self::TooManyNamespaces => {
                 Fault::Usage
             }
             Self::Offline { .. } | Self::NoHost { .. } => Fault::Unreachable,
-            Self::RemovedFromOverlay => Fault::Usage,
             Self::Invalid(error) => error.fault(),
         }
     }
