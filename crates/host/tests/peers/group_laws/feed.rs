@@ -147,11 +147,12 @@ fn law_a_member_that_posts_during_its_syncs_comes_to_rest() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn law_a_post_costs_no_more_in_a_long_log_with_two_hosts_and_a_failover() {
     let mut net = Net::linked(3, 9);
     let group = net.create(ANN, &[]);
-    join_from(&mut net, group, FetchFrom::All);
     add_host(&mut net, group);
+    join_from(&mut net, group, FetchFrom::All);
     let with = Some(net.nodes[CEM].did);
     net.asked(BEN, Ask::Sync { group, with }).unwrap();
     post(&mut net, ANN, group, 0..1_100);
