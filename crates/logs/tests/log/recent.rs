@@ -169,9 +169,11 @@ fn law_hosts_compare_everything_after_a_time_that_grows_with_the_log() {
 #[test]
 #[ignore = "slow"]
 fn law_too_many_recent_envelopes_are_found_by_a_full_comparison() {
-    for author in [8, 9] {
+    for (author, other) in [(8, 9), (9, 8)] {
         let mut mesh = settled_hosts();
         fill(mesh.at(author), 2, 0..RECENT_MAX as u64 + 1);
+        // The clock stands still, so the budget for verifying sent envelopes would not cover them all.
+        fill(mesh.at(other), 2, 100..RECENT_MAX as u64);
         update(&mut mesh, 8, 9);
         assert!(compared(&mut mesh) >= POSTS);
         assert_eq!(mesh.ids(8), mesh.ids(9));
