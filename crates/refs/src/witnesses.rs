@@ -199,8 +199,8 @@ impl References {
     /// Another peer with a full link takes the place of a lost witness, and gets the next report.
     fn replace_witness(&mut self) {
         if self.lacks_witness() {
-            let mut others = self.linked.difference(&self.witnesses.chosen).copied();
-            let next = others.find(|peer| !self.visits.contains_key(peer));
+            let next = (self.linked.difference(&self.witnesses.chosen).copied())
+                .find(|peer| !self.visits.contains_key(peer));
             self.witnesses.chosen.extend(next);
         }
     }
