@@ -187,8 +187,8 @@ impl Run<'_, '_> {
         if refuses {
             app = app.sender(overlane_core::Did([1; 20]));
         }
-        self.call(who, Request::App(AppRequest::Add(app, [1; 32])))?
-            .ok()?;
+        let declare = AppRequest::Reset(app, [1; 32], overlane_delivery::AppReset::ALL);
+        self.call(who, Request::App(declare))?.ok()?;
         self.machine_mut(who).refuses_invoices = refuses;
         self.machine_mut(who).has_application = true;
         self.note_refusals();
