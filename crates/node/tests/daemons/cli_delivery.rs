@@ -310,8 +310,8 @@ fn a_killed_consumer_returns_its_leases_at_once() {
         .expect("a byte");
     assert_eq!(
         out(&pair.there, "queue list").matches(" from ").count(),
-        1,
-        "--count leases no more than it needs"
+        2,
+        "a pipeline leases one message until it knows its reader's speed"
     );
     blocked.kill().expect("killed");
     blocked.wait().expect("its end");
@@ -325,7 +325,7 @@ fn a_killed_consumer_returns_its_leases_at_once() {
         received
             == [
                 (large.as_str(), Some(2)),
-                ("second", Some(2)),
+                ("second", Some(1)),
                 ("third", Some(1))
             ]
     );
