@@ -209,14 +209,14 @@ def test_a_message_to_many_has_one_id_and_a_state_for_each(tmp_path: Path) -> No
 @pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
 def test_no_setting_is_on_the_daemon_s_command_line(tmp_path: Path) -> None:
     home = tmp_path / "home"
-    with Node(home, settings={"name": "unlisted"}):
-        assert cli(home, "status")["name"] == "unlisted"
+    with Node(home, settings={"outbox.max_bytes": "7654321"}):
+        assert "7654321" in json.dumps(cli(home, "status"))
         lines = []
         for path in Path("/proc").glob("[0-9]*/cmdline"):
             with suppress(OSError):
                 lines.append(path.read_bytes())
         (line,) = (line for line in lines if bytes(home) in line and b"--stop-when-unused" in line)
-        assert b"unlisted" not in line
+        assert b"7654321" not in line
 
 
 def test_an_interim_response_is_skipped() -> None:

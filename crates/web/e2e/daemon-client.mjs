@@ -71,12 +71,12 @@ test("a new home saves no ephemeral port", LIMIT, async () => {
 
 test("no setting is on the daemon's command line", LIMIT, async (context) => {
   const home = join(root, "settings");
-  const node = await open(home, { settings: { name: "unlisted" } });
+  const node = await open(home, { settings: { "outbox.max_bytes": "7654321" } });
   context.after(() => node.close());
-  assert.match(await run("overlane", "--home", home, "status"), /unlisted/);
+  assert.match(await run("overlane", "--home", home, "status", "--json"), /7654321/);
   const lines = (await run("ps", "-eww", "-o", "args")).split("\n").filter((line) => line.includes(home));
   assert.equal(lines.length, 1);
-  assert.doesNotMatch(lines.join(), /unlisted/);
+  assert.doesNotMatch(lines.join(), /7654321/);
 });
 
 test("a node is closed unless opened, and refuses an option that its daemon contradicts", LIMIT, async (context) => {
