@@ -378,15 +378,10 @@ fn cli_each_metric_moves_with_its_event() {
     e.until(&families, &["ticket_warnings"]);
     run(&collector, &["group", "create", "team"]);
     run(&collector, &["group", "subscribe", "team", "feed"]);
+    // Without its group, a subscription's lag is unknown and has no sample.
+    e.until(&families, &["subscription_lag_posts"]);
     run(&collector, &["group", "leave", "team", "--yes"]);
-    e.until(
-        &families,
-        &[
-            "group_problems",
-            "subscription_lag_posts",
-            "subscription_missed_posts",
-        ],
-    );
+    e.until(&families, &["group_problems", "subscription_missed_posts"]);
 
     let moved: BTreeSet<_> = [&a, &b, &c, &d, &e]
         .into_iter()
