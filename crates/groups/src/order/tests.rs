@@ -230,7 +230,9 @@ fn posts_in_order_take_no_rows() {
     for batch in write(&mut Marker::default(), 5_000, 0).chunks(500) {
         reader.receive(ANN, batch);
     }
-    assert_eq!((reader.rows(), reader.order().numbers.open.len()), (2, 1));
+    // Each full block of 256 posts has a row with its date.
+    assert_eq!(reader.rows(), 2 + 5_000 / 256);
+    assert_eq!(reader.order().numbers.open.len(), 1);
 }
 
 #[test]
