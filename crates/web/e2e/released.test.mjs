@@ -89,7 +89,7 @@ async function record(world, release) {
     await posts.next();
     await (await node.groups())[0].post("from the tab");
     await posts.next();
-  }, await daemon.text(["group", "invite", "team", tab.didKey]));
+  }, await daemon.text(["group", "invite", "team", tab.didKey, "--history"]));
 
   const deliver = async (/** @type {string} */ text) => {
     const { id } = JSON.parse(await daemon.text(["--json", "send", tab.did], text === "large" ? LARGE : text));
@@ -160,7 +160,9 @@ async function verify(world, release) {
   const { overlay, peers } = await tab.run((node) => node.status());
   assert.deepEqual([overlay?.owner, overlay?.admitted, peers.map(({ url }) => url)], [expected.daemon, true, [daemon.url]]);
   const posts = await readPosts(tab, 2);
-  assert.deepEqual(posts.map(({ text }) => text), ["from the daemon", "from the tab"]);
+  // The tab of 0.12.0 was invited without the group's history, so it has never read the first post.
+  const first = release.endsWith("0.12.0") ? "" : "from the daemon";
+  assert.deepEqual(posts.map(({ text }) => text), [first, "from the tab"]);
   if (expected.group) assert.deepEqual(posts, expected.group.posts);
   assert.deepEqual(idsAndTexts(await tab.receive(expected.waiting.length)), expected.waiting);
   await tab.run(async (node) => node.retry((await node.queue({ parked: true })).map(({ id }) => id)));
@@ -191,7 +193,7 @@ async function verify(world, release) {
 async function verifyGroup(tab, daemon, stored) {
   const written = [...idsAndTexts(stored), { id: await post(tab, "new"), text: "new" }];
   const log = await daemon.text(["--json", "group", "log", "team", "--follow", "--count", String(written.length)]);
-  assert.deepEqual(idsAndTexts(log.trim().split("\n").map((line) => JSON.parse(line))), written);
+  assert.deepEqual(idsAndTexts(log.trim().split("\n").map((line) => JSON.parse(line))), [{ ...written[0], text: "from the daemon" }, ...written.slice(1)]);
   await daemon.json("group", "post", "team", "answer");
   const read = idsAndTexts(await readPosts(tab, written.length + 1));
   assert.equal(read.pop()?.text, "answer");
