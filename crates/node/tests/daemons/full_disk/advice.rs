@@ -49,6 +49,8 @@ fn cli_the_advised_commands_drain_the_queues_of_a_full_disk() {
     pump.sees(&send, "error");
     let recv = pump.prescribed("recv");
     pump.paste(&pump.prescribed("outbox cancel").replace("PEER", &absent));
-    assert_eq!(pump.paste(&(recv + " --count 1")), "kept\n");
+    let saved = pump.paste(&(recv + " --count 1"));
+    let body = std::fs::read(pump.0.dir.path().join(saved.trim_end()));
+    assert_eq!(body.expect("the saved body"), b"kept");
     pump.sees("outbox list --json", "\"messages\":[]");
 }
