@@ -271,7 +271,10 @@ fn cli_private_outsiders_are_refused_on_every_path() {
         until("its dial is refused", || {
             member.refusals("offers_refused") > before
         });
-        assert_eq!(outsider.ok(&["group", "list"])["groups"][0]["revision"], 0);
+        // A join that the node knows to be hopeless leaves no group, and any other gets no roster.
+        let listed = outsider.ok(&["group", "list"]);
+        let mut joined = listed["groups"].as_array().expect("groups").iter();
+        assert!(joined.all(|group| group["revision"] == 0), "{listed}");
         let fetched = outsider.place.overlane(["fetch", &shared, "-o", "copy"]);
         assert!(
             fetched.code == 5 && fetched.err.contains(code),
