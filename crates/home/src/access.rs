@@ -64,8 +64,13 @@ impl HomeDir {
         self.looks_old()
     }
 
+    /// Whether the home has stores, or a `config.toml` that [`migrate_access`](Self::migrate_access) may change.
+    pub(super) fn may_be_migrated(&self) -> bool {
+        self.has_run() || (!self.dir().join(CLOSED).exists() && self.looks_old())
+    }
+
     /// Whether an unmarked home comes from an earlier release.
-    pub(super) fn looks_old(&self) -> bool {
+    fn looks_old(&self) -> bool {
         // A key that was copied into an empty directory makes no old home. Later files describe `open`.
         let is_old = |text: String| {
             GENERATED.iter().any(|start| text.starts_with(start)) && !text.contains("\n# open = ")

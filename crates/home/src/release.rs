@@ -16,7 +16,7 @@ impl HomeDir {
         match fs::read(self.release_path()) {
             Ok(record) => record != RECORD.as_bytes(),
             // Releases before 0.13.0 wrote no record, and a backup has none.
-            Err(_) => self.looks_old() && !backup::is_backup(self).unwrap_or(true),
+            Err(_) => self.may_be_migrated() && !backup::is_backup(self).unwrap_or(true),
         }
     }
 
