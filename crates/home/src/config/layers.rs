@@ -7,8 +7,9 @@ use std::path::{Path, PathBuf};
 
 use toml_edit::{Document, Item, TableLike, TomlError, Value};
 
-use super::keys::{ENVIRONMENT_PREFIX, KEYS, Key, KeySpec, named, nearest, nearest_of};
+use super::keys::{KEYS, Key};
 use super::sections::{in_place, sections};
+use super::spec::{ENVIRONMENT_PREFIX, KeySpec, named, nearest, nearest_of};
 use super::values::{self, InvalidValue, start};
 use super::{Config, Profile};
 use crate::HomeError;
@@ -172,7 +173,7 @@ impl Settings {
     pub fn all(&self) -> impl Iterator<Item = Setting> {
         KEYS.iter().map(|spec| Setting {
             name: spec.name,
-            value: values::shown(&self.config, spec.key).map(|it| it.to_string().trim().to_owned()),
+            value: values::shown(&self.config, spec).map(|it| it.to_string().trim().to_owned()),
             origin: self.origin(spec.key),
         })
     }
@@ -385,7 +386,7 @@ impl Reader<'_> {
             return self.in_file(at, format!("\"{}\" has no value", spec.name));
         };
         // A new file states some defaults, which yield to a line that is added at either end.
-        let usual = values::written(&Config::default(), spec.key);
+        let usual = values::written(&Config::default(), spec);
         let usual = usual.as_ref().and_then(Value::as_str);
         let is_usual = |value: &Value| usual.is_some() && value.as_str() == usual;
         self.assignments
@@ -513,7 +514,7 @@ pub(super) fn unknown(name: &str) -> String {
     let tables = KEYS
         .iter()
         .filter_map(|spec| Some(spec.name.split_once('.')?.0));
-    let meant = nearest(name).or_else(|| super::keys::nearest_of(name, tables));
+    let meant = nearest(name).or_else(|| nearest_of(name, tables));
     let meant = meant.map(|meant| format!("; did you mean \"{meant}\"?"));
     let meant = meant.unwrap_or_else(|| "; `overlane config explain` lists all keys".to_owned());
     format!("unknown key \"{name}\"{meant}")

@@ -1,7 +1,6 @@
 //! The TOML configuration. Every error in the file is reported with its line.
 //!
-//! Each key's name, range, description and default are defined once, in its [`KeySpec`]. Parsing,
-//! display, `explain`, the generated file and the reference page all derive from that table.
+//! Each setting is declared once, in `keys`.
 
 mod advertise;
 mod http;
@@ -14,6 +13,7 @@ mod quota;
 mod sections;
 mod service;
 mod set;
+mod spec;
 #[cfg(test)]
 mod tests;
 mod url;
@@ -25,28 +25,20 @@ use std::io::{self, ErrorKind, Read};
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 
-use overlane_core::mail::MAIL_LIFE_DEFAULT_MS;
-use overlane_core::{Did, NetworkId};
-use overlane_delivery::QueueLimits;
-use overlane_link::http::NodeUrl;
-use overlane_link::ice::{IceServer, facing_the_network};
-use overlane_link::network::Host;
+use overlane_link::ice::facing_the_network;
 use overlane_link::ports::Ports;
 use overlane_logs::Retention;
 use overlane_peer::groups::GONE_MS;
-use overlane_peer::{Limits, Quotas, Relaying};
-use overlane_relay::inbox::bounds::INBOX_MAILS;
-use overlane_storage_native::StoreKind;
 
 use super::files::{OTHERS, PRIVATE};
-use super::{HomeError, PostgresUrl, Profile};
-use crate::contacts::Accept;
+use super::{HomeError, Profile};
 
 pub use http::HttpConfig;
-pub use keys::{KEYS, KeySpec, Kind};
+pub use keys::{Config, KEYS};
 pub use layers::{Origin, Setting, Settings, Sources};
 pub use log::LogFilter;
 pub use page::{config_page, key};
+pub use spec::{KeySpec, Kind};
 pub use url::peer_url;
 pub(super) use write::write_peers;
 pub use write::write_value;
@@ -59,99 +51,6 @@ pub const PEERS_MAX: usize = 64;
 
 /// The shortest mail lifetime: holders need some rounds to replicate a deposit.
 pub const MAIL_LIFE_MIN_MS: u64 = 600_000;
-
-const DEFAULT_NETWORK: NetworkId = NetworkId(1);
-
-/// Loopback, so that a node is not exposed until its operator chooses an address.
-const DEFAULT_LISTEN: ([u8; 4], u16) = ([127, 0, 0, 1], 7420);
-
-const DEFAULT_STORE: StoreKind = StoreKind::Journal;
-
-/// A node's configuration.
-#[derive(Debug, Clone, PartialEq)]
-pub struct Config {
-    /// The profile that selects the defaults.
-    pub profile: Profile,
-    /// The network.
-    pub network: NetworkId,
-    /// The address on which the node accepts links.
-    pub listen: SocketAddr,
-    /// An additional address for serving metrics.
-    pub metrics: Option<SocketAddr>,
-    /// Settings of the local API over TCP.
-    pub api: ApiConfig,
-    /// The storage engine for replay records.
-    pub store: StoreKind,
-    /// URLs of nodes to stay linked to.
-    pub peers: Vec<String>,
-    /// The log filter.
-    pub log: LogFilter,
-    /// The log format.
-    pub logs: LogsConfig,
-    /// The secret that decrypts a sealed account key.
-    pub key: KeyConfig,
-    /// Link settings.
-    pub links: LinksConfig,
-    /// Link and memory limits.
-    pub limits: Limits,
-    /// The maximum number of mails held per offline account.
-    pub inbox_mails: u64,
-    /// Group retention and host failover settings.
-    pub groups: GroupsConfig,
-    /// STUN and TURN servers for NAT traversal.
-    pub ice_servers: Vec<IceServer>,
-    /// Hosts that are offered to peers as addresses of this node.
-    pub advertised: Vec<Host>,
-    /// The URLs at which other machines reach this node.
-    pub public_urls: Vec<NodeUrl>,
-    /// Whether the node discovers direct paths, with STUN among other means.
-    pub links_discover: bool,
-    /// HTTP signalling and WebSocket links.
-    pub http: HttpConfig,
-    /// Whether metrics may be served beyond loopback.
-    pub metrics_public: bool,
-    /// Rate limits on inbound messages.
-    pub quotas: Quotas,
-    /// Limits of the outbox and the receive queue.
-    pub queues: QueueLimits,
-    /// How long mail is held for an offline peer, in milliseconds.
-    pub inbox_lifetime_ms: u64,
-    /// How many mails a server keeps for one offline member. Zero selects the default.
-    pub inbox_copies: u64,
-    /// How long a client of remote objects may be unreachable, in milliseconds; 0 for no limit.
-    pub absence_limit_ms: u64,
-    /// Whose messages the node accepts.
-    pub accept: Accept,
-    /// Whether a confined node hides the posts of the accounts whose messages it refuses for that reason.
-    pub confines_posts: bool,
-    /// Whether anyone can join the node, unless it is in a private overlay.
-    pub open: bool,
-    /// The owner of the node's private overlay.
-    pub overlay_owner: Option<Did>,
-    /// Whether the node, as the owner, publishes its members' names.
-    pub publishes_names: bool,
-    /// How much the node forwards for others.
-    pub relaying: Relaying,
-    /// Whether the node holds mail for others.
-    pub holds_mail: bool,
-    /// The database that holds the stores, in place of the home.
-    pub postgres_url: Option<PostgresUrl>,
-    /// Namespaces whose messages go to the SQL functions in that database. `None` keeps the ones
-    /// that the database already has.
-    pub postgres_namespaces: Option<Vec<String>>,
-    /// The Unix group that may use the API's socket, by name or number.
-    pub api_group: Option<String>,
-    /// Whether the node is a leaf.
-    pub leaf: bool,
-    /// Whether a ring node keeps its position while it cannot link to its neighbours.
-    pub stays_in_ring: bool,
-    /// The most leaves that the node serves. `None` follows the link limit.
-    pub leaves_max: Option<usize>,
-    /// The process's memory budget for key tables. `None` leaves it as it is.
-    pub key_tables_max_bytes: Option<u64>,
-    /// The name that the node's tickets give it.
-    pub name: Option<String>,
-}
 
 /// Group retention and host failover settings.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -243,51 +142,11 @@ impl Default for Config {
 impl Config {
     /// The defaults of this profile.
     pub fn of(profile: Profile) -> Self {
-        Self {
-            profile,
-            network: DEFAULT_NETWORK,
-            listen: SocketAddr::from(DEFAULT_LISTEN),
-            metrics: None,
-            api: ApiConfig::default(),
-            store: DEFAULT_STORE,
-            peers: Vec::new(),
-            log: LogFilter::default(),
-            logs: LogsConfig::default(),
-            key: KeyConfig::default(),
-            links: LinksConfig {
-                ports: profile.ports(),
-                ..LinksConfig::default()
-            },
-            limits: profile.limits(),
-            inbox_mails: INBOX_MAILS,
-            groups: GroupsConfig::default(),
-            ice_servers: Vec::new(),
-            advertised: Vec::new(),
-            public_urls: Vec::new(),
-            links_discover: true,
-            http: HttpConfig::default(),
-            metrics_public: false,
-            quotas: Quotas::default(),
-            queues: QueueLimits::default(),
-            inbox_lifetime_ms: MAIL_LIFE_DEFAULT_MS,
-            inbox_copies: 0,
-            absence_limit_ms: 0,
-            accept: Accept::default(),
-            confines_posts: true,
-            open: false,
-            overlay_owner: None,
-            publishes_names: false,
-            relaying: Relaying::default(),
-            holds_mail: true,
-            postgres_url: None,
-            postgres_namespaces: None,
-            api_group: None,
-            leaf: false,
-            stays_in_ring: false,
-            leaves_max: None,
-            key_tables_max_bytes: None,
-            name: None,
-        }
+        let mut config = Self::declared();
+        config.profile = profile;
+        config.links.ports = profile.ports();
+        config.limits = profile.limits();
+        config
     }
 
     /// Merges the file at `path` with `sources`, or returns every error. A missing file counts as

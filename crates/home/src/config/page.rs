@@ -1,13 +1,14 @@
 //! Describes configuration keys to users, singly or as the reference page.
 
-use super::keys::{KEYS, Key, KeySpec, Kind, named};
+use super::keys::{KEYS, Key};
 use super::layers::unknown;
+use super::spec::{KeySpec, Kind, named};
 use super::{Config, Profile, values};
 
 impl KeySpec {
     /// Whether the key's default depends on the profile.
     pub fn is_of_profile(&self) -> bool {
-        let of = |profile| values::written(&Config::of(profile), self.key).map(|it| it.to_string());
+        let of = |profile| values::written(&Config::of(profile), self).map(|it| it.to_string());
         self.key != Key::Profile && of(Profile::Home) != of(Profile::Server)
     }
 
@@ -18,7 +19,7 @@ impl KeySpec {
         } else {
             profile
         };
-        let value = values::written(&Config::of(profile), self.key)?;
+        let value = values::written(&Config::of(profile), self)?;
         Some(value.to_string().trim().to_owned())
     }
 

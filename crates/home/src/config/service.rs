@@ -15,19 +15,15 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 use toml_edit::{DocumentMut, Value};
 
-use super::keys::{KEYS, Key};
+use super::keys::KEYS;
 use super::sections::sections;
+use super::spec::KeySpec;
 use super::write::edited;
 use super::{Origin, RawFile, Settings, Sources, layers, managed, values, written};
 use crate::files::{self, PRIVATE};
 use crate::{HomeDir, HomeError};
 
 const VERSION: u32 = 1;
-
-/// These may hold credentials, or are saved with the membership.
-const UNRECORDED: [Key; 3] = [Key::PostgresUrl, Key::IceServers, Key::OverlayOwner];
-
-const PATHS: [Key; 3] = [Key::PassphraseFile, Key::UnlockFile, Key::HttpCaFile];
 
 /// Only the service itself can read the files that systemd puts here.
 const CREDENTIALS: &str = "/run/credentials";
@@ -88,8 +84,8 @@ impl HomeDir {
                     origin,
                     ..Override::default()
                 };
-                if is_recorded(&given, spec.key) {
-                    wanted = value_of(&given, spec.key);
+                if is_recorded(&given, spec) {
+                    wanted = value_of(&given, spec);
                     entry.value.clone_from(&wanted);
                     entry.displaced = if is_permanent { &wanted } else { &own }.clone();
                 }
@@ -143,15 +139,15 @@ impl HomeDir {
     }
 }
 
-fn is_recorded(given: &Settings, key: Key) -> bool {
-    let value = values::written(&given.config, key);
+fn is_recorded(given: &Settings, spec: &KeySpec) -> bool {
+    let value = values::written(&given.config, spec);
     let text = value.as_ref().and_then(Value::as_str).unwrap_or_default();
-    !UNRECORDED.contains(&key) && !Path::new(text).starts_with(CREDENTIALS)
+    spec.is_recordable && !Path::new(text).starts_with(CREDENTIALS)
 }
 
-fn value_of(given: &Settings, key: Key) -> Option<String> {
-    let mut value = values::written(&given.config, key)?;
-    if PATHS.contains(&key) {
+fn value_of(given: &Settings, spec: &KeySpec) -> Option<String> {
+    let mut value = values::written(&given.config, spec)?;
+    if spec.is_path {
         value = std::path::absolute(value.as_str()?)
             .ok()?
             .display()

@@ -2,7 +2,7 @@
 
 use toml_edit::Value;
 
-use super::keys::{Key, KeySpec, Kind};
+use super::spec::{KeySpec, Kind};
 use super::write::edited;
 use super::{Config, RawFile, Sources, key, layers, managed, values, written};
 use crate::files::PRIVATE;
@@ -59,11 +59,10 @@ fn value_of(spec: &KeySpec, text: &str) -> Result<Value, String> {
     // A value that was copied from a file, or typed into cmd.exe, still has its quotes.
     let unquoted = |quote: char| text.strip_prefix(quote)?.strip_suffix(quote);
     let text = unquoted('"').or_else(|| unquoted('\'')).unwrap_or(text);
-    let is_path = [Key::PassphraseFile, Key::UnlockFile, Key::HttpCaFile].contains(&spec.key);
     let value = match (spec.kind, text.replace('_', "").parse::<i64>()) {
         (Kind::Number(..), Ok(number)) => Value::from(number),
         // The node may start in another directory.
-        _ if is_path && !text.is_empty() && !text.contains("://") => {
+        _ if spec.is_path && !text.is_empty() && !text.contains("://") => {
             let path = std::path::absolute(text).map_err(|it| it.to_string())?;
             Value::from(path.display().to_string())
         }
@@ -80,6 +79,7 @@ mod tests {
     use overlane_core::Coded;
     use overlane_core::identity::Account;
 
+    use super::super::keys::Key;
     use super::super::{KEYS, Origin};
     use super::*;
     use crate::KeyLock;

@@ -3,7 +3,12 @@
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 
-use super::keys::nearest;
+use overlane_core::NetworkId;
+use overlane_link::ice::IceServer;
+use overlane_peer::Limits;
+use overlane_storage_native::StoreKind;
+
+use super::spec::nearest;
 use super::*;
 use crate::PEERS_MAX;
 use crate::files;
@@ -22,14 +27,14 @@ fn parse(text: &str) -> Result<Config, HomeError> {
 #[test]
 fn every_enumerated_key_takes_any_letter_case() {
     for spec in keys::KEYS {
-        let keys::Kind::Word(words) = spec.kind else {
+        let Kind::Word(words) = spec.kind else {
             continue;
         };
         for word in words {
             let read = |typed: &str| {
                 let text = format!("{} = \"{typed}\"", spec.name);
                 let found = settings(&text, &Sources::default()).ok()?;
-                let value = values::written(&found.config, spec.key)?;
+                let value = values::written(&found.config, spec)?;
                 Some((found.config, value.to_string()))
             };
             assert_eq!(read(&word.to_uppercase()), read(word), "{}", spec.name);
@@ -373,7 +378,7 @@ fn every_key_is_in_the_table_once_and_is_read_as_it_is_written() {
         assert!(spec.what.ends_with('.'), "{}", spec.name);
         for profile in [Profile::Home, Profile::Server] {
             let mut config = Config::of(profile);
-            let Some(value) = values::written(&config, spec.key) else {
+            let Some(value) = values::written(&config, spec) else {
                 continue;
             };
             values::set(&mut config, spec, &value).expect(spec.name);

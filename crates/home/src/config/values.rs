@@ -1,28 +1,37 @@
 //! Converts between TOML values and typed settings.
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
+use std::num::NonZeroU32;
+use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
-use crate::PEERS_MAX;
-use crate::contacts::valid_name;
+use crate::contacts::{Accept, valid_name};
 use crate::input::{
     parse_boolean, parse_duration_in, parse_listen_address, parse_local_address, parse_size,
 };
-use overlane_core::NetworkId;
+use crate::{PEERS_MAX, PostgresUrl, Profile};
 use overlane_core::identity::KEY_TABLES_DEFAULT_BYTES;
 use overlane_core::seal::SEALED_NAMESPACE;
 use overlane_core::wire::bounds::NAMESPACE_MAX_BYTES;
+use overlane_core::{Did, NetworkId};
 use overlane_delivery::DeliveryError;
+use overlane_link::http::NodeUrl;
 use overlane_link::ice::{ICE_SERVERS_MAX, IceServer, IceServerError};
+use overlane_link::network::Host;
+use overlane_link::ports::Ports;
+use overlane_link::{AllowedOrigins, TrustedProxies, WebSocketMode};
+use overlane_peer::Quota;
 use overlane_peer::driver::LinkBudget;
 use overlane_storage_native::StoreKind;
 use toml_edit::{Array, InlineTable, Value};
 
 use super::http::{read_origins, read_proxies};
-use super::keys::{BOOLEAN, Key, KeySpec, Kind, nearest_of};
-use super::url::peer_url;
-use super::{Config, quota};
+use super::keys::Key;
+use super::spec::{BOOLEAN, KeySpec, Kind, SWITCH, nearest_of};
+use super::url::{peer_url, public_urls};
+use super::{Config, LogFilter, quota};
 
 /// The placeholder for a credential.
 pub(super) const HIDDEN: &str = "(hidden)";
@@ -69,236 +78,152 @@ pub(super) fn set(config: &mut Config, spec: &KeySpec, value: &Value) -> Result<
     }
     let listed = listed_word(spec, value).map(Value::from);
     let value = listed.as_ref().unwrap_or(value);
-    match spec.key {
-        Key::PostgresUrl => config.postgres_url = optional(value)?,
-        Key::PostgresNamespaces => config.postgres_namespaces = Some(namespaces(spec, value)?),
-        Key::Name => {
-            let name = optional::<String>(value)?.map(|it| valid_name(&it));
-            config.name = name
-                .transpose()
-                .map_err(|it| wrong(value, it.to_string()))?;
-        }
-        Key::Profile => drop(parsed::<super::Profile>(value)?),
-        Key::Network => {
-            let number = number(spec, value)?;
-            config.network = NetworkId(u32::try_from(number).unwrap_or(u32::MAX));
-        }
-        Key::Listen => {
-            config.listen = parse_listen_address(text(value)?).map_err(|it| wrong(value, it))?
-        }
-        Key::PublicUrl => {
-            config.public_urls =
-                super::url::public_urls(text(value)?).map_err(|cause| wrong(value, cause))?
-        }
-        Key::Metrics => config.metrics = local_address(value)?,
-        Key::MetricsPublic => config.metrics_public = boolean(value)?,
-        Key::LogsFormat => config.logs.json = word(value, "text", "json")?,
-        Key::LogsIdentities => config.logs.shows_all = word(value, "hidden", "shown")?,
-        Key::PassphraseFile => config.key.passphrase_file = optional(value)?,
-        Key::UnlockFile => config.key.file = optional(value)?,
-        Key::ApiListen => config.api.listen = loopback(value)?,
-        Key::ApiHosts => config.api.hosts = texts(spec, value)?,
-        Key::ApiOrigins => config.api.origins = texts(spec, value)?,
-        Key::ApiGroup => {
-            config.api_group = match value.as_integer() {
-                Some(id) => Some(id.to_string()),
-                None => optional(value)?,
-            };
-        }
-        Key::Store => config.store = store(value)?,
-        Key::Peers => config.peers = peers(value)?,
-        Key::Role => config.leaf = word(value, "ring", "leaf")?,
-        Key::Routing => config.stays_in_ring = word(value, "auto", "ring")?,
-        Key::Open => config.open = boolean(value)?,
-        Key::Accept => config.accept = parsed(value)?,
-        Key::Log => config.log = parsed(value)?,
-        Key::LinksAdvertise => {
-            texts(spec, value)?;
-            config.advertised = items(value)?.iter().map(parsed).collect::<Result<_, _>>()?;
-        }
-        Key::LinksBind => config.links.bind = optional::<IpAddr>(value)?,
-        Key::LinksRequire => config.links.require_direct = direct(value)?,
-        Key::LinksMax => config.limits.links_max = size(number(spec, value)?),
-        Key::LeavesMax => config.leaves_max = Some(size(number(spec, value)?)),
-        Key::LinksPorts => {
-            config.links.ports = match value.as_integer() {
-                Some(port) => (port.to_string().parse::<overlane_link::ports::Ports>())
-                    .map_err(|cause| wrong(value, cause))?,
-                None => parsed(value)?,
-            };
-        }
-        Key::LinksDiscover => config.links_discover = boolean(value)?,
-        Key::LinksMetered => config.http.metered = boolean(value)?,
-        Key::LinksWebSocket => config.http.websocket = parsed(value)?,
-        Key::HttpCaFile => config.http.ca_file = optional(value)?,
-        Key::HttpTrustedProxies => config.http.trusted_proxies = read_proxies(value)?,
-        Key::HttpAllowedOrigins => config.http.allowed_origins = read_origins(value)?,
-        Key::LimitsSends => config.limits.sends_max_bytes = number(spec, value)?,
-        Key::LimitsDispatch => config.limits.dispatch_max_bytes = number(spec, value)?,
-        Key::LimitsChunks => config.limits.chunks_max_bytes = number(spec, value)?,
-        Key::LimitsQueued => config.limits.queued_max_bytes = size(number(spec, value)?),
-        Key::LimitsKeyTables => config.key_tables_max_bytes = Some(number(spec, value)?),
-        Key::OutboxMaxBytes => config.queues.outbox_bytes = number(spec, value)?,
-        Key::OutboxTtl => config.queues.ttl_ms = number(spec, value)?,
-        Key::OutboxResend => config.queues.resends_expired = boolean(value)?,
-        Key::QueueMaxBytes => config.queues.queue_bytes = number(spec, value)?,
-        Key::QueueMaxFailures => {
-            config.queues.failures_max =
-                Some(u32::try_from(number(spec, value)?).unwrap_or(u32::MAX))
-        }
-        Key::QueueRetry => config.queues.retry_ms = number(spec, value)?,
-        Key::InboxMails => config.inbox_mails = number(spec, value)?,
-        Key::InboxCopies => config.inbox_copies = number(spec, value)?,
-        Key::InboxLifetime => config.inbox_lifetime_ms = number(spec, value)?,
-        Key::QuotaDirectMessages => {
-            config.quotas.direct.messages_per_s = quota::read_rate(value, spec.unit)?
-        }
-        Key::QuotaDirectBytes => {
-            config.quotas.direct.bytes_per_s = quota::read_rate(value, spec.unit)?
-        }
-        Key::QuotaRelayedMessages => {
-            config.quotas.relayed.messages_per_s = quota::read_rate(value, spec.unit)?
-        }
-        Key::QuotaRelayedBytes => {
-            config.quotas.relayed.bytes_per_s = quota::read_rate(value, spec.unit)?
-        }
-        Key::InboxHold => config.holds_mail = switch(value)?,
-        Key::RelayForward => config.relaying.enabled = switch(value)?,
-        Key::RelayMessages => {
-            config.relaying.quota.messages_per_s = quota::read_rate(value, spec.unit)?
-        }
-        Key::RelayBytes => config.relaying.quota.bytes_per_s = quota::read_rate(value, spec.unit)?,
-        Key::OverlayOwner => config.overlay_owner = optional(value)?,
-        Key::OverlayNames => config.publishes_names = boolean(value)?,
-        Key::QuotaPeers => config.quotas.peers = quota::read_peers(value)?,
-        Key::GroupsHostGone => config.groups.host_gone_ms = number(spec, value)?,
-        Key::GroupsConfined => config.confines_posts = switch(value)?,
-        Key::ObjectsAbsenceLimit => config.absence_limit_ms = number(spec, value)?,
-        Key::GroupsKeep => config.groups.keep_ms = Some(number(spec, value)?),
-        Key::GroupsKeepPosts => config.groups.keep_posts = Some(number(spec, value)?),
-        Key::GroupsKeepBytes => config.groups.keep_max_bytes = Some(number(spec, value)?),
-        Key::IceServers => config.ice_servers = ice_servers(spec, value)?,
-    }
-    Ok(())
+    (spec.read)(config, spec, value)
 }
 
 /// The key's setting as a TOML value; `None` if it is unset.
-pub(super) fn written(config: &Config, key: Key) -> Option<Value> {
-    let Config {
-        profile,
-        network,
-        listen,
-        metrics,
-        api,
-        store,
-        peers,
-        log,
-        logs,
-        key: at_rest,
-        links,
-        limits,
-        inbox_mails,
-        groups,
-        ice_servers,
-        ..
-    } = config;
-    let number = |number: u64| Value::from(i64::try_from(number).unwrap_or(i64::MAX));
-    Some(match key {
-        Key::Name => config.name.as_deref()?.into(),
-        Key::Profile => profile.name().into(),
-        Key::Network => number(network.0.into()),
-        Key::Listen => listen.to_string().into(),
-        Key::PublicUrl if config.public_urls.is_empty() => return None,
-        Key::PublicUrl => Vec::from_iter(config.public_urls.iter().map(ToString::to_string))
-            .join(",")
-            .into(),
-        Key::MetricsPublic => config.metrics_public.into(),
-        Key::Metrics => (*metrics)?.to_string().into(),
-        Key::LogsFormat => if logs.json { "json" } else { "text" }.into(),
-        Key::LogsIdentities => if logs.shows_all { "shown" } else { "hidden" }.into(),
-        Key::PassphraseFile => at_rest
-            .passphrase_file
-            .as_ref()?
-            .display()
-            .to_string()
-            .into(),
-        Key::UnlockFile => at_rest.file.as_ref()?.display().to_string().into(),
-        Key::ApiListen => api.listen?.to_string().into(),
-        Key::ApiHosts => api.hosts.iter().collect::<Array>().into(),
-        Key::ApiOrigins => api.origins.iter().collect::<Array>().into(),
-        Key::ApiGroup => config.api_group.as_deref()?.into(),
-        Key::Store => store.name().into(),
-        Key::Peers => peers.iter().collect::<Array>().into(),
-        Key::Log => log.text().into(),
-        Key::LinksAdvertise => {
-            Array::from_iter(config.advertised.iter().map(ToString::to_string)).into()
+pub(super) fn written(config: &Config, spec: &KeySpec) -> Option<Value> {
+    (spec.write)(config, spec)
+}
+
+/// The type of a setting, which converts it from and to TOML.
+pub(super) trait Field: Sized {
+    fn read(spec: &KeySpec, value: &Value) -> Result<Self, InvalidValue>;
+
+    /// `None` if it is unset.
+    fn write(&self, spec: &KeySpec) -> Option<Value>;
+}
+
+/// Implements [`Field`] for each type, by an expression that reads it and one that writes it.
+macro_rules! fields {
+    ($($($type:ty),+: |$spec:pat_param, $value:ident| $read:expr, |$field:ident| $write:expr;)*) => {$($(
+        impl Field for $type {
+            fn read($spec: &KeySpec, $value: &Value) -> Result<Self, InvalidValue> {
+                $read
+            }
+
+            fn write(&self, _: &KeySpec) -> Option<Value> {
+                let $field = self;
+                Some($write.into())
+            }
         }
-        Key::LinksBind => links.bind?.to_string().into(),
-        Key::LinksRequire => if links.require_direct {
-            "direct"
-        } else {
-            "any"
+    )+)*};
+}
+
+fields! {
+    u32, u64, usize:
+        |spec, value| Ok(number(spec, value)?.try_into().unwrap_or(Self::MAX)),
+        |number| i64::try_from(*number).unwrap_or(i64::MAX);
+    Option<u32>, Option<u64>, Option<usize>:
+        |spec, value| Field::read(spec, value).map(Some),
+        |number| i64::try_from((*number)?).unwrap_or(i64::MAX);
+    NetworkId:
+        |spec, value| Field::read(spec, value).map(NetworkId),
+        |network| i64::from(network.0);
+    Option<NonZeroU32>:
+        |spec, value| quota::read_rate(value, spec.unit),
+        |rate| quota::write_rate(*rate);
+    BTreeMap<Did, Quota>:
+        |_, value| quota::read_peers(value),
+        |peers| quota::write_peers(peers);
+    Profile, Accept, WebSocketMode:
+        |_, value| parsed(value),
+        |word| word.name();
+    StoreKind:
+        |_, value| store(value),
+        |store| store.name();
+    LogFilter:
+        |_, value| parsed(value),
+        |filter| filter.text();
+    Option<IpAddr>, Option<Did>, Option<PostgresUrl>:
+        |_, value| optional(value),
+        |field| field.as_ref()?.to_string();
+    Option<PathBuf>:
+        |_, value| optional(value),
+        |path| path.as_ref()?.display().to_string();
+    Option<String>:
+        |_, value| optional(&number_as_text(value)).map_err(|error| wrong(value, error.cause)),
+        |name| name.as_deref()?;
+    Ports:
+        |_, value| parsed(&number_as_text(value)).map_err(|error| wrong(value, error.cause)),
+        |ports| ports.to_string();
+    SocketAddr:
+        |_, value| parse_listen_address(text(value)?).map_err(|cause| wrong(value, cause)),
+        |address| address.to_string();
+    Option<SocketAddr>:
+        |_, value| local_address(value),
+        |address| address.as_ref()?.to_string();
+    Vec<NodeUrl>:
+        |_, value| public_urls(text(value)?).map_err(|cause| wrong(value, cause)),
+        |urls| urls.iter().map(ToString::to_string).reduce(|all, url| format!("{all},{url}"))?;
+    Vec<String>:
+        |spec, value| texts(spec, value),
+        |texts| Array::from_iter(texts);
+    Option<Vec<String>>:
+        |spec, value| texts(spec, value).map(Some),
+        |texts| Array::from_iter(texts.as_ref()?);
+    Vec<Host>:
+        |spec, value| texts(spec, value).and_then(|_| items(value)?.iter().map(parsed).collect()),
+        |hosts| Array::from_iter(hosts.iter().map(ToString::to_string));
+    TrustedProxies:
+        |_, value| read_proxies(value),
+        |proxies| Array::from_iter(proxies.ranges());
+    AllowedOrigins:
+        |_, value| read_origins(value),
+        |origins| Array::from_iter(origins.iter());
+    Vec<IceServer>:
+        |spec, value| ice_servers(spec, value),
+        |servers| Array::from_iter(servers.iter().map(server));
+}
+
+/// Besides a boolean and a switch, a choice of two words is `false` for the first and `true` for the second.
+impl Field for bool {
+    fn read(spec: &KeySpec, value: &Value) -> Result<Self, InvalidValue> {
+        match spec.kind {
+            kind if kind == SWITCH => boolean(value).or_else(|_| word(value, "off", "on")),
+            Kind::Word([one, other]) if spec.kind != BOOLEAN => word(value, one, other),
+            _ => boolean(value),
         }
-        .into(),
-        Key::LinksMax => number(limits.links_max as u64),
-        Key::LeavesMax => {
-            number(LinkBudget::new(limits.links_max, config.leaves_max).leaves_max() as u64)
-        }
-        Key::LinksPorts => links.ports.to_string().into(),
-        Key::Role => if config.leaf { "leaf" } else { "ring" }.into(),
-        Key::Routing => if config.stays_in_ring { "ring" } else { "auto" }.into(),
-        Key::Open => config.open.into(),
-        Key::Accept => config.accept.name().into(),
-        Key::LinksDiscover => config.links_discover.into(),
-        Key::LinksMetered => config.http.metered.into(),
-        Key::LinksWebSocket => config.http.websocket.name().into(),
-        Key::HttpCaFile => config.http.ca_file.as_ref()?.display().to_string().into(),
-        Key::HttpTrustedProxies => Array::from_iter(config.http.trusted_proxies.ranges()).into(),
-        Key::HttpAllowedOrigins => Array::from_iter(config.http.allowed_origins.iter()).into(),
-        Key::LimitsSends => number(limits.sends_max_bytes),
-        Key::LimitsDispatch => number(limits.dispatch_max_bytes),
-        Key::LimitsChunks => number(limits.chunks_max_bytes),
-        Key::LimitsQueued => number(limits.queued_max_bytes as u64),
-        Key::LimitsKeyTables => number(
-            config
-                .key_tables_max_bytes
-                .unwrap_or(KEY_TABLES_DEFAULT_BYTES),
-        ),
-        Key::OutboxMaxBytes => number(config.queues.outbox_bytes),
-        Key::OutboxTtl => number(config.queues.ttl_ms),
-        Key::OutboxResend => config.queues.resends_expired.into(),
-        Key::QueueMaxBytes => number(config.queues.queue_bytes),
-        Key::QueueMaxFailures => number(config.queues.failures_max?.into()),
-        Key::QueueRetry => number(config.queues.retry_ms),
-        Key::InboxMails => number(*inbox_mails),
-        Key::InboxCopies => number(config.inbox_copies),
-        Key::InboxLifetime => number(config.inbox_lifetime_ms),
-        Key::QuotaDirectMessages => quota::write_rate(config.quotas.direct.messages_per_s),
-        Key::QuotaDirectBytes => quota::write_rate(config.quotas.direct.bytes_per_s),
-        Key::QuotaRelayedMessages => quota::write_rate(config.quotas.relayed.messages_per_s),
-        Key::QuotaRelayedBytes => quota::write_rate(config.quotas.relayed.bytes_per_s),
-        Key::InboxHold => if config.holds_mail { "on" } else { "off" }.into(),
-        Key::RelayForward => if config.relaying.enabled { "on" } else { "off" }.into(),
-        Key::RelayMessages => quota::write_rate(config.relaying.quota.messages_per_s),
-        Key::RelayBytes => quota::write_rate(config.relaying.quota.bytes_per_s),
-        Key::OverlayOwner => config.overlay_owner?.to_string().into(),
-        Key::OverlayNames => config.publishes_names.into(),
-        Key::QuotaPeers => quota::write_peers(&config.quotas.peers),
-        Key::GroupsHostGone => number(groups.host_gone_ms),
-        Key::GroupsConfined => if config.confines_posts { "on" } else { "off" }.into(),
-        Key::ObjectsAbsenceLimit => number(config.absence_limit_ms),
-        Key::GroupsKeep => number(groups.keep_ms?),
-        Key::GroupsKeepPosts => number(groups.keep_posts?),
-        Key::GroupsKeepBytes => number(groups.keep_max_bytes?),
-        Key::PostgresUrl => config.postgres_url.as_ref()?.to_string().into(),
-        Key::PostgresNamespaces => Array::from_iter(config.postgres_namespaces.as_ref()?).into(),
-        Key::IceServers => ice_servers.iter().map(server).collect::<Array>().into(),
-    })
+    }
+
+    fn write(&self, spec: &KeySpec) -> Option<Value> {
+        Some(match spec.kind {
+            kind if kind == SWITCH => if *self { "on" } else { "off" }.into(),
+            Kind::Word([one, other]) if spec.kind != BOOLEAN => {
+                if *self { *other } else { *one }.into()
+            }
+            _ => (*self).into(),
+        })
+    }
+}
+
+/// The most leaves, which follows `links.max` unless it is set.
+pub(super) fn leaves_in_effect(config: &Config, spec: &KeySpec) -> Option<Value> {
+    let budget = LinkBudget::new(config.limits.links_max, config.leaves_max);
+    budget.leaves_max().write(spec)
+}
+
+pub(super) fn key_tables_in_effect(config: &Config, spec: &KeySpec) -> Option<Value> {
+    let bytes = config.key_tables_max_bytes;
+    bytes.unwrap_or(KEY_TABLES_DEFAULT_BYTES).write(spec)
+}
+
+/// A port or a Unix group may be written without quotes.
+fn number_as_text(value: &Value) -> Value {
+    value
+        .as_integer()
+        .map_or_else(|| value.clone(), |number| number.to_string().into())
+}
+
+pub(super) fn node_name(_: &KeySpec, value: &Value) -> Result<Option<String>, InvalidValue> {
+    let name = optional::<String>(value)?.map(|name| valid_name(&name));
+    name.transpose()
+        .map_err(|cause| wrong(value, cause.to_string()))
 }
 
 /// The key's setting for display, with credentials redacted.
-pub(super) fn shown(config: &Config, key: Key) -> Option<Value> {
-    let mut value = written(config, key)?;
+pub(super) fn shown(config: &Config, spec: &KeySpec) -> Option<Value> {
+    let mut value = written(config, spec)?;
     for table in value.as_array_mut().into_iter().flat_map(Array::iter_mut) {
         let credential = table
             .as_inline_table_mut()
@@ -397,10 +322,6 @@ fn number(spec: &KeySpec, value: &Value) -> Result<u64, InvalidValue> {
         })
 }
 
-fn size(number: u64) -> usize {
-    usize::try_from(number).unwrap_or(usize::MAX)
-}
-
 /// An optional address that only this machine can reach.
 fn local_address(value: &Value) -> Result<Option<SocketAddr>, InvalidValue> {
     match text(value)? {
@@ -411,7 +332,7 @@ fn local_address(value: &Value) -> Result<Option<SocketAddr>, InvalidValue> {
     }
 }
 
-fn loopback(value: &Value) -> Result<Option<SocketAddr>, InvalidValue> {
+pub(super) fn loopback(_: &KeySpec, value: &Value) -> Result<Option<SocketAddr>, InvalidValue> {
     let Some(address) = local_address(value)? else {
         return Ok(None);
     };
@@ -453,12 +374,7 @@ fn boolean(value: &Value) -> Result<bool, InvalidValue> {
     parse_boolean(&text).map_err(|cause| wrong(value, cause))
 }
 
-/// A boolean that is shown as "on" or "off".
-fn switch(value: &Value) -> Result<bool, InvalidValue> {
-    boolean(value).or_else(|_| word(value, "off", "on"))
-}
-
-fn direct(value: &Value) -> Result<bool, InvalidValue> {
+pub(super) fn direct(_: &KeySpec, value: &Value) -> Result<bool, InvalidValue> {
     match text(value)? {
         "any" => Ok(false),
         "direct" => Ok(true),
@@ -498,7 +414,10 @@ fn texts(spec: &KeySpec, value: &Value) -> Result<Vec<String>, InvalidValue> {
 }
 
 /// Namespaces that an application may use.
-fn namespaces(spec: &KeySpec, value: &Value) -> Result<Vec<String>, InvalidValue> {
+pub(super) fn namespaces(
+    spec: &KeySpec,
+    value: &Value,
+) -> Result<Option<Vec<String>>, InvalidValue> {
     let names = texts(spec, value)?;
     for (name, item) in names.iter().zip(items(value)?) {
         if name.len() > NAMESPACE_MAX_BYTES {
@@ -509,11 +428,11 @@ fn namespaces(spec: &KeySpec, value: &Value) -> Result<Vec<String>, InvalidValue
             return Err(wrong(item, "SQL cannot name a namespace that contains NUL"));
         }
     }
-    Ok(names)
+    Ok(Some(names))
 }
 
 /// Parses peer URLs into canonical form. An invalid URL is an error and is never skipped.
-fn peers(value: &Value) -> Result<Vec<String>, InvalidValue> {
+pub(super) fn peers(_: &KeySpec, value: &Value) -> Result<Vec<String>, InvalidValue> {
     let list = items(value)?;
     if let Some(beyond) = list.get(PEERS_MAX) {
         let count = list.len();

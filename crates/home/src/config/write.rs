@@ -5,23 +5,14 @@ use std::path::Path;
 
 use toml_edit::{Array, DocumentMut, Item, Table, Value};
 
-use super::keys::{KEYS, Key, KeySpec, Kind};
+use super::keys::{KEYS, Key};
 use super::sections::sections;
+use super::spec::{KeySpec, Kind};
 use super::{Config, RawFile, managed, values, written};
 use crate::HomeError;
 
 /// The line width of generated comments.
 const WIDTH: usize = 98;
-
-/// Keys that are written even when they have their default value.
-const WRITTEN: &[Key] = &[
-    Key::Network,
-    Key::Listen,
-    Key::Store,
-    Key::Peers,
-    Key::Log,
-    Key::LinksRequire,
-];
 
 impl Config {
     /// Renders this configuration as TOML, with a comment on every key.
@@ -51,10 +42,10 @@ impl Config {
                 file += &self.servers(spec);
                 continue;
             }
-            let value = values::written(self, spec.key);
-            let usual = values::written(&default, spec.key);
+            let value = values::written(self, spec);
+            let usual = values::written(&default, spec);
             let same = value.as_ref().map(Value::to_string) == usual.map(|it| it.to_string());
-            let is_written = WRITTEN.contains(&spec.key) || !same || spec.is_chosen(self);
+            let is_written = spec.is_always_written || !same || spec.is_chosen(self);
             // Its default follows `links.max`, and must keep doing so.
             let is_written =
                 is_written && (spec.key != Key::LeavesMax || self.leaves_max.is_some());
@@ -79,7 +70,7 @@ impl Config {
              # [[{name}]]\n# url = \"turn:turn.example:3478\"\n\
              # username = \"NAME\"\n# credential = \"WORD\"\n"
         );
-        let written = values::written(self, spec.key);
+        let written = values::written(self, spec);
         let servers = written.as_ref().and_then(Value::as_array);
         for server in servers.into_iter().flatten() {
             text += &format!("\n[[{name}]]\n");
