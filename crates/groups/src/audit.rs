@@ -106,7 +106,7 @@ struct Round {
     denied: Vec<EvictedPost>,
 }
 
-impl<S: LogStore> Groups<S> {
+impl Groups {
     /// Puts an evicted post on the list for the next audit, unless the present host has confirmed it.
     pub(super) fn audit_later(&mut self, log: &LogId, id: &EnvelopeId) {
         if let Some(group) = self

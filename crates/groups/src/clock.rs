@@ -7,12 +7,12 @@ use overlane_core::group::{GroupId, Post};
 use overlane_core::identity::{CLOCK_SKEW_MS, Life};
 use overlane_core::wire::cbor::from_slice;
 use overlane_logs::group::POST_AGE_MAX_MS;
-use overlane_logs::{LogStore, Misdated, TOO_OLD};
+use overlane_logs::{Misdated, TOO_OLD};
 
 use super::Groups;
 use crate::Now;
 
-impl<S: LogStore> Groups<S> {
+impl Groups {
     /// Advances the store's clock. After a step, checks the rosters and syncs with every host at
     /// once.
     pub(super) fn note(&mut self, now: Now) {

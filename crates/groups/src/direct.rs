@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 
 use overlane_core::Did;
 use overlane_logs::bounds::{IN_FLIGHT_FEW, TOMBSTONES_KEPT};
-use overlane_logs::{EnvelopeId, Frame, LogId, LogStore, Refused};
+use overlane_logs::{EnvelopeId, Frame, LogId, Refused};
 
 use super::feed::FED_POSTS_MAX;
 use super::state::Stage;
@@ -74,7 +74,7 @@ impl Direct {
     }
 }
 
-impl<S: LogStore> Groups<S> {
+impl Groups {
     /// Sends a member's new posts to its host. Returns `None` if they need a sync.
     pub(super) fn send_direct(&mut self, log: LogId, posted: &[Posted], now: Now) -> Option<()> {
         let host = self.primary_host(&log)?;

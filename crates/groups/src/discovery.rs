@@ -6,7 +6,7 @@
 use overlane_core::Did;
 use overlane_core::group::GroupId;
 use overlane_core::ordered::OrderedMap;
-use overlane_logs::{Access, LogStore};
+use overlane_logs::Access;
 
 use super::wire::WireMessage;
 use super::{GroupTicket, Groups, GroupsError, LINES_MAX, is_same_name};
@@ -204,7 +204,7 @@ pub(super) fn details(others: &[String], silent: &usize) -> String {
     text
 }
 
-impl<S: LogStore> Groups<S> {
+impl Groups {
     /// Starts or advances a search. Call it every [`TicketSearch::POLL_MS`] until the search has a result.
     pub fn search(&mut self, search: &mut TicketSearch, now: crate::Now) {
         if search.until_ms.is_none() || self.searches.of(&search.name).is_none() {

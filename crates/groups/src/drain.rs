@@ -7,7 +7,7 @@
 use overlane_core::Did;
 use overlane_core::group::GroupId;
 use overlane_core::ordered::OrderedMap;
-use overlane_logs::{LogId, LogStore};
+use overlane_logs::LogId;
 
 use super::regreet::REGREET_MS;
 use super::state::{Group, HostSync, Stage};
@@ -148,7 +148,7 @@ impl Group {
     }
 }
 
-impl<S: LogStore> Groups<S> {
+impl Groups {
     /// The node is about to stop, so the work that [`drain_state`](Self::drain_state) reports waits for no backoff.
     #[doc(hidden)]
     pub fn begin_drain(&mut self, now: Now) {

@@ -11,7 +11,7 @@ use overlane_core::Did;
 use overlane_core::group::{GroupError, GroupId, Roster, SignedHistory};
 use overlane_core::identity::{Verified, VerifyContext};
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
-use overlane_logs::{Access, LogId, LogStore};
+use overlane_logs::{Access, LogId};
 
 use super::history::{History, Role};
 use super::rows::{HISTORY_ROWS, key};
@@ -104,7 +104,7 @@ impl Group {
     }
 }
 
-impl<S: LogStore> Groups<S> {
+impl Groups {
     /// Sends the roster with each history, and then alone, which ends the exchange.
     pub(super) fn send_roster(&mut self, to: Did, log: LogId) {
         self.send_keys_to_host(to, log);

@@ -30,7 +30,7 @@ use super::state::{HostRequest, HostSync, Stage};
 use super::{Groups, GroupsError};
 use crate::Now;
 
-impl<S: LogStore> Groups<S> {
+impl Groups {
     /// Recomputes the hosts to sync with, after the roster, the primary host or a host's state
     /// changed.
     pub(super) fn update_syncs(&mut self, log: LogId, now: Now) {

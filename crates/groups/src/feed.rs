@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 
 use overlane_core::Did;
 use overlane_core::ordered::OrderedSet;
-use overlane_logs::{EnvelopeId, Event, LogId, LogStore, address};
+use overlane_logs::{EnvelopeId, Event, LogId, address};
 
 use super::wire::WireMessage;
 use super::{EVERY_MS, Groups, Now};
@@ -69,7 +69,7 @@ impl Following {
 }
 
 /// The host's side.
-impl<S: LogStore> Groups<S> {
+impl Groups {
     /// A follower has every post below `from`, and asks for the later ones.
     pub(super) fn handle_follow(&mut self, follower: Did, log: LogId, from: u64, now: Now) {
         let group = self.groups.get(&log);
@@ -162,7 +162,7 @@ impl<S: LogStore> Groups<S> {
 }
 
 /// The follower's side.
-impl<S: LogStore> Groups<S> {
+impl Groups {
     /// A sync with the followed host has settled. Asks for the feed, unless it is running.
     pub(super) fn follow_feed(&mut self, log: LogId, host: Did) -> Option<()> {
         let group = self.groups.get_mut(&log)?;

@@ -33,7 +33,7 @@ pub(super) struct GiveBack {
     is_running: bool,
 }
 
-impl<S: LogStore> Groups<S> {
+impl Groups {
     /// A member's sync begins. Returns whether it may send the posts of other authors.
     pub(super) fn begins_giving_back(&mut self, log: LogId, host: Did) -> bool {
         let Some(sync) = self.sync(&log, &host) else {

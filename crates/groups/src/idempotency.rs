@@ -70,7 +70,7 @@ impl Recorded {
     }
 }
 
-impl<S: LogStore> Groups<S> {
+impl Groups {
     /// Like [`Ask::Post`](super::Ask::Post), but a repeat with the same `key` and bodies is answered
     /// with the first posts.
     pub fn post_once(

@@ -2,7 +2,7 @@
 
 use overlane_core::Did;
 use overlane_core::wire::cbor::Reader;
-use overlane_logs::{Access, Event, Frame, LogId, LogStore, LogsError, Peer, Rules};
+use overlane_logs::{Access, Event, Frame, LogId, LogsError, Peer, Rules};
 
 use super::keys::AskedPost;
 use super::state::Follower;
@@ -10,7 +10,7 @@ use super::wire::{FrameBytes, WireMessage};
 use super::{FOLLOW_MS, Groups};
 use crate::Now;
 
-impl<S: LogStore> Groups<S> {
+impl Groups {
     pub(super) fn dispatch_message(&mut self, from: Did, body: &[u8], now: Now) {
         self.counters.heard += 1;
         match WireMessage::read(body) {

@@ -8,7 +8,7 @@ use overlane_core::Did;
 use overlane_core::group::GroupId;
 use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::seal::SealingKey;
-use overlane_logs::{LogId, LogStore};
+use overlane_logs::LogId;
 
 use super::history::Role;
 use super::owner::Occasion;
@@ -29,7 +29,7 @@ pub struct Admissions {
     pub skips_former: bool,
 }
 
-impl<S: LogStore> Groups<S> {
+impl Groups {
     /// Like [`Ask::Invite`](super::Ask::Invite), but admits several accounts, or none of them on an
     /// error. Accounts that already have their roles are no error.
     pub fn invite_all(&mut self, id: AskId, group: GroupId, admissions: &Admissions, now: Now) {

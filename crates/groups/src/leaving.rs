@@ -6,7 +6,7 @@
 
 use overlane_core::Did;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, to_vec};
-use overlane_logs::{LogId, LogStore};
+use overlane_logs::LogId;
 
 use super::rows::{LEAVING_ROWS, key};
 use super::wire::WireMessage;
@@ -30,7 +30,7 @@ pub(super) struct Leaving {
     tries: u32,
 }
 
-impl<S: LogStore> Groups<S> {
+impl Groups {
     /// Starts notifying the owner that this node has left.
     pub(super) fn start_leaving(&mut self, log: LogId, owner: Did, now: Now) {
         if self.leaving.len() >= LEAVING_MAX {

@@ -40,8 +40,8 @@
 //! ```
 //! # use overlane_core::{NetworkId, identity::*, replay::Now, seal::SealingSecret};
 //! # use overlane_groups::{Ask, AskId, Effect, Groups, GroupsError, Own, Reply};
-//! # use overlane_logs::LogImage;
-//! fn run(groups: &mut Groups<LogImage>, ask: Ask, now: Now) -> Result<Reply, GroupsError> {
+//! # use overlane_logs::{AnyLogs, LogImage};
+//! fn run(groups: &mut Groups, ask: Ask, now: Now) -> Result<Reply, GroupsError> {
 //!     groups.ask(AskId(1), ask, now);
 //!     if groups.poll_timeout().is_some_and(|due_ms| due_ms <= now.steady_ms) {
 //!         groups.handle_timeout(now);
@@ -72,7 +72,7 @@
 //! # let signer = Signer::new(delegatee, delegation)?.into();
 //! # let random_seed = [3; 32].into();
 //! let own = Own { signer, secret: SealingSecret::of_account(&account), seed: random_seed };
-//! let mut groups = Groups::open(LogImage::default(), own, Default::default(), now)?;
+//! let mut groups = Groups::open(AnyLogs::new(LogImage::default()), own, Default::default(), now)?;
 //!
 //! let create = Ask::Create { name: "team".into(), hosts: Vec::new() };
 //! let Reply::Group(view) = run(&mut groups, create, now)? else { unreachable!() };
@@ -172,7 +172,7 @@ use overlane_core::replay::Now;
 use overlane_core::seal::SealingSecret;
 use overlane_core::{Defect, Did, NetworkId};
 use overlane_logs::group::GroupRules;
-use overlane_logs::{EnvelopeId, Event, LogId, LogStore, Logs, LogsError, Peer};
+use overlane_logs::{AnyError, AnyLogs, EnvelopeId, Event, LogId, Logs, LogsError, Peer};
 use overlane_recon::bounds::IDLE_MS;
 use zeroize::Zeroizing;
 
@@ -320,13 +320,13 @@ const _: () = assert!(GONE_MAX_MS < overlane_logs::group::POST_AGE_MAX_MS);
 
 /// The state of all of a node's groups.
 #[derive(Debug)]
-pub struct Groups<S: LogStore> {
+pub struct Groups {
     did: Did,
     network: NetworkId,
     signer: Arc<Signer>,
     /// Unwraps group keys; `None` for a kind of account without a sealing key.
     secret: Option<SealingSecret>,
-    logs: Logs<S, GroupRules>,
+    logs: Logs<AnyLogs, GroupRules>,
     groups: OrderedMap<LogId, Group>,
     /// Logs that were left, and are being deleted.
     left: OrderedSet<LogId>,
@@ -381,7 +381,7 @@ pub struct Groups<S: LogStore> {
     counters: GroupCounters,
 }
 
-impl<S: LogStore> Groups<S> {
+impl Groups {
     // Inputs.
 
     /// A message in [`GROUPS_NAMESPACE`] was admitted. [`Effect::Taken`] frees its dispatch slot.
@@ -554,12 +554,12 @@ impl<S: LogStore> Groups<S> {
     }
 
     /// The underlying logs, for inspection and fault injection.
-    pub fn logs(&mut self) -> &mut Logs<S, GroupRules> {
+    pub fn logs(&mut self) -> &mut Logs<AnyLogs, GroupRules> {
         &mut self.logs
     }
 
     /// Returns the store, so that it can be reopened.
-    pub fn into_store(self) -> S {
+    pub fn into_store(self) -> AnyLogs {
         self.logs.into_store()
     }
 
@@ -617,7 +617,7 @@ impl<S: LogStore> Groups<S> {
     }
 
     /// Fails closed: every pending request gets the store's error.
-    fn fail(&mut self, error: &LogsError<S::Error>) {
+    fn fail(&mut self, error: &LogsError<AnyError>) {
         let cause = error.to_string();
         let refusal = GroupsError::StoreFailed {
             cause: cause.clone(),
@@ -647,7 +647,7 @@ impl<S: LogStore> Groups<S> {
     }
 
     /// Converts a log error, and fails closed if it is the store's.
-    fn check<T>(&mut self, result: Result<T, LogsError<S::Error>>) -> Result<T, GroupsError> {
+    fn check<T>(&mut self, result: Result<T, LogsError<AnyError>>) -> Result<T, GroupsError> {
         result.map_err(|error| match error {
             LogsError::Peer(refusal) => refusal.into(),
             error => {

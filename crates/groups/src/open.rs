@@ -10,7 +10,7 @@ use overlane_core::seal::{SealingKey, SealingSecret};
 use overlane_core::wire::cbor::from_slice;
 use overlane_core::{Coded, Defect, Did, Entropy, Fault, NetworkId};
 use overlane_logs::group::GroupRules;
-use overlane_logs::{LogId, LogStore, Logs, LogsError, Numbering, Retention, Row};
+use overlane_logs::{AnyLogs, LogId, LogStore, Logs, LogsError, Numbering, Retention, Row};
 use zeroize::Zeroizing;
 
 use super::keys::Keyring;
@@ -99,12 +99,17 @@ impl Coded for OpenError {
     }
 }
 
-impl<S: LogStore> Groups<S> {
+impl Groups {
     /// Loads the groups in `store`.
     ///
     /// # Errors
     /// The store is unreadable or corrupt.
-    pub fn open(mut store: S, own: Own, settings: Settings, now: Now) -> Result<Self, OpenError> {
+    pub fn open(
+        mut store: AnyLogs,
+        own: Own,
+        settings: Settings,
+        now: Now,
+    ) -> Result<Self, OpenError> {
         let (did, network) = (own.signer.did(), own.signer.network());
         let mut rules = GroupRules::of_node(did, network, settings.retention, super::order::rank);
         let groups = read(&mut store, did, network, own.secret.as_ref(), &mut rules)?;
@@ -224,8 +229,8 @@ impl<S: LogStore> Groups<S> {
     }
 }
 
-fn read<S: LogStore>(
-    store: &mut S,
+fn read(
+    store: &mut AnyLogs,
     did: Did,
     network: NetworkId,
     secret: Option<&SealingSecret>,
@@ -302,7 +307,7 @@ fn group(
     Some((log, group))
 }
 
-fn rows<S: LogStore>(store: &mut S, kind: u8) -> Result<Vec<Row>, OpenError> {
+fn rows(store: &mut AnyLogs, kind: u8) -> Result<Vec<Row>, OpenError> {
     store.rows(&[kind]).map_err(unreadable)
 }
 

@@ -14,7 +14,7 @@ use overlane_core::group::{
 use overlane_core::identity::{AccountKey, Life, Verified, VerifyContext};
 use overlane_core::seal::SealingKey;
 use overlane_core::wire::cbor::to_vec;
-use overlane_logs::{LogId, LogStore};
+use overlane_logs::LogId;
 
 use super::exchange::Histories;
 use super::history::{History, Role, roles};
@@ -43,7 +43,7 @@ impl<'a> Occasion<'a> {
     }
 }
 
-impl<S: LogStore> Groups<S> {
+impl Groups {
     /// Keeps these accounts out of the groups that this node owns, and refuses posts to groups that only they host.
     /// It replaces the previous set.
     pub fn exclude(&mut self, accounts: BTreeSet<Did>, now: Now) {

@@ -11,7 +11,7 @@
 use overlane_core::Did;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, to_vec};
 use overlane_logs::bounds::FULL_COMPARISON_MS;
-use overlane_logs::{Bookmark, Located, LogId, LogStore, Numbering, Rules, Wanted};
+use overlane_logs::{Bookmark, Located, LogId, Numbering, Rules, Wanted};
 use overlane_recon::bounds::TOP;
 
 use super::returns::Returns;
@@ -78,7 +78,7 @@ impl Part {
     }
 }
 
-impl<S: LogStore> Groups<S> {
+impl Groups {
     /// Like [`Ask::Join`](crate::Ask::Join), for a member that fetches only a part of the log.
     pub fn join_from(
         &mut self,

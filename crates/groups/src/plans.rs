@@ -7,14 +7,14 @@
 
 use overlane_core::Did;
 use overlane_logs::bounds::{PLAN_ITEMS_MAX, RECON_MAX_BYTES};
-use overlane_logs::{LogId, LogStore, Numbering, Planned};
+use overlane_logs::{LogId, Numbering, Planned};
 use overlane_recon::{Bound, Differences, End, plan};
 
 use super::state::{HostRequest, Stage};
 use super::{Groups, PlanView, Reply};
 use crate::Now;
 
-impl<S: LogStore> Groups<S> {
+impl Groups {
     /// Handles the result of a plan.
     pub(super) fn planned(&mut self, log: LogId, with: Did, planned: &Planned, now: Now) {
         let end = planned.report.end.clone();

@@ -16,7 +16,7 @@
 
 use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::{Backoff, Did};
-use overlane_logs::{LogId, LogStore};
+use overlane_logs::LogId;
 
 use super::history::roles;
 use super::state::{Group, Stage};
@@ -206,7 +206,7 @@ impl Group {
 }
 
 /// The host's side.
-impl<S: LogStore> Groups<S> {
+impl Groups {
     /// Follows a new roster, or the stored one after a start. Followers that do not poll are
     /// reminded of it.
     pub(super) fn track_accounts(&mut self, log: LogId, has_started: bool, now: Now) {
@@ -357,7 +357,7 @@ impl<S: LogStore> Groups<S> {
 }
 
 /// The follower's side.
-impl<S: LogStore> Groups<S> {
+impl Groups {
     /// A sync has ended. A leaf postpones the next poll.
     pub(super) fn rest(&mut self, log: LogId, host: Did) {
         let Some(group) = self.groups.get_mut(&log) else {

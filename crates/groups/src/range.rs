@@ -8,7 +8,7 @@
 
 use overlane_core::Did;
 use overlane_core::ordered::OrderedMap;
-use overlane_logs::{Access, Bookmark, EnvelopeId, Located, LogId, LogStore, Wanted};
+use overlane_logs::{Access, Bookmark, EnvelopeId, Located, LogId, Wanted};
 use overlane_recon::Report;
 
 use super::state::Stage;
@@ -58,7 +58,7 @@ impl Search {
     }
 }
 
-impl<S: LogStore> Groups<S> {
+impl Groups {
     /// Asks a host where the sync should start, if that matters. The greeting must follow.
     pub(super) fn ask_start(&mut self, log: LogId, host: Did, now: Now) {
         let wanted = match self.part(&log).skips() {

@@ -16,7 +16,7 @@ pub(super) struct StoredPage {
     pub(super) nonces: Vec<Option<[u8; 24]>>,
 }
 
-impl<S: LogStore> Groups<S> {
+impl Groups {
     /// Reads posts from number `from` on, decrypting each one whose epoch's key is known. With
     /// `complete`, it stops at a hole, and at a post whose key may still arrive.
     pub(super) fn page(

@@ -51,7 +51,7 @@ struct Kept {
     body: Vec<u8>,
 }
 
-impl<S: LogStore> Groups<S> {
+impl Groups {
     /// This node's posts to a group that were refused or lost, oldest first. Only durable records are returned.
     ///
     /// # Errors

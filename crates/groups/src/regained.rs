@@ -39,7 +39,7 @@ impl RegainedRow {
     }
 }
 
-impl<S: LogStore> Groups<S> {
+impl Groups {
     /// Notes an own post that this frame has brought. `events` were staged before the frame.
     pub(super) fn note_regained(&mut self, frame: &[u8], events: usize, now: Now) {
         let Some(Event::Kept { log, entry }) = self.logs.staged().iter().skip(events).next_back()

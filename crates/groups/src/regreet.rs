@@ -4,7 +4,7 @@
 //! yet in the ring. The timeout is longer than a short run of either node.
 
 use overlane_core::Did;
-use overlane_logs::{LogId, LogStore};
+use overlane_logs::LogId;
 
 use super::state::{HostSync, Stage};
 use super::{Groups, GroupsError, Now};
@@ -66,7 +66,7 @@ impl HostSync {
     }
 }
 
-impl<S: LogStore> Groups<S> {
+impl Groups {
     /// Notes News, and ends a sync that its host has lost in a restart. Without a link, nothing else tells of that.
     pub(super) fn note_news(&mut self, log: LogId, host: Did, now: Now) {
         let Some(sync) = self.sync(&log, &host) else {

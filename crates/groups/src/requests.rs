@@ -2,7 +2,7 @@
 
 use overlane_core::Did;
 use overlane_core::group::{GroupError, GroupId};
-use overlane_logs::{EnvelopeId, LogId, LogStore, LogsError, Numbering, Refusal};
+use overlane_logs::{EnvelopeId, LogId, LogsError, Numbering, Refusal};
 
 use super::history::{History, Role};
 use super::owner::Occasion;
@@ -18,7 +18,7 @@ use crate::Now;
 /// The maximum number of eviction batches that one post waits for when it needs room in its log.
 const ROOM_PARTS_MAX: usize = 64;
 
-impl<S: LogStore> Groups<S> {
+impl Groups {
     /// Handles a request. Returns `None` if the reply must wait for other nodes.
     pub(super) fn handle_request(
         &mut self,

@@ -64,7 +64,7 @@ pub fn compares_rosters(body: &[u8]) -> bool {
     )
 }
 
-impl<S: LogStore> Groups<S> {
+impl Groups {
     /// Records that the store was restored from a backup at this Unix time, unless it knows of that restore or a later
     /// one. Until an owner has seen every account's roster, it can then remove accounts that it does not list, and
     /// starts epochs above any that it may have lost.

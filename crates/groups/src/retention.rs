@@ -3,7 +3,7 @@
 use overlane_core::Did;
 use overlane_core::group::GroupId;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, to_vec};
-use overlane_logs::{LogId, LogStore, Rules};
+use overlane_logs::{LogId, Rules};
 
 use super::rows::{HOST_LATEST_ROWS, RETENTION_ROWS, key, ms_row};
 use super::wire::WireMessage;
@@ -61,7 +61,7 @@ impl GroupRetention {
     }
 }
 
-impl<S: LogStore> Groups<S> {
+impl Groups {
     /// Replaces this node's retention for one group, and evicts what exceeds it. The reply is [`Reply::Group`], and
     /// comes as [`Effect::Answer`] once the setting is durable.
     pub fn set_group_retention(

@@ -33,7 +33,7 @@ impl Returns {
     }
 }
 
-impl<S: LogStore> Groups<S> {
+impl Groups {
     /// Adds a batch of the posts that the host lacks to a sync that has just begun.
     pub(super) fn offer_returns(&mut self, log: LogId, host: Did) {
         if let Some(sync) = self.sync(&log, &host) {

@@ -1,14 +1,14 @@
 //! Pauses the fetching of posts while the disk lacks room, and resumes it.
 
 use overlane_core::Did;
-use overlane_logs::{LogId, LogStore, LogsError, Numbering, Rules};
+use overlane_logs::{AnyError, AnyLogs, LogId, LogStore, LogsError, Numbering, Rules};
 use overlane_recon::Storage;
 use overlane_recon::bounds::TOP;
 
 use super::state::Stage;
 use super::{Groups, GroupsError, Now, PAUSE_MS};
 
-impl<S: LogStore> Groups<S> {
+impl Groups {
     /// Refuses this node's own posts unless there is room for them all.
     pub(super) fn check_room(&mut self, bodies: &[Vec<u8>]) -> Result<(), GroupsError> {
         match self.logs.has_room() && self.logs.take_room(bodies.iter().map(Vec::len)) {
@@ -69,12 +69,12 @@ impl<S: LogStore> Groups<S> {
 ///
 /// A first sync begins with the host's oldest post, so a hole before that is an eviction. `first_sync_of` then names
 /// this node, whose own posts can get their numbers earlier.
-fn consecutive_to<S: LogStore>(
-    store: &mut S,
+fn consecutive_to(
+    store: &mut AnyLogs,
     log: &LogId,
     from: u64,
     first_sync_of: Option<Did>,
-) -> Result<u64, S::Error> {
+) -> Result<u64, AnyError> {
     let first = store.entries(log, from, 1)?.pop();
     let first = first
         .filter(|entry| entry.seq == from || first_sync_of.is_some_and(|own| own != entry.author));

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use overlane_core::Did;
 use overlane_core::group::GroupId;
-use overlane_logs::{LogId, LogStore};
+use overlane_logs::LogId;
 
 use super::{Effect, Groups, GroupsError, Now};
 
@@ -27,7 +27,7 @@ pub struct RoomRoster {
     pub is_removed_from_overlay: bool,
 }
 
-impl<S: LogStore> Groups<S> {
+impl Groups {
     /// A host has shown the peer that it has another roster than this node, so a sync is due.
     pub fn handle_behind(&mut self, group: GroupId, now: Now) {
         self.note(now);

@@ -19,7 +19,7 @@ use crate::Now;
 /// The number of posts that one call deletes from the log of a group that was left.
 const DELETED_PER_CALL: usize = 256;
 
-impl<S: LogStore> Groups<S> {
+impl Groups {
     /// Installs a roster. From now on it decides who is served and which hosts this node syncs
     /// with.
     pub(super) fn install_roster(

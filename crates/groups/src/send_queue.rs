@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use overlane_core::Did;
 use overlane_core::ordered::OrderedSet;
 use overlane_core::transaction::Data;
-use overlane_logs::{LogId, LogStore};
+use overlane_logs::LogId;
 
 use super::wire::{FRAME_HEAD_BYTES, FRAMES_BYTES, FRAMES_PER_MESSAGE, FrameBytes, WireMessage};
 use super::{Effect, Groups, IN_HAND_MAX, LINES_MAX, STRAYS_MAX, WORDS_MAX, WORDS_MAX_BYTES};
@@ -23,7 +23,7 @@ pub(super) struct SendQueue {
     pub(super) in_flight: usize,
 }
 
-impl<S: LogStore> Groups<S> {
+impl Groups {
     /// Queues a control message for a node of one of this node's groups. Returns whether there was
     /// room.
     pub(super) fn send(&mut self, to: Did, said: &WireMessage<'_>) -> bool {
@@ -192,7 +192,7 @@ mod tests {
         steady_ms: 0,
     };
 
-    fn groups() -> Groups<MemoryLogs> {
+    fn groups() -> Groups {
         let account = Account::ed25519(Zeroizing::new([1; 32])).unwrap();
         let (network, now_ms) = (NetworkId(7), NOW.wall_ms);
         let life = Life {
@@ -208,7 +208,13 @@ mod tests {
             secret: None,
             seed: Zeroizing::new([3; 32]),
         };
-        Groups::open(MemoryLogs::default(), own, Default::default(), NOW).unwrap()
+        Groups::open(
+            overlane_logs::AnyLogs::new(MemoryLogs::default()),
+            own,
+            Default::default(),
+            NOW,
+        )
+        .unwrap()
     }
 
     /// A member requests a large roster repeatedly, and reads none.

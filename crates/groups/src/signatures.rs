@@ -9,7 +9,6 @@ use std::sync::{Arc, mpsc};
 use overlane_core::Did;
 use overlane_core::group::{GroupId, GroupKey, ValidPost};
 use overlane_core::ordered::OrderedMap;
-use overlane_logs::LogStore;
 
 use super::wire::FrameBytes;
 use super::{Groups, GroupsError};
@@ -28,7 +27,7 @@ pub trait Workers: Debug + Send + Sync {
     fn run(&self, tasks: Vec<Task>);
 }
 
-impl<S: LogStore> Groups<S> {
+impl Groups {
     /// Encrypts and signs one post for each body and nonce. These posts need no verification here.
     pub(super) fn write_posts(
         &mut self,

@@ -5,7 +5,7 @@
 
 use overlane_core::Did;
 use overlane_core::group::{GroupError, GroupId, Roster};
-use overlane_logs::{LogId, LogStore};
+use overlane_logs::LogId;
 
 use super::rows::{REMOVED_ROWS, key};
 use super::state::{Group, HostSync, Stage};
@@ -35,7 +35,7 @@ impl Group {
     }
 }
 
-impl<S: LogStore> Groups<S> {
+impl Groups {
     /// Checks that this node has not been removed from a group. A reader that has every post asks this before it waits.
     ///
     /// # Errors

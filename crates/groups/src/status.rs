@@ -82,7 +82,7 @@ pub(super) struct Unconfirmed {
     posts: usize,
 }
 
-impl<S: LogStore> Groups<S> {
+impl Groups {
     /// The status of every group.
     ///
     /// # Errors

@@ -1,9 +1,7 @@
 //! Schedules and runs the syncs with each host.
 
 use overlane_core::{Coded as _, Did};
-use overlane_logs::{
-    LogId, LogStore, LogsError, NO_ROOM, Numbering, Refusal, is_numbered_anew, is_passing,
-};
+use overlane_logs::{LogId, LogsError, NO_ROOM, Numbering, Refusal, is_numbered_anew, is_passing};
 use overlane_recon::{Bound, End, Report};
 
 use super::regreet::Regreetings;
@@ -63,7 +61,7 @@ impl Group {
     }
 }
 
-impl<S: LogStore> Groups<S> {
+impl Groups {
     /// Queues a request for a host, and makes its sync due now.
     pub(super) fn queue_request(&mut self, log: LogId, host: Did, want: HostRequest, now: Now) {
         if let Some(group) = self.groups.get_mut(&log) {

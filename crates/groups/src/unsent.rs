@@ -33,7 +33,7 @@ impl UnsentPost {
     }
 }
 
-impl<S: LogStore> Groups<S> {
+impl Groups {
     /// The posts that [`GroupView::waiting`](super::GroupView::waiting) counts, oldest first. After a failover, readers
     /// get them too.
     ///

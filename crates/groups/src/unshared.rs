@@ -161,7 +161,7 @@ impl Group {
     }
 }
 
-impl<S: LogStore> Groups<S> {
+impl Groups {
     /// Counts the posts that the next transaction stores or evicts, as a part of that transaction.
     pub(super) fn record_staged_posts(&mut self, now: Now) {
         let own = self.own();

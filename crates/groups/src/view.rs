@@ -1,7 +1,7 @@
 //! Views and counters of groups.
 
 use overlane_core::group::GroupId;
-use overlane_logs::{LogId, LogStore, Numbering};
+use overlane_logs::{LogId, Numbering};
 
 use super::state::{HostSync, Stage};
 use super::{CourseView, GroupTicket, GroupView, Groups, GroupsError, find_by_name};
@@ -78,7 +78,7 @@ impl GroupView {
     }
 }
 
-impl<S: LogStore> Groups<S> {
+impl Groups {
     /// The current totals and counters.
     pub fn numbers(&self) -> GroupNumbers {
         GroupNumbers {

@@ -25,6 +25,7 @@
 //! - **Bounded cost.** The bytes that a peer can make a node store, hash or send are limited, and
 //!   charged to that peer.
 
+mod any_logs;
 mod append;
 pub mod bounds;
 mod clock;
@@ -62,6 +63,7 @@ mod tail;
 #[cfg(feature = "testkit")]
 pub mod testkit;
 
+pub use any_logs::{AnyError, AnyIndex, AnyLogs};
 pub use clock::{EARLIEST_MS, PROBATION_MS};
 pub use evicted::{BELOW_FLOOR, EVICTED, is_evicted};
 pub use frame::{Frame, Named, Refused, Space, Turn};

@@ -1,6 +1,7 @@
 //! An in-memory store for tests and benchmarks, with injected commit failures and simulated
 //! restarts. It persists nothing.
 
+use super::AnyLogs;
 use super::id::{EnvelopeId, LogId};
 use super::image::{ImageIndex, LogImage};
 use super::store::{Change, Entry, LogStore, Row};
@@ -61,6 +62,22 @@ impl MemoryLogs {
             assert!(has_room, "the number or name of {entry:?} is taken");
         }
         self.image.apply(change);
+    }
+}
+
+impl AnyLogs {
+    /// The [`MemoryLogs`] inside.
+    ///
+    /// # Panics
+    /// It has another type.
+    #[expect(clippy::expect_used, reason = "only tests call this")]
+    pub fn memory(&mut self) -> &mut MemoryLogs {
+        self.downcast_mut().expect("the store is in memory")
+    }
+
+    /// Takes the [`memory`](Self::memory) store out.
+    pub fn into_memory(mut self) -> MemoryLogs {
+        std::mem::take(self.memory())
     }
 }
 

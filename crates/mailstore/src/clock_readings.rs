@@ -7,7 +7,7 @@
 use overlane_core::Did;
 use overlane_core::replay::{ClockReading, Fence, NextSequences};
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
-use overlane_logs::{LogStore, LogsError};
+use overlane_logs::{AnyError, AnyLogs, LogStore, LogsError};
 use overlane_relay::inbox::{Inboxes, InboxesError};
 
 use crate::Keeper;
@@ -84,9 +84,9 @@ impl<'a> Decode<'a> for StoredReading {
 }
 
 /// Returns the frames of the newest fence, and deletes the others. The engine bounds the readings of one fence.
-pub(crate) fn read_clock_readings<S: LogStore>(
-    inboxes: &mut Inboxes<S>,
-) -> Result<Vec<Vec<u8>>, InboxesError<S::Error>> {
+pub(crate) fn read_clock_readings(
+    inboxes: &mut Inboxes<AnyLogs>,
+) -> Result<Vec<Vec<u8>>, InboxesError<AnyError>> {
     let rows = inboxes.logs().store().rows(&READING_ROWS);
     let rows = rows.map_err(LogsError::Store)?;
     let newest = rows
@@ -108,7 +108,7 @@ fn fence_version(frame: &[u8]) -> Option<u64> {
     Some(from_slice::<StoredReading>(frame).ok()?.fence_version)
 }
 
-impl<S: LogStore> Keeper<S> {
+impl Keeper {
     pub(crate) fn keep_clock_reading(&mut self, reading: &StoredReading) {
         let key = [&READING_ROWS[..], &reading.origin.0[..]].concat();
         self.inboxes.logs().put_row(key, Some(to_vec(reading)));

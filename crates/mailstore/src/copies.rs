@@ -13,7 +13,7 @@ use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::transaction::Payload;
 use overlane_core::wire::cbor::{Reader, Writer, from_slice, to_vec};
 use overlane_core::{Coded, Did, Fault, TransactionDigest};
-use overlane_logs::{LogId, LogStore, LogsError, Peer as LogPeer, mail_id};
+use overlane_logs::{AnyError, AnyLogs, LogId, LogStore, LogsError, Peer as LogPeer, mail_id};
 use overlane_relay::inbox::bounds::{LISTING_MAX, SERVERS_MAX};
 use overlane_relay::inbox::{CopyFrame, Discard, Frame, Inboxes, InboxesError, Listing};
 
@@ -60,9 +60,7 @@ fn row(recipient: Did) -> Vec<u8> {
 }
 
 impl Copies {
-    pub(crate) fn read<S: LogStore>(
-        inboxes: &mut Inboxes<S>,
-    ) -> Result<Self, InboxesError<S::Error>> {
+    pub(crate) fn read(inboxes: &mut Inboxes<AnyLogs>) -> Result<Self, InboxesError<AnyError>> {
         let mut copies = Self::default();
         let store = inboxes.logs().store();
         for (key, value) in store.rows(&RECIPIENT_ROWS).map_err(LogsError::Store)? {
@@ -78,7 +76,7 @@ impl Copies {
     }
 }
 
-impl<S: LogStore> Keeper<S> {
+impl Keeper {
     pub(crate) fn handle_copy_note(&mut self, note: CopyNote) {
         match note {
             CopyNote::Servers(servers) => self.copies.servers = servers,
@@ -102,12 +100,7 @@ impl<S: LogStore> Keeper<S> {
         }
     }
 
-    pub(crate) fn handle_copy_frame(
-        &mut self,
-        from: Did,
-        frame: CopyFrame,
-        now_ms: u64,
-    ) -> Fatal<S::Error> {
+    pub(crate) fn handle_copy_frame(&mut self, from: Did, frame: CopyFrame, now_ms: u64) -> Fatal {
         if self.inboxes.logs().is_full() {
             self.inboxes.flush(now_ms)?;
         }
@@ -183,7 +176,7 @@ impl<S: LogStore> Keeper<S> {
         Ok(())
     }
 
-    fn handle_listing(&mut self, server: Did, mut listing: Box<Listing>) -> Fatal<S::Error> {
+    fn handle_listing(&mut self, server: Did, mut listing: Box<Listing>) -> Fatal {
         let membership = self.policies.gate().current();
         if membership.is_some_and(|membership| membership.owner() == server)
             && self.inboxes.adopt_copy_terms(listing.terms)
@@ -207,7 +200,7 @@ impl<S: LogStore> Keeper<S> {
         by: LogPeer,
         signer: &Signer,
         now_ms: u64,
-    ) -> Fatal<S::Error> {
+    ) -> Fatal {
         let Some((owner, digest)) = claims(payload) else {
             return Ok(());
         };
@@ -306,13 +299,13 @@ impl<S: LogStore> Keeper<S> {
         }
     }
 
-    fn open_copies(&mut self, owner: Did) -> Result<LogId, InboxesError<S::Error>> {
+    fn open_copies(&mut self, owner: Did) -> Result<LogId, InboxesError<AnyError>> {
         let replicas = self.replicas(owner);
         self.touched.insert(owner);
         self.inboxes.open_copies(owner, &replicas)
     }
 
-    fn handle_replication(&mut self, from: Did, frame: CopyFrame, now_ms: u64) -> Fatal<S::Error> {
+    fn handle_replication(&mut self, from: Did, frame: CopyFrame, now_ms: u64) -> Fatal {
         match frame {
             CopyFrame::Replica(mail) => {
                 let owner = HeldMail::from_bytes(&mail)
@@ -369,7 +362,7 @@ impl<S: LogStore> Keeper<S> {
     }
 
     /// If a node that has just made contact is a server, sends it what it may have missed.
-    fn update_replica(&mut self, node: Did) -> Fatal<S::Error> {
+    fn update_replica(&mut self, node: Did) -> Fatal {
         if self.copies.servers.contains(&node) {
             for recipients in
                 Vec::from_iter(self.copies.recipients.keys().copied()).chunks(LISTING_MAX)
@@ -387,7 +380,7 @@ impl<S: LogStore> Keeper<S> {
     }
 
     /// Reminds recipients and replicas of the copies here, with backoff.
-    pub(crate) fn advertise_copies(&mut self) -> Fatal<S::Error> {
+    pub(crate) fn advertise_copies(&mut self) -> Fatal {
         let mut due = Vec::new();
         for (&owner, Held { age, .. }) in &mut self.copies.held {
             *age += 1;
@@ -404,7 +397,7 @@ impl<S: LogStore> Keeper<S> {
     }
 
     /// Starts the next queued reconciliation, unless one is running. The inboxes use the logs' other exchanges.
-    pub(crate) fn reconcile_copies(&mut self, now_ms: u64) -> Fatal<S::Error> {
+    pub(crate) fn reconcile_copies(&mut self, now_ms: u64) -> Fatal {
         if let Some((owner, with)) = self.copies.running
             && self
                 .inboxes
@@ -431,7 +424,7 @@ impl<S: LogStore> Keeper<S> {
     // Outputs.
 
     /// Reports the numbers of copies that have changed.
-    pub(crate) fn report_copies(&mut self) -> Fatal<S::Error> {
+    pub(crate) fn report_copies(&mut self) -> Fatal {
         let mut owners = self.touched.clone();
         if self.reports_holdings {
             owners.extend(self.inboxes.copy_owners());

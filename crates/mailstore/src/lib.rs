@@ -30,7 +30,9 @@ use overlane_core::replay::Now;
 use overlane_core::transaction::Payload;
 use overlane_core::wire::cbor::from_slice;
 use overlane_core::{Coded, Did, Fault, NetworkId, TransactionDigest};
-use overlane_logs::{Frame as LogFrame, LogId, LogStore, Peer as LogPeer, Refusal, SEPARATE_SLOT};
+use overlane_logs::{
+    AnyError, AnyLogs, Frame as LogFrame, LogId, Peer as LogPeer, Refusal, SEPARATE_SLOT,
+};
 use overlane_policy::membership::Removals;
 use overlane_policy::{Holding, Policies, PolicyRefusal};
 use overlane_relay::inbox::bounds::INBOX_MAILS;
@@ -98,10 +100,10 @@ impl Default for MailSettings {
 
 /// The storage worker for mail.
 #[derive(Debug)]
-pub struct Keeper<S: LogStore> {
+pub struct Keeper {
     own: Did,
     network: NetworkId,
-    inboxes: Inboxes<S>,
+    inboxes: Inboxes<AnyLogs>,
     drain: Drain,
     /// Queued reconciliations: the inbox's owner, and the other holder.
     waiting: VecDeque<(Did, Did)>,
@@ -126,20 +128,20 @@ pub struct Keeper<S: LogStore> {
 }
 
 /// The result of a step that can stop the worker, such as through a store failure.
-type Fatal<E> = Result<(), InboxesError<E>>;
+type Fatal = Result<(), InboxesError<AnyError>>;
 
-impl<S: LogStore> Keeper<S> {
+impl Keeper {
     /// Opens the mail in `store`.
     ///
     /// # Errors
     /// The store fails.
     pub fn open(
-        store: S,
+        store: AnyLogs,
         network: NetworkId,
         own: Did,
         settings: MailSettings,
         now_ms: u64,
-    ) -> Result<Self, InboxesError<S::Error>> {
+    ) -> Result<Self, InboxesError<AnyError>> {
         let (refuses, policy_refusals) = mpsc::channel();
         let inbox_settings = InboxSettings {
             mails_max: settings.mails_max,
@@ -200,12 +202,12 @@ impl<S: LogStore> Keeper<S> {
     }
 
     /// Returns the store, so that it can be reopened.
-    pub fn into_store(self) -> S {
+    pub fn into_store(self) -> AnyLogs {
         self.inboxes.into_store()
     }
 
     /// The underlying inboxes, for queries.
-    pub fn inboxes(&mut self) -> &mut Inboxes<S> {
+    pub fn inboxes(&mut self) -> &mut Inboxes<AnyLogs> {
         &mut self.inboxes
     }
 
@@ -254,7 +256,7 @@ impl<S: LogStore> Keeper<S> {
         told
     }
 
-    fn do_job(&mut self, job: Job, now_ms: u64) -> Fatal<S::Error> {
+    fn do_job(&mut self, job: Job, now_ms: u64) -> Fatal {
         if let Some(removed) = self.removals.poll() {
             self.handle_removed_members(&removed, now_ms)?;
         }
@@ -360,13 +362,7 @@ impl<S: LogStore> Keeper<S> {
         Ok(())
     }
 
-    fn deposit(
-        &mut self,
-        payload: &[u8],
-        by: LogPeer,
-        signer: &Signer,
-        now_ms: u64,
-    ) -> Fatal<S::Error> {
+    fn deposit(&mut self, payload: &[u8], by: LogPeer, signer: &Signer, now_ms: u64) -> Fatal {
         let context = VerifyContext {
             network: self.network,
             now_ms,
@@ -407,7 +403,7 @@ impl<S: LogStore> Keeper<S> {
         }
     }
 
-    fn handle_log(&mut self, by: LogPeer, frame: &[u8], now_ms: u64) -> Fatal<S::Error> {
+    fn handle_log(&mut self, by: LogPeer, frame: &[u8], now_ms: u64) -> Fatal {
         let log = LogFrame::from_bytes(frame).map(|frame| frame.log());
         if log.is_ok_and(|log| log == LogId::inbox(&self.own)) {
             self.drain.handle_log_frame(by.account, frame, now_ms);
@@ -419,7 +415,7 @@ impl<S: LogStore> Keeper<S> {
         self.inboxes.handle_log_frame(by, frame, now_ms)
     }
 
-    fn handle_frame(&mut self, by: LogPeer, frame: &[u8], now_ms: u64) -> Fatal<S::Error> {
+    fn handle_frame(&mut self, by: LogPeer, frame: &[u8], now_ms: u64) -> Fatal {
         if by.slot == OWN_SLOT
             && let Ok(recall) = Recall::from_bytes(frame)
         {
@@ -479,7 +475,7 @@ impl<S: LogStore> Keeper<S> {
 
     /// Sends an account that connected the outcomes of its mail, and announces any mail held for
     /// it.
-    fn meet(&mut self, account: Did) -> Fatal<S::Error> {
+    fn meet(&mut self, account: Did) -> Fatal {
         self.inboxes.handle_met(&account);
         if self.inboxes.knows(&account) && self.inboxes.held(&account)? > 0 {
             let frame = Frame::Announce(account).to_bytes();
@@ -488,13 +484,7 @@ impl<S: LogStore> Keeper<S> {
         Ok(())
     }
 
-    fn set_chain(
-        &mut self,
-        owner: Did,
-        chain: Vec<Did>,
-        former: Vec<Did>,
-        asked: &[Did],
-    ) -> Fatal<S::Error> {
+    fn set_chain(&mut self, owner: Did, chain: Vec<Did>, former: Vec<Did>, asked: &[Did]) -> Fatal {
         if !self.inboxes.knows(&owner) {
             self.touched.insert(owner);
         }
@@ -516,7 +506,7 @@ impl<S: LogStore> Keeper<S> {
         Ok(())
     }
 
-    fn flush_all(&mut self, now_ms: u64) -> Fatal<S::Error> {
+    fn flush_all(&mut self, now_ms: u64) -> Fatal {
         self.reconcile_more(now_ms)?;
         // A finished reconciliation may make room for the next, and is reported with the mail it
         // moved.
@@ -582,7 +572,7 @@ impl<S: LogStore> Keeper<S> {
     }
 
     /// Starts queued reconciliations, up to the concurrency limit.
-    fn reconcile_more(&mut self, now_ms: u64) -> Fatal<S::Error> {
+    fn reconcile_more(&mut self, now_ms: u64) -> Fatal {
         self.reconcile_copies(now_ms)?;
         while self.in_flight.len() < RECONCILED_AT_ONCE {
             let Some((owner, with)) = self.waiting.pop_front() else {
@@ -657,7 +647,7 @@ impl<S: LogStore> Keeper<S> {
         }
     }
 
-    fn holdings(&mut self) -> Result<Holdings, InboxesError<S::Error>> {
+    fn holdings(&mut self) -> Result<Holdings, InboxesError<AnyError>> {
         let mut inboxes = BTreeMap::new();
         for owner in self.inboxes.owners() {
             let mails = self.inboxes.held(&owner)?;
@@ -679,7 +669,7 @@ impl<S: LogStore> Keeper<S> {
     }
 
     /// Counts a rejected input, or stops the worker if the store failed.
-    fn note(&mut self, done: Fatal<S::Error>) {
+    fn note(&mut self, done: Fatal) {
         let Err(error) = done else {
             return;
         };

@@ -10,7 +10,7 @@
 use overlane_core::ordered::OrderedMap;
 use overlane_core::wire::cbor::{CborError, Reader, Writer};
 use overlane_core::{Did, TransactionDigest};
-use overlane_logs::{EnvelopeId, Frame as LogFrame, LogId, LogStore, LogsError};
+use overlane_logs::{AnyError, AnyLogs, EnvelopeId, Frame as LogFrame, LogId, LogStore, LogsError};
 use overlane_relay::inbox::{Inboxes, InboxesError, Outcome, OutcomeKind};
 
 use crate::{Fatal, Keeper, Told};
@@ -81,9 +81,9 @@ fn marker_key(inbox: LogId, digest: [u8; 32]) -> Vec<u8> {
 }
 
 /// Loads the stored markers. One with a malformed time counts as expired.
-pub(crate) fn read_unshared<S: LogStore>(
-    inboxes: &mut Inboxes<S>,
-) -> Result<Unshared, InboxesError<S::Error>> {
+pub(crate) fn read_unshared(
+    inboxes: &mut Inboxes<AnyLogs>,
+) -> Result<Unshared, InboxesError<AnyError>> {
     let rows = inboxes.logs().store().rows(&UNSHARED_ROWS);
     let rows = rows.map_err(LogsError::Store)?.into_iter();
     Ok(rows
@@ -91,7 +91,7 @@ pub(crate) fn read_unshared<S: LogStore>(
         .collect())
 }
 
-impl<S: LogStore> Keeper<S> {
+impl Keeper {
     /// Writes the marker for a mail that this node has sent, and that no other node was asked to hold.
     pub(crate) fn note_unshared(&mut self, owner: Did, digest: TransactionDigest, now_ms: u64) {
         if self.unshared.len() < UNSHARED_MAX {
@@ -105,7 +105,7 @@ impl<S: LogStore> Keeper<S> {
 
     /// If an outgoing log frame carries mail, deletes all markers of its inbox and commits. Call it before the frame
     /// is sent.
-    pub(crate) fn note_shared(&mut self, frame: &[u8], now_ms: u64) -> Fatal<S::Error> {
+    pub(crate) fn note_shared(&mut self, frame: &[u8], now_ms: u64) -> Fatal {
         let Ok(LogFrame::Send { log, .. } | LogFrame::Push { log, .. }) =
             LogFrame::from_bytes(frame)
         else {
@@ -138,7 +138,7 @@ impl<S: LogStore> Keeper<S> {
     }
 
     /// Deletes the requested mails, and records them in the ledger as evicted. The response follows the next commit.
-    pub(crate) fn recall(&mut self, mut recall: Recall, now_ms: u64) -> Fatal<S::Error> {
+    pub(crate) fn recall(&mut self, mut recall: Recall, now_ms: u64) -> Fatal {
         let inbox = LogId::inbox(&recall.owner);
         for digest in std::mem::take(&mut recall.mails) {
             if self.inboxes.logs().is_full() {

@@ -2,7 +2,7 @@
 
 use overlane_core::TransactionDigest;
 use overlane_core::ordered::OrderedSet;
-use overlane_logs::{LogStore, LogsError};
+use overlane_logs::{AnyError, AnyLogs, LogStore, LogsError};
 use overlane_relay::inbox::{Drain, Inboxes, InboxesError};
 
 use crate::ledger::Ledger;
@@ -17,10 +17,10 @@ pub(super) const LEDGER_ROWS: u8 = 0x84;
 
 /// Loads the mail that was taken before this start into the drain. Returns the keys of the rows
 /// that are malformed or that it has no room for.
-pub(super) fn read_taken<S: LogStore>(
-    inboxes: &mut Inboxes<S>,
+pub(super) fn read_taken(
+    inboxes: &mut Inboxes<AnyLogs>,
     drain: &mut Drain,
-) -> Result<Vec<Vec<u8>>, InboxesError<S::Error>> {
+) -> Result<Vec<Vec<u8>>, InboxesError<AnyError>> {
     let rows = inboxes.logs().store().rows(&[TAKEN_ROWS]);
     let rows = rows.map_err(LogsError::Store)?;
     let mut over = Vec::new();
@@ -39,9 +39,9 @@ pub(super) fn read_taken<S: LogStore>(
     Ok(over)
 }
 
-pub(super) fn read_ledger<S: LogStore>(
-    inboxes: &mut Inboxes<S>,
-) -> Result<Ledger, InboxesError<S::Error>> {
+pub(super) fn read_ledger(
+    inboxes: &mut Inboxes<AnyLogs>,
+) -> Result<Ledger, InboxesError<AnyError>> {
     let rows = inboxes.logs().store().rows(&[LEDGER_ROWS]);
     let mut ledger = Ledger::default();
     for (name, row) in rows.map_err(LogsError::Store)? {

@@ -5,19 +5,14 @@
 use std::collections::BTreeSet;
 
 use overlane_core::{Did, TransactionDigest};
-use overlane_logs::LogStore;
 use overlane_policy::membership::Denied;
 use overlane_relay::inbox::bounds::LISTING_MAX;
 use overlane_relay::inbox::{CopyFrame, CopyTotals, Survey};
 
 use crate::{Fatal, Keeper};
 
-impl<S: LogStore> Keeper<S> {
-    pub(crate) fn handle_removed_members(
-        &mut self,
-        removed: &BTreeSet<Did>,
-        now_ms: u64,
-    ) -> Fatal<S::Error> {
+impl Keeper {
+    pub(crate) fn handle_removed_members(&mut self, removed: &BTreeSet<Did>, now_ms: u64) -> Fatal {
         for &member in removed {
             self.unregister(member);
         }
@@ -33,12 +28,7 @@ impl<S: LogStore> Keeper<S> {
         Ok(())
     }
 
-    pub(crate) fn handle_survey(
-        &mut self,
-        from: Did,
-        survey: Survey,
-        now_ms: u64,
-    ) -> Fatal<S::Error> {
+    pub(crate) fn handle_survey(&mut self, from: Did, survey: Survey, now_ms: u64) -> Fatal {
         let gate = self.policies.gate();
         // A suspended node may have forgotten a dismissal.
         let is_allowed = from == self.own || (gate.governs(from) && !gate.is_suspended());
@@ -104,7 +94,7 @@ mod tests {
 
     /// A server with room for one copy, which it has from `SENDER`.
     struct Server {
-        keeper: Keeper<MemoryLogs>,
+        keeper: Keeper,
         gate: Gate,
         now_ms: u64,
     }
@@ -129,7 +119,14 @@ mod tests {
             };
             let own = account(SERVER).did();
             Self {
-                keeper: Keeper::open(store, NETWORK, own, settings, NOW.wall_ms).unwrap(),
+                keeper: Keeper::open(
+                    overlane_logs::AnyLogs::new(store),
+                    NETWORK,
+                    own,
+                    settings,
+                    NOW.wall_ms,
+                )
+                .unwrap(),
                 gate,
                 now_ms: NOW.wall_ms,
             }
@@ -213,7 +210,7 @@ mod tests {
         let mut server = Server::with_removed_sender();
         assert!(!server.serves());
         assert!(server.keeps(OTHER), "the copy takes none of the room");
-        let mut server = Server::open(server.keeper.into_store(), server.gate);
+        let mut server = Server::open(server.keeper.into_store().into_memory(), server.gate);
         assert!(!server.serves());
         assert_eq!(server.survey(OWNER, false), Some(1));
         server.readmit();

@@ -18,9 +18,9 @@ fn settings(policies: Policies) -> MailSettings {
     }
 }
 
-fn open(store: MemoryLogs, own: Did) -> Keeper<MemoryLogs> {
+fn open(store: MemoryLogs, own: Did) -> Keeper {
     Keeper::open(
-        store,
+        overlane_logs::AnyLogs::new(store),
         NETWORK,
         own,
         settings(Policies::default()),
@@ -91,7 +91,7 @@ impl Policy for HoldsOf {
 fn handed_on(policy: HoldsOf) -> (Vec<Told>, u64) {
     let (own, owner, other) = (account(2).did(), account(3).did(), account(4).did());
     let mut keeper = Keeper::open(
-        MemoryLogs::default(),
+        overlane_logs::AnyLogs::new(MemoryLogs::default()),
         NETWORK,
         own,
         settings(Policies::of(policy)),
@@ -166,7 +166,7 @@ fn reads_for_one_more(inboxes: u32, tells_all: bool) -> u64 {
             former: Vec::new(),
             asked: Vec::new(),
         };
-        let before = keeper.inboxes().logs().store().reads;
+        let before = keeper.inboxes().logs().store().memory().reads;
         keeper.reports_holdings = tells_all;
         keeper.handle(Work {
             job,
@@ -175,7 +175,7 @@ fn reads_for_one_more(inboxes: u32, tells_all: bool) -> u64 {
         });
         let told = keeper.flush(NOW.wall_ms);
         assert!(!told.is_empty(), "it is told that it is here");
-        keeper.inboxes().logs().store().reads - before
+        keeper.inboxes().logs().store().memory().reads - before
     };
     for number in 0..inboxes {
         one_more(number, false);
@@ -300,8 +300,14 @@ fn law_a_holder_deletes_and_refuses_a_removed_members_mail() {
     let gate = Gate::default();
     gate.publish(membership(2, &[]));
     let settings = settings(Policies::default().in_overlay(gate.clone()));
-    let mut keeper =
-        Keeper::open(MemoryLogs::default(), NETWORK, own, settings, NOW.wall_ms).unwrap();
+    let mut keeper = Keeper::open(
+        overlane_logs::AnyLogs::new(MemoryLogs::default()),
+        NETWORK,
+        own,
+        settings,
+        NOW.wall_ms,
+    )
+    .unwrap();
     let by = LogPeer {
         account: other,
         slot: 1,
@@ -358,14 +364,18 @@ fn law_a_holder_deletes_and_refuses_a_removed_members_mail() {
         [overlane_relay::inbox::OutcomeKind::Evicted]
     );
 
-    let left = keeper.into_store().entries(&log, 0, 10).unwrap();
+    let left = keeper
+        .into_store()
+        .into_memory()
+        .entries(&log, 0, 10)
+        .unwrap();
     assert_eq!(Vec::from_iter(left.iter().map(|it| it.author)), [other]);
 }
 
 #[test]
 fn a_recall_deletes_own_mail_and_knows_whether_it_was_given_out() {
     let (own, owner, digest) = (account(1).did(), account(3).did(), mail(1, 3).digest());
-    let run = |keeper: &mut Keeper<MemoryLogs>, job| {
+    let run = |keeper: &mut Keeper, job| {
         keeper.handle(Work {
             job,
             now_ms: NOW.wall_ms,
@@ -405,7 +415,7 @@ fn a_recall_deletes_own_mail_and_knows_whether_it_was_given_out() {
                 outputs.extend(run(keeper, Job::Log { by, frame }));
             }
         }
-        let mut holder = open(holder.into_store(), own);
+        let mut holder = open(holder.into_store().into_memory(), own);
         let frame = Recall {
             owner,
             token: 7,

@@ -75,7 +75,7 @@ enum Input {
 /// A node's group worker.
 #[derive(Debug)]
 pub(super) struct GroupWorker {
-    pub(super) machine: GroupMachine<LogsStore>,
+    pub(super) machine: GroupMachine,
     signer: Arc<Signer>,
     inputs: VecDeque<Input>,
     due: bool,
@@ -102,7 +102,7 @@ impl GroupWorker {
     /// Runs a round, and returns its reports.
     fn work(&mut self, now: Now) -> Vec<Report> {
         self.now = now;
-        let feed = |machine: &mut GroupMachine<LogsStore>, now| {
+        let feed = |machine: &mut GroupMachine, now| {
             let is_broken = self.deaf || self.distortion.is_some() || self.forged.is_some();
             match self.inputs.pop_front() {
                 Some(Input::Host(GroupInput::Peer(Heard::Message { delivery, .. })))
@@ -301,7 +301,7 @@ impl World<'_> {
             seed,
         };
         let parts = GroupParts {
-            store,
+            store: overlane_logs::AnyLogs::new(store),
             own,
             gate,
             entropy: Some(crate::entropy::draw),

@@ -8,7 +8,6 @@ use overlane_logs::{Frame as LogFrame, LogId, SEPARATE_SLOT};
 use overlane_peer::inbox::{Arrived, Effect, InboxError, Job, MailEvent, TakeId, Told, Work};
 use overlane_peer::{Delivery, Outgoing, Receipt, SealSeed, SendId};
 use overlane_relay::inbox::OutcomeKind;
-use overlane_storage_native::LogsStore;
 
 use super::check::{Inspection, Observation, Signed, Start, StoreSnapshot};
 use super::load::data;
@@ -29,10 +28,7 @@ impl World<'_> {
     ///
     /// # Errors
     /// The store does not open.
-    pub(super) fn open_mail(
-        &mut self,
-        number: usize,
-    ) -> Result<Option<MailMachine<LogsStore>>, String> {
+    pub(super) fn open_mail(&mut self, number: usize) -> Result<Option<MailMachine>, String> {
         if !self.config.has_mail() {
             return Ok(None);
         }
@@ -41,12 +37,13 @@ impl World<'_> {
         let Some(node) = self.nodes.get_mut(number) else {
             return Ok(None);
         };
-        let machine = setup.open_mail(node.mail.open_store()?, NETWORK, node.did, policies, now_ms);
+        let store = overlane_logs::AnyLogs::new(node.mail.open_store()?);
+        let machine = setup.open_mail(store, NETWORK, node.did, policies, now_ms);
         machine.map(Some).map_err(|error| error.to_string())
     }
 
     /// Attaches the mail worker to a node that has just started.
-    pub(super) fn begin_mail(&mut self, number: usize, machine: Option<MailMachine<LogsStore>>) {
+    pub(super) fn begin_mail(&mut self, number: usize, machine: Option<MailMachine>) {
         let Some(machine) = machine else {
             return;
         };

@@ -44,7 +44,7 @@ pub(super) struct LogsDisk {
 /// A node's mail worker.
 #[derive(Debug)]
 pub(super) struct MailWorker {
-    pub(super) machine: MailMachine<LogsStore>,
+    pub(super) machine: MailMachine,
     /// The time of the latest job or round.
     pub(super) now: Now,
     pub(super) work: VecDeque<Work>,
@@ -66,7 +66,7 @@ fn logs_of(owner: Did) -> [LogId; 2] {
 }
 
 impl MailWorker {
-    pub(super) fn new(machine: MailMachine<LogsStore>, now: Now) -> Self {
+    pub(super) fn new(machine: MailMachine, now: Now) -> Self {
         Self {
             machine,
             now,
@@ -82,7 +82,7 @@ impl MailWorker {
 
     /// Runs a round, which is one transaction.
     pub(super) fn work(&mut self) -> Vec<Told> {
-        let feed = |machine: &mut MailMachine<LogsStore>, now| {
+        let feed = |machine: &mut MailMachine, now| {
             let Some(work) = self.work.pop_front() else {
                 return false;
             };
@@ -282,7 +282,7 @@ mod tests {
         for fails in [false, true] {
             let mut disk = LogsDisk::default();
             let machine = Setup::default().open_mail(
-                disk.open_store().unwrap(),
+                overlane_logs::AnyLogs::new(disk.open_store().unwrap()),
                 NETWORK,
                 Did([1; 20]),
                 Default::default(),

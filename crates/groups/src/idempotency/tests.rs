@@ -11,7 +11,7 @@ const NOW: Now = Now {
     steady_ms: 0,
 };
 
-fn open(store: MemoryLogs, seed: u8) -> Groups<MemoryLogs> {
+fn open(store: MemoryLogs, seed: u8) -> Groups {
     let account = Account::ed25519([1; 32].into()).unwrap();
     let delegatee = Delegatee::from_seed([2; 32].into());
     let (network, now_ms) = (NetworkId(7), NOW.wall_ms);
@@ -28,10 +28,16 @@ fn open(store: MemoryLogs, seed: u8) -> Groups<MemoryLogs> {
         secret: SealingSecret::of_account(&account),
         seed: [seed; 32].into(),
     };
-    Groups::open(store, own, Default::default(), NOW).unwrap()
+    Groups::open(
+        overlane_logs::AnyLogs::new(store),
+        own,
+        Default::default(),
+        NOW,
+    )
+    .unwrap()
 }
 
-fn owner() -> (Groups<MemoryLogs>, GroupId) {
+fn owner() -> (Groups, GroupId) {
     let mut groups = open(MemoryLogs::default(), 3);
     groups.ask(
         AskId(0),
@@ -47,7 +53,7 @@ fn owner() -> (Groups<MemoryLogs>, GroupId) {
 }
 
 fn post(
-    groups: &mut Groups<MemoryLogs>,
+    groups: &mut Groups,
     app: Option<&str>,
     key: &str,
     body: &str,
@@ -63,7 +69,7 @@ fn post(
     Ok(posted[0].id)
 }
 
-fn reveals(groups: &mut Groups<MemoryLogs>, group: GroupId, guess: &str) -> bool {
+fn reveals(groups: &mut Groups, group: GroupId, guess: &str) -> bool {
     let digest = groups.digest(group, [guess.as_bytes()]);
     let rows = groups.logs.store().rows(&[IDEMPOTENCY_ROWS]).unwrap();
     rows.into_iter().any(|(key, value)| {
@@ -81,7 +87,7 @@ fn law_post_keys_are_separate_for_applications_and_confirm_no_guess() {
     let ids = apps.map(|app| post(&mut groups, app, "1", "coffee").unwrap());
     assert!(ids[0] != ids[1] && ids[1] != ids[2] && ids[0] != ids[2]);
     assert!(!reveals(&mut groups, group, "coffee") && !reveals(&mut groups, group, "1"));
-    let mut groups = open(groups.into_store(), 4);
+    let mut groups = open(groups.into_store().into_memory(), 4);
     for (app, id) in apps.into_iter().zip(ids) {
         assert_eq!(post(&mut groups, app, "1", "coffee"), Ok(id));
         assert_eq!(

@@ -25,7 +25,7 @@ use overlane_core::identity::Verified;
 use overlane_core::ordered::OrderedMap;
 use overlane_core::seal::SealingSecret;
 use overlane_core::wire::cbor::from_slice;
-use overlane_logs::{LogId, LogStore};
+use overlane_logs::{AnyLogs, LogId, LogStore};
 
 pub use past_rosters::{EARLIER_MAX, EARLIER_MAX_BYTES};
 pub(crate) use periods::PERIODS_SENT_MAX;
@@ -75,8 +75,8 @@ pub(crate) struct Keyring {
 
 impl Keyring {
     /// Reads a group's rows, and decrypts the keys that are sealed to the account `own`.
-    pub(crate) fn load<S: LogStore>(
-        store: &mut S,
+    pub(crate) fn load(
+        store: &mut AnyLogs,
         log: &LogId,
         own: Did,
         secret: Option<&SealingSecret>,
@@ -187,7 +187,7 @@ impl Keyring {
     }
 }
 
-impl<S: LogStore> Groups<S> {
+impl Groups {
     /// The roster's key, if it gives this node one.
     pub(crate) fn unwrap_key(&self, roster: &Verified<Roster>) -> Option<GroupKey> {
         roster.key(self.did, self.secret.as_ref()?).ok()

@@ -169,7 +169,7 @@ impl Group {
     }
 }
 
-impl<S: LogStore> Groups<S> {
+impl Groups {
     /// Stores the previous roster if its epoch has ended.
     pub(crate) fn store_previous_roster(&mut self, log: LogId, before: &Verified<Roster>) {
         let Some(now) = self.groups.get(&log).and_then(|it| it.roster.as_ref()) else {

@@ -9,7 +9,7 @@
 
 use overlane_core::Did;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, to_vec};
-use overlane_logs::{LogId, LogStore};
+use overlane_logs::LogId;
 
 use crate::history::{HISTORY_ACCOUNTS_MAX, History, Role};
 use crate::rows::{PERIOD_ROWS, key};
@@ -98,7 +98,7 @@ impl Group {
     }
 }
 
-impl<S: LogStore> Groups<S> {
+impl Groups {
     /// Records the memberships that have ended since the history was `before`.
     pub(crate) fn note_ended_periods(&mut self, log: LogId, before: &History) {
         let Some(group) = self.groups.get(&log) else {

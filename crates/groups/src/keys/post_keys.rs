@@ -62,7 +62,7 @@ impl Group {
     }
 }
 
-impl<S: LogStore> Groups<S> {
+impl Groups {
     /// Decrypts a stored post, with its epoch's key or its own.
     pub(crate) fn open_post(
         &mut self,

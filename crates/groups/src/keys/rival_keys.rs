@@ -6,7 +6,7 @@
 use overlane_core::Did;
 use overlane_core::group::{GroupId, GroupKey};
 use overlane_core::seal::SealingSecret;
-use overlane_logs::{LogId, LogStore};
+use overlane_logs::LogId;
 
 use crate::Groups;
 use crate::rows::{RIVAL_KEY_ROWS, key};
@@ -21,7 +21,7 @@ impl Group {
     }
 }
 
-impl<S: LogStore> Groups<S> {
+impl Groups {
     /// Stores another roster's key for a known epoch, if it differs. `wrapped` seals it to this account.
     pub(super) fn store_rival_key(&mut self, log: LogId, key: GroupKey, wrapped: &[u8]) {
         let (epoch, group) = (key.epoch(), self.groups.get_mut(&log));

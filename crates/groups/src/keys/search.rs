@@ -20,7 +20,7 @@ use std::sync::Arc;
 use overlane_core::group::{GroupId, StoredPost};
 use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::{Backoff, Defect, Did};
-use overlane_logs::{Entry, EnvelopeId, LogId, LogStore};
+use overlane_logs::{Entry, EnvelopeId, LogId};
 
 use super::past_rosters::{RETRY_MISSED, ask_earlier};
 use super::post_keys::{POST_KEYS_MAX, POST_KEYS_MAX_BYTES};
@@ -369,7 +369,7 @@ impl Group {
     }
 }
 
-impl<S: LogStore> Groups<S> {
+impl Groups {
     /// Starts the search for the posts that the next commit stores without their epoch's key.
     pub(crate) fn note_locked_arrivals(&mut self, now: Now) {
         for (log, entry, envelope) in self.logs.staged_envelopes() {

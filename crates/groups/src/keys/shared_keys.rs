@@ -16,7 +16,7 @@ use overlane_core::identity::{Life, Verified, VerifyContext};
 use overlane_core::ordered::OrderedSet;
 use overlane_core::wire::bounds::DATA_MAX_BYTES;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
-use overlane_logs::{LogId, LogStore};
+use overlane_logs::LogId;
 use zeroize::Zeroizing;
 
 use crate::Now;
@@ -124,7 +124,7 @@ pub(super) fn shared_key_row(log: &LogId, part: u8) -> Vec<u8> {
     key(SHARED_KEY_ROWS, log, (part > 0).then_some(part).as_slice())
 }
 
-impl<S: LogStore> Groups<S> {
+impl Groups {
     /// At the owner: signs a bundle of its keys for those of `readers` that are members.
     pub(crate) fn share_keys(
         &mut self,

@@ -9,7 +9,7 @@ use overlane_core::Did;
 use overlane_core::group::{GroupError, GroupId, HistorySubject, SignedHistory};
 use overlane_core::identity::{Verified, VerifyContext};
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
-use overlane_logs::{LogId, LogStore};
+use overlane_logs::LogId;
 
 use super::periods::{PERIODS_SENT_MAX, Period};
 use crate::Groups;
@@ -48,7 +48,7 @@ fn is_current(list: &SignedHistory, histories: &Histories) -> bool {
         .is_ok_and(|body| histories.has_branch(body.revision, list.life().issued_ms))
 }
 
-impl<S: LogStore> Groups<S> {
+impl Groups {
     /// At the owner: signs the latest periods for the roster and the history that it has just signed.
     pub(crate) fn sign_periods(&mut self, log: LogId) -> Result<(), GroupError> {
         let Some(group) = self.groups.get_mut(&log) else {

@@ -10,7 +10,7 @@ use std::ops::Range;
 use overlane_core::group::StoredPost;
 use overlane_core::identity::CLOCK_SKEW_MS;
 use overlane_core::ordered::OrderedMap;
-use overlane_logs::{Entry, LogId, LogStore, LogsError, Wanted};
+use overlane_logs::{AnyLogs, Entry, LogId, LogStore, LogsError, Wanted};
 
 use super::pass::{Arrival, Passed};
 use super::rows::RowChange;
@@ -45,12 +45,12 @@ impl OpenBlock {
     }
 
     /// Records a post's date, and returns the change of a row that it causes.
-    pub(super) fn note<S: LogStore>(
+    pub(super) fn note(
         &mut self,
-        store: &mut S,
+        store: &mut AnyLogs,
         log: &LogId,
         arrival: &Arrival,
-    ) -> Passed<Option<RowChange>, S> {
+    ) -> Passed<Option<RowChange>> {
         let block = arrival.seq / BLOCK_POSTS;
         if block < self.block {
             // A follower has filled an old hole, and that block's row may be too low.
@@ -74,14 +74,14 @@ impl OpenBlock {
     }
 }
 
-impl<S: LogStore> Groups<S> {
+impl Groups {
     /// The place of the first stored post that was written at this time or later.
     pub(super) fn first_seq_since(
         &mut self,
         log: &LogId,
         since_ms: u64,
         now: Now,
-    ) -> Passed<Option<u64>, S> {
+    ) -> Passed<Option<u64>> {
         let rows = self.logs.store().rows(&key(DATE_ROWS, log, &[]));
         let rows = rows.map_err(LogsError::Store)?;
         let newest: OrderedMap<u64, u64> = rows
@@ -123,7 +123,7 @@ impl<S: LogStore> Groups<S> {
     }
 
     /// The lowest place that a post of this time can have, judged by the times of arrival.
-    fn first_arrival_since(&mut self, log: &LogId, since_ms: u64, now: Now) -> Passed<u64, S> {
+    fn first_arrival_since(&mut self, log: &LogId, since_ms: u64, now: Now) -> Passed<u64> {
         // An author whose clock is ahead dates a post after its arrival here.
         let age_ms = now.wall_ms.saturating_sub(since_ms);
         let wanted = Wanted::Recent {
@@ -136,7 +136,7 @@ impl<S: LogStore> Groups<S> {
     }
 
     /// Deletes the rows of the blocks before the oldest stored post.
-    pub(super) fn prune_dates(&mut self, log: &LogId) -> Passed<(), S> {
+    pub(super) fn prune_dates(&mut self, log: &LogId) -> Passed<()> {
         let store = self.logs.store();
         let first = store.entries(log, 0, 1).map_err(LogsError::Store)?.pop();
         let first_block = first.map_or(u64::MAX, |entry| entry.seq / BLOCK_POSTS);
@@ -176,7 +176,7 @@ fn block_end(seq: u64) -> u64 {
 }
 
 /// The stored posts at these places, which lie in one block.
-fn entries_in<S: LogStore>(store: &mut S, log: &LogId, seqs: Range<u64>) -> Passed<Vec<Entry>, S> {
+fn entries_in(store: &mut AnyLogs, log: &LogId, seqs: Range<u64>) -> Passed<Vec<Entry>> {
     if seqs.is_empty() {
         return Ok(Vec::new());
     }
@@ -188,7 +188,7 @@ fn entries_in<S: LogStore>(store: &mut S, log: &LogId, seqs: Range<u64>) -> Pass
 }
 
 /// The date that readers see.
-fn date_of<S: LogStore>(store: &mut S, log: &LogId, entry: &Entry) -> Passed<u64, S> {
+fn date_of(store: &mut AnyLogs, log: &LogId, entry: &Entry) -> Passed<u64> {
     let envelope = store.envelope(log, entry.seq).map_err(LogsError::Store)?;
     let envelope = envelope.unwrap_or_default();
     Ok(StoredPost::read(&envelope).map_or(entry.stored_ms, |post| post.written_ms()))

@@ -36,7 +36,7 @@ mod writing;
 use overlane_core::Did;
 use overlane_core::group::GroupId;
 use overlane_core::ordered::{OrderedMap, OrderedSet};
-use overlane_logs::{EnvelopeId, LogId, LogStore, Numbering};
+use overlane_logs::{EnvelopeId, LogId, Numbering};
 
 use super::state::Stage;
 use super::{EVERY_MS, Effect, GroupEvent, Groups, GroupsError, Now};
@@ -304,9 +304,9 @@ impl Order {
     }
 }
 
-impl<S: LogStore> Groups<S> {
+impl Groups {
     /// Loads a log's reading order. A log without one keeps the numbers that its readers have seen.
-    pub(super) fn load_order(&mut self, log: &LogId) -> pass::Passed<(), S> {
+    pub(super) fn load_order(&mut self, log: &LogId) -> pass::Passed<()> {
         let (follows, limit) = self.scan_limit(log)?;
         let mut order = Order::load(self.logs.store(), log)?.unwrap_or_else(|| Order {
             inherited_below: limit,
@@ -351,7 +351,7 @@ impl<S: LogStore> Groups<S> {
         Ok(())
     }
 
-    fn advance_order(&mut self, log: LogId, staged: &[Arrival], now: Now) -> pass::Passed<(), S> {
+    fn advance_order(&mut self, log: LogId, staged: &[Arrival], now: Now) -> pass::Passed<()> {
         self.restart_if_emptied(&log)?;
         let counts_gaps = self.keeps_starts();
         let (follows, limit) = self.scan_limit(&log)?;
@@ -412,7 +412,7 @@ impl<S: LogStore> Groups<S> {
     }
 
     /// Whether a log follows a host's numbers, and the place below which no post is expected any more.
-    fn scan_limit(&mut self, log: &LogId) -> pass::Passed<(bool, u64), S> {
+    fn scan_limit(&mut self, log: &LogId) -> pass::Passed<(bool, u64)> {
         let next_seq = self.logs.next_seq(log)?;
         Ok(match (self.logs.numbering(log)?, self.groups.get(log)) {
             (Numbering::Of(_), Some(group)) => {

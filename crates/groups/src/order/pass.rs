@@ -6,7 +6,7 @@
 use overlane_core::Did;
 use overlane_core::group::StoredPost;
 use overlane_core::ordered::OrderedMap;
-use overlane_logs::{Entry, EnvelopeId, LogId, LogStore, LogsError};
+use overlane_logs::{AnyError, AnyLogs, Entry, EnvelopeId, LogId, LogStore, LogsError};
 
 use super::dates::OpenBlock;
 use super::mark::{Mark, Place};
@@ -16,7 +16,7 @@ use super::{BRANCH_DEPTH_MAX, Order};
 /// The most stored posts that a pass examines, and the most held posts that it numbers.
 const POSTS_PER_PASS: usize = 1_024;
 
-pub(super) type Passed<T, S> = Result<T, LogsError<<S as LogStore>::Error>>;
+pub(super) type Passed<T> = Result<T, LogsError<AnyError>>;
 
 /// A post that has yet to be numbered or held.
 #[derive(Debug, Clone, Copy)]
@@ -74,9 +74,9 @@ pub(super) struct Outcome {
     pub(super) displaced: Vec<HeldPost>,
 }
 
-pub(super) struct Pass<'a, S> {
+pub(super) struct Pass<'a> {
     order: &'a mut Order,
-    store: &'a mut S,
+    store: &'a mut AnyLogs,
     context: Context,
     /// The held posts that this pass has added (`Some`) or numbered (`None`), by row key.
     held: OrderedMap<Vec<u8>, Option<HeldPost>>,
@@ -85,8 +85,8 @@ pub(super) struct Pass<'a, S> {
     outcome: Outcome,
 }
 
-impl<'a, S: LogStore> Pass<'a, S> {
-    pub(super) fn new(order: &'a mut Order, store: &'a mut S, context: Context) -> Self {
+impl<'a> Pass<'a> {
+    pub(super) fn new(order: &'a mut Order, store: &'a mut AnyLogs, context: Context) -> Self {
         Self {
             order,
             store,
@@ -98,7 +98,7 @@ impl<'a, S: LogStore> Pass<'a, S> {
     }
 
     /// Runs the pass. `staged` are the posts that the next commit adds, by their place in the log.
-    pub(super) fn run(mut self, staged: &[Arrival]) -> Passed<Outcome, S> {
+    pub(super) fn run(mut self, staged: &[Arrival]) -> Passed<Outcome> {
         self.release_followers()?;
         let mut is_current = self.scan(staged)?;
         for arrival in staged {
@@ -135,7 +135,7 @@ impl<'a, S: LogStore> Pass<'a, S> {
     }
 
     /// Takes the next stored posts. Returns whether those were all below the limit.
-    fn scan(&mut self, staged: &[Arrival]) -> Passed<bool, S> {
+    fn scan(&mut self, staged: &[Arrival]) -> Passed<bool> {
         let (log, from, to) = (self.context.log, self.order.scanned, self.context.limit);
         if from >= to || !self.order.unblocked.is_empty() {
             return Ok(from >= to);
@@ -167,7 +167,7 @@ impl<'a, S: LogStore> Pass<'a, S> {
     }
 
     /// Numbers a post, or holds it and returns `None`. `later` are the posts that come next in the log.
-    fn take(&mut self, arrival: &Arrival, later: &[Arrival]) -> Passed<Option<u64>, S> {
+    fn take(&mut self, arrival: &Arrival, later: &[Arrival]) -> Passed<Option<u64>> {
         let order = &mut *self.order;
         let scanned = order.scanned;
         let block = order
@@ -275,7 +275,7 @@ impl<'a, S: LogStore> Pass<'a, S> {
     }
 
     /// Numbers the held posts whose predecessors have numbers, one whole branch after another.
-    fn release_followers(&mut self) -> Passed<(), S> {
+    fn release_followers(&mut self) -> Passed<()> {
         while self.budget > 0
             && let Some((author, place)) = self.order.unblocked.pop()
         {
@@ -299,7 +299,7 @@ impl<'a, S: LogStore> Pass<'a, S> {
     }
 
     /// Gives up on the missing posts that were awaited long enough, earliest first.
-    fn skip_overdue_gaps(&mut self) -> Passed<(), S> {
+    fn skip_overdue_gaps(&mut self) -> Passed<()> {
         let authors = self.order.authors.iter();
         let overdue = authors.filter_map(|(did, author)| author.is_overdue.then_some(*did));
         let Context { log, now_ms, .. } = self.context;
@@ -330,7 +330,7 @@ impl<'a, S: LogStore> Pass<'a, S> {
     }
 
     /// Gives up on the posts that a host has had, and that a settled sync with it did not bring.
-    fn skip_to_confirmed(&mut self) -> Passed<(), S> {
+    fn skip_to_confirmed(&mut self) -> Passed<()> {
         let Some(mut confirmed) = self.order.confirmed.take() else {
             return Ok(());
         };
@@ -373,7 +373,7 @@ impl<'a, S: LogStore> Pass<'a, S> {
     }
 
     /// The first two held posts whose key starts with `prefix` and is at least `from`.
-    fn held_from(&mut self, prefix: &[u8], from: &[u8]) -> Passed<Vec<HeldPost>, S> {
+    fn held_from(&mut self, prefix: &[u8], from: &[u8]) -> Passed<Vec<HeldPost>> {
         const WANTED: usize = 2;
         let added = self.held.range(from.to_vec()..);
         let added = added.take_while(|(key, _)| key.starts_with(prefix));

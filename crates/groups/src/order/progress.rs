@@ -9,7 +9,7 @@
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
 use overlane_core::{Defect, Did};
 use overlane_logs::bounds::NUMBER_MAX;
-use overlane_logs::{Access, LogId, LogStore, Rank};
+use overlane_logs::{Access, LogId, Rank};
 
 use super::author::STREAMS_MAX;
 use super::mark::Place;
@@ -177,7 +177,7 @@ impl Order {
     }
 }
 
-impl<S: LogStore> Groups<S> {
+impl Groups {
     /// Makes readers and partial members ignore their starts, and invitations keep the key. For the simulator's broken
     /// variants.
     #[doc(hidden)]

@@ -3,7 +3,7 @@
 //! Invariant: from its first use on, a cursor counts every post that is evicted before it is read.
 
 use overlane_core::group::GroupId;
-use overlane_logs::{LogId, LogStore, LogsError};
+use overlane_logs::{AnyError, AnyLogs, LogId, LogStore, LogsError};
 use overlane_recon::Storage;
 
 use super::cursor::UNRESOLVED;
@@ -39,7 +39,7 @@ impl Group {
     }
 }
 
-impl<S: LogStore> Groups<S> {
+impl Groups {
     /// Reads up to `most` posts after a cursor. A page can be empty although more posts follow.
     ///
     /// # Errors
@@ -347,7 +347,7 @@ impl<S: LogStore> Groups<S> {
 }
 
 /// How many posts of these runs the log still stores.
-fn count_stored<S: LogStore>(store: &mut S, log: &LogId, runs: &[Run]) -> Result<u64, S::Error> {
+fn count_stored(store: &mut AnyLogs, log: &LogId, runs: &[Run]) -> Result<u64, AnyError> {
     let mut index = store.index(log)?;
     let mut stored = 0;
     for run in runs {

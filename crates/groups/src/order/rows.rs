@@ -2,7 +2,7 @@
 
 use overlane_core::Did;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
-use overlane_logs::{Change, LogId, LogStore, LogsError, Row};
+use overlane_logs::{AnyLogs, Change, LogId, LogStore, LogsError, Row};
 
 use super::author::{Author, Latest, STREAMS_MAX};
 use super::mark::{Mark, Marker, Place};
@@ -101,11 +101,11 @@ pub(super) fn jumps_row(log: &LogId, jumps: &[Jump]) -> RowChange {
 }
 
 /// The first row of runs that ends after `number`.
-pub(super) fn runs_after<S: LogStore>(
-    store: &mut S,
+pub(super) fn runs_after(
+    store: &mut AnyLogs,
     log: &LogId,
     number: u64,
-) -> Passed<Option<Vec<Run>>, S> {
+) -> Passed<Option<Vec<Run>>> {
     let from = key(RUN_ROWS, log, &number.saturating_add(1).to_be_bytes());
     let rows = store.rows_from(&key(RUN_ROWS, log, &[]), &from, 1);
     let read = |(_, value): &Row| {
@@ -123,7 +123,10 @@ pub(super) fn runs_after<S: LogStore>(
 
 impl Order {
     /// Loads a log's reading order. Returns `None` if it has none yet.
-    pub(super) fn load<S: LogStore>(store: &mut S, log: &LogId) -> Passed<Option<Self>, S> {
+    pub(super) fn load<S: LogStore>(
+        store: &mut S,
+        log: &LogId,
+    ) -> Result<Option<Self>, LogsError<S::Error>> {
         let corrupt = || LogsError::Corrupt { log: *log };
         let mut rows = |kind| store.rows(&key(kind, log, &[])).map_err(LogsError::Store);
         let Some((_, head)) = rows(ORDER_ROWS)?.pop() else {

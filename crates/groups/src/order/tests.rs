@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use overlane_core::wire::cbor::Writer;
 use overlane_logs::testkit::MemoryLogs;
-use overlane_logs::{Change, Entry, address};
+use overlane_logs::{AnyLogs, Change, Entry, LogStore, address};
 
 use super::mark::Mark;
 use super::*;
@@ -36,12 +36,22 @@ fn shuffled(marks: &[Mark], seed: u64) -> Vec<Mark> {
 }
 
 /// A log whose order is loaded from its store for every pass, as after a restart.
-#[derive(Default)]
 struct Reader {
-    store: MemoryLogs,
+    store: AnyLogs,
     posts: BTreeMap<u64, Mark>,
     last_seq: u64,
     follows: bool,
+}
+
+impl Default for Reader {
+    fn default() -> Self {
+        Self {
+            store: AnyLogs::new(MemoryLogs::default()),
+            posts: BTreeMap::new(),
+            last_seq: 0,
+            follows: false,
+        }
+    }
 }
 
 impl Reader {

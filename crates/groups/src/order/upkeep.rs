@@ -1,6 +1,6 @@
 //! Ends waits, deletes the state of evicted posts, and handles stores that were reverted or repaired.
 
-use overlane_logs::{Change, LogId, LogStore, LogsError};
+use overlane_logs::{AnyLogs, Change, LogId, LogStore, LogsError};
 
 use super::pass::Passed;
 use super::rows::{KINDS, runs_after, runs_row};
@@ -52,7 +52,7 @@ impl Order {
     }
 }
 
-impl<S: LogStore> Groups<S> {
+impl Groups {
     /// Ends the waits that are over, and deletes what only evicted posts needed.
     pub(crate) fn maintain_orders(&mut self, now: Now) {
         for log in self.groups.keys().copied().collect::<Vec<_>>() {
@@ -67,7 +67,7 @@ impl<S: LogStore> Groups<S> {
         }
     }
 
-    fn end_waits(&mut self, log: &LogId, now: Now) -> Passed<(), S> {
+    fn end_waits(&mut self, log: &LogId, now: Now) -> Passed<()> {
         let (now_ms, next_seq) = (self.logs.stamp_ms(now.wall_ms), self.logs.next_seq(log)?);
         let Some(group) = self.groups.get_mut(log) else {
             return Ok(());
@@ -104,7 +104,7 @@ impl<S: LogStore> Groups<S> {
         Ok(())
     }
 
-    fn prune_order(&mut self, log: &LogId) -> Passed<(), S> {
+    fn prune_order(&mut self, log: &LogId) -> Passed<()> {
         let Some(group) = self.groups.get_mut(log) else {
             return Ok(());
         };
@@ -155,7 +155,7 @@ impl<S: LogStore> Groups<S> {
     }
 
     /// A member's log that has become empty follows a host again, and its places start over.
-    pub(super) fn restart_if_emptied(&mut self, log: &LogId) -> Passed<(), S> {
+    pub(super) fn restart_if_emptied(&mut self, log: &LogId) -> Passed<()> {
         let next_seq = self.logs.next_seq(log)?;
         let group = self.groups.get_mut(log);
         let Some(group) = group.filter(|group| group.order.scanned > next_seq) else {
@@ -167,7 +167,7 @@ impl<S: LogStore> Groups<S> {
     }
 
     /// Deletes the rows of a log's reading order.
-    pub(crate) fn delete_order(&mut self, log: &LogId) -> Passed<(), S> {
+    pub(crate) fn delete_order(&mut self, log: &LogId) -> Passed<()> {
         let keys = keys_of(self.logs.store(), log).map_err(LogsError::Store)?;
         keys.into_iter()
             .for_each(|key| self.logs.put_row(key, None));
@@ -214,7 +214,7 @@ fn keys_of<S: LogStore>(store: &mut S, log: &LogId) -> Result<Vec<Vec<u8>>, S::E
 }
 
 /// Whether the log stores no post of these runs.
-fn is_evicted<S: LogStore>(store: &mut S, log: &LogId, runs: &[Run]) -> Passed<bool, S> {
+fn is_evicted(store: &mut AnyLogs, log: &LogId, runs: &[Run]) -> Passed<bool> {
     for run in runs {
         let first = store
             .entries(log, run.seq, 1)

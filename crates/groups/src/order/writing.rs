@@ -13,7 +13,7 @@ const SEARCH_PAGE: u64 = 1_024;
 /// The most pages of that search. An earlier post is too far back to be overtaken.
 const SEARCH_PAGES_MAX: u64 = 64;
 
-impl<S: LogStore> Groups<S> {
+impl Groups {
     /// Writes wholly random nonces, so that readers get this node's posts in
     /// the order of arrival. For tests and the simulator's broken variants.
     #[doc(hidden)]
@@ -95,7 +95,7 @@ impl<S: LogStore> Groups<S> {
         Ok(())
     }
 
-    fn last_own_place(&mut self, log: &LogId) -> Passed<Place, S> {
+    fn last_own_place(&mut self, log: &LogId) -> Passed<Place> {
         let mut to = self.logs.next_seq(log)?;
         for _ in 0..SEARCH_PAGES_MAX {
             let (from, store) = (to.saturating_sub(SEARCH_PAGE), self.logs.store());

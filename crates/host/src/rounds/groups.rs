@@ -30,9 +30,9 @@ pub enum GroupInput {
 
 /// The groups on their store. Its reports include the answers and events that are for the application.
 #[derive(Debug)]
-pub struct GroupMachine<S: LogStore> {
+pub struct GroupMachine {
     /// For reads outside a round. A request goes through [`current`](Self::current).
-    pub groups: Groups<S>,
+    pub groups: Groups,
     removals: Removals,
     /// Reported after the effects of its round.
     drain: Option<GroupDrain>,
@@ -48,8 +48,8 @@ impl Overlay for Members {
     }
 }
 
-impl<S: LogStore> GroupMachine<S> {
-    pub(crate) fn new(mut groups: Groups<S>, gate: Gate) -> Self {
+impl GroupMachine {
+    pub(crate) fn new(mut groups: Groups, gate: Gate) -> Self {
         groups.set_overlay(Box::new(Members(gate.clone())));
         Self {
             groups,
@@ -60,7 +60,7 @@ impl<S: LogStore> GroupMachine<S> {
     }
 
     /// The groups without the overlay's removed members, so that no post after a removal uses a key that the account has.
-    pub fn current(&mut self, now: Now) -> &mut Groups<S> {
+    pub fn current(&mut self, now: Now) -> &mut Groups {
         if let Some(removed) = self.removals.poll() {
             self.groups.exclude(removed, now);
         }
@@ -68,7 +68,7 @@ impl<S: LogStore> GroupMachine<S> {
     }
 }
 
-impl<S: LogStore> Machine for GroupMachine<S> {
+impl Machine for GroupMachine {
     type Input = GroupInput;
     type Output = Report;
 

@@ -12,9 +12,9 @@ use crate::Report;
 
 /// The mail store's worker. Its first output lists the store's contents, which the peer needs before any request.
 #[derive(Debug)]
-pub struct MailMachine<S: LogStore> {
+pub struct MailMachine {
     /// For reads outside a round.
-    pub keeper: Keeper<S>,
+    pub keeper: Keeper,
     /// Jobs since the last flush.
     pending: usize,
     /// The wall time of the latest job.
@@ -23,8 +23,8 @@ pub struct MailMachine<S: LogStore> {
     failure: Option<Failure>,
 }
 
-impl<S: LogStore> MailMachine<S> {
-    pub(crate) fn new(keeper: Keeper<S>, now_ms: u64) -> Self {
+impl MailMachine {
+    pub(crate) fn new(keeper: Keeper, now_ms: u64) -> Self {
         let mut machine = Self {
             keeper,
             pending: 0,
@@ -50,7 +50,7 @@ impl<S: LogStore> MailMachine<S> {
     }
 }
 
-impl<S: LogStore> Machine for MailMachine<S> {
+impl Machine for MailMachine {
     type Input = Work;
     type Output = Vec<Told>;
 

@@ -17,11 +17,11 @@ use super::group_events::GroupEvents;
 use super::recovery::refusing;
 use super::worker::{BoxMachine, Callers, Output, Worker};
 use crate::groups::{FirstSyncs, TicketDials};
+use overlane_peer::groups::Groups;
 
 /// The most requests in flight to the worker. Further callers wait.
 const GROUP_ASKS_MAX: usize = 2 * ASKS_WAITING_MAX;
 
-type Groups = overlane_peer::groups::Groups<AnyLogs>;
 type Answer<T> = oneshot::Sender<Result<T, GroupsError>>;
 type Command = Box<dyn FnOnce(&mut Groups, AskId, Now) + Send>;
 type Query = Box<dyn FnOnce(Result<(&mut Groups, Now), GroupsError>) + Send>;
@@ -176,10 +176,10 @@ impl GroupCallers {
     }
 }
 
-impl Callers<GroupMachine<AnyLogs>> for GroupCallers {
+impl Callers<GroupMachine> for GroupCallers {
     type Input = GroupWork;
 
-    fn submit(&mut self, machine: &mut GroupMachine<AnyLogs>, work: GroupWork, now: Now) {
+    fn submit(&mut self, machine: &mut GroupMachine, work: GroupWork, now: Now) {
         match work {
             GroupWork::Input(input) => machine.handle(input, now),
             GroupWork::Command(command, reply) => {

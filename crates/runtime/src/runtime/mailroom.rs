@@ -8,17 +8,16 @@ use overlane_peer::inbox::{Arrived, Effect, InboxError, TakeId, Told, Work};
 use overlane_peer::{Delivery, Now, SendId};
 use tokio::sync::oneshot;
 
-use super::AnyLogs;
 use super::recovery::refusing;
 use super::worker::{BoxMachine, Callers, Output};
 
 /// The mail store has no caller besides the peer.
 pub(super) struct PeerOnly;
 
-impl Callers<MailMachine<AnyLogs>> for PeerOnly {
+impl Callers<MailMachine> for PeerOnly {
     type Input = Work;
 
-    fn submit(&mut self, machine: &mut MailMachine<AnyLogs>, work: Work, now: Now) {
+    fn submit(&mut self, machine: &mut MailMachine, work: Work, now: Now) {
         machine.handle(work, now);
     }
 
@@ -97,10 +96,10 @@ mod tests {
     /// Panics at a job that holds a place.
     struct Breaks;
 
-    impl Callers<MailMachine<LogImage>> for Breaks {
+    impl Callers<MailMachine> for Breaks {
         type Input = Work;
 
-        fn submit(&mut self, machine: &mut MailMachine<LogImage>, work: Work, now: Now) {
+        fn submit(&mut self, machine: &mut MailMachine, work: Work, now: Now) {
             assert!(!work.holds_place, "a keeper that breaks off");
             machine.handle(work, now);
         }
@@ -115,7 +114,7 @@ mod tests {
         let (mut workers, mut outputs) = StoreWorkers::new(Clock::start());
         let open = |_| {
             let opened = Setup::default().open_mail(
-                LogImage::default(),
+                overlane_logs::AnyLogs::new(LogImage::default()),
                 NetworkId(7),
                 Did([7; 20]),
                 Policies::default(),

@@ -4,7 +4,6 @@
 //! store workers and messages to the application. Nothing blocks an asynchronous worker, and every queue is
 //! bounded, either itself or by its producer.
 
-mod any_logs;
 mod clock;
 mod courier;
 mod daily_keys;
@@ -66,7 +65,6 @@ use crate::refs::Shared;
 use crate::store_times::StoreWatch;
 use crate::watch::WatchPublisher;
 
-pub(crate) use any_logs::AnyLogs;
 pub(crate) use clock::Clock;
 pub use driver::Progress;
 pub(crate) use driver::{ArrivedReply, Command, Posted, SendWaiter};
@@ -78,6 +76,7 @@ pub(crate) use identity::Identity;
 pub(crate) use neighbours::Keep;
 use neighbours::Neighbours;
 pub use neighbours::{NEIGHBOURS_MAX, Neighbour};
+pub(crate) use overlane_logs::AnyLogs;
 pub(crate) use queues::{QueueInput, Reply};
 pub(crate) use recovery::{HomeStores, Opener};
 pub(crate) use reference_store::AnyStore;

@@ -16,7 +16,6 @@ use overlane_core::{Defect, Did};
 use overlane_logs::group::GroupRules;
 use overlane_logs::{Access, EnvelopeId, LogId, Retention, Rules as _};
 use overlane_peer::groups::{FetchFrom, GroupEvent, GroupTicket, Groups, Reply, WireMessage};
-use overlane_storage_native::LogsStore;
 
 use crate::check::turnover::{ROOM, TurnoverChecker, Verdict};
 use crate::world::{Event, World};
@@ -181,7 +180,7 @@ impl Scenario {
     }
 
     /// Injects the scenario's defect into the groups of a node that has just started.
-    pub(crate) fn inject(&self, groups: &mut Groups<LogsStore>) {
+    pub(crate) fn inject(&self, groups: &mut Groups) {
         if self.broken == Some(BrokenTurnover::HastyReader) {
             groups.forget_key_waits(Defect::injected_if(true));
         }
@@ -217,7 +216,7 @@ impl World<'_> {
     }
 
     /// The groups of a node that can serve its application.
-    fn groups_of(&mut self, node: usize) -> Option<&mut Groups<LogsStore>> {
+    fn groups_of(&mut self, node: usize) -> Option<&mut Groups> {
         let running = self.running(node).filter(|running| !running.leaving)?;
         let groups = &mut running.groups.as_mut()?.machine.groups;
         groups.failure().is_none().then_some(groups)

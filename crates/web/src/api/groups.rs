@@ -2,7 +2,7 @@
 
 use js_sys::Promise;
 use overlane_core::group::GroupId;
-use overlane_logs::{EnvelopeId, LogImage};
+use overlane_logs::EnvelopeId;
 use overlane_peer::Now;
 use overlane_peer::groups::{
     Ask, FetchFrom, GroupCursor, GroupTicket, Groups, GroupsError, PAGE_MAX, Reply,
@@ -13,7 +13,7 @@ use super::args::Arg;
 use super::{WebNode, values};
 use crate::error::{Error, Result};
 
-type Query = fn(&mut Groups<LogImage>, GroupId, Now) -> Result<JsValue, GroupsError>;
+type Query = fn(&mut Groups, GroupId, Now) -> Result<JsValue, GroupsError>;
 
 /// `None` is the position after the last post.
 fn cursor(arg: &Arg, group: GroupId) -> Result<Option<GroupCursor>> {

@@ -7,7 +7,6 @@ use futures_util::lock::Mutex;
 use overlane_core::Coded;
 use overlane_core::group::GroupId;
 use overlane_host::Report;
-use overlane_logs::LogImage;
 use overlane_peer::Now;
 use overlane_peer::groups::{
     Ask, AskId, CursorPage, Effect, FetchFrom, GroupCursor, GroupEvent, GroupTicket, GroupView,
@@ -82,7 +81,7 @@ impl Node {
     /// Runs `query` in the next round, and returns its result once that round is durable.
     pub(crate) async fn query_groups<T: 'static>(
         &self,
-        query: impl FnOnce(&mut Groups<LogImage>, Now) -> Result<T, GroupsError> + 'static,
+        query: impl FnOnce(&mut Groups, Now) -> Result<T, GroupsError> + 'static,
     ) -> Result<T> {
         let answer = self.ask(|driver, reply| {
             driver.stores.push(Input::Query(Box::new(|groups, now| {

@@ -29,7 +29,7 @@ use overlane_host::rounds::{
 };
 use overlane_host::setup::{GroupParts, QueueParts, Setup};
 use overlane_host::{Report, StoreInput};
-use overlane_logs::LogImage;
+use overlane_logs::{AnyLogs, LogImage};
 use overlane_peer::groups::{self, Groups, Own, WireMessage};
 use overlane_peer::policy::Policies;
 use overlane_peer::refs::Commit;
@@ -55,10 +55,10 @@ pub(crate) const GROUPS_MAX: usize = 32;
 pub(crate) const POSTS_PER_STEP: usize = 16;
 
 /// Makes a request of the groups, which answer it with an effect.
-type GroupCommand = Box<dyn FnOnce(&mut Groups<LogImage>, Now)>;
+type GroupCommand = Box<dyn FnOnce(&mut Groups, Now)>;
 
 /// Reads the groups, and returns the step that hands over the result.
-pub(crate) type GroupQuery = Box<dyn FnOnce(&mut Groups<LogImage>, Now) -> Handover>;
+pub(crate) type GroupQuery = Box<dyn FnOnce(&mut Groups, Now) -> Handover>;
 
 /// Gives a result to its caller.
 pub(crate) struct Handover(pub(crate) Box<dyn FnOnce()>);
@@ -124,8 +124,8 @@ pub(crate) struct StoreParts {
 
 pub(crate) struct Stores {
     queues: QueueMachine,
-    mail: MailMachine<LogImage>,
-    groups: GroupMachine<LogImage>,
+    mail: MailMachine,
+    groups: GroupMachine,
     journal: Journal,
     calls: Calls,
     pub(crate) quota: SharedQuota,
@@ -170,10 +170,16 @@ impl Stores {
         };
         let (queues, stored) = setup.open_queues(queue_parts, now)?;
         let mail = setup
-            .open_mail(image.mail, network, did, parts.policies, now.wall_ms)
+            .open_mail(
+                AnyLogs::new(image.mail),
+                network,
+                did,
+                parts.policies,
+                now.wall_ms,
+            )
             .map_err(|error| Error::new("store/damaged", Fault::StoreFailedClosed, error))?;
         let group_parts = GroupParts {
-            store: image.groups,
+            store: AnyLogs::new(image.groups),
             own: parts.own,
             gate,
             entropy: parts.entropy,
@@ -301,6 +307,15 @@ impl Stores {
 }
 
 /// The three machines share each round, because their changes share a transaction.
+/// The image that the tab gave to its mail or its groups.
+#[expect(
+    clippy::expect_used,
+    reason = "going on would release outputs whose rows are never saved"
+)]
+fn image_in(store: &mut AnyLogs) -> &mut LogImage {
+    store.downcast_mut().expect("a tab's log stores are images")
+}
+
 impl Machine for Stores {
     type Input = Input;
     type Output = Output;
@@ -362,7 +377,7 @@ impl Machine for Stores {
                 .map(Report::Mail)
                 .map(Output::Report),
         );
-        let rows = self.mail.keeper.inboxes().logs().store().take_unsaved();
+        let rows = image_in(self.mail.keeper.inboxes().logs().store()).take_unsaved();
         self.journal.record(Table::Mail, rows);
 
         self.queues.flush(now, announce);
@@ -397,7 +412,7 @@ impl Machine for Stores {
                 report => self.report(report),
             }
         }
-        let rows = self.groups.groups.logs().store().take_unsaved();
+        let rows = image_in(self.groups.groups.logs().store()).take_unsaved();
         for (_, value) in &rows {
             let bytes = value.as_ref().map_or(0, Vec::len);
             self.quota.lock().count_write(bytes as u64);
@@ -431,7 +446,7 @@ impl Machine for Stores {
 
     fn handle_timeout(&mut self, now: Now) {
         let room = self.quota.lock().room_for_posts();
-        self.groups.groups.logs().store().set_room(room);
+        image_in(self.groups.groups.logs().store()).set_room(room);
         self.groups.handle_timeout(now);
     }
 

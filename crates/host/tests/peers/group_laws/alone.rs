@@ -2,7 +2,6 @@
 
 use overlane_core::replay::Now;
 use overlane_core::seal::{SealingKey, SealingSecret};
-use overlane_logs::testkit::MemoryLogs;
 use overlane_logs::{EnvelopeId, Frame, LogStore};
 use overlane_peer::groups::{Ask, AskId, Effect, GroupTicket, Groups, Own, Reply};
 use zeroize::Zeroizing;
@@ -32,13 +31,19 @@ pub(crate) fn frames_in(body: &[u8]) -> Vec<&'static str> {
 }
 
 /// Creates one node's `Groups` over any store, without a network.
-pub(crate) fn over<S: LogStore>(store: S, number: u8) -> Groups<S> {
+pub(crate) fn over(store: impl LogStore + Send + 'static, number: u8) -> Groups {
     let own = Own {
         signer: yearly_signer(number, START_MS),
         secret: SealingSecret::of_account(&account(number)),
         seed: Zeroizing::new([number + 1; 32]),
     };
-    Groups::open(store, own, Default::default(), at(0)).expect("it opens")
+    Groups::open(
+        overlane_logs::AnyLogs::new(store),
+        own,
+        Default::default(),
+        at(0),
+    )
+    .expect("it opens")
 }
 
 pub(crate) fn at(ms: u64) -> Now {
@@ -49,7 +54,7 @@ pub(crate) fn at(ms: u64) -> Now {
 }
 
 /// Creates a group at `owner` whose other member is the account numbered `member`.
-pub(crate) fn group_of_two<S: LogStore>(owner: &mut Groups<S>, member: u8) -> GroupTicket {
+pub(crate) fn group_of_two(owner: &mut Groups, member: u8) -> GroupTicket {
     let hosts = Vec::new();
     let name = "team".to_owned();
     owner.ask(AskId(0), Ask::Create { name, hosts }, at(0));
@@ -71,7 +76,7 @@ pub(crate) fn group_of_two<S: LogStore>(owner: &mut Groups<S>, member: u8) -> Gr
     }
 }
 
-pub(crate) fn answer<S: LogStore>(groups: &mut Groups<S>) -> Reply {
+pub(crate) fn answer(groups: &mut Groups) -> Reply {
     groups.flush(at(0));
     let mut effects = std::iter::from_fn(|| groups.poll_effect());
     let answer = effects.find_map(|effect| match effect {
@@ -83,9 +88,9 @@ pub(crate) fn answer<S: LogStore>(groups: &mut Groups<S>) -> Reply {
 
 /// Makes `author` join and send posts to `host` one at a time. Returns the IDs of the posts that
 /// the host acknowledged.
-pub(crate) fn acknowledged<S: LogStore>(
-    author: &mut Groups<MemoryLogs>,
-    host: &mut Groups<S>,
+pub(crate) fn acknowledged(
+    author: &mut Groups,
+    host: &mut Groups,
     ticket: &GroupTicket,
     posts: u64,
 ) -> Vec<EnvelopeId> {

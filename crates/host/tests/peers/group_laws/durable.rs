@@ -58,8 +58,8 @@ fn law_group_full_disk_acknowledges_only_durable_posts() {
         let group = net.team();
         net.post(0, group, &["first"]);
         net.run_until_all_hold(&[0, 1, 2], group, 1);
-        let commits = net.groups(0).logs().store().commits;
-        net.groups(0).logs().store().fail_at = Some((commits + 1, kept));
+        let commits = net.groups(0).logs().store().memory().commits;
+        net.groups(0).logs().store().memory().fail_at = Some((commits + 1, kept));
         net.post(1, group, &["sent while it fails"]);
         net.run_until(|net| net.nodes[0].groups.failed.is_some());
         assert!(

@@ -29,8 +29,9 @@ fn law_a_post_takes_one_commit_at_each_node_and_no_sync() {
     for seed in 0..3 {
         let (mut net, group) = at_rest(seed);
         let before = syncs(&net);
-        let commits =
-            |net: &mut Net| [ANN, BEN, CEM].map(|node| net.groups(node).logs().store().commits);
+        let commits = |net: &mut Net| {
+            [ANN, BEN, CEM].map(|node| net.groups(node).logs().store().memory().commits)
+        };
         for number in 1..4 {
             let [ann, ben, cem] = commits(&mut net);
             post(&mut net, BEN, group, number..number + 1);
@@ -162,7 +163,7 @@ fn law_a_post_costs_no_more_in_a_long_log_with_two_hosts_and_a_failover() {
 
     let log = LogId::group(group);
     let work = |net: &mut Net| {
-        [ANN, BEN, CEM].map(|node| net.groups(node).logs().store().index_bytes(&log))
+        [ANN, BEN, CEM].map(|node| net.groups(node).logs().store().memory().index_bytes(&log))
     };
     for (number, author) in (1_101..).zip([ANN, BEN, CEM]) {
         let before = work(&mut net);

@@ -93,7 +93,7 @@ impl Net {
 
     /// Returns a copy of the node's group store.
     pub(crate) fn copied(&mut self, node: usize) -> MemoryLogs {
-        self.groups(node).logs().store().clone()
+        self.groups(node).logs().store().memory().clone()
     }
 
     /// Reopens a node's groups with other settings, and runs until it has caught up again.

@@ -410,12 +410,12 @@ fn rows_read_for_posts(mutant: Option<Mutant>) -> (u64, u64) {
     net.unlink(0, 2);
     net.unlink(1, 2);
     let count = |net: &mut Net| {
-        let before = net.groups(2).logs().store().rows_read;
+        let before = net.groups(2).logs().store().memory().rows_read;
         for number in 0..200 {
             net.post(2, group, &[&format!("{number}")]);
             net.run_steps();
         }
-        net.groups(2).logs().store().rows_read - before
+        net.groups(2).logs().store().memory().rows_read - before
     };
     let read = (count(&mut net), count(&mut net));
     assert_eq!(view(&mut net, 2).waiting, 400);

@@ -268,7 +268,7 @@ fn started_alone(kept: bool) -> Result<(), String> {
     let before = (copy.rows_read, copy.envelopes_read);
     net.put_back(1, copy);
     // Startup reads each row at most once, reads no post, and unwraps each key once.
-    let store = net.groups(1).logs().store();
+    let store = net.groups(1).logs().store().memory();
     let read = (store.rows_read - before.0, store.envelopes_read - before.1);
     let rows = store.rows(&[]).unwrap();
     assert!(read.0 <= rows.len() as u64, "{read:?} of {}", rows.len());

@@ -209,7 +209,7 @@ fn law_a_leaf_syncs_after_a_lost_post_or_an_unnoticed_restore() {
         net.run_for(5_000);
         assert_eq!(read(&mut net, host, group), list(0..3));
 
-        *net.groups(host).logs().store() = backup;
+        *net.groups(host).logs().store().memory() = backup;
         net.reopen_groups(host);
         post(&mut net, BEN, group, 3..4);
         net.run_for(2 * EVERY_MS);

@@ -10,7 +10,7 @@ use super::parts::{ANN, BEN, CEM, list, post, read, status};
 use crate::group_laws::fixture::Net;
 
 fn set_room(net: &mut Net, node: usize, room: Option<u64>) {
-    net.groups(node).logs().store().room = room;
+    net.groups(node).logs().store().memory().room = room;
 }
 
 #[test]

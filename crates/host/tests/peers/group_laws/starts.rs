@@ -229,10 +229,10 @@ fn group_cursors_start_at_a_count_or_a_time_and_the_status_shows_the_excess() {
 
 /// Reads Ann's posts from a time on. Also returns how many stored posts that took.
 fn read_since(net: &mut Net, group: GroupId, since_ms: u64) -> (Vec<u64>, u64) {
-    let before = net.groups(ANN).logs().store().envelopes_read;
+    let before = net.groups(ANN).logs().store().memory().envelopes_read;
     let (posts, missed) = drain(net, ANN, group, &mut GroupCursor::since(since_ms));
     assert_eq!(missed, 0);
-    let read = net.groups(ANN).logs().store().envelopes_read - before;
+    let read = net.groups(ANN).logs().store().memory().envelopes_read - before;
     (posts, read)
 }
 

@@ -23,7 +23,7 @@ use super::{Mesh, NETWORK, START_MS, account, signer, yearly_signer};
 #[derive(Default)]
 pub(crate) struct GroupWorker {
     /// `None` while the node is down, or if it has no group store.
-    pub(crate) machine: Option<GroupMachine<MemoryLogs>>,
+    pub(crate) machine: Option<GroupMachine>,
     /// The durable state while the node is down.
     pub(crate) store: Option<MemoryLogs>,
     pub(crate) signer: Option<Arc<Signer>>,
@@ -81,7 +81,7 @@ impl GroupWorker {
         let mut setup = super::setup();
         (setup.is_leaf, setup.host_gone_ms) = (next.is_leaf, next.host_gone_ms);
         let parts = overlane_host::setup::GroupParts {
-            store: store.reopened(),
+            store: overlane_logs::AnyLogs::new(store.reopened()),
             own,
             gate: Default::default(),
             entropy: None,
@@ -96,7 +96,7 @@ impl GroupWorker {
 
     pub(super) fn crash(&mut self) {
         if let Some(machine) = self.machine.take() {
-            self.store = Some(machine.groups.into_store());
+            self.store = Some(machine.groups.into_store().into_memory());
         }
         self.is_dirty = false;
         self.inbound.clear();
@@ -120,13 +120,13 @@ impl Mesh {
     }
 
     /// A node's groups, which are flushed in a later step.
-    pub(crate) fn groups(&mut self, index: usize) -> &mut Groups<MemoryLogs> {
+    pub(crate) fn groups(&mut self, index: usize) -> &mut Groups {
         let now = self.groups_now(index);
         self.group_machine(index).current(now)
     }
 
     /// Each of its inputs is a step, and so is its flush, so that the seed decides what shares a round.
-    pub(super) fn group_machine(&mut self, index: usize) -> &mut GroupMachine<MemoryLogs> {
+    pub(super) fn group_machine(&mut self, index: usize) -> &mut GroupMachine {
         let worker = &mut self.nodes[index].groups;
         worker.is_dirty = true;
         worker.machine.as_mut().expect("the node has groups")

@@ -26,7 +26,7 @@ use super::{Mesh, NETWORK, data_in};
 /// The mail state of one mesh node.
 #[derive(Default)]
 pub(crate) struct Mail {
-    machine: Option<MailMachine<MemoryLogs>>,
+    machine: Option<MailMachine>,
     /// The durable state while the node is crashed.
     store: Option<MemoryLogs>,
     /// The durable state in a defective mesh, which lacks all later writes.
@@ -55,7 +55,7 @@ impl Mail {
         self.settings.mails_max = mails_max;
     }
 
-    pub(crate) fn keeper(&mut self) -> &mut Keeper<MemoryLogs> {
+    pub(crate) fn keeper(&mut self) -> &mut Keeper {
         &mut self.machine.as_mut().expect("the node is running").keeper
     }
 
@@ -69,7 +69,7 @@ impl Mail {
         setup.copies_max = self.settings.copies_max;
         setup.mail_lifetime_ms = self.settings.lifetime_ms;
         let machine = setup.open_mail(
-            store.reopened(),
+            overlane_logs::AnyLogs::new(store.reopened()),
             NETWORK,
             own,
             self.settings.policies.clone(),
@@ -83,7 +83,7 @@ impl Mail {
         let store = self
             .machine
             .take()
-            .map(|machine| machine.keeper.into_store());
+            .map(|machine| machine.keeper.into_store().into_memory());
         self.store = match self.before.take() {
             Some(before) if loses_the_last || store.is_none() => Some(before),
             _ => store,
@@ -162,9 +162,9 @@ impl Mesh {
             return;
         };
         if broken == Some(Broken::MailToldBeforeDurable) && mail.before.is_none() {
-            mail.before = Some(machine.keeper.inboxes().logs().store().clone());
+            mail.before = Some(machine.keeper.inboxes().logs().store().memory().clone());
         }
-        let feed = |machine: &mut MailMachine<_>, now| {
+        let feed = |machine: &mut MailMachine, now| {
             mail.work
                 .pop_front()
                 .map(|work| machine.handle(work, now))
@@ -181,7 +181,7 @@ impl Mesh {
         mail.store = mail
             .machine
             .take()
-            .map(|machine| machine.keeper.into_store());
+            .map(|machine| machine.keeper.into_store().into_memory());
         (mail.is_stuck, mail.is_broken) = (false, true);
         mail.work.clear();
         if self.broken != Some(Broken::KeeperBreaksUntold) {
@@ -319,9 +319,12 @@ impl Mesh {
         let log = LogId::inbox(&self.nodes[owner].did);
         let mail = &mut self.nodes[holder].mail;
         let entries = match (&mut mail.machine, &mut mail.store) {
-            (Some(MailMachine { keeper, .. }), _) => {
-                keeper.inboxes().logs().store().entries(&log, 0, 9_999)
-            }
+            (Some(MailMachine { keeper, .. }), _) => keeper
+                .inboxes()
+                .logs()
+                .store()
+                .memory()
+                .entries(&log, 0, 9_999),
             (None, Some(store)) => store.entries(&log, 0, 9_999),
             (None, None) => return 0,
         };

@@ -1,27 +1,43 @@
 //! One type for the log stores of all backends, so that groups and mail are compiled once.
 
+use std::any::Any;
+use std::fmt;
 use std::ops::Range;
 
-use overlane_logs::{Change, Entry, EnvelopeId, LogId, LogStore, Row};
 use overlane_recon::{Fingerprint, Record, Storage};
 
-/// A mail store or a group store.
-pub(crate) struct AnyLogs(Box<dyn ErasedLogs>);
+use crate::{Change, Entry, EnvelopeId, LogId, LogStore, Row};
 
-pub(crate) struct AnyIndex<'s>(Box<dyn ErasedIndex + 's>);
+/// A mail store or a group store.
+pub struct AnyLogs(Box<dyn ErasedLogs>);
+
+/// An index of an [`AnyLogs`].
+pub struct AnyIndex<'s>(Box<dyn ErasedIndex + 's>);
 
 /// Mail and groups report only the text of a store's error.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub(crate) struct AnyError(String);
+pub struct AnyError(String);
 
 fn erase(error: impl ToString) -> AnyError {
     AnyError(error.to_string())
 }
 
 impl AnyLogs {
-    pub(crate) fn new(store: impl LogStore + Send + 'static) -> Self {
+    /// Boxes a store.
+    pub fn new(store: impl LogStore + Send + 'static) -> Self {
         Self(Box::new(store))
+    }
+
+    /// The store inside, if it has this type.
+    pub fn downcast_mut<S: Any>(&mut self) -> Option<&mut S> {
+        (self.0.as_mut() as &mut dyn Any).downcast_mut()
+    }
+}
+
+impl fmt::Debug for AnyLogs {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("AnyLogs")
     }
 }
 
@@ -64,13 +80,13 @@ macro_rules! index_methods {
     }};
 }
 
-trait ErasedLogs: Send {
+trait ErasedLogs: Any + Send {
     store_methods!(declare);
     fn index(&mut self, log: &LogId, is_shared: bool) -> Result<AnyIndex<'_>, AnyError>;
     fn room(&mut self) -> Option<u64>;
 }
 
-impl<S: LogStore + Send> ErasedLogs for S {
+impl<S: LogStore + Send + 'static> ErasedLogs for S {
     store_methods!(erase LogStore);
 
     fn index(&mut self, log: &LogId, is_shared: bool) -> Result<AnyIndex<'_>, AnyError> {
