@@ -2,7 +2,7 @@
 //! Simulates `link::handshake` and `runtime::supervisor`.
 
 use overlane_core::identity::{Life as Lifetime, Verified, VerifyContext};
-use overlane_core::lane::{LaneMutant, SessionConfig};
+use overlane_core::lane::SessionConfig;
 use overlane_core::signal::{Answer, Offer, OfferDigest, SIGNAL_TTL_DEFAULT_MS, Source};
 use overlane_core::{Class, Did};
 use overlane_host::lifecycle::Dial;
@@ -14,7 +14,7 @@ use overlane_peer::driver::rule::Mark;
 use overlane_peer::{LinkId, Quota};
 
 use super::link::{End, SimLink};
-use super::names::{Broken, BrokenDelivery, Topology};
+use super::names::{Broken, Topology};
 use super::node::{EndId, NETWORK, SimHandle, Wanted, seed_of};
 use super::world::{AnswerInFlight, Event, Incarnation, OfferInFlight, World};
 
@@ -415,9 +415,7 @@ impl World<'_> {
     }
 
     fn session_config(&self, node: usize, jitter_seed: u64) -> SessionConfig {
-        let old = self.delivery.config.broken == Some(BrokenDelivery::OldCredit);
-        let mutant = old.then_some(LaneMutant::AmbiguousEarlySignal);
-        let mut config = SessionConfig::new(NETWORK).with_mutant(mutant);
+        let mut config = SessionConfig::new(NETWORK);
         let quota = self.quotas_of(node).map(|quotas| quotas.direct);
         config.quota = quota.map_or(config.quota, Quota::direct_hint);
         config.jitter_seed = jitter_seed;

@@ -274,8 +274,6 @@ named! {
         NoExpiry = "no-expiry",
         /// The queue store does not report how much room its volume has.
         BlindDisk = "blind-disk",
-        /// Links take an early acknowledgement for a promise of early credit, as version 0.2.0 did.
-        OldCredit = "old-credit",
         /// Nodes erase a daily key within seconds of replacing it.
         EarlyErasure = "early-erasure",
         /// Posts are read in the order of their arrival, as in version 0.4.0.

@@ -11,8 +11,6 @@ mod control;
 mod credit;
 mod delegations;
 mod liveness;
-#[cfg(any(test, feature = "sim"))]
-mod mutant;
 mod notice;
 mod numbers;
 mod per_lane;
@@ -29,8 +27,6 @@ mod waiting;
 
 pub use control::{ControlFrame, Credit, Hello, Numbered, QuotaHint, Windows};
 pub use delegations::Statements;
-#[cfg(any(test, feature = "sim"))]
-pub use mutant::Mutant as LaneMutant;
 pub use notice::QuotaNotice;
 pub use per_lane::PerLane;
 pub use reason::{CloseReason, SendError, Violation};

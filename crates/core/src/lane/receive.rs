@@ -151,8 +151,7 @@ impl Session {
                 self.counters.credits_received += 1;
                 let grant = self.outgoing.granted(&credit, windows)?;
                 answers |= grant.is_new;
-                // Up to version 0.2.0, an early acknowledgement promises no early grants.
-                if !grant.was_due && answered < self.config.rules.signal_answers_below {
+                if !grant.was_due {
                     self.outgoing.shows_early();
                 }
             }

@@ -1,11 +1,11 @@
 //! A session's protocol parameters as data, so that tests can break one and see an invariant fail.
 
 use super::bounds::{
-    ANSWER_EARLY_FRAMES, BATCH_MAX_FRAMES, CONTROL_BURST_MAX, CONTROL_RESERVE, DATA_RESERVE,
-    FORGETS_AFTER_MS, GRANT_FRACTION, HELLO_QUICK_MAX, LANE_IN_FLIGHT_MAX, LANE_RESERVE_BYTES,
+    BATCH_MAX_FRAMES, CONTROL_BURST_MAX, CONTROL_RESERVE, DATA_RESERVE, FORGETS_AFTER_MS,
+    GRANT_FRACTION, HELLO_QUICK_MAX, LANE_IN_FLIGHT_MAX, LANE_RESERVE_BYTES,
 };
 
-/// The protocol parameters. Outside tests and the simulator there is only [`Rules::PROTOCOL`].
+/// The protocol parameters. Outside tests there is only [`Rules::PROTOCOL`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Rules {
     /// The limit on a lane's payload messages that await the send buffer.
@@ -30,12 +30,6 @@ pub(super) struct Rules {
     pub(super) early_if_shown: bool,
     /// Whether a sender relies on early grants only while the peer has room to send them.
     pub(super) early_needs_room: bool,
-    /// Whether a side grants early after every plain CREDIT that was not due, including an early
-    /// acknowledgement.
-    pub(super) honours_any_signal: bool,
-    /// A plain CREDIT that is not due signals early grants if it acknowledges fewer control frames
-    /// than this.
-    pub(super) signal_answers_below: u64,
     /// Whether link bytes are credited when the application consumes them, instead of on arrival.
     pub(super) link_waits_for_taking: bool,
     /// The number of HELLOs sent at the quick interval. With zero, a HELLO is sent only once.
@@ -74,8 +68,6 @@ impl Rules {
         answers_early: true,
         early_if_shown: true,
         early_needs_room: true,
-        honours_any_signal: true,
-        signal_answers_below: ANSWER_EARLY_FRAMES,
         link_waits_for_taking: false,
         hello_quick: HELLO_QUICK_MAX,
         heeds_credit: true,

@@ -129,8 +129,8 @@ impl Session {
             let says = match self.held.statements(self.now_ms) {
                 Some(statements) => Numbered::Delegations(credit, statements),
                 None => {
-                    // Up to version 0.2.0, a peer also takes an early acknowledgement for the signal.
-                    self.early_shown |= !due && (shows_early || rules.honours_any_signal);
+                    // The peer takes any plain CREDIT that is not due as the signal, also an early acknowledgement.
+                    self.early_shown |= !due;
                     Numbered::Credit(credit)
                 }
             };

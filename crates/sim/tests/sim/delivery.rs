@@ -109,9 +109,7 @@ fn each_broken_variant_is_caught_by_its_checker() {
             BrokenDelivery::EarlyExpiry | BrokenDelivery::NoExpiry => "expiry follows real time",
             BrokenDelivery::EarlyErasure => "a sealed message opens",
             // These need conditions.
-            BrokenDelivery::ArrivalOrder
-            | BrokenDelivery::BlindDisk
-            | BrokenDelivery::OldCredit => continue,
+            BrokenDelivery::ArrivalOrder | BrokenDelivery::BlindDisk => continue,
             // These need a fleet.
             BrokenDelivery::DroppedHeaders
             | BrokenDelivery::StaleReply
@@ -167,17 +165,6 @@ fn assert_caught(broken: BrokenDelivery, pinned: u64, conditions: &str, invarian
         sim(seed, Some(broken))
     });
     assert_eq!(sim(seed, None).run(|_| ()).first, [], "seed {seed}");
-}
-
-#[test]
-#[ignore = "slow"]
-fn sim_the_old_credit_rule_makes_a_flow_stand_still() {
-    assert_caught(
-        BrokenDelivery::OldCredit,
-        2,
-        "round-trips,bulk",
-        "no flow stands still",
-    );
 }
 
 #[test]

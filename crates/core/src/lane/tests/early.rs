@@ -5,7 +5,6 @@ use super::laws::{HONEST, broken, caught, fill, for_each_seed};
 use super::pair::{Broken, Net, Pair};
 use crate::Seeded;
 use crate::ids::Class;
-use crate::lane::LaneMutant;
 use crate::lane::bounds::{
     ANSWER_DUE_FRAMES, LINK_WINDOW_DEFAULT_BYTES, STATEMENTS_ALONE_MAX, WINDOW_SCALE_MAX, near,
 };
@@ -24,8 +23,8 @@ const NEAR: Net = Net {
     overtakes: false,
 };
 
-/// The rules of a version without early grants.
-const OLDER: Rules = Rules {
+/// The rules of an end that never grants early, such as a distant one.
+const NEVER_EARLY: Rules = Rules {
     grants_early: false,
     answers_early: false,
     ..Rules::PROTOCOL
@@ -108,9 +107,9 @@ fn spread(rules: [Rules; 2]) -> Result<(), Broken> {
 #[test]
 fn law_a_sender_expects_early_grants_only_if_offered() -> Result<(), Broken> {
     spread(HONEST)?;
-    spread([Rules::PROTOCOL, OLDER])?;
-    spread([OLDER, Rules::PROTOCOL])?;
-    spread([OLDER; 2])
+    spread([Rules::PROTOCOL, NEVER_EARLY])?;
+    spread([NEVER_EARLY, Rules::PROTOCOL])?;
+    spread([NEVER_EARLY; 2])
 }
 
 #[test]
@@ -119,7 +118,7 @@ fn assuming_early_grants_stalls_a_sender() {
         early_if_shown: false,
         ..Rules::PROTOCOL
     };
-    let waits = spread([credulous, OLDER]).map_err(|broken| broken.law);
+    let waits = spread([credulous, NEVER_EARLY]).map_err(|broken| broken.law);
     assert_eq!(waits, Err("no wait"));
 }
 
@@ -179,9 +178,6 @@ fn ignoring_grant_slots_stalls_a_sender() {
     assert_eq!(law, Some("no wait"));
 }
 
-/// The rules of versions up to 0.2.0.
-const RELEASED: Rules = LaneMutant::AmbiguousEarlySignal.rules();
-
 /// Both ends send bursts of mixed sizes. End 0 has measured a short round trip, and end 1 a longer one.
 fn unequal_round_trips(seed: u64, rules: [Rules; 2]) -> Result<(), Broken> {
     let mut rng = Seeded::new(seed ^ 0x0075_6e65_7175_616c);
@@ -208,16 +204,9 @@ fn unequal_round_trips(seed: u64, rules: [Rules; 2]) -> Result<(), Broken> {
 #[test]
 #[ignore = "slow"]
 fn law_ends_that_measure_different_round_trips_agree_on_credit() {
-    let new = Rules::PROTOCOL;
-    for rules in [HONEST, [new, RELEASED], [RELEASED, new], [new, OLDER]] {
+    for rules in [HONEST, [Rules::PROTOCOL, NEVER_EARLY]] {
         for_each_seed(|seed| unequal_round_trips(seed, rules));
     }
-}
-
-#[test]
-fn misreading_an_early_ack_stalls_a_sender() {
-    let law = caught(|seed| unequal_round_trips(seed, [RELEASED; 2]));
-    assert_eq!(law, Some("no wait"));
 }
 
 #[test]
