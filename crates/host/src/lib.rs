@@ -75,6 +75,10 @@ pub struct NewLink<'a> {
     pub is_pinned: bool,
     /// Another link has replaced it, so it only delivers frames that have already arrived.
     pub is_leaving: bool,
+    /// The other end announced that it takes link frames, reused sealing contexts and signed runs.
+    pub has_fast_path: bool,
+    /// Its traffic is paid for by the byte.
+    pub is_metered: bool,
 }
 
 impl Host {
@@ -150,6 +154,10 @@ impl Host {
         }
         if new.is_leaving {
             peer.handle_link_leaving(new.link);
+        }
+        if new.has_fast_path {
+            peer.handle_fast_path(new.link);
+            peer.handle_signed_runs(new.link, new.is_metered);
         }
     }
 

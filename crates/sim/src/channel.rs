@@ -370,12 +370,10 @@ impl World<'_> {
                 quota: quotas.map(|quotas| quotas.direct.direct_hint()),
                 is_pinned: dialled,
                 is_leaving: leaving,
+                has_fast_path: has_queues(node) && far.is_some_and(has_queues),
+                is_metered: false,
             };
             running.host.link_up(&new, now);
-            if has_queues(node) && far.is_some_and(has_queues) {
-                running.host.peer_mut().handle_fast_path(id);
-                running.host.peer_mut().handle_signed_runs(id, false);
-            }
             self.dirty_nodes.insert(node);
         }
     }

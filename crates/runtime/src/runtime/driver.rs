@@ -463,6 +463,7 @@ impl Driver {
                     }
                     self.handles.insert(link, handle);
                 }
+                let handle = self.handles.get(&link);
                 let new = NewLink {
                     link,
                     remote: peer,
@@ -471,18 +472,11 @@ impl Driver {
                     quota: Some(quota),
                     is_pinned: dialed_url.is_some_and(|url| !self.neighbours.is_sought(&url)),
                     is_leaving: leaving,
+                    has_fast_path: handle.is_some_and(LinkHandle::has_fast_path),
+                    is_metered: handle.is_some_and(LinkHandle::is_metered),
                 };
                 self.host.link_up(&new, now);
-                let Some(handle) = self.handles.get(&link) else {
-                    return;
-                };
-                if handle.has_fast_path() {
-                    self.host.peer_mut().handle_fast_path(link);
-                    self.host
-                        .peer_mut()
-                        .handle_signed_runs(link, handle.is_metered());
-                }
-                if handle.is_listening() {
+                if handle.is_some_and(LinkHandle::is_listening) {
                     self.note_neighbours();
                 }
             }

@@ -74,6 +74,9 @@ impl Links {
                     quota: Some(quota),
                     is_pinned: remote.is_pinned,
                     is_leaving,
+                    // A tab's links do not read the announcement.
+                    has_fast_path: false,
+                    is_metered: false,
                 };
                 host.link_up(&new, now);
             }

@@ -389,6 +389,8 @@ impl Mesh {
                 quota: None,
                 is_pinned: false,
                 is_leaving: false,
+                has_fast_path: true,
+                is_metered: false,
             };
             let now = self.now(end);
             self.host(end).link_up(&new, now);

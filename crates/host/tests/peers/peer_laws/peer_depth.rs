@@ -20,10 +20,9 @@ fn linked(nodes: usize) -> Mesh {
     mesh.peer(RECEIVER).set_quotas(Quotas::default());
     let receiver = mesh.nodes[RECEIVER].did;
     for sender in SENDER..nodes {
-        let link = mesh.link(sender, RECEIVER);
+        mesh.link(sender, RECEIVER);
         mesh.peer(sender)
             .handle_quota_hint(receiver, Quota::UNLIMITED.direct_hint());
-        mesh.peer(sender).handle_signed_runs(link, false);
     }
     mesh.settle();
     mesh

@@ -43,6 +43,8 @@ impl Fleet {
                     quota: None,
                     is_pinned: end == leaf,
                     is_leaving: false,
+                    has_fast_path: true,
+                    is_metered: false,
                 };
                 fleet.hosts[end].link_up(&new, now);
             }
