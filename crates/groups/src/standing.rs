@@ -98,7 +98,8 @@ impl Groups {
     /// A host has answered that it does not list this node. Only the owner knows for certain, so
     /// the primary host is believed only once no host serves this node.
     pub(super) fn note_not_listed(&mut self, log: LogId, from: Did) {
-        let (own, primary) = (self.did, self.primary_host(&log));
+        let own = self.did;
+        let primary = self.primary_host(&log);
         let group = self.groups.get(&log);
         let Some(group) = group.filter(|group| group.has(&own) && group.row.owner != own) else {
             return;
@@ -153,9 +154,12 @@ impl Groups {
             .filter(|did| !group.has(did) && !group.is_host(did))
             .collect();
         // A follower asks in turn, so the notice does not interrupt an exchange.
-        let notice = |did| match group.followers.contains_key(&did) {
-            true => (did, WireMessage::News(log)),
-            false => (did, WireMessage::NotHere(log)),
+        let notice = |did| {
+            if group.followers.contains_key(&did) {
+                (did, WireMessage::News(log))
+            } else {
+                (did, WireMessage::NotHere(log))
+            }
         };
         for (did, notice) in removed.into_iter().map(notice).collect::<Vec<_>>() {
             self.send(did, &notice);
