@@ -197,6 +197,13 @@ impl HomeDir {
         save_locally(&self.review_path(), Some(&review))
     }
 
+    /// Marks a locked home whose owner has lost its list of members, and with it every removal.
+    #[doc(hidden)]
+    pub fn mark_lost_membership(&self) -> Result<(), HomeError> {
+        let review = self.next_review(Some(OldState::Copy), None, false);
+        self.save_file(&self.review_path(), Some(&review))
+    }
+
     /// Marks a locked home, or a database whose lease it holds, as an old copy. `references` are those that it serves,
     /// if they can be read.
     #[doc(hidden)]

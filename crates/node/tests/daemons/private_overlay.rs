@@ -474,6 +474,7 @@ fn cli_private_a_home_never_falls_back_to_open() {
     until("the roster is refetched", || {
         owner.state_of(&ann) == "member"
     });
+    owner.ok(&["restore", "--confirm"]);
 
     // An admission that cannot be saved is refused, and does not use up the ticket.
     let (ticket, obstacle) = (owner.invite(&[]), home.dir().join("membership.new"));

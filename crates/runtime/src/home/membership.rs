@@ -21,7 +21,7 @@ use crate::membership::{
     Choice, Invitation, MemberStatus, Membership, MembershipError, MembershipStore, Openness,
     RecoveryKey, at_start, new_recovery_key, or_founded, refuse_restored_founder, saved_members,
 };
-use crate::runtime::Clock;
+use crate::runtime::{Clock, has_shared_members};
 
 impl Home {
     /// The membership that a node would start with here; `None` in an open network.
@@ -65,6 +65,7 @@ impl Home {
     pub fn make_private(&self, settings: &Settings) -> Result<(), NodeError> {
         let own = self.account_key()?.0.did();
         let home = self.lock_for_editing()?;
+        home.mark_if_members_are_lost()?;
         let node = (settings.config.network, own);
         let mut file = MembershipFile::of(&home);
         let saved = or_founded(self.read_membership()?, &file)?;
@@ -213,6 +214,18 @@ impl Home {
         Ok(())
     }
 
+    /// Marks the home of a founder that has had members and has lost the file. It would otherwise start as one that has
+    /// admitted nobody, and serve every holder of a ticket. Call it before a new file is saved.
+    fn mark_if_members_are_lost(&self) -> Result<(), HomeError> {
+        if self.membership_path().exists() || !has_shared_members(self) || self.is_marked() {
+            return Ok(());
+        }
+        if self.configured_owner()? == Some(self.account_key()?.0.did()) {
+            self.mark_lost_membership()?;
+        }
+        Ok(())
+    }
+
     fn founded_path(&self) -> PathBuf {
         self.dir().join("membership.founded")
     }
@@ -319,6 +332,9 @@ impl MembershipFile {
 
 impl MembershipStore for MembershipFile {
     fn load(&mut self) -> Result<Option<Membership>, MembershipError> {
+        self.home
+            .mark_if_members_are_lost()
+            .map_err(|error| MembershipError::NotSaved(error.to_string()))?;
         let saved = self.home.read_membership()?;
         let chosen = saved.as_ref().filter(|saved| !saved.is_alone());
         self.configured = chosen.map(|chosen| chosen.overlay().owner);

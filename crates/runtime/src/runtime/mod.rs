@@ -81,6 +81,7 @@ pub(crate) use queues::{QueueInput, Reply};
 pub(crate) use recovery::{HomeStores, Opener};
 pub(crate) use reference_store::AnyStore;
 pub(crate) use references::{Operation, ReferenceReply, Request};
+pub(crate) use shared_mark::has_shared_members;
 pub(crate) use spares::PROBE_DEADLINE;
 pub use supervisor::PEERS_MAX;
 pub(crate) use supervisor::{LinksUp, Supervisor};

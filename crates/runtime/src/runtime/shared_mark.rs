@@ -63,6 +63,12 @@ impl MarkSaver {
     }
 }
 
+/// Whether this home has signed a roster that lists an account, and another node has confirmed that.
+pub(crate) fn has_shared_members(home: &HomeDir) -> bool {
+    let bytes = std::fs::read(home.dir().join(FILE)).unwrap_or_default();
+    serde_json::from_slice::<Saved>(&bytes).is_ok_and(|saved| saved.latest_ms > 0)
+}
+
 fn save(home: &HomeDir, mark: Option<SharedMark>) {
     let saved = mark.map(|SharedMark { digest, latest_ms }| Saved {
         version: VERSION,

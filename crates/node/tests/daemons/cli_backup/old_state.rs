@@ -54,6 +54,31 @@ fn law_a_first_day_backup_is_suspended_when_a_member_appears() {
 
 #[test]
 #[ignore = "slow"]
+fn law_a_founder_that_has_lost_its_members_is_suspended() {
+    let mut owner = Host::running(&["--private"]);
+    let home = Home::at(owner.place.home());
+    let restart_without_membership = |owner: &mut Host| {
+        owner.stop();
+        fs::remove_file(home.membership_path()).expect("removed");
+        owner.start(&[]);
+    };
+    restart_without_membership(&mut owner);
+    assert!(!is_suspended(&owner), "it has had no member");
+
+    let mut ben = Host::member_of(&owner);
+    until("ben has confirmed the roster", || {
+        fs::read_to_string(home.dir().join("membership-shared.json"))
+            .is_ok_and(|saved| !saved.contains("\"latest_ms\":0"))
+    });
+    ben.stop();
+    restart_without_membership(&mut owner);
+    assert!(is_suspended(&owner));
+    owner.ok(&["restore", "--confirm"]);
+    assert!(!is_suspended(&owner));
+}
+
+#[test]
+#[ignore = "slow"]
 fn cli_a_confirmation_ends_a_mark_that_has_suspended_nothing() {
     let mut owner = Host::founder();
     owner.ok(&["backup", "copy"]);
