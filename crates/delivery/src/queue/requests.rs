@@ -194,7 +194,8 @@ impl Requests {
         if let Some(waiting) = self.waiting.get(&id)
             && retry_in_ms.is_none_or(|delay_ms| delay_ms >= cx.clock.until_ms(waiting.deadline))
         {
-            tracing::info!(%id, reason, "a request has failed");
+            // The request is deleted, so only the log keeps the reason. Its default level is `warn`.
+            tracing::warn!(%id, reason, "a request has failed");
             self.decline(id, Declined::Failed);
         }
     }

@@ -275,6 +275,20 @@ fn a_caller_that_accepts_only_contacts_learns_why_its_request_failed() {
     assert_eq!(error["message"], "the request failed: no such order");
 }
 
+#[test]
+#[ignore = "slow"]
+fn the_default_log_has_the_reason_of_a_failed_request() {
+    let place = Place::with_node();
+    let mut daemon = place.daemon();
+    let _worker = place.start(["recv", "--exec", "exit 7", "--reply"]);
+    eventually(|| object(&place, "queue list")["total_consumers"] == 1);
+    run(&place, "request self 17 --timeout 90s --json").is_refused(3, "request/failed");
+    assert_eq!(daemon.running.terminate(), Some(0));
+    let log = daemon.running.log();
+    let has_reason = |line: &str| line.contains("a request has failed") && line.contains("reason");
+    assert!(log.lines().any(has_reason), "{log}");
+}
+
 #[tokio::test]
 async fn a_rust_worker_outlasts_every_failure_of_its_handler() {
     let place = Place::with_node();
