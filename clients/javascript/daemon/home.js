@@ -9,7 +9,6 @@ import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 import { OverlaneError } from "../errors.js";
 
-/** @import { Fault } from "../records.js" */
 /** @import { OpenOptions } from "./records.js" */
 
 const SOCKET_PATH_MAX_BYTES = 107;
@@ -21,8 +20,6 @@ const EXIT_WAIT_MS = 30_000;
 const EXIT_POLL_MS = 20;
 /** Linux opens a directory with this flag even if it may only be traversed. */
 const O_PATH = 0o10000000;
-/** @type {Record<number, Fault>} */
-const EXIT_FAULTS = { 1: "peer_misbehaved", 2: "usage", 3: "refused_by_bound", 4: "store_failed_closed" };
 
 /**
  * On Windows, the socket file names a pipe. A running daemon keeps writers out of the file. Otherwise, the name in it
@@ -74,7 +71,7 @@ async function result(output) {
   for await (const line of createInterface({ input: output })) {
     const report = JSON.parse(line);
     if (!report.error) return report;
-    throw new OverlaneError(report.error, EXIT_FAULTS[report.exit] ?? "unreachable", [report.message, report.next].filter(Boolean).join("; "));
+    throw new OverlaneError(report.error, report.fault ?? "usage", [report.message, report.next].filter(Boolean).join("; "));
   }
   throw new OverlaneError("api/not_running", "unreachable", "overlane ended without a result; see standard error");
 }

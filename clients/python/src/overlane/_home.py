@@ -18,7 +18,7 @@ from typing import Any
 
 from . import _fork
 from ._api import closed
-from ._records import Fault, OverlaneError
+from ._records import OverlaneError
 
 SOCKET_PATH_MAX_BYTES = 107
 # These lie below the ephemeral ports, which the system may give to any other socket while the daemon is stopped.
@@ -27,7 +27,6 @@ LISTEN_ATTEMPTS = 32
 RESTART_MARKER = "on-demand"
 EXIT_WAIT_SECONDS = 30
 EXIT_POLL_SECONDS = 0.02
-EXIT_FAULTS: dict[int, Fault] = {1: "peer_misbehaved", 2: "usage", 3: "refused_by_bound", 4: "store_failed_closed"}
 
 
 def default_home() -> Path:
@@ -67,7 +66,7 @@ def result(line: bytes) -> Any:
     report = json.loads(line)
     if "error" in report:
         message = "; ".join(filter(None, [report["message"], report.get("next")]))
-        raise OverlaneError(report["error"], EXIT_FAULTS.get(report["exit"], "unreachable"), message)
+        raise OverlaneError(report["error"], report.get("fault", "usage"), message)
     return report
 
 

@@ -18,7 +18,7 @@ use std::process::ExitCode;
 
 use console::Term;
 use overlane_core::{Coded, Fault};
-use overlane_daemon::api::{ClientError, Refusal, to_json};
+use overlane_daemon::api::{ClientError, FaultName, Refusal, to_json};
 use overlane_node::home::Home;
 use overlane_node::logs::{escape_json, escape_line};
 use serde::Serialize;
@@ -201,12 +201,15 @@ impl Output {
         let Failure {
             code,
             message,
+            fault,
             exit,
             fields,
             ..
         } = failure;
         let message = hide_passwords(message);
-        let mut object = json!({"error": code, "message": message, "next": next, "exit": exit});
+        let fault = FaultName::from(*fault);
+        let mut object =
+            json!({"error": code, "fault": fault, "message": message, "next": next, "exit": exit});
         if let Value::Object(object) = &mut object {
             object.extend(fields.iter().cloned());
         }
@@ -222,6 +225,7 @@ pub(super) const READER_GONE: &str = "cli/reader_gone";
 pub(super) struct Failure {
     code: String,
     message: String,
+    fault: Fault,
     exit: u8,
     /// Replaces the remedy in the catalogue.
     remedy: Option<String>,
@@ -234,6 +238,7 @@ impl Failure {
         Self {
             code: code.to_owned(),
             message: message.into(),
+            fault,
             exit: exit_code(code, fault),
             remedy: None,
             fields: Vec::new(),

@@ -273,6 +273,7 @@ fn a_caller_that_accepts_only_contacts_learns_why_its_request_failed() {
     let request = format!("request {} 17 --timeout 90s --json", pair.sender.did());
     let error = run(&pair.there, &request).is_refused(3, "request/failed");
     assert_eq!(error["message"], "the request failed: no such order");
+    assert_eq!(error["fault"], "rejected");
 }
 
 #[test]
