@@ -272,7 +272,7 @@ impl Node {
         if let Some(contact) = list.named(text.trim())
             && let Some(published) = list.shadowed(contact)
         {
-            tracing::warn!(name = text, %contact, %published, "a contact hides a published name; see `overlane doctor`");
+            tracing::warn!(name = text, %contact, %published, "a contact hides a published name; see `overlane --home DIR doctor`");
         }
         match text.trim() {
             "self" if list.named("self").is_none() => Ok(list.identify(self.did())),

@@ -669,7 +669,7 @@ impl Admission for Registrar {
     fn met_other_protocol(&self, other: OtherProtocol) {
         let (peer, protocol) = (other.peer, other.protocol);
         if self.gate().note_other_protocol(other) {
-            tracing::warn!(%peer, protocol, "a node has another protocol; `overlane doctor` names the one to upgrade");
+            tracing::warn!(%peer, protocol, "a node has another protocol; `overlane --home DIR doctor` names the one to upgrade");
         }
     }
 

@@ -249,7 +249,10 @@ impl<S, I: 'static> Recovering<S, I> {
                 let outage = self.close_store(failure_of(error), now);
                 if permanent {
                     let remedy = self.store.remedy();
-                    tracing::error!(store, "stop the node and run `overlane {remedy}`");
+                    tracing::error!(
+                        store,
+                        "stop the node and run `overlane --home DIR {remedy}`"
+                    );
                     self.state = State::Disabled;
                 }
                 Output::Outage(outage)

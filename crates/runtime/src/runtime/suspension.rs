@@ -51,7 +51,8 @@ impl Suspension {
         loop {
             if interval != CHECK_EVERY && gate.is_suspended() {
                 tracing::warn!(
-                    "this home was restored or imported, so it serves no other node and no application's token; review its access with `overlane doctor`, then run `overlane restore --confirm`"
+                    home = %home.dir().display(),
+                    "this home has old state, so it serves no other node and no application's token; review its access with `overlane --home DIR doctor`, then run `overlane --home DIR restore --confirm`"
                 );
                 interval = CHECK_EVERY;
             }
