@@ -146,11 +146,11 @@ impl Vfs for ReserveVfs {
         Ok(self.wrap(self.retrying(|| self.inner.lock(path))?))
     }
 
-    /// The reserve usually counts as free.
     fn absolute(&self, path: &Path) -> PathBuf {
         self.inner.absolute(path)
     }
 
+    /// The reserve usually counts as free.
     fn free_bytes(&self, path: &Path) -> Option<u64> {
         let reserve_bytes = if self.counts_reserve { self.bytes() } else { 0 };
         Some(self.inner.free_bytes(path)?.saturating_add(reserve_bytes))
