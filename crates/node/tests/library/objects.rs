@@ -1,5 +1,6 @@
 //! Remote objects between embedded nodes.
 
+mod blocking;
 mod lifetimes;
 mod order;
 

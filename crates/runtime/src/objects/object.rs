@@ -28,6 +28,10 @@ type Method<S> = Box<dyn Fn(S, &[u8], Slots) -> Result<Running, String> + Send +
 /// State and named methods, to [publish](super::Objects::publish) or [export](super::Objects::export).
 ///
 /// Calls start in order and run concurrently. Each gets a clone of the state, so put shared data in an `Arc`.
+/// A method that blocks before its first `await` delays the next call by about 100 ms.
+///
+/// A [`Node`](crate::Node) in the state keeps its node running until [`shutdown`](crate::Node::shutdown). A handle such as
+/// [`Objects`](super::Objects) does not.
 pub struct Object<S> {
     state: S,
     methods: BTreeMap<String, Method<S>>,

@@ -339,6 +339,10 @@ impl Shared {
         self.inputs.closed().await;
     }
 
+    pub(super) fn has_ended(&self) -> bool {
+        self.inputs.is_closed()
+    }
+
     pub(crate) fn generation(&self) -> u64 {
         self.generation.load(Ordering::Relaxed)
     }
@@ -441,13 +445,13 @@ impl Shared {
             .await
     }
 
-    /// Like [`ask`](Self::ask), but without waiting for a request permit.
-    pub(crate) async fn submit(
+    /// Like [`ask`](Self::ask), but submits at once, without a request permit. The future only waits for the reply.
+    pub(crate) fn submit(
         &self,
         operation: Operation,
         service: Option<Arc<dyn Service>>,
         holds: Vec<Ref>,
-    ) -> Result<ReferenceReply, ReferenceError> {
+    ) -> impl Future<Output = Result<ReferenceReply, ReferenceError>> + Send + use<> {
         let (reply, answer) = oneshot::channel();
         let request = Box::new(Request {
             operation,
@@ -455,10 +459,9 @@ impl Shared {
             holds,
             reply,
         });
-        self.inputs
-            .send(HandleInput::Request(request))
-            .map_err(|_| ReferenceError::Closed)?;
-        answer.await.map_err(|_| ReferenceError::Closed)?
+        // A driver that has ended drops the request, and its `reply` with it.
+        let _ = self.inputs.send(HandleInput::Request(request));
+        async { answer.await.map_err(|_| ReferenceError::Closed)? }
     }
 
     /// Runs `update` on the driver's task.

@@ -22,7 +22,10 @@ pub(super) struct LocalHolder(watch::Sender<Holders>);
 
 impl LocalHolder {
     pub(super) fn new(holders: &watch::Sender<Holders>) -> Self {
-        holders.send_modify(|holders| (holders.is_new, holders.local) = (false, holders.local + 1));
+        holders.send_modify(|holders| {
+            holders.is_new = false;
+            holders.local += 1;
+        });
         Self(holders.clone())
     }
 }

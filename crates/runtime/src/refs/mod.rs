@@ -19,6 +19,7 @@ mod of_node;
 mod reach;
 mod service;
 mod shutdown;
+mod starting;
 
 pub use call::{Answer, Call, Pending, Reply};
 pub use context::CallContext;

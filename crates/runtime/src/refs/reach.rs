@@ -57,7 +57,8 @@ impl Node {
             return Ok(());
         }
         // Dialling continues after relays answer: a link is faster.
-        let (node, url) = (self.unowned(), url.map(str::to_owned));
+        let node = self.unowned();
+        let url = url.map(str::to_owned);
         let dialling = tokio::spawn(async move { node.dial_owner(owner, url.as_deref()).await });
         let direct = async {
             let dialled = dialling.await.map_err(|_| ReferenceError::Closed)?;

@@ -11,7 +11,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 impl Node {
     /// Waits for the running calls, except for the one whose handler calls this.
     pub(crate) fn drain_calls(&self, grace: Duration) -> impl Future<Output = ()> + Send + use<> {
-        let (node, own) = (self.unowned(), CallContext::current().map(|call| call.id()));
+        let node = self.unowned();
+        let own = CallContext::current().map(|call| call.id());
         async move {
             let _ = node
                 .update_references(move |references, _| references.drain(own))
