@@ -44,6 +44,7 @@ pub mod servers;
 pub mod share;
 mod status;
 mod store_times;
+mod streams;
 pub mod testing;
 mod watch;
 mod web;

@@ -3,18 +3,23 @@
 //! A live message is signed and encrypted end to end. It arrives at most once and in order within its namespace. If nobody
 //! listens, the destination is offline, or a line or a reader is slow, the oldest are dropped and counted.
 
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use futures_util::Stream;
 use overlane_core::Did;
 use overlane_host::lifecycle::LiveWait;
-use overlane_peer::live::Skip;
+use overlane_peer::live::{self, Skip};
 pub use overlane_peer::live::{
-    BODY_MAX_BYTES, FAN_OUT_MAX_BYTES, LISTENER_MESSAGES_MAX, LiveCounts, LiveError, LiveListener,
-    LiveMessage, Presence, PresenceChange,
+    BODY_MAX_BYTES, FAN_OUT_MAX_BYTES, LISTENER_MESSAGES_MAX, LiveCounts, LiveError, LiveMessage,
+    PresenceChange,
 };
 
 use crate::Node;
 use crate::deadline::bounded;
 use crate::delivery::{DeliveryError, Destination, Recipient};
 use crate::runtime::Posted;
+use crate::streams::UntilError;
 
 /// # Live messages
 impl Node {
@@ -103,7 +108,8 @@ impl Live {
     /// The namespace is invalid or another application's, or the node has too many listeners.
     pub fn listen(&self) -> Result<LiveListener, LiveError> {
         let port = &self.node.parts().live;
-        port.listen(&self.namespace, self.node.grant())
+        let reader = port.listen(&self.namespace, self.node.grant())?;
+        Ok(LiveListener(reader, UntilError::default()))
     }
 
     /// What has become of the node's live messages, in all namespaces.
@@ -174,4 +180,67 @@ enum Resolved {
     Current(Did),
     /// A name whose meaning is about to arrive, and the account that it has had so far.
     Saved(Option<Did>),
+}
+
+/// Receives the live messages of one namespace, until it is dropped. Every listener gets every message. As a [`Stream`], it
+/// ends after its first error.
+///
+/// It keeps the newest [`LISTENER_MESSAGES_MAX`] unread messages of each sender, and the senders take turns.
+#[derive(Debug)]
+pub struct LiveListener(pub(crate) live::LiveListener, pub(crate) UntilError);
+
+impl LiveListener {
+    /// Keeps only the newest unread message of each sender, for a reader that wants the current value.
+    #[must_use]
+    pub fn latest(self) -> Self {
+        Self(self.0.latest(), self.1)
+    }
+
+    /// Waits for the next message. This method is cancel safe.
+    ///
+    /// # Errors
+    /// The node has shut down or has left the group, or the application's token was replaced.
+    pub async fn recv(&mut self) -> Result<LiveMessage, LiveError> {
+        self.0.recv().await
+    }
+
+    /// The next message, if one is waiting.
+    pub fn try_recv(&mut self) -> Option<LiveMessage> {
+        self.0.try_recv()
+    }
+}
+
+impl Stream for LiveListener {
+    type Item = Result<LiveMessage, LiveError>;
+
+    fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        let Self(reader, end) = self.get_mut();
+        end.poll(|| reader.poll_recv(context))
+    }
+}
+
+/// Yields who is here in a group, a marker, and then who joins and leaves. This node is here until it is dropped. As a
+/// [`Stream`], it ends after its first error.
+///
+/// A slow reader gets the difference between what it has read and the present, and no backlog.
+#[derive(Debug)]
+pub struct Presence(pub(crate) live::Presence, pub(crate) UntilError);
+
+impl Presence {
+    /// Waits for the next change. This method is cancel safe, and takes precedence over `StreamExt::next`.
+    ///
+    /// # Errors
+    /// The node has shut down or is no member of the group, or the application's token no longer reaches the group.
+    pub async fn next(&mut self) -> Result<PresenceChange, LiveError> {
+        self.0.next().await
+    }
+}
+
+impl Stream for Presence {
+    type Item = Result<PresenceChange, LiveError>;
+
+    fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        let Self(reader, end) = self.get_mut();
+        end.poll(|| reader.poll_next(context))
+    }
 }

@@ -3,20 +3,21 @@
 use std::collections::VecDeque;
 use std::fmt;
 use std::pin::Pin;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll};
 
 use futures_util::stream::{self, BoxStream, Stream, StreamExt};
 use parking_lot::Mutex;
 
 use super::{Group, GroupId, GroupsError, PAGE_MAX, PostView};
 use crate::runtime::GroupWatch;
+use crate::streams::UntilError;
 
 /// A group's posts, from [`Group::follow`]. As a [`Stream`], it ends after its first error.
 pub struct Follow {
     group: GroupId,
     /// It keeps the read in progress. The mutex is never locked, and only makes the type `Sync`.
     posts: Mutex<BoxStream<'static, Result<PostView, GroupsError>>>,
-    has_failed: bool,
+    end: UntilError,
 }
 
 impl Follow {
@@ -36,36 +37,27 @@ impl Follow {
         Self {
             group: id,
             posts: Mutex::new(posts.boxed()),
-            has_failed: false,
+            end: UntilError::default(),
         }
     }
 
-    /// Waits for the next post. It is cancel safe: dropping the future loses no post.
+    /// Waits for the next post. This method is cancel safe, and takes precedence over `StreamExt::next`.
     ///
     /// # Errors
     /// [`GroupsError`] if the node has left the group, was removed, or has shut down.
     pub async fn next(&mut self) -> Result<PostView, GroupsError> {
-        self.posts()
-            .next()
-            .await
-            .unwrap_or(Err(GroupsError::Closed))
-    }
-
-    fn posts(&mut self) -> &mut BoxStream<'static, Result<PostView, GroupsError>> {
-        self.posts.get_mut()
+        let next = self.posts.get_mut().next().await;
+        next.unwrap_or(Err(GroupsError::Closed))
     }
 }
 
 impl Stream for Follow {
     type Item = Result<PostView, GroupsError>;
 
-    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        if self.has_failed {
-            return Poll::Ready(None);
-        }
-        let next = ready!(self.posts().poll_next_unpin(context));
-        self.has_failed = matches!(next, Some(Err(_)));
-        Poll::Ready(next)
+    fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        let Self { posts, end, .. } = self.get_mut();
+        let or_closed = |next: Option<_>| next.unwrap_or(Err(GroupsError::Closed));
+        end.poll(|| posts.get_mut().poll_next_unpin(context).map(or_closed))
     }
 }
 

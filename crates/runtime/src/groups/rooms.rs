@@ -5,13 +5,15 @@ use std::sync::Arc;
 use std::task::{Wake, Waker};
 
 use overlane_core::Did;
-use overlane_peer::live::{Channel, LiveError, LiveListener, Presence};
+use overlane_peer::live::{Channel, LiveError};
 use tokio::sync::mpsc::WeakUnboundedSender;
 
 use super::Group;
 use crate::Node;
 use crate::deadline::bounded;
+use crate::live::{LiveListener, Presence};
 use crate::runtime::Posted;
+use crate::streams::UntilError;
 
 impl Group {
     /// Sends [live messages](crate::live) to the members that listen in a namespace now, and listens to them.
@@ -54,7 +56,8 @@ impl Group {
     /// This node is neither a member nor a host of the group, or has shut down.
     pub fn presence(&self) -> Result<Presence, LiveError> {
         let port = &self.node.parts().live;
-        port.presence(self.id, true, self.node.grant())
+        let reader = port.presence(self.id, true, self.node.grant())?;
+        Ok(Presence(reader, UntilError::default()))
     }
 
     /// The members that are here now, or `None` if no host answers. The call does not make this node one of them.
@@ -126,7 +129,9 @@ impl GroupLive {
     /// # Errors
     /// The namespace is invalid, this node is no member, or it has too many listeners.
     pub fn listen(&self) -> Result<LiveListener, LiveError> {
-        self.group.node.parts().live.listen_in_group(self.channel())
+        let port = &self.group.node.parts().live;
+        let reader = port.listen_in_group(self.channel())?;
+        Ok(LiveListener(reader, UntilError::default()))
     }
 
     /// Counts messages that a client has dropped before its next send.

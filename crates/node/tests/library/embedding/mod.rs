@@ -11,6 +11,7 @@ mod messaging;
 mod rules;
 mod short_runs;
 mod stopped;
+mod streams;
 mod teams;
 mod transactions;
 
