@@ -10,11 +10,7 @@ use tokio::time::{interval, sleep};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let sensor = testing::node().await?;
-    let screen = testing::node().await?;
-    let to = sensor
-        .connect(screen.url().ok_or("the screen is not listening")?)
-        .await?;
+    let [sensor, screen] = testing::linked(["sensor", "screen"]).await?;
 
     // A listener gets what arrives from now on.
     let mut levels = screen.live("level").listen()?;
@@ -25,7 +21,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         for level in 0.. {
             ticks.tick().await;
             // This never waits, neither for the screen nor for a disk.
-            if live.send(to, level.to_string()).is_err() {
+            if live.send("screen", level.to_string()).is_err() {
                 break;
             }
         }

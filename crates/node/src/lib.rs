@@ -102,7 +102,8 @@
 //!
 //! # Test and operate
 //!
-//! - [`testing::linked`] and [`testing::team`] start nodes in memory. Their module gives the profile that makes debug builds fast.
+//! - [`testing::linked`] and [`testing::team`] start nodes in memory, which a test can [restart](testing::restart) and
+//!   [cut off](testing::cut_off). Their module gives the profile that makes debug builds fast.
 //! - `NodeBuilder::open(path).await?.serve_api()` lets `overlane --home PATH doctor`, the dashboard and the metrics
 //!   reach the node. It is a method of `api::ServeApi`, which the prelude has with the feature `daemon`.
 //!   `overlane log` also needs `logs::Logs::layer` in the program's subscriber.

@@ -52,6 +52,8 @@ pub struct NodeBuilder {
     /// The home whose loss ends the node.
     pub(crate) held_home: Option<crate::home::Home>,
     pub(crate) home_stores: runtime::HomeStores,
+    /// The stores of a test node.
+    pub(crate) memory: Option<crate::testing::Memory>,
     pub(crate) daily_keys: Option<overlane_home::internal::DailyKeyFile>,
     #[cfg(feature = "postgres")]
     pub(crate) lease: Option<overlane_storage_postgres::Lease>,
@@ -109,6 +111,7 @@ impl NodeBuilder {
             share_indexes: None,
             held_home: None,
             home_stores: Default::default(),
+            memory: None,
             daily_keys: None,
             #[cfg(feature = "postgres")]
             lease: None,
@@ -410,6 +413,7 @@ impl NodeBuilder {
             home.check_held()?;
             self = crate::home::team::prepare(self, home.clone()).await?;
         }
+        crate::testing::prepare(&mut self);
         if let Some((path, address)) = self.last_port.take().zip(self.listen) {
             self.listener = crate::home::bind_last_port(path, address).await;
         }

@@ -108,6 +108,8 @@ pub(crate) struct Parts {
     pub(crate) registrar: Registrar,
     pub(crate) store_times: Arc<Mutex<StoreTimes>>,
     pub(crate) stop_listening: Mutex<Option<oneshot::Sender<()>>>,
+    /// The stores of a test node.
+    pub(crate) memory: Option<crate::testing::Memory>,
 }
 
 /// # Lifetime and identity
@@ -162,9 +164,10 @@ impl Node {
     /// returns. [`join_ticket`](Self::join_ticket) also redials, and remembers the node.
     ///
     /// ```
-    /// # use overlane_runtime::Node;
+    /// # use overlane_runtime::NodeBuilder;
     /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let (ann, ben) = (overlane_runtime::testing::node().await?, overlane_runtime::testing::node().await?);
+    /// let ann = NodeBuilder::in_memory()?.open_network(true).spawn().await?;
+    /// let ben = NodeBuilder::in_memory()?.open_network(true).spawn().await?;
     /// let peer = ann.connect(ben.url().ok_or("ben does not listen")?).await?;
     /// assert_eq!(peer, ben.did());
     /// # Ok(()) }

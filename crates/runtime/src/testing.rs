@@ -1,6 +1,7 @@
 //! Nodes for tests, which keep everything in memory and link over loopback.
 //!
-//! Unlike other nodes, they are [open](NodeBuilder::open_network) unless they are in a team.
+//! Like a new home, each founds a [team](NodeBuilder::team), and admits only the nodes that it invites. A test can [`restart`] a
+//! node with its state, and [`cut_off`] nodes from the others.
 //!
 //! They run the same code as a node with a home, in real time: pausing Tokio's clock does not shorten their retries,
 //! but [`QueueLimits::retry_delay`](crate::delivery::QueueLimits::retry_delay) does.
@@ -12,19 +13,18 @@
 //! curve25519-dalek.opt-level = 2
 //! ```
 
-use std::collections::BTreeMap;
-use std::convert::Infallible;
-use std::ops::Bound;
+mod cut;
+mod memory;
+
 use std::sync::Arc;
 use std::time::Duration;
 
-use overlane_core::store::{self, RecordStore, Scan, StoreError};
-use overlane_relay::refs;
+pub use cut::{cut_off, reconnect};
+pub(crate) use memory::Memory;
 
 use crate::contacts::ContactError;
-use crate::delivery::{Changes, QueueStore, Row};
 use crate::home::random_account;
-use crate::membership::{InviteOptions, Membership, MembershipError, MembershipStore, Openness};
+use crate::membership::{InviteOptions, Membership, MembershipError, Openness};
 use crate::{Node, NodeBuilder, NodeError};
 
 /// How long the names of a team may take to reach all its members.
@@ -32,7 +32,7 @@ const NAMES_WITHIN: Duration = Duration::from_secs(60);
 
 const NAMES_RECHECK: Duration = Duration::from_millis(5);
 
-/// Starts a node with a new account and all stores in memory. Everything is lost when it stops.
+/// Starts a node with a new account and all stores in memory.
 ///
 /// # Errors
 /// Those of [`NodeBuilder::spawn`].
@@ -40,8 +40,7 @@ pub async fn node() -> Result<Node, NodeError> {
     NodeBuilder::in_memory()?.spawn().await
 }
 
-/// Starts one [`node`] for each name. All are linked to each other, and have each other as
-/// contacts under these names. They form an open network; [`team`] starts a private one.
+/// Starts a [`team`] whose nodes are all linked to each other, and have each other as contacts under these names.
 ///
 /// ```
 /// # use overlane_runtime::testing;
@@ -60,7 +59,7 @@ pub async fn linked<const N: usize>(names: [&str; N]) -> Result<[Node; N], NodeE
     linked_with(names, |builder| builder).await
 }
 
-/// Like [`linked`], and `configure` changes the settings of each node.
+/// Like [`linked`], and `configure` changes the settings of each node. With [`NodeBuilder::open_network`], they form no team.
 ///
 /// ```
 /// # use overlane_runtime::{delivery::QueueLimits, testing};
@@ -74,18 +73,14 @@ pub async fn linked<const N: usize>(names: [&str; N]) -> Result<[Node; N], NodeE
 /// As [`linked`].
 pub async fn linked_with<const N: usize>(
     names: [&str; N],
-    mut configure: impl FnMut(NodeBuilder) -> NodeBuilder,
+    configure: impl FnMut(NodeBuilder) -> NodeBuilder,
 ) -> Result<[Node; N], NodeError> {
-    let mut nodes = Vec::new();
-    for name in names {
-        nodes.push(
-            configure(NodeBuilder::in_memory()?.name(name))
-                .spawn()
-                .await?,
-        );
+    let nodes = start_all(names, configure).await?;
+    if nodes.iter().all(|node| node.membership().is_some()) {
+        join_all(&nodes, &names).await?;
     }
     link_all(&nodes, &names).await?;
-    nodes.try_into().map_err(|_| NodeError::Broken)
+    Ok(nodes)
 }
 
 /// Starts a [team](NodeBuilder::team) of nodes in memory. The first is the owner, and has invited the others. Every node
@@ -115,6 +110,78 @@ pub async fn team<const N: usize>(names: [&str; N]) -> Result<[Node; N], NodeErr
 /// As [`team`].
 pub async fn team_with<const N: usize>(
     names: [&str; N],
+    configure: impl FnMut(NodeBuilder) -> NodeBuilder,
+) -> Result<[Node; N], NodeError> {
+    let nodes = start_all(names, configure).await?;
+    join_all(&nodes, &names).await?;
+    Ok(nodes)
+}
+
+/// Shuts a test node down, unless it has stopped already, and starts it again. It keeps its account, name, stores, contacts
+/// and peers, and its port if that is still free. It has dialled its neighbours when this returns.
+///
+/// ```
+/// # use overlane_runtime::testing;
+/// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// let [ann, ben] = testing::linked(["ann", "ben"]).await?;
+/// ben.shutdown().await;
+/// ann.message_to("ben", "hello").await?;
+/// let ben = testing::restart(ben).await?;
+/// assert_eq!(ben.receiver().recv().await?.text(), Some("hello"));
+/// # Ok(()) }
+/// ```
+///
+/// # Errors
+/// It is not a test node, or a clone of it has been restarted; and those of [`NodeBuilder::spawn`].
+pub async fn restart(node: Node) -> Result<Node, NodeError> {
+    restart_with(node, |builder| builder).await
+}
+
+/// Like [`restart`], and `configure` changes the node's settings. As with a home, those of the last start do not last.
+///
+/// # Errors
+/// As [`restart`].
+pub async fn restart_with(
+    node: Node,
+    configure: impl FnOnce(NodeBuilder) -> NodeBuilder,
+) -> Result<Node, NodeError> {
+    let memory = Memory::of(&node)?;
+    node.shutdown().await;
+    let mut builder = memory.builder()?.open_network(node.membership().is_none());
+    builder.contacts = node.parts().contacts.reopened();
+    builder.name = builder.contacts.list().own_name().map(str::to_owned);
+    builder.peers = node.peers().into_iter().map(|peer| peer.url).collect();
+    builder.neighbours = Some((node.parts().supervisor.neighbours(), None));
+    builder.restore_shares = true;
+    let mut builder = configure(builder);
+    if builder.listen.is_some_and(|address| address.port() == 0)
+        && let Some(address) = node.url().and_then(|url| url.strip_prefix("http://"))
+        && let Ok(address) = address.parse()
+    {
+        builder.listener = crate::runtime::listen(address).await.ok();
+    }
+    let node = builder.spawn().await?;
+    cut::redial(&node).await;
+    Ok(node)
+}
+
+/// Gives a test node the team that a new home founds, unless its builder chooses another overlay.
+pub(crate) fn prepare(builder: &mut NodeBuilder) {
+    let choice = builder.overlay.choice;
+    if builder
+        .memory
+        .as_ref()
+        .is_some_and(|memory| !memory.is_guest())
+        && choice.has_default_team(None)
+        && choice.openness == Openness::Closed
+        && !builder.overlay.is_own
+    {
+        crate::home::team::apply_default_team(builder);
+    }
+}
+
+async fn start_all<const N: usize>(
+    names: [&str; N],
     mut configure: impl FnMut(NodeBuilder) -> NodeBuilder,
 ) -> Result<[Node; N], NodeError> {
     let mut nodes: Vec<Node> = Vec::new();
@@ -125,17 +192,21 @@ pub async fn team_with<const N: usize>(
             return Err(ContactError::NameTaken { name, did }.into());
         }
         let builder = NodeBuilder::in_memory()?.name(name);
-        let Some(owner) = nodes.first() else {
-            nodes.push(configure(builder.team()).spawn().await?);
-            continue;
-        };
-        let invitation = owner.invite(InviteOptions::default().name(name)).await?;
-        let member = configure(builder).spawn().await?;
-        member.join_ticket(&invitation.to_string()).await?;
-        nodes.push(member);
+        nodes.push(configure(builder).spawn().await?);
     }
-    await_names(&nodes, &names).await?;
     nodes.try_into().map_err(|_| NodeError::Broken)
+}
+
+/// The first node invites the others.
+async fn join_all(nodes: &[Node], names: &[&str]) -> Result<(), NodeError> {
+    let Some(owner) = nodes.first() else {
+        return Ok(());
+    };
+    for (member, name) in nodes.iter().zip(names).skip(1) {
+        let invitation = owner.invite(InviteOptions::default().name(*name)).await?;
+        member.join_ticket(&invitation.to_string()).await?;
+    }
+    await_names(nodes, names).await
 }
 
 /// The earlier members learn of the later ones by gossip.
@@ -191,76 +262,6 @@ impl NodeBuilder {
     /// # Errors
     /// The system provides no randomness for the account.
     pub fn in_memory() -> Result<Self, NodeError> {
-        let mut builder = Self::new();
-        builder.overlay.choice.openness = Openness::Configured;
-        Ok(builder
-            .account(random_account()?)
-            .store(Box::new(NeverReopened))
-            .refs_store(NeverReopened)
-            .membership_store(NeverReopened)
-            .queue_store(Rows::default())
-            .logs_store(overlane_logs::LogImage::default())
-            .inbox_store(overlane_logs::LogImage::default()))
-    }
-}
-
-/// A store that a node reads only at its start. The account is new and never starts again, so nothing need be kept.
-struct NeverReopened;
-
-impl RecordStore for NeverReopened {
-    fn scan(&mut self) -> Result<Scan, StoreError> {
-        Ok(Scan {
-            records: Vec::new(),
-        })
-    }
-
-    fn write(&mut self, _: &[store::Change]) -> Result<(), StoreError> {
-        Ok(())
-    }
-}
-
-impl refs::store::Store for NeverReopened {
-    type Error = Infallible;
-
-    fn rows(&mut self) -> Result<Vec<refs::store::Row>, Infallible> {
-        Ok(Vec::new())
-    }
-
-    fn commit(&mut self, _: Vec<refs::table::Change>) -> Result<(), Infallible> {
-        Ok(())
-    }
-}
-
-impl MembershipStore for NeverReopened {
-    fn load(&mut self) -> Result<Option<Membership>, MembershipError> {
-        Ok(None)
-    }
-
-    fn save(&mut self, _: &Membership) -> Result<(), MembershipError> {
-        Ok(())
-    }
-}
-
-#[derive(Default)]
-struct Rows(BTreeMap<Vec<u8>, Vec<u8>>);
-
-impl QueueStore for Rows {
-    fn first(&mut self, from: &[u8], to: &[u8]) -> Result<Option<Row>, StoreError> {
-        let first = self
-            .0
-            .range::<[u8], _>((Bound::Included(from), Bound::Unbounded))
-            .next();
-        let first = first.filter(|(key, _)| key.as_slice() <= to);
-        Ok(first.map(|(key, value)| (key.clone(), value.clone())))
-    }
-
-    fn commit(&mut self, changes: &Changes) -> Result<(), StoreError> {
-        for (key, value) in changes {
-            match value {
-                Some(value) => self.0.insert(key.clone(), value.clone()),
-                None => self.0.remove(key),
-            };
-        }
-        Ok(())
+        Memory::new(random_account()?).builder()
     }
 }

@@ -379,7 +379,7 @@ async fn embedded_nodes_are_closed_and_still_share_objects() -> anyhow::Result<(
     let hub = hub.open_network(true).spawn().await?;
     let refused = ben.join_ticket(&hub.own_ticket()?).await;
     assert_eq!(refused.expect_err("closed").code(), "overlay/closed");
-    let homeless = overlane_node::testing::node().await?;
+    let homeless = NodeBuilder::in_memory()?.open_network(true).spawn().await?;
     homeless.join_ticket(&hub.own_ticket()?).await?;
     Ok(())
 }

@@ -7,7 +7,6 @@ use std::path::Path;
 use overlane_daemon::api::{Client, ServeApi};
 use overlane_node::home::{Home, KeyLock};
 use overlane_node::logs::Logs;
-use overlane_node::testing;
 use overlane_node::{Coded, Event, Message, Namespace, NetworkId, Node, NodeBuilder, share};
 use serde_json::Value;
 use tracing_subscriber::layer::SubscriberExt;
@@ -220,6 +219,11 @@ async fn commands_reach_a_node_that_serves_the_api() {
     assert_eq!(homeless.expect_err("no socket").code(), "node/no_home");
 }
 
+async fn open_test_node() -> Node {
+    let builder = NodeBuilder::in_memory().expect("an account");
+    builder.open_network(true).spawn().await.expect("a node")
+}
+
 async fn serve(place: &Place) -> Node {
     let builder = NodeBuilder::open(place.home()).await.expect("opened");
     builder
@@ -253,7 +257,8 @@ async fn the_log_command_reaches_a_program_or_says_why_not() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn the_dashboard_lists_the_problems_of_an_embedded_node() {
     let place = Place::new();
-    let (node, other) = (serve(&place).await, testing::node().await.expect("a node"));
+    let node = serve(&place).await;
+    let other = open_test_node().await;
     let client = Client::of(&Home::at(place.home()));
     let problems = async || {
         let report: Value = client.get("/v1/health").await.expect("a report");
@@ -285,7 +290,8 @@ async fn the_dashboard_lists_the_problems_of_an_embedded_node() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn doctor_finds_the_mail_holders_right_after_a_join() {
     let place = Place::new();
-    let (node, other) = (serve(&place).await, testing::node().await.expect("a node"));
+    let node = serve(&place).await;
+    let other = open_test_node().await;
     node.join_ticket(&other.own_ticket().expect("a ticket"))
         .await
         .expect("joined");

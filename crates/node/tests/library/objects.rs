@@ -13,7 +13,7 @@ use overlane_core::wire::cbor::to_vec;
 use overlane_link::http::Refusal;
 use overlane_node::objects::{CallContext, MethodResult, Object, Remote};
 use overlane_node::refs::{Answer, Call, RefState, Service, UNANSWERED_MAX};
-use overlane_node::{Coded, Node, NodeBuilder, testing};
+use overlane_node::{Coded, Node, testing};
 use overlane_storage_native::RefsStore;
 use overlane_storage_native::testkit::MemoryStore;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional};
@@ -353,7 +353,7 @@ async fn a_published_ticket_outlasts_restarts_and_releases_but_not_its_revocatio
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn redeeming_waits_for_an_owner_with_too_many_new_links() {
-    let spawn = async || NodeBuilder::in_memory().unwrap().spawn().await.unwrap();
+    let spawn = async || crate::support::open_in_memory().spawn().await.unwrap();
     let (server, client) = (spawn().await, spawn().await);
     let mut ticket = server.objects().publish("root", adder()).await.unwrap();
     let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();

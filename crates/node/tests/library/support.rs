@@ -37,6 +37,12 @@ pub(crate) async fn open_node(home: impl AsRef<std::path::Path>) -> Node {
     builder.open_network(true).spawn().await.expect("a node")
 }
 
+/// Returns a builder for a test node in an open network.
+pub(crate) fn open_in_memory() -> NodeBuilder {
+    let builder = NodeBuilder::in_memory().expect("an account");
+    builder.open_network(true)
+}
+
 pub(crate) fn message(class: Class, body: &[u8]) -> Message<'_> {
     match class {
         Class::Control => Message::Control(body),

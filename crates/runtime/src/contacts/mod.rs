@@ -217,6 +217,14 @@ impl Policy for Contacts {
 }
 
 impl Contacts {
+    /// The contacts with which a test node restarts.
+    pub(crate) fn reopened(&self) -> Self {
+        Self(Arc::new(Shared {
+            list: RwLock::new(self.list()),
+            ..Shared::default()
+        }))
+    }
+
     /// Reads the contacts of `home`.
     pub(crate) fn load(home: &HomeDir, accept: Accept) -> Result<Contacts, ContactError> {
         let (own, path) = (home.account_key()?.0.did(), home.contacts_path());

@@ -112,20 +112,8 @@ pub(crate) async fn prepare(
     let (network, settings) = (builder.network, builder.home_settings.clone());
     let change = move || home.change_team(chosen, network, settings.as_deref());
     let change = tokio::task::spawn_blocking(change).await;
-    let settings = builder.home_settings.as_deref();
     match change.map_err(|_| NodeError::Broken)?? {
-        Some(TeamChange::Founded) => {
-            // What the program has set on the builder stays too.
-            if !is_chosen(settings, LIFETIME_KEY)
-                && builder.setup.mail_lifetime_ms == MAIL_LIFE_DEFAULT_MS
-            {
-                builder.setup.mail_lifetime_ms = LIFETIME_MS;
-            }
-            if !is_chosen(settings, COPIES_KEY) && builder.setup.copies_max == 0 {
-                builder.setup.copies_max = COPIES;
-            }
-            builder.overlay.publishes_names |= !is_chosen(settings, NAMES_KEY);
-        }
+        Some(TeamChange::Founded) => apply_default_team(&mut builder),
         Some(TeamChange::Ended) => {
             builder.overlay.choice.owner = None;
             builder.overlay.publishes_names = false;
@@ -133,6 +121,20 @@ pub(crate) async fn prepare(
         None => {}
     }
     Ok(builder)
+}
+
+/// Gives a founder the settings of a team.
+pub(crate) fn apply_default_team(builder: &mut NodeBuilder) {
+    let settings = builder.home_settings.as_deref();
+    // What the program has set on the builder stays too.
+    if !is_chosen(settings, LIFETIME_KEY) && builder.setup.mail_lifetime_ms == MAIL_LIFE_DEFAULT_MS
+    {
+        builder.setup.mail_lifetime_ms = LIFETIME_MS;
+    }
+    if !is_chosen(settings, COPIES_KEY) && builder.setup.copies_max == 0 {
+        builder.setup.copies_max = COPIES;
+    }
+    builder.overlay.publishes_names |= !is_chosen(settings, NAMES_KEY);
 }
 
 impl NodeBuilder {

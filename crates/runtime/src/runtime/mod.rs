@@ -247,14 +247,17 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         ..LinkConfig::default()
     };
     let signer = Arc::clone(&identity) as _;
-    let (links, link_events) = match (builder.connector, builder.web) {
+    let (links, mut link_events) = match (builder.connector, builder.web) {
         (Some((connector, held)), None) => Links::over(connector, held, link_config, signer),
         (Some((connector, held)), Some(web)) => {
             Links::over_with(connector, held, link_config, web, signer)
         }
         (None, web) => Links::start_with(link_config, web.unwrap_or_default(), signer),
     };
-    links.ask_policy(builder.policies);
+    match &builder.memory {
+        Some(memory) => link_events = memory.cut.apply(&links, &builder.policies, link_events),
+        None => links.ask_policy(builder.policies),
+    }
     links.ask_admission(Arc::new(registrar.clone()));
     let claim = listener
         .as_ref()
@@ -420,6 +423,7 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         registrar,
         store_times,
         stop_listening: stop_listening.into(),
+        memory: builder.memory,
     });
     crate::groups::feed_subscriptions(&node);
     Ok(node)

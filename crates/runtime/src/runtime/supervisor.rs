@@ -97,6 +97,10 @@ impl Supervisor {
         &self.observer
     }
 
+    pub(crate) fn neighbours(&self) -> Vec<Neighbour> {
+        self.neighbours.known()
+    }
+
     pub(crate) fn spares(&self) -> &SpareList {
         &self.spares
     }

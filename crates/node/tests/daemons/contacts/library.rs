@@ -7,7 +7,8 @@ use overlane_node::refs::{Answer, Call, CallError};
 #[tokio::test(flavor = "multi_thread")]
 async fn removing_a_contact_ends_its_calls() {
     let dir = tempfile::tempdir().expect("a folder");
-    let ann = overlane_node::testing::node().await.expect("ann");
+    let ann = NodeBuilder::in_memory().expect("an account");
+    let ann = ann.open_network(true).spawn().await.expect("ann");
     let bob = NodeBuilder::open(dir.path().join("bob"))
         .await
         .expect("a home");

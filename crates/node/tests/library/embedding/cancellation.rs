@@ -230,7 +230,8 @@ async fn cancelled_opens_joins_and_shutdowns_can_be_repeated() -> Result<()> {
 
 #[tokio::test]
 async fn a_cancelled_connect_can_be_repeated() -> Result<()> {
-    let (ann, ben) = (testing::node().await?, testing::node().await?);
+    let ann = crate::support::open_in_memory().spawn().await?;
+    let ben = crate::support::open_in_memory().spawn().await?;
     let url = ben.url().expect("a URL");
     for turn in [0, 1, 5] {
         cancel(turn, ann.connect(url)).await;

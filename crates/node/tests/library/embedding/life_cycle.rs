@@ -9,7 +9,6 @@ use futures_util::future::try_join_all;
 use overlane_node::delivery::Filter;
 use overlane_node::prelude::*;
 use overlane_node::testing;
-use overlane_node::testing::linked;
 use tokio::sync::{Barrier, Notify};
 use tokio::time::{sleep, timeout};
 
@@ -228,8 +227,8 @@ async fn a_private_overlay_survives_restarts_in_any_order() -> Result<()> {
 
 #[tokio::test]
 async fn an_open_ticket_is_checked_and_can_be_repeated() -> Result<()> {
-    let [ann] = linked(["ann"]).await?;
-    let ben = NodeBuilder::in_memory()?.name("ben").spawn().await?;
+    let ann = crate::support::open_in_memory().spawn().await?;
+    let ben = crate::support::open_in_memory().name("ben").spawn().await?;
     let ticket = ben.own_ticket()?;
     let refusal = async |node: &Node, ticket: &str| {
         node.join_ticket(ticket).await.expect_err("refused").code()

@@ -13,6 +13,7 @@ mod short_runs;
 mod stopped;
 mod streams;
 mod teams;
+mod test_nodes;
 mod transactions;
 
 use std::time::Duration;

@@ -9,7 +9,7 @@ use overlane_node::groups::{GroupsError, JoinOptions};
 use overlane_node::home::{Home, Sources};
 use overlane_node::prelude::*;
 use overlane_node::testing;
-use overlane_node::testing::linked;
+use overlane_node::testing::linked_with;
 use tokio::time::{sleep, timeout};
 
 use super::{NOBODY, PATIENCE};
@@ -102,8 +102,11 @@ async fn a_removed_node_names_its_own_removal() -> Result<()> {
 #[tokio::test]
 #[ignore = "slow"]
 async fn a_leaf_names_its_full_gateway() -> Result<()> {
-    let gateway = NodeBuilder::in_memory()?.leaves_max(0).spawn().await?;
-    let leaf = NodeBuilder::in_memory()?.leaf(true).spawn().await?;
+    let gateway = crate::support::open_in_memory()
+        .leaves_max(0)
+        .spawn()
+        .await?;
+    let leaf = crate::support::open_in_memory().leaf(true).spawn().await?;
     leaf.add_peer(gateway.url().context("a URL")?)?;
     until_problem(&leaf.message(NOBODY, "x").await?, "leaf/full").await
 }
@@ -164,7 +167,7 @@ async fn a_groups_invitation_and_join_can_be_repeated() -> Result<()> {
 #[tokio::test]
 #[ignore = "slow"]
 async fn mail_by_did_is_sealed_to_the_key_of_a_contact() -> Result<()> {
-    let [ann, _holder] = linked(["ann", "holder"]).await?;
+    let [ann, _holder] = linked_with(["ann", "holder"], |node| node.open_network(true)).await?;
     let stranger = testing::node().await?;
     let key = ann.resolve(&stranger.account().to_string())?;
     ann.contacts().add("stranger", key).await?;

@@ -177,7 +177,7 @@ async fn a_restarted_leaf_finds_the_owner_of_its_stored_call() {
             .unwrap()
     };
     let (other, server) = (
-        testing::node().await.unwrap(),
+        crate::support::open_in_memory().spawn().await.unwrap(),
         crate::support::open_node(folder.path().join("server")).await,
     );
     let leaf = start_leaf().await;
