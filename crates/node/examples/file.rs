@@ -9,9 +9,7 @@ mod scratch;
 
 use std::error::Error;
 use std::path::PathBuf;
-use std::pin::pin;
 
-use futures_util::StreamExt;
 use overlane_node::Node;
 use overlane_node::objects::{Object, Remote};
 use overlane_node::refs::{Reason, RefState};
@@ -35,16 +33,10 @@ async fn main() -> Result<(), Box<dyn Error>> {
     );
 
     let fetch = Fetch::of(&ben, &offer.ticket).await?;
-    let (token, hash) = (fetch.token(), fetch.about().hash);
-    let mut hasher = blake3::Hasher::new();
-    let mut parts = pin!(fetch.parts(0));
-    while let Some(part) = parts.next().await {
-        hasher.update(&part?.1);
-    }
-    println!(
-        "ben fetched it; the hash matches: {}",
-        *hasher.finalize().as_bytes() == hash
-    );
+    let token = fetch.token();
+    let copy = scratch.path().join("copy.txt");
+    fetch.save(&copy).await?;
+    println!("ben saved {} verified bytes", copy.metadata()?.len());
 
     // A call can carry references: ben passes his own service, and ann calls it back.
     let greeter = Object::new(()).method("greet", async |(), caller: Remote| {

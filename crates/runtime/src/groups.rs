@@ -41,7 +41,6 @@ pub use overlane_peer::groups::{
 pub(crate) use first_sync::FirstSyncs;
 pub use follow::Follow;
 pub use joining::JoinOptions;
-pub(crate) use joining::TicketDials;
 pub use overlane_delivery::{SUBSCRIPTION_MAX_BYTES, SUBSCRIPTION_WINDOW, SUBSCRIPTIONS_MAX};
 pub use overlane_peer::groups::{
     Backlog, BadGroupCursor, CursorPage, FetchFrom, Gap, GroupCursor, GroupRetention, GroupStatus,

@@ -27,6 +27,7 @@ pub mod internal;
 mod leaf;
 mod lifecycle;
 pub mod live;
+mod locks;
 mod mail;
 pub mod membership;
 mod messages;

@@ -1,12 +1,8 @@
 //! Joins a group, with its whole log or a part of it.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
-
 use overlane_core::Did;
 use overlane_link::{LinkError, LinkStatus};
 use overlane_peer::groups::{TicketSearch, is_same_name};
-use parking_lot::Mutex;
 use tokio::time::{Duration, Instant, sleep, timeout};
 
 use super::{FetchFrom, Group, GroupTicket, GroupsError};
@@ -55,18 +51,6 @@ impl JoinOptions {
     pub fn fetch(mut self, from: FetchFrom) -> Self {
         self.fetch = from;
         self
-    }
-}
-
-/// A lock for each URL that a join is dialling. A second dial would replace the link of the first.
-#[derive(Default)]
-pub(crate) struct TicketDials(Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<()>>>>);
-
-impl TicketDials {
-    fn lock_of(&self, url: &str) -> Arc<tokio::sync::Mutex<()>> {
-        let mut locks = self.0.lock();
-        locks.retain(|_, lock| Arc::strong_count(lock) > 1);
-        Arc::clone(locks.entry(url.to_owned()).or_default())
     }
 }
 
@@ -248,7 +232,7 @@ impl Node {
         let Some(url) = &ticket.url else {
             return Ok(());
         };
-        let lock = self.parts().groups.dials.lock_of(url);
+        let lock = self.parts().groups.dials.of(url.clone());
         let Ok(_dialling) = lock.try_lock() else {
             // The dial in progress serves this join too.
             drop(lock.lock().await);

@@ -16,7 +16,8 @@ use super::AnyLogs;
 use super::group_events::GroupEvents;
 use super::recovery::refusing;
 use super::worker::{BoxMachine, Callers, Output, Worker};
-use crate::groups::{FirstSyncs, TicketDials};
+use crate::groups::FirstSyncs;
+use crate::locks::Locks;
 use overlane_peer::groups::Groups;
 
 /// The most requests in flight to the worker. Further callers wait.
@@ -45,7 +46,8 @@ pub(crate) struct GroupClient {
     pub(crate) events: GroupEvents,
     /// The limits of a group that has none of its own.
     pub(crate) retention: Retention,
-    pub(crate) dials: TicketDials,
+    /// The URLs that a join is dialling. A second dial would replace the link of the first.
+    pub(crate) dials: Locks<String>,
     pub(crate) first_syncs: FirstSyncs,
 }
 
@@ -60,7 +62,7 @@ impl GroupClient {
             asks: Semaphore::new(GROUP_ASKS_MAX),
             events,
             retention,
-            dials: TicketDials::default(),
+            dials: Locks::new(),
             first_syncs: FirstSyncs::default(),
         }
     }

@@ -18,20 +18,7 @@ const STEM_MAX_BYTES: usize = 200;
 /// Writing to the disk starts after each this many bytes, which leaves little for the final sync.
 const WRITE_BEHIND_BYTES: u64 = 8 << 20;
 
-/// A file or folder that is being written. All methods block.
-///
-/// ```no_run
-/// # use overlane_runtime::share::{Download, Fetch, ShareError};
-/// # use futures_util::TryStreamExt;
-/// # async fn save(fetch: Fetch) -> Result<(), ShareError> {
-/// let mut download = Download::open("photos".as_ref(), fetch.about())?;
-/// let mut parts = std::pin::pin!(fetch.parts(download.position()));
-/// while let Some((_, bytes)) = parts.try_next().await? {
-///     download.write(&bytes)?;
-/// }
-/// download.finish()
-/// # }
-/// ```
+/// A file or folder that is being written. All methods block; [`Fetch::save`](super::Fetch::save) calls them for you.
 #[derive(Debug)]
 pub struct Download {
     target: PathBuf,

@@ -43,7 +43,7 @@ const ABSENCE_RETRY: Duration = Duration::from_secs(2);
 /// A download. Its reference is stored, so that it can be resumed and a revocation is noticed.
 #[derive(Debug)]
 pub struct Fetch {
-    node: Node,
+    pub(super) node: Node,
     file: Ref,
     token: Token,
     about: About,

@@ -6,7 +6,7 @@
 //!
 //! The content stays where it is and is read on request, so a fetch fails once it has changed.
 //! Files that are added to a folder later are not shared, and do not affect its ticket. A
-//! folder travels as one stream of a manifest and its files, which [`Download`] unpacks.
+//! folder travels as one stream of a manifest and its files, which [`Fetch::save`] unpacks.
 
 mod ahead;
 mod content;
@@ -17,6 +17,7 @@ mod file;
 mod folder;
 mod index;
 mod parts;
+mod save;
 mod source;
 mod stamp;
 mod unpack;

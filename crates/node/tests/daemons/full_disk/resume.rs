@@ -4,6 +4,7 @@ use std::fs;
 
 use overlane_node::objects::{Object, Remote};
 use overlane_node::refs::{Answer, Call, RefState, ReferenceError};
+use overlane_node::share::{Fetch, share};
 use overlane_node::testing;
 use overlane_node::{Coded, Node};
 use tempfile::TempDir;
@@ -213,4 +214,28 @@ fn cli_doctor_warns_of_a_home_on_tmpfs() {
         line.is_some_and(|it| it.starts_with("warning")),
         "{doctor:?}"
     );
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_save_fails_on_a_full_disk_and_resumes_once_it_has_room() -> anyhow::Result<()> {
+    let Some(disk) = Disk::of("1m") else {
+        return Ok(());
+    };
+    let [ann, ben] = testing::team(["ann", "ben"]).await?;
+    let source = tempfile::NamedTempFile::new()?;
+    let content = b"0123456".repeat(100_000);
+    fs::write(&source, &content)?;
+    let ticket = share(&ann, source.path()).await?.ticket;
+    let ballast = disk.root.join("ballast");
+    fs::write(&ballast, &content)?;
+
+    let path = disk.root.join("copy");
+    let saved = Fetch::of(&ben, &ticket).await?.save(&path).await;
+    assert_eq!(saved.expect_err("no room").code(), "share/io");
+    assert!(!path.exists());
+    fs::remove_file(ballast)?;
+    Fetch::of(&ben, &ticket).await?.save(&path).await?;
+    assert!(fs::read(&path)? == content);
+    Ok(())
 }

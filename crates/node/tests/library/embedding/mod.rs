@@ -9,6 +9,7 @@ mod leftovers;
 mod life_cycle;
 mod messaging;
 mod rules;
+mod saves;
 mod short_runs;
 mod stopped;
 mod streams;
