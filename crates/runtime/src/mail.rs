@@ -5,7 +5,6 @@ use overlane_core::seal::{SealContext, SealError};
 use overlane_core::transaction::Data;
 use overlane_core::wire::cbor::to_vec;
 use overlane_core::{Did, TransactionDigest};
-use overlane_host::lifecycle::SurveyWait;
 use overlane_peer::inbox::{Arrived, InboxError, MailStatus};
 use overlane_peer::{Delivery, Receipt};
 use tokio::time::{Duration, Instant, interval};
@@ -131,21 +130,6 @@ impl Mailbox {
             self.fetch().await.map_err(closed)?;
         }
         Ok(left.into_iter().map(|it| (it.0, it.2)).collect())
-    }
-
-    /// The accounts for which this node, as a server, keeps uncollected mail from `sender`. The owner and the
-    /// administrators also ask their servers.
-    ///
-    /// # Errors
-    /// [`NodeError::Closed`].
-    pub async fn recipients_of(&self, sender: Did) -> Result<Vec<Did>, NodeError> {
-        let ended = self
-            .0
-            .parts()
-            .waits
-            .run(SurveyWait::new(sender, false))
-            .await;
-        Ok(ended.ok_or(NodeError::Closed)?.1.recipients)
     }
 
     /// Returns the unread mail, the mail that others hold, and the mail held here.
