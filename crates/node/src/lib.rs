@@ -3,6 +3,8 @@
 //!
 //! A program needs only this crate and `tokio`, and the [`prelude`] has the names that it uses most.
 //!
+//! **Only the items in the list [`stable`] keep working in later releases.** Any release may change the others.
+//!
 //! # Send and receive
 //!
 //! ```
@@ -210,6 +212,10 @@ pub mod link {
         AllowedOrigins, LinkError, LinkId, LinkStatus, TrustedProxies, WebConfig, WebSocketMode,
     };
 }
+
+#[doc = include_str!("stable.md")]
+#[cfg(doc)]
+pub mod stable {}
 
 /// The names that most programs use: `use overlane_node::prelude::*`.
 pub mod prelude {

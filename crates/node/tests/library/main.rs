@@ -20,5 +20,6 @@ mod refs_embed;
 mod refs_limits;
 mod ring_webrtc;
 mod rough_net;
+mod stable;
 mod support;
 mod watched;
