@@ -1,10 +1,10 @@
-// Reads a group, in a tab and in Node.js.
+// The methods that a group has both in a tab and in Node.js.
 import { decodeText } from "./bodies.js";
 import { hasCode, OverlaneError } from "./errors.js";
 import { requireInteger, refuseUnknown } from "./options.js";
 import { sleep, TIMER_MAX_MS } from "./worker.js";
 
-/** @import { Abortable, JoinGroupOptions, Page, Post, ReadAfterOptions, ReadOptions } from "./records.js" */
+/** @import { Abortable, GroupLive, JoinGroupOptions, Page, Post, Presence, ReadAfterOptions, ReadOptions, RefusedPost, UnsentPost } from "./records.js" */
 
 /**
  * @typedef {Omit<Post, "text">} StoredPost
@@ -12,7 +12,7 @@ import { sleep, TIMER_MAX_MS } from "./worker.js";
  * for a post, but may also return an empty page.
  */
 /**
- * @typedef {object} PostSource One group on a node.
+ * @typedef {object} GroupSource One group on a node.
  * @property {(from: number, reading: Reading) => Promise<{ posts: StoredPost[], current: boolean }>} page
  * @property {(cursor: string, reading: Reading) => Promise<Omit<Page, "posts"> & { posts: StoredPost[] }>} after
  * Also takes `new`, `now` and `last` for a cursor.
@@ -22,6 +22,13 @@ import { sleep, TIMER_MAX_MS } from "./worker.js";
  * @property {(from: number, reading: Reading) => Promise<StoredPost[]>} stored Includes the posts that wait for a key
  * or for the end of a sync.
  * @property {(from: number, reading: Reading) => Promise<StoredPost[]>} ready Stops at the first such post.
+ * @property {(namespace: string) => GroupLive} live
+ * @property {(signal: AbortSignal | undefined) => Presence} presence
+ * @property {(signal: AbortSignal | undefined) => Promise<string[] | null>} who
+ * @property {() => Promise<Omit<UnsentPost, "text">[]>} unsent
+ * @property {() => Promise<Omit<RefusedPost, "text">[]>} refused
+ * @property {(ids: string[]) => Promise<string[]>} retry
+ * @property {(ids: string[]) => Promise<unknown>} discard
  */
 
 /** The most posts that a node returns at once. */
@@ -34,7 +41,7 @@ const NEW_CURSORS = new Map([["beginning", "new"], ["now", "now"], ["last", "las
  * @template {{ body?: Uint8Array }} T
  * @param {T} post
  */
-export const withText = (post) => ({ ...post, text: () => decodeText(post.body) });
+const withText = (post) => ({ ...post, text: () => decodeText(post.body) });
 
 /**
  * Checks the options of `joinGroup` that say where to start.
@@ -54,13 +61,13 @@ export function joinStart({ from, last, publishOnly }) {
   throw new RangeError(`from must be "beginning", "now" or a Date since 1970, not ${from}`);
 }
 
-/** The methods that read a group. */
-export class GroupReader {
+/** The base of both `Group` classes. */
+export class GroupBase {
   #source;
   /** Whether the latest page was current. */
   #current = true;
 
-  /** @param {PostSource} source */
+  /** @param {GroupSource} source */
   constructor(source) {
     this.#source = source;
   }
@@ -230,5 +237,68 @@ export class GroupReader {
         yield withText(post);
       }
     }
+  }
+
+  /**
+   * Sends messages that are never stored to the members that listen now, and listens to them.
+   * @param {string} namespace
+   * @returns {GroupLive}
+   */
+  live(namespace) {
+    return this.#source.live(namespace);
+  }
+
+  /**
+   * Follows who is here. A member is here while it follows this or listens, and for ten seconds after a send.
+   * @param {Abortable} [options]
+   * @returns {Presence}
+   */
+  presence({ signal, ...unknown } = {}) {
+    refuseUnknown("presence", unknown);
+    return this.#source.presence(signal);
+  }
+
+  /**
+   * Resolves to the DIDs of the members that are here, or to null if no host answers. It does not make this node one of them.
+   * @param {Abortable} [options]
+   * @returns {Promise<string[] | null>}
+   */
+  async who({ signal, ...unknown } = {}) {
+    refuseUnknown("who", unknown);
+    return this.#source.who(signal);
+  }
+
+  /**
+   * Lists this node's posts that wait for a host, oldest first. Each keeps its id when it appears among the posts.
+   * @returns {Promise<UnsentPost[]>}
+   */
+  async unsent() {
+    return (await this.#source.unsent()).map(withText);
+  }
+
+  /**
+   * Lists this node's posts that were refused or lost, each with an error code. They stay until `retry` or `discard`.
+   * @returns {Promise<RefusedPost[]>}
+   */
+  async refused() {
+    return (await this.#source.refused()).map(withText);
+  }
+
+  /**
+   * Posts the bodies of these refused posts again, in the order in which they were written, and resolves to their new ids.
+   * @param {string[]} ids
+   * @returns {Promise<string[]>}
+   */
+  async retry(ids) {
+    return this.#source.retry(ids);
+  }
+
+  /**
+   * Deletes these refused posts.
+   * @param {string[]} ids
+   * @returns {Promise<void>}
+   */
+  async discard(ids) {
+    await this.#source.discard(ids);
   }
 }

@@ -2,11 +2,11 @@
 import { BodyReader } from "../bodies.js";
 import { OverlaneError } from "../errors.js";
 import { refuseUnknown } from "../options.js";
-import { GroupReader, withText } from "../posts.js";
+import { GroupBase } from "../posts.js";
 import { present } from "./reports.js";
 
-/** @import { PostSource, Reading, StoredPost } from "../posts.js" */
-/** @import { Abortable, Body, ConsumeOptions, Consumer, GroupLive, Presence, RefusedPost, UnsentPost } from "../records.js" */
+/** @import { GroupSource, Reading, StoredPost } from "../posts.js" */
+/** @import { Body, ConsumeOptions, Consumer } from "../records.js" */
 /** @import { Api } from "./api.js" */
 /** @import { LiveMessages } from "./live.js" */
 /** @import { GroupInfo, GroupInviteOptions, Handler, Invitation, PostOptions, Retention, RetentionOptions, SubscriptionStatus } from "./records.js" */
@@ -18,15 +18,15 @@ const POSTS_MAX_BYTES = 120 << 10;
 /** The longest that the daemon waits for a post. */
 const READ_WAIT_MS = 1000;
 
+/** @param {string | null} hex */
+const bodyOf = (hex) => (hex == null ? undefined : new Uint8Array(Buffer.from(hex, "hex")));
+
 /**
  * @param {any} report
  * @returns {StoredPost}
  */
 const storedPost = ({ seq, id, author, author_published_name: name, written_ms: writtenMs, body: hex }) => (
-  present({
-    seq, id, author, authorPublishedName: name, writtenMs,
-    body: hex == null ? undefined : new Uint8Array(Buffer.from(hex, "hex")),
-  })
+  present({ seq, id, author, authorPublishedName: name, writtenMs, body: bodyOf(hex) })
 );
 
 /** What all handles of one client share. */
@@ -50,7 +50,7 @@ export class Groups {
 
   /**
    * @param {string} group
-   * @returns {PostSource}
+   * @returns {GroupSource}
    */
   source(group) {
     /** @type {(cursor: string | undefined, from: number, reading: Reading) => Promise<any>} */
@@ -75,7 +75,33 @@ export class Groups {
         const page = await read(cursor, 0, reading);
         return { posts: page.posts.map(storedPost), cursor: page.cursor, missed: page.missed ?? 0, more: page.next != null, current: page.current };
       },
+      live: (namespace) => this.live.ofGroup(group, namespace),
+      presence: (signal) => this.live.presence(group, signal),
+      who: (signal) => this.live.who(group, signal),
+      unsent: async () => (await this.#allPages("unsent", group))
+        .map(({ id, written_ms: writtenMs, body }) => present({ id, writtenMs, body: bodyOf(body) })),
+      refused: async () => (await this.#allPages("refused", group))
+        .map(({ id, code, refused_ms: refusedMs, body }) => present({ id, code, refusedMs, body: bodyOf(body) })),
+      retry: async (posts) => (await this.api.call("POST", "/v1/groups/retry", { json: { group, posts } })).posts,
+      discard: (posts) => this.api.call("POST", "/v1/groups/discard", { json: { group, posts } }),
     };
+  }
+
+  /**
+   * @param {"unsent" | "refused"} list
+   * @param {string} group
+   * @returns {Promise<any[]>}
+   */
+  async #allPages(list, group) {
+    const posts = [];
+    /** @type {string | undefined} */
+    let after;
+    do {
+      const page = await this.api.call("POST", `/v1/groups/${list}`, { json: { group, after } });
+      for (const post of page.posts) posts.push(post);
+      after = page.next ?? undefined;
+    } while (after);
+    return posts;
   }
 
   /** @returns {Promise<any[]>} */
@@ -127,7 +153,7 @@ export class Groups {
 }
 
 /** An encrypted log that its members write and read. `createGroup`, `joinGroup` and `group` resolve to one. */
-export class Group extends GroupReader {
+export class Group extends GroupBase {
   #groups;
 
   /**
@@ -158,35 +184,6 @@ export class Group extends GroupReader {
   async info() {
     const { name, owner, members, hosts, member, posts, waiting, no_room: noRoom } = await this.#groups.find(this.id);
     return { id: this.id, name, owner, members, hosts, member, posts, waiting, ...(noRoom && { noRoom }) };
-  }
-
-  /**
-   * Sends messages that are never stored to the members that listen now, and listens to them.
-   * @param {string} namespace
-   * @returns {GroupLive}
-   */
-  live(namespace) {
-    return this.#groups.live.ofGroup(this.id, namespace);
-  }
-
-  /**
-   * Follows who is here. A member is here while it follows this or listens, and for ten seconds after a send.
-   * @param {Abortable} [options]
-   * @returns {Presence}
-   */
-  presence({ signal, ...unknown } = {}) {
-    refuseUnknown("presence", unknown);
-    return this.#groups.live.presence(this.id, signal);
-  }
-
-  /**
-   * Resolves to the DIDs of the members that are here, or to null if no host answers. It does not make this node one of them.
-   * @param {Abortable} [options]
-   * @returns {Promise<string[] | null>}
-   */
-  async who({ signal, ...unknown } = {}) {
-    refuseUnknown("who", unknown);
-    return this.#groups.live.who(this.id, signal);
   }
 
   /**
@@ -297,64 +294,6 @@ export class Group extends GroupReader {
     const report = await this.#call("retention", fields);
     const { keep_posts: keepPosts, keep_max_bytes: keepMaxBytes } = report;
     return { keepMs: report.keep_ms ?? Infinity, keepPosts, keepMaxBytes, keepLatest: report.keep_latest };
-  }
-
-  /**
-   * Lists this node's posts that wait for a host, oldest first. Each keeps its id when it appears among the posts.
-   * @returns {Promise<UnsentPost[]>}
-   */
-  async unsent() {
-    /** @type {UnsentPost[]} */
-    const posts = [];
-    /** @type {string | undefined} */
-    let after;
-    do {
-      const page = await this.#call("unsent", { after });
-      for (const { id, written_ms: writtenMs, body: hex } of page.posts) {
-        const body = hex == null ? undefined : new Uint8Array(Buffer.from(hex, "hex"));
-        posts.push(withText(present({ id, writtenMs, body })));
-      }
-      after = page.next ?? undefined;
-    } while (after);
-    return posts;
-  }
-
-  /**
-   * Lists this node's posts that were refused or lost, each with an error code. They stay until `retry` or `discard`.
-   * @returns {Promise<RefusedPost[]>}
-   */
-  async refused() {
-    /** @type {RefusedPost[]} */
-    const posts = [];
-    /** @type {string | undefined} */
-    let after;
-    do {
-      const page = await this.#call("refused", { after });
-      for (const { id, code, refused_ms: refusedMs, body: hex } of page.posts) {
-        const body = hex == null ? undefined : new Uint8Array(Buffer.from(hex, "hex"));
-        posts.push(withText(present({ id, code, refusedMs, body })));
-      }
-      after = page.next ?? undefined;
-    } while (after);
-    return posts;
-  }
-
-  /**
-   * Posts the bodies of these refused posts again, in the order in which they were written, and resolves to their new ids.
-   * @param {string[]} ids
-   * @returns {Promise<string[]>}
-   */
-  async retry(ids) {
-    return (await this.#call("retry", { posts: ids })).posts;
-  }
-
-  /**
-   * Deletes these refused posts.
-   * @param {string[]} ids
-   * @returns {Promise<void>}
-   */
-  async discard(ids) {
-    await this.#call("discard", { posts: ids });
   }
 
   /**
