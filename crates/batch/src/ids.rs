@@ -4,7 +4,6 @@ use std::fmt::{Display, Write};
 
 use overlane_delivery::{LeaseToken, SendStatus};
 use serde::Deserialize;
-use utoipa::ToSchema;
 
 use crate::{Batch, BatchError, Encoding, batch_of, parse};
 
@@ -25,11 +24,12 @@ pub fn of_statuses(statuses: &[SendStatus]) -> Vec<String> {
 }
 
 /// Message ids or lease tokens in JSON. As text, they are separated by whitespace.
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct MessageIds {
     /// At most 8,192.
-    #[schema(value_type = Vec<String>)]
+    #[cfg_attr(feature = "openapi", schema(value_type = Vec<String>))]
     ids: Batch<String>,
 }
 

@@ -8,7 +8,6 @@ use data_encoding::HEXLOWER_PERMISSIVE;
 use overlane_delivery::{DeliveryError, HEADERS_MAX_BYTES, Headers, NewMessage, check_headers};
 use serde::de::{Error, MapAccess, Unexpected, Visitor};
 use serde::{Deserialize, Deserializer};
-use utoipa::ToSchema;
 
 use crate::cbor::ByteString;
 use crate::object::Object;
@@ -60,28 +59,30 @@ pub fn lines(mut body: Bytes) -> impl Iterator<Item = Bytes> {
 }
 
 /// A batch in JSON or CBOR.
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct BatchRequest {
     /// At most 8,192 messages, in order.
-    #[schema(value_type = Vec<BatchMessage>)]
+    #[cfg_attr(feature = "openapi", schema(value_type = Vec<BatchMessage>))]
     messages: Batch<Object<BatchMessage>>,
 }
 
 /// One message of a batch, with either `text` or `hex`. In CBOR it may have a byte string `body` instead.
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct BatchMessage {
     /// The body as text.
     text: Option<String>,
     /// The body in hexadecimal.
     hex: Option<String>,
-    #[schema(ignore)]
+    #[cfg_attr(feature = "openapi", schema(ignore))]
     body: Option<ByteString>,
     /// Its idempotency key.
     key: Option<String>,
     /// Its headers, besides those of the request.
-    #[schema(value_type = Option<std::collections::HashMap<String, String>>)]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<std::collections::HashMap<String, String>>))]
     headers: Option<HeaderObject>,
     /// Overrides the namespace of the request.
     namespace: Option<String>,

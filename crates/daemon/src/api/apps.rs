@@ -1,22 +1,19 @@
 //! Declares, lists and removes applications.
 
-use axum::extract::State;
 use overlane_core::Did;
 use overlane_core::group::GroupId;
 use overlane_runtime::delivery::{App, AppReset, AppStats, Apps};
 use overlane_runtime::input::parse_size;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
-use super::error::{ApiError, Refused};
-use super::extract::{Answer, JsonRequest, bad_request};
-use super::json::Json;
-use super::object::Object;
+use super::error::ApiError;
+use super::extract::{Answer, bad_request};
 use super::queue_status::AppReport;
 use super::state::Shared;
 
 /// A size in bytes, or with a unit such as `64MiB`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(untagged, expecting = "a size such as 1048576 or \"64MiB\"")]
 pub enum ByteSize {
     /// Bytes.
@@ -35,7 +32,8 @@ impl ByteSize {
 }
 
 /// The declaration of an application. One that exists keeps the settings that this omits.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct AddAppRequest {
@@ -105,15 +103,17 @@ pub(super) fn group_ids(app: &App) -> Vec<String> {
 }
 
 /// Names an application.
-#[derive(Deserialize, ToSchema)]
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
-pub(super) struct AppNameRequest {
+pub struct AppNameRequest {
     /// Its name.
-    name: String,
+    pub name: String,
 }
 
 /// An application that was added, changed or removed.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct AppChanged {
     /// Its name.
@@ -149,7 +149,8 @@ impl AppChanged {
 }
 
 /// The declared applications.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct AppsReport {
     /// By name.
@@ -163,21 +164,11 @@ impl From<Vec<AppStats>> for AppsReport {
     }
 }
 
-/// Lists the applications with their queues.
-#[utoipa::path(get, path = "/v1/apps",
-    responses((status = 200, description = "success", body = AppsReport), Refused))]
-pub(super) async fn list_apps(State(daemon): Shared) -> Answer<AppsReport> {
-    Ok(Json(daemon.node.apps().list().await?.into()))
+pub(super) async fn list_apps(daemon: Shared) -> Answer<AppsReport> {
+    Ok(daemon.node.apps().list().await?.into())
 }
 
-/// Declares an application. One that exists keeps its token, and the settings that the request omits.
-#[utoipa::path(post, path = "/v1/apps", request_body = AddAppRequest,
-    responses((status = 200, description = "the declaration is durable", body = AppChanged), Refused))]
-pub(super) async fn add_app(
-    State(daemon): Shared,
-    asked: JsonRequest<AddAppRequest>,
-) -> Answer<AppChanged> {
-    let Json(Object(mut request)) = asked?;
+pub(super) async fn add_app(daemon: Shared, mut request: AddAppRequest) -> Answer<AppChanged> {
     for group in request.groups.iter_mut().flatten() {
         *group = match super::groups::named(&daemon.node, group).await {
             Ok(known) => known.id().to_string(),
@@ -192,29 +183,17 @@ pub(super) async fn add_app(
         super::name_doubts::note_shadowing(&daemon.node.contacts().list(), peer);
         Ok::<_, ApiError>(daemon.node.resolve(peer)?.did)
     };
-    Ok(Json(request.apply(&apps, resolve).await?))
+    request.apply(&apps, resolve).await
 }
 
-/// Removes an application and its token. Its messages stay in both queues.
-#[utoipa::path(delete, path = "/v1/apps", request_body = AppNameRequest,
-    responses((status = 200, description = "the removal is durable", body = AppChanged), Refused))]
-pub(super) async fn remove_app(
-    State(daemon): Shared,
-    asked: JsonRequest<AppNameRequest>,
-) -> Answer<AppChanged> {
-    let Json(Object(AppNameRequest { name })) = asked?;
+pub(super) async fn remove_app(daemon: Shared, asked: AppNameRequest) -> Answer<AppChanged> {
+    let AppNameRequest { name } = asked;
     daemon.node.apps().remove(&name).await?;
-    Ok(Json(AppChanged::new(&name, None)))
+    Ok(AppChanged::new(&name, None))
 }
 
-/// Replaces an application's token.
-#[utoipa::path(post, path = "/v1/apps/token", request_body = AppNameRequest,
-    responses((status = 200, description = "the old token no longer works", body = AppChanged), Refused))]
-pub(super) async fn replace_app_token(
-    State(daemon): Shared,
-    asked: JsonRequest<AppNameRequest>,
-) -> Answer<AppChanged> {
-    let Json(Object(AppNameRequest { name })) = asked?;
+pub(super) async fn replace_app_token(daemon: Shared, asked: AppNameRequest) -> Answer<AppChanged> {
+    let AppNameRequest { name } = asked;
     let token = daemon.node.apps().replace_token(&name).await?;
-    Ok(Json(AppChanged::new(&name, Some(token.as_str()))))
+    Ok(AppChanged::new(&name, Some(token.as_str())))
 }

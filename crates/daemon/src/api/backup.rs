@@ -4,7 +4,6 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
-use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use futures_util::stream::{StreamExt, iter, unfold};
@@ -14,10 +13,8 @@ use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 
 use super::caller::Caller;
-use super::error::{ApiError, Refused};
-use super::extract::{Answer, JsonRequest};
-use super::json::Json;
-use super::object::Object;
+use super::error::ApiError;
+use super::extract::Answer;
 use super::state::{Shared, stopped};
 use super::streams::line;
 use super::types::{BackupReport, BackupRequest, Nothing, Refusal};
@@ -76,17 +73,12 @@ impl BackupLine {
     }
 }
 
-/// Takes a consistent backup of the running node's home directory.
-///
-/// The node writes it, so it must be able to write there, and see the same directory as the caller.
-#[utoipa::path(post, path = "/v1/backup", request_body = BackupRequest,
-    responses((status = 200, description = "success", body = BackupReport), Refused))]
 pub(super) async fn backup(
-    State(daemon): Shared,
+    daemon: Shared,
     caller: Caller,
-    asked: JsonRequest<BackupRequest>,
+    asked: BackupRequest,
 ) -> Answer<BackupReport> {
-    let Json(Object(BackupRequest { path })) = asked?;
+    let BackupRequest { path } = asked;
     let to = PathBuf::from(&path);
     if !to.is_absolute() {
         return Err(ApiError::RelativePath { path });
@@ -94,22 +86,12 @@ pub(super) async fn backup(
     let copied = spawn_blocking(move || {
         caller.check_path(&to)?;
         let backup = home::backup(&daemon.home, &to, &daemon.store.still)?;
-        Ok(Json(BackupReport::of(&backup, &to)))
+        Ok(BackupReport::of(&backup, &to))
     });
     copied.await.map_err(|_| ApiError::Stopping)?
 }
 
-/// Streams a consistent snapshot of the home directory, from which `overlane backup` writes a backup.
-///
-/// The node's writes pause until the stream has been read.
-#[utoipa::path(post, path = "/v1/backup/stream", request_body = Nothing,
-    responses((status = 200, description = "JSON lines, with raw bytes after each `data` line",
-        body = String, content_type = "application/octet-stream"), Refused))]
-pub(super) async fn stream_backup(
-    State(daemon): Shared,
-    asked: JsonRequest<Nothing>,
-) -> Result<Response, ApiError> {
-    let Json(Object(Nothing {})) = asked?;
+pub(super) async fn stream_backup(daemon: Shared, _: Nothing) -> Result<Response, ApiError> {
     let (sender, mut pieces) = mpsc::channel(PIECES_MAX);
     let runtime = Handle::current();
     spawn_blocking(move || {

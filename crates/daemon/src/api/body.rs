@@ -13,6 +13,7 @@ use overlane_os::text::LineDecoder;
 use tokio::time::timeout;
 
 use super::error::ApiError;
+use super::route::BodyKind;
 
 pub(super) const CBOR: &str = "application/cbor";
 
@@ -64,19 +65,6 @@ fn charset(headers: &HeaderMap) -> Option<String> {
     })
 }
 
-/// Whether the request's body is a message, which the node passes on without reading it.
-fn carries_one_message(request: &Request) -> bool {
-    matches!(
-        request.uri().path(),
-        "/v1/messages"
-            | "/v1/messages/many"
-            | "/v1/request"
-            | "/v1/reply"
-            | "/v1/live"
-            | "/v1/groups/live"
-    )
-}
-
 /// Refuses a message that lacks the compression that it declares, which its receiver would fail to undo.
 async fn check_compression(request: &mut Request) -> Result<(), ApiError> {
     let declared = header(request.headers(), &CONTENT_ENCODING);
@@ -111,8 +99,8 @@ async fn check_compression(request: &mut Request) -> Result<(), ApiError> {
 }
 
 /// Refuses the wrappings that no route removes. A single message keeps its compression.
-pub(super) async fn check_wrapping(request: &mut Request) -> Result<(), ApiError> {
-    let is_message = carries_one_message(request);
+pub(super) async fn check_wrapping(request: &mut Request, kind: BodyKind) -> Result<(), ApiError> {
+    let is_message = matches!(kind, BodyKind::Message | BodyKind::Reply);
     if is_message {
         check_compression(request).await?;
     } else if request.body().is_end_stream() {

@@ -3,16 +3,14 @@
 //! A service manager can give the daemon its own `/tmp` and hide other directories. A backup there
 //! would be lost, and a share would serve another file.
 
-use std::convert::Infallible;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
-use axum::extract::FromRequestParts;
 use axum::extract::connect_info::ConnectInfo;
-use axum::http::request::Parts;
 
 use super::error::ApiError;
+use super::extract::{Incoming, Input};
 
 /// The directory that the daemon was started in, once it has left it.
 static STARTED_IN: OnceLock<PathBuf> = OnceLock::new();
@@ -33,10 +31,10 @@ pub(super) struct Caller {
     pub(super) pid: Option<i32>,
 }
 
-impl<S: Sync> FromRequestParts<S> for Caller {
-    type Rejection = Infallible;
+impl Input for Caller {
+    type Value = Self;
 
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
+    fn parse(Incoming { parts, .. }: &mut Incoming) -> Result<Self, ApiError> {
         let known = parts.extensions.get::<ConnectInfo<Self>>();
         Ok(known.map(|it| it.0).unwrap_or_default())
     }

@@ -18,6 +18,8 @@ use overlane_peer::driver::link::protocol::NUMBER;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use self::connection::UntypedCall;
+use super::operations::{MODE, UPLOAD};
 use super::types::Refusal;
 use super::{protocol, ready, socket};
 use crate::home::Home;
@@ -80,45 +82,51 @@ impl Client {
         Ok(pid.filter(|pid| *pid > 0))
     }
 
-    /// Sends a `GET` request and decodes the JSON response.
+    /// Sends a request on a connection of its own, and decodes the JSON response.
     ///
     /// # Errors
     /// [`ClientError`]
-    pub async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, ClientError> {
-        self.decode(&self.fetch(Method::GET, path, Bytes::new()).await?)
+    pub async fn send<T: DeserializeOwned>(
+        &self,
+        call: impl Into<Call<T>>,
+    ) -> Result<T, ClientError> {
+        self.decode(&self.fetch(call.into().untyped).await?)
     }
 
-    /// Sends a `GET` request for a response in plain text.
+    /// Sends a `GET` request for any path, as a program without the declarations would.
     #[doc(hidden)]
-    pub async fn text(&self, path: &str) -> Result<String, ClientError> {
-        let body = self.fetch(Method::GET, path, Bytes::new()).await?;
-        Ok(String::from_utf8_lossy(&body).into_owned())
+    pub async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, ClientError> {
+        self.send(Call::get(path)).await
     }
 
-    /// Sends a request with a JSON body and decodes the JSON response.
-    ///
-    /// # Errors
-    /// [`ClientError`]
+    /// Like [`get`](Self::get), with any method and JSON body.
+    #[doc(hidden)]
     pub async fn call<T: DeserializeOwned>(
         &self,
         method: Method,
         path: &str,
         body: &impl Serialize,
     ) -> Result<T, ClientError> {
-        let body = serde_json::to_vec(body).map_err(|cause| self.broken(&cause))?;
-        self.decode(&self.fetch(method, path, body.into()).await?)
+        self.send(Call::new(method, path).json(body)).await
     }
 
-    /// Sends a `POST` request with a streaming body and decodes the JSON response.
+    /// Sends a request whose response is plain text.
+    #[doc(hidden)]
+    pub async fn text(&self, call: Call<String>) -> Result<String, ClientError> {
+        let body = self.fetch(call.untyped).await?;
+        Ok(String::from_utf8_lossy(&body).into_owned())
+    }
+
+    /// Sends a request with a streaming body and decodes the JSON response.
     ///
     /// # Errors
     /// [`ClientError`]
     pub async fn post_stream<T: DeserializeOwned>(
         &self,
-        path: &str,
+        call: Call<T>,
         body: Body,
     ) -> Result<T, ClientError> {
-        let request = Request::post(path);
+        let request = call.untyped.head();
         let answer = self
             .exchange(&mut self.open().await?, request, body)
             .await?;
@@ -133,61 +141,30 @@ impl Client {
         let mut request = serde_json::to_vec(asked).map_err(|cause| self.broken(&cause))?;
         request.push(b'\n');
         request.extend_from_slice(body);
-        let body = self
-            .ask(Method::POST, "/v1/transactions/upload", request.into())
-            .await?;
+        self.lines(UPLOAD.call().body(request)).await
+    }
+
+    /// Sends a request whose response is a stream of JSON lines.
+    ///
+    /// # Errors
+    /// [`ClientError`]
+    pub async fn lines<T>(&self, call: Call<T>) -> Result<Lines, ClientError> {
         Ok(Lines {
             client: self.clone(),
-            body,
+            body: self.ask(call.untyped).await?,
             buffer: Vec::new(),
             consumed: 0,
         })
     }
 
-    /// Sends a `GET` request whose response is a stream of JSON lines.
-    ///
-    /// # Errors
-    /// [`ClientError`]
-    pub async fn lines(&self, path: &str) -> Result<Lines, ClientError> {
-        self.lines_from(Method::GET, path, Bytes::new()).await
-    }
-
-    /// Sends a request with a JSON body whose response is a stream of JSON lines.
-    ///
-    /// # Errors
-    /// [`ClientError`]
-    pub async fn call_lines(
-        &self,
-        path: &str,
-        body: &impl Serialize,
-    ) -> Result<Lines, ClientError> {
-        let body = serde_json::to_vec(body).map_err(|cause| self.broken(&cause))?;
-        self.lines_from(Method::POST, path, body.into()).await
-    }
-
-    async fn lines_from(
-        &self,
-        method: Method,
-        path: &str,
-        body: Bytes,
-    ) -> Result<Lines, ClientError> {
-        let body = self.ask(method, path, body).await?;
-        Ok(Lines {
-            client: self.clone(),
-            body,
-            buffer: Vec::new(),
-            consumed: 0,
+    /// Returns once the response has begun. The future is boxed, so that callers do not compile it again.
+    fn ask(&self, call: UntypedCall) -> BoxFuture<'_, Result<Incoming, ClientError>> {
+        Box::pin(async move {
+            call.check_head()?;
+            let mut sender = self.open().await?;
+            let answer = self.exchange(&mut sender, call.head(), call.body).await?;
+            Ok(answer.into_body())
         })
-    }
-
-    async fn ask(&self, method: Method, path: &str, body: Bytes) -> Result<Incoming, ClientError> {
-        check_head(path.len())?;
-        let request = Request::builder()
-            .method(method)
-            .uri(path)
-            .header(header::CONTENT_TYPE, "application/json");
-        let mut sender = self.open().await?;
-        Ok(self.exchange(&mut sender, request, body).await?.into_body())
     }
 
     async fn open(&self) -> Result<Sender, ClientError> {
@@ -208,7 +185,7 @@ impl Client {
     ) -> Result<Response<Incoming>, ClientError> {
         // A daemon of protocol 1 would carry the request out before its response shows the mismatch.
         if request.method_ref() != Some(&Method::GET) && !HAS_MATCHED.load(Ordering::Relaxed) {
-            let probe = Request::get(protocol::MODE_PATH);
+            let probe = Request::get(MODE.path);
             let mode = self.round_trip(sender, probe, Body::empty()).await?;
             self.whole(mode.into_body()).await?;
             sender.ready().await.map_err(|cause| self.broken(&cause))?;
@@ -276,13 +253,8 @@ impl Client {
     }
 
     /// Returns the body of a response. The future is boxed, so that callers do not compile it again.
-    fn fetch<'a>(
-        &'a self,
-        method: Method,
-        path: &'a str,
-        body: Bytes,
-    ) -> BoxFuture<'a, Result<Bytes, ClientError>> {
-        Box::pin(async move { self.whole(self.ask(method, path, body).await?).await })
+    fn fetch(&self, call: UntypedCall) -> BoxFuture<'_, Result<Bytes, ClientError>> {
+        Box::pin(async move { self.whole(self.ask(call).await?).await })
     }
 
     async fn whole(&self, body: Incoming) -> Result<Bytes, ClientError> {

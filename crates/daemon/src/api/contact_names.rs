@@ -1,17 +1,15 @@
 //! Adds contact names to JSON responses, whose released types cannot gain fields.
 
 use axum::body::{Body, Bytes, HttpBody, to_bytes};
-use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
-use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use futures_util::StreamExt;
 use overlane_core::Did;
 use overlane_runtime::contacts::{Accept, ContactList};
 use serde_json::{Map, Value};
 
-use super::state::Shared;
+use super::state::Daemon;
 
 /// The fields that hold a DID, or a list of them. Other fields can hold a peer's text.
 pub(super) const FIELDS: &[&str] = &[
@@ -39,25 +37,6 @@ pub(super) const FIELDS: &[&str] = &[
     "to",
     "via",
     "with",
-];
-
-/// Routes that carry bulk data, name contacts themselves, or have none to name.
-const SKIPPED: &[&str] = &[
-    "/v1/ack",
-    "/v1/contacts",
-    "/v1/fetch",
-    "/v1/groups/live",
-    "/v1/groups/post",
-    "/v1/groups/presence",
-    "/v1/groups/read",
-    "/v1/groups/who",
-    "/v1/live",
-    "/v1/messages",
-    "/v1/nack",
-    "/v1/openapi.json",
-    "/v1/receive",
-    "/v1/reply",
-    "/v1/request",
 ];
 
 /// A larger response is forwarded unchanged.
@@ -137,14 +116,7 @@ fn annotated(bytes: Bytes, contacts: &ContactList) -> Bytes {
     rewritten.unwrap_or(bytes)
 }
 
-pub(super) async fn add_names(State(daemon): Shared, request: Request, next: Next) -> Response {
-    let skipped = SKIPPED
-        .iter()
-        .any(|it| request.uri().path().starts_with(it));
-    let response = next.run(request).await;
-    if skipped {
-        return response;
-    }
+pub(super) async fn add_names(daemon: &Daemon, response: Response) -> Response {
     let contacts = daemon.node.contacts().clone();
     let (mut parts, body) = response.into_parts();
     let small = body

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use axum::extract::State;
 use overlane_core::overlay::Invitation;
 use overlane_core::ring::Ticket;
 use overlane_core::{Did, NetworkId};
@@ -11,19 +10,17 @@ use overlane_runtime::groups::GroupTicket;
 use overlane_runtime::membership::MembershipError;
 use overlane_runtime::{NodeError, refs};
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
-use super::error::{ApiError, Refused};
-use super::extract::{Answer, JsonRequest};
+use super::error::ApiError;
+use super::extract::Answer;
 use super::handlers;
-use super::json::Json;
-use super::object::Object;
 use super::state::{Daemon, Shared};
 use super::types::PeerRequest;
 use crate::home::peer_url;
 
 /// The contact list.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct ContactsReport {
     /// Whose messages the node accepts: `anyone` or `contacts`.
@@ -36,7 +33,8 @@ pub struct ContactsReport {
 }
 
 /// One account in the contact list.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct ContactReport {
     /// The account.
@@ -54,7 +52,8 @@ pub struct ContactReport {
 }
 
 /// The result of a change, which is durable.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct ContactChanged {
     /// The account after the change.
@@ -66,41 +65,45 @@ pub struct ContactChanged {
 }
 
 /// Adds or renames a contact.
-#[derive(Deserialize, ToSchema)]
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
-pub(super) struct AddContactRequest {
+pub struct AddContactRequest {
     /// 1 to 32 letters, digits or the characters `-_.@`.
-    name: String,
+    pub name: String,
     /// Any peer identifier, or a ticket from `invite`, `share` or `group invite`.
-    peer: String,
+    pub peer: String,
     /// Whether to stay linked to the address in a ticket from `invite`, which must be of this node's network. The default is true.
-    join: Option<bool>,
+    pub join: Option<bool>,
 }
 
 /// A ticket that may name its node.
-#[derive(Deserialize, ToSchema)]
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
-pub(super) struct TicketContactRequest {
+pub struct TicketContactRequest {
     /// A ticket to an open network. `POST /v1/overlay/join` saves the name in an invitation.
-    ticket: String,
+    pub ticket: String,
 }
 
 /// Selects an account.
-#[derive(Deserialize, ToSchema)]
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
-pub(super) struct ContactRequest {
+pub struct ContactRequest {
     /// A contact name, a DID or a unique prefix of one, `did:key:z…` or a peer ID.
-    peer: String,
+    pub peer: String,
 }
 
 /// Tags of an account.
-#[derive(Deserialize, ToSchema)]
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
-pub(super) struct TagRequest {
+pub struct TagRequest {
     /// A contact name or any other peer identifier.
-    peer: String,
+    pub peer: String,
     /// Each has 1 to 32 letters, digits or the characters `-_.@`, and is stored in lower case.
-    tags: Vec<String>,
+    pub tags: Vec<String>,
 }
 
 /// A change that the daemon and the command line of a stopped node make in the same way.
@@ -233,33 +236,23 @@ impl Daemon {
             node.inspect().known_peers(),
             node.inspect().network(),
         );
-        Ok(Json(changed.await?))
+        changed.await
     }
 }
 
-/// Lists the contacts and the blocked accounts.
-///
-/// Every route accepts a contact's name in place of a DID. In responses, a field that holds a
-/// contact's DID gets a sibling with the suffix `_name`, and a list of DIDs gets a map with the
-/// suffix `_names`. Published names work too, and have the suffixes `_published_name` and `_published_names`.
-#[utoipa::path(get, path = "/v1/contacts", operation_id = "list_contacts",
-    responses((status = 200, description = "the contact list", body = ContactsReport), Refused))]
-pub(super) async fn list(State(daemon): Shared) -> Answer<ContactsReport> {
-    Ok(Json(ContactsReport::from(&*daemon.node.contacts().list())))
+pub(super) async fn list_contacts(daemon: Shared) -> Answer<ContactsReport> {
+    Ok(ContactsReport::from(&*daemon.node.contacts().list()))
 }
 
-/// Adds or renames a contact.
-#[utoipa::path(post, path = "/v1/contacts", operation_id = "add_contact", request_body = AddContactRequest,
-    responses((status = 200, description = "the contact", body = ContactChanged), Refused))]
-pub(super) async fn add(
+pub(super) async fn add_contact(
     daemon: Shared,
-    asked: JsonRequest<AddContactRequest>,
+    asked: AddContactRequest,
 ) -> Answer<ContactChanged> {
-    let Json(Object(AddContactRequest {
+    let AddContactRequest {
         name,
         mut peer,
         join,
-    })) = asked?;
+    } = asked;
     // With its key saved, a contact can be messaged and invited while it is offline.
     if let Ok(did) = daemon.resolve(&peer).await
         && let Some(key) = daemon.node.inspect().account_key(did).await?
@@ -271,83 +264,53 @@ pub(super) async fn add(
         .edit_contact(ContactEdit::Add { name, join }, &peer)
         .await?;
     if let Some(url) = changed.peer_url.clone() {
-        let request = Ok(Json(Object(PeerRequest { url })));
-        let Json(_) = handlers::add_peer(daemon, request).await?;
+        handlers::add_peer(daemon, PeerRequest { url }).await?;
     }
     Ok(changed)
 }
 
-/// Adds a ticket's node under the name in the ticket, unless the node or the name is already listed.
-#[utoipa::path(post, path = "/v1/contacts/ticket", request_body = TicketContactRequest,
-    responses((status = 200, description = "the account", body = ContactChanged), Refused))]
 pub(super) async fn add_ticket_contact(
-    State(daemon): Shared,
-    asked: JsonRequest<TicketContactRequest>,
+    daemon: Shared,
+    asked: TicketContactRequest,
 ) -> Answer<ContactChanged> {
-    let Json(Object(TicketContactRequest { ticket })) = asked?;
+    let TicketContactRequest { ticket } = asked;
     let ticket = ticket.parse::<Ticket>();
     let ticket = ticket.map_err(|it| NodeError::from(MembershipError::from(it)))?;
     let contacts = daemon.node.contacts();
     let changed = contacts
         .add_from(&ticket, daemon.node.inspect().known_peers())
         .await?;
-    Ok(Json(ContactChanged {
+    Ok(ContactChanged {
         contact: report(&contacts.list(), ticket.did),
         changed,
         peer_url: None,
-    }))
+    })
 }
 
-/// Removes a contact's name and tags. A blocked account stays blocked.
-///
-/// A member keeps its published name, even if this node is the owner.
-#[utoipa::path(delete, path = "/v1/contacts", operation_id = "remove_contact", request_body = ContactRequest,
-    responses((status = 200, description = "the account", body = ContactChanged), Refused))]
-pub(super) async fn remove(
+pub(super) async fn remove_contact(
     daemon: Shared,
-    asked: JsonRequest<ContactRequest>,
+    asked: ContactRequest,
 ) -> Answer<ContactChanged> {
-    let Json(Object(ContactRequest { peer })) = asked?;
+    let ContactRequest { peer } = asked;
     daemon.edit_contact(ContactEdit::Remove, &peer).await
 }
 
-/// Refuses an account's messages, mail and reference calls, and hides its group posts.
-#[utoipa::path(post, path = "/v1/contacts/block", request_body = ContactRequest,
-    responses((status = 200, description = "the account", body = ContactChanged), Refused))]
-pub(super) async fn block(
-    daemon: Shared,
-    asked: JsonRequest<ContactRequest>,
-) -> Answer<ContactChanged> {
-    let Json(Object(ContactRequest { peer })) = asked?;
+pub(super) async fn block(daemon: Shared, asked: ContactRequest) -> Answer<ContactChanged> {
+    let ContactRequest { peer } = asked;
     daemon.edit_contact(ContactEdit::Block, &peer).await
 }
 
-/// Unblocks an account.
-#[utoipa::path(post, path = "/v1/contacts/unblock", request_body = ContactRequest,
-    responses((status = 200, description = "the account", body = ContactChanged), Refused))]
-pub(super) async fn unblock(
-    daemon: Shared,
-    asked: JsonRequest<ContactRequest>,
-) -> Answer<ContactChanged> {
-    let Json(Object(ContactRequest { peer })) = asked?;
+pub(super) async fn unblock(daemon: Shared, asked: ContactRequest) -> Answer<ContactChanged> {
+    let ContactRequest { peer } = asked;
     daemon.edit_contact(ContactEdit::Unblock, &peer).await
 }
 
-/// Adds tags to an account. One without a name becomes a contact, named after the first tag.
-#[utoipa::path(post, path = "/v1/contacts/tag", operation_id = "tag_contact", request_body = TagRequest,
-    responses((status = 200, description = "the contact", body = ContactChanged), Refused))]
-pub(super) async fn tag(daemon: Shared, asked: JsonRequest<TagRequest>) -> Answer<ContactChanged> {
-    let Json(Object(TagRequest { peer, tags })) = asked?;
+pub(super) async fn tag_contact(daemon: Shared, asked: TagRequest) -> Answer<ContactChanged> {
+    let TagRequest { peer, tags } = asked;
     daemon.edit_contact(ContactEdit::Tag(&tags), &peer).await
 }
 
-/// Removes tags from a contact.
-#[utoipa::path(post, path = "/v1/contacts/untag", operation_id = "untag_contact", request_body = TagRequest,
-    responses((status = 200, description = "the contact", body = ContactChanged), Refused))]
-pub(super) async fn untag(
-    daemon: Shared,
-    asked: JsonRequest<TagRequest>,
-) -> Answer<ContactChanged> {
-    let Json(Object(TagRequest { peer, tags })) = asked?;
+pub(super) async fn untag_contact(daemon: Shared, asked: TagRequest) -> Answer<ContactChanged> {
+    let TagRequest { peer, tags } = asked;
     daemon.edit_contact(ContactEdit::Untag(&tags), &peer).await
 }

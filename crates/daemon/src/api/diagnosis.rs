@@ -1,17 +1,14 @@
 //! `GET /v1/diagnosis`: clock offsets, duplicate identities, nodes with another protocol and a full replay table.
 
-use axum::extract::State;
 use overlane_peer::driver::link::protocol::difference;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
-use super::error::Refused;
 use super::extract::Answer;
-use super::json::Json;
 use super::state::{Daemon, Shared};
 
 /// The faults that the node has observed in the last minutes and cannot repair.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct DiagnosisReport {
     /// Peers whose clocks are too far from this node's.
@@ -28,7 +25,8 @@ pub struct DiagnosisReport {
 }
 
 /// A peer whose clock is too far from this node's.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct ClockOffsetReport {
     /// The peer's DID, or the URL at which it was dialled.
@@ -38,7 +36,8 @@ pub struct ClockOffsetReport {
 }
 
 /// Links that ended repeatedly, as they do when two processes share an identity.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct DuplicateReport {
     /// The DID at the other end of those links.
@@ -50,7 +49,8 @@ pub struct DuplicateReport {
 }
 
 /// A node whose latest offer or answer, in the last ten minutes, stated another protocol.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct OtherProtocolReport {
     /// Its DID.
@@ -70,14 +70,9 @@ impl OtherProtocolReport {
     }
 }
 
-/// Lists the clock offsets, duplicate identities and nodes with another protocol that the node currently observes.
-#[utoipa::path(get, path = "/v1/diagnosis",
-    responses((status = 200, description = "the observed faults", body = DiagnosisReport), Refused))]
-pub(super) async fn diagnosis(State(daemon): Shared) -> Answer<DiagnosisReport> {
+pub(super) async fn diagnosis(daemon: Shared) -> Answer<DiagnosisReport> {
     let uptime_ms = daemon.node.status().await?.uptime_ms;
-    Ok(Json(
-        daemon.diagnosis(daemon.is_replay_table_full(uptime_ms).await?),
-    ))
+    Ok(daemon.diagnosis(daemon.is_replay_table_full(uptime_ms).await?))
 }
 
 impl Daemon {

@@ -6,9 +6,6 @@ use std::time::Duration;
 use overlane_runtime::input::{parse_duration, parse_duration_in};
 use serde::de::{Error, Visitor};
 use serde::{Deserialize, Deserializer};
-use utoipa::openapi::RefOr;
-use utoipa::openapi::schema::{ObjectBuilder, Schema, SchemaType, Type};
-use utoipa::{PartialSchema, ToSchema};
 
 /// Longer than any duration. It bounds what an error quotes.
 const TEXT_MAX_BYTES: usize = 128;
@@ -16,18 +13,6 @@ const TEXT_MAX_BYTES: usize = 128;
 /// A duration in a query parameter or a field. A bare number is seconds.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Period(pub(super) Duration);
-
-impl PartialSchema for Period {
-    fn schema() -> RefOr<Schema> {
-        let types = SchemaType::Array(vec![Type::String, Type::Number]);
-        let schema = ObjectBuilder::new().schema_type(types);
-        schema
-            .description(Some("A duration such as `5s`, or seconds."))
-            .into()
-    }
-}
-
-impl ToSchema for Period {}
 
 impl<'de> Deserialize<'de> for Period {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {

@@ -1,7 +1,5 @@
 //! The local API's errors, and their HTTP responses.
 
-use std::collections::BTreeMap;
-
 use axum::extract::rejection::JsonRejection;
 use axum::http::StatusCode;
 use axum::http::header::WWW_AUTHENTICATE;
@@ -15,8 +13,6 @@ use overlane_runtime::live::LiveError;
 use overlane_runtime::refs::{BadTicket, ReferenceError};
 use overlane_runtime::share::ShareError;
 use overlane_runtime::{NodeError, SendError};
-use utoipa::IntoResponses;
-use utoipa::openapi::{ContentBuilder, Ref, RefOr, ResponseBuilder};
 
 use super::json::Json;
 use super::types::{Cause, Refusal};
@@ -361,7 +357,8 @@ impl Cause {
 }
 
 /// The HTTP statuses of errors. Only a failed store or a shutdown of this node is a server error.
-const REFUSED_WITH: &[StatusCode] = &[
+#[cfg(test)]
+pub(super) const REFUSED_WITH: &[StatusCode] = &[
     StatusCode::BAD_REQUEST,
     StatusCode::UNAUTHORIZED,
     StatusCode::FORBIDDEN,
@@ -464,22 +461,5 @@ impl IntoResponse for ApiError {
         let challenge =
             (status == StatusCode::UNAUTHORIZED).then_some([(WWW_AUTHENTICATE, "Bearer")]);
         (status, challenge, Json(Refusal::of(&self))).into_response()
-    }
-}
-
-/// The error responses of every route, for the OpenAPI document.
-pub(super) struct Refused;
-
-impl IntoResponses for Refused {
-    fn responses() -> BTreeMap<String, RefOr<utoipa::openapi::Response>> {
-        let refusal = || {
-            let content = ContentBuilder::new().schema(Some(Ref::from_schema_name("Refusal")));
-            ResponseBuilder::new()
-                .description("an error, with its stable code")
-                .content("application/json", content.build())
-                .build()
-        };
-        let status = REFUSED_WITH.iter().map(|status| status.as_str().to_owned());
-        status.map(|status| (status, RefOr::T(refusal()))).collect()
     }
 }

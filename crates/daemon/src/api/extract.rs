@@ -1,11 +1,15 @@
 //! Reads the parameters, headers and bodies of requests.
 
-use axum::body::Bytes;
+use std::marker::PhantomData;
+use std::mem::take;
+
+use axum::body::{Body, Bytes};
 use axum::extract::rejection::{BytesRejection, JsonRejection, PathRejection, QueryRejection};
-use axum::extract::{FromRequest, Query, Request};
+use axum::extract::{DefaultBodyLimit, FromRequest, FromRequestParts, Path, Query, Request};
+use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode};
 use data_encoding::HEXLOWER_PERMISSIVE;
-use futures_util::future::BoxFuture;
+use futures_util::FutureExt;
 use overlane_batch::{BatchError, cbor};
 use overlane_runtime::delivery::{BATCH_MAX, BODY_MAX_BYTES, DeliveryError, KEY_MAX_BYTES};
 use serde::de::DeserializeOwned;
@@ -15,28 +19,148 @@ pub(super) use super::duration::Period;
 use super::error::ApiError;
 use super::json::Json;
 use super::object::Object;
+use super::route::Route;
 
 /// The longest body of a request: the longest signed frame in hexadecimal, and what surrounds it.
 pub(super) const REQUEST_MAX_BYTES: usize = 256 << 10;
 
-pub(super) type Answer<T> = Result<Json<T>, ApiError>;
+pub(super) type Answer<T> = Result<T, ApiError>;
 
-/// A request's body, or why it is invalid.
-pub(super) type JsonRequest<T> = Result<Json<Object<T>>, ApiError>;
-
-pub(super) type Params<T> = Result<Query<T>, QueryRejection>;
-
+/// A whole body, or why it could not be read.
 pub(super) type RawBody = Result<Bytes, BytesRejection>;
 
-impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Json<T> {
-    type Rejection = ApiError;
+/// A request whose handler has not started.
+pub(super) struct Incoming {
+    pub(super) parts: Parts,
+    /// The body is in `whole` if the route reads it whole, and otherwise in `stream`.
+    stream: Body,
+    whole: RawBody,
+}
 
-    async fn from_request(request: Request, _: &S) -> Result<Self, ApiError> {
-        let body = read_json(request).await?;
-        match axum::Json::<T>::from_bytes(&body.json) {
-            Ok(axum::Json(value)) => Ok(Self(value)),
+impl Incoming {
+    pub(super) async fn read(request: Request, route: &Route) -> Self {
+        let (parts, mut stream) = request.into_parts();
+        let mut whole = Ok(Bytes::new());
+        if route.reads_body {
+            let mut request = Request::new(take(&mut stream));
+            DefaultBodyLimit::max(route.body.max_bytes()).apply(&mut request);
+            whole = Bytes::from_request(request, &()).await;
+        }
+        Self {
+            parts,
+            stream,
+            whole,
+        }
+    }
+
+    fn take_whole(&mut self) -> RawBody {
+        std::mem::replace(&mut self.whole, Ok(Bytes::new()))
+    }
+}
+
+/// A kind of argument that an operation can declare.
+pub(super) trait Input {
+    /// What the handler receives.
+    type Value;
+
+    const READS_BODY: bool = false;
+
+    fn parse(incoming: &mut Incoming) -> Answer<Self::Value>;
+}
+
+impl<T: DeserializeOwned> Input for Query<T> {
+    type Value = T;
+
+    fn parse(incoming: &mut Incoming) -> Answer<T> {
+        Ok(Self::try_from_uri(&incoming.parts.uri)?.0)
+    }
+}
+
+impl<T: DeserializeOwned> Input for Json<T> {
+    type Value = T;
+
+    const READS_BODY: bool = true;
+
+    fn parse(incoming: &mut Incoming) -> Answer<T> {
+        let body = read_json(incoming)?;
+        match axum::Json::from_bytes(&body.json) {
+            Ok(axum::Json(Object(value))) => Ok(value),
             Err(rejection) => Err(body.refuse(rejection)),
         }
+    }
+}
+
+/// A whole body that the handler parses: a `T` in JSON or CBOR, or lines of text.
+pub(super) struct List<T>(PhantomData<T>);
+
+impl<T> Input for List<T> {
+    type Value = RawBody;
+
+    const READS_BODY: bool = true;
+
+    fn parse(incoming: &mut Incoming) -> Answer<RawBody> {
+        Ok(incoming.take_whole())
+    }
+}
+
+impl Input for RawBody {
+    type Value = Self;
+
+    const READS_BODY: bool = true;
+
+    fn parse(incoming: &mut Incoming) -> Answer<Self> {
+        Ok(incoming.take_whole())
+    }
+}
+
+impl Input for Body {
+    type Value = Self;
+
+    fn parse(incoming: &mut Incoming) -> Answer<Self> {
+        Ok(take(&mut incoming.stream))
+    }
+}
+
+impl Input for HeaderMap {
+    type Value = Self;
+
+    fn parse(incoming: &mut Incoming) -> Answer<Self> {
+        Ok(incoming.parts.headers.clone())
+    }
+}
+
+impl Input for Request {
+    type Value = Self;
+
+    fn parse(incoming: &mut Incoming) -> Answer<Self> {
+        let body = take(&mut incoming.stream);
+        Ok(Self::from_parts(incoming.parts.clone(), body))
+    }
+}
+
+/// The variable segment of the path.
+pub(super) enum InPath {}
+
+impl Input for InPath {
+    type Value = String;
+
+    fn parse(incoming: &mut Incoming) -> Answer<String> {
+        // The router has stored the segment, so this future never waits.
+        let segment = Path::from_request_parts(&mut incoming.parts, &()).now_or_never();
+        Ok(segment.ok_or(ApiError::NoSuchRequest)??.0)
+    }
+}
+
+/// An argument whose error the handler reports itself, such as after it has read the body.
+pub(super) struct Deferred<I>(PhantomData<I>);
+
+impl<I: Input> Input for Deferred<I> {
+    type Value = Answer<I::Value>;
+
+    const READS_BODY: bool = I::READS_BODY;
+
+    fn parse(incoming: &mut Incoming) -> Answer<Self::Value> {
+        Ok(I::parse(incoming))
     }
 }
 
@@ -63,28 +187,23 @@ impl JsonBody {
     }
 }
 
-/// Reads a body. The future is boxed, so that the extractors of all request types share its code.
-#[inline(never)]
-fn read_json(request: Request) -> BoxFuture<'static, Result<JsonBody, ApiError>> {
-    Box::pin(async move {
-        let headers = request.headers().clone();
-        let body = Bytes::from_request(request, &()).await;
-        let body = body.map_err(|rejection| bad_request(rejection.body_text()))?;
-        match Content::read(&headers, body)? {
-            Content::Json(json) => Ok(JsonBody {
-                json,
-                was_cbor: false,
-            }),
-            Content::Cbor(body) => Ok(JsonBody {
-                json: cbor::to_json(&body).map_err(bad_request)?.into(),
-                was_cbor: true,
-            }),
-            // An HTML form cannot set this header.
-            Content::Text(_) => Err(bad_request(
-                "expected the header Content-Type: application/json",
-            )),
-        }
-    })
+fn read_json(incoming: &mut Incoming) -> Answer<JsonBody> {
+    let body = incoming.take_whole();
+    let body = body.map_err(|rejection| bad_request(rejection.body_text()))?;
+    match Content::read(&incoming.parts.headers, body)? {
+        Content::Json(json) => Ok(JsonBody {
+            json,
+            was_cbor: false,
+        }),
+        Content::Cbor(body) => Ok(JsonBody {
+            json: cbor::to_json(&body).map_err(bad_request)?.into(),
+            was_cbor: true,
+        }),
+        // An HTML form cannot set this header.
+        Content::Text(_) => Err(bad_request(
+            "expected the header Content-Type: application/json",
+        )),
+    }
 }
 
 pub(super) fn bad_request(cause: impl ToString) -> ApiError {

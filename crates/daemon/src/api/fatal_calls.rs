@@ -1,17 +1,14 @@
 //! The calls to remote objects that keep ending their program.
 
-use axum::extract::State;
 use overlane_runtime::refs::FatalCall;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
-use super::error::Refused;
 use super::extract::Answer;
-use super::json::Json;
 use super::state::Shared;
 
 /// The calls during which their owner's program has ended repeatedly.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct FatalCallsReport {
     /// Those that were failed in the past week, oldest first, and then at most one that is still stored.
@@ -19,7 +16,8 @@ pub struct FatalCallsReport {
 }
 
 /// A call during which its owner's program has ended repeatedly.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct FatalCallReport {
     /// The name of its object.
@@ -43,12 +41,9 @@ impl From<FatalCall> for FatalCallReport {
     }
 }
 
-/// Lists the calls to this node's objects that keep ending their program.
-#[utoipa::path(get, path = "/v1/refs/fatal-calls", operation_id = "list_fatal_calls",
-    responses((status = 200, description = "success", body = FatalCallsReport), Refused))]
-pub(super) async fn list(State(daemon): Shared) -> Answer<FatalCallsReport> {
+pub(super) async fn list_fatal_calls(daemon: Shared) -> Answer<FatalCallsReport> {
     let calls = daemon.node.objects().load().await?.fatal_calls;
-    Ok(Json(FatalCallsReport {
+    Ok(FatalCallsReport {
         calls: calls.into_iter().map(FatalCallReport::from).collect(),
-    }))
+    })
 }

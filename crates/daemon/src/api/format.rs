@@ -1,16 +1,14 @@
 //! Chooses between JSON and CBOR for the responses that carry messages.
 
-use std::convert::Infallible;
-
-use axum::extract::FromRequestParts;
 use axum::http::header::{ACCEPT, CONTENT_TYPE};
-use axum::http::request::Parts;
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use overlane_batch::Encoding;
 use serde::Serialize;
 
 use super::body::CBOR;
+use super::error::ApiError;
+use super::extract::{Incoming, Input};
 use super::json::{RESPONSE_BYTES, to_json_sized};
 
 const JSON: &str = "application/json";
@@ -76,10 +74,10 @@ impl Format {
     }
 }
 
-impl<S: Sync> FromRequestParts<S> for Format {
-    type Rejection = Infallible;
+impl Input for Format {
+    type Value = Self;
 
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
+    fn parse(Incoming { parts, .. }: &mut Incoming) -> Result<Self, ApiError> {
         let accept = parts.headers.get(ACCEPT).and_then(|it| it.to_str().ok());
         Ok(accept.map_or(Self::Json, Self::accepted))
     }

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use overlane_runtime::groups::{FetchFrom, Gap, GroupStatus, Unshared};
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use super::counted;
 use super::groups::GroupReport;
 
 /// All groups of this node.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct GroupsReport {
     /// The groups.
@@ -18,7 +18,8 @@ pub struct GroupsReport {
 }
 
 /// A group and its problems.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct ListedGroupReport {
     /// The group.
@@ -45,7 +46,8 @@ pub struct ListedGroupReport {
 }
 
 /// The posts and changes of a group that this host has, and that no other host has confirmed.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct GroupUnsharedReport {
     /// This node's own posts. If it is the only host, those that no member has fetched.
@@ -86,7 +88,8 @@ impl GroupUnsharedReport {
 }
 
 /// A group after the removal of an account.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct GroupRemovalReport {
     /// The group.
@@ -97,7 +100,8 @@ pub struct GroupRemovalReport {
 }
 
 /// The part of a log that a member chose when it joined. Without a field that limits it, it begins at that time.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct GroupFetchReport {
     /// It begins at this time, in Unix milliseconds.
@@ -123,7 +127,8 @@ impl GroupFetchReport {
 }
 
 /// Posts that never arrived, so that their author's later posts were released without them.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct PostGapReport {
     /// The author.

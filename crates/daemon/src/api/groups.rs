@@ -12,7 +12,6 @@ pub(super) mod unsent;
 
 use std::collections::BTreeMap;
 
-use axum::extract::{Query, State};
 use axum::response::Response;
 use futures_util::stream::unfold;
 use overlane_runtime::Node;
@@ -21,19 +20,17 @@ use overlane_runtime::groups::{
 };
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
-use utoipa::{IntoParams, ToSchema};
 
-use super::error::{ApiError, Refused};
-use super::extract::{Answer, JsonRequest, Params};
+use super::error::ApiError;
+use super::extract::Answer;
 use super::group_status::{GroupRemovalReport, GroupsReport};
-use super::json::Json;
-use super::object::Object;
 use super::state::Shared;
 use super::streams::{line, lines};
 use super::types::Refusal;
 
 /// This node's view of one group.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct GroupReport {
     /// The group's network-wide id.
     pub group: String,
@@ -75,7 +72,8 @@ pub struct GroupReport {
 }
 
 /// The sync state for one host.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct CourseReport {
     /// The host.
     pub with: String,
@@ -90,7 +88,8 @@ pub struct CourseReport {
 }
 
 /// A request to create a group.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct CreateGroupRequest {
     /// The group's name.
@@ -101,7 +100,8 @@ pub struct CreateGroupRequest {
 }
 
 /// A request to remove an account from a group.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct RemoveGroupRequest {
     /// The group's local name or network-wide id.
@@ -110,18 +110,9 @@ pub struct RemoveGroupRequest {
     pub account: String,
 }
 
-/// A request to join a group.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub struct JoinGroupRequest {
-    /// The ticket.
-    pub ticket: String,
-    /// A local name for the group. The default is the owner's name for it.
-    pub name: Option<String>,
-}
-
 /// A request to post to a group.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct PostRequest {
     /// The group's local name or network-wide id.
@@ -131,14 +122,16 @@ pub struct PostRequest {
 }
 
 /// The posts that were stored.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct PostedReport {
     /// In the order of the request.
     pub posts: Vec<PostedPost>,
 }
 
 /// One stored post.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct PostedPost {
     /// The post id: the BLAKE3 hash of its encrypted bytes.
     pub id: String,
@@ -147,7 +140,8 @@ pub struct PostedPost {
 }
 
 /// A request to read locally stored posts.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct ReadGroupRequest {
     /// The group's local name or network-wide id.
@@ -161,27 +155,29 @@ pub struct ReadGroupRequest {
 }
 
 /// A page of posts.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct PageReport<B = String> {
     /// In ascending order of post number.
-    #[schema(value_type = Vec<PostReport>)]
+    #[cfg_attr(test, schema(value_type = Vec<PostReport>))]
     pub posts: Vec<PostReport<B>>,
     /// The `from` value for the next page, if there is one.
     pub next: Option<u64>,
     /// After a read with `cursor`: the position after this page.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(test, schema(nullable = false))]
     pub cursor: Option<String>,
     /// After a read with `cursor`: how many posts were evicted before the reader reached them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(test, schema(nullable = false))]
     pub missed: Option<u64>,
     /// Whether the node has synced with a host since it was last offline. Otherwise newer posts may be missing.
     pub current: bool,
 }
 
 /// One post.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct PostReport<B = String> {
     /// The post number.
     pub seq: u64,
@@ -196,15 +192,15 @@ pub struct PostReport<B = String> {
     /// The body, if it is UTF-8.
     pub text: Option<String>,
     /// The body, in hexadecimal in JSON and as bytes in CBOR; null if this node lacks the key.
-    #[schema(value_type = Option<String>)]
+    #[cfg_attr(test, schema(value_type = Option<String>))]
     pub body: Option<B>,
     /// The contact name for `author`, if that is a contact's DID.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(test, schema(nullable = false))]
     pub author_name: Option<String>,
     /// The name that the overlay's owner has published for `author`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(test, schema(nullable = false))]
     pub author_published_name: Option<String>,
     /// In a page: whether the body is left out because this node refuses its author.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -212,7 +208,8 @@ pub struct PostReport<B = String> {
 }
 
 /// One line of the stream from `/v1/groups/follow`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(tag = "event", rename_all = "snake_case")]
 pub enum FollowLine {
     /// A post.
@@ -222,7 +219,8 @@ pub enum FollowLine {
 }
 
 /// A request that names a group and, optionally, one of its hosts.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct GroupRequest {
     /// The group's local name or network-wide id.
@@ -233,7 +231,8 @@ pub struct GroupRequest {
 }
 
 /// The result of a sync.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct SyncedReport {
     /// The host.
     pub with: String,
@@ -258,7 +257,8 @@ pub struct SyncedReport {
 }
 
 /// The estimated cost of a sync.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct PlanReport {
     /// The host.
     pub with: String,
@@ -283,7 +283,8 @@ pub struct PlanReport {
 }
 
 /// The result of leaving a group.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct LeftReport {
     /// The group.
     pub group: String,
@@ -293,21 +294,14 @@ pub struct LeftReport {
     pub owned: bool,
 }
 
-#[derive(Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 pub(super) struct ListParams {
     /// Only the group with this local name or id, if the node has it.
     group: Option<String>,
 }
 
-/// Lists the node's groups.
-#[utoipa::path(get, path = "/v1/groups", params(ListParams),
-    responses((status = 200, description = "success", body = GroupsReport), Refused))]
-pub(super) async fn list(
-    State(daemon): Shared,
-    params: Params<ListParams>,
-) -> Answer<GroupsReport> {
-    let Query(params) = params?;
+pub(super) async fn list(daemon: Shared, params: ListParams) -> Answer<GroupsReport> {
     let mut groups = daemon.node.groups().await?;
     if let Some(name) = params.group {
         let wanted = daemon.node.find_group(&name).await?.map(|group| group.id());
@@ -315,49 +309,33 @@ pub(super) async fn list(
     }
     let groups = groups.iter().map(report).collect();
     let statuses = daemon.node.inspect().group_statuses().await?;
-    Ok(Json(GroupsReport::new(groups, &statuses)))
+    Ok(GroupsReport::new(groups, &statuses))
 }
 
-/// Creates a group that this node owns and hosts.
-#[utoipa::path(post, path = "/v1/groups", request_body = CreateGroupRequest,
-    responses((status = 200, description = "success", body = GroupReport), Refused))]
-pub(super) async fn create(
-    State(daemon): Shared,
-    asked: JsonRequest<CreateGroupRequest>,
-) -> Answer<GroupReport> {
-    let Json(Object(CreateGroupRequest { name, hosts })) = asked?;
+pub(super) async fn create(daemon: Shared, asked: CreateGroupRequest) -> Answer<GroupReport> {
+    let CreateGroupRequest { name, hosts } = asked;
     let hosts =
         futures_util::future::try_join_all(hosts.iter().map(|host| daemon.resolve(host))).await;
     let group = daemon.node.create_group(&name, &hosts?).await?;
-    Ok(Json(report(&group.view().await?)))
+    Ok(report(&group.view().await?))
 }
 
-/// Removes an account from a group and rotates the group key.
-#[utoipa::path(post, path = "/v1/groups/remove", request_body = RemoveGroupRequest,
-    responses((status = 200, description = "success", body = GroupRemovalReport), Refused))]
 pub(super) async fn remove(
-    State(daemon): Shared,
-    asked: JsonRequest<RemoveGroupRequest>,
+    daemon: Shared,
+    asked: RemoveGroupRequest,
 ) -> Answer<GroupRemovalReport> {
-    let Json(Object(asked)) = asked?;
     let group = named(&daemon.node, &asked.group).await?;
     let account = daemon.resolve_for_removal(&asked.account).await?;
     let view = group.remove(account).await?;
     let unshared = group.status().await?.unshared;
-    Ok(Json(GroupRemovalReport {
+    Ok(GroupRemovalReport {
         group: report(&view),
         pending: unshared.is_some_and(|unshared| unshared.removals.contains(&account)),
-    }))
+    })
 }
 
-/// Streams posts until the client disconnects, the node leaves the group or is removed, or the node stops.
-#[utoipa::path(post, path = "/v1/groups/follow", request_body = ReadGroupRequest,
-    responses((status = 200, description = "success", body = FollowLine, content_type = "application/x-ndjson"), Refused))]
-pub(super) async fn follow(
-    State(daemon): Shared,
-    asked: JsonRequest<ReadGroupRequest>,
-) -> Result<Response, ApiError> {
-    let Json(Object(ReadGroupRequest { group, from, .. })) = asked?;
+pub(super) async fn follow(daemon: Shared, asked: ReadGroupRequest) -> Result<Response, ApiError> {
+    let ReadGroupRequest { group, from, .. } = asked;
     let group = named(&daemon.node, &group).await?;
     let follower = Follower {
         follow: Some(group.follow(from)),
@@ -370,14 +348,8 @@ pub(super) async fn follow(
     Ok(lines(unfold(follower, next)))
 }
 
-/// Syncs with a host now.
-#[utoipa::path(post, path = "/v1/groups/sync", request_body = GroupRequest,
-    responses((status = 200, description = "success", body = SyncedReport), Refused))]
-pub(super) async fn sync(
-    State(daemon): Shared,
-    asked: JsonRequest<GroupRequest>,
-) -> Answer<SyncedReport> {
-    let Json(Object(GroupRequest { group, host })) = asked?;
+pub(super) async fn sync(daemon: Shared, asked: GroupRequest) -> Answer<SyncedReport> {
+    let GroupRequest { group, host } = asked;
     let group = named(&daemon.node, &group).await?;
     let host = daemon.resolve_optional(host.as_deref()).await?;
     let (with, report) = group.sync(host).await?;
@@ -389,7 +361,7 @@ pub(super) async fn sync(
         codes
     };
     let end = report.end.as_ref();
-    Ok(Json(SyncedReport {
+    Ok(SyncedReport {
         with: with.to_string(),
         settled: end == Some(&overlane_runtime::groups::End::Settled),
         end: end
@@ -402,21 +374,15 @@ pub(super) async fn sync(
         sent: report.sent,
         refused_here: why(&report.refused_here),
         refused_there: why(&report.refused_by_peer),
-    }))
+    })
 }
 
-/// Estimates the cost of a sync without transferring posts.
-#[utoipa::path(post, path = "/v1/groups/plan", request_body = GroupRequest,
-    responses((status = 200, description = "success", body = PlanReport), Refused))]
-pub(super) async fn plan(
-    State(daemon): Shared,
-    asked: JsonRequest<GroupRequest>,
-) -> Answer<PlanReport> {
-    let Json(Object(GroupRequest { group, host })) = asked?;
+pub(super) async fn plan(daemon: Shared, asked: GroupRequest) -> Answer<PlanReport> {
+    let GroupRequest { group, host } = asked;
     let group = named(&daemon.node, &group).await?;
     let host = daemon.resolve_optional(host.as_deref()).await?;
     let plan = group.plan(host).await?;
-    Ok(Json(PlanReport {
+    Ok(PlanReport {
         with: plan.with.to_string(),
         here: plan.here,
         there: plan.there,
@@ -427,25 +393,19 @@ pub(super) async fn plan(
         rounds: plan.rounds,
         bytes: plan.bytes,
         exact: plan.exact,
-    }))
+    })
 }
 
-/// Leaves a group and deletes its local posts.
-#[utoipa::path(post, path = "/v1/groups/leave", request_body = GroupRequest,
-    responses((status = 200, description = "success", body = LeftReport), Refused))]
-pub(super) async fn leave(
-    State(daemon): Shared,
-    asked: JsonRequest<GroupRequest>,
-) -> Answer<LeftReport> {
-    let Json(Object(GroupRequest { group, .. })) = asked?;
+pub(super) async fn leave(daemon: Shared, asked: GroupRequest) -> Answer<LeftReport> {
+    let GroupRequest { group, .. } = asked;
     let group = named(&daemon.node, &group).await?;
     let view = group.view().await?;
     group.leave().await?;
-    Ok(Json(LeftReport {
+    Ok(LeftReport {
         group: view.group.to_string(),
         name: view.name,
         owned: view.owned,
-    }))
+    })
 }
 
 /// The groups' part of the status: their store's failure, and their counters by name.

@@ -1,6 +1,5 @@
 //! Route handlers for the node's status, keys, peers and single transactions.
 
-use axum::extract::{Query, State};
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
@@ -9,15 +8,12 @@ use overlane_core::transaction::{Message, Namespace, Payload};
 use overlane_runtime::SentMail;
 use overlane_runtime::internal::Internals;
 use serde::Deserialize;
-use utoipa::IntoParams;
 
 use super::checks::{self, Purpose};
-use super::error::{ApiError, Refused};
-use super::extract::{Answer, JsonRequest, Params, bad_request, bytes};
-use super::json::Json;
+use super::error::ApiError;
+use super::extract::{Answer, bad_request, bytes};
 use super::metrics::{METRICS_CONTENT_TYPE, Sample};
 use super::mode::{HealthParams, ModeName};
-use super::object::Object;
 use super::state::admissions::AdmissionsReport;
 use super::state::{Daemon, Edit, Shared, sealing};
 use super::types::{
@@ -28,16 +24,7 @@ use super::types::{
 use super::{inbox, report};
 use crate::home::peer_url;
 
-/// Checks whether the node is healthy, and lists its problems.
-///
-/// The status is 200 for an unhealthy node too, unless `strict` is set.
-#[utoipa::path(get, path = "/v1/health", params(HealthParams),
-    responses((status = 200, description = "success", body = HealthReport), Refused))]
-pub(super) async fn health(
-    State(daemon): Shared,
-    params: Params<HealthParams>,
-) -> Result<Response, ApiError> {
-    let Query(params) = params?;
+pub(super) async fn health(daemon: Shared, params: HealthParams) -> Result<Response, ApiError> {
     let (facts, running, steps) = daemon.check(Purpose::Probe, None).await?;
     let verdict = checks::verdict(&running, &steps, &facts.overlane);
     Ok(params.respond(HealthReport {
@@ -49,51 +36,31 @@ pub(super) async fn health(
     }))
 }
 
-/// Returns the log filter and the latest log lines.
-#[utoipa::path(get, path = "/v1/log",
-    responses((status = 200, description = "success", body = LogReport), Refused))]
-pub(super) async fn log(State(daemon): Shared) -> Answer<LogReport> {
+pub(super) async fn log(daemon: Shared) -> Answer<LogReport> {
     let logs = daemon.logs()?;
-    Ok(Json(LogReport {
+    Ok(LogReport {
         filter: logs.filter().text().to_owned(),
         lines: logs.kept(),
-    }))
+    })
 }
 
-/// Changes the log filter until the node restarts.
-#[utoipa::path(put, path = "/v1/log", request_body = LogRequest,
-    responses((status = 200, description = "success", body = LogReport), Refused))]
-pub(super) async fn set_log(state: Shared, asked: JsonRequest<LogRequest>) -> Answer<LogReport> {
-    let Json(Object(LogRequest { filter })) = asked?;
+pub(super) async fn set_log(daemon: Shared, asked: LogRequest) -> Answer<LogReport> {
+    let LogRequest { filter } = asked;
     let filter = filter
         .parse()
         .map_err(|cause| ApiError::BadLogFilter { cause })?;
-    state.logs()?.set(filter);
-    log(state).await
+    daemon.logs()?.set(filter);
+    log(daemon).await
 }
 
-/// Replaces the signing key (delegatee) with a new one.
-#[utoipa::path(post, path = "/v1/key/rotate", request_body = Nothing,
-    responses((status = 200, description = "success", body = DelegateeReport), Refused))]
-pub(super) async fn rotate(
-    State(daemon): Shared,
-    asked: JsonRequest<Nothing>,
-) -> Answer<DelegateeReport> {
-    let Json(Object(Nothing {})) = asked?;
+pub(super) async fn rotate(daemon: Shared, _: Nothing) -> Answer<DelegateeReport> {
     daemon.node.delegatees().rotate().await?;
-    Ok(Json(delegatee(&daemon)))
+    Ok(delegatee(&daemon))
 }
 
-/// Loads the delegation that `overlane key accept` installed, and signs with it from now on.
-#[utoipa::path(post, path = "/v1/key/renew", request_body = Nothing,
-    responses((status = 200, description = "success", body = DelegateeReport), Refused))]
-pub(super) async fn renew(
-    State(daemon): Shared,
-    asked: JsonRequest<Nothing>,
-) -> Answer<DelegateeReport> {
-    let Json(Object(Nothing {})) = asked?;
+pub(super) async fn renew(daemon: Shared, _: Nothing) -> Answer<DelegateeReport> {
     daemon.renew().await?;
-    Ok(Json(delegatee(&daemon)))
+    Ok(delegatee(&daemon))
 }
 
 fn delegatee(daemon: &Daemon) -> DelegateeReport {
@@ -104,35 +71,20 @@ fn delegatee(daemon: &Daemon) -> DelegateeReport {
     }
 }
 
-/// Lists the open links and their lanes.
-#[utoipa::path(get, path = "/v1/links",
-    responses((status = 200, description = "success", body = LinksReport), Refused))]
-pub(super) async fn links(State(daemon): Shared) -> Answer<LinksReport> {
-    daemon.status().await.map(|status| {
-        Json(LinksReport {
-            links: status.links,
-        })
-    })
+pub(super) async fn links(daemon: Shared) -> Answer<LinksReport> {
+    let links = daemon.status().await?.links;
+    Ok(LinksReport { links })
 }
 
-/// Lists up to 1,000 incoming and 1,000 outgoing replay streams.
-#[utoipa::path(get, path = "/v1/streams",
-    responses((status = 200, description = "success", body = StreamsReport), Refused))]
-pub(super) async fn streams(State(daemon): Shared) -> Answer<StreamsReport> {
-    Ok(Json(daemon.node.seen(report::streams).await?))
+pub(super) async fn streams(daemon: Shared) -> Answer<StreamsReport> {
+    Ok(daemon.node.seen(report::streams).await?)
 }
 
-/// Returns the node's links, peers, stores and counters.
-#[utoipa::path(get, path = "/v1/status",
-    responses((status = 200, description = "success", body = StatusReport), Refused))]
-pub(super) async fn status(State(daemon): Shared) -> Answer<StatusReport> {
-    daemon.status_with_groups().await.map(Json)
+pub(super) async fn status(daemon: Shared) -> Answer<StatusReport> {
+    daemon.status_with_groups().await
 }
 
-/// Returns the node's metrics as OpenMetrics text.
-#[utoipa::path(get, path = "/metrics",
-    responses((status = 200, description = "success", body = String, content_type = "application/openmetrics-text"), Refused))]
-pub(super) async fn metrics(State(daemon): Shared) -> Result<Response, ApiError> {
+pub(super) async fn metrics(daemon: Shared) -> Result<Response, ApiError> {
     let sample = Sample::of_daemon(&daemon).await?;
     // Empty output would wrongly suggest that there are no metrics.
     let Ok(text) = sample.text() else {
@@ -141,25 +93,16 @@ pub(super) async fn metrics(State(daemon): Shared) -> Result<Response, ApiError>
     Ok(([(CONTENT_TYPE, METRICS_CONTENT_TYPE)], text).into_response())
 }
 
-/// Lists the resource limits with their current and peak usage.
-#[utoipa::path(get, path = "/v1/bounds",
-    responses((status = 200, description = "success", body = BoundsReport), Refused))]
-pub(super) async fn bounds(State(daemon): Shared) -> Answer<BoundsReport> {
+pub(super) async fn bounds(daemon: Shared) -> Answer<BoundsReport> {
     let bounds = daemon.bounds().await?;
-    Ok(Json(BoundsReport::new(bounds)))
+    Ok(BoundsReport::new(bounds))
 }
 
-/// Signs a message and sends it once, without retransmission.
-///
-/// The message can be lost. For durable delivery, use `/v1/messages`.
-#[utoipa::path(post, path = "/v1/transactions", request_body = SendRequest,
-    responses((status = 200, description = "success", body = SendReceipt), Refused))]
 pub(super) async fn send_transaction(
-    State(daemon): Shared,
+    daemon: Shared,
     headers: HeaderMap,
-    asked: JsonRequest<SendRequest>,
+    asked: SendRequest,
 ) -> Answer<SendReceipt> {
-    let Json(Object(asked)) = asked?;
     refuse_idempotency_key(&headers)?;
     send_single(&daemon, &asked).await
 }
@@ -174,15 +117,7 @@ pub(super) fn refuse_idempotency_key(headers: &HeaderMap) -> Result<(), ApiError
     Ok(())
 }
 
-/// Signs a message without sending it, so that its bytes can be saved first. Send them soon with
-/// `/v1/offer_again`; `hold` and `receipt_ms` belong in that request.
-#[utoipa::path(post, path = "/v1/sign", request_body = SendRequest,
-    responses((status = 200, description = "the signed transaction", body = SendReceipt), Refused))]
-pub(super) async fn sign(
-    State(daemon): Shared,
-    asked: JsonRequest<SendRequest>,
-) -> Answer<SendReceipt> {
-    let Json(Object(asked)) = asked?;
+pub(super) async fn sign(daemon: Shared, asked: SendRequest) -> Answer<SendReceipt> {
     super::ready::hold_ms(asked.wait_ms, 0);
     let destination = daemon.destination(&asked.destination).await?;
     let body = bytes("body", &asked.body)?;
@@ -191,7 +126,7 @@ pub(super) async fn sign(
         .transaction(destination, message(&asked, &body)?);
     daemon.wait_for(destination, asked.wait_ms).await;
     let signed = transaction.sealing(sealing(asked.plain)).sign().await?;
-    Ok(Json(daemon.receipt(signed, None)))
+    Ok(daemon.receipt(signed, None))
 }
 
 fn message<'a>(asked: &'a SendRequest, body: &'a [u8]) -> Result<Message<'a>, ApiError> {
@@ -213,7 +148,7 @@ async fn delivered_or_held(
 ) -> Answer<SendReceipt> {
     let arrived = Some(inbox::arrived(&sent.arrived, daemon.node.did()));
     let receipt = daemon.with_receipt(sent.receipt, receipt_ms, None).await?;
-    Ok(Json(SendReceipt { arrived, ..receipt }))
+    Ok(SendReceipt { arrived, ..receipt })
 }
 
 async fn send_single(daemon: &Daemon, asked: &SendRequest) -> Answer<SendReceipt> {
@@ -238,28 +173,22 @@ async fn send_single(daemon: &Daemon, asked: &SendRequest) -> Answer<SendReceipt
         .sealing(sealing)
         .await?;
     let outcome = Some(outcomes.of(&sent).await);
-    Ok(Json(
-        daemon.with_receipt(sent, asked.receipt_ms, outcome).await?,
-    ))
+    daemon.with_receipt(sent, asked.receipt_ms, outcome).await
 }
 
-#[derive(Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 pub(super) struct OfferParams {
     /// Wait until the destination confirms the transaction or mail holders keep it.
     hold: Option<bool>,
 }
 
-/// Sends already signed bytes. The destination admits them at most once.
-#[utoipa::path(post, path = "/v1/offer_again", request_body = OfferAgainRequest, params(OfferParams),
-    responses((status = 200, description = "success", body = SendReceipt), Refused))]
 pub(super) async fn offer_again(
-    State(daemon): Shared,
-    params: Params<OfferParams>,
-    asked: JsonRequest<OfferAgainRequest>,
+    daemon: Shared,
+    params: OfferParams,
+    asked: OfferAgainRequest,
 ) -> Answer<SendReceipt> {
-    let Query(OfferParams { hold }) = params?;
-    let Json(Object(asked)) = asked?;
+    let OfferParams { hold } = params;
     let signed = bytes("signed", &asked.signed)?;
     // The node itself refuses bytes that do not parse.
     if let Ok(payload) = Payload::from_frame(&signed) {
@@ -273,63 +202,38 @@ pub(super) async fn offer_again(
     let outcomes = daemon.node.outcomes();
     let offered = daemon.node.presigned(signed).await?;
     let outcome = Some(outcomes.of(&offered).await);
-    Ok(Json(
-        daemon
-            .with_receipt(offered, asked.receipt_ms, outcome)
-            .await?,
-    ))
+    daemon
+        .with_receipt(offered, asked.receipt_ms, outcome)
+        .await
 }
 
-/// Lists the configured peers and the ring neighbours.
-#[utoipa::path(get, path = "/v1/peers",
-    responses((status = 200, description = "success", body = PeersReport), Refused))]
-pub(super) async fn peers(State(daemon): Shared) -> Answer<PeersReport> {
+pub(super) async fn peers(daemon: Shared) -> Answer<PeersReport> {
     let status = daemon.node.status().await?;
     let links = report::links(&daemon.node);
-    Ok(Json(PeersReport {
+    Ok(PeersReport {
         peers: report::peers(&status, &links),
         neighbours: report::neighbours(&status, &links),
         role: daemon.node.inspect().role().await?.into(),
-    }))
+    })
 }
 
-/// Pings a node through the ring.
-#[utoipa::path(post, path = "/v1/ping", request_body = DestinationRequest,
-    responses((status = 200, description = "success", body = PingReport), Refused))]
-pub(super) async fn ping(
-    State(daemon): Shared,
-    asked: JsonRequest<DestinationRequest>,
-) -> Answer<PingReport> {
-    let Json(Object(asked)) = asked?;
+pub(super) async fn ping(daemon: Shared, asked: DestinationRequest) -> Answer<PingReport> {
     let to = daemon.resolve(&asked.destination).await?;
     let pong = daemon.node.ping(to).await?;
-    Ok(Json(PingReport {
+    Ok(PingReport {
         did: to.to_string(),
         hops: pong.hops,
         round_trip_ms: pong.round_trip_ms,
-    }))
+    })
 }
 
-/// Traces the route to a node.
-#[utoipa::path(post, path = "/v1/route", request_body = DestinationRequest,
-    responses((status = 200, description = "success", body = RouteReport), Refused))]
-pub(super) async fn route(
-    State(daemon): Shared,
-    asked: JsonRequest<DestinationRequest>,
-) -> Answer<RouteReport> {
-    let Json(Object(asked)) = asked?;
+pub(super) async fn route(daemon: Shared, asked: DestinationRequest) -> Answer<RouteReport> {
     let to = daemon.resolve(&asked.destination).await?;
     let path = daemon.node.inspect().way(to).await?;
-    Ok(Json(report::route(to, &path)))
+    Ok(report::route(to, &path))
 }
 
-/// Adds a peer to stay linked to.
-#[utoipa::path(post, path = "/v1/peers", request_body = PeerRequest,
-    responses((status = 200, description = "success", body = PeerChanged), Refused))]
-pub(super) async fn add_peer(
-    State(daemon): Shared,
-    asked: JsonRequest<PeerRequest>,
-) -> Answer<PeerChanged> {
+pub(super) async fn add_peer(daemon: Shared, asked: PeerRequest) -> Answer<PeerChanged> {
     let url = asked_url(asked)?;
     let _editing = daemon.editing.lock().await;
     // Add it to the node first, so that a peer over the limit is not saved.
@@ -339,33 +243,23 @@ pub(super) async fn add_peer(
         daemon.node.drop_peer(&url).await;
     }
     let changed = edited?;
-    Ok(Json(PeerChanged { url, changed }))
+    Ok(PeerChanged { url, changed })
 }
 
-/// Removes a configured peer and closes its link.
-#[utoipa::path(delete, path = "/v1/peers", request_body = PeerRequest,
-    responses((status = 200, description = "success", body = PeerChanged), Refused))]
-pub(super) async fn drop_peer(
-    State(daemon): Shared,
-    asked: JsonRequest<PeerRequest>,
-) -> Answer<PeerChanged> {
+pub(super) async fn drop_peer(daemon: Shared, asked: PeerRequest) -> Answer<PeerChanged> {
     let url = asked_url(asked)?;
     let _editing = daemon.editing.lock().await;
     let configured = daemon.edit_peers(url.clone(), Edit::Drop).await?;
     let kept = daemon.node.drop_peer(&url).await;
     let changed = configured || kept;
-    Ok(Json(PeerChanged { url, changed }))
+    Ok(PeerChanged { url, changed })
 }
 
-fn asked_url(asked: JsonRequest<PeerRequest>) -> Result<String, ApiError> {
-    let Json(Object(PeerRequest { url })) = asked?;
-    peer_url(&url).map_err(|cause| ApiError::BadPeerUrl { cause })
+fn asked_url(asked: PeerRequest) -> Result<String, ApiError> {
+    peer_url(&asked.url).map_err(|cause| ApiError::BadPeerUrl { cause })
 }
 
-/// Returns replay verdicts in ten-second intervals.
-#[utoipa::path(get, path = "/v1/admissions",
-    responses((status = 200, description = "success", body = AdmissionsReport), Refused))]
-pub(super) async fn admissions(State(daemon): Shared) -> Answer<AdmissionsReport> {
+pub(super) async fn admissions(daemon: Shared) -> Answer<AdmissionsReport> {
     let counters = daemon.node.status().await?.replay;
-    Ok(Json(daemon.admissions.report(&counters)))
+    Ok(daemon.admissions.report(&counters))
 }

@@ -3,18 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use axum::extract::State;
 use overlane_core::Did;
 use overlane_core::replay::CUSTODY_CAPACITY;
 use overlane_runtime::inbox::{
     Arrived, HeldElsewhere, Holdings, InboxError, MailCounters, MailStatus, WaitingMail,
 };
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
-use super::error::Refused;
 use super::extract::Answer;
-use super::json::Json;
 use super::state::Shared;
 use super::types::{ArrivedReport, HoldReport, Refusal};
 
@@ -22,7 +18,8 @@ use super::types::{ArrivedReport, HoldReport, Refusal};
 const PROBE_WITHIN: Duration = Duration::from_secs(20);
 
 /// The state of this node's mail: messages that other nodes store for an offline destination.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct InboxReport {
     /// Whether the node has a mail store.
     pub has_store: bool,
@@ -56,7 +53,8 @@ pub struct InboxReport {
 }
 
 /// An unread mail.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct WaitingReport {
     /// Its digest.
     pub digest: String,
@@ -73,7 +71,8 @@ pub struct WaitingReport {
 }
 
 /// A node that holds this node's mail.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct HolderReport {
     /// The node.
     pub did: String,
@@ -82,7 +81,8 @@ pub struct HolderReport {
 }
 
 /// A mail from this node that is being held for its destination.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct HeldReport {
     /// Its digest.
     pub digest: String,
@@ -93,7 +93,8 @@ pub struct HeldReport {
 }
 
 /// The outcome of a held mail that this node sent.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct EndedReport {
     /// Its digest.
     pub digest: String,
@@ -108,7 +109,8 @@ pub struct EndedReport {
 }
 
 /// An inbox that this node holds for another account.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct HeldInboxReport {
     /// The recipient's DID.
     pub owner: String,
@@ -117,14 +119,16 @@ pub struct HeldInboxReport {
 }
 
 /// The result of probing the mail holders.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct ProbeReport {
     /// One result per holder.
     pub holders: Vec<ProbedReport>,
 }
 
 /// The result of probing one holder.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct ProbedReport {
     /// The holder.
     pub did: String,
@@ -147,40 +151,31 @@ pub(super) fn arrived(arrived: &Result<Arrived, InboxError>, own: Did) -> Arrive
     }
 }
 
-/// Lists unread mail, this node's mail holders, and the mail that it holds for others.
-#[utoipa::path(get, path = "/v1/inbox",
-    responses((status = 200, description = "success", body = InboxReport), Refused))]
-pub(super) async fn show(State(daemon): Shared) -> Answer<InboxReport> {
-    Ok(Json(InboxReport::of(
+pub(super) async fn show(daemon: Shared) -> Answer<InboxReport> {
+    Ok(InboxReport::of(
         &daemon.node.mailbox().status().await?,
         daemon.node.did(),
-    )))
+    ))
 }
 
-/// Fetches mail from the holders, then responds like `GET /v1/inbox`.
-#[utoipa::path(post, path = "/v1/inbox/fetch", operation_id = "fetch_mail",
-    responses((status = 200, description = "success", body = InboxReport), Refused))]
-pub(super) async fn fetch(State(daemon): Shared) -> Answer<InboxReport> {
+pub(super) async fn fetch_mail(daemon: Shared) -> Answer<InboxReport> {
     daemon.node.mailbox().fetch().await?;
     let status = daemon.node.mailbox().status().await?;
     if let Some(cause) = status.failure {
         return Err(InboxError::StoreFailed { cause }.into());
     }
-    Ok(Json(InboxReport::of(&status, daemon.node.did())))
+    Ok(InboxReport::of(&status, daemon.node.did()))
 }
 
-/// Tests each holder by depositing a mail and fetching it back.
-#[utoipa::path(post, path = "/v1/inbox/probe",
-    responses((status = 200, description = "success", body = ProbeReport), Refused))]
-pub(super) async fn probe(State(daemon): Shared) -> Answer<ProbeReport> {
+pub(super) async fn probe(daemon: Shared) -> Answer<ProbeReport> {
     let probed = daemon.node.mailbox().probe(PROBE_WITHIN).await?;
     let holders = probed.into_iter().map(|(did, taken)| ProbedReport {
         did: did.to_string(),
         taken_ms: taken.map(|it| u64::try_from(it.as_millis()).unwrap_or(u64::MAX)),
     });
-    Ok(Json(ProbeReport {
+    Ok(ProbeReport {
         holders: holders.collect(),
-    }))
+    })
 }
 
 /// The mail store's failure, and the mail counters by name.

@@ -2,34 +2,32 @@
 
 use std::time::Duration;
 
-use axum::extract::State;
 use overlane_runtime::NodeError;
 use overlane_runtime::membership::{Invitation, MembershipError};
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
-use super::error::{ApiError, Refused};
-use super::extract::{Answer, JsonRequest};
-use super::json::Json;
-use super::object::Object;
+use super::error::ApiError;
+use super::extract::Answer;
 use super::state::{Shared, stopped};
 use super::types::Cause;
 
 const WAIT_DEFAULT: Duration = Duration::from_secs(60);
 
 /// A join to wait for.
-#[derive(Deserialize, ToSchema)]
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
-pub(super) struct AwaitJoinRequest {
+pub struct AwaitJoinRequest {
     /// The invitation, or an open node's ticket.
-    ticket: String,
+    pub ticket: String,
     /// How long to wait for the dial: a minute by default.
     #[serde(default, deserialize_with = "super::duration::optional_millis")]
-    wait_ms: Option<u64>,
+    pub wait_ms: Option<u64>,
 }
 
 /// The result of a join.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct JoinStatusReport {
     /// Whether the ticket's node is linked, or is only unreachable and this node had joined before.
@@ -38,14 +36,11 @@ pub struct JoinStatusReport {
     pub failure: Option<Cause>,
 }
 
-/// Wait for the result of `POST /v1/overlay/join`, or of `POST /v1/peers` with a ticket's URLs.
-#[utoipa::path(post, path = "/v1/overlay/await-join", request_body = AwaitJoinRequest,
-    responses((status = 200, description = "The dial has ended, or the time is up", body = JoinStatusReport), Refused))]
 pub(super) async fn await_join(
-    State(daemon): Shared,
-    asked: JsonRequest<AwaitJoinRequest>,
+    daemon: Shared,
+    asked: AwaitJoinRequest,
 ) -> Answer<JoinStatusReport> {
-    let Json(Object(AwaitJoinRequest { ticket, wait_ms })) = asked?;
+    let AwaitJoinRequest { ticket, wait_ms } = asked;
     let ticket = if Invitation::is_invitation(&ticket) {
         ticket
             .parse()
@@ -61,11 +56,11 @@ pub(super) async fn await_join(
         status = members.await_join(&ticket, wait) => status?,
         () = stopped(daemon.stopping.clone()) => return Err(ApiError::Stopping),
     };
-    Ok(Json(JoinStatusReport {
+    Ok(JoinStatusReport {
         joined: status.has_joined,
         failure: status.failure.map(|(code, message)| Cause {
             error: code.to_owned(),
             message,
         }),
-    }))
+    })
 }

@@ -4,7 +4,6 @@
 //! by a field with the suffix `_str`, which holds the same number as a string.
 
 use std::io::{self, Write};
-use std::ops::Deref;
 
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
@@ -103,14 +102,6 @@ impl Formatter for Exact {
 
 /// Like [`axum::Json`], but responses are written by [`to_json`].
 pub(super) struct Json<T>(pub(super) T);
-
-impl<T> Deref for Json<T> {
-    type Target = T;
-
-    fn deref(&self) -> &T {
-        &self.0
-    }
-}
 
 impl<T: Serialize> IntoResponse for Json<T> {
     fn into_response(self) -> Response {

@@ -6,9 +6,7 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Extension;
 use axum::body::{Body, Bytes};
-use axum::extract::{Query, State};
 use axum::http::{HeaderMap, Uri};
 use axum::response::{IntoResponse, Response};
 use data_encoding::HEXLOWER;
@@ -18,23 +16,21 @@ use overlane_core::wire::bounds::MESSAGE_MAX_BYTES;
 use overlane_runtime::Node;
 use overlane_runtime::live::{BODY_MAX_BYTES, LiveError, LiveListener, LiveMessage};
 use serde::{Deserialize, Serialize};
-use utoipa::{IntoParams, ToSchema};
 
-use super::error::{ApiError, Refused};
-use super::extract::{Answer, Params, Period, bad_request};
+use super::error::ApiError;
+use super::extract::{Answer, Period, bad_request};
 use super::json::Json;
 use super::send_buffer::Shrink;
 use super::state::{Daemon, Shared, stopped};
 use super::streams::{accepts_events, heartbeat_interval, line, lines, server_sent};
 use super::types::Cause;
 
-pub(super) const PATH: &str = "/v1/live";
-
 /// The namespace of a send that names none, as for other messages.
 pub(super) const NAMESPACE_DEFAULT: &str = "text";
 
 /// A live message, as one line of `GET /v1/live`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct LiveLine {
     /// The sender.
@@ -54,7 +50,7 @@ pub struct LiveLine {
     pub hex: Option<String>,
     /// How many messages of this sender in this namespace were dropped since its previous line. It is null if the node
     /// cannot know, as after a restart of the sender.
-    #[schema(required)]
+    #[cfg_attr(test, schema(required))]
     pub missed: Option<u64>,
     /// Identifies what one run of the sender gives to this namespace of this node.
     pub stream: u64,
@@ -89,7 +85,8 @@ impl LiveLine {
 }
 
 /// The node has taken a live message. That does not prove its delivery.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct LiveAccepted {
     /// With `reach`, the destination that has answered.
@@ -98,7 +95,8 @@ pub struct LiveAccepted {
 }
 
 /// The node's live messages since it started.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct LiveReport {
     /// How many were `sent`, and how many were dropped for each reason. Zeros are left out.
@@ -114,7 +112,8 @@ pub struct LiveReport {
 }
 
 /// A group whose presence or live messages are stuck.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct StuckRoomReport {
     /// The group's local name.
@@ -124,7 +123,8 @@ pub struct StuckRoomReport {
 }
 
 /// A destination that cannot get live messages.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct LiveObstacleReport {
     /// The destination.
@@ -165,15 +165,15 @@ fn above_zero(counts: &[(&str, u64)]) -> BTreeMap<String, u64> {
         .collect()
 }
 
-/// Whether a request to [`PATH`] has the parameter `namespace`.
+/// Whether a request has the parameter `namespace`.
 pub(super) fn names_namespace(uri: &Uri) -> bool {
     let mut pairs = uri.query().unwrap_or_default().split('&');
     pairs.any(|pair| pair.starts_with("namespace="))
 }
 
-#[derive(Deserialize, IntoParams)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
 pub(super) struct SendLiveParams {
     /// The destination: a name, 40 hexadecimal digits, `did:key:z…` or `self`.
     to: String,
@@ -185,20 +185,13 @@ pub(super) struct SendLiveParams {
     skipped: Option<u64>,
 }
 
-/// Sends the request body, of at most 16 KiB, as a live message. It is never stored, and the call never waits.
-///
-/// A message that cannot leave is dropped and counted. The call fails with `live/refused` if that
-/// is known. With `reach` it finds that out, and can also fail with `live/offline`.
-#[utoipa::path(post, path = "/v1/live", params(SendLiveParams),
-    request_body(content = String, content_type = "application/octet-stream"),
-    responses((status = 200, description = "the message is in flight, or was dropped and counted", body = LiveAccepted), Refused))]
 pub(super) async fn send_live(
-    State(daemon): Shared,
-    params: Params<SendLiveParams>,
+    daemon: Shared,
+    params: Result<SendLiveParams, ApiError>,
     body: Body,
 ) -> Answer<LiveAccepted> {
     let body = read_body(body).await?;
-    let Query(params) = params?;
+    let params = params?;
     let reaches = params.reach == Some(true);
     if reaches && !body.is_empty() {
         return Err(bad_request(
@@ -221,7 +214,7 @@ pub(super) async fn send_live(
         None
     };
     super::name_doubts::note(daemon.node.contacts().list().doubt_about(to));
-    Ok(Json(LiveAccepted { reached }))
+    Ok(LiveAccepted { reached })
 }
 
 /// A body that is too large is read to its end but not kept. A client that is cut off while it sends misses the error.
@@ -244,9 +237,9 @@ pub(super) async fn read_body(body: Body) -> Result<Vec<u8>, ApiError> {
     Ok(kept)
 }
 
-#[derive(Deserialize, IntoParams)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
 pub(super) struct ListenLiveParams {
     /// The one namespace to listen in. Without it, the response has the node's counts instead.
     namespace: Option<String>,
@@ -255,24 +248,16 @@ pub(super) struct ListenLiveParams {
     /// Keep only the newest unread message of each sender, instead of 64.
     latest: Option<bool>,
     /// After this long without a message, from 1 s to 1 h, send an empty line, so that a proxy or client keeps the connection open.
-    #[param(value_type = Option<String>)]
+    #[cfg_attr(test, param(value_type = Option<String>))]
     heartbeat: Option<Period>,
 }
 
-/// Streams the live messages of a namespace as JSON lines, or as server-sent events if the client accepts them.
-///
-/// The listener is in effect once the head of the response has arrived. Every listener gets every message, and a slow
-/// one gets the newest 64 of each sender, or with `latest` only the newest.
-#[utoipa::path(get, path = "/v1/live", params(ListenLiveParams),
-    responses((status = 200, description = "the counts or, with `namespace`, a line for each message; the stream ends when the node stops or the token is replaced", content(
-        (LiveReport = "application/json"), (LiveLine = "application/x-ndjson"), (LiveLine = "text/event-stream"))), Refused))]
 pub(super) async fn listen_live(
-    State(daemon): Shared,
-    params: Params<ListenLiveParams>,
-    connection: Option<Extension<Shrink>>,
+    daemon: Shared,
+    params: ListenLiveParams,
+    connection: Option<Shrink>,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
-    let Query(params) = params?;
     let heartbeat = heartbeat_interval(params.heartbeat)?;
     let Some(namespace) = params.namespace else {
         let has_option = params.from.is_some() || params.latest.is_some() || heartbeat.is_some();
@@ -291,7 +276,7 @@ pub(super) async fn listen_live(
         from,
         heartbeat,
         is_latest: params.latest == Some(true),
-        connection: connection.map(|Extension(connection)| connection),
+        connection,
     };
     Ok(stream_messages(daemon, listener, reading, &headers))
 }

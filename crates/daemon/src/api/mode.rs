@@ -4,7 +4,6 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use overlane_core::Fault;
 use serde::{Deserialize, Serialize};
-use utoipa::{IntoParams, ToSchema};
 
 use super::json::Json;
 use super::types::{Cause, HealthReport, Refusal};
@@ -13,7 +12,8 @@ use super::types::{Cause, HealthReport, Refusal};
 pub(super) const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// Whether a daemon serves its identity.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum ModeName {
@@ -25,7 +25,8 @@ pub enum ModeName {
 }
 
 /// The mode of a daemon. One with embedded stores is always active.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct ModeReport {
     /// The mode.
@@ -57,11 +58,11 @@ impl ModeReport {
     }
 }
 
-#[derive(Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 pub(super) struct HealthParams {
     /// Answer 503 with `api/unhealthy` if the node is not healthy, for probes that read only the status.
-    #[param(nullable = false)]
+    #[cfg_attr(test, param(nullable = false))]
     strict: Option<bool>,
 }
 

@@ -5,10 +5,10 @@ use std::str::FromStr;
 
 use overlane_core::{Class, Fault};
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 /// The category of an error.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum FaultName {
     /// The peer violated the protocol.
@@ -52,7 +52,8 @@ impl From<FaultName> for Fault {
 }
 
 /// A traffic class.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum ClassName {
     /// Ring maintenance.

@@ -2,36 +2,30 @@
 
 use std::sync::Arc;
 
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::http::header::{CONNECTION, ORIGIN, UPGRADE};
 use axum::response::{IntoResponse, Response};
 use hyper_util::rt::TokioIo;
 use overlane_runtime::internal::Internals;
 use serde::Serialize;
-use utoipa::ToSchema;
 
 use super::bridge::{Confinement, PROTOCOL, Session, is_requested};
-use super::error::{ApiError, Refused};
+use super::error::ApiError;
 use super::extract::bad_request;
 use super::json::Json;
 use super::state::{Shared, stopped};
 
 /// The kinds of object session that the daemon serves.
-#[derive(Serialize, ToSchema)]
-struct ObjectProtocols {
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+pub struct ObjectProtocols {
     /// The values that the `Upgrade` header can have.
     protocols: Vec<String>,
 }
 
-/// Opens a session in which a program publishes and calls remote objects.
-///
-/// It needs the headers `Connection: upgrade` and `Upgrade: overlane-objects/1`, and no `Origin`.
-#[utoipa::path(get, path = "/v1/objects",
-    responses((status = 200, description = "the request asked for no upgrade", body = ObjectProtocols),
-        (status = 101, description = "the connection now carries the session's frames"), Refused))]
 pub(super) async fn open_object_session(
-    State(daemon): Shared,
+    daemon: Shared,
     mut request: Request,
 ) -> Result<Response, ApiError> {
     // This also refuses the pages that `api.origins` allows.

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use axum::extract::{Query, State};
 use overlane_core::Did;
 use overlane_home::internal::wall_ms;
 use overlane_link::http::URL_SEPARATOR;
@@ -13,18 +12,16 @@ use overlane_runtime::membership::{
     RefusedNode, SetAsideMail,
 };
 use serde::{Deserialize, Serialize};
-use utoipa::{IntoParams, ToSchema};
 
-use super::error::{ApiError, Refused};
-use super::extract::{Answer, JsonRequest, Params};
-use super::json::Json;
-use super::object::Object;
+use super::error::ApiError;
+use super::extract::Answer;
 use super::state::{Daemon, Edit, Shared};
 use super::types::{Cause, PeerChanged};
 use crate::home::peer_url;
 
 /// A node's view of its overlay.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct OverlayReport {
     /// `owner`, `admin`, `member`, or `invited` until this node is admitted. Outside an overlay, `open` or `closed`.
@@ -60,7 +57,8 @@ pub struct OverlayReport {
 }
 
 /// The uncollected mail of a removed member, which servers set aside. A readmission releases or discards it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct SetAsideMailReport {
     /// The member's DID.
@@ -79,8 +77,8 @@ pub struct SetAsideMailReport {
 
 impl OverlayReport {
     /// The response to a change that concerns this mail of `member`.
-    pub(super) fn with_mail(daemon: &Daemon, member: Did, mail: &SetAsideMail) -> Json<Self> {
-        let Json(mut report) = Self::of_running(daemon);
+    pub(super) fn with_mail(daemon: &Daemon, member: Did, mail: &SetAsideMail) -> Self {
+        let mut report = Self::of_running(daemon);
         report.set_aside_mail = Some(SetAsideMailReport {
             from: member.to_string(),
             to: mail.recipients.iter().map(Did::to_string).collect(),
@@ -89,12 +87,13 @@ impl OverlayReport {
             expires_ms: mail.expires_ms,
             partial: mail.is_partial,
         });
-        Json(report)
+        report
     }
 }
 
 /// A node whose latest attempt to link was refused.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct RefusedNodeReport {
     /// Its DID. It need not be a member.
@@ -119,7 +118,8 @@ impl From<RefusedNode> for RefusedNodeReport {
 }
 
 /// A member that cannot follow a recovery.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct MismatchReport {
     /// Its DID.
@@ -129,7 +129,8 @@ pub struct MismatchReport {
 }
 
 /// One account in the roster.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct MemberReport {
     /// Its DID.
@@ -206,7 +207,8 @@ fn state_of(is_removed: bool) -> String {
 }
 
 /// One invitation, without its secret.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct InvitationReport {
     /// Its id.
@@ -233,7 +235,8 @@ pub struct InvitationReport {
 }
 
 /// The terms of a new invitation.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct InviteRequest {
@@ -260,7 +263,8 @@ pub struct InviteRequest {
 }
 
 /// A new invitation.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct InviteReport {
     /// The secret ticket. It cannot be retrieved again.
@@ -274,30 +278,33 @@ pub struct InviteReport {
 }
 
 /// An invitation to accept.
-#[derive(Deserialize, ToSchema)]
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
-pub(super) struct JoinOverlayRequest {
+pub struct JoinOverlayRequest {
     /// The ticket, starting with `invite:`.
-    ticket: String,
+    pub ticket: String,
 }
 
 /// A member to remove.
-#[derive(Deserialize, ToSchema)]
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
-pub(super) struct RemoveMemberRequest {
+pub struct RemoveMemberRequest {
     /// Its DID or contact name.
-    member: String,
+    pub member: String,
     /// Whether to keep the invitation that admitted it, if this node issued that.
     #[serde(default)]
-    keep_invitation: bool,
+    pub keep_invitation: bool,
 }
 
 /// An invitation to revoke.
-#[derive(Deserialize, ToSchema)]
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
-pub(super) struct RevokeInvitationRequest {
+pub struct RevokeInvitationRequest {
     /// Its id.
-    id: String,
+    pub id: String,
 }
 
 impl OverlayReport {
@@ -370,12 +377,12 @@ impl OverlayReport {
         refusal.filter(|it| it.error != "overlay/other_overlay")
     }
 
-    pub(super) fn of_running(daemon: &Daemon) -> Json<Self> {
+    pub(super) fn of_running(daemon: &Daemon) -> Self {
         let members = daemon.node.members().list_without_backlog();
         Self::with_members(daemon, members.unwrap_or_default())
     }
 
-    fn with_members(daemon: &Daemon, members: Vec<MemberStatus>) -> Json<Self> {
+    fn with_members(daemon: &Daemon, members: Vec<MemberStatus>) -> Self {
         let report = Self::of(daemon.node.members().membership().as_deref());
         let refusal = daemon.node.members().own_refusal();
         let mismatches = daemon
@@ -388,13 +395,13 @@ impl OverlayReport {
             let (did, error) = (did.to_string(), mismatch.code().to_owned());
             MismatchReport { did, error }
         });
-        Json(Self {
+        Self {
             mismatches: mismatches.collect(),
             publishes_names: Some(daemon.node.members().publishes_names()),
             excluded: daemon.node.members().exclusion().is_some(),
             refusal: refusal.map(|(error, message)| Cause { error, message }),
             ..report.detailed(members, &daemon.node.contacts().list())
-        })
+        }
     }
 }
 
@@ -425,25 +432,19 @@ impl InvitationReport {
     }
 }
 
-#[derive(Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 pub(super) struct OverlayParams {
     /// Leave out each member's `backlog`, so as not to wait for the outbox.
-    #[param(nullable = false)]
+    #[cfg_attr(test, param(nullable = false))]
     brief: Option<bool>,
     /// Ping up to 256 members that have no link to this node, and fill in `answers`. It takes up to 20 seconds.
-    #[param(nullable = false)]
+    #[cfg_attr(test, param(nullable = false))]
     ping: Option<bool>,
 }
 
-/// List the members and invitations of this node's private overlay.
-#[utoipa::path(get, path = "/v1/overlay", params(OverlayParams),
-    responses((status = 200, description = "The overlay", body = OverlayReport), Refused))]
-pub(super) async fn show_overlay(
-    State(daemon): Shared,
-    params: Params<OverlayParams>,
-) -> Answer<OverlayReport> {
-    let Query(OverlayParams { brief, ping }) = params?;
+pub(super) async fn show_overlay(daemon: Shared, params: OverlayParams) -> Answer<OverlayReport> {
+    let OverlayParams { brief, ping } = params;
     let members = daemon.node.members();
     let listed = match brief.unwrap_or_default() {
         true => members.list_without_backlog(),
@@ -454,20 +455,13 @@ pub(super) async fn show_overlay(
     if ping.unwrap_or_default() {
         members.ping(&mut listed).await;
     }
-    let Json(mut report) = OverlayReport::with_members(&daemon, listed);
+    let mut report = OverlayReport::with_members(&daemon, listed);
     let refused = members.refused().await.unwrap_or_default();
     report.refused = refused.into_iter().map(Into::into).collect();
-    Ok(Json(report))
+    Ok(report)
 }
 
-/// Issue an invitation to the private overlay, as its owner or an administrator.
-#[utoipa::path(post, path = "/v1/overlay/invite", request_body = InviteRequest,
-    responses((status = 200, description = "The invitation is saved", body = InviteReport), Refused))]
-pub(super) async fn invite_member(
-    State(daemon): Shared,
-    asked: JsonRequest<InviteRequest>,
-) -> Answer<InviteReport> {
-    let Json(Object(request)) = asked?;
+pub(super) async fn invite_member(daemon: Shared, request: InviteRequest) -> Answer<InviteReport> {
     let mut options = InviteOptions::default();
     let lifetime = request.lifetime_ms.map(Duration::from_millis);
     let uses = request.uses.unwrap_or(options.uses);
@@ -479,22 +473,16 @@ pub(super) async fn invite_member(
     // A URL is advertised in the configuration file.
     let _editing = daemon.editing.lock().await;
     let invitation = daemon.node.invite(options).await?;
-    Ok(Json(InviteReport {
+    Ok(InviteReport {
         ticket: invitation.to_string(),
         id: invitation.id().to_string(),
         expires_ms: invitation.expires_ms(),
         uses,
-    }))
+    })
 }
 
-/// Accept an invitation and add its issuer as a peer. `POST /v1/overlay/await-join` gives the result.
-#[utoipa::path(post, path = "/v1/overlay/join", request_body = JoinOverlayRequest,
-    responses((status = 200, description = "The node is dialling the owner", body = PeerChanged), Refused))]
-pub(super) async fn join_overlay(
-    State(daemon): Shared,
-    asked: JsonRequest<JoinOverlayRequest>,
-) -> Answer<PeerChanged> {
-    let Json(Object(JoinOverlayRequest { ticket })) = asked?;
+pub(super) async fn join_overlay(daemon: Shared, asked: JoinOverlayRequest) -> Answer<PeerChanged> {
+    let JoinOverlayRequest { ticket } = asked;
     let invitation = ticket.parse::<Invitation>();
     let invitation = invitation.map_err(|it| NodeError::from(MembershipError::from(it)))?;
     let url = peer_url(&invitation.ticket().urls.join(URL_SEPARATOR));
@@ -503,17 +491,13 @@ pub(super) async fn join_overlay(
     daemon.node.members().accept_invitation(&invitation).await?;
     daemon.node.add_peer(&url)?;
     let changed = daemon.edit_peers(url.clone(), Edit::Add).await?;
-    Ok(Json(PeerChanged { url, changed }))
+    Ok(PeerChanged { url, changed })
 }
 
-/// Remove a member, and revoke the invitation that admitted it unless that is shared. Servers set its mail aside.
-#[utoipa::path(post, path = "/v1/overlay/remove", request_body = RemoveMemberRequest,
-    responses((status = 200, description = "The overlay after the removal", body = OverlayReport), Refused))]
 pub(super) async fn remove_member(
-    State(daemon): Shared,
-    asked: JsonRequest<RemoveMemberRequest>,
+    daemon: Shared,
+    request: RemoveMemberRequest,
 ) -> Answer<OverlayReport> {
-    let Json(Object(request)) = asked?;
     let member = daemon.resolve_for_removal(&request.member).await?;
     let node = &daemon.node;
     match request.keep_invitation {
@@ -533,14 +517,11 @@ pub(super) async fn remove_member(
     Ok(OverlayReport::with_mail(&daemon, member, &mail))
 }
 
-/// Revoke an invitation. The accounts that it admitted stay members.
-#[utoipa::path(post, path = "/v1/overlay/revoke", request_body = RevokeInvitationRequest,
-    responses((status = 200, description = "The overlay after the revocation", body = OverlayReport), Refused))]
 pub(super) async fn revoke_invitation(
-    State(daemon): Shared,
-    asked: JsonRequest<RevokeInvitationRequest>,
+    daemon: Shared,
+    asked: RevokeInvitationRequest,
 ) -> Answer<OverlayReport> {
-    let Json(Object(RevokeInvitationRequest { id })) = asked?;
+    let RevokeInvitationRequest { id } = asked;
     let id = super::tickets::parse_id(&id)?;
     daemon.node.members().revoke_invitation(id).await?;
     Ok(OverlayReport::of_running(&daemon))

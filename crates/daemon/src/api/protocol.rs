@@ -10,6 +10,7 @@ use axum::response::Response;
 use overlane_peer::driver::link::protocol::{NUMBER, NUMBER_UNSTATED, RELEASE};
 
 use super::error::ApiError;
+use super::operations::MODE;
 
 const HEADER: HeaderName = HeaderName::from_static("overlane-protocol");
 
@@ -17,9 +18,6 @@ const HEADER: HeaderName = HeaderName::from_static("overlane-protocol");
 const STATED: &str = "3";
 
 const _: () = assert!(matches!(u32::from_str_radix(STATED, 10), Ok(NUMBER)));
-
-/// The route that serves every client, so that it can ask for the release.
-pub(super) const MODE_PATH: &str = "/v1/mode";
 
 /// Adds this daemon's protocol to a response.
 pub(super) async fn state(mut response: Response) -> Response {
@@ -46,7 +44,8 @@ pub(super) fn check_client(request: &Request) -> Result<(), ApiError> {
         return Ok(());
     };
     let client = number(agent.split_once(" protocol/").map(|(_, stated)| stated));
-    if client == NUMBER || request.uri().path() == MODE_PATH {
+    // Every client may ask for the release.
+    if client == NUMBER || request.uri().path() == MODE.path {
         return Ok(());
     }
     Err(ApiError::OtherProtocol { client })

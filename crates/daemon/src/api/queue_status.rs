@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use overlane_core::Did;
 use overlane_runtime::delivery::{AppDepth, AppStats, DeliveryError, Depth, QueueStats};
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use super::types::{BoundReport, Cause};
 
 /// The state of the outbox and the receive queue.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct DeliveryReport {
     /// Why the queue store failed. The other fields may then be inaccurate.
@@ -61,7 +61,8 @@ pub struct DeliveryReport {
 }
 
 /// Delivered messages that one destination has lost, because its home went back in time.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct LossReport {
     /// The destination's DID.
@@ -73,7 +74,8 @@ pub struct LossReport {
 }
 
 /// A failed message that later ones of its sender and namespace wait behind.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct FailingReport {
     /// The message id.
@@ -91,7 +93,8 @@ pub struct FailingReport {
 }
 
 /// Messages of one sender that never arrived, because they expired or were cancelled or rejected.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct SkipReport {
     /// The sender.
@@ -103,7 +106,8 @@ pub struct SkipReport {
 }
 
 /// How full a queue is.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct DepthReport {
     /// Messages in the queue.
@@ -117,7 +121,8 @@ pub struct DepthReport {
 }
 
 /// An application and its queues.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct AppReport {
     /// It owns this namespace and those below `NAME.`.
@@ -144,7 +149,8 @@ pub struct AppReport {
 }
 
 /// How full an application's part of a queue is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct AppDepthReport {
     /// Messages in it.
@@ -185,7 +191,8 @@ impl From<&AppStats> for AppReport {
 }
 
 /// The pending messages to one destination.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct BacklogReport {
     /// The destination.

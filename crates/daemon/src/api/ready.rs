@@ -4,18 +4,15 @@
 
 use std::time::Duration;
 
-use axum::extract::{Query, Request, State};
+use axum::extract::{Query, Request};
 use axum::http::HeaderValue;
 use axum::response::Response;
 use overlane_runtime::deadline::{Deadline, Delays};
 use overlane_runtime::delivery::Filter;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
-use utoipa::{IntoParams, ToSchema};
 
-use super::error::Refused;
-use super::extract::{Answer, Params, Period};
-use super::json::Json;
+use super::extract::{Answer, Period};
 use super::state::Shared;
 
 /// With the value [`WAIT`], this request header lifts the rule: the caller's `wait` begins once the node is ready.
@@ -80,51 +77,44 @@ pub(super) async fn report(deadline: Deadline, route: impl Future<Output = Respo
     response
 }
 
-#[derive(Deserialize, IntoParams)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
 pub(super) struct CatchUpParams {
     /// The longest wait, such as `5s`. By default it lasts while a server is answering, within the node's own limits.
-    #[param(value_type = Option<String>)]
+    #[cfg_attr(test, param(value_type = Option<String>))]
     wait: Option<Period>,
 }
 
 /// Whether the node has caught up.
-#[derive(Serialize, ToSchema)]
-pub(super) struct CatchUpReport {
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+pub struct CatchUpReport {
     /// `false` if no server answers, or the time was up.
     current: bool,
 }
 
-/// Wait until the node has the current names, its mail and its subscriptions' posts, or no server is answering.
-#[utoipa::path(get, path = "/v1/queue/ready", params(CatchUpParams),
-    responses((status = 200, description = "The wait has ended", body = CatchUpReport), Refused))]
-pub(super) async fn catch_up(
-    State(daemon): Shared,
-    params: Params<CatchUpParams>,
-) -> Answer<CatchUpReport> {
-    let wait = params?.wait.map_or(Duration::MAX, |Period(wait)| wait);
+pub(super) async fn catch_up(daemon: Shared, params: CatchUpParams) -> Answer<CatchUpReport> {
+    let wait = params.wait.map_or(Duration::MAX, |Period(wait)| wait);
     let node = &daemon.node;
     let caught_up = async {
         let has_names = node.members().ready().await;
         node.queue().caught_up(&Filter::default()).await && has_names
     };
     let current = timeout(wait.max(CHECK_WITHIN), caught_up).await == Ok(true);
-    Ok(Json(CatchUpReport { current }))
+    Ok(CatchUpReport { current })
 }
 
 /// When calls last had to wait until the node was ready.
-#[derive(Serialize, ToSchema)]
-pub(super) struct ReadyDelayReport {
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+pub struct ReadyDelayReport {
     /// How long ago the last such wait ended: 0 during one, and null if there was none.
     age_ms: Option<u64>,
 }
 
-/// Tell whether calls are waiting until the node is ready. A client asks this before it gives up on a late response.
-#[utoipa::path(get, path = "/v1/queue/ready/delay",
-    responses((status = 200, description = "success", body = ReadyDelayReport), Refused))]
-pub(super) async fn show_ready_delay(State(daemon): Shared) -> Answer<ReadyDelayReport> {
+pub(super) async fn show_ready_delay(daemon: Shared) -> Answer<ReadyDelayReport> {
     let age = daemon.delays.age();
     let age_ms = age.map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
-    Ok(Json(ReadyDelayReport { age_ms }))
+    Ok(ReadyDelayReport { age_ms })
 }

@@ -2,19 +2,15 @@
 
 use std::cmp::Reverse;
 
-use axum::extract::State;
 use overlane_runtime::refs::{PeerView, ReferenceError, ReferenceLoad};
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
-use super::error::Refused;
-use super::extract::{Answer, JsonRequest};
-use super::json::Json;
-use super::object::Object;
+use super::extract::Answer;
 use super::state::Shared;
 
 /// The peers that the node shares references with.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct ReferencePeersReport {
     /// The longest-absent first.
@@ -22,7 +18,8 @@ pub struct ReferencePeersReport {
 }
 
 /// What the node shares with one peer.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct ReferencePeerReport {
     /// The peer's DID.
@@ -42,7 +39,8 @@ pub struct ReferencePeerReport {
 }
 
 /// A request to break all references between the node and a peer.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct ReleasePeerRequest {
@@ -69,26 +67,18 @@ fn report(peer: &PeerView) -> ReferencePeerReport {
     }
 }
 
-/// Lists the peers that the node shares references with.
-#[utoipa::path(get, path = "/v1/refs/peers", operation_id = "list_reference_peers",
-    responses((status = 200, description = "success", body = ReferencePeersReport), Refused))]
-pub(super) async fn list(State(daemon): Shared) -> Answer<ReferencePeersReport> {
+pub(super) async fn list_reference_peers(daemon: Shared) -> Answer<ReferencePeersReport> {
     let mut peers = daemon.node.objects().peers().await?;
     peers.sort_by_key(|peer| Reverse(peer.absent_ms));
-    Ok(Json(ReferencePeersReport {
+    Ok(ReferencePeersReport {
         peers: peers.iter().map(report).collect(),
-    }))
+    })
 }
 
-/// Breaks all references between the node and a peer, and returns what they shared.
-#[utoipa::path(post, path = "/v1/refs/release", operation_id = "release_reference_peer",
-    request_body = ReleasePeerRequest,
-    responses((status = 200, description = "success", body = ReferencePeerReport), Refused))]
-pub(super) async fn release(
-    State(daemon): Shared,
-    asked: JsonRequest<ReleasePeerRequest>,
+pub(super) async fn release_reference_peer(
+    daemon: Shared,
+    asked: ReleasePeerRequest,
 ) -> Answer<ReferencePeerReport> {
-    let Json(Object(asked)) = asked?;
     let (peer, objects) = (daemon.resolve(&asked.peer).await?, daemon.node.objects());
     let shared = objects
         .peers()
@@ -97,7 +87,7 @@ pub(super) async fn release(
         .find(|known| known.did == peer);
     let shared = shared.ok_or(ReferenceError::NoSuchPeer { peer })?;
     objects.release_peer(peer).await?;
-    Ok(Json(report(&shared)))
+    Ok(report(&shared))
 }
 
 /// The numbers that the status has beside the references' counters.

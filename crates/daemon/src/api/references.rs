@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use axum::extract::{Query, State};
 use axum::http::HeaderValue;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::Response;
@@ -16,26 +15,25 @@ use overlane_runtime::refs::{
 };
 use overlane_runtime::share::{self, About, Fetch, Indexes, Note, ShareError};
 use serde::{Deserialize, Serialize};
-use utoipa::{IntoParams, ToSchema};
 
 use super::caller::Caller;
-use super::error::{ApiError, Refused};
-use super::extract::{Answer, JsonRequest, Params, Period};
-use super::json::Json;
-use super::object::Object;
+use super::error::ApiError;
+use super::extract::{Answer, Period};
 use super::state::{Shared, stopped};
 use super::streams::{line, lines};
 use super::types::Refusal;
 
 /// All references that the node stores.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct ReferencesReport {
     /// Oldest first.
     pub references: Vec<ReferenceReport>,
 }
 
 /// A stored reference.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct ReferenceReport {
     /// The reference number.
     pub number: u64,
@@ -60,7 +58,8 @@ pub struct ReferenceReport {
 }
 
 /// Why a reference no longer works.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct ReasonReport {
     /// The reason code. Values below 256 are reserved by the protocol.
     pub number: u32,
@@ -69,7 +68,8 @@ pub struct ReasonReport {
 }
 
 /// A shared file.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct FileReport {
     /// Its name. A folder's ends with `/`.
     pub name: String,
@@ -84,7 +84,8 @@ pub struct FileReport {
 }
 
 /// A request to revoke a reference.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct RevokeRequest {
     /// The reference number.
@@ -97,7 +98,8 @@ pub struct RevokeRequest {
 }
 
 /// A request to drop a reference.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct DropRequest {
     /// The reference number.
@@ -105,7 +107,8 @@ pub struct DropRequest {
 }
 
 /// A request to share a file or folder.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct ShareRequest {
     /// Its absolute path.
@@ -113,7 +116,8 @@ pub struct ShareRequest {
 }
 
 /// The result of sharing a file.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct SharedReport {
     /// The local reference number.
     pub number: u64,
@@ -125,7 +129,8 @@ pub struct SharedReport {
 }
 
 /// The result of sharing a file or folder.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct SharedContent {
     /// The reference, the ticket and the metadata.
@@ -142,16 +147,17 @@ pub struct SharedContent {
     pub copied: Option<bool>,
 }
 
-#[derive(Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 pub(super) struct ShareParams {
     /// Set by `overlane share`: a digest of the inodes that it finds at the path. The node shares only those.
-    #[param(nullable = false)]
+    #[cfg_attr(test, param(nullable = false))]
     identity: Option<String>,
 }
 
 /// A request for the ticket of a share.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct TicketRequest {
@@ -167,7 +173,8 @@ impl TicketRequest {
 }
 
 /// The ticket of a share.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct TicketReport {
     /// The reference number.
@@ -179,7 +186,8 @@ pub struct TicketReport {
 }
 
 /// A request to fetch a file.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct FetchRequest {
     /// The ticket.
@@ -189,7 +197,8 @@ pub struct FetchRequest {
 }
 
 /// One line of the stream from `/v1/fetch`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(tag = "event", rename_all = "snake_case")]
 pub enum FetchLine {
     /// The file's metadata. This is the first line.
@@ -226,33 +235,23 @@ pub struct RawPart {
     pub length: usize,
 }
 
-#[derive(Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 pub(super) struct FetchParams {
     /// Send each block as the line `{"event":"raw","at":…,"length":…}` and then its bytes, which is much faster than hexadecimal.
-    #[param(nullable = false)]
+    #[cfg_attr(test, param(nullable = false))]
     raw: Option<bool>,
     /// How long to try again while the share's owner is offline, such as `10m`.
-    #[param(value_type = Option<String>)]
+    #[cfg_attr(test, param(value_type = Option<String>))]
     wait: Option<Period>,
 }
 
-/// Lists the stored references.
-#[utoipa::path(get, path = "/v1/refs", operation_id = "list_references",
-    responses((status = 200, description = "success", body = ReferencesReport), Refused))]
-pub(super) async fn list(State(daemon): Shared) -> Answer<ReferencesReport> {
+pub(super) async fn list_references(daemon: Shared) -> Answer<ReferencesReport> {
     let references = reports(&daemon.node, daemon.node.refs().kept().await?).await?;
-    Ok(Json(ReferencesReport { references }))
+    Ok(ReferencesReport { references })
 }
 
-/// Revokes a reference that this node owns.
-#[utoipa::path(post, path = "/v1/refs/revoke", request_body = RevokeRequest,
-    responses((status = 200, description = "success", body = ReferenceReport), Refused))]
-pub(super) async fn revoke(
-    State(daemon): Shared,
-    asked: JsonRequest<RevokeRequest>,
-) -> Answer<ReferenceReport> {
-    let Json(Object(asked)) = asked?;
+pub(super) async fn revoke(daemon: Shared, asked: RevokeRequest) -> Answer<ReferenceReport> {
     let of = daemon.node.refs().restore(Token(asked.number)).await?;
     if asked.hard {
         of.revoke_hard(Reason::FIRST_FREE, &asked.reason).await?;
@@ -261,34 +260,25 @@ pub(super) async fn revoke(
     }
     let revoked = one(&daemon.node, asked.number).await;
     daemon.sweep_copies().await;
-    revoked.map(Json)
+    revoked
 }
 
-/// Drops a stored reference.
-#[utoipa::path(delete, path = "/v1/refs", request_body = DropRequest,
-    responses((status = 200, description = "success", body = ReferenceReport), Refused))]
-pub(super) async fn drop(
-    State(daemon): Shared,
-    asked: JsonRequest<DropRequest>,
-) -> Answer<ReferenceReport> {
-    let Json(Object(DropRequest { number })) = asked?;
+pub(super) async fn drop(daemon: Shared, asked: DropRequest) -> Answer<ReferenceReport> {
+    let DropRequest { number } = asked;
     let was = one(&daemon.node, number).await?;
     daemon.node.refs().forget(Token(number)).await?;
     daemon.sweep_copies().await;
-    Ok(Json(was))
+    Ok(was)
 }
 
-/// Shares a file or folder and returns its ticket.
-#[utoipa::path(post, path = "/v1/share", params(ShareParams), request_body = ShareRequest,
-    responses((status = 200, description = "success", body = SharedContent), Refused))]
 pub(super) async fn share(
-    State(daemon): Shared,
+    daemon: Shared,
     caller: Caller,
-    params: Params<ShareParams>,
-    asked: JsonRequest<ShareRequest>,
+    params: ShareParams,
+    asked: ShareRequest,
 ) -> Answer<SharedContent> {
-    let Query(ShareParams { identity }) = params?;
-    let Json(Object(ShareRequest { path })) = asked?;
+    let ShareParams { identity } = params;
+    let ShareRequest { path } = asked;
     let copied = identity.is_some().then_some(false);
     let checked = tokio::task::spawn_blocking(move || {
         let path = caller.locate(Path::new(&path));
@@ -304,7 +294,7 @@ pub(super) async fn share(
         Err(ApiError::Share(ShareError::Unreadable { .. })) if copied.is_some() => {
             Err(ApiError::PrivatePath { path })
         }
-        offered => offered.map(Json),
+        offered => offered,
     }
 }
 
@@ -326,35 +316,24 @@ pub(super) async fn offer(
     })
 }
 
-/// Returns the ticket of a file or folder that this node shares.
-#[utoipa::path(post, path = "/v1/refs/ticket", request_body = TicketRequest,
-    responses((status = 200, description = "success", body = TicketReport), Refused))]
-pub(super) async fn share_ticket(
-    State(daemon): Shared,
-    asked: JsonRequest<TicketRequest>,
-) -> Answer<TicketReport> {
-    let Json(Object(TicketRequest { number })) = asked?;
+pub(super) async fn share_ticket(daemon: Shared, asked: TicketRequest) -> Answer<TicketReport> {
+    let TicketRequest { number } = asked;
     let ticket = share::ticket(&daemon.node, Token(number)).await?;
     let reason = one(&daemon.node, number).await?.reason;
-    Ok(Json(TicketReport {
+    Ok(TicketReport {
         number,
         ticket: ticket.to_string(),
         unavailable: reason.map(|it| it.text),
-    }))
+    })
 }
 
-/// Streams a shared file in blocks until it is complete, the client disconnects, or the node stops.
-#[utoipa::path(post, path = "/v1/fetch", params(FetchParams), request_body = FetchRequest,
-    responses((status = 200, description = "success", content(
-        (FetchLine = "application/x-ndjson"), (String = "application/octet-stream"))), Refused))]
 pub(super) async fn fetch(
-    State(daemon): Shared,
-    params: Params<FetchParams>,
-    asked: JsonRequest<FetchRequest>,
+    daemon: Shared,
+    params: FetchParams,
+    asked: FetchRequest,
 ) -> Result<Response, ApiError> {
-    let Query(params) = params?;
     let raw = params.raw.unwrap_or_default();
-    let Json(Object(FetchRequest { ticket, from })) = asked?;
+    let FetchRequest { ticket, from } = asked;
     let ticket: Ticket = ticket.parse().map_err(ApiError::Ticket)?;
     let fetch = match params.wait {
         None => Fetch::of(&daemon.node, &ticket).await?,

@@ -3,12 +3,12 @@
 use overlane_core::Did;
 use overlane_runtime::{LeafStatus, NodeError, RoleStatus};
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use super::types::{Cause, PeerReport, PeersReport, StatusReport};
 
 /// The node's role, and the leaves that it is linked to.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct RoleReport {
     /// `ring` or `leaf`.
@@ -47,7 +47,8 @@ impl RoleReport {
 }
 
 /// A role in the overlay.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum RoleName {
@@ -59,7 +60,8 @@ pub enum RoleName {
 }
 
 /// A leaf's connection to the overlay.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct LeafReport {
     /// The ring node that carries its traffic.

@@ -16,8 +16,10 @@ use axum::serve::Listener;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpListener;
 
-use super::groups::rooms::LIVE_PATH;
-use super::live::{PATH, names_namespace};
+use super::error::ApiError;
+use super::extract::{Incoming, Input};
+use super::live::names_namespace;
+use super::operations::{LISTEN_GROUP_LIVE, LISTEN_LIVE};
 use super::socket::LocalListener;
 
 type Stream = <LocalListener as Listener>::Io;
@@ -76,11 +78,21 @@ struct Requests {
     socket: std::sync::OnceLock<std::os::fd::OwnedFd>,
 }
 
+/// Only a listener on the local socket has one.
+impl Input for Option<Shrink> {
+    type Value = Self;
+
+    fn parse(incoming: &mut Incoming) -> Result<Self, ApiError> {
+        Ok(incoming.parts.extensions.remove())
+    }
+}
+
 impl Shrink {
     /// The request of a listener gets this handle as an extension.
     pub(super) fn if_listening(&self, request: &mut Request) {
         let uri = request.uri();
-        let is_listener = uri.path() == LIVE_PATH || (uri.path() == PATH && names_namespace(uri));
+        let is_listener = uri.path() == LISTEN_GROUP_LIVE.path
+            || (uri.path() == LISTEN_LIVE.path && names_namespace(uri));
         if request.method() == Method::GET && is_listener {
             self.0.shrinks.store(true, Ordering::Relaxed);
             request.extensions_mut().insert(self.clone());

@@ -7,24 +7,21 @@ use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 
 use axum::body::Body;
-use axum::extract::{Query, State};
 use futures_util::StreamExt;
 use overlane_runtime::share::{self, About, Download, NAME_MAX_BYTES, ShareError};
 use serde::Deserialize;
 use tokio::runtime::Handle;
 use tokio::task::spawn_blocking;
-use utoipa::IntoParams;
 
-use super::error::{ApiError, Refused};
-use super::extract::{Answer, Params, bad_request};
-use super::json::Json;
+use super::error::ApiError;
+use super::extract::{Answer, bad_request};
 use super::references::{SharedContent, offer};
 use super::state::Shared;
 use crate::home::HomeError;
 
-#[derive(Deserialize, IntoParams)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
 pub(super) struct CopyParams {
     /// The name, without a directory. A folder's ends with `/`.
     name: String,
@@ -56,16 +53,11 @@ impl CopyParams {
     }
 }
 
-/// Stores the request body in the home and shares it, until its reference is revoked or dropped.
-#[utoipa::path(post, path = "/v1/share/copy", params(CopyParams),
-    request_body(content = String, content_type = "application/octet-stream"),
-    responses((status = 200, description = "success", body = SharedContent), Refused))]
 pub(super) async fn share_copy(
-    State(daemon): Shared,
-    params: Params<CopyParams>,
+    daemon: Shared,
+    params: CopyParams,
     body: Body,
 ) -> Answer<SharedContent> {
-    let Query(params) = params?;
     let about = params.into_about()?;
     daemon.home.check_held()?;
     share::check_room(&daemon.home, about.size)?;
@@ -88,7 +80,7 @@ pub(super) async fn share_copy(
         }
         shared
     });
-    task.await.map_err(|_| ApiError::Stopping)?.map(Json)
+    task.await.map_err(|_| ApiError::Stopping)?
 }
 
 /// Writes the body durably into `dir`, and returns its path.

@@ -1,18 +1,15 @@
 //! Whether this node can be a spare server, and whether its own spares answer.
 
-use axum::extract::State;
 use overlane_runtime::servers::{Reachability, SpareStatus};
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
-use super::error::Refused;
 use super::extract::Answer;
-use super::json::Json;
 use super::state::Shared;
 use super::types::Cause;
 
 /// This node as a server, and the spares that it dials when its configured peers are down.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct ServersReport {
     /// The result of its configured peers' test: `reachable`, `private_only`, `unreachable`, `testing`, `untested` or
@@ -27,7 +24,8 @@ pub struct ServersReport {
 }
 
 /// The result of testing one URL of a spare server.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct SpareReport {
     /// The server's DID.
@@ -38,10 +36,7 @@ pub struct SpareReport {
     pub error: Option<Cause>,
 }
 
-/// Tests the spare servers, and reports whether this node can be one. It may take ten seconds.
-#[utoipa::path(get, path = "/v1/servers",
-    responses((status = 200, description = "success", body = ServersReport), Refused))]
-pub(super) async fn servers(State(daemon): Shared) -> Answer<ServersReport> {
+pub(super) async fn servers(daemon: Shared) -> Answer<ServersReport> {
     let servers = daemon.node.inspect().servers();
     let (reachability, spares) = tokio::join!(servers.reachability(), servers.test_spares());
     let (reachability, url) = match reachability? {
@@ -57,10 +52,10 @@ pub(super) async fn servers(State(daemon): Shared) -> Answer<ServersReport> {
         url: spare.url,
         error: spare.error.as_ref().map(Cause::of),
     };
-    Ok(Json(ServersReport {
+    Ok(ServersReport {
         reachability: reachability.to_owned(),
         url,
         stated_urls: servers.stated_urls(),
         spares: spares.into_iter().map(report).collect(),
-    }))
+    })
 }

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use overlane_runtime::delivery::{SqlProblem, SqlStatus};
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use super::types::Cause;
 
 /// The state of the SQL functions of a node in PostgreSQL. The counts are a few seconds old at most.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct SqlReport {
     /// Why no send moves from SQL into the outbox.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
@@ -12,26 +13,24 @@ use overlane_link::server::{ServerLimits, serve};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
-use super::error::{ApiError, Refused};
-use super::extract::{Answer, Params};
+use super::error::ApiError;
+use super::extract::Answer;
 use super::gate::{self, Gate, Guard, by_address};
 use super::json::Json;
 use super::metrics::{METRICS_CONTENT_TYPE, STANDBY_METRICS};
 use super::mode::{HealthParams, ModeName, ModeReport, VERSION};
+use super::operations::{HEALTH, METRICS, MODE};
 use super::protocol;
 use super::socket::LocalListener;
 use super::state::{Shared, stopped};
 use super::types::HealthReport;
 
-/// Tells whether this daemon is active or a standby.
-#[utoipa::path(get, path = "/v1/mode",
-    responses((status = 200, description = "success", body = ModeReport), Refused))]
-pub(super) async fn mode(State(daemon): Shared) -> Answer<ModeReport> {
-    Ok(Json(ModeReport {
+pub(super) async fn mode(daemon: Shared) -> Answer<ModeReport> {
+    Ok(ModeReport {
         database: daemon.database().map(str::to_owned),
         version: Some(VERSION.to_owned()),
         ..ModeReport::default()
-    }))
+    })
 }
 
 /// The local API of a standby. It answers `/v1/mode`, `/v1/health` and `/metrics`, refuses all else
@@ -80,7 +79,7 @@ impl StandbyApi {
     /// As [`LocalApi::serve_metrics`](super::LocalApi::serve_metrics).
     pub fn serve_metrics(&self, listener: TcpListener) {
         let router = Router::new()
-            .route("/metrics", get(metrics))
+            .route(METRICS.path, get(metrics))
             .layer(middleware::from_fn(by_address))
             .with_state(self.report.subscribe());
         let accept = move |_: &_| keep_alive::routed(router.clone());
@@ -104,16 +103,19 @@ impl StandbyApi {
             })
         };
         Router::new()
-            .route("/v1/mode", get(mode))
-            .route("/v1/health", get(health))
-            .route("/metrics", get(metrics))
+            .route(MODE.path, get(mode))
+            .route(HEALTH.path, get(health))
+            .route(METRICS.path, get(metrics))
             .fallback(refuse)
             .method_not_allowed_fallback(refuse)
             .with_state(self.report.subscribe())
     }
 }
 
-async fn health(State(latest): Latest, params: Params<HealthParams>) -> Result<Response, ApiError> {
+async fn health(
+    State(latest): Latest,
+    params: Result<Query<HealthParams>, QueryRejection>,
+) -> Result<Response, ApiError> {
     let Query(params) = params?;
     let latest = latest.borrow();
     let report = HealthReport {

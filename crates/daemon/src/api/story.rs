@@ -1,18 +1,14 @@
 //! Traces a transaction, from the node's in-memory traces and its stores.
 
-use axum::extract::State;
 use overlane_core::{Class, Coded, Did, StreamKey, TransactionDigest};
 use overlane_peer::{Peer, STORIES_MAX, Step, Story, StoryOf};
 use overlane_relay::inbox::OutcomeKind;
 use overlane_runtime::internal::Internals;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
-use super::error::{ApiError, Refused};
-use super::extract::{Answer, JsonRequest};
-use super::json::Json;
+use super::error::ApiError;
+use super::extract::Answer;
 use super::names::ClassName;
-use super::object::Object;
 use super::report::verdict_word;
 use super::state::Shared;
 use crate::words::instant;
@@ -21,7 +17,8 @@ use crate::words::instant;
 const FACTS_MAX: usize = 64;
 
 /// Selects the transactions to trace.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct ExplainRequest {
     /// A transaction digest of 64 hexadecimal digits or, with `sequence`, the DID of its sender or
     /// destination.
@@ -36,7 +33,8 @@ pub struct ExplainRequest {
 }
 
 /// What the node knows about the selected transactions.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct TransactionReport {
     /// This node's DID.
     pub did: String,
@@ -55,7 +53,8 @@ pub struct TransactionReport {
 }
 
 /// The trace of one transaction on this node.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct StoryReport {
     /// Its digest.
     pub digest: String,
@@ -70,7 +69,8 @@ pub struct StoryReport {
 }
 
 /// One event of a trace.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct StepReport {
     /// When it happened, in Unix milliseconds.
     pub at_ms: u64,
@@ -87,7 +87,8 @@ pub struct StepReport {
 }
 
 /// What one store records about a transaction.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct FactReport {
     /// The store: `window`, `lease`, `custody`, `forks` or `mail`.
     pub store: String,
@@ -101,18 +102,12 @@ pub struct FactReport {
     pub digest: Option<String>,
 }
 
-/// Traces a transaction: its signing, route, holders, and admission or refusal.
-#[utoipa::path(post, path = "/v1/explain", request_body = ExplainRequest,
-    responses((status = 200, description = "success", body = TransactionReport), Refused))]
-pub(super) async fn explain(
-    State(daemon): Shared,
-    asked: JsonRequest<ExplainRequest>,
-) -> Answer<TransactionReport> {
-    let Json(Object(ExplainRequest {
+pub(super) async fn explain(daemon: Shared, asked: ExplainRequest) -> Answer<TransactionReport> {
+    let ExplainRequest {
         of,
         sequence,
         class,
-    })) = asked?;
+    } = asked;
     let of = match sequence {
         Some(sequence) => {
             StoryOf::Sequence(daemon.resolve(&of).await?, sequence, class.map(Class::from))
@@ -123,7 +118,7 @@ pub(super) async fn explain(
     };
     let uptime_ms = daemon.node.inspect().uptime_ms();
     let tell = move |peer: &Peer| report(peer, of, uptime_ms);
-    Ok(Json(daemon.node.seen(tell).await?))
+    Ok(daemon.node.seen(tell).await?)
 }
 
 fn report(peer: &Peer, of: StoryOf, uptime_ms: u64) -> TransactionReport {

@@ -2,11 +2,9 @@
 
 use std::future::ready;
 use std::ops::RangeInclusive;
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
-use axum::extract::State;
 use axum::http::HeaderMap;
 use axum::http::header::{ACCEPT, CONTENT_TYPE};
 use axum::response::sse::{Event as SseEvent, KeepAlive, Sse};
@@ -17,11 +15,11 @@ use serde::Serialize;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{broadcast, watch};
 
-use super::error::{ApiError, Refused};
+use super::error::ApiError;
 use super::extract::{Period, bad_request};
 use super::json::to_json;
 use super::report;
-use super::state::{Daemon, stopped};
+use super::state::{Daemon, Shared, stopped};
 use super::types::EventLine;
 
 /// Tells nginx to pass each line on at once. It would otherwise wait for a full buffer.
@@ -29,13 +27,9 @@ const UNBUFFERED: (&str, &str) = ("x-accel-buffering", "no");
 
 const HEARTBEAT: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(3_600);
 
-/// Streams node events as JSON lines, or as server-sent events if the client accepts them.
-#[utoipa::path(get, path = "/v1/events",
-    responses((status = 200, description = "success", content(
-        (EventLine = "application/x-ndjson"), (EventLine = "text/event-stream"))), Refused))]
-pub(super) async fn events(State(daemon): State<Arc<Daemon>>, headers: HeaderMap) -> Response {
+pub(super) async fn events(daemon: Shared, headers: HeaderMap) -> Result<Response, ApiError> {
     if !accepts_events(&headers) {
-        return events_of(&daemon);
+        return Ok(events_of(&daemon));
     }
     let next = |mut watcher: Watcher| async move {
         let event = watcher.next().await?;
@@ -43,11 +37,11 @@ pub(super) async fn events(State(daemon): State<Arc<Daemon>>, headers: HeaderMap
         Some((SseEvent::default().event(name).json_data(&event), watcher))
     };
     let stream = unfold(Watcher::of(&daemon), next);
-    (
+    Ok((
         [UNBUFFERED],
         Sse::new(stream).keep_alive(KeepAlive::default()),
     )
-        .into_response()
+        .into_response())
 }
 
 pub(super) fn accepts_events(headers: &HeaderMap) -> bool {

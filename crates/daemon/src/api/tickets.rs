@@ -3,50 +3,49 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use axum::extract::State;
 use overlane_runtime::Node;
 use overlane_runtime::membership::InvitationId;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
-use super::error::{ApiError, Refused};
-use super::extract::{Answer, JsonRequest, bad_request};
-use super::json::Json;
-use super::object::Object;
+use super::error::ApiError;
+use super::extract::{Answer, bad_request};
 use super::overlay::{InvitationReport, OverlayReport};
 use super::state::Shared;
 
 /// New terms for an invitation.
-#[derive(Deserialize, ToSchema)]
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
-pub(super) struct ExtendInvitationRequest {
+pub struct ExtendInvitationRequest {
     /// Its id.
-    id: String,
+    pub id: String,
     /// How long it is valid from now; at most 365 days.
     #[serde(deserialize_with = "super::duration::millis")]
-    lifetime_ms: u64,
+    pub lifetime_ms: u64,
     /// How many accounts it admits in all; unchanged by default.
-    uses: Option<u32>,
+    pub uses: Option<u32>,
 }
 
 /// A shared ticket that this node has no record of.
-#[derive(Deserialize, ToSchema)]
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
-pub(super) struct AdoptInvitationRequest {
+pub struct AdoptInvitationRequest {
     /// Its id.
-    id: String,
+    pub id: String,
     /// The tags for its members.
     #[serde(default)]
-    tags: Vec<String>,
+    pub tags: Vec<String>,
 }
 
 /// An adopted ticket.
-#[derive(Serialize, ToSchema)]
-pub(super) struct AdoptionReport {
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+pub struct AdoptionReport {
     /// Its id.
-    id: String,
+    pub id: String,
     /// How many of its members have returned so far.
-    members: usize,
+    pub members: usize,
 }
 
 pub(super) fn parse_id(id: &str) -> Result<InvitationId, ApiError> {
@@ -66,14 +65,10 @@ pub(super) fn warnings(node: &Node) -> BTreeMap<String, u64> {
     counts
 }
 
-/// Extend an invitation, or reopen one that has expired or that a restore has closed. Its ticket stays the same.
-#[utoipa::path(post, path = "/v1/overlay/extend", request_body = ExtendInvitationRequest,
-    responses((status = 200, description = "The overlay after the change", body = OverlayReport), Refused))]
 pub(super) async fn extend_invitation(
-    State(daemon): Shared,
-    asked: JsonRequest<ExtendInvitationRequest>,
+    daemon: Shared,
+    request: ExtendInvitationRequest,
 ) -> Answer<OverlayReport> {
-    let Json(Object(request)) = asked?;
     let (id, lifetime) = (
         parse_id(&request.id)?,
         Duration::from_millis(request.lifetime_ms),
@@ -86,22 +81,18 @@ pub(super) async fn extend_invitation(
     Ok(OverlayReport::of_running(&daemon))
 }
 
-/// Name and tag the members of a former owner's shared ticket, now and as they return. This admits nobody.
-#[utoipa::path(post, path = "/v1/overlay/adopt", request_body = AdoptInvitationRequest,
-    responses((status = 200, description = "The ticket is adopted", body = AdoptionReport), Refused))]
 pub(super) async fn adopt_invitation(
-    State(daemon): Shared,
-    asked: JsonRequest<AdoptInvitationRequest>,
+    daemon: Shared,
+    request: AdoptInvitationRequest,
 ) -> Answer<AdoptionReport> {
-    let Json(Object(request)) = asked?;
     let id = parse_id(&request.id)?;
     let members = daemon
         .node
         .members()
         .adopt_invitation(id, &request.tags)
         .await?;
-    Ok(Json(AdoptionReport {
+    Ok(AdoptionReport {
         id: id.to_string(),
         members,
-    }))
+    })
 }

@@ -9,11 +9,10 @@ use overlane_core::NetworkId;
 use overlane_core::identity::AccountKey;
 use overlane_core::replay::Bound;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use crate::home::Backup;
 
-use super::checks::{CheckReport, Step};
+use super::checks::Step;
 use super::names::FaultName;
 use super::{GroupProblem, GroupWarning, ModeName, RoleReport};
 
@@ -28,7 +27,8 @@ pub use status::{
 };
 
 /// A node's identifiers.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct Identity {
     /// The account's DID, which is its address on the ring.
     pub did: String,
@@ -53,7 +53,8 @@ impl Identity {
 }
 
 /// A recorded error.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct Cause {
     /// The stable error code.
     pub error: String,
@@ -62,7 +63,8 @@ pub struct Cause {
 }
 
 /// The configured peers and the ring neighbours.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct PeersReport {
     /// The configured peers, in the order they were added.
     pub peers: Vec<PeerReport>,
@@ -74,12 +76,14 @@ pub struct PeersReport {
 }
 
 /// An empty JSON object. Requiring it prevents requests from HTML forms.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct Nothing {}
 
 /// A request that names a node.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct DestinationRequest {
     /// 40 hexadecimal digits, or `did:key:z…`.
@@ -87,7 +91,8 @@ pub struct DestinationRequest {
 }
 
 /// The result of a ping.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct PingReport {
     /// The node that replied.
     pub did: String,
@@ -98,7 +103,8 @@ pub struct PingReport {
 }
 
 /// The route to a node.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct RouteReport {
     /// The destination's DID.
     pub destination: String,
@@ -109,7 +115,8 @@ pub struct RouteReport {
 }
 
 /// The result of adding or removing a peer.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct PeerChanged {
     /// The peer's URL.
     pub url: String,
@@ -118,14 +125,16 @@ pub struct PeerChanged {
 }
 
 /// All open links.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct LinksReport {
     /// Oldest first.
     pub links: Vec<LinkReport>,
 }
 
 /// The log filter and recent log lines.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct LogReport {
     /// The current filter: a level, or levels per target.
     pub filter: String,
@@ -134,7 +143,8 @@ pub struct LogReport {
 }
 
 /// A request to change the log filter.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct LogRequest {
     /// The new filter: a level, or levels per target.
@@ -142,7 +152,8 @@ pub struct LogRequest {
 }
 
 /// A request to back up the home directory.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct BackupRequest {
     /// An absolute path that does not exist yet.
@@ -150,7 +161,8 @@ pub struct BackupRequest {
 }
 
 /// A completed backup.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct BackupReport {
     /// The backup directory.
     pub path: String,
@@ -178,7 +190,8 @@ impl BackupReport {
 }
 
 /// The node's current signing key (delegatee).
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct DelegateeReport {
     /// Its public key, in hexadecimal.
     pub delegatee: String,
@@ -187,7 +200,8 @@ pub struct DelegateeReport {
 }
 
 /// The result of a health check. A standby is healthy if it could take over.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct HealthReport {
     /// Whether the node is healthy.
     pub healthy: bool,
@@ -206,12 +220,13 @@ pub struct HealthReport {
     pub group_warnings: Vec<GroupWarning>,
     /// Every warning and failure of `GET /v1/checks`, most severe first. Most leave the node healthy.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schema(value_type = Vec<CheckReport>)]
+    #[cfg_attr(test, schema(value_type = Vec<super::checks::CheckReport>))]
     pub problems: Vec<Step>,
 }
 
 /// The streams that replay protection tracks.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct StreamsReport {
     /// Incoming streams.
     pub receiving: Vec<ReceivingReport>,
@@ -222,7 +237,8 @@ pub struct StreamsReport {
 }
 
 /// An incoming stream.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct ReceivingReport {
     /// The stream.
     pub stream: String,
@@ -237,7 +253,8 @@ pub struct ReceivingReport {
 }
 
 /// An outgoing stream.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct SendingReport {
     /// The stream.
     pub stream: String,
@@ -248,7 +265,8 @@ pub struct SendingReport {
 }
 
 /// The node's resource limits and their usage.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct BoundsReport {
     /// One entry per limit, in a fixed order.
     pub bounds: Vec<BoundReport>,
@@ -257,7 +275,8 @@ pub struct BoundsReport {
 }
 
 /// One resource limit.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct BoundReport {
     /// The limit's stable name.
     pub name: String,
@@ -287,7 +306,8 @@ impl From<Bound> for BoundReport {
 }
 
 /// A request that names a peer by URL.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct PeerRequest {
     /// Its signalling address, `http://HOST:PORT` or `https://HOST/PATH`, or up to four separated by commas.
@@ -295,7 +315,8 @@ pub struct PeerRequest {
 }
 
 /// An error response.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct Refusal {
     /// The stable error code.
     pub error: String,

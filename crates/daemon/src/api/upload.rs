@@ -1,10 +1,7 @@
 //! Uploads a large raw body, and responds with a line per progress step. If the client disconnects
 //! before the last line, the message is cancelled, unless all of it is already queued on a link.
 
-use std::sync::Arc;
-
 use axum::body::Bytes;
-use axum::extract::State;
 use axum::http::HeaderMap;
 use axum::response::Response;
 use futures_util::stream::unfold;
@@ -16,23 +13,19 @@ use overlane_runtime::internal::Internals;
 use tokio::sync::{mpsc, watch};
 
 use super::body::unsupported;
-use super::error::{ApiError, Refused};
+use super::error::ApiError;
 use super::extract::{REQUEST_MAX_BYTES, RawBody};
 use super::handlers::refuse_idempotency_key;
 use super::object::Object;
-use super::state::{Daemon, sealing};
+use super::state::{Shared, sealing};
 use super::streams::{line, lines};
 use super::types::{Refusal, UploadLine, UploadRequest};
 
 /// The number of buffered progress lines. A slow client delays only itself.
 const LINES_MAX: usize = 16;
 
-/// Sends a large single transaction. The request is an [`UploadRequest`] as one line of JSON, followed by the
-/// raw body.
-#[utoipa::path(post, path = "/v1/transactions/upload", request_body(content = String, content_type = "application/octet-stream"),
-    responses((status = 200, description = "success", body = UploadLine, content_type = "application/x-ndjson"), Refused))]
 pub(super) async fn upload(
-    State(daemon): State<Arc<Daemon>>,
+    daemon: Shared,
     headers: HeaderMap,
     request: RawBody,
 ) -> Result<Response, ApiError> {

@@ -2,19 +2,17 @@
 
 use std::net::SocketAddr;
 
-use axum::extract::State;
 use overlane_link::http::NodeUrl;
 use overlane_link::network::wildcard_addresses;
 use overlane_runtime::Node;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
-use super::error::Refused;
-use super::json::Json;
+use super::extract::Answer;
 use super::state::Shared;
 
 /// The URLs for a ticket to this node.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct UrlsReport {
     /// At most four, the preferred one first; none if the node does not listen.
@@ -27,7 +25,8 @@ pub struct UrlsReport {
 }
 
 /// One address at which the node listens.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct ListenAddressReport {
     /// Its URL.
@@ -36,14 +35,11 @@ pub struct ListenAddressReport {
     pub kind: String,
 }
 
-/// Lists the URLs at which other nodes can dial this one.
-#[utoipa::path(get, path = "/v1/urls",
-    responses((status = 200, description = "success", body = UrlsReport), Refused))]
-pub(super) async fn urls(State(daemon): Shared) -> Json<UrlsReport> {
+pub(super) async fn urls(daemon: Shared) -> Answer<UrlsReport> {
     let urls = daemon.node.inspect().urls();
     let name = daemon.node.contacts().list().name_for_tickets();
     let addresses = addresses(&daemon.node).unwrap_or_default();
-    Json(UrlsReport {
+    Ok(UrlsReport {
         urls,
         name,
         addresses,

@@ -1,7 +1,6 @@
 //! The advertised address that `invite --url` implies.
 
-use axum::http::Method;
-use overlane_daemon::api::{AdvertisedReport, Client, PeerRequest};
+use overlane_daemon::api::{Client, PeerRequest, operations as op};
 
 use super::output::notice;
 use super::request;
@@ -12,8 +11,7 @@ pub(super) fn advertise(client: &Client, url: &str) {
     let request = PeerRequest {
         url: url.to_owned(),
     };
-    let report: Result<AdvertisedReport, _> =
-        request::wait_for(client.call(Method::POST, "/v1/advertised", &request));
+    let report = request::wait_for(client.send(op::ADVERTISE.with(&request)));
     let warnings = match report {
         Ok(report) => report.warnings,
         Err(failure) => vec![format!("cannot advertise {url}: {}", failure.message())],

@@ -1,7 +1,7 @@
 //! `api`: prints the local API's address or its OpenAPI document.
 
 use overlane_core::Fault;
-use overlane_daemon::api::{Client, PublishedOpenApi, StatusReport};
+use overlane_daemon::api::{Client, PublishedOpenApi, operations as op};
 use overlane_node::home::Home;
 use serde_json::json;
 
@@ -25,7 +25,7 @@ pub(super) fn document(output: &Output) -> Result<Done, Failure> {
 /// Shows where the API is. A running node is asked, because its flags override the configuration.
 pub(super) fn api(home: &Home, output: &Output) -> Result<Done, Failure> {
     let client = Client::of(home);
-    let url = match ask(async { Ok(client.get::<StatusReport>("/v1/status").await) })? {
+    let url = match ask(async { Ok(client.send(op::STATUS).await) })? {
         Ok(status) => status.api,
         Err(_) => config(home)?
             .api

@@ -2,17 +2,17 @@
 //!
 //! These call the daemon if one runs. Otherwise they open the queue store under the home's lock.
 
-use axum::http::Method;
-use overlane_daemon::api::{AddAppRequest, ApiError, AppChanged, AppsReport, ByteSize, Client};
+use overlane_daemon::api::{
+    AddAppRequest, ApiError, AppChanged, AppNameRequest, AppsReport, ByteSize, Call,
+    operations as op,
+};
 use overlane_node::delivery::Apps;
 use overlane_node::home::{Home, Sources};
-use serde::Serialize;
-use serde_json::json;
 
 use super::args::App;
+use super::depths;
 use super::output::{Done, Failure, Output, Text, names};
-use super::request::get_if_running;
-use super::{ask, depths, only_if_running};
+use super::request::send_if_running;
 
 pub(super) fn app(home: &Home, args: App, output: &Output) -> Result<Done, Failure> {
     let (changed, verb) = match args {
@@ -34,7 +34,7 @@ pub(super) fn app(home: &Home, args: App, output: &Output) -> Result<Done, Failu
             request.reset = reset;
             request.outbox_max_bytes = outbox_max_bytes.map(ByteSize::Bytes);
             request.queue_max_bytes = queue_max_bytes.map(ByteSize::Bytes);
-            let changed = change(home, (Method::POST, "/v1/apps"), &request, async |apps| {
+            let changed = change(home, op::ADD_APP.with(&request), async |apps| {
                 let contacts = names::load(home)?.list();
                 let known: Vec<_> = home.neighbours().iter().map(|it| it.did).collect();
                 let resolve = |peer: &str| {
@@ -48,16 +48,16 @@ pub(super) fn app(home: &Home, args: App, output: &Output) -> Result<Done, Failu
             (changed, verb)
         }
         App::Remove { name } => {
-            let route = (Method::DELETE, "/v1/apps");
-            let changed = change(home, route, &json!({"name": name}), async |apps| {
+            let call = op::REMOVE_APP.with(&AppNameRequest { name: name.clone() });
+            let changed = change(home, call, async |apps| {
                 apps.remove(&name).await?;
                 Ok(AppChanged::new(&name, None))
             })?;
             (changed, "removed")
         }
         App::NewToken { name } => {
-            let route = (Method::POST, "/v1/apps/token");
-            let changed = change(home, route, &json!({"name": name}), async |apps| {
+            let call = op::REPLACE_APP_TOKEN.with(&AppNameRequest { name: name.clone() });
+            let changed = change(home, call, async |apps| {
                 let token = apps.replace_token(&name).await?;
                 Ok(AppChanged::new(&name, Some(token.as_str())))
             })?;
@@ -70,13 +70,10 @@ pub(super) fn app(home: &Home, args: App, output: &Output) -> Result<Done, Failu
 
 fn change(
     home: &Home,
-    (method, path): (Method, &str),
-    request: &impl Serialize,
+    call: Call<AppChanged>,
     without_daemon: impl AsyncFnOnce(&Apps) -> Result<AppChanged, Failure>,
 ) -> Result<AppChanged, Failure> {
-    let client = Client::of(home);
-    let running = ask(async { only_if_running(client.call(method, path, request).await) })?;
-    if let Some(changed) = running {
+    if let Some(changed) = send_if_running(home, call)? {
         return Ok(changed);
     }
     home.require_account()?;
@@ -128,7 +125,7 @@ fn describe(changed: &AppChanged, verb: &str) -> Text {
 }
 
 fn list(home: &Home, output: &Output) -> Result<Done, Failure> {
-    let running = get_if_running(home, "/v1/apps")?;
+    let running = send_if_running(home, op::LIST_APPS)?;
     let report: AppsReport = match running {
         Some(report) => report,
         None => depths::of_stopped(home)?.map_or_else(AppsReport::default, |it| it.apps.into()),

@@ -6,7 +6,7 @@
 use std::path::Path;
 
 use overlane_core::Fault;
-use overlane_daemon::api::{BackupLine, BackupReport, Client, Nothing, StatusReport};
+use overlane_daemon::api::{BackupLine, BackupReport, Client, Nothing, operations as op};
 use overlane_runtime::home::{self, BackupError, BackupWriter, Home, Piece};
 use serde_json::json;
 
@@ -43,7 +43,7 @@ async fn receive(
     writer: &mut BackupWriter,
     output: &Output,
 ) -> Result<(), Failure> {
-    let lines = client.call_lines("/v1/backup/stream", &Nothing {}).await;
+    let lines = client.lines(op::STREAM_BACKUP.with(&Nothing {})).await;
     let mut lines = lines.map_err(|error| Failure::of_daemon(&error))?;
     let progress = Progress::new(None, 0, output);
     loop {
@@ -114,7 +114,7 @@ pub(super) fn confirm(home: &Home, output: &Output) -> Result<Done, Failure> {
     if home.is_in_postgres()? {
         // A standby cannot confirm anything, and its refusal names the active node.
         let client = Client::of(home);
-        ask(async { only_if_running(client.get::<StatusReport>("/v1/status").await) })?;
+        ask(async { only_if_running(client.send(op::STATUS).await) })?;
     }
     let confirmed = home.confirm_restore()?;
     output.answer(&json!({"confirmed": confirmed}), |_| {

@@ -3,16 +3,16 @@
 use overlane_core::identity::Verified;
 use overlane_core::replay::{Engine, EngineConfig};
 use overlane_core::transaction::Payload;
-use overlane_daemon::api::{BoundReport, BoundsReport, DeliveryReport};
+use overlane_daemon::api::{BoundReport, DeliveryReport, operations as op};
 use overlane_node::home::Home;
 
 use super::output::{Done, Failure, Output, Text};
-use super::request::get_if_running;
+use super::request::send_if_running;
 use super::{depths, replay};
 
 /// Shows the limits of the running node, or computes them from a stopped node's store.
 pub(super) fn bounds(home: &Home, output: &Output) -> Result<Done, Failure> {
-    let answer = get_if_running::<BoundsReport>(home, "/v1/bounds")?;
+    let answer = send_if_running(home, op::BOUNDS)?;
     let (bounds, queues) = match answer {
         Some(report) => (report.bounds, depths::of_running(home)?),
         None => {

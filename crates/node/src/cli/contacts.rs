@@ -2,14 +2,15 @@
 //!
 //! These call the daemon if one runs. Otherwise they edit the home under its lock.
 
-use axum::http::Method;
-use overlane_daemon::api::{Client, ContactChanged, ContactEdit, ContactReport, ContactsReport};
+use overlane_daemon::api::{
+    AddContactRequest, Client, ContactChanged, ContactEdit, ContactReport, ContactRequest,
+    ContactsReport, TagRequest, operations as op,
+};
 use overlane_node::home::Home;
-use serde_json::json;
 
 use super::args::Contact;
 use super::output::{Done, Failure, Output, names};
-use super::request::get_if_running;
+use super::request::send_if_running;
 use super::{ask, config, only_if_running};
 
 pub(super) fn contact(home: &Home, args: &Contact, output: &Output) -> Result<Done, Failure> {
@@ -54,20 +55,24 @@ async fn through_daemon(
     edit: ContactEdit<'_>,
     peer: &str,
 ) -> Result<Option<ContactChanged>, Failure> {
-    let selected = json!({"peer": peer});
-    let tagged = |tags: &[String]| json!({"peer": peer, "tags": tags});
-    let (method, path, body) = match edit {
-        ContactEdit::Add { name, join } => {
-            let body = json!({"name": name, "peer": peer, "join": join});
-            (Method::POST, "/v1/contacts", body)
-        }
-        ContactEdit::Remove => (Method::DELETE, "/v1/contacts", selected),
-        ContactEdit::Block => (Method::POST, "/v1/contacts/block", selected),
-        ContactEdit::Unblock => (Method::POST, "/v1/contacts/unblock", selected),
-        ContactEdit::Tag(tags) => (Method::POST, "/v1/contacts/tag", tagged(tags)),
-        ContactEdit::Untag(tags) => (Method::POST, "/v1/contacts/untag", tagged(tags)),
+    let selected = ContactRequest { peer: peer.into() };
+    let tagged = |tags: &[String]| TagRequest {
+        peer: peer.into(),
+        tags: tags.to_vec(),
     };
-    only_if_running(Client::of(home).call(method, path, &body).await)
+    let call = match edit {
+        ContactEdit::Add { name, join } => op::ADD_CONTACT.with(&AddContactRequest {
+            name: name.into(),
+            peer: peer.into(),
+            join: Some(join),
+        }),
+        ContactEdit::Remove => op::REMOVE_CONTACT.with(&selected),
+        ContactEdit::Block => op::BLOCK_CONTACT.with(&selected),
+        ContactEdit::Unblock => op::UNBLOCK_CONTACT.with(&selected),
+        ContactEdit::Tag(tags) => op::TAG_CONTACT.with(&tagged(tags)),
+        ContactEdit::Untag(tags) => op::UNTAG_CONTACT.with(&tagged(tags)),
+    };
+    only_if_running(Client::of(home).send(call).await)
 }
 
 async fn without_daemon(
@@ -130,7 +135,7 @@ pub(super) fn tags_column(tags: &[String]) -> String {
 }
 
 fn list(home: &Home, output: &Output) -> Result<Done, Failure> {
-    let running = get_if_running(home, "/v1/contacts")?;
+    let running = send_if_running(home, op::LIST_CONTACTS)?;
     let report = match running {
         Some(report) => report,
         None => {

@@ -2,9 +2,8 @@
 
 use std::process::{Command, Stdio};
 
-use axum::http::Method;
 use overlane_core::Fault;
-use overlane_daemon::api::{Client, DashboardReport, Nothing};
+use overlane_daemon::api::{Client, Nothing, operations as op};
 use overlane_node::home::Home;
 use serde_json::json;
 use zeroize::Zeroizing;
@@ -33,9 +32,7 @@ pub(super) fn dashboard(home: &Home, open: bool, output: &Output) -> Result<Done
 
 async fn address(home: &Home) -> Result<String, Failure> {
     let client = Client::of(home);
-    let report: Result<DashboardReport, _> = client
-        .call(Method::POST, "/v1/dashboard", &Nothing {})
-        .await;
+    let report = client.send(op::OPEN_DASHBOARD.with(&Nothing {})).await;
     Ok(report.map_err(|error| Failure::of_daemon(&error))?.url)
 }
 

@@ -2,16 +2,16 @@
 
 use overlane_daemon::api::checks::words::{self, depth, first_few};
 pub(super) use overlane_daemon::api::checks::words::{backlog, in_sql, list, of_app};
-use overlane_daemon::api::{DeliveryReport, StatusReport};
+use overlane_daemon::api::{DeliveryReport, operations as op};
 use overlane_node::delivery::QueueStats;
 use overlane_node::home::{Home, Sources};
 
 use super::output::{Failure, Text, names};
-use super::request::get_if_running;
+use super::request::send_if_running;
 
 /// `None` if no daemon runs, or if it has no queue store.
 pub(super) fn of_running(home: &Home) -> Result<Option<DeliveryReport>, Failure> {
-    let status = get_if_running::<StatusReport>(home, "/v1/status")?;
+    let status = send_if_running(home, op::STATUS)?;
     Ok(status.and_then(|it| it.delivery))
 }
 

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 pub(super) use overlane_daemon::api::checks::words::code_in;
 use overlane_daemon::api::checks::words::dial_remedy;
-use overlane_daemon::api::{Cause, Client, DiagnosisReport, PeerReport, PeersReport};
+use overlane_daemon::api::{Cause, Client, PeerReport, operations as op};
 use overlane_node::home::Home;
 
 use super::ask;
@@ -22,7 +22,7 @@ const OTHER_PROTOCOLS_SHOWN_MAX: usize = 3;
 /// Names the nodes whose protocol may hold up a message: its recipients, and those that this node dials.
 pub(super) fn warn_of_other_protocols(home: &Home, is_recipient: impl Fn(&str) -> bool) {
     // An error is left to the command's own request.
-    let Ok(diagnosis) = super::request::get::<DiagnosisReport>(home, "/v1/diagnosis") else {
+    let Ok(diagnosis) = super::request::send(home, op::DIAGNOSIS) else {
         return;
     };
     let others = diagnosis.other_protocols.iter();
@@ -43,7 +43,7 @@ pub(super) fn await_peers(
     let (client, started) = (Client::of(home), Instant::now());
     ask(announcing(wait, output, async {
         loop {
-            let report = client.get::<PeersReport>("/v1/peers").await;
+            let report = client.send(op::PEERS).await;
             let peers = report.map_err(|error| Failure::of_daemon(&error))?.peers;
             if done(&peers) || started.elapsed() >= wait {
                 return Ok(peers);

@@ -1,6 +1,6 @@
 //! `events`: prints the node's events as they happen. It reads no message.
 
-use overlane_daemon::api::{Client, EventLine, counted};
+use overlane_daemon::api::{Client, EventLine, counted, operations as op};
 use overlane_node::home::Home;
 
 use super::ask;
@@ -11,7 +11,7 @@ use super::output::{Done, Failure, Output};
 pub(super) fn events(home: &Home, output: &Output) -> Result<Done, Failure> {
     let client = Client::of(home);
     ask(async {
-        let events = client.lines("/v1/events").await;
+        let events = client.lines(op::EVENTS.call()).await;
         let mut events = events.map_err(|error| Failure::of_daemon(&error))?;
         while let Some(event) = events.next().await.map_err(interrupted)? {
             show(&event, output)?;

@@ -15,9 +15,8 @@ use std::io::IsTerminal;
 
 use overlane_core::{Fault, NetworkId};
 use overlane_daemon::api::{
-    CreateGroupRequest, GroupRemovalReport, GroupReport, GroupRequest, GroupsReport, LeftReport,
-    ListedGroupReport, PlanReport, RemoveGroupRequest, StatusReport, SyncedReport, counted,
-    instant,
+    CreateGroupRequest, GroupReport, GroupRequest, GroupsReport, ListedGroupReport, PlanReport,
+    RemoveGroupRequest, SyncedReport, counted, instant, operations as op,
 };
 use overlane_home::internal::wall_ms;
 use overlane_node::groups::{GroupId, GroupTicket};
@@ -41,7 +40,7 @@ fn run(home: &Home, asked: Groups, output: &Output) -> Result<Done, Failure> {
     match asked {
         Groups::Create { name, hosts } => {
             let asked = CreateGroupRequest { name, hosts };
-            let made: GroupReport = request::post(home, "/v1/groups", &asked)?;
+            let made = request::send(home, op::CREATE_GROUP.with(&asked))?;
             output.answer(&made, |made| {
                 let (overlane, name) = (&output.overlane, shell_word(&made.name));
                 let mut text = Text::new(format_args!("created the group {}", made.name));
@@ -56,7 +55,7 @@ fn run(home: &Home, asked: Groups, output: &Output) -> Result<Done, Failure> {
             hosts::advise_second_host(home, &made, output);
         }
         Groups::List => {
-            let report: GroupsReport = request::get(home, "/v1/groups")?;
+            let report = request::send(home, op::LIST_GROUPS)?;
             output.answer(&report, |report| {
                 let mut text = Text::default();
                 if report.groups.is_empty() && output.is_terminal() {
@@ -130,7 +129,7 @@ fn run(home: &Home, asked: Groups, output: &Output) -> Result<Done, Failure> {
         Groups::Unsubscribe { name } => return subscriptions::unsubscribe(home, &name, output),
         Groups::Sync { group, host } => {
             let asked = GroupRequest { group, host };
-            let synced: SyncedReport = request::post(home, "/v1/groups/sync", &asked)?;
+            let synced = request::send(home, op::SYNC_GROUP.with(&asked))?;
             output.answer(&synced, synced_in_words)?;
             return Ok(if synced.settled { Done::Yes } else { Done::No });
         }
@@ -141,7 +140,7 @@ fn run(home: &Home, asked: Groups, output: &Output) -> Result<Done, Failure> {
         Groups::Who { group, .. } => return who::who(home, &group, output),
         Groups::Plan { group, host } => {
             let asked = GroupRequest { group, host };
-            let plan: PlanReport = request::post(home, "/v1/groups/plan", &asked)?;
+            let plan = request::send(home, op::PLAN_SYNC.with(&asked))?;
             output.answer(&plan, plan_in_words)?;
         }
         Groups::Refused { group } => return refused::list(home, &group, output),
@@ -153,7 +152,7 @@ fn run(home: &Home, asked: Groups, output: &Output) -> Result<Done, Failure> {
 }
 
 fn remove(home: &Home, asked: &RemoveGroupRequest, output: &Output) -> Result<Done, Failure> {
-    let report: GroupRemovalReport = request::post(home, "/v1/groups/remove", asked)?;
+    let report = request::send(home, op::REMOVE_FROM_GROUP.with(asked))?;
     // A script is not kept waiting, so it gets the condition instead of the outcome.
     let waits = output.is_terminal();
     let is_pending = report.pending && !(waits && hosts::await_roster(home, &report.group.group));
@@ -218,7 +217,7 @@ fn ticket(home: &Home, group: &str, output: &Output) -> Result<Done, Failure> {
         let message = format!("this node has no group {group:?}");
         return Err(Failure::new("api/no_such_group", Fault::Usage, message));
     };
-    let status: StatusReport = request::get(home, "/v1/status")?;
+    let status = request::send(home, op::STATUS)?;
     let build = || {
         let hosts = known.hosts.iter().map(|host| host.parse().ok());
         let ticket = GroupTicket {
@@ -286,7 +285,7 @@ fn leave(home: &Home, group: String, yes: bool, output: &Output) -> Result<Done,
         }
     }
     let asked = GroupRequest { group, host: None };
-    let left: LeftReport = request::post(home, "/v1/groups/leave", &asked)?;
+    let left = request::send(home, op::LEAVE_GROUP.with(&asked))?;
     output.answer(&left, |left| {
         let notified = if left.owned {
             ""
@@ -346,7 +345,7 @@ fn agrees(name: &str, loses: &str) -> Result<bool, Failure> {
 }
 
 fn listed(home: &Home) -> Result<GroupsReport, Failure> {
-    request::get(home, "/v1/groups")
+    request::send(home, op::LIST_GROUPS)
 }
 
 fn find(report: GroupsReport, name: &str) -> Option<GroupReport> {

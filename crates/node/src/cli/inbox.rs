@@ -2,11 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use axum::http::Method;
 use overlane_daemon::api::checks::words::{is_full, mailbox_full};
 use overlane_daemon::api::{
-    Client, ClientError, EndedReport, InboxReport, ProbeReport, ProbedReport, StatusReport,
-    counted, instant,
+    Client, ClientError, EndedReport, InboxReport, ProbedReport, StatusReport, counted, instant,
+    operations as op,
 };
 use overlane_node::home::Home;
 
@@ -36,7 +35,7 @@ fn list(home: &Home, fetch: Option<Duration>, output: &Output) -> Result<Done, F
     let report = ask(async {
         let report = match fetch {
             Some(wait) => collect(&client, wait).await,
-            None => client.get("/v1/inbox").await,
+            None => client.send(op::INBOX).await,
         };
         report.map_err(|error| Failure::of_daemon(&error))
     })?;
@@ -46,13 +45,13 @@ fn list(home: &Home, fetch: Option<Duration>, output: &Output) -> Result<Done, F
 
 /// Asks the holders, and polls until each has answered and the inbox has stopped changing.
 async fn collect(client: &Client, wait: Duration) -> Result<InboxReport, ClientError> {
-    let mut report: InboxReport = client.call(Method::POST, "/v1/inbox/fetch", &()).await?;
+    let mut report = client.send(op::FETCH_MAIL).await?;
     let (started, mut announced) = (Instant::now(), false);
     while started.elapsed() < wait && report.has_store && report.failed.is_none() {
         tokio::time::sleep(POLL_INTERVAL).await;
-        let before = std::mem::replace(&mut report, client.get("/v1/inbox").await?);
+        let before = std::mem::replace(&mut report, client.send(op::INBOX).await?);
         let answered = match report.holders.is_empty() {
-            true => is_alone(&client.get("/v1/status").await?),
+            true => is_alone(&client.send(op::STATUS).await?),
             false => report.holders.iter().all(|holder| holder.drained),
         };
         let stored = report.fetched == 0 && report.waiting == before.waiting;
@@ -163,7 +162,7 @@ fn no_holders(overlane: &str) -> String {
 }
 
 fn probe(home: &Home, output: &Output) -> Result<Done, Failure> {
-    let report: ProbeReport = request::post(home, "/v1/inbox/probe", &())?;
+    let report = request::send(home, op::PROBE_INBOX)?;
     let all = report.holders.iter().all(|it| it.taken_ms.is_some());
     let well = all && !report.holders.is_empty();
     output.answer(&report, |report| {

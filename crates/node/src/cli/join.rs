@@ -2,23 +2,22 @@
 
 use std::time::Duration;
 
-use axum::http::Method;
 use overlane_core::Fault;
 use overlane_core::overlay::Invitation;
 use overlane_core::ring::Ticket;
 use overlane_daemon::api::{
-    Cause, Client, ContactChanged, JoinStatusReport, PeerChanged, PeerRequest,
+    AwaitJoinRequest, Cause, Client, JoinOverlayRequest, JoinStatusReport, PeerChanged,
+    PeerRequest, TicketContactRequest, operations as op,
 };
 use overlane_node::contacts::{ticket_name, valid_name};
 use overlane_node::home::{Home, Sources};
 use overlane_node::membership::{MembershipError, check_ticket};
 use serde::Serialize;
-use serde_json::json;
 
 use super::config::config;
 use super::dials::{announcing, code_in, remedy};
 use super::output::{Done, Failure, Output, Text, names, notice};
-use super::{ask, members, only_if_running, peers, request, team};
+use super::{ask, members, peers, request, team};
 
 #[derive(Serialize)]
 pub(super) struct Joined {
@@ -118,7 +117,10 @@ impl Joined {
         let answer = match &ticket.invitation {
             Some(invitation) => accept(home, invitation)
                 .map_err(|failure| members::explain_refused_join(failure, home, output))?,
-            None => peers::change(home, Method::POST, &PeerRequest { url: url.clone() })?,
+            None => request::send_if_running(
+                home,
+                op::ADD_PEER.with(&PeerRequest { url: url.clone() }),
+            )?,
         };
         let running = answer.is_some();
         let changed = match answer {
@@ -156,8 +158,11 @@ impl Joined {
             return Ok(());
         }
         let client = Client::of(home);
-        let body = json!({"ticket": self.ticket, "wait_ms": wait_s.saturating_mul(1_000)});
-        let call = client.call(Method::POST, "/v1/overlay/await-join", &body);
+        let body = AwaitJoinRequest {
+            ticket: self.ticket.to_owned(),
+            wait_ms: Some(wait_s.saturating_mul(1_000)),
+        };
+        let call = client.send(op::AWAIT_JOIN.with(&body));
         let status: JoinStatusReport =
             request::wait_for(announcing(Duration::from_secs(wait_s), output, call))?;
         let linked = status.failure.is_none();
@@ -196,9 +201,10 @@ pub(super) fn save_name(home: &Home, ticket: &Ticket, running: bool, output: &Ou
     let save = || -> Result<(), Failure> {
         let name = valid_name(&name)?;
         if running {
-            let (client, body) = (Client::of(home), json!({"ticket": ticket.to_string()}));
-            let call = client.call(Method::POST, "/v1/contacts/ticket", &body);
-            let _: Option<ContactChanged> = ask(async { only_if_running(call.await) })?;
+            let asked = TicketContactRequest {
+                ticket: ticket.to_string(),
+            };
+            request::send_if_running(home, op::ADD_TICKET_CONTACT.with(&asked))?;
         } else {
             let home = home.lock_for_editing()?;
             let known = home.neighbours().iter().map(|it| it.did).collect();
@@ -228,9 +234,9 @@ pub(super) fn save_name(home: &Home, ticket: &Ticket, running: bool, output: &Ou
 
 /// Saves an invitation. A running daemon also adds its owner as a peer, and says so.
 fn accept(home: &Home, invitation: &Invitation) -> Result<Option<PeerChanged>, Failure> {
-    let (client, body) = (Client::of(home), json!({"ticket": invitation.to_string()}));
-    let call = client.call(Method::POST, "/v1/overlay/join", &body);
-    let answer = ask(async { only_if_running(call.await) })?;
+    let ticket = invitation.to_string();
+    let answer =
+        request::send_if_running(home, op::JOIN_OVERLAY.with(&JoinOverlayRequest { ticket }))?;
     if answer.is_none() {
         home.accept_invitation(invitation, &home.settings(&Sources::of_process())?)?;
     }

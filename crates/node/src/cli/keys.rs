@@ -7,7 +7,7 @@ use std::path::Path;
 
 use overlane_core::Fault;
 use overlane_core::identity::Account;
-use overlane_daemon::api::{DelegateeReport, Identity, instant};
+use overlane_daemon::api::{Identity, Nothing, instant, operations as op};
 use overlane_node::home::{Config, Home, HomeDir, HomeError, KeyConfig, KeyLock, LockError};
 use serde_json::json;
 use zeroize::Zeroizing;
@@ -181,7 +181,7 @@ fn import(home: &Home, file: &Path, lock: &Lock, output: &Output) -> Result<Done
 }
 
 fn rotate(home: &Home, output: &Output) -> Result<Done, Failure> {
-    let report: DelegateeReport = request::post(home, "/v1/key/rotate", &json!({}))?;
+    let report = request::send(home, op::ROTATE_KEY.with(&Nothing {}))?;
     output.answer(&report, |report| {
         format!(
             "the node now signs with key {}, valid until {}",

@@ -1,7 +1,6 @@
 //! `log`: shows or changes the running node's log filter.
 
-use axum::http::Method;
-use overlane_daemon::api::{Client, LogReport, LogRequest};
+use overlane_daemon::api::{Client, LogReport, LogRequest, operations as op};
 use overlane_node::home::Home;
 
 use super::ask;
@@ -17,12 +16,8 @@ pub(super) fn log(
     let client = Client::of(home);
     let answer: Result<LogReport, _> = ask(async {
         Ok(match filter {
-            None => client.get("/v1/log").await,
-            Some(filter) => {
-                client
-                    .call(Method::PUT, "/v1/log", &LogRequest { filter })
-                    .await
-            }
+            None => client.send(op::LOG).await,
+            Some(filter) => client.send(op::SET_LOG.with(&LogRequest { filter })).await,
         })
     })?;
     let mut report = answer.map_err(|error| Failure::of_daemon(&error))?;

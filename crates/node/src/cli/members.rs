@@ -7,12 +7,14 @@ use std::collections::BTreeSet;
 use overlane_core::Fault;
 use overlane_daemon::api::checks::words::{list, size};
 use overlane_daemon::api::{
-    InvitationReport, MemberReport, OverlayReport, SetAsideMailReport, StatusReport, counted,
-    instant,
+    AcceptNameRequest, AdoptInvitationRequest, ExtendInvitationRequest, InvitationReport,
+    MemberReport, MemberRequest, OverlayReport, ReadmitRequest, RemoveMemberRequest,
+    RenameMemberRequest, RevokeInvitationRequest, SetAsideMailReport, counted, instant,
+    operations as op,
 };
 use overlane_node::home::{Home, Sources};
 use overlane_node::membership::{Invitation, MembershipError};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::args::Member;
 use super::contacts::tags_column;
@@ -27,7 +29,7 @@ pub(super) fn member(home: &Home, command: &Member, output: &Output) -> Result<D
         Member::List { ping } => {
             let mut report = load(home, true)?;
             if *ping || (output.is_terminal() && table::needs_ping(&report)) {
-                report = request::get(home, "/v1/overlay?ping=true")?;
+                report = request::send(home, op::SHOW_OVERLAY.call().param("ping", true))?;
             }
             if report.owner.is_none() {
                 return Err(MembershipError::NotPrivate.into());
@@ -39,10 +41,12 @@ pub(super) fn member(home: &Home, command: &Member, output: &Output) -> Result<D
             }
         }
         Member::Rename { member, name } => {
-            let report: OverlayReport = request::post(
+            let report = request::send(
                 home,
-                "/v1/overlay/rename",
-                &json!({"member": member, "name": name}),
+                op::RENAME_MEMBER.with(&RenameMemberRequest {
+                    member: member.clone(),
+                    name: name.clone(),
+                }),
             )
             .map_err(explain_refused_rename)?;
             output.answer(&report, |_| {
@@ -52,8 +56,11 @@ pub(super) fn member(home: &Home, command: &Member, output: &Output) -> Result<D
         Member::Accept { name } => accept(home, name.trim(), output)?,
         Member::Remove { did, keep_ticket } => {
             let before = self::report(home).ok();
-            let body = json!({"member": did, "keep_invitation": keep_ticket});
-            let report: OverlayReport = request::post(home, "/v1/overlay/remove", &body)?;
+            let body = RemoveMemberRequest {
+                member: did.clone(),
+                keep_invitation: *keep_ticket,
+            };
+            let report = request::send(home, op::REMOVE_MEMBER.with(&body))?;
             output.answer(&report, |_| format!("removed {}", did.trim()))?;
             if let Some(before) = &before {
                 warn_of_tickets(before, &report, &output.overlane);
@@ -68,8 +75,11 @@ pub(super) fn member(home: &Home, command: &Member, output: &Output) -> Result<D
             explain_replacement(home, did.trim(), output);
         }
         Member::Readmit { did, discard_mail } => {
-            let body = json!({"member": did, "discard_mail": discard_mail});
-            let report: OverlayReport = request::post(home, "/v1/overlay/readmit", &body)?;
+            let body = ReadmitRequest {
+                member: did.clone(),
+                discard_mail: *discard_mail,
+            };
+            let report = request::send(home, op::READMIT_MEMBER.with(&body))?;
             output.answer(&report, |_| format!("readmitted {}", did.trim()))?;
             let fate = if *discard_mail {
                 "discarded"
@@ -81,13 +91,21 @@ pub(super) fn member(home: &Home, command: &Member, output: &Output) -> Result<D
             }
         }
         Member::Appoint { did } => {
-            let report: OverlayReport =
-                request::post(home, "/v1/overlay/appoint", &json!({"member": did}))?;
+            let report = request::send(
+                home,
+                op::APPOINT_ADMIN.with(&MemberRequest {
+                    member: did.clone(),
+                }),
+            )?;
             output.answer(&report, |_| format!("{} is an administrator", did.trim()))?;
         }
         Member::Dismiss { did } => {
-            let report: OverlayReport =
-                request::post(home, "/v1/overlay/dismiss", &json!({"member": did}))?;
+            let report = request::send(
+                home,
+                op::DISMISS_ADMIN.with(&MemberRequest {
+                    member: did.clone(),
+                }),
+            )?;
             output.answer(&report, |_| {
                 format!("{} is no longer an administrator", did.trim())
             })?;
@@ -96,8 +114,10 @@ pub(super) fn member(home: &Home, command: &Member, output: &Output) -> Result<D
         Member::Recover { file } => return recovery::recover(home, file, output),
         Member::Revoke { id } => {
             let id = invitation_id(id)?;
-            let report: OverlayReport =
-                request::post(home, "/v1/overlay/revoke", &json!({"id": id}))?;
+            let report = request::send(
+                home,
+                op::REVOKE_INVITATION.with(&RevokeInvitationRequest { id: id.clone() }),
+            )?;
             output.answer(&report, |_| format!("revoked invitation {id}"))?;
         }
         Member::Extend { id, expires, uses } => {
@@ -105,8 +125,12 @@ pub(super) fn member(home: &Home, command: &Member, output: &Output) -> Result<D
                 invitation_id(id)?,
                 u64::try_from(expires.as_millis()).unwrap_or(u64::MAX),
             );
-            let body = json!({"id": id, "lifetime_ms": lifetime_ms, "uses": uses});
-            let report: OverlayReport = request::post(home, "/v1/overlay/extend", &body)?;
+            let body = ExtendInvitationRequest {
+                id: id.clone(),
+                lifetime_ms,
+                uses: *uses,
+            };
+            let report = request::send(home, op::EXTEND_INVITATION.with(&body))?;
             output.answer(&report, |report| {
                 Text::from_iter(
                     report
@@ -119,15 +143,12 @@ pub(super) fn member(home: &Home, command: &Member, output: &Output) -> Result<D
         }
         Member::Adopt { id, tags } => {
             let id = invitation_id(id)?;
-            let report: Value =
-                request::post(home, "/v1/overlay/adopt", &json!({"id": id, "tags": tags}))?;
-            let members = counted(
-                report
-                    .get("members")
-                    .and_then(Value::as_u64)
-                    .unwrap_or_default(),
-                "member",
-            );
+            let asked = AdoptInvitationRequest {
+                id: id.clone(),
+                tags: tags.clone(),
+            };
+            let report = request::send(home, op::ADOPT_INVITATION.with(&asked))?;
+            let members = counted(report.members, "member");
             output.answer(&report, |_| {
                 format!(
                     "adopted ticket {id} with {members} so far; the others follow when they link"
@@ -167,7 +188,7 @@ fn leave(home: &Home, output: &Output) -> Result<(), Failure> {
 
 /// Carries out `--open`, which a running node cannot follow.
 pub(super) fn make_open(home: &Home) -> Result<(), Failure> {
-    match request::get_if_running::<StatusReport>(home, "/v1/status")? {
+    match request::send_if_running(home, op::STATUS)? {
         Some(status) if status.open => Ok(()),
         Some(_) => {
             let message = "the node is running, and is not open";
@@ -233,11 +254,10 @@ pub(super) fn report(home: &Home) -> Result<OverlayReport, Failure> {
 
 /// `is_detailed` includes everything that the node knows about each member.
 pub(super) fn load(home: &Home, is_detailed: bool) -> Result<OverlayReport, Failure> {
-    let path = match is_detailed {
-        true => "/v1/overlay",
-        false => "/v1/overlay?brief=true",
-    };
-    let running = request::get_if_running(home, path)?;
+    let call = op::SHOW_OVERLAY
+        .call()
+        .optional("brief", (!is_detailed).then_some(true));
+    let running = request::send_if_running(home, call)?;
     if let Some(report) = running {
         return Ok(report);
     }
@@ -272,8 +292,12 @@ fn accept(home: &Home, name: &str, output: &Output) -> Result<(), Failure> {
     let before = report(home)?;
     // Once the move is accepted, the node no longer knows which account had the name.
     let stranded = stranded_notes(home, output);
-    let after: OverlayReport =
-        request::post(home, "/v1/overlay/accept-name", &json!({"name": name}))?;
+    let after = request::send(
+        home,
+        op::ACCEPT_NAME.with(&AcceptNameRequest {
+            name: name.to_owned(),
+        }),
+    )?;
     output.answer(&after, |after| {
         if moves(after) < moves(&before) {
             format!("accepted the name {name}")

@@ -1,6 +1,6 @@
 //! `metrics`: prints a node's metrics as OpenMetrics text.
 
-use overlane_daemon::api::{Client, metrics_page};
+use overlane_daemon::api::{Client, metrics_page, operations as op};
 use overlane_node::home::Home;
 use serde_json::json;
 
@@ -19,7 +19,7 @@ pub(super) fn metrics(home: &Home, asked: &Metrics, output: &Output) -> Result<D
     if asked.page {
         return page(output);
     }
-    let text = request::wait_for(Client::of(home).text("/metrics"))?;
+    let text = request::wait_for(Client::of(home).text(op::METRICS.call()))?;
     output.answer(&json!({ "openmetrics": text }), |_| {
         Text::page(text.trim_end())
     })?;

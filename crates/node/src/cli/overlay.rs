@@ -2,12 +2,11 @@
 
 use std::io::{IsTerminal, stderr};
 
-use axum::http::Method;
 use overlane_core::Fault;
 use overlane_core::ring::Ticket;
 use overlane_daemon::api::{
     Client, DestinationRequest, InviteReport, InviteRequest, ListenAddressReport, PeerReport,
-    PingReport, RouteReport, StatusReport, UrlsReport, counted, instant,
+    counted, instant, operations as op,
 };
 use overlane_link::http::{NodeUrl, URL_SEPARATOR};
 use overlane_node::contacts::{named_ticket, valid_name};
@@ -41,7 +40,7 @@ struct Terms {
 /// Prints a ticket to this node.
 pub(super) fn invite(home: &Home, asked: &Invite, output: &Output) -> Result<Done, Failure> {
     let (client, given) = (Client::of(home), &asked.url);
-    let report = request::wait_for(client.get::<StatusReport>("/v1/status"))?;
+    let report = request::wait_for(client.send(op::STATUS))?;
     if report.role.leaf.is_some() {
         notice(format_args!(
             "warning: this node is a leaf, so its ticket links only to it and not to the ring"
@@ -63,7 +62,7 @@ pub(super) fn invite(home: &Home, asked: &Invite, output: &Output) -> Result<Don
     if let Some(name) = &asked.name {
         check_guest_name(home, &valid_name(name)?, is_private, output);
     }
-    let listed = request::wait_for(client.get::<UrlsReport>("/v1/urls"))?;
+    let listed = request::wait_for(client.send(op::URLS))?;
     let (own_name, addresses) = (listed.name, listed.addresses);
     let urls: Vec<String> = if given.is_empty() {
         listed.urls
@@ -212,7 +211,7 @@ fn issue(client: &Client, asked: &Invite, urls: &[String]) -> Result<(String, Te
         expires_ms,
         uses,
         ..
-    } = request::wait_for(client.call(Method::POST, "/v1/overlay/invite", &request))?;
+    } = request::wait_for(client.send(op::INVITE_MEMBER.with(&request)))?;
     Ok((
         ticket,
         Terms {
@@ -225,7 +224,10 @@ fn issue(client: &Client, asked: &Invite, urls: &[String]) -> Result<(String, Te
 
 /// Asks whether a node is there.
 pub(super) fn ping(home: &Home, did: String, output: &Output) -> Result<Done, Failure> {
-    let pong: PingReport = ask_ring(home, "/v1/ping", did)?;
+    let pong = request::send(
+        home,
+        op::PING.with(&DestinationRequest { destination: did }),
+    )?;
     output.answer(&pong, |pong| {
         let hops = if pong.hops == 1 { "hop" } else { "hops" };
         format!(
@@ -238,7 +240,10 @@ pub(super) fn ping(home: &Home, did: String, output: &Output) -> Result<Done, Fa
 
 /// Shows the route to a node.
 pub(super) fn route(home: &Home, did: String, output: &Output) -> Result<Done, Failure> {
-    let route: RouteReport = ask_ring(home, "/v1/route", did)?;
+    let route = request::send(
+        home,
+        op::ROUTE.with(&DestinationRequest { destination: did }),
+    )?;
     output.answer(&route, |route| {
         let end = match route.end.as_str() {
             "arrives" => "arrives",
@@ -255,13 +260,4 @@ pub(super) fn route(home: &Home, did: String, output: &Output) -> Result<Done, F
     } else {
         Done::No
     })
-}
-
-fn ask_ring<T: serde::de::DeserializeOwned>(
-    home: &Home,
-    path: &str,
-    destination: String,
-) -> Result<T, Failure> {
-    let asked = DestinationRequest { destination };
-    request::post(home, path, &asked)
 }

@@ -5,11 +5,10 @@
 
 use std::time::Duration;
 
-use axum::http::Method;
 use overlane_core::Fault;
 use overlane_daemon::api::{
-    Cause, Client, NeighbourReport, PeerChanged, PeerReport, PeerRequest, PeersReport, RoleName,
-    counted,
+    Cause, NeighbourReport, PeerChanged, PeerReport, PeerRequest, PeersReport, RoleName, counted,
+    operations as op,
 };
 use overlane_link::http::URL_SEPARATOR;
 use overlane_runtime::home::{Home, HomeDir, Sources, peer_url};
@@ -19,8 +18,8 @@ use super::args::Peer;
 use super::config::config;
 use super::dials::{await_peers, has_failed, is_linked, remedy};
 use super::output::{Done, Failure, Output, Text};
-use super::request::get_if_running;
-use super::{ask, only_if_running, overlay, role};
+use super::request::send_if_running;
+use super::{overlay, role};
 
 #[derive(Serialize)]
 struct Changed {
@@ -66,7 +65,7 @@ fn configured_as(home: &Home, url: String) -> String {
 
 fn add(home: &Home, url: String, wait: Option<Duration>, output: &Output) -> Result<Done, Failure> {
     let asked = PeerRequest { url: url.clone() };
-    let running = change(home, Method::POST, &asked)?;
+    let running = send_if_running(home, op::ADD_PEER.with(&asked))?;
     let answer = match running {
         Some(changed) => Changed {
             changed,
@@ -119,7 +118,7 @@ fn added_in_words(added: &Added, url: &str, output: &Output) -> Text {
 
 fn drop_peer(home: &Home, url: String, output: &Output) -> Result<Done, Failure> {
     let asked = PeerRequest { url: url.clone() };
-    let answer = match change(home, Method::DELETE, &asked)? {
+    let answer = match send_if_running(home, op::DROP_PEER.with(&asked))? {
         Some(changed) => Changed {
             changed,
             running: true,
@@ -144,7 +143,7 @@ fn drop_peer(home: &Home, url: String, output: &Output) -> Result<Done, Failure>
 }
 
 fn list(home: &Home, output: &Output) -> Result<Done, Failure> {
-    let answer = get_if_running::<PeersReport>(home, "/v1/peers")?;
+    let answer = send_if_running(home, op::PEERS)?;
     let report = match answer {
         Some(report) => report,
         None => {
@@ -220,15 +219,6 @@ pub(super) fn in_words(peer: &PeerReport) -> Text {
         text.line(format_args!("    {} ({})", cause.message, cause.error));
     }
     text
-}
-
-pub(super) fn change(
-    home: &Home,
-    method: Method,
-    asked: &PeerRequest,
-) -> Result<Option<PeerChanged>, Failure> {
-    let client = Client::of(home);
-    ask(async { only_if_running(client.call(method, "/v1/peers", asked).await) })
 }
 
 /// Adds a peer to the configuration for the next `run`, and returns whether it is new.

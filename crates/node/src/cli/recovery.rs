@@ -4,10 +4,10 @@ use std::path::Path;
 use std::{fs, io};
 
 use overlane_core::Fault;
-use overlane_daemon::api::{OverlayReport, counted};
+use overlane_daemon::api::{RecoverOverlayRequest, RecoveryKeyRequest, counted, operations as op};
 use overlane_node::home::Home;
 use overlane_node::membership::{MembershipError, RecoveryKey};
-use serde_json::{Value, json};
+use serde_json::json;
 use zeroize::Zeroizing;
 
 use super::members::{note_set_aside_mail, report};
@@ -37,8 +37,10 @@ pub(super) fn create(home: &Home, file: &Path, output: &Output) -> Result<Done, 
         (false, None) => Home::create_recovery_key(file)?,
     };
     let (public_key, file) = (key.anchor().to_string(), file.display().to_string());
-    let body = json!({"public_key": public_key});
-    request::post::<Value>(home, "/v1/overlay/recovery_key", &body)
+    let body = RecoveryKeyRequest {
+        public_key: Some(public_key.clone()),
+    };
+    request::send(home, op::SET_RECOVERY_KEY.with(&body))
         .map_err(|it| it.and(format_args!("the key in {file} may not be registered")))?;
     output.answer(&json!({"file": file, "public_key": public_key}), |_| {
         Text::from_iter([
@@ -51,8 +53,10 @@ pub(super) fn create(home: &Home, file: &Path, output: &Output) -> Result<Done, 
 
 /// Makes this node the owner.
 pub(super) fn recover(home: &Home, file: &Path, output: &Output) -> Result<Done, Failure> {
-    let body = json!({"key": read(file)?.to_string()});
-    let report: OverlayReport = request::post(home, "/v1/overlay/recover", &body)?;
+    let body = RecoverOverlayRequest {
+        key: read(file)?.to_string(),
+    };
+    let report = request::send(home, op::RECOVER_OVERLAY.with(&body))?;
     output.answer(&report, |report| {
         let overlane = &output.overlane;
         let members = report.members.iter().filter(|it| it.state == "member");

@@ -1,10 +1,9 @@
 //! `ref list | show | ticket | drop | revoke | peers | release`: the references that the running node stores.
 
-use axum::http::Method;
 use overlane_core::Fault;
 use overlane_daemon::api::{
-    Client, DropRequest, ReferencePeerReport, ReferencePeersReport, ReferenceReport,
-    ReferencesReport, ReleasePeerRequest, RevokeRequest, TicketReport, TicketRequest, counted,
+    DropRequest, ReferencePeerReport, ReferencePeersReport, ReferenceReport, ReferencesReport,
+    ReleasePeerRequest, RevokeRequest, TicketRequest, counted, operations as op,
 };
 use overlane_node::home::Home;
 
@@ -17,8 +16,7 @@ pub(super) fn refs(home: &Home, asked: &Refs, output: &Output) -> Result<Done, F
         Refs::List => output.answer(&stored(home)?, |report| list(report, output))?,
         Refs::Show { number } => output.answer(&find(home, number)?, |it| details(it, output))?,
         Refs::Ticket { number } => {
-            let report: TicketReport =
-                request::post(home, "/v1/refs/ticket", &TicketRequest::new(number))?;
+            let report = request::send(home, op::SHARE_TICKET.with(&TicketRequest::new(number)))?;
             output.answer(&report, |report| Text::new(&report.ticket))?;
             if let Some(reason) = &report.unavailable {
                 notice(format_args!(
@@ -27,17 +25,15 @@ pub(super) fn refs(home: &Home, asked: &Refs, output: &Output) -> Result<Done, F
             }
         }
         Refs::Drop { number } => {
-            let dropped: ReferenceReport = request::wait_for(Client::of(home).call(
-                Method::DELETE,
-                "/v1/refs",
-                &DropRequest { number },
-            ))?;
+            let dropped = request::send(home, op::DROP_REFERENCE.with(&DropRequest { number }))?;
             output.answer(&dropped, |_| format!("Dropped reference {number}."))?;
         }
-        Refs::Peers => output.answer(&request::get(home, "/v1/refs/peers")?, peers)?,
+        Refs::Peers => output.answer(&request::send(home, op::LIST_REFERENCE_PEERS)?, peers)?,
         Refs::Release { ref peer } => {
-            let released: ReferencePeerReport =
-                request::post(home, "/v1/refs/release", &ReleasePeerRequest::new(peer))?;
+            let released = request::send(
+                home,
+                op::RELEASE_REFERENCE_PEER.with(&ReleasePeerRequest::new(peer)),
+            )?;
             output.answer(&released, |peer| {
                 format!("Released {}: {}.", peer.did, shared_with(peer))
             })?;
@@ -53,7 +49,7 @@ pub(super) fn refs(home: &Home, asked: &Refs, output: &Output) -> Result<Done, F
                 hard,
                 reason,
             };
-            let revoked: ReferenceReport = request::post(home, "/v1/refs/revoke", &asked)?;
+            let revoked = request::send(home, op::REVOKE_REFERENCE.with(&asked))?;
             output.answer(&revoked, |revoked| match revoked.holders.len() {
                 0 => format!("Revoked reference {number}."),
                 holders => format!(
@@ -102,7 +98,7 @@ fn find(home: &Home, number: u64) -> Result<ReferenceReport, Failure> {
 }
 
 fn stored(home: &Home) -> Result<ReferencesReport, Failure> {
-    request::get(home, "/v1/refs")
+    request::send(home, op::LIST_REFERENCES)
 }
 
 fn list(report: &ReferencesReport, output: &Output) -> Text {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use overlane_daemon::api::{Client, ModeReport};
+use overlane_daemon::api::{Client, operations as op};
 use overlane_node::home::Home;
 use tokio::time::timeout;
 
@@ -16,7 +16,7 @@ const MODE_WITHIN: Duration = Duration::from_secs(1);
 /// `None` if no daemon of this protocol answers.
 pub(super) fn of_running(home: &Home) -> Option<String> {
     let client = Client::of(home);
-    let mode = async { Ok(timeout(MODE_WITHIN, client.get::<ModeReport>("/v1/mode")).await) };
+    let mode = async { Ok(timeout(MODE_WITHIN, client.send(op::MODE)).await) };
     ask_unwatched(mode).ok()?.ok()?.ok()?.version
 }
 

@@ -1,9 +1,7 @@
 //! Blocking requests to the daemon, for commands that make one at a time.
 
-use axum::http::Method;
-use overlane_daemon::api::{Client, ClientError};
+use overlane_daemon::api::{Call, Client, ClientError};
 use overlane_node::home::Home;
-use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::output::Failure;
@@ -16,22 +14,18 @@ pub(super) fn wait_for<T>(
     ask(async { request.await.map_err(|error| Failure::of_daemon(&error)) })
 }
 
-pub(super) fn get<T: DeserializeOwned>(home: &Home, path: &str) -> Result<T, Failure> {
-    wait_for(Client::of(home).get(path))
-}
-
-/// Like [`get`], but gives `None` when no daemon runs.
-pub(super) fn get_if_running<T: DeserializeOwned>(
+pub(super) fn send<T: DeserializeOwned>(
     home: &Home,
-    path: &str,
-) -> Result<Option<T>, Failure> {
-    ask(async { only_if_running(Client::of(home).get(path).await) })
-}
-
-pub(super) fn post<T: DeserializeOwned>(
-    home: &Home,
-    path: &str,
-    body: &impl Serialize,
+    call: impl Into<Call<T>>,
 ) -> Result<T, Failure> {
-    wait_for(Client::of(home).call(Method::POST, path, body))
+    wait_for(Client::of(home).send(call.into()))
+}
+
+/// Like [`send`], but gives `None` when no daemon runs.
+pub(super) fn send_if_running<T: DeserializeOwned>(
+    home: &Home,
+    call: impl Into<Call<T>>,
+) -> Result<Option<T>, Failure> {
+    let call = call.into();
+    ask(async { only_if_running(Client::of(home).send(call).await) })
 }

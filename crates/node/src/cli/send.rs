@@ -5,7 +5,7 @@ use std::path::Path;
 use indicatif::ProgressStyle;
 use overlane_core::Fault;
 use overlane_core::wire::bounds::MESSAGE_MAX_BYTES;
-use overlane_daemon::api::{Client, OverlayReport};
+use overlane_daemon::api::operations as op;
 use overlane_node::home::Home;
 
 use super::args::Send;
@@ -60,7 +60,7 @@ pub(super) fn send(home: &Home, mut send: Send, output: &Output) -> Result<Done,
 pub(super) fn warn_of_exclusion(home: &Home) {
     super::dials::warn_of_other_protocols(home, |_| false);
     // An error is left to the command's own request.
-    if let Ok(overlay) = super::request::get::<OverlayReport>(home, "/v1/overlay?brief=true")
+    if let Ok(overlay) = super::request::send(home, op::SHOW_OVERLAY.call().param("brief", true))
         && overlay.excluded
         && let Some(cause) = overlay.refusal
     {
@@ -73,10 +73,8 @@ pub(super) fn warn_of_exclusion(home: &Home) {
 
 /// Says so if the node is offline, and the meaning of `to`, or else of "all", may have changed.
 fn note_saved_names(home: &Home, to: Option<&String>) {
-    let call = overlane_daemon::api::Call::get("/v1/overlay/ready").optional("to", to);
-    let report: Result<serde_json::Value, _> =
-        super::request::wait_for(Client::of(home).connection().send(call));
-    if report.is_ok_and(|report| report.get("current") == Some(&false.into())) {
+    let call = op::AWAIT_READY.call().optional("to", to);
+    if super::request::send(home, call).is_ok_and(|report| !report.current) {
         notice(
             "note: no server answers, so this uses the members and names that this node has saved",
         );

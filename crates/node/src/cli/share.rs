@@ -8,11 +8,10 @@ use std::io::{self, IsTerminal, Write};
 use std::path::Path;
 use std::time::Duration;
 
-use axum::http::Method;
 use overlane_core::Fault;
 use overlane_daemon::api::{
     Client, DropRequest, FetchLine, FetchRequest, FileReport, Lines, RawPart, ReferenceReport,
-    counted,
+    counted, operations as op,
 };
 use overlane_node::home::Home;
 use overlane_node::share::{About, Download, ShareError};
@@ -114,7 +113,7 @@ pub(super) fn fetch(home: &Home, fetch: &Fetch, output: &Output) -> Result<Done,
         };
         if fetch.drop {
             let asked = DropRequest { number };
-            let dropped = client.call(Method::DELETE, "/v1/refs", &asked).await;
+            let dropped = client.send(op::DROP_REFERENCE.with(&asked)).await;
             let _: ReferenceReport = dropped.map_err(|error| Failure::of_daemon(&error))?;
         }
         Ok(Fetched {
@@ -224,10 +223,9 @@ async fn begin(
     wait: Option<Duration>,
 ) -> Result<(Lines, u64, String, FileReport), Failure> {
     let ticket = ticket.to_owned();
-    let mut path = "/v1/fetch?raw=true".to_owned();
-    path.extend(wait.map(|wait| format!("&wait={}ms", wait.as_millis())));
+    let call = op::FETCH.with(&FetchRequest { ticket, from });
     let lines = client
-        .call_lines(&path, &FetchRequest { ticket, from })
+        .lines(call.param("raw", true).duration("wait", wait))
         .await;
     let mut lines = lines.map_err(|error| Failure::of_daemon(&error))?;
     match next(&mut lines).await? {

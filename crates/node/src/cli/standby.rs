@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use overlane_core::Coded;
-use overlane_daemon::api::{Cause, Client, ModeName, ModeReport, StandbyApi};
+use overlane_daemon::api::{Cause, Client, ModeName, ModeReport, StandbyApi, operations as op};
 use overlane_node::NodeError;
 use overlane_node::home::{Home, HomeError, KeyLock, Mode, OpenHome, PostgresHome};
 use overlane_storage_postgres::is_transient;
@@ -147,7 +147,7 @@ impl Standby<'_> {
 /// The report of this home's daemon, if it is a standby.
 pub(super) fn of_running(home: &Home) -> Option<ModeReport> {
     let client = Client::of(home);
-    let report = ask(async { Ok(client.get::<ModeReport>("/v1/mode").await.ok()) });
+    let report = ask(async { Ok(client.send(op::MODE).await.ok()) });
     report.ok()?.filter(|it| it.mode == ModeName::Standby)
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use overlane_daemon::api::{LinkReport, LiveReport, OpenedStore, StatusReport};
+use overlane_daemon::api::{LinkReport, LiveReport, OpenedStore, StatusReport, operations as op};
 use overlane_node::home::Home;
 
 use super::dials::is_linked;
@@ -12,7 +12,7 @@ use super::{depths, identity, peers, request, role, standby, team};
 
 /// Prints the status.
 pub(super) fn status(home: &Home, output: &Output) -> Result<Done, Failure> {
-    let report = request::get::<StatusReport>(home, "/v1/status");
+    let report = request::send(home, op::STATUS);
     if report
         .as_ref()
         .is_err_and(|it| it.code() == standby::REFUSAL)

@@ -6,7 +6,7 @@
 use std::path::Path;
 
 use overlane_core::Fault;
-use overlane_daemon::api::{BoundsReport, Client, LogReport, StatusReport};
+use overlane_daemon::api::{Client, operations as op};
 use overlane_node::home::{Home, Sources};
 use overlane_node::logs::Redactor;
 use serde_json::{Value, json};
@@ -54,9 +54,9 @@ pub(super) fn bundle(home: &Home, file: &Path, output: &Output) -> Result<Done, 
 fn collected(home: &Home, output: &Output) -> Result<Value, Failure> {
     let client = Client::of(home);
     let asked = ask(async {
-        let status = only_if_running(client.get::<StatusReport>("/v1/status").await)?;
-        let bounds = only_if_running(client.get::<BoundsReport>("/v1/bounds").await)?;
-        let log = match client.get::<LogReport>("/v1/log").await {
+        let status = only_if_running(client.send(op::STATUS).await)?;
+        let bounds = only_if_running(client.send(op::BOUNDS).await)?;
+        let log = match client.send(op::LOG).await {
             Err(error) if error.code() == "api/no_log" => None,
             answer => only_if_running(answer)?,
         };

@@ -3,16 +3,15 @@
 use std::path::Path;
 use std::time::Duration;
 
-use axum::http::Method;
 use indicatif::ProgressBar;
 use overlane_core::Fault;
 use overlane_core::mail::MAIL_DATA_MAX_BYTES;
 use overlane_core::seal::SEALED_OVERHEAD_BYTES;
 use overlane_core::wire::bounds::{DATA_MAX_BYTES, FRAME_MAX_BYTES, NAMESPACE_MAX_BYTES};
 use overlane_daemon::api::{
-    ArrivedReport, ClassName, Client, ClientError, DestinationRequest, OfferAgainRequest,
+    ArrivedReport, Call, ClassName, Client, ClientError, DestinationRequest, OfferAgainRequest,
     PeersReport, PingReport, SendOutcome, SendReceipt, SendRequest, UploadLine, UploadRequest,
-    counted, instant,
+    counted, instant, operations as op,
 };
 use overlane_node::home::Home;
 use serde::Serialize;
@@ -167,7 +166,7 @@ fn answers_ping(home: &Home, send: &Transaction) -> bool {
     };
     let (client, request) = (Client::of(home), DestinationRequest { destination });
     let pong = ask(async {
-        Ok(tokio::time::timeout(PING_WAIT, client.call(Method::POST, "/v1/ping", &request)).await)
+        Ok(tokio::time::timeout(PING_WAIT, client.send(op::PING.with(&request))).await)
     });
     matches!(pong, Ok(Ok(Ok(PingReport { .. }))))
 }
@@ -182,7 +181,7 @@ fn why_held(home: &Home, send: &Transaction) -> &'static str {
         None => report.role.unlinkable.is_empty(),
     };
     let client = Client::of(home);
-    match ask(async { Ok(client.get("/v1/peers").await.is_ok_and(has_routes)) }) {
+    match ask(async { Ok(client.send(op::PEERS).await.is_ok_and(has_routes)) }) {
         Ok(true) => "is offline",
         _ => "has no route from this node",
     }
@@ -286,13 +285,12 @@ fn sign(home: &Home, send: &Transaction, output: &Output) -> Result<SendReceipt,
     let Some(path) = &send.keep else {
         return call(
             home,
-            "/v1/transactions",
-            &asked,
+            op::SEND_TRANSACTION.with(&asked),
             Waits::of(send.wait, awaited),
         );
     };
     let mut keep = Keep::open(path)?;
-    let signed = call(home, "/v1/sign", &asked, Waits::of(send.wait, None));
+    let signed = call(home, op::SIGN.with(&asked), Waits::of(send.wait, None));
     let kept = signed.and_then(|signed| keep.write(&signed).map(|()| signed));
     let offer = OfferAgainRequest {
         signed: kept.inspect_err(|_| keep.forget())?.signed,
@@ -301,8 +299,7 @@ fn sign(home: &Home, send: &Transaction, output: &Output) -> Result<SendReceipt,
     };
     call(
         home,
-        &format!("/v1/offer_again?hold={holds}"),
-        &offer,
+        op::OFFER_AGAIN.with(&offer).param("hold", holds),
         Waits::of(send.wait, awaited),
     )
 }
@@ -371,18 +368,17 @@ fn offer_again(home: &Home, file: &Path, send: &Transaction) -> Result<SendRecei
         wait_ms: wait_ms(send),
         receipt_ms: receipt_ms(send),
     };
-    call(home, "/v1/offer_again", &asked, Waits::of(send.wait, None))
+    call(
+        home,
+        op::OFFER_AGAIN.with(&asked),
+        Waits::of(send.wait, None),
+    )
 }
 
-fn call(
-    home: &Home,
-    path: &str,
-    asked: &impl Serialize,
-    waits: Waits,
-) -> Result<SendReceipt, Failure> {
+fn call(home: &Home, call: Call<SendReceipt>, waits: Waits) -> Result<SendReceipt, Failure> {
     let client = Client::of(home);
     ask(async {
-        let question = client.call(Method::POST, path, asked);
+        let question = client.send(call);
         let answer = waits.said(&client, question).await;
         answer.map_err(|error| Failure::of_daemon(&error))
     })

@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::future::Future;
 use std::time::Duration;
 
-use overlane_daemon::api::{Client, LinksReport};
+use overlane_daemon::api::{Client, operations as op};
 use tokio::time::sleep;
 
 use super::output::notice;
@@ -30,7 +30,7 @@ impl Waits {
     /// Awaits a request while reporting what it is waiting for.
     pub(super) async fn said<T>(&self, client: &Client, question: impl Future<Output = T>) -> T {
         let linked = async || {
-            let links = client.get::<LinksReport>("/v1/links").await;
+            let links = client.send(op::LINKS).await;
             links
                 .ok()
                 .map(|links| links.links.iter().any(|link| link.up))

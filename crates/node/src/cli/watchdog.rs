@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use futures_util::future::{FutureExt, LocalBoxFuture};
 use overlane_core::Fault;
-use overlane_daemon::api::Client;
+use overlane_daemon::api::{Call, Client, operations as op};
 use overlane_node::home::Home;
 use serde::de::IgnoredAny;
 use tokio::time::{sleep, timeout};
@@ -134,7 +134,7 @@ fn alarm(wait: Option<Duration>) -> LocalBoxFuture<'static, ()> {
         let interval = wait.unwrap_or(silence.min(LONG_SILENCE_MAX) / PROBE_FRACTION);
         tokio::select! {
             () = frozen(&watchdog.client, interval, silence) => {}
-            () = ignores(&watchdog.client, "/v1/health", interval, LONG_SILENCE_MAX), if watchdog.is_report => {}
+            () = ignores(&watchdog.client, op::HEALTH.call().decode_as(), interval, LONG_SILENCE_MAX), if watchdog.is_report => {}
         }
         watchdog.has_given_up.store(true, Ordering::Relaxed);
     })
@@ -143,13 +143,13 @@ fn alarm(wait: Option<Duration>) -> LocalBoxFuture<'static, ()> {
 /// Probes the daemon at this interval, and resolves once it ignores a probe for `silence`. A daemon
 /// that only waits for its disk still answers.
 pub(super) async fn frozen(client: &Client, interval: Duration, silence: Duration) {
-    ignores(client, "/v1/mode", interval, silence).await;
+    ignores(client, op::MODE.call().decode_as(), interval, silence).await;
 }
 
-async fn ignores(client: &Client, route: &str, interval: Duration, silence: Duration) {
+async fn ignores(client: &Client, call: Call<IgnoredAny>, interval: Duration, silence: Duration) {
     loop {
         sleep(interval.max(PROBE_INTERVAL_MIN)).await;
-        let mut probe = pin!(client.get::<IgnoredAny>(route));
+        let mut probe = pin!(client.send(call.clone()));
         let mut silent = Duration::ZERO;
         while timeout(TICK, &mut probe).await.is_err() {
             silent += TICK;

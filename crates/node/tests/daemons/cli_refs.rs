@@ -7,7 +7,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use crate::support::{Answer, Place};
-use overlane_daemon::api::{Client, FetchLine, FetchRequest};
+use overlane_daemon::api::{Client, FetchLine, FetchRequest, operations};
 use overlane_node::home::Home;
 use serde_json::Value;
 
@@ -150,7 +150,7 @@ fn cli_a_fetch_resumes_after_its_owner_is_killed() {
     };
     let mut come = Vec::new();
     let mut lines = runtime
-        .block_on(client.call_lines("/v1/fetch", &asked))
+        .block_on(client.lines(operations::FETCH.with(&asked)))
         .expect("lines");
     loop {
         match runtime.block_on(lines.next()).expect("a line") {
@@ -203,7 +203,7 @@ fn cli_parts_are_fetched_in_ranges_and_can_be_read_as_raw_bytes() {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     runtime.block_on(async {
         let mut lines = client
-            .call_lines("/v1/fetch?raw=true", &asked)
+            .lines(operations::FETCH.with(&asked).param("raw", true))
             .await
             .unwrap();
         assert!(matches!(

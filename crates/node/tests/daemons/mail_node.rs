@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 
-use overlane_daemon::api::{Client, EventLine, InboxReport};
+use overlane_daemon::api::{Client, EventLine, InboxReport, operations};
 use overlane_node::home::Home;
 use tokio::sync::watch;
 use tokio::task::block_in_place;
@@ -128,7 +128,10 @@ impl Node {
 
 /// Tracks a node's mail state from its current status and all later events.
 async fn watch_mail(client: &Client) -> watch::Receiver<Seen> {
-    let mut lines = client.lines("/v1/events").await.expect("events");
+    let mut lines = client
+        .lines(operations::EVENTS.call())
+        .await
+        .expect("events");
     let begin = lines.next().await.expect("a line");
     assert!(matches!(begin, Some(EventLine::Watching)));
     let report: InboxReport = client.get("/v1/inbox").await.expect("a report");

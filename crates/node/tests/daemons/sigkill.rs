@@ -10,7 +10,8 @@ use crate::support::{Daemon, Place};
 use axum::http::Method;
 use overlane_daemon::api::delivery::{MessageList, ReceivedMessage, Settled};
 use overlane_daemon::api::{
-    Call, Client, ClientError, EventLine, OfferAgainRequest, SendReceipt, SendRequest, StatusReport,
+    Call, Client, ClientError, EventLine, OfferAgainRequest, SendReceipt, SendRequest,
+    StatusReport, operations,
 };
 use overlane_node::home::Home;
 use overlane_storage_native::testkit::Seeded;
@@ -53,7 +54,10 @@ impl Life {
     async fn begin(place: &Place, seen: &Arc<Mutex<Seen>>) -> Self {
         let daemon = place.daemon();
         let client = client(place);
-        let mut lines = client.lines("/v1/events").await.expect("a watch");
+        let mut lines = client
+            .lines(operations::EVENTS.call())
+            .await
+            .expect("a watch");
         let begin = lines.next().await.expect("a line");
         assert!(matches!(begin, Some(EventLine::Watching)), "{begin:?}");
         let (judged_out, judged) = watch::channel(0);
@@ -125,7 +129,10 @@ fn client(place: &Place) -> Client {
 
 /// Counts the links that come up at a daemon, from now on.
 async fn links_up(place: &Place) -> watch::Receiver<u64> {
-    let mut lines = client(place).lines("/v1/events").await.expect("events");
+    let mut lines = client(place)
+        .lines(operations::EVENTS.call())
+        .await
+        .expect("events");
     let begin = lines.next().await.expect("a line");
     assert!(matches!(begin, Some(EventLine::Watching)));
     let (up_out, up) = watch::channel(0);

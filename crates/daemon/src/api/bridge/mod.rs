@@ -26,6 +26,7 @@ use tokio::sync::Semaphore;
 
 pub(super) use self::apps::Confinement;
 use self::tables::Tables;
+use super::operations::OPEN_OBJECT_SESSION;
 
 /// The value of the `Upgrade` header, which has the version of the frames.
 pub(super) const PROTOCOL: &str = "overlane-objects/1";
@@ -36,7 +37,7 @@ const _: () = assert!(
 
 /// Whether a request asks for a session.
 pub(super) fn is_requested(request: &Request) -> bool {
-    request.uri().path() == "/v1/objects"
+    request.uri().path() == OPEN_OBJECT_SESSION.path
         && request.method() == "GET"
         && request
             .headers()

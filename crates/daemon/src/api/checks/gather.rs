@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::State;
 use overlane_runtime::delivery::Filter;
 use tokio::task::spawn_blocking;
 
@@ -65,7 +64,7 @@ impl Daemon {
         facts.is_suspended = node.members().is_suspended();
         facts.contacts = node.contacts().list();
         facts.membership = node.members().membership();
-        let mut overlay = OverlayReport::of_running(self).0;
+        let mut overlay = OverlayReport::of_running(self);
         let refused = node.members().refused().await?;
         overlay.refused = refused.into_iter().map(Into::into).collect();
         facts.overlay = Some(overlay);
@@ -79,8 +78,8 @@ impl Daemon {
             facts.failed_sends = self.failed_messages(FAILED_SENDS_MAX).await;
         }
         if Facts::needs_references(&self.home, &status) {
-            let listed = references::list(State(Arc::clone(self))).await;
-            facts.references = listed.ok().map(|report| report.0.references);
+            let listed = references::list_references(Arc::clone(self)).await;
+            facts.references = listed.ok().map(|report| report.references);
         }
         if status.references.get("fatal_calls") > Some(&0) {
             let calls = node.objects().load().await.unwrap_or_default().fatal_calls;
@@ -93,7 +92,7 @@ impl Daemon {
         facts.running = Some(Running {
             diagnosis: self.diagnosis(status.replay_table_full),
             status,
-            inbox: Some(inbox::show(State(Arc::clone(self))).await?.0),
+            inbox: Some(inbox::show(Arc::clone(self)).await?),
             consumers: Some(consumers),
             group_problems: survey.problems,
             group_warnings: survey.warnings,

@@ -47,8 +47,8 @@ pub(super) use gather::Purpose;
 pub use machine::{clock, disk, of_machine};
 pub use running::ending;
 pub use step::{CheckReport, Severity, Step};
-pub(super) use views::{__path_list_checks, list_checks, problems, verdict};
-pub use views::{ChecksReport, checks_path};
+pub use views::ChecksReport;
+pub(super) use views::{ChecksParams, list_checks, problems, verdict};
 
 const DAY_MS: u64 = 86_400_000;
 

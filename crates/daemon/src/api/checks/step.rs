@@ -1,7 +1,6 @@
 //! The result of one check.
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 /// How severe the result of a check is, from least to most. It alone decides the verdict of `health`, the exit code of
 /// `doctor`, and the alert.
@@ -71,12 +70,13 @@ pub struct Step {
 }
 
 /// The result of one check.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct CheckReport {
     /// The check's stable name.
     step: String,
     /// From least to most severe: `good`, `advice`, `routine`, `past`, `warning`, `bad` or `unhealthy`.
-    #[schema(value_type = String)]
+    #[cfg_attr(test, schema(value_type = String))]
     severity: Severity,
     /// The severity's class: `good`, `warning` or `bad`.
     finding: String,

@@ -1,15 +1,10 @@
 //! The list as `doctor`, `health` and the dashboard get it.
 
-use axum::extract::{Query, State};
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
-use utoipa::{IntoParams, ToSchema};
 
 use super::words::COMMAND;
-use super::{CheckReport, Purpose, Running, Severity, Step};
-use crate::api::error::Refused;
-use crate::api::extract::{Answer, Params};
-use crate::api::json::Json;
+use super::{Purpose, Running, Severity, Step};
+use crate::api::extract::Answer;
 use crate::api::state::Shared;
 use crate::api::{HealthReport, counted};
 
@@ -17,42 +12,34 @@ use crate::api::{HealthReport, counted};
 const NAMED_MAX: usize = 6;
 
 /// The results of the node's checks.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct ChecksReport {
     /// How the remedies invoke the command line for this node.
     pub command: String,
     /// All of them, including those that passed. Later releases add checks.
-    #[schema(value_type = Vec<CheckReport>)]
+    #[cfg_attr(test, schema(value_type = Vec<super::CheckReport>))]
     pub checks: Vec<Step>,
 }
 
-#[derive(Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 pub(in crate::api) struct ChecksParams {
     /// How the remedies invoke the command line, such as `overlane --home DIR`.
-    #[param(nullable = false)]
+    #[cfg_attr(test, param(nullable = false))]
     command: Option<String>,
 }
 
-/// The request for the checks, whose remedies then begin with `overlane`.
-pub fn checks_path(overlane: &str) -> String {
-    let command = utf8_percent_encode(overlane, NON_ALPHANUMERIC);
-    format!("/v1/checks?command={command}")
-}
-
-/// Runs every check that the node can do alone, as `overlane doctor` shows them. It dials nobody.
-#[utoipa::path(get, path = "/v1/checks", params(ChecksParams),
-    responses((status = 200, description = "the results", body = ChecksReport), Refused))]
 pub(in crate::api) async fn list_checks(
-    State(daemon): Shared,
-    params: Params<ChecksParams>,
+    daemon: Shared,
+    params: ChecksParams,
 ) -> Answer<ChecksReport> {
-    let Query(ChecksParams { command }) = params?;
+    let ChecksParams { command } = params;
     let (facts, _, checks) = daemon.check(Purpose::Probe, command).await?;
-    Ok(Json(ChecksReport {
+    Ok(ChecksReport {
         command: facts.overlane,
         checks,
-    }))
+    })
 }
 
 /// The warnings and failures, most severe first.

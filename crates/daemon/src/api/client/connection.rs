@@ -1,19 +1,22 @@
-//! A keep-alive connection for requests with query parameters and raw bodies.
+//! Requests with query parameters and bodies, and a keep-alive connection for them.
 
 use std::fmt::Display;
+use std::marker::PhantomData;
 use std::time::Duration;
 
 use axum::body::Bytes;
-use axum::http::{Method, Request};
+use axum::http::{Method, Request, request};
 use data_encoding::HEXLOWER;
 use futures_util::future::BoxFuture;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::{Client, ClientError, Sender};
 use crate::api::body::VERBATIM_LINES;
+use crate::api::operations::READ_GROUP;
 use crate::api::ready::CURRENT_HEADER;
-use crate::api::{PageReport, PostRequest, ReadGroupRequest};
+use crate::api::{Operation, PageReport, PostRequest, ReadGroupRequest};
 
 /// The characters that are percent-encoded in queries and headers.
 pub(in crate::api) const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
@@ -22,26 +25,93 @@ pub(in crate::api) const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'_')
     .remove(b'/');
 
-/// A request for a [`Connection`].
+impl<Reply> Operation<(), Reply> {
+    /// A request for this operation.
+    pub fn call(&self) -> Call<Reply> {
+        Call::new(self.method.clone(), self.path)
+    }
+
+    /// A request for this operation on one message, whose id is part of the path.
+    pub fn of(&self, id: impl Display) -> Call<Reply> {
+        let path = self.path.replace("{id}", &id.to_string());
+        Call::new(self.method.clone(), path)
+    }
+}
+
+impl<Request: Serialize, Reply> Operation<Request, Reply> {
+    /// A request for this operation, with its JSON body.
+    pub fn with(&self, request: &Request) -> Call<Reply> {
+        Call::new(self.method.clone(), self.path).json(request)
+    }
+}
+
+impl<Reply> From<Operation<(), Reply>> for Call<Reply> {
+    fn from(operation: Operation<(), Reply>) -> Self {
+        operation.call()
+    }
+}
+
+/// A request whose response is a `Reply`. An [`Operation`] makes one.
 #[derive(Debug, Clone)]
 #[must_use]
-pub struct Call {
+pub struct Call<Reply> {
+    pub(super) untyped: UntypedCall,
+    reply: PhantomData<fn() -> Reply>,
+}
+
+/// What is sent for a [`Call`]. The code that sends it is compiled once.
+#[derive(Debug, Clone)]
+pub(super) struct UntypedCall {
     method: Method,
     target: String,
     key: Option<String>,
     content_type: Option<&'static str>,
-    body: Bytes,
+    pub(super) body: Bytes,
 }
 
-impl Call {
-    /// A request without parameters or a body.
+impl UntypedCall {
+    pub(super) fn check_head(&self) -> Result<(), ClientError> {
+        super::check_head(self.target.len() + self.key.as_ref().map_or(0, String::len))
+    }
+
+    pub(super) fn head(&self) -> request::Builder {
+        let mut request = Request::builder().method(&self.method).uri(&self.target);
+        if let Some(content_type) = self.content_type {
+            request = request.header("content-type", content_type);
+        }
+        if let Some(key) = &self.key {
+            request = request.header("idempotency-key", key);
+        }
+        request
+    }
+
+    fn add_param(&mut self, name: &str, value: &dyn Display) {
+        let separator = if self.target.contains('?') { "&" } else { "?" };
+        self.target.extend([separator, name, "="]);
+        self.target
+            .extend(utf8_percent_encode(&value.to_string(), ESCAPED));
+    }
+}
+
+impl<Reply> Call<Reply> {
+    /// A request for any path, without parameters or a body.
     pub fn new(method: Method, path: impl Into<String>) -> Self {
-        Self {
+        let untyped = UntypedCall {
             method,
             target: path.into(),
             key: None,
             content_type: None,
             body: Bytes::new(),
+        };
+        let reply = PhantomData;
+        Self { untyped, reply }
+    }
+
+    /// Decodes the response as another type, such as one that keeps every field or none.
+    pub fn decode_as<T>(self) -> Call<T> {
+        Call {
+            untyped: self.untyped,
+            reply: PhantomData,
         }
     }
 
@@ -57,10 +127,7 @@ impl Call {
 
     /// Adds a query parameter.
     pub fn param(mut self, name: &str, value: impl Display) -> Self {
-        let separator = if self.target.contains('?') { "&" } else { "?" };
-        self.target.extend([separator, name, "="]);
-        self.target
-            .extend(utf8_percent_encode(&value.to_string(), ESCAPED));
+        self.untyped.add_param(name, &value);
         self
     }
 
@@ -85,18 +152,19 @@ impl Call {
 
     /// Sets the idempotency key.
     pub fn key(mut self, key: Option<&str>) -> Self {
-        self.key = key.map(|key| format!("%\"{}\"", utf8_percent_encode(key, ESCAPED)));
+        self.untyped.key = key.map(|key| format!("%\"{}\"", utf8_percent_encode(key, ESCAPED)));
         self
     }
 
     /// Sets the raw body.
     pub fn body(mut self, body: impl Into<Bytes>) -> Self {
-        self.body = body.into();
+        self.untyped.body = body.into();
         self
     }
 
-    fn json(mut self, value: &impl serde::Serialize) -> Self {
-        self.content_type = Some("application/json");
+    /// Sets a JSON body.
+    pub fn json(mut self, value: &impl Serialize) -> Self {
+        self.untyped.content_type = Some("application/json");
         self.body(serde_json::to_vec(value).unwrap_or_default())
     }
 
@@ -110,13 +178,8 @@ impl Call {
 
     /// Sets a body of lines for `/v1/messages/batch`, which sends them as they are.
     pub fn lines(mut self, lines: impl Into<Bytes>) -> Self {
-        self.content_type = Some(VERBATIM_LINES);
+        self.untyped.content_type = Some(VERBATIM_LINES);
         self.body(lines)
-    }
-
-    /// The path with the query.
-    pub fn target(&self) -> &str {
-        &self.target
     }
 }
 
@@ -146,7 +209,7 @@ impl Connection {
         &mut self,
         asked: &ReadGroupRequest,
     ) -> BoxFuture<'_, Result<PageReport, ClientError>> {
-        Box::pin(self.send(Call::post("/v1/groups/read").json(asked)))
+        Box::pin(self.send(READ_GROUP.with(asked)))
     }
 
     /// Like [`read_posts`](Self::read_posts), after a cursor.
@@ -157,8 +220,8 @@ impl Connection {
         cursor: &str,
         wait: Option<Duration>,
     ) -> BoxFuture<'_, Result<PageReport, ClientError>> {
-        let call = Call::post("/v1/groups/read").param("cursor", cursor);
-        Box::pin(self.send(call.duration("wait", wait).json(asked)))
+        let call = READ_GROUP.with(asked).param("cursor", cursor);
+        Box::pin(self.send(call.duration("wait", wait)))
     }
 
     /// `false` if the node has said of its last successful response that it rests on saved names or posts, or came before
@@ -171,13 +234,13 @@ impl Connection {
     ///
     /// # Errors
     /// After [`ClientError::Broken`], the request may or may not have taken effect.
-    pub async fn send<T: DeserializeOwned>(&mut self, call: Call) -> Result<T, ClientError> {
-        let response = self.fetch(call).await?;
+    pub async fn send<T: DeserializeOwned>(&mut self, call: Call<T>) -> Result<T, ClientError> {
+        let response = self.fetch(call.untyped).await?;
         self.client.decode(&response)
     }
 
-    async fn fetch(&mut self, call: Call) -> Result<Bytes, ClientError> {
-        super::check_head(call.target.len() + call.key.as_ref().map_or(0, String::len))?;
+    async fn fetch(&mut self, call: UntypedCall) -> Result<Bytes, ClientError> {
+        call.check_head()?;
         if let Some(sender) = &mut self.idle
             && sender.ready().await.is_err()
         {
@@ -187,16 +250,9 @@ impl Connection {
             Some(sender) => sender,
             None => self.client.open().await?,
         };
-        let mut request = Request::builder().method(call.method).uri(call.target);
-        if let Some(content_type) = call.content_type {
-            request = request.header("content-type", content_type);
-        }
-        if let Some(key) = call.key {
-            request = request.header("idempotency-key", key);
-        }
         let response = self
             .client
-            .exchange(&mut sender, request, call.body)
+            .exchange(&mut sender, call.head(), call.body)
             .await?;
         self.is_current = !response.headers().contains_key(CURRENT_HEADER);
         let response = self.client.whole(response.into_body()).await?;

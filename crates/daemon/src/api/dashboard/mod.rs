@@ -6,17 +6,16 @@
 
 pub(super) mod routes;
 
-use axum::extract::Path;
-use axum::extract::rejection::PathRejection;
 use axum::http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE};
 use axum::http::{HeaderName, HeaderValue};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
-use super::error::{ApiError, Refused};
+use super::error::ApiError;
+use super::state::Shared;
 
 /// The URL path of the dashboard.
-pub const DASHBOARD_PATH: &str = "/dashboard";
+pub const DASHBOARD_PATH: &str = super::operations::DASHBOARD_PAGE.path;
 
 /// The content security policy: scripts, styles, the icon and requests are limited to this origin,
 /// and nothing may be inline.
@@ -56,19 +55,12 @@ const FILES: &[(&str, &str, &str)] = &[
     ("history.js", SCRIPT, include_str!("history.js")),
 ];
 
-/// Returns the dashboard page. The page needs no token, but its API requests do.
-#[utoipa::path(get, path = "/dashboard", security(()),
-    responses((status = 200, description = "the page", body = String, content_type = "text/html"), Refused))]
-pub(super) async fn page() -> Response {
-    answer(HTML, PAGE)
+pub(super) async fn page(_: Shared) -> Result<Response, ApiError> {
+    Ok(answer(HTML, PAGE))
 }
 
-/// Returns a script or stylesheet of the dashboard.
-#[utoipa::path(get, path = "/dashboard/{file}", security(()), params(("file" = String, Path, description = "The file name.")),
-    responses((status = 200, description = "the file", content(
-        (String = "text/javascript"), (String = "text/css"), (String = "image/svg+xml"))), Refused))]
-pub(super) async fn file(name: Result<Path<String>, PathRejection>) -> Result<Response, ApiError> {
-    let Path(name) = name.map_err(|_| ApiError::NoSuchRequest)?;
+pub(super) async fn file(_: Shared, name: Result<String, ApiError>) -> Result<Response, ApiError> {
+    let name = name.map_err(|_| ApiError::NoSuchRequest)?;
     let file = FILES.iter().find(|(known, _, _)| *known == name);
     let (_, kind, text) = file.ok_or(ApiError::NoSuchRequest)?;
     Ok(answer(kind, text))

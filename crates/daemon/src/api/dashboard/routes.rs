@@ -3,7 +3,6 @@
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-use axum::extract::State;
 use overlane_core::ring::Ticket;
 use overlane_link::http::NodeUrl;
 use overlane_runtime::contacts::named_ticket;
@@ -12,22 +11,20 @@ use overlane_runtime::membership::InviteOptions;
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpListener;
 use tokio::time::sleep;
-use utoipa::ToSchema;
 use zeroize::Zeroizing;
 
 use super::DASHBOARD_PATH;
 use crate::api::checks::words::shell_word;
-use crate::api::error::{ApiError, Refused};
-use crate::api::extract::{Answer, JsonRequest};
+use crate::api::error::ApiError;
+use crate::api::extract::Answer;
 use crate::api::gate::Gate;
-use crate::api::json::Json;
-use crate::api::object::Object;
 use crate::api::state::history::{HistoryReport, SPAN};
 use crate::api::state::{Daemon, Shared, stopped};
 use crate::api::types::Nothing;
 
 /// Where a browser on this machine shows the node.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct DashboardReport {
     /// The page's address. The token after `#` gives full control of the node.
@@ -35,16 +32,18 @@ pub struct DashboardReport {
 }
 
 /// The newcomer.
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
-pub(in crate::api) struct NodeTicketRequest {
+pub struct NodeTicketRequest {
     /// In a private overlay, the name that it gets. An open network does not learn who uses a ticket.
     name: Option<String>,
 }
 
 /// An invitation to this node's network.
-#[derive(Serialize, ToSchema)]
-pub(in crate::api) struct NodeTicketReport {
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+pub struct NodeTicketReport {
     /// The ticket.
     ticket: String,
     /// What the newcomer runs. It creates a home if there is none.
@@ -57,24 +56,15 @@ pub(in crate::api) fn page_url(api: &str, gate: &Gate) -> Zeroizing<String> {
     Zeroizing::new(format!("{api}{DASHBOARD_PATH}#{}", gate.token()))
 }
 
-/// Returns the dashboard's address, opening a loopback listener if `api.listen` is not set.
-///
-/// That listener and its token last until the node stops.
-#[utoipa::path(post, path = "/v1/dashboard", operation_id = "open_dashboard", request_body = Nothing,
-    responses((status = 200, description = "the address", body = DashboardReport), Refused))]
-pub(in crate::api) async fn open(
-    State(daemon): Shared,
-    asked: JsonRequest<Nothing>,
-) -> Answer<DashboardReport> {
-    let Json(Object(Nothing {})) = asked?;
+pub(in crate::api) async fn open_dashboard(daemon: Shared, _: Nothing) -> Answer<DashboardReport> {
     let url = daemon
         .dashboard
         .url
         .get_or_try_init(|| listen(&daemon))
         .await?;
-    Ok(Json(DashboardReport {
+    Ok(DashboardReport {
         url: url.to_string(),
-    }))
+    })
 }
 
 /// The token is not the home's: after the node stops, another user could bind this port and
@@ -93,17 +83,12 @@ async fn listen(daemon: &Arc<Daemon>) -> Result<Zeroizing<String>, ApiError> {
     Ok(url)
 }
 
-/// Returns each application's queue depths and message counts over the last hour.
-///
-/// The history is kept in memory, so it begins when the node starts.
-#[utoipa::path(get, path = "/v1/apps/history", operation_id = "app_history",
-    responses((status = 200, description = "the history", body = HistoryReport), Refused))]
-pub(in crate::api) async fn history(State(daemon): Shared) -> Answer<HistoryReport> {
+pub(in crate::api) async fn app_history(daemon: Shared) -> Answer<HistoryReport> {
     let history = daemon.dashboard.history.snapshot();
     let mut stats = daemon.node.queue_stats().await?;
     match stats.failure.take() {
         Some(failure) => Err(DeliveryError::from(failure).into()),
-        None => Ok(Json(history.into_report(&stats))),
+        None => Ok(history.into_report(&stats)),
     }
 }
 
@@ -126,16 +111,11 @@ pub(in crate::api) async fn record_history(daemon: Arc<Daemon>) {
     }
 }
 
-/// Creates a ticket with which another node joins this one's network.
-///
-/// In a private overlay it is an invitation with the default lifetime and number of uses.
-#[utoipa::path(post, path = "/v1/invite", operation_id = "invite_node", request_body = NodeTicketRequest,
-    responses((status = 200, description = "the ticket", body = NodeTicketReport), Refused))]
-pub(in crate::api) async fn invite(
-    State(daemon): Shared,
-    asked: JsonRequest<NodeTicketRequest>,
+pub(in crate::api) async fn invite_node(
+    daemon: Shared,
+    asked: NodeTicketRequest,
 ) -> Answer<NodeTicketReport> {
-    let Json(Object(NodeTicketRequest { name })) = asked?;
+    let NodeTicketRequest { name } = asked;
     let node = &daemon.node;
     let urls = node.inspect().urls();
     let only_here = urls
@@ -159,9 +139,9 @@ pub(in crate::api) async fn invite(
             named_ticket(ticket, contacts.own_name()).to_string(),
         )
     };
-    Ok(Json(NodeTicketReport {
+    Ok(NodeTicketReport {
         command: format!("overlane {start} {}", shell_word(&ticket)),
         ticket,
         only_here,
-    }))
+    })
 }

@@ -2,20 +2,18 @@
 
 use std::collections::BTreeMap;
 
-use axum::extract::{Query, State};
 use overlane_runtime::delivery::{ConsumerId, Filter};
 use serde::{Deserialize, Serialize};
-use utoipa::{IntoParams, ToSchema};
 
 use super::input::{LISTED_DEFAULT, count, filter};
-use crate::api::error::{ApiError, Refused};
-use crate::api::extract::{Answer, Params};
-use crate::api::json::Json;
+use crate::api::error::ApiError;
+use crate::api::extract::Answer;
 use crate::api::state::{Daemon, Shared};
 use crate::api::types::Cause;
 
 /// The consumers of the receive queue, and the messages that they hold.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct ConsumersReport {
     /// Those with the oldest jobs come first.
@@ -30,7 +28,8 @@ pub struct ConsumersReport {
 }
 
 /// An open consumer, or a single receive call that waits or whose leases last.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct ConsumerReport {
     /// Its number, which is unique until the node stops.
@@ -52,7 +51,8 @@ pub struct ConsumerReport {
 }
 
 /// A leased message.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct JobReport {
     /// The message.
@@ -82,30 +82,26 @@ impl ConsumerReport {
     }
 }
 
-#[derive(Deserialize, IntoParams)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(super) struct ConsumersParams {
+pub(in crate::api) struct ConsumersParams {
     /// Only jobs from this sender.
     from: Option<String>,
     /// Only jobs in this namespace. `tele.*` selects `tele` and those below it.
     namespace: Option<String>,
     /// The most consumers to list, and the most jobs. The default is 100.
-    #[param(minimum = 1, maximum = 8192)]
+    #[cfg_attr(test, param(minimum = 1, maximum = 8192))]
     limit: Option<usize>,
 }
 
-/// Lists the consumers, and their running jobs with their age.
-#[utoipa::path(get, path = "/v1/consumers", params(ConsumersParams),
-    responses((status = 200, description = "the consumers and jobs", body = ConsumersReport), Refused))]
-pub(super) async fn list_consumers(
-    State(daemon): Shared,
-    params: Params<ConsumersParams>,
+pub(in crate::api) async fn list_consumers(
+    daemon: Shared,
+    params: ConsumersParams,
 ) -> Answer<ConsumersReport> {
-    let Query(params) = params?;
     let filter = filter(&daemon, params.from.as_deref(), params.namespace).await?;
     let limit = count("limit", params.limit.unwrap_or(LISTED_DEFAULT))?;
-    Ok(Json(daemon.consumers_report(filter, limit).await?))
+    daemon.consumers_report(filter, limit).await
 }
 
 impl Daemon {

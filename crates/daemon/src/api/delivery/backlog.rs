@@ -2,21 +2,18 @@
 
 use std::collections::BTreeMap;
 
-use axum::extract::{Query, State};
 use data_encoding::HEXLOWER;
 use overlane_runtime::delivery::BacklogMessage;
 use serde::{Deserialize, Serialize};
-use utoipa::{IntoParams, ToSchema};
 
 use super::outbox::tally;
 use super::types::OutboxTally;
-use crate::api::error::Refused;
-use crate::api::extract::{Answer, Params, bad_request};
-use crate::api::json::Json;
+use crate::api::extract::{Answer, bad_request};
 use crate::api::state::Shared;
 
 /// The next messages of a backlog.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct BacklogPage {
     /// The messages in their order; empty at the end.
@@ -24,7 +21,8 @@ pub struct BacklogPage {
 }
 
 /// A message that its destination has not confirmed.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct BacklogEntry {
     /// Its id.
@@ -62,39 +60,36 @@ impl From<BacklogMessage> for BacklogEntry {
     }
 }
 
-#[derive(Deserialize, IntoParams)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(super) struct ReadParams {
+pub(in crate::api) struct ReadParams {
     /// The destination.
     to: String,
     /// Continue after this message id.
     after: Option<String>,
 }
 
-/// Reads the pending and expired messages to one destination, with their bodies.
-#[utoipa::path(post, path = "/v1/backlog/read", params(ReadParams),
-    responses((status = 200, description = "one page", body = BacklogPage), Refused))]
-pub(super) async fn read_backlog(
-    State(daemon): Shared,
-    params: Params<ReadParams>,
+pub(in crate::api) async fn read_backlog(
+    daemon: Shared,
+    params: ReadParams,
 ) -> Answer<BacklogPage> {
-    let Query(ReadParams { to, after }) = params?;
+    let ReadParams { to, after } = params;
     let after = after.as_deref().map(str::parse).transpose()?;
     let messages = daemon
         .node
         .outbox()
         .backlog(daemon.resolve(&to).await?, after)
         .await?;
-    Ok(Json(BacklogPage {
+    Ok(BacklogPage {
         messages: messages.into_iter().map(Into::into).collect(),
-    }))
+    })
 }
 
-#[derive(Deserialize, IntoParams)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(super) struct MoveParams {
+pub(in crate::api) struct MoveParams {
     /// The old destination.
     from: String,
     /// The new destination.
@@ -103,18 +98,15 @@ pub(super) struct MoveParams {
     unconfirmed: Option<bool>,
 }
 
-/// Sends the pending and expired messages of one destination to another instead, in their order.
-#[utoipa::path(post, path = "/v1/backlog/move", params(MoveParams),
-    responses((status = 200, description = "how many were moved", body = OutboxTally), Refused))]
-pub(super) async fn move_backlog(
-    State(daemon): Shared,
-    params: Params<MoveParams>,
+pub(in crate::api) async fn move_backlog(
+    daemon: Shared,
+    params: MoveParams,
 ) -> Answer<OutboxTally> {
-    let Query(MoveParams {
+    let MoveParams {
         from,
         to,
         unconfirmed,
-    }) = params?;
+    } = params;
     let from = daemon.resolve(&from).await?;
     let to = daemon.recipient(&to).await?;
     if from == to {

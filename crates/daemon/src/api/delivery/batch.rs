@@ -1,39 +1,37 @@
 //! Sends many messages in one request.
 
 use axum::body::Bytes;
-use axum::extract::State;
 use axum::http::HeaderMap;
 use axum::response::Response;
 use overlane_batch::Encoding;
 use overlane_batch::ids::{self, ID_BYTES};
-use overlane_batch::outgoing::{self, BatchRequest};
+use overlane_batch::outgoing::{self};
 use overlane_runtime::delivery::{PipePosition, SendState, SendStatus};
 use serde::Deserialize;
-use utoipa::IntoParams;
 
 use super::headers::WithHeaders;
 use super::input::new_message;
 use super::lines::check_lines;
 use super::types::BatchAccepted;
 use crate::api::body::Content;
-use crate::api::error::{ApiError, Refused};
+use crate::api::error::ApiError;
 use crate::api::extract::{Period, RawBody, idempotency_key};
 use crate::api::format::Format;
 use crate::api::state::Shared;
 
-#[derive(Deserialize, IntoParams)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(super) struct BatchParams {
+pub(in crate::api) struct BatchParams {
     /// The destination: 40 hexadecimal digits, `did:key:z…` or `self`.
     to: String,
     /// A label that consumers can filter by. The default is `text`.
     namespace: Option<String>,
     /// How long to retransmit, such as `90s` or `12h`. The default is `outbox.ttl_ms`, usually `7d`.
-    #[param(value_type = Option<String>)]
+    #[cfg_attr(test, param(value_type = Option<String>))]
     ttl: Option<Period>,
     /// How long to wait until the batch is delivered. The default is not to wait.
-    #[param(value_type = Option<String>)]
+    #[cfg_attr(test, param(value_type = Option<String>))]
     wait: Option<Period>,
     /// The number of the first message in its idempotency key or its pipe. The default is 1.
     first: Option<u64>,
@@ -44,21 +42,13 @@ pub(super) struct BatchParams {
     statuses: Option<bool>,
 }
 
-/// Sends up to 8,192 messages, all or none: one per line of the body, or a list in JSON or CBOR.
-#[utoipa::path(post, path = "/v1/messages/batch",
-    params(BatchParams,
-        ("header" = Option<Vec<String>>, Query, nullable = false, description = "A header of every message, as `NAME=VALUE`."),
-        ("Idempotency-Key" = Option<String>, Header, nullable = false, description = "Message N gets the key `KEY:N`, unless it has its own.")),
-    request_body(content((String = "text/plain"), (BatchRequest = "application/json"), (BatchRequest = "application/cbor"))),
-    responses((status = 200, description = "all messages are accepted", content((BatchAccepted = "application/json"), (BatchAccepted = "application/cbor"))), Refused))]
-pub(super) async fn send_batch(
-    State(daemon): Shared,
-    params: Result<WithHeaders<BatchParams>, ApiError>,
+pub(in crate::api) async fn send_batch(
+    daemon: Shared,
+    WithHeaders(params, message_headers): WithHeaders<BatchParams>,
     format: Format,
     headers: HeaderMap,
     body: RawBody,
 ) -> Result<Response, ApiError> {
-    let WithHeaders(params, message_headers) = params?;
     let to = daemon.recipient(&params.to).await?;
     let mut template = new_message(Bytes::new(), params.namespace, params.ttl)?;
     template.headers = message_headers;

@@ -2,27 +2,24 @@
 
 use std::sync::Arc;
 
-use axum::extract::{Query, State};
 use axum::response::Response;
 use serde::Deserialize;
-use utoipa::IntoParams;
 
 use super::input::{filter, lease_time};
 use super::types::ConsumerOpened;
 use crate::api::caller::Caller;
-use crate::api::error::{ApiError, Refused};
-use crate::api::extract::{Answer, Params, Period, bad_request};
-use crate::api::json::Json;
+use crate::api::error::ApiError;
+use crate::api::extract::{Answer, Period, bad_request};
 use crate::api::state::Shared;
 use crate::api::state::consumers::Consumer;
 use crate::api::streams::{heartbeat_interval, held_open, line, repeated};
 
 const NAME_MAX_BYTES: usize = 128;
 
-#[derive(Deserialize, IntoParams)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(super) struct ConsumerParams {
+pub(in crate::api) struct ConsumerParams {
     /// Only this sender's messages.
     from: Option<String>,
     /// Only messages in this namespace. `tele.*` selects `tele` and those below it. Without it, the messages of
@@ -33,24 +30,20 @@ pub(super) struct ConsumerParams {
     /// Whether it takes requests. The default is true; a consumer that never replies sets it to false.
     requests: Option<bool>,
     /// Let each lease last this long instead, also after this connection closes.
-    #[param(value_type = Option<String>)]
+    #[cfg_attr(test, param(value_type = Option<String>))]
     lease: Option<Period>,
     /// What `/v1/consumers` calls it, in 1 to 128 bytes.
     name: Option<String>,
     /// Repeat the line at this interval, from 1 s to 1 h, so that a proxy or client keeps the connection open.
-    #[param(value_type = Option<String>)]
+    #[cfg_attr(test, param(value_type = Option<String>))]
     heartbeat: Option<Period>,
 }
 
-/// Opens a consumer for `/v1/receive`. Its leases end when this connection closes.
-#[utoipa::path(get, path = "/v1/consumer", params(ConsumerParams),
-    responses((status = 200, description = "one line, which `heartbeat` repeats; the stream ends when the node stops", body = ConsumerOpened, content_type = "application/x-ndjson"), Refused))]
-pub(super) async fn open_consumer(
-    State(daemon): Shared,
+pub(in crate::api) async fn open_consumer(
+    daemon: Shared,
     caller: Caller,
-    params: Params<ConsumerParams>,
+    params: ConsumerParams,
 ) -> Result<Response, ApiError> {
-    let Query(params) = params?;
     let name = params.name.map(|name| name.trim().to_owned());
     if name
         .as_ref()
@@ -81,23 +74,19 @@ pub(super) async fn open_consumer(
     })
 }
 
-#[derive(Deserialize, IntoParams)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(super) struct StopConsumerParams {
+pub(in crate::api) struct StopConsumerParams {
     /// A consumer from `/v1/consumer`.
     consumer: String,
 }
 
-/// Ends a consumer's wait in `/v1/receive`, and leases it nothing more. It can then settle what it
-/// holds and close, without a failure being counted for a message that it never saw.
-#[utoipa::path(post, path = "/v1/consumer/stop", params(StopConsumerParams),
-    responses((status = 200, description = "the consumer", body = ConsumerOpened), Refused))]
-pub(super) async fn stop_consumer(
-    State(daemon): Shared,
-    params: Params<StopConsumerParams>,
+pub(in crate::api) async fn stop_consumer(
+    daemon: Shared,
+    params: StopConsumerParams,
 ) -> Answer<ConsumerOpened> {
-    let Query(StopConsumerParams { consumer }) = params?;
+    let StopConsumerParams { consumer } = params;
     daemon.consumers.get(&consumer)?.stopped.send_replace(true);
-    Ok(Json(ConsumerOpened { consumer }))
+    Ok(ConsumerOpened { consumer })
 }

@@ -2,27 +2,25 @@
 
 use std::time::Duration;
 
-use axum::extract::State;
 use axum::http::HeaderMap;
 use axum::response::Response;
 use overlane_core::Did;
 use overlane_runtime::deadline::Deadline;
 use overlane_runtime::delivery::{FanoutStatus, Until};
 use serde::Deserialize;
-use utoipa::IntoParams;
 
 use super::headers::WithHeaders;
 use super::input::{Goal, new_message};
 use super::types::{MessageStatus, RecipientStatus, id_text};
-use crate::api::error::{ApiError, Refused};
+use crate::api::error::ApiError;
 use crate::api::extract::{Period, RawBody, bad_request, idempotency_key};
 use crate::api::format::Format;
 use crate::api::state::{Daemon, Shared};
 
-#[derive(Deserialize, IntoParams)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(super) struct ManyParams {
+pub(in crate::api) struct ManyParams {
     /// Send to every other member of the private overlay.
     all: Option<bool>,
     /// Send to every contact with this tag instead.
@@ -32,31 +30,23 @@ pub(super) struct ManyParams {
     /// The name to save the body under, such as `photo.jpg`: one path component.
     file_name: Option<String>,
     /// How long to retransmit, such as `90s` or `12h`. The default is `outbox.ttl_ms`, usually `7d`.
-    #[param(value_type = Option<String>)]
+    #[cfg_attr(test, param(value_type = Option<String>))]
     ttl: Option<Period>,
     /// How long to wait for the outcomes. By default the response comes once all are durable.
-    #[param(value_type = Option<String>)]
+    #[cfg_attr(test, param(value_type = Option<String>))]
     wait: Option<Period>,
     /// What to wait for: `settled`, or by default `final`.
-    #[param(inline)]
+    #[cfg_attr(test, param(inline))]
     until: Option<Goal>,
 }
 
-/// Sends the request body to many recipients. The routes of `/v1/outbox/{id}` take the one id.
-#[utoipa::path(post, path = "/v1/messages/many",
-    params(ManyParams,
-        ("header" = Option<Vec<String>>, Query, nullable = false, description = "A header that is sealed with the body, as `NAME=VALUE`."),
-        ("Idempotency-Key" = Option<String>, Header, nullable = false, description = "For 7 days, a repeat returns the first send, even if the recipients have changed.")),
-    request_body(content = String, content_type = "application/octet-stream"),
-    responses((status = 200, description = "every recipient's message is accepted", content((MessageStatus = "application/json"), (MessageStatus = "application/cbor"))), Refused))]
-pub(super) async fn send_many(
-    State(daemon): Shared,
-    params: Result<WithHeaders<ManyParams>, ApiError>,
+pub(in crate::api) async fn send_many(
+    daemon: Shared,
+    WithHeaders(params, message_headers): WithHeaders<ManyParams>,
     format: Format,
     headers: HeaderMap,
     body: RawBody,
 ) -> Result<Response, ApiError> {
-    let WithHeaders(params, message_headers) = params?;
     // The send would wait by itself, but the report of those left out must match it.
     if !daemon.node.members().ready().await {
         Deadline::note_stale();

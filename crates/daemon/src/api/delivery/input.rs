@@ -2,23 +2,20 @@
 
 use axum::body::Bytes;
 use overlane_core::transaction::Namespace;
-use overlane_runtime::delivery::{BATCH_MAX, BODY_MAX_BYTES, Filter, NewMessage};
+use overlane_runtime::delivery::{BATCH_MAX, Filter, NewMessage};
 pub use overlane_runtime::input::parse_duration;
 use serde::Deserialize;
-use utoipa::ToSchema;
 
 use crate::api::error::ApiError;
 use crate::api::extract::{Period, bad_request};
 use crate::api::state::Daemon;
 
-/// The largest message, and a line ending.
-pub(super) const REQUEST_MAX_BYTES: usize = BODY_MAX_BYTES + 2;
-
 /// Messages in a listing, unless the request says otherwise.
 pub(super) const LISTED_DEFAULT: usize = 100;
 
 /// What a request waits for.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Goal {
     /// The end of the first attempt: delivered, held, or queued for a known reason.

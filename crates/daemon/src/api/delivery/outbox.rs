@@ -1,30 +1,24 @@
 //! Sends one message through the outbox, and lists, shows, cancels and retries sent messages.
 
-use axum::extract::rejection::PathRejection;
-use axum::extract::{Path, Query, State};
 use axum::http::HeaderMap;
 use axum::response::Response;
 use overlane_core::Did;
 use overlane_runtime::delivery::{DeliveryError, NewMessage, SendStatus, Tally, Until};
 use serde::Deserialize;
-use utoipa::IntoParams;
 
 use super::headers::WithHeaders;
 use super::input::{Goal, LISTED_DEFAULT, count, new_message};
 use super::types::{ExcerptReport, MessageStatus, OutboxList, OutboxTally};
 use crate::api::checks::EXCERPTS_MAX;
-use crate::api::error::{ApiError, Refused};
-use crate::api::extract::{Answer, Params, Period, RawBody, idempotency_key};
+use crate::api::error::ApiError;
+use crate::api::extract::{Answer, Period, RawBody, idempotency_key};
 use crate::api::format::Format;
-use crate::api::json::Json;
 use crate::api::state::{Daemon, Shared};
 
-type IdInPath = Result<Path<String>, PathRejection>;
-
-#[derive(Deserialize, IntoParams)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(super) struct SendParams {
+pub(in crate::api) struct SendParams {
     /// The destination: 40 hexadecimal digits, `did:key:z…` or `self`.
     to: String,
     /// A label that consumers can filter by. The default is `text`.
@@ -32,36 +26,28 @@ pub(super) struct SendParams {
     /// The name to save the body under, such as `photo.jpg`: one path component.
     file_name: Option<String>,
     /// How long to retransmit, such as `90s` or `12h`. The default is `outbox.ttl_ms`, usually `7d`.
-    #[param(value_type = Option<String>)]
+    #[cfg_attr(test, param(value_type = Option<String>))]
     ttl: Option<Period>,
     /// How long to wait for the outcome. By default the response comes once the message is durable.
-    #[param(value_type = Option<String>)]
+    #[cfg_attr(test, param(value_type = Option<String>))]
     wait: Option<Period>,
     /// What to wait for. The default is `final`.
-    #[param(inline)]
+    #[cfg_attr(test, param(inline))]
     until: Option<Goal>,
     /// Give the message a transaction of its own, and so a digest.
     alone: Option<bool>,
     /// How long to wait, before accepting the message, for a link that is coming up.
-    #[param(value_type = Option<String>)]
+    #[cfg_attr(test, param(value_type = Option<String>))]
     dial_wait: Option<Period>,
 }
 
-/// Sends the request body as one message through the durable outbox.
-#[utoipa::path(post, path = "/v1/messages",
-    params(SendParams,
-        ("header" = Option<Vec<String>>, Query, nullable = false, description = "A header that is sealed with the body, as `NAME=VALUE`."),
-        ("Idempotency-Key" = Option<String>, Header, nullable = false, description = "For 7 days, a repeat returns the first message, unless that never arrives.")),
-    request_body(content = String, content_type = "application/octet-stream"),
-    responses((status = 200, description = "the message is accepted", content((MessageStatus = "application/json"), (MessageStatus = "application/cbor"))), Refused))]
-pub(super) async fn send_message(
-    State(daemon): Shared,
-    params: Result<WithHeaders<SendParams>, ApiError>,
+pub(in crate::api) async fn send_message(
+    daemon: Shared,
+    WithHeaders(params, message_headers): WithHeaders<SendParams>,
     format: Format,
     headers: HeaderMap,
     body: RawBody,
 ) -> Result<Response, ApiError> {
-    let WithHeaders(params, message_headers) = params?;
     let to = daemon.recipient(&params.to).await?;
     let goal = params.until.unwrap_or_default();
     if goal == Goal::Receipt && to == daemon.node.did() {
@@ -88,10 +74,10 @@ pub(super) async fn accept(
     statuses.pop().ok_or(ApiError::Stopping)
 }
 
-#[derive(Deserialize, IntoParams)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(super) struct ListParams {
+pub(in crate::api) struct ListParams {
     /// Only messages to this destination.
     to: Option<String>,
     /// List those that ended without a confirmed delivery instead: those of the last 7 days, and all that can be retried.
@@ -103,18 +89,11 @@ pub(super) struct ListParams {
     /// Continue after this message id.
     after: Option<String>,
     /// The most to list. The default is 100.
-    #[param(minimum = 1, maximum = 8192)]
+    #[cfg_attr(test, param(minimum = 1, maximum = 8192))]
     limit: Option<usize>,
 }
 
-/// Lists the pending messages of the outbox.
-#[utoipa::path(get, path = "/v1/outbox", params(ListParams),
-    responses((status = 200, description = "one page", body = OutboxList), Refused))]
-pub(super) async fn list_outbox(
-    State(daemon): Shared,
-    params: Params<ListParams>,
-) -> Answer<OutboxList> {
-    let Query(params) = params?;
+pub(in crate::api) async fn list_outbox(daemon: Shared, params: ListParams) -> Answer<OutboxList> {
     let to = daemon.resolve_optional(params.to.as_deref()).await?;
     let after = params.after.as_deref().map(str::parse).transpose()?;
     let limit = count("limit", params.limit.unwrap_or(LISTED_DEFAULT))?;
@@ -132,7 +111,7 @@ pub(super) async fn list_outbox(
             .map(|status| daemon.message_status(status))
             .collect()
     };
-    Ok(Json(OutboxList { messages }))
+    Ok(OutboxList { messages })
 }
 
 impl Daemon {
@@ -168,129 +147,101 @@ impl Daemon {
     }
 }
 
-#[derive(Deserialize, IntoParams)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(super) struct ShowParams {
+pub(in crate::api) struct ShowParams {
     /// How long to wait for the outcome, such as `5s`. The default is not to wait.
-    #[param(value_type = Option<String>)]
+    #[cfg_attr(test, param(value_type = Option<String>))]
     wait: Option<Period>,
     /// What to wait for. The default is `final`.
-    #[param(inline)]
+    #[cfg_attr(test, param(inline))]
     until: Option<Goal>,
 }
 
-/// Shows the state of a sent message, or of each recipient of a message to many.
-#[utoipa::path(get, path = "/v1/outbox/{id}",
-    params(("id" = String, Path, description = "The message id."), ShowParams),
-    responses((status = 200, description = "its state", body = MessageStatus), Refused))]
-pub(super) async fn show_message(
-    State(daemon): Shared,
-    id: IdInPath,
-    params: Params<ShowParams>,
+pub(in crate::api) async fn show_message(
+    daemon: Shared,
+    params: ShowParams,
+    id: String,
 ) -> Answer<MessageStatus> {
-    let Query(ShowParams { wait, until }) = params?;
-    let id = id?.parse()?;
+    let ShowParams { wait, until } = params;
+    let id = id.parse()?;
     let (goal, wait) = (until.unwrap_or_default(), wait.unwrap_or_default().0);
     let outbox = daemon.node.outbox();
-    Ok(Json(match outbox.status(id, Until::Now).await {
+    Ok(match outbox.status(id, Until::Now).await {
         Err(DeliveryError::Unknown(_)) => {
             let status = outbox.fanout(id).status(Until::Now).await?;
             daemon.follow_fanout(status, goal, wait).await
         }
         status => daemon.follow(status?, goal, wait).await,
-    }))
+    })
 }
 
-/// Stops retransmitting a message. The state says whether a copy may still arrive.
-#[utoipa::path(delete, path = "/v1/outbox/{id}",
-    params(("id" = String, Path, description = "The message id.")),
-    responses((status = 200, description = "its final state", body = MessageStatus), Refused))]
-pub(super) async fn cancel_message(State(daemon): Shared, id: IdInPath) -> Answer<MessageStatus> {
-    let id = id?.parse()?;
+pub(in crate::api) async fn cancel_message(daemon: Shared, id: String) -> Answer<MessageStatus> {
+    let id = id.parse()?;
     let outbox = daemon.node.outbox();
-    Ok(Json(match outbox.cancel(id).await {
+    Ok(match outbox.cancel(id).await {
         Err(DeliveryError::Unknown(_)) => daemon.fanout_status(outbox.fanout(id).cancel().await?),
         status => daemon.message_status(status?),
-    }))
+    })
 }
 
 pub(super) fn tally(tally: Tally) -> Answer<OutboxTally> {
-    Ok(Json(OutboxTally {
+    Ok(OutboxTally {
         messages: tally.messages,
         unconfirmed: tally.unconfirmed,
-    }))
+    })
 }
 
-#[derive(Deserialize, IntoParams)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(super) struct DestinationParams {
+pub(in crate::api) struct DestinationParams {
     /// The destination.
     to: String,
 }
 
-/// Cancels every pending message to one destination.
-#[utoipa::path(delete, path = "/v1/outbox", params(DestinationParams),
-    responses((status = 200, description = "how many were cancelled", body = OutboxTally), Refused))]
-pub(super) async fn cancel_all(
-    State(daemon): Shared,
-    params: Params<DestinationParams>,
+pub(in crate::api) async fn cancel_all(
+    daemon: Shared,
+    params: DestinationParams,
 ) -> Answer<OutboxTally> {
-    let to = daemon.resolve(&params?.0.to).await?;
+    let to = daemon.resolve(&params.to).await?;
     tally(daemon.node.outbox().cancel_all(to).await?)
 }
 
-/// Sends the body of an expired or unconfirmed message as a new message. A repeat returns the same one.
-#[utoipa::path(post, path = "/v1/outbox/{id}/retry",
-    params(("id" = String, Path, description = "The message id.")),
-    responses((status = 200, description = "the new message", body = MessageStatus), Refused))]
-pub(super) async fn retry_message(State(daemon): Shared, id: IdInPath) -> Answer<MessageStatus> {
-    let id = id?.parse()?;
+pub(in crate::api) async fn retry_message(daemon: Shared, id: String) -> Answer<MessageStatus> {
+    let id = id.parse()?;
     let outbox = daemon.node.outbox();
-    Ok(Json(match outbox.retry(id).await {
+    Ok(match outbox.retry(id).await {
         Err(DeliveryError::Unknown(_)) => daemon.fanout_status(outbox.fanout(id).retry().await?),
         status => daemon.message_status(status?),
-    }))
+    })
 }
 
-#[derive(Deserialize, IntoParams)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(super) struct RetryParams {
+pub(in crate::api) struct RetryParams {
     /// The destination.
     to: String,
     /// Also retry the messages that may have arrived, and so may arrive twice.
     unconfirmed: Option<bool>,
 }
 
-/// Sends the expired messages to one destination as new messages, in their order.
-#[utoipa::path(post, path = "/v1/outbox/retry", params(RetryParams),
-    responses((status = 200, description = "how many were retried", body = OutboxTally), Refused))]
-pub(super) async fn retry_all(
-    State(daemon): Shared,
-    params: Params<RetryParams>,
-) -> Answer<OutboxTally> {
-    let Query(RetryParams { to, unconfirmed }) = params?;
+pub(in crate::api) async fn retry_all(daemon: Shared, params: RetryParams) -> Answer<OutboxTally> {
+    let RetryParams { to, unconfirmed } = params;
     let (outbox, to) = (daemon.node.outbox(), daemon.resolve(&to).await?);
     tally(outbox.retry_all(to, unconfirmed == Some(true)).await?)
 }
 
-/// Deletes the kept body of an expired or unconfirmed message.
-#[utoipa::path(post, path = "/v1/outbox/{id}/discard",
-    params(("id" = String, Path, description = "The message id.")),
-    responses((status = 200, description = "how many were discarded", body = OutboxTally), Refused))]
-pub(super) async fn discard_message(State(daemon): Shared, id: IdInPath) -> Answer<OutboxTally> {
-    tally(daemon.node.outbox().discard(id?.parse()?).await?)
+pub(in crate::api) async fn discard_message(daemon: Shared, id: String) -> Answer<OutboxTally> {
+    tally(daemon.node.outbox().discard(id.parse()?).await?)
 }
 
-/// Deletes the kept bodies of all expired and unconfirmed messages to one destination.
-#[utoipa::path(post, path = "/v1/outbox/discard", params(DestinationParams),
-    responses((status = 200, description = "how many were discarded", body = OutboxTally), Refused))]
-pub(super) async fn discard_all(
-    State(daemon): Shared,
-    params: Params<DestinationParams>,
+pub(in crate::api) async fn discard_all(
+    daemon: Shared,
+    params: DestinationParams,
 ) -> Answer<OutboxTally> {
-    let to = daemon.resolve(&params?.0.to).await?;
+    let to = daemon.resolve(&params.to).await?;
     tally(daemon.node.outbox().discard_all(to).await?)
 }

@@ -5,7 +5,6 @@ use std::num::NonZeroUsize;
 use std::pin::pin;
 use std::time::Duration;
 
-use axum::extract::{Query, State};
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
@@ -17,16 +16,14 @@ use overlane_runtime::delivery::{Disposition, Outlook, QueuedMessage, Receiver};
 use percent_encoding::utf8_percent_encode;
 use serde::Deserialize;
 use tokio::time::sleep;
-use utoipa::IntoParams;
 
 use super::input::{LISTED_DEFAULT, count, filter, lease_time};
 use super::types::{MessageList, ReceivedMessage, id_text};
 use crate::api::body::ByteString;
 use crate::api::client::ESCAPED;
-use crate::api::error::{ApiError, Refused};
-use crate::api::extract::{Answer, Params, Period, RawBody, bad_request};
+use crate::api::error::ApiError;
+use crate::api::extract::{Answer, Period, RawBody, bad_request};
 use crate::api::format::Format;
-use crate::api::json::Json;
 use crate::api::report;
 use crate::api::state::{Daemon, Shared, stopped};
 
@@ -37,18 +34,18 @@ const WAIT_DEFAULT: Duration = Duration::from_secs(5);
 
 pub(super) const LEASE_DEFAULT: Duration = Duration::from_secs(30);
 
-#[derive(Deserialize, IntoParams)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(super) struct ReceiveParams {
+pub(in crate::api) struct ReceiveParams {
     /// The most messages to lease. The default is 1.
-    #[param(minimum = 1, maximum = 8192)]
+    #[cfg_attr(test, param(minimum = 1, maximum = 8192))]
     max: Option<usize>,
     /// How long to wait for the first message. The default is `5s`.
-    #[param(value_type = Option<String>)]
+    #[cfg_attr(test, param(value_type = Option<String>))]
     wait: Option<Period>,
     /// A message that is not acknowledged within this time is redelivered. The default is `30s`.
-    #[param(value_type = Option<String>)]
+    #[cfg_attr(test, param(value_type = Option<String>))]
     lease: Option<Period>,
     /// Only this sender's messages.
     from: Option<String>,
@@ -60,7 +57,7 @@ pub(super) struct ReceiveParams {
     /// A consumer from `/v1/consumer`, instead of `lease`, `from`, `namespace` and `unordered`.
     consumer: Option<String>,
     /// With `consumer`: lease nothing while it holds this many messages.
-    #[param(value_type = Option<usize>, minimum = 1)]
+    #[cfg_attr(test, param(value_type = Option<usize>, minimum = 1))]
     max_unacked: Option<NonZeroUsize>,
     /// Respond with the body of one message, and describe it in the headers `Overlane-Id`,
     /// `Overlane-Lease`, `Overlane-From`, `Overlane-Attempt` and `Overlane-Namespace` (percent-encoded).
@@ -73,22 +70,13 @@ pub(super) struct ReceiveParams {
     ack: Option<bool>,
 }
 
-/// Leases the oldest messages, waiting for the first. They stay queued until they are acknowledged.
-///
-/// With `Accept: application/cbor`, each message has a byte string `body` instead of `text` or `hex`.
-#[utoipa::path(post, path = "/v1/receive", params(ReceiveParams),
-    responses(
-        (status = 200, description = "the leased messages; none if the wait is over",
-            content((MessageList = "application/json"), (MessageList = "application/cbor"), (String = "application/octet-stream"))),
-        (status = 204, description = "with `raw`: no message came"), Refused))]
-pub(super) async fn receive(
-    State(daemon): Shared,
-    params: Params<ReceiveParams>,
+pub(in crate::api) async fn receive(
+    daemon: Shared,
+    params: ReceiveParams,
     format: Format,
     headers: HeaderMap,
     body: RawBody,
 ) -> Result<Response, ApiError> {
-    let Query(params) = params?;
     let acked = match body? {
         body if matches!(body.trim_ascii(), b"" | b"{}") => None,
         body if params.ack == Some(true) => Some(super::settle::message_ids(&headers, Ok(body))?),
@@ -318,10 +306,10 @@ fn describe(daemon: &Daemon, messages: &[QueuedMessage]) -> Vec<ReceivedMessage>
     described
 }
 
-#[derive(Deserialize, IntoParams)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(super) struct ListParams {
+pub(in crate::api) struct ListParams {
     /// List the parked messages instead.
     parked: Option<bool>,
     /// Only the message with this id, in any state. With `text`, it has its whole body.
@@ -334,18 +322,11 @@ pub(super) struct ListParams {
     /// Only messages in this namespace. `tele.*` selects `tele` and those below it.
     namespace: Option<String>,
     /// The most to list. The default is 100.
-    #[param(minimum = 1, maximum = 8192)]
+    #[cfg_attr(test, param(minimum = 1, maximum = 8192))]
     limit: Option<usize>,
 }
 
-/// Lists the oldest messages that wait for a consumer or a retry.
-#[utoipa::path(get, path = "/v1/queue", params(ListParams),
-    responses((status = 200, description = "the messages", body = MessageList), Refused))]
-pub(super) async fn list_queue(
-    State(daemon): Shared,
-    params: Params<ListParams>,
-) -> Answer<MessageList> {
-    let Query(params) = params?;
+pub(in crate::api) async fn list_queue(daemon: Shared, params: ListParams) -> Answer<MessageList> {
     let filter = filter(&daemon, params.from.as_deref(), params.namespace).await?;
     let limit = count("limit", params.limit.unwrap_or(LISTED_DEFAULT))?;
     let (queue, bodies) = (daemon.node.queue(), params.text == Some(true));
@@ -372,10 +353,10 @@ pub(super) async fn list_queue(
             }
         }
     }
-    Ok(Json(MessageList {
+    Ok(MessageList {
         messages,
         retry_in_ms: None,
         stuck: None,
         unacked: None,
-    }))
+    })
 }

@@ -3,7 +3,6 @@
 use std::time::{Duration, Instant};
 
 use axum::body::Body;
-use axum::extract::State;
 use axum::http::{HeaderMap, HeaderValue};
 use axum::response::{IntoResponse, Response};
 use data_encoding::HEXLOWER;
@@ -15,51 +14,39 @@ use overlane_runtime::delivery::{
 use overlane_runtime::internal::Internals;
 use percent_encoding::utf8_percent_encode;
 use serde::Deserialize;
-use utoipa::IntoParams;
 
 use super::headers::WithHeaders;
 use super::input::new_message;
-use super::types::{MessageStatus, ReplyMessage};
+use super::types::ReplyMessage;
 use crate::api::body::ByteString;
 use crate::api::client::ESCAPED;
-use crate::api::error::{ApiError, Refused};
+use crate::api::error::ApiError;
 use crate::api::extract::{Period, RawBody, bad_request, idempotency_key};
 use crate::api::format::Format;
 use crate::api::state::Shared;
 
-#[derive(Deserialize, IntoParams)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(super) struct RequestParams {
+pub(in crate::api) struct RequestParams {
     /// The destination: a contact, 40 hexadecimal digits, `did:key:z…` or `self`.
     to: String,
     /// A label that consumers can filter by. The default is `text`.
     namespace: Option<String>,
     /// How long to wait for the reply, at most `1h`. The default is `5s`.
-    #[param(value_type = Option<String>)]
+    #[cfg_attr(test, param(value_type = Option<String>))]
     timeout: Option<Period>,
     /// Respond with the reply's body, and with an `Overlane-Header` for each of its headers.
     raw: Option<bool>,
 }
 
-/// Sends the request body as a request, and responds with the reply.
-///
-/// It fails with `request/offline`, `request/no_consumer`, `request/failed` or `request/timed_out`.
-#[utoipa::path(post, path = "/v1/request",
-    params(RequestParams,
-        ("header" = Option<Vec<String>>, Query, nullable = false, description = "A header of the request, as `NAME=VALUE`."),
-        ("Idempotency-Key" = Option<String>, Header, nullable = false, description = "For 7 days, a repeat fails with `request/repeated` instead of running again.")),
-    request_body(content = String, content_type = "application/octet-stream"),
-    responses((status = 200, description = "the reply",
-        content((ReplyMessage = "application/json"), (ReplyMessage = "application/cbor"), (String = "application/octet-stream"))), Refused))]
-pub(super) async fn send_request(
-    State(daemon): Shared,
-    params: Result<WithHeaders<RequestParams>, ApiError>,
+pub(in crate::api) async fn send_request(
+    daemon: Shared,
+    WithHeaders(params, headers): WithHeaders<RequestParams>,
     format: Format,
     http: HeaderMap,
     body: RawBody,
 ) -> Result<Response, ApiError> {
-    let WithHeaders(params, headers) = params?;
     let message = new_message(body?, params.namespace, None)?;
     let timeout = params.timeout.map_or(REQUEST_TIMEOUT_DEFAULT, |it| it.0);
     let started = Instant::now();
@@ -124,27 +111,18 @@ pub(super) fn raw_headers(headers: &Headers) -> HeaderMap {
     http
 }
 
-#[derive(Deserialize, IntoParams)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(super) struct ReplyParams {
+pub(in crate::api) struct ReplyParams {
     /// The request's id or lease token.
     id: String,
     /// The request fails with `request/failed`. The body is the reason, of which 1,000 bytes are sent.
     error: Option<bool>,
 }
 
-/// Sends the request body as the reply to a received request, and acknowledges that in the same commit.
-///
-/// A reply that is too large fails with `delivery/too_large`, and its request with `request/failed`.
-#[utoipa::path(post, path = "/v1/reply",
-    params(ReplyParams,
-        ("header" = Option<Vec<String>>, Query, nullable = false, description = "A header of the reply, as `NAME=VALUE`."),
-        ("Idempotency-Key" = Option<String>, Header, nullable = false, description = "For 7 days, a repeat returns the first reply. Without a key it fails with `request/not_waiting`.")),
-    request_body(content = String, content_type = "application/octet-stream"),
-    responses((status = 200, description = "the reply is accepted", content((MessageStatus = "application/json"), (MessageStatus = "application/cbor"))), Refused))]
-pub(super) async fn send_reply(
-    State(daemon): Shared,
+pub(in crate::api) async fn send_reply(
+    daemon: Shared,
     params: Result<WithHeaders<ReplyParams>, ApiError>,
     format: Format,
     http: HeaderMap,

@@ -1,20 +1,18 @@
 //! Acknowledges, returns and retries received messages, and extends their leases.
 
 use axum::body::Bytes;
-use axum::extract::{Query, State};
 use axum::http::HeaderMap;
 use axum::response::Response;
-use overlane_batch::ids::{self, MessageIds};
+use overlane_batch::ids::{self};
 use overlane_batch::{Batch, Encoding};
 use overlane_runtime::delivery::{DELAY_MAX_MS, Disposition, LeaseToken, MessageId, Nack};
 use serde::Deserialize;
-use utoipa::{IntoParams, ToSchema};
 
 use super::input::lease_time;
 use super::types::Settled;
 use crate::api::body::Content;
-use crate::api::error::{ApiError, Refused};
-use crate::api::extract::{Params, Period, RawBody, bad_request};
+use crate::api::error::ApiError;
+use crate::api::extract::{Period, RawBody, bad_request};
 use crate::api::format::Format;
 use crate::api::state::{Daemon, Shared};
 
@@ -73,12 +71,8 @@ async fn settle(
     Ok(settled(format, named, &unknown))
 }
 
-/// Acknowledges messages, which deletes them from the queue.
-#[utoipa::path(post, path = "/v1/ack",
-    request_body(content((String = "text/plain"), (MessageIds = "application/json"), (MessageIds = "application/cbor"))),
-    responses((status = 200, description = "the result is durable", content((Settled = "application/json"), (Settled = "application/cbor"))), Refused))]
-pub(super) async fn ack(
-    State(daemon): Shared,
+pub(in crate::api) async fn ack(
+    daemon: Shared,
     format: Format,
     headers: HeaderMap,
     body: RawBody,
@@ -86,12 +80,8 @@ pub(super) async fn ack(
     settle(&daemon, format, &headers, body, Disposition::Ack).await
 }
 
-/// Returns parked messages to the queue, or ends their wait for a retry.
-#[utoipa::path(post, path = "/v1/queue/retry",
-    request_body(content((String = "text/plain"), (MessageIds = "application/json"), (MessageIds = "application/cbor"))),
-    responses((status = 200, description = "the result is durable", content((Settled = "application/json"), (Settled = "application/cbor"))), Refused))]
-pub(super) async fn retry(
-    State(daemon): Shared,
+pub(in crate::api) async fn retry(
+    daemon: Shared,
     format: Format,
     headers: HeaderMap,
     body: RawBody,
@@ -99,27 +89,28 @@ pub(super) async fn retry(
     settle(&daemon, format, &headers, body, Disposition::Retry).await
 }
 
-#[derive(Deserialize, IntoParams)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(super) struct NackParams {
+pub(in crate::api) struct NackParams {
     /// The messages were not processed, so neither the attempt nor a failure counts.
     unread: Option<bool>,
     /// Park the messages, so that later ones pass them. An id needs no lease for this.
     park: Option<bool>,
     /// Retry after this time, at most 30 days, instead of with backoff.
-    #[param(value_type = Option<String>)]
+    #[cfg_attr(test, param(value_type = Option<String>))]
     delay: Option<Period>,
     /// Why they failed. The first 1,000 bytes are kept with each message.
     reason: Option<String>,
 }
 
 /// A nack in JSON. Its options are those of the query, and replace them.
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
-struct NackRequest {
+pub(in crate::api) struct NackRequest {
     /// At most 8,192 lease tokens or ids.
-    #[schema(value_type = Vec<String>)]
+    #[cfg_attr(test, schema(value_type = Vec<String>))]
     ids: Batch<String>,
     /// Retry after this time.
     delay: Option<Period>,
@@ -127,20 +118,13 @@ struct NackRequest {
     reason: Option<String>,
 }
 
-/// Returns leased messages for a retry with backoff, or parks them. Name
-/// each by its `lease`: an id ends whichever lease the message has by now. Without `delay` or `unread`, a request fails
-/// at once.
-#[utoipa::path(post, path = "/v1/nack", params(NackParams),
-    request_body(content((String = "text/plain"), (NackRequest = "application/json"), (NackRequest = "application/cbor"))),
-    responses((status = 200, description = "the result is durable", content((Settled = "application/json"), (Settled = "application/cbor"))), Refused))]
-pub(super) async fn nack(
-    State(daemon): Shared,
-    params: Params<NackParams>,
+pub(in crate::api) async fn nack(
+    daemon: Shared,
+    params: NackParams,
     format: Format,
     headers: HeaderMap,
     body: RawBody,
 ) -> Result<Response, ApiError> {
-    let Query(params) = params?;
     let (tokens, body) = match Listing::read(&headers, body)? {
         Listing::Object(body, encoding) => {
             let request: NackRequest = overlane_batch::parse(&body, encoding)?;
@@ -168,29 +152,24 @@ pub(super) async fn nack(
     Ok(settled(format, named, &unknown))
 }
 
-#[derive(Deserialize, IntoParams)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
-pub(super) struct ExtendParams {
+pub(in crate::api) struct ExtendParams {
     /// The leases end this long from now. The default is `30s`.
-    #[param(value_type = Option<String>)]
+    #[cfg_attr(test, param(value_type = Option<String>))]
     lease: Option<Period>,
     /// Also take back the leases that a restart has ended, unless another consumer has their message.
     resume: Option<bool>,
 }
 
-/// Extends timed leases. One that has already ended is listed as unknown.
-#[utoipa::path(post, path = "/v1/extend", params(ExtendParams),
-    request_body(content((String = "text/plain"), (MessageIds = "application/json"), (MessageIds = "application/cbor"))),
-    responses((status = 200, description = "the result", content((Settled = "application/json"), (Settled = "application/cbor"))), Refused))]
-pub(super) async fn extend_leases(
-    State(daemon): Shared,
-    params: Params<ExtendParams>,
+pub(in crate::api) async fn extend_leases(
+    daemon: Shared,
+    params: ExtendParams,
     format: Format,
     headers: HeaderMap,
     body: RawBody,
 ) -> Result<Response, ApiError> {
-    let Query(params) = params?;
     let lease = params
         .lease
         .map_or(Ok(super::queue::LEASE_DEFAULT), lease_time)?;

@@ -6,13 +6,13 @@ use std::collections::BTreeMap;
 use data_encoding::HEXLOWER;
 pub(super) use overlane_batch::ids::id_text;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use crate::api::body::ByteString;
 use crate::api::types::{AdmittedMessage, ArrivedReport, HoldReport};
 
 /// The state of a message that the outbox accepted.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct MessageStatus {
     /// The message id, which is the same at the receiver.
@@ -77,7 +77,8 @@ pub struct MessageStatus {
 }
 
 /// The state of a message to many at one recipient.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct RecipientStatus {
     /// The id of its message or of the latest retry, which is the same at the receiver.
@@ -119,7 +120,8 @@ impl MessageStatus {
 }
 
 /// Details of a message that is still in the outbox.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct PendingMessage {
     /// Its namespace.
@@ -143,7 +145,8 @@ pub struct PendingMessage {
 }
 
 /// The beginning of a sent message whose body the outbox still has.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct ExcerptReport {
     /// When the outbox accepted it, in Unix milliseconds.
@@ -157,7 +160,8 @@ pub struct ExcerptReport {
 }
 
 /// A page of the outbox.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct OutboxList {
     /// In order of their ids.
@@ -165,7 +169,8 @@ pub struct OutboxList {
 }
 
 /// The messages that a cancel or a retry for a whole destination found.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct OutboxTally {
     /// Messages that were cancelled or retried.
@@ -175,7 +180,8 @@ pub struct OutboxTally {
 }
 
 /// A batch that is durable in the outbox.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct BatchAccepted {
     /// The number of messages, duplicates included.
@@ -194,7 +200,8 @@ pub struct BatchAccepted {
 }
 
 /// A message in the receive queue.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct ReceivedMessage {
     /// The message id, which is the same on every attempt.
@@ -255,7 +262,7 @@ pub struct ReceivedMessage {
     pub hex: Option<String>,
     /// In CBOR, the body is this byte string, instead of `text` or `hex`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(ignore)]
+    #[cfg_attr(test, schema(ignore))]
     pub(super) body: Option<ByteString>,
     /// On request, the transaction that carried it. The body is then only there.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -286,7 +293,8 @@ impl ReceivedMessage {
 }
 
 /// The reply to a request.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct ReplyMessage {
     /// The request's message id.
@@ -311,7 +319,7 @@ pub struct ReplyMessage {
     pub hex: Option<String>,
     /// In CBOR, the body is this byte string, instead of `text` or `hex`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(ignore)]
+    #[cfg_attr(test, schema(ignore))]
     pub(super) body: Option<ByteString>,
 }
 
@@ -329,7 +337,8 @@ impl ReplyMessage {
 }
 
 /// Messages of the receive queue.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct MessageList {
     /// Oldest first.
@@ -347,7 +356,8 @@ pub struct MessageList {
 }
 
 /// The durable result of an ack, a nack, an extension or a retry.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct Settled {
     /// The number of messages that it applied to.
@@ -357,7 +367,8 @@ pub struct Settled {
 }
 
 /// The only line of a consumer's stream.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct ConsumerOpened {
     /// The value for the `consumer` parameter of `/v1/receive`.

@@ -1,24 +1,21 @@
 //! Invites an account, all contacts with a tag, or all members to a group.
 
-use axum::extract::State;
 use futures_util::stream::{StreamExt, iter};
 use overlane_core::{Coded, Did};
 use overlane_runtime::groups::{GroupInvitation, GroupsError};
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use super::named;
-use crate::api::error::{ApiError, Refused};
-use crate::api::extract::{Answer, JsonRequest, bad_request};
-use crate::api::json::Json;
-use crate::api::object::Object;
+use crate::api::error::ApiError;
+use crate::api::extract::{Answer, bad_request};
 use crate::api::state::{Daemon, Shared};
 
 /// The accounts that are asked for their public keys at once.
 const KEY_LOOKUPS_MAX: usize = 32;
 
 /// A request to add accounts to a group. It has one of `account`, `accounts`, `tag` and `all`.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct GroupInvitationRequest {
@@ -48,7 +45,8 @@ pub struct GroupInvitationRequest {
 }
 
 /// The result of an invitation.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct GroupInvitationReport {
     /// The group.
@@ -70,7 +68,8 @@ pub struct GroupInvitationReport {
 }
 
 /// A tagged contact that could not be invited.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct LeftOutReport {
     /// Its DID.
@@ -81,14 +80,10 @@ pub struct LeftOutReport {
     pub message: String,
 }
 
-/// Adds an account, all contacts with a tag, or all members to a group and returns the ticket.
-#[utoipa::path(post, path = "/v1/groups/invite", request_body = GroupInvitationRequest,
-    responses((status = 200, description = "success", body = GroupInvitationReport), Refused))]
 pub(in crate::api) async fn invite(
-    State(daemon): Shared,
-    asked: JsonRequest<GroupInvitationRequest>,
+    daemon: Shared,
+    asked: GroupInvitationRequest,
 ) -> Answer<GroupInvitationReport> {
-    let Json(Object(asked)) = asked?;
     let group = named(&daemon.node, &asked.group).await?;
     let view = group.view().await?;
     let as_member = asked.member.unwrap_or(true);
@@ -154,7 +149,7 @@ pub(in crate::api) async fn invite(
         code: error.code().to_owned(),
         message: error.to_string(),
     });
-    Ok(Json(GroupInvitationReport {
+    Ok(GroupInvitationReport {
         group: group.id().to_string(),
         account: audience,
         ticket: ticket.to_string(),
@@ -163,7 +158,7 @@ pub(in crate::api) async fn invite(
         former: former.iter().map(Did::to_string).collect(),
         already: already.iter().map(Did::to_string).collect(),
         left_out: left_out.collect(),
-    }))
+    })
 }
 
 /// The accounts that a request names, with a name for all of them.

@@ -1,22 +1,19 @@
 //! Lists the groups that this node may join, and joins one with its whole log or a part of it.
 
-use axum::extract::State;
 use overlane_peer::groups::TicketSearch;
 use overlane_runtime::groups::{FetchFrom, GroupTicket, GroupsError, JoinOptions};
 use serde::{Deserialize, Serialize};
-use utoipa::{IntoParams, ToSchema};
 
 use super::{GroupReport, report};
-use crate::api::error::{ApiError, Refused};
-use crate::api::extract::{Answer, JsonRequest, Params, bad_request};
-use crate::api::json::Json;
-use crate::api::object::Object;
+use crate::api::error::ApiError;
+use crate::api::extract::{Answer, bad_request};
 use crate::api::state::Shared;
 
 /// The first post that a new member fetches.
-#[derive(Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
-enum JoinStart {
+pub enum JoinStart {
     /// The oldest retained post.
     Beginning,
     /// The next new post.
@@ -24,28 +21,28 @@ enum JoinStart {
 }
 
 /// A request to join a group. It has at most one of `from`, `since_ms`, `last` and `publish_only`, which a host ignores.
-#[derive(Deserialize, ToSchema)]
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
-#[schema(as = JoinGroupRequest)]
-pub(in crate::api) struct Join {
+pub struct JoinGroupRequest {
     /// The ticket. In a private overlay, it may be the name of a group to which this node is invited.
-    ticket: String,
+    pub ticket: String,
     /// With a name: the group's owner, if several groups have that name.
-    owner: Option<String>,
+    pub owner: Option<String>,
     /// A local name for the group. The default is the owner's name for it.
-    name: Option<String>,
+    pub name: Option<String>,
     /// From where to fetch the log. The default is the beginning.
-    from: Option<JoinStart>,
+    pub from: Option<JoinStart>,
     /// Fetch the posts from this time on, in Unix milliseconds.
-    since_ms: Option<u64>,
+    pub since_ms: Option<u64>,
     /// Fetch this many of the newest posts, and all later ones.
-    last: Option<u64>,
+    pub last: Option<u64>,
     /// Fetch no posts.
     #[serde(default)]
-    publish_only: bool,
+    pub publish_only: bool,
 }
 
-impl Join {
+impl JoinGroupRequest {
     fn fetch(&self) -> Result<FetchFrom, ApiError> {
         match (&self.from, self.since_ms, self.last, self.publish_only) {
             (None | Some(JoinStart::Beginning), None, None, false) => Ok(FetchFrom::All),
@@ -62,23 +59,19 @@ impl Join {
     }
 }
 
-#[derive(Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 pub(in crate::api) struct JoinParams {
     /// Return a group that this node has already, unless it has another local name than `name`.
-    #[param(nullable = false)]
+    #[cfg_attr(test, param(nullable = false))]
     exist_ok: Option<bool>,
 }
 
-/// Joins a group with a ticket, or by its name.
-#[utoipa::path(post, path = "/v1/groups/join", params(JoinParams), request_body = Join,
-    responses((status = 200, description = "success", body = GroupReport), Refused))]
 pub(in crate::api) async fn join(
-    State(daemon): Shared,
-    params: Params<JoinParams>,
-    asked: JsonRequest<Join>,
+    daemon: Shared,
+    asked: JoinGroupRequest,
+    params: Result<JoinParams, ApiError>,
 ) -> Answer<GroupReport> {
-    let Json(Object(asked)) = asked?;
     let mut options = JoinOptions::default().fetch(asked.fetch()?);
     options.name = asked.name;
     options.exist_ok = params?.exist_ok.unwrap_or_default();
@@ -101,11 +94,12 @@ pub(in crate::api) async fn join(
             daemon.node.join_group_with(&ticket, options).await?
         }
     };
-    Ok(Json(report(&group.view().await?)))
+    Ok(report(&group.view().await?))
 }
 
 /// The groups to which this node is invited, and which it has not joined.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct InvitedGroupsReport {
     /// The groups, ordered by name.
@@ -113,7 +107,8 @@ pub struct InvitedGroupsReport {
 }
 
 /// A group that this node can join by its name.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct InvitedGroupReport {
     /// Its name.
@@ -122,17 +117,12 @@ pub struct InvitedGroupReport {
     pub owner: String,
 }
 
-/// Asks the members of a private overlay for the groups to which this node is invited. It takes up to 1.5 seconds.
-#[utoipa::path(get, path = "/v1/groups/invitations",
-    responses((status = 200, description = "success", body = InvitedGroupsReport), Refused))]
-pub(in crate::api) async fn group_invitations(
-    State(daemon): Shared,
-) -> Answer<InvitedGroupsReport> {
+pub(in crate::api) async fn group_invitations(daemon: Shared) -> Answer<InvitedGroupsReport> {
     let tickets = daemon.node.members().group_invitations().await?;
     let mut groups = Vec::from_iter(tickets.into_iter().map(|ticket| InvitedGroupReport {
         name: ticket.name,
         owner: ticket.owner.to_string(),
     }));
     groups.sort();
-    Ok(Json(InvitedGroupsReport { groups }))
+    Ok(InvitedGroupsReport { groups })
 }

@@ -3,8 +3,7 @@
 use std::fmt;
 use std::time::{Duration, Instant};
 
-use axum::body::Bytes;
-use axum::extract::{FromRequest, Query, Request, State};
+use axum::http::HeaderMap;
 use axum::response::Response;
 use data_encoding::HEXLOWER;
 use overlane_batch::cbor::from_cbor;
@@ -15,16 +14,12 @@ use overlane_runtime::groups::{
 };
 use serde::de::{Error, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
-use utoipa::{IntoParams, ToSchema};
 
 use super::{PageReport, PostReport, PostedPost, ReadGroupRequest, named};
 use crate::api::body::{ByteString, Content};
-use crate::api::error::{ApiError, Refused};
-use crate::api::extract::{
-    Answer, JsonRequest, Params, Period, bad_request, bytes, idempotency_key,
-};
+use crate::api::error::ApiError;
+use crate::api::extract::{Answer, Period, RawBody, bad_request, bytes, idempotency_key};
 use crate::api::format::Format;
-use crate::api::json::Json;
 use crate::api::object::Object;
 use crate::api::state::Shared;
 
@@ -37,30 +32,31 @@ const READ_WAIT_MAX: Duration = Duration::from_secs(1);
 /// Room for the fields of a post in a response, apart from its body.
 const DESCRIPTION_BYTES: usize = 256;
 
-#[derive(Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 pub(in crate::api) struct PostParams {
     /// The group's local name or network-wide id. With it, the request body is one post, whatever its content type.
     group: Option<String>,
     /// How long to wait while too many posts wait for the host. The default is not to wait.
-    #[param(value_type = Option<String>)]
+    #[cfg_attr(test, param(value_type = Option<String>))]
     wait: Option<Period>,
     /// Gives each post the idempotency key `KEY:N`, counting from this number.
     first: Option<u64>,
 }
 
 /// A request to post to a group, with either `bodies` or `texts`.
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
-#[schema(as = PostRequest)]
-struct Posts {
+#[cfg_attr(test, schema(as = PostRequest))]
+pub(in crate::api) struct Posts {
     /// The group's local name or network-wide id.
     group: String,
     /// The body of each post, in hexadecimal. In CBOR, a body may also be a byte string.
-    #[schema(value_type = Option<Vec<String>>, nullable = false)]
+    #[cfg_attr(test, schema(value_type = Option<Vec<String>>, nullable = false))]
     bodies: Option<Vec<Body>>,
     /// The body of each post, as text.
-    #[schema(nullable = false)]
+    #[cfg_attr(test, schema(nullable = false))]
     texts: Option<Vec<String>>,
 }
 
@@ -94,12 +90,11 @@ impl Visitor<'_> for BodyVisitor {
 }
 
 /// The group and the bodies of a request.
-async fn read_posts(
+fn read_posts(
     group: Option<String>,
-    request: Request,
+    headers: &HeaderMap,
+    body: RawBody,
 ) -> Result<(String, Vec<Vec<u8>>), ApiError> {
-    let headers = request.headers().clone();
-    let body = Bytes::from_request(request, &()).await;
     if let Some(group) = group {
         let body = body.map_err(|rejection| match rejection.into() {
             ApiError::TooLarge { unit, .. } => ApiError::TooLarge {
@@ -115,7 +110,7 @@ async fn read_posts(
         group,
         bodies,
         texts,
-    }) = match Content::read(&headers, body)? {
+    }) = match Content::read(headers, body)? {
         Content::Json(json) => axum::Json::from_bytes(&json)?.0,
         Content::Cbor(cbor) => from_cbor(&cbor).map_err(bad_request)?,
         Content::Text(_) => {
@@ -141,8 +136,9 @@ async fn read_posts(
 }
 
 /// The posts that were stored.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[schema(as = PostedReport)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+#[cfg_attr(test, schema(as = PostedReport))]
 #[non_exhaustive]
 pub struct PostsAccepted {
     /// In the order of the request.
@@ -152,20 +148,15 @@ pub struct PostsAccepted {
     pub duplicates: Option<u64>,
 }
 
-/// Posts to a group: up to 1,024 posts in JSON or CBOR, or with `group` in the query, the request body as one post.
-#[utoipa::path(post, path = "/v1/groups/post",
-    request_body(content((Posts = "application/json"))),
-    params(PostParams,
-        ("Idempotency-Key" = Option<String>, Header, nullable = false, description = "For 7 days, a repeat returns the first posts.")),
-    responses((status = 200, description = "success", body = PostsAccepted), Refused))]
 pub(in crate::api) async fn post(
-    State(daemon): Shared,
-    params: Params<PostParams>,
-    request: Request,
+    daemon: Shared,
+    params: PostParams,
+    headers: HeaderMap,
+    body: RawBody,
 ) -> Answer<PostsAccepted> {
-    let (Query(params), started) = (params?, Instant::now());
-    let key = idempotency_key(request.headers());
-    let (group, bodies) = read_posts(params.group, request).await?;
+    let started = Instant::now();
+    let key = idempotency_key(&headers);
+    let (group, bodies) = read_posts(params.group, &headers, body)?;
     let group = named(&daemon.node, &group).await?;
     let (mut options, wait) = (PostOptions::default(), params.wait.unwrap_or_default().0);
     (options.key, options.first) = (key?, params.first);
@@ -183,10 +174,10 @@ pub(in crate::api) async fn post(
         id: HEXLOWER.encode(&post.id.0),
         seq: post.seq,
     });
-    Ok(Json(PostsAccepted {
+    Ok(PostsAccepted {
         posts: posts.collect(),
         duplicates: params.first.map(|_| posted.duplicates as u64),
-    }))
+    })
 }
 
 impl PostReport {
@@ -220,14 +211,14 @@ fn named_posts<B>(
     posts.into_iter().map(name).collect()
 }
 
-#[derive(Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 pub(in crate::api) struct ReadParams {
     /// The `cursor` of the previous page; or to begin, `new` for the number `from`, `now`, or `last` for each author's
     /// last post. The response then has `missed`, and a `cursor` that stays valid if the node goes back in time.
     cursor: Option<String>,
     /// With `cursor`: how long to wait for a post, up to a second. The default is not to wait.
-    #[param(value_type = Option<String>)]
+    #[cfg_attr(test, param(value_type = Option<String>))]
     wait: Option<Period>,
 }
 
@@ -256,18 +247,12 @@ async fn read_after(
         .await?)
 }
 
-/// Reads a page of locally stored posts.
-///
-/// With `Accept: application/cbor`, each `body` is a byte string and `text` is null.
-#[utoipa::path(post, path = "/v1/groups/read", request_body = ReadGroupRequest, params(ReadParams),
-    responses((status = 200, description = "success", body = PageReport), Refused))]
 pub(in crate::api) async fn read(
-    State(daemon): Shared,
+    daemon: Shared,
     format: Format,
-    params: Params<ReadParams>,
-    asked: JsonRequest<ReadGroupRequest>,
+    asked: ReadGroupRequest,
+    params: ReadParams,
 ) -> Result<Response, ApiError> {
-    let (Json(Object(asked)), Query(params)) = (asked?, params?);
     let group = named(&daemon.node, &asked.group).await?;
     let (mut cursor, mut missed) = (None, None);
     let (posts, next, current) = match &params.cursor {

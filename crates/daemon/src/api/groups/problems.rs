@@ -11,7 +11,6 @@ use overlane_runtime::groups::{
     GroupStatus, GroupView, GroupsError, SUBSCRIPTION_WINDOW, SubscriptionStatus,
 };
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use super::subscriptions::{SubscriptionReport, report};
 use crate::api::{GroupUnsharedReport, counted};
@@ -31,7 +30,8 @@ pub(in crate::api) const UNSHARED: &str = "group/unshared";
 pub(in crate::api) const UNSHARED_REMOVAL: &str = "group/unshared_removal";
 
 /// The kind of a [`GroupProblem`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum GroupProblemKind {
@@ -64,7 +64,8 @@ pub enum GroupProblemKind {
 }
 
 /// Something in a group or a subscription that needs attention.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct GroupProblem {
     /// Its kind.
@@ -85,7 +86,8 @@ pub struct GroupProblem {
 }
 
 /// Something in a group that needs attention, and is none of the kinds of problem. Later releases may add codes.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct GroupWarning {
     /// The group's network-wide id.

@@ -1,22 +1,19 @@
 //! Lists, retries and discards this node's posts that were refused or lost.
 
-use axum::extract::State;
 use overlane_runtime::groups::{EnvelopeId, RefusedPost};
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use super::named;
-use crate::api::error::{ApiError, Refused};
-use crate::api::extract::{Answer, JsonRequest, bad_request};
-use crate::api::json::Json;
-use crate::api::object::Object;
+use crate::api::error::ApiError;
+use crate::api::extract::{Answer, bad_request};
 use crate::api::state::Shared;
 
 /// A page ends once its bodies exceed this size.
 const REFUSED_PAGE_BYTES: usize = 4 << 20;
 
 /// A request for this node's refused posts.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct RefusedPostsRequest {
@@ -28,7 +25,8 @@ pub struct RefusedPostsRequest {
 }
 
 /// A page of this node's posts to a group that were refused or lost.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct RefusedPostsReport {
     /// Oldest first.
@@ -38,7 +36,8 @@ pub struct RefusedPostsReport {
 }
 
 /// A post that was refused or lost.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct RefusedPostReport {
     /// The ID that posting it returned.
@@ -54,7 +53,8 @@ pub struct RefusedPostReport {
 }
 
 /// A request to retry or discard refused posts.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct SettlePostsRequest {
@@ -65,21 +65,19 @@ pub struct SettlePostsRequest {
 }
 
 /// The result of retrying or discarding refused posts.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct SettledPostsReport {
     /// The IDs of the new posts after a retry, and otherwise those of the discarded ones.
     pub posts: Vec<String>,
 }
 
-/// Lists this node's posts that were refused or lost. They stay until they are retried or discarded.
-#[utoipa::path(post, path = "/v1/groups/refused", request_body = RefusedPostsRequest,
-    responses((status = 200, description = "success", body = RefusedPostsReport), Refused))]
 pub(in crate::api) async fn refused(
-    State(daemon): Shared,
-    asked: JsonRequest<RefusedPostsRequest>,
+    daemon: Shared,
+    asked: RefusedPostsRequest,
 ) -> Answer<RefusedPostsReport> {
-    let Json(Object(RefusedPostsRequest { group, after })) = asked?;
+    let RefusedPostsRequest { group, after } = asked;
     let all = named(&daemon.node, &group).await?.refused().await?;
     let after = after.as_deref().map(post_id).transpose()?;
     let position = all.iter().position(|post| Some(post.id) == after);
@@ -90,34 +88,28 @@ pub(in crate::api) async fn refused(
         posts.push(report(post));
     }
     let next = later.peek().and(posts.last()).map(|post| post.id.clone());
-    Ok(Json(RefusedPostsReport { posts, next }))
+    Ok(RefusedPostsReport { posts, next })
 }
 
-/// Posts the bodies of refused posts again, under new IDs.
-#[utoipa::path(post, path = "/v1/groups/retry", request_body = SettlePostsRequest,
-    responses((status = 200, description = "success", body = SettledPostsReport), Refused))]
 pub(in crate::api) async fn retry_posts(
-    State(daemon): Shared,
-    asked: JsonRequest<SettlePostsRequest>,
+    daemon: Shared,
+    asked: SettlePostsRequest,
 ) -> Answer<SettledPostsReport> {
-    let Json(Object(SettlePostsRequest { group, posts })) = asked?;
+    let SettlePostsRequest { group, posts } = asked;
     let group = named(&daemon.node, &group).await?;
     let posted = group.retry(post_ids(&posts)?).await?;
     let posts = posted.iter().map(|post| post.id.to_string()).collect();
-    Ok(Json(SettledPostsReport { posts }))
+    Ok(SettledPostsReport { posts })
 }
 
-/// Deletes refused posts.
-#[utoipa::path(post, path = "/v1/groups/discard", request_body = SettlePostsRequest,
-    responses((status = 200, description = "success", body = SettledPostsReport), Refused))]
 pub(in crate::api) async fn discard_posts(
-    State(daemon): Shared,
-    asked: JsonRequest<SettlePostsRequest>,
+    daemon: Shared,
+    asked: SettlePostsRequest,
 ) -> Answer<SettledPostsReport> {
-    let Json(Object(SettlePostsRequest { group, posts })) = asked?;
+    let SettlePostsRequest { group, posts } = asked;
     let group = named(&daemon.node, &group).await?;
     group.discard(post_ids(&posts)?).await?;
-    Ok(Json(SettledPostsReport { posts }))
+    Ok(SettledPostsReport { posts })
 }
 
 fn post_ids(texts: &[String]) -> Result<Vec<EnvelopeId>, ApiError> {

@@ -1,20 +1,17 @@
 //! Shows and sets the limits by which this node evicts one group's posts.
 
-use axum::extract::State;
 use overlane_runtime::groups::{Full, GroupRetention};
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use super::named;
-use crate::api::error::{ApiError, Refused};
-use crate::api::extract::{Answer, JsonRequest, bad_request};
-use crate::api::json::Json;
-use crate::api::object::Object;
+use crate::api::error::ApiError;
+use crate::api::extract::{Answer, bad_request};
 use crate::api::state::Shared;
 use crate::home::{KEYS, Kind};
 
 /// A request to change a group's limits on this node. An omitted one stays as it is.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct RetentionRequest {
@@ -35,7 +32,8 @@ pub struct RetentionRequest {
 }
 
 /// The limits by which this node evicts a group's posts.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct RetentionReport {
     /// The group's network-wide id.
@@ -76,14 +74,10 @@ fn checked(field: &str, value: Option<u64>) -> Result<Option<u64>, ApiError> {
     }
 }
 
-/// Changes a group's limits on this node, and returns those in force. With only `group`, it changes nothing.
-#[utoipa::path(post, path = "/v1/groups/retention", request_body = RetentionRequest,
-    responses((status = 200, description = "success", body = RetentionReport), Refused))]
 pub(in crate::api) async fn retention(
-    State(daemon): Shared,
-    asked: JsonRequest<RetentionRequest>,
+    daemon: Shared,
+    asked: RetentionRequest,
 ) -> Answer<RetentionReport> {
-    let Json(Object(asked)) = asked?;
     let group = named(&daemon.node, &asked.group).await?;
     let before = group.status().await?.retention;
     let mut own = match asked.reset {
@@ -109,7 +103,7 @@ pub(in crate::api) async fn retention(
         group.set_retention(own).await?;
     }
     let (limits, status) = (group.limits().await?, group.status().await?);
-    Ok(Json(RetentionReport {
+    Ok(RetentionReport {
         group: group.id().to_string(),
         keep_ms: Some(limits.age_ms).filter(|age_ms| *age_ms != u64::MAX),
         refuses: limits.full == Full::Refuse && group.view().await?.host,
@@ -119,5 +113,5 @@ pub(in crate::api) async fn retention(
         latest_from_host: status.keeps_latest && !own.keep_latest,
         evicting: status.excess,
         inherited,
-    }))
+    })
 }

@@ -1,8 +1,6 @@
 //! A group's live messages and presence.
 
-use axum::Extension;
 use axum::body::{Body, Bytes};
-use axum::extract::{Query, State};
 use axum::http::HeaderMap;
 use axum::response::Response;
 use futures_util::stream::{StreamExt, unfold};
@@ -10,21 +8,17 @@ use overlane_core::Did;
 use overlane_runtime::Node;
 use overlane_runtime::groups::Group;
 use serde::{Deserialize, Serialize};
-use utoipa::{IntoParams, ToSchema};
 
-use crate::api::LiveLine;
-use crate::api::error::{ApiError, Refused};
-use crate::api::extract::{Answer, Params, Period, bad_request};
-use crate::api::json::Json;
+use crate::api::error::ApiError;
+use crate::api::extract::{Answer, Period, bad_request};
 use crate::api::live::{NAMESPACE_DEFAULT, Reading, read_body, silence, stream_messages};
 use crate::api::send_buffer::Shrink;
 use crate::api::state::{Daemon, Shared, stopped};
 use crate::api::streams::{accepts_events, heartbeat_interval, line, lines, server_sent};
 
-pub(in crate::api) const LIVE_PATH: &str = "/v1/groups/live";
-
 /// The node has taken a live message for a group. That does not prove its delivery.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct GroupLiveAccepted {
     /// With `reach`, the members that listen.
@@ -33,7 +27,8 @@ pub struct GroupLiveAccepted {
 }
 
 /// One line of `GET /v1/groups/presence`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct PresenceLine {
     /// `here` for each member of the first list, `current` after that list, and then `joined` and `left`. `unknown` says
@@ -60,18 +55,20 @@ impl PresenceLine {
 }
 
 /// Who is here in a group.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct WhoReport {
     /// The group's id.
     pub group: String,
     /// The members that are here. It is null if no host answers.
-    #[schema(required)]
+    #[cfg_attr(test, schema(required))]
     pub here: Option<Vec<PresentMember>>,
 }
 
 /// A member that is here.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct PresentMember {
     /// Its DID.
@@ -95,9 +92,9 @@ fn name_of(daemon: &Daemon, member: Did) -> Option<String> {
         .or_else(|| daemon.published_name(member))
 }
 
-#[derive(Deserialize, IntoParams)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
 pub(in crate::api) struct SendGroupLiveParams {
     /// The group's local name or id.
     group: String,
@@ -111,20 +108,13 @@ pub(in crate::api) struct SendGroupLiveParams {
     skipped: Option<u64>,
 }
 
-/// Sends the request body, of at most 16 KiB, as a live message to each member of a group that listens.
-///
-/// The call never waits, and the node counts as here for ten seconds after it. With `reach` it waits, and can fail with
-/// `live/no_host`.
-#[utoipa::path(post, path = "/v1/groups/live", params(SendGroupLiveParams),
-    request_body(content = String, content_type = "application/octet-stream"),
-    responses((status = 200, description = "the copies are in flight, or were dropped and counted", body = GroupLiveAccepted), Refused))]
 pub(in crate::api) async fn send_group_live(
-    State(daemon): Shared,
-    params: Params<SendGroupLiveParams>,
+    daemon: Shared,
+    params: Result<SendGroupLiveParams, ApiError>,
     body: Body,
 ) -> Answer<GroupLiveAccepted> {
     let body = read_body(body).await?;
-    let Query(params) = params?;
+    let params = params?;
     let reaches = params.reach == Some(true);
     let ends = params.end == Some(true);
     if (reaches || ends) && !body.is_empty() {
@@ -151,12 +141,12 @@ pub(in crate::api) async fn send_group_live(
     } else {
         live.send(body)?;
     }
-    Ok(Json(GroupLiveAccepted { listeners }))
+    Ok(GroupLiveAccepted { listeners })
 }
 
-#[derive(Deserialize, IntoParams)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
 pub(in crate::api) struct ListenGroupLiveParams {
     /// The group's local name or id.
     group: String,
@@ -167,21 +157,16 @@ pub(in crate::api) struct ListenGroupLiveParams {
     /// Keep only the newest unread message of each sender, instead of 64.
     latest: Option<bool>,
     /// After this long without a message, from 1 s to 1 h, send an empty line.
-    #[param(value_type = Option<String>)]
+    #[cfg_attr(test, param(value_type = Option<String>))]
     heartbeat: Option<Period>,
 }
 
-/// Streams a group's live messages in one namespace, as `GET /v1/live` does. The node is here while the stream is open.
-#[utoipa::path(get, path = "/v1/groups/live", params(ListenGroupLiveParams),
-    responses((status = 200, description = "a line for each message; the stream ends when the node stops or is removed, or the token no longer reaches the group", content(
-        (LiveLine = "application/x-ndjson"), (String = "text/event-stream"))), Refused))]
 pub(in crate::api) async fn listen_group_live(
-    State(daemon): Shared,
-    params: Params<ListenGroupLiveParams>,
-    connection: Option<Extension<Shrink>>,
+    daemon: Shared,
+    params: ListenGroupLiveParams,
+    connection: Option<Shrink>,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
-    let Query(params) = params?;
     let heartbeat = heartbeat_interval(params.heartbeat)?;
     let namespace = params.namespace.as_deref().unwrap_or(NAMESPACE_DEFAULT);
     let group = named(&daemon.node, &params.group).await?;
@@ -190,32 +175,27 @@ pub(in crate::api) async fn listen_group_live(
         from: daemon.resolve_optional(params.from.as_deref()).await?,
         heartbeat,
         is_latest: params.latest == Some(true),
-        connection: connection.map(|Extension(connection)| connection),
+        connection,
     };
     Ok(stream_messages(daemon, listener, reading, &headers))
 }
 
-#[derive(Deserialize, IntoParams)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
 pub(in crate::api) struct PresenceParams {
     /// The group's local name or id.
     group: String,
     /// After this long without a change, from 1 s to 1 h, send an empty line.
-    #[param(value_type = Option<String>)]
+    #[cfg_attr(test, param(value_type = Option<String>))]
     heartbeat: Option<Period>,
 }
 
-/// Streams who is here in a group, a marker, and then who joins and leaves. The node is here while the stream is open.
-#[utoipa::path(get, path = "/v1/groups/presence", params(PresenceParams),
-    responses((status = 200, description = "a line for each change; the stream ends when the node stops or is removed, or the token no longer reaches the group", content(
-        (PresenceLine = "application/x-ndjson"), (String = "text/event-stream"))), Refused))]
 pub(in crate::api) async fn presence(
-    State(daemon): Shared,
-    params: Params<PresenceParams>,
+    daemon: Shared,
+    params: PresenceParams,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
-    let Query(params) = params?;
     let heartbeat = heartbeat_interval(params.heartbeat)?;
     let presence = named(&daemon.node, &params.group).await?.presence()?;
     let end = stopped(daemon.stopping.clone());
@@ -244,22 +224,15 @@ pub(in crate::api) async fn presence(
     })))
 }
 
-#[derive(Deserialize, IntoParams)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
 pub(in crate::api) struct WhoParams {
     /// The group's local name or id.
     group: String,
 }
 
-/// Asks a host who is here in a group. The call does not make this node one of them.
-#[utoipa::path(get, path = "/v1/groups/who", params(WhoParams),
-    responses((status = 200, description = "the members that are here", body = WhoReport), Refused))]
-pub(in crate::api) async fn who(
-    State(daemon): Shared,
-    params: Params<WhoParams>,
-) -> Answer<WhoReport> {
-    let Query(params) = params?;
+pub(in crate::api) async fn who(daemon: Shared, params: WhoParams) -> Answer<WhoReport> {
     let group = named(&daemon.node, &params.group).await?;
     let here = tokio::select! {
         here = group.who() => here?,
@@ -269,8 +242,8 @@ pub(in crate::api) async fn who(
         member: member.to_string(),
         name: name_of(&daemon, member),
     };
-    Ok(Json(WhoReport {
+    Ok(WhoReport {
         group: group.id().to_string(),
         here: here.map(|members| members.into_iter().map(present).collect()),
-    }))
+    })
 }

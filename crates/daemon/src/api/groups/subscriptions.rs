@@ -1,23 +1,20 @@
 //! Creates, lists and removes subscriptions. Their posts are consumed on the routes of the receive queue.
 
-use axum::extract::{Query, State};
 use futures_util::future::join_all;
 use overlane_runtime::Node;
 use overlane_runtime::groups::{GroupView, Start, SubscriptionError, SubscriptionStatus};
 use serde::{Deserialize, Serialize};
-use utoipa::{IntoParams, ToSchema};
 
 use super::named;
-use crate::api::error::{ApiError, Refused};
-use crate::api::extract::{Answer, JsonRequest, Params, bad_request};
-use crate::api::json::Json;
-use crate::api::object::Object;
+use crate::api::error::ApiError;
+use crate::api::extract::{Answer, bad_request};
 use crate::api::state::Shared;
 
 /// The first post of a new subscription.
-#[derive(Deserialize, ToSchema)]
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
-enum SubscriptionStart {
+pub enum SubscriptionStart {
     /// The oldest retained post.
     Beginning,
     /// The next new post.
@@ -27,31 +24,34 @@ enum SubscriptionStart {
 }
 
 /// A request to subscribe to a group.
-#[derive(Deserialize, ToSchema)]
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
-pub(in crate::api) struct SubscribeRequest {
+pub struct SubscribeRequest {
     /// The group's local name or network-wide id.
-    group: String,
+    pub group: String,
     /// The subscription's name, which is also the namespace of its posts.
-    name: String,
+    pub name: String,
     /// Where to start. The default is the beginning.
-    from: Option<SubscriptionStart>,
+    pub from: Option<SubscriptionStart>,
     /// Instead of `from`: leave out the posts that were written before this time, in Unix milliseconds.
-    since_ms: Option<u64>,
+    pub since_ms: Option<u64>,
     /// Instead of both: start with this many of the newest posts.
-    last: Option<u64>,
+    pub last: Option<u64>,
 }
 
 /// A request to delete a subscription.
-#[derive(Deserialize, ToSchema)]
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
-pub(in crate::api) struct UnsubscribeRequest {
+pub struct UnsubscribeRequest {
     /// The subscription's name.
-    name: String,
+    pub name: String,
 }
 
 /// The progress of a subscription.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct SubscriptionReport {
     /// Its name, which is also the namespace of its posts.
@@ -66,7 +66,7 @@ pub struct SubscriptionReport {
     pub since_ms: Option<u64>,
     /// Posts that consumers have yet to acknowledge: `unread` plus `queued`. It is null while this node has not caught up
     /// with the group.
-    #[schema(required)]
+    #[cfg_attr(test, schema(required))]
     pub lag: Option<u64>,
     /// Posts on this node that have yet to enter the queue.
     pub unread: u64,
@@ -88,7 +88,8 @@ pub struct SubscriptionReport {
 }
 
 /// The subscriptions of this node.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct SubscriptionsReport {
     /// By name.
@@ -115,14 +116,10 @@ pub(super) fn report(status: SubscriptionStatus, groups: &[GroupView]) -> Subscr
     }
 }
 
-/// Feeds a group's posts into the receive queue, in the namespace `name`. A subscription that exists keeps its position.
-#[utoipa::path(post, path = "/v1/groups/subscribe", request_body = SubscribeRequest,
-    responses((status = 200, description = "success", body = SubscriptionReport), Refused))]
 pub(in crate::api) async fn subscribe(
-    State(daemon): Shared,
-    asked: JsonRequest<SubscribeRequest>,
+    daemon: Shared,
+    asked: SubscribeRequest,
 ) -> Answer<SubscriptionReport> {
-    let Json(Object(asked)) = asked?;
     let start = match (asked.from, asked.since_ms) {
         (Some(_), _) | (_, Some(_)) if asked.last.is_some() => {
             return Err(bad_request("give either a start or \"last\""));
@@ -145,28 +142,24 @@ pub(in crate::api) async fn subscribe(
             SubscriptionError::Queue(error) => ApiError::from(error),
             other => bad_request(other),
         })?;
-    Ok(Json(SubscriptionReport {
+    Ok(SubscriptionReport {
         created: subscription.is_new(),
         ..report(subscription.status().await?, &[view])
-    }))
+    })
 }
 
-#[derive(Deserialize, IntoParams)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields)]
-#[into_params(parameter_in = Query)]
 pub(in crate::api) struct SubscriptionsParams {
     /// Only the subscriptions to this group.
     group: Option<String>,
 }
 
-/// Lists the subscriptions with their lag. After a start or an outage, it first waits for a sync, as a read does.
-#[utoipa::path(get, path = "/v1/groups/subscriptions", params(SubscriptionsParams),
-    responses((status = 200, description = "success", body = SubscriptionsReport), Refused))]
 pub(in crate::api) async fn list_subscriptions(
-    State(daemon): Shared,
-    params: Params<SubscriptionsParams>,
+    daemon: Shared,
+    params: SubscriptionsParams,
 ) -> Answer<SubscriptionsReport> {
-    let Query(params) = params?;
     let mut statuses = daemon.node.subscriptions().list().await?;
     if let Some(group) = params.group {
         let group = named(&daemon.node, &group).await?;
@@ -182,7 +175,7 @@ pub(in crate::api) async fn list_subscriptions(
         .into_iter()
         .map(|status| report(status, &groups))
         .collect();
-    Ok(Json(SubscriptionsReport { subscriptions }))
+    Ok(SubscriptionsReport { subscriptions })
 }
 
 async fn after_first_sync(node: &Node, status: SubscriptionStatus) -> SubscriptionStatus {
@@ -193,17 +186,14 @@ async fn after_first_sync(node: &Node, status: SubscriptionStatus) -> Subscripti
     subscription.status().await.unwrap_or(status)
 }
 
-/// Deletes a subscription and its posts in the queue, and returns its last state.
-#[utoipa::path(post, path = "/v1/groups/unsubscribe", request_body = UnsubscribeRequest,
-    responses((status = 200, description = "success", body = SubscriptionReport), Refused))]
 pub(in crate::api) async fn unsubscribe(
-    State(daemon): Shared,
-    asked: JsonRequest<UnsubscribeRequest>,
+    daemon: Shared,
+    asked: UnsubscribeRequest,
 ) -> Answer<SubscriptionReport> {
-    let Json(Object(UnsubscribeRequest { name })) = asked?;
+    let UnsubscribeRequest { name } = asked;
     let last = daemon.node.subscriptions().get(&name).unsubscribe().await?;
-    Ok(Json(report(
+    Ok(report(
         last,
         &daemon.node.groups().await.unwrap_or_default(),
-    )))
+    ))
 }

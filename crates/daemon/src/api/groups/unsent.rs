@@ -1,22 +1,18 @@
 //! Lists this node's posts that wait for a host.
 
-use axum::extract::State;
 use overlane_runtime::groups::{EnvelopeId, UnsentPost};
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use super::named;
-use crate::api::error::Refused;
-use crate::api::extract::{Answer, JsonRequest, bad_request};
-use crate::api::json::Json;
-use crate::api::object::Object;
+use crate::api::extract::{Answer, bad_request};
 use crate::api::state::Shared;
 
 /// The most posts in one answer. Their bodies take less than 8 MiB.
 const UNSENT_PAGE_MAX: usize = 128;
 
 /// A request for this node's unsent posts.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct UnsentPostsRequest {
@@ -28,7 +24,8 @@ pub struct UnsentPostsRequest {
 }
 
 /// A page of this node's posts that no host has confirmed.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct UnsentPostsReport {
     /// Oldest first.
@@ -38,7 +35,8 @@ pub struct UnsentPostsReport {
 }
 
 /// A post of this node's that waits for a host.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct UnsentPostReport {
     /// The post id, which it keeps in the log.
@@ -51,14 +49,11 @@ pub struct UnsentPostReport {
     pub body: Option<String>,
 }
 
-/// Lists this node's posts that no host has confirmed. Reads of the log lack them until then.
-#[utoipa::path(post, path = "/v1/groups/unsent", request_body = UnsentPostsRequest,
-    responses((status = 200, description = "success", body = UnsentPostsReport), Refused))]
 pub(in crate::api) async fn unsent(
-    State(daemon): Shared,
-    asked: JsonRequest<UnsentPostsRequest>,
+    daemon: Shared,
+    asked: UnsentPostsRequest,
 ) -> Answer<UnsentPostsReport> {
-    let Json(Object(UnsentPostsRequest { group, after })) = asked?;
+    let UnsentPostsRequest { group, after } = asked;
     let group = named(&daemon.node, &group).await?;
     let after = after.map(hex::FromHex::from_hex).transpose();
     let after = after.map_err(|_| bad_request("`after` is not the `next` of an earlier page"))?;
@@ -69,10 +64,10 @@ pub(in crate::api) async fn unsent(
     posts.truncate(UNSENT_PAGE_MAX);
     let posts = Vec::from_iter(posts.iter().map(report));
     let next = has_more.then(|| posts.last().map(|post| post.id.clone()));
-    Ok(Json(UnsentPostsReport {
+    Ok(UnsentPostsReport {
         next: next.flatten(),
         posts,
-    }))
+    })
 }
 
 fn report(post: &UnsentPost) -> UnsentPostReport {

@@ -1,19 +1,68 @@
-//! The OpenAPI document, generated from the routes.
+//! Generates the OpenAPI document from the declared operations, and compares it with the committed one.
 
 use std::collections::BTreeMap;
 
+use axum::http::Method;
 use ciborium::Value;
-use serde::{Serialize, Serializer};
-use utoipa::OpenApi;
-use utoipa::openapi::path::Operation;
-use utoipa::openapi::schema::{
-    ArrayItems, KnownFormat, Object, ObjectBuilder, Schema, SchemaFormat, SchemaType, Type,
-};
-use utoipa::openapi::{OpenApi as Document, Ref, RefOr};
+use utoipa::openapi::schema::{ArrayItems, Object, ObjectBuilder, Schema, SchemaType, Type};
+use utoipa::openapi::{HttpMethod, OpenApi as Document, Ref, RefOr};
+use utoipa::{OpenApi, PartialSchema, ToSchema};
 
-use super::contact_names::FIELDS as DID_FIELDS;
-use super::json::{SUFFIX, WIDE_FIELDS};
-use super::types::{EventLine, Refusal, UploadLine, UploadRequest};
+use super::DOCUMENT;
+use crate::api::contact_names::FIELDS as DID_FIELDS;
+use crate::api::duration::Period;
+use crate::api::json::{SUFFIX, WIDE_FIELDS};
+use crate::api::operations::{ROUTES, descriptions};
+use crate::api::types::{EventLine, Refusal, UploadLine, UploadRequest};
+
+#[test]
+fn openapi_document_matches_the_operations() {
+    let mut document = Value::serialized(&generate()).unwrap();
+    put_json_first(&mut document);
+    let text = serde_json::to_string_pretty(&document).unwrap() + "\n";
+    if std::env::var_os("OVERLANE_WRITE_OPENAPI").is_some() {
+        std::fs::write(concat!(env!("CARGO_MANIFEST_DIR"), "/openapi.json"), text).unwrap();
+        return;
+    }
+    assert!(
+        text.lines().eq(DOCUMENT.lines()),
+        "crates/daemon/openapi.json is out of date; run `OVERLANE_WRITE_OPENAPI=1 cargo test --lib openapi_document`"
+    );
+}
+
+fn generate() -> Document {
+    let mut document = ApiDoc::openapi();
+    let mut schemas = Vec::new();
+    for (route, description) in ROUTES.iter().zip(descriptions()) {
+        let method = match *route.method {
+            Method::GET => HttpMethod::Get,
+            Method::POST => HttpMethod::Post,
+            Method::PUT => HttpMethod::Put,
+            Method::DELETE => HttpMethod::Delete,
+            _ => panic!("{} has a method that the API does not use", route.path),
+        };
+        let paths = &mut document.paths;
+        let earlier = paths.get_path_operation(route.path, method.clone());
+        assert!(earlier.is_none(), "{} is declared twice", route.path);
+        let operation = description.finish(route, &mut schemas);
+        paths.add_path_operation(route.path, vec![method], operation);
+    }
+    let components = document.components.get_or_insert_default();
+    components.schemas.extend(schemas);
+    complete(document)
+}
+
+impl PartialSchema for Period {
+    fn schema() -> RefOr<Schema> {
+        let types = SchemaType::Array(vec![Type::String, Type::Number]);
+        let schema = ObjectBuilder::new().schema_type(types);
+        schema
+            .description(Some("A duration such as `5s`, or seconds."))
+            .into()
+    }
+}
+
+impl ToSchema for Period {}
 
 /// The document's metadata. The routes supply the paths and their parameters.
 #[derive(OpenApi)]
@@ -31,7 +80,7 @@ use super::types::{EventLine, Refusal, UploadLine, UploadRequest};
     modifiers(&Bearer),
     security(("token" = []))
 )]
-pub(super) struct ApiDoc;
+struct ApiDoc;
 
 /// The bearer token scheme of the TCP listener.
 struct Bearer;
@@ -45,23 +94,7 @@ impl utoipa::Modify for Bearer {
     }
 }
 
-/// The OpenAPI document as it is published, with JSON as the first media type of each body that has it.
-///
 /// Several client generators label their JSON with a request's first type, and the document's model sorts CBOR first.
-#[doc(hidden)]
-#[derive(Debug)]
-pub struct PublishedOpenApi;
-
-impl Serialize for PublishedOpenApi {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        // Unlike that of `serde_json`, this value keeps the order of a map.
-        let mut document =
-            Value::serialized(&super::openapi()).map_err(serde::ser::Error::custom)?;
-        put_json_first(&mut document);
-        document.serialize(serializer)
-    }
-}
-
 fn put_json_first(value: &mut Value) {
     if let Value::Map(entries) = value {
         entries.sort_by_key(|(key, _)| key.as_text() != Some("application/json"));
@@ -71,8 +104,8 @@ fn put_json_first(value: &mut Value) {
     }
 }
 
-/// Adds what the route annotations cannot express.
-pub(super) fn complete(mut document: Document) -> Document {
+/// Adds what the derived schemas cannot express.
+fn complete(mut document: Document) -> Document {
     let components = document.components.iter_mut();
     for (name, schema) in components.flat_map(|it| &mut it.schemas) {
         each_open_object(schema, add_string_fields);
@@ -85,18 +118,6 @@ pub(super) fn complete(mut document: Document) -> Document {
     }
     if let Some(components) = &mut document.components {
         name_variants(&mut components.schemas);
-    }
-    for item in document.paths.paths.values_mut() {
-        let operations = [
-            &mut item.get,
-            &mut item.put,
-            &mut item.post,
-            &mut item.delete,
-        ];
-        operations
-            .into_iter()
-            .flatten()
-            .for_each(declare_binary_bodies);
     }
     document
 }
@@ -163,30 +184,6 @@ fn allow_duration_text(request: &mut Object) {
     }
 }
 
-/// Client generators take a plain string for text, so raw bodies need a format.
-fn declare_binary_bodies(operation: &mut Operation) {
-    const RAW: &str = "application/octet-stream";
-    let binary = || string().format(Some(SchemaFormat::KnownFormat(KnownFormat::Binary)));
-    let request = operation.request_body.as_mut().and_then(inline);
-    let responses = operation
-        .responses
-        .responses
-        .values_mut()
-        .filter_map(inline);
-    let contents = request.map(|it| it.content.get_mut(RAW)).into_iter();
-    let contents = contents.chain(responses.map(|it| it.content.get_mut(RAW)));
-    for content in contents.flatten().filter_map(inline) {
-        content.schema = Some(binary().into());
-    }
-}
-
-fn inline<T>(item: &mut RefOr<T>) -> Option<&mut T> {
-    match item {
-        RefOr::T(item) => Some(item),
-        RefOr::Ref(_) => None,
-    }
-}
-
 /// Changes the objects of a schema that allow further fields.
 fn each_open_object(schema: &mut RefOr<Schema>, change: fn(&mut Object)) {
     let items = match schema {
@@ -202,7 +199,7 @@ fn each_open_object(schema: &mut RefOr<Schema>, change: fn(&mut Object)) {
     }
 }
 
-/// Declares the `NAME_str` fields that [`to_json`](super::to_json) adds.
+/// Declares the `NAME_str` fields that [`to_json`](crate::api::to_json) adds.
 fn add_string_fields(object: &mut Object) {
     for name in WIDE_FIELDS {
         if object
@@ -219,7 +216,7 @@ fn add_string_fields(object: &mut Object) {
     }
 }
 
-/// Declares the `FIELD_name` and `FIELD_names` fields that [`annotate`](super::annotate) adds.
+/// Declares the `FIELD_name` and `FIELD_names` fields that [`annotate`](crate::api::annotate) adds.
 fn add_name_fields(object: &mut Object) {
     for field in DID_FIELDS {
         let (suffix, added, text) = match object.properties.get(*field) {

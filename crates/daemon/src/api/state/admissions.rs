@@ -12,7 +12,6 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval};
-use utoipa::ToSchema;
 
 /// The number of intervals that are kept.
 pub const ADMISSION_SPANS_MAX: usize = 180;
@@ -26,7 +25,8 @@ type Counts = [u64; 6];
 const WORDS: [&str; 6] = ["first", "advance", "late", "replay", "fork", "stale"];
 
 /// Replay verdicts over the last half hour.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct AdmissionsReport {
     /// The nominal length of an interval, in milliseconds.
     pub span_ms: u64,
@@ -40,7 +40,8 @@ pub struct AdmissionsReport {
 }
 
 /// The verdict counts of one interval.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct AdmissionSpan {
     /// Milliseconds since the interval ended.
     pub ago_ms: u64,

@@ -5,10 +5,11 @@
 
 use std::sync::Arc;
 
-use axum::http::{Method, Uri};
+use axum::http::Uri;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::api::error::ApiError;
+use crate::api::route::Waits;
 
 /// The most open streams, and the most waiting calls. Each kind gets at most 3/8 of the open files.
 const WAITING_MAX: usize = 4_096;
@@ -103,25 +104,18 @@ impl Capacity {
     /// `None` for a call that does not wait.
     pub(in crate::api) fn admit(
         &self,
-        method: &Method,
+        waits: Waits,
         uri: &Uri,
     ) -> Result<Option<Permit>, ApiError> {
         let pairs = uri.query().unwrap_or_default().split('&');
         let reaches = || pairs.clone().any(|pair| pair == "reach=true");
-        let mut waits = pairs.clone().filter_map(|pair| pair.strip_prefix("wait="));
-        let waits = waits.next().map(|wait| !matches!(wait, "0" | "0s" | "0ms"));
-        let pool = match (uri.path(), waits) {
-            ("/v1/consumer" | "/v1/attach" | "/v1/events" | "/v1/groups/follow", _) => {
-                &self.streams
-            }
-            ("/v1/live" | "/v1/groups/live" | "/v1/groups/presence", _)
-                if method == Method::GET =>
-            {
-                &self.streams
-            }
-            ("/v1/live" | "/v1/groups/live", _) if reaches() => &self.polls,
-            ("/v1/groups/who", _) => &self.polls,
-            ("/v1/receive" | "/v1/request", None) | (_, Some(true)) => &self.polls,
+        let wait = pairs.clone().find_map(|pair| pair.strip_prefix("wait="));
+        let pool = match waits {
+            Waits::AsStream => &self.streams,
+            Waits::Always => &self.polls,
+            Waits::ToReach if reaches() => &self.polls,
+            Waits::ByDefault if wait.is_none() => &self.polls,
+            _ if !matches!(wait, None | Some("0" | "0s" | "0ms")) => &self.polls,
             _ => return Ok(None),
         };
         pool.acquire().map(Some)

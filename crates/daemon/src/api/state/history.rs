@@ -9,7 +9,6 @@ use std::time::{Duration, Instant};
 use overlane_runtime::delivery::QueueStats;
 use parking_lot::Mutex;
 use serde::Serialize;
-use utoipa::ToSchema;
 
 /// The nominal length of an interval.
 pub(in crate::api) const SPAN: Duration = Duration::from_secs(10);
@@ -18,8 +17,9 @@ pub(in crate::api) const SPAN: Duration = Duration::from_secs(10);
 const SPANS_MAX: usize = 360;
 
 /// Queue depths and message counts over time.
-#[derive(Debug, PartialEq, Eq, Serialize, ToSchema)]
-pub(in crate::api) struct HistoryReport {
+#[derive(Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+pub struct HistoryReport {
     /// The length of each interval in milliseconds, oldest first. They are adjacent, and the last
     /// one ends now.
     spans_ms: Vec<u64>,
@@ -28,7 +28,8 @@ pub(in crate::api) struct HistoryReport {
 }
 
 /// One value for each interval. The lists end now, and are shorter for a newer application.
-#[derive(Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct AppHistory {
     /// The application; null for the undeclared namespaces.
     name: Option<String>,

@@ -7,13 +7,13 @@ use overlane_runtime::Node;
 use overlane_runtime::live::LiveCounts;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 /// With a sample every [`SPAN`](super::history::SPAN), the oldest is 20 to 30 seconds old.
 const SAMPLES_MAX: usize = 3;
 
 /// The node's listeners, and its live messages of the last half minute.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[non_exhaustive]
 pub struct LiveActivityReport {
     /// The time that the counts cover, in milliseconds.

@@ -13,7 +13,6 @@ pub(super) mod uploads;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use axum::extract::State;
 use futures_util::FutureExt;
 use overlane_core::Did;
 use overlane_core::identity::Signer;
@@ -94,7 +93,7 @@ pub(super) struct Daemon {
     pub(super) serve_tcp: fn(&Arc<Self>, TcpListener, Gate),
 }
 
-pub(super) type Shared = State<Arc<Daemon>>;
+pub(super) type Shared = Arc<Daemon>;
 
 #[derive(Clone, Copy)]
 pub(super) enum Edit {

@@ -1,12 +1,12 @@
 //! API types for events and admitted transactions.
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use super::super::names::ClassName;
 
 /// An admitted message and its transaction.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct AdmittedMessage {
     /// Its stream.
     pub stream: String,
@@ -31,7 +31,8 @@ pub struct AdmittedMessage {
 }
 
 /// A node event.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(tag = "event", rename_all = "snake_case")]
 pub enum EventLine {
     /// The first line. The stream contains the events from this point on.

@@ -1,13 +1,13 @@
 //! API types for sends and their outcomes.
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use super::super::names::ClassName;
 use super::Refusal;
 
 /// A message to sign and send as a single transaction.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct SendRequest {
     /// The destination: 40 hexadecimal digits, or `did:key:z…`.
@@ -35,7 +35,8 @@ pub struct SendRequest {
 }
 
 /// The JSON line that precedes the body of a large message.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct UploadRequest {
     /// The destination: 40 hexadecimal digits, or `did:key:z…`.
@@ -57,7 +58,8 @@ pub struct UploadRequest {
 }
 
 /// One line of the response from `/v1/transactions/upload`. The last line is the result.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum UploadLine {
     /// Part of a large message has been queued on a link.
@@ -75,7 +77,8 @@ pub enum UploadLine {
 }
 
 /// A request to send already signed bytes.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct OfferAgainRequest {
     /// The signed bytes in hexadecimal, from the `signed` field of an earlier response.
@@ -89,7 +92,8 @@ pub struct OfferAgainRequest {
 }
 
 /// A message that was signed and queued on a link. This alone is no proof of delivery.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct SendReceipt {
     /// The message's stream.
     pub stream: String,
@@ -110,7 +114,8 @@ pub struct SendReceipt {
 }
 
 /// What is known about a message after it was queued on a link.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case", tag = "kind")]
 pub enum SendOutcome {
     /// It was queued on a direct link to the destination.
@@ -132,7 +137,8 @@ pub enum SendOutcome {
 }
 
 /// The result of a send that may be delivered or held.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(tag = "state", rename_all = "snake_case")]
 pub enum ArrivedReport {
     /// The destination has admitted the message.
@@ -147,7 +153,8 @@ pub enum ArrivedReport {
 }
 
 /// A holder of a mail.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct HoldReport {
     /// The node.
     pub did: String,

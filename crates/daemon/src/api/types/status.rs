@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use super::super::names::ClassName;
 use super::{Cause, Identity};
@@ -11,7 +10,8 @@ use crate::api::LiveActivityReport;
 use crate::api::{DeliveryReport, LiveReport, ModeName, RoleReport, SqlReport, SubscriptionReport};
 
 /// A snapshot of a node's state.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct StatusReport {
     /// The node's identifiers.
     #[serde(flatten)]
@@ -123,7 +123,8 @@ pub struct StatusReport {
 }
 
 /// A histogram of values since the node started.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct DistributionReport {
     /// The sum of all values.
     pub sum: u64,
@@ -132,7 +133,8 @@ pub struct DistributionReport {
 }
 
 /// A histogram bucket. Counts are not cumulative.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct BucketReport {
     /// The inclusive upper bound; null for the last bucket.
     pub up_to: Option<u64>,
@@ -141,7 +143,8 @@ pub struct BucketReport {
 }
 
 /// A node's replay store.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct StoreReport {
     /// The storage engine.
     pub kind: String,
@@ -154,7 +157,8 @@ pub struct StoreReport {
 }
 
 /// One link.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct LinkReport {
     /// The link id, which is unique within the process.
     pub link: u64,
@@ -186,7 +190,8 @@ pub struct LinkReport {
 }
 
 /// A link's slot in the stream table. Streams that the link introduces count against it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct SlotReport {
     /// The local slot number.
     pub number: u16,
@@ -197,7 +202,8 @@ pub struct SlotReport {
 }
 
 /// A STUN or TURN server.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct IceServerReport {
     /// The server's URL.
     pub url: String,
@@ -208,7 +214,8 @@ pub struct IceServerReport {
 }
 
 /// A connection attempt.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct AttemptReport {
     /// Milliseconds since it succeeded or failed.
     pub ago_ms: u64,
@@ -223,7 +230,8 @@ pub struct AttemptReport {
 }
 
 /// One of a peer's candidate addresses.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct WayReport {
     /// `host`, `nat` or `relay`.
     pub kind: String,
@@ -234,7 +242,8 @@ pub struct WayReport {
 }
 
 /// One lane of a link.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct LaneReport {
     /// The traffic class.
     pub class: ClassName,
@@ -255,7 +264,8 @@ pub struct LaneReport {
 }
 
 /// A configured peer.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct PeerReport {
     /// The server's URL.
     pub url: String,
@@ -277,7 +287,8 @@ pub struct PeerReport {
 }
 
 /// A ring neighbour.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct NeighbourReport {
     /// The node.
     pub did: String,
@@ -294,7 +305,8 @@ pub struct NeighbourReport {
 }
 
 /// The queue of admitted messages in one traffic class.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub struct QueueReport {
     /// The traffic class.
     pub class: ClassName,

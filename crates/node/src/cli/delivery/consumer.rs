@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use overlane_core::Fault;
 use overlane_daemon::api::delivery::{ConsumerOpened, MessageList, ReceivedMessage, Settled};
-use overlane_daemon::api::{Call, Client, ClientError, Connection, Lines};
+use overlane_daemon::api::{Call, Client, ClientError, Connection, Lines, operations as op};
 use overlane_node::delivery::BATCH_MAX;
 use tokio::sync::Mutex;
 
@@ -37,7 +37,7 @@ pub(super) struct Polls {
     /// The command that selects this home in a hint.
     overlane: String,
     name: String,
-    receive: Call,
+    receive: Call<MessageList>,
     connection: Connection,
     /// Whether any retry prolongs the timeout, or only those in `own_retry`.
     pub(super) waits_for_retries: bool,
@@ -83,14 +83,14 @@ impl Polls {
 
     /// A stop ends the wait on the node. Hanging up instead could lose a response, and the message
     /// in it would count as failed.
-    async fn send(&mut self, call: Call) -> Result<MessageList, ClientError> {
+    async fn send(&mut self, call: Call<MessageList>) -> Result<MessageList, ClientError> {
         let mut response = pin!(self.connection.send(call));
         tokio::select! {
             leased = &mut response => return leased,
             () = self.stop.requested() => {}
         }
-        let stop = Call::post("/v1/consumer/stop").param("consumer", &self.name);
-        let _: ConsumerOpened = self.client.connection().send(stop).await?;
+        let stop = op::STOP_CONSUMER.call().param("consumer", &self.name);
+        self.client.connection().send(stop).await?;
         response.await
     }
 
@@ -110,10 +110,10 @@ impl Polls {
             });
             let (mut call, mut wait) = (self.receive.clone().param("max", max), left);
             if let Some(window) = &mut self.window {
-                let extend = Call::post("/v1/extend").duration("lease", window.lease);
+                let extend = op::EXTEND_LEASES.call().duration("lease", window.lease);
                 for leases in window.due_extensions().chunks(BATCH_MAX) {
                     let call = extend.clone().body(leases.join("\n"));
-                    let _: Settled = self.connection.send(call).await.map_err(interrupted)?;
+                    self.connection.send(call).await.map_err(interrupted)?;
                 }
                 call = call.param("max_unacked", window.size);
                 wait = match window.wait_max() {
@@ -175,17 +175,17 @@ impl Consumer {
     pub(super) async fn open(
         client: &Client,
         overlane: &str,
-        params: impl FnOnce(Call) -> Call,
+        params: impl FnOnce(Call<ConsumerOpened>) -> Call<ConsumerOpened>,
     ) -> Result<Self, Failure> {
-        let open = params(Call::get("/v1/consumer"));
-        let mut stream = client.lines(open.target()).await.map_err(failed)?;
+        let open = params(op::OPEN_CONSUMER.call());
+        let mut stream = client.lines(open).await.map_err(failed)?;
         let opened: Option<ConsumerOpened> = stream.next().await.map_err(interrupted)?;
         let name = opened.ok_or_else(stopped)?.consumer;
         Ok(Self {
             polls: Polls {
                 client: client.clone(),
                 overlane: overlane.to_owned(),
-                receive: Call::post("/v1/receive").param("consumer", &name),
+                receive: op::RECEIVE.call().param("consumer", &name),
                 name,
                 connection: client.connection(),
                 waits_for_retries: true,
@@ -209,7 +209,7 @@ impl Consumer {
     ) -> Result<Vec<ReceivedMessage>, Failure> {
         // A poll that fails must not cancel the acknowledgement.
         let poll = async { Ok::<_, Failure>(self.polls.next(max, timeout, done.is_empty()).await) };
-        let ack = settle(&mut self.settlements, Call::post("/v1/ack"), done);
+        let ack = settle(&mut self.settlements, op::ACK.call(), done);
         let ((), messages) = tokio::try_join!(ack, poll)?;
         let mut messages = messages?;
         // The poll may have overtaken the acknowledgement, for which the successors of a retried message wait.
@@ -223,12 +223,12 @@ impl Consumer {
     }
 
     pub(super) async fn ack(&mut self, messages: &[ReceivedMessage]) -> Result<(), Failure> {
-        settle(&mut self.settlements, Call::post("/v1/ack"), messages).await
+        settle(&mut self.settlements, op::ACK.call(), messages).await
     }
 
     /// Returns unprocessed messages to the queue.
     pub(super) async fn unread(&mut self, messages: &[ReceivedMessage]) -> Result<(), Failure> {
-        let call = Call::post("/v1/nack?unread=true");
+        let call = op::NACK.call().param("unread", true);
         settle(&mut self.settlements, call, messages).await
     }
 }
@@ -240,12 +240,12 @@ pub(super) fn lease(message: &ReceivedMessage) -> &str {
 
 async fn settle(
     connection: &mut Connection,
-    call: Call,
+    call: Call<Settled>,
     messages: &[ReceivedMessage],
 ) -> Result<(), Failure> {
     if !messages.is_empty() {
         let ids: String = messages.iter().flat_map(|it| [lease(it), "\n"]).collect();
-        let _: Settled = connection.send(call.body(ids)).await.map_err(interrupted)?;
+        connection.send(call.body(ids)).await.map_err(interrupted)?;
     }
     Ok(())
 }

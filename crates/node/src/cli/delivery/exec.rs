@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use overlane_daemon::api::delivery::{MessageList, MessageStatus, ReceivedMessage, Settled};
-use overlane_daemon::api::{Call, Client, Connection, Lines};
+use overlane_daemon::api::delivery::{ReceivedMessage, Settled};
+use overlane_daemon::api::{Call, Client, Connection, Lines, operations as op};
 use overlane_node::delivery::{BODY_MAX_BYTES, NewMessage};
 use overlane_node::home::Home;
 use tokio::sync::Mutex;
@@ -155,7 +155,11 @@ impl Handler<'_> {
             .next::<serde::de::IgnoredAny>()
             .await
         {}
-        let resume = Call::post("/v1/extend?resume=true&lease=10s").body(lease(message).to_owned());
+        let resume = op::EXTEND_LEASES
+            .call()
+            .param("resume", true)
+            .param("lease", "10s")
+            .body(lease(message).to_owned());
         loop {
             // It fails while the daemon is down.
             let mut connection = Client::of(self.home).connection();
@@ -170,7 +174,7 @@ impl Handler<'_> {
             connection: Client::of(self.home).connection(),
         };
         let mut reply = (self.args.reply && message.request).then(Captured::default);
-        let unread = Call::post("/v1/nack?unread=true");
+        let unread = op::NACK.call().param("unread", true);
         let running = command::run(
             self.home,
             self.command,
@@ -216,8 +220,7 @@ impl Handler<'_> {
 
     async fn fail(&self, mut job: Job<'_>, reason: String) -> Result<Outcome, Failure> {
         let ReceivedMessage { id, attempt, .. } = job.message;
-        job.settle(Call::post("/v1/nack").param("reason", &reason))
-            .await?;
+        job.settle(op::NACK.call().param("reason", &reason)).await?;
         let state = job.state().await?;
         let retry_in_ms = state.as_ref().and_then(|state| state.retry_in_ms);
         let retry = retry_in_ms.map_or_else(String::new, |ms| format!("; retry in {}", span(ms)));
@@ -246,21 +249,21 @@ struct Job<'m> {
 
 impl Job<'_> {
     /// Whether the call applied to the message.
-    async fn settle(&mut self, call: Call) -> Result<bool, Failure> {
+    async fn settle(&mut self, call: Call<Settled>) -> Result<bool, Failure> {
         let call = call.body(lease(self.message).to_owned());
-        let result: Settled = self.connection.send(call).await.map_err(interrupted)?;
+        let result = self.connection.send(call).await.map_err(interrupted)?;
         Ok(result.settled > 0)
     }
 
     async fn state(&mut self) -> Result<Option<ReceivedMessage>, Failure> {
-        let call = Call::get("/v1/queue").param("id", &self.message.id);
-        let mut listed: MessageList = self.connection.send(call).await.map_err(failed)?;
+        let call = op::LIST_QUEUE.call().param("id", &self.message.id);
+        let mut listed = self.connection.send(call).await.map_err(failed)?;
         Ok(listed.messages.pop())
     }
 
     async fn acknowledge(&mut self) -> Result<Outcome, Failure> {
-        if self.settle(Call::post("/v1/extend")).await? {
-            self.settle(Call::post("/v1/ack")).await?;
+        if self.settle(op::EXTEND_LEASES.call()).await? {
+            self.settle(op::ACK.call()).await?;
             return Ok(Outcome::Acknowledged);
         }
         // The command has settled it. An acknowledgement would undo its nack.
@@ -276,7 +279,7 @@ impl Job<'_> {
     /// Sends a reply. If that is refused, the request fails, so that its command does not run again.
     async fn answer(&mut self, reply: Captured, is_error: bool) -> Result<Outcome, Failure> {
         // A reply would undo the command's own nack.
-        if !self.settle(Call::post("/v1/extend")).await?
+        if !self.settle(op::EXTEND_LEASES.call()).await?
             && let Some(state) = self.state().await?
             && state.failures > self.message.failures
         {
@@ -296,13 +299,13 @@ impl Job<'_> {
         } else {
             reply.start
         };
-        let call = Call::post("/v1/reply")
+        let call = op::SEND_REPLY
+            .call()
             .param("id", lease(self.message))
             .optional("error", (is_error || is_oversized).then_some(true));
-        if let Err(error) = self.connection.send::<MessageStatus>(call.body(body)).await {
+        if let Err(error) = self.connection.send(call.body(body)).await {
             // If the node has stopped, this fails too, and ends the command.
-            self.settle(Call::post("/v1/nack").param("reason", &error))
-                .await?;
+            self.settle(op::NACK.call().param("reason", &error)).await?;
             notice(format_args!("the reply to {id} was not sent: {error}"));
         }
         Ok(Outcome::Acknowledged)

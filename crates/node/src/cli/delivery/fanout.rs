@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use overlane_core::Fault;
 use overlane_daemon::api::delivery::{MessageStatus, RecipientStatus};
-use overlane_daemon::api::{Call, Client, counted};
+use overlane_daemon::api::{Client, counted, operations as op};
 use overlane_node::home::Home;
 
 use super::notice;
@@ -31,7 +31,7 @@ pub(in crate::cli) fn send_many(
         return Err(Failure::new("cli/usage", Fault::Usage, message));
     }
     args.text = text;
-    let call = request("/v1/messages/many", &args)
+    let call = request(op::SEND_MANY, &args)
         .param("all", args.all)
         .optional("tag", args.tag.as_ref())
         .optional("file_name", file_name(&args).as_ref())
@@ -44,9 +44,9 @@ pub(in crate::cli) fn send_many(
             }
             sent => sent.map_err(not_accepted)?,
         };
-        let call = Call::get(format!("/v1/outbox/{}?until=settled", status.id));
+        let call = op::SHOW_MESSAGE.of(&status.id).param("until", "settled");
         // The messages are durable, so losing the node from here on is not a failed send.
-        let later = connection.send::<MessageStatus>(call.duration("wait", args.wait));
+        let later = connection.send(call.duration("wait", args.wait));
         match later.await {
             Ok(mut later) => {
                 (later.duplicate, later.left_out) = (status.duplicate, status.left_out);

@@ -3,8 +3,7 @@
 use std::io::IsTerminal;
 
 use axum::body::Bytes;
-use overlane_daemon::api::delivery::{BatchAccepted, OutboxList};
-use overlane_daemon::api::{Call, Client, ClientError, Connection, counted};
+use overlane_daemon::api::{Client, ClientError, Connection, counted, operations as op};
 use overlane_node::delivery::{BATCH_MAX, BATCH_MAX_BYTES};
 use overlane_node::home::Home;
 use serde::Serialize;
@@ -98,10 +97,10 @@ impl Destination for Sender<'_> {
     type Backlog = Option<(String, Option<u64>)>;
 
     async fn submit(&mut self, lines: Bytes, first: u64) -> Result<(), ClientError> {
-        let call = request("/v1/messages/batch", self.args)
+        let call = request(op::SEND_BATCH, self.args)
             .param("first", first)
             .optional("pipe", self.pipe.as_ref());
-        let mut batch: BatchAccepted = self.connection.send(call.lines(lines)).await?;
+        let mut batch = self.connection.send(call.lines(lines)).await?;
         self.totals.accepted += batch.accepted;
         if self.pipe.is_none() {
             self.totals.duplicates += batch.duplicates;
@@ -116,8 +115,11 @@ impl Destination for Sender<'_> {
     }
 
     async fn backlog(&mut self) -> Result<Self::Backlog, ClientError> {
-        let call = Call::get("/v1/outbox?limit=1").optional("to", self.args.did.as_ref());
-        let mut pending: OutboxList = self.connection.send(call).await?;
+        let call = op::LIST_OUTBOX
+            .call()
+            .param("limit", 1)
+            .optional("to", self.args.did.as_ref());
+        let mut pending = self.connection.send(call).await?;
         let oldest = pending.messages.pop();
         Ok(oldest.map(|message| {
             (

@@ -50,7 +50,7 @@ pub(super) fn stopped_early() -> Done {
 }
 
 impl Selection {
-    fn apply(&self, call: Call) -> Call {
+    fn apply<Reply>(&self, call: Call<Reply>) -> Call<Reply> {
         call.optional("from", self.from.as_ref())
             .optional("namespace", self.namespace.as_ref())
     }

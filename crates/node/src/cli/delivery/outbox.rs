@@ -3,12 +3,9 @@
 use std::io::IsTerminal;
 use std::time::Duration;
 
-use axum::http::Method;
 use indicatif::ProgressBar;
-use overlane_daemon::api::delivery::{
-    BacklogEntry, BacklogPage, MessageStatus, OutboxList, OutboxTally,
-};
-use overlane_daemon::api::{Call, Client, Connection, counted, instant};
+use overlane_daemon::api::delivery::{BacklogEntry, MessageStatus, OutboxTally};
+use overlane_daemon::api::{Call, Client, Connection, counted, instant, operations as op};
 use overlane_node::delivery::{
     BACKLOG_FULL, BEHIND_SHARED, LOST, MessageId, REFUSED, SHARED_TOO_LARGE,
 };
@@ -31,7 +28,6 @@ pub(super) const UNLESS_HOLDER_STAYS: &str = "keep this node running unless a ho
 
 pub(in crate::cli) fn outbox(home: &Home, args: &Outbox, output: &Output) -> Result<Done, Failure> {
     let mut connection = Client::of(home).connection();
-    let path = |id: &str| id.parse::<MessageId>().map(|id| format!("/v1/outbox/{id}"));
     let wait = match args {
         Outbox::Show { wait, .. } => *wait,
         _ => None,
@@ -44,13 +40,14 @@ pub(in crate::cli) fn outbox(home: &Home, args: &Outbox, output: &Output) -> Res
                 after,
                 limit,
             } => {
-                let call = Call::get("/v1/outbox")
+                let call = op::LIST_OUTBOX
+                    .call()
                     .param("failed", ended)
                     .param("limit", limit);
                 let call = call
                     .optional("to", to.as_ref())
                     .optional("after", after.as_ref());
-                let list: OutboxList = connection.send(call).await.map_err(failed)?;
+                let list = connection.send(call).await.map_err(failed)?;
                 output.answer(&list, |list| match (list.messages.as_slice(), ended) {
                     ([], true) => Text::new("no message has failed in the last 7 days"),
                     ([], false) => Text::new("no messages are pending"),
@@ -68,19 +65,21 @@ pub(in crate::cli) fn outbox(home: &Home, args: &Outbox, output: &Output) -> Res
                 }
             }
             Outbox::Show { id, wait } => {
-                let call = Call::get(path(id)?).duration("wait", *wait);
-                let status: MessageStatus = connection.send(call).await.map_err(failed)?;
+                let call = op::SHOW_MESSAGE
+                    .of(id.parse::<MessageId>()?)
+                    .duration("wait", *wait);
+                let status = connection.send(call).await.map_err(failed)?;
                 output.answer(&status, details)?;
                 if wait.is_some() && status.state != "delivered" {
                     return Ok(Done::No);
                 }
             }
             Outbox::Cancel { id: Some(id), .. } => {
-                let call = Call::new(Method::DELETE, path(id)?);
+                let call = op::CANCEL_MESSAGE.of(id.parse::<MessageId>()?);
                 output.answer(&connection.send(call).await.map_err(failed)?, summary)?;
             }
             Outbox::Cancel { to, .. } => {
-                let call = Call::new(Method::DELETE, "/v1/outbox").optional("to", to.as_ref());
+                let call = op::CANCEL_ALL.call().optional("to", to.as_ref());
                 let tally = tally(&mut connection, call, "cancelling", output).await?;
                 output.answer(&tally, |tally| {
                     let text = format!("cancelled {}", counted(tally.messages, "message"));
@@ -91,8 +90,8 @@ pub(in crate::cli) fn outbox(home: &Home, args: &Outbox, output: &Output) -> Res
                 })?;
             }
             Outbox::Retry { id: Some(id), .. } => {
-                let call = Call::post(format!("{}/retry", path(id)?));
-                let status: MessageStatus = connection.send(call).await.map_err(failed)?;
+                let call = op::RETRY_MESSAGE.of(id.parse::<MessageId>()?);
+                let status = connection.send(call).await.map_err(failed)?;
                 output.answer(&status, |status| match status.duplicate {
                     true => format!("{} {}; it was retried before", status.state, status.id),
                     false => summary(status),
@@ -101,15 +100,15 @@ pub(in crate::cli) fn outbox(home: &Home, args: &Outbox, output: &Output) -> Res
             Outbox::Retry {
                 to, unconfirmed, ..
             } => {
-                let call = Call::post("/v1/outbox/retry").param("unconfirmed", unconfirmed);
+                let call = op::RETRY_ALL.call().param("unconfirmed", unconfirmed);
                 let call = call.optional("to", to.as_ref());
                 let tally = tally(&mut connection, call, "retrying", output).await?;
                 return report_resent("retried", &tally, *unconfirmed, output);
             }
             Outbox::Discard { id, to } => {
                 let call = match id {
-                    Some(id) => Call::post(format!("{}/discard", path(id)?)),
-                    None => Call::post("/v1/outbox/discard").optional("to", to.as_ref()),
+                    Some(id) => op::DISCARD_MESSAGE.of(id.parse::<MessageId>()?),
+                    None => op::DISCARD_ALL.call().optional("to", to.as_ref()),
                 };
                 let tally = tally(&mut connection, call, "discarding", output).await?;
                 output.answer(&tally, |tally| {
@@ -125,9 +124,7 @@ pub(in crate::cli) fn outbox(home: &Home, args: &Outbox, output: &Output) -> Res
                 to,
                 unconfirmed,
             } => {
-                let call = Call::post("/v1/backlog/move")
-                    .param("from", from)
-                    .param("to", to);
+                let call = op::MOVE_BACKLOG.call().param("from", from).param("to", to);
                 let call = call.param("unconfirmed", unconfirmed);
                 let tally = tally(&mut connection, call, "moving", output).await?;
                 return report_resent("moved", &tally, *unconfirmed, output);
@@ -169,10 +166,11 @@ async fn read(connection: &mut Connection, to: &str, output: &Output) -> Result<
     };
     let mut after = None;
     loop {
-        let call = Call::post("/v1/backlog/read")
+        let call = op::READ_BACKLOG
+            .call()
             .param("to", to)
             .optional("after", after);
-        let mut page: BacklogPage = connection.send(call).await.map_err(failed)?;
+        let mut page = connection.send(call).await.map_err(failed)?;
         output.named_answers(&page.messages, serde_json::to_vec, body)?;
         let Some(last) = page.messages.pop() else {
             return Ok(());
@@ -184,7 +182,7 @@ async fn read(connection: &mut Connection, to: &str, output: &Output) -> Result<
 /// Makes a call for a whole destination, which can take seconds.
 async fn tally(
     connection: &mut Connection,
-    call: Call,
+    call: Call<OutboxTally>,
     doing: &'static str,
     output: &Output,
 ) -> Result<OutboxTally, Failure> {

@@ -4,7 +4,7 @@ use std::io::{self, IsTerminal};
 
 use overlane_core::Fault;
 use overlane_daemon::api::delivery::{ConsumersReport, MessageList, ReceivedMessage, Settled};
-use overlane_daemon::api::{Call, Client, Connection, counted, instant};
+use overlane_daemon::api::{Call, Client, Connection, counted, instant, operations as op};
 use overlane_node::delivery::{BATCH_MAX, MessageId, REASON_MAX_BYTES};
 use overlane_node::home::Home;
 use serde::Serialize;
@@ -31,12 +31,12 @@ struct Listing<'l> {
 /// Sends ids to one route, and adds up the results.
 struct Settlement {
     connection: Connection,
-    call: Call,
+    call: Call<Settled>,
     total: Settled,
 }
 
 impl Settlement {
-    fn new(home: &Home, call: Call) -> Self {
+    fn new(home: &Home, call: Call<Settled>) -> Self {
         Self {
             connection: Client::of(home).connection(),
             call,
@@ -52,7 +52,7 @@ impl Settlement {
         while ids.peek().is_some() {
             let batch: Vec<_> = ids.by_ref().take(BATCH_MAX).collect();
             let call = self.call.clone().body(batch.join("\n"));
-            let settled: Settled = self.connection.send(call).await.map_err(failed)?;
+            let settled = self.connection.send(call).await.map_err(failed)?;
             self.total.settled += settled.settled;
             self.total.unknown.extend(settled.unknown);
         }
@@ -75,11 +75,12 @@ impl Settlement {
 
 pub(in crate::cli) fn ack(home: &Home, ids: &[String], output: &Output) -> Result<Done, Failure> {
     let unknown = "not in the queue (already acknowledged, or never received)";
-    settle(home, Call::post("/v1/ack"), ids)?.report("acknowledged", unknown, output)
+    settle(home, op::ACK.call(), ids)?.report("acknowledged", unknown, output)
 }
 
 pub(in crate::cli) fn nack(home: &Home, args: &Nack, output: &Output) -> Result<Done, Failure> {
-    let call = Call::post("/v1/nack")
+    let call = op::NACK
+        .call()
         .param("unread", args.unread)
         .duration("delay", args.delay)
         .optional("reason", reason(args.reason.as_deref()));
@@ -87,7 +88,7 @@ pub(in crate::cli) fn nack(home: &Home, args: &Nack, output: &Output) -> Result<
 }
 
 /// Sends these ids, or else those on the standard input.
-fn settle(home: &Home, call: Call, ids: &[String]) -> Result<Settlement, Failure> {
+fn settle(home: &Home, call: Call<Settled>, ids: &[String]) -> Result<Settlement, Failure> {
     if ids.is_empty() && io::stdin().is_terminal() {
         return Err(Failure::new(
             "cli/usage",
@@ -114,12 +115,7 @@ fn settle(home: &Home, call: Call, ids: &[String]) -> Result<Settlement, Failure
 
 pub(in crate::cli) fn queue(home: &Home, args: &Queue, output: &Output) -> Result<Done, Failure> {
     let client = Client::of(home);
-    let list = async |call: Call| {
-        client
-            .get::<MessageList>(call.target())
-            .await
-            .map_err(failed)
-    };
+    let list = async |call: Call<MessageList>| client.send(call).await.map_err(failed);
     ask(async {
         match args {
             Queue::List {
@@ -127,15 +123,16 @@ pub(in crate::cli) fn queue(home: &Home, args: &Queue, output: &Output) -> Resul
                 selection,
                 limit,
             } => {
-                let call = Call::get("/v1/queue")
+                let call = op::LIST_QUEUE
+                    .call()
                     .param("parked", parked)
                     .param("text", parked)
                     .param("limit", limit);
                 let listed = list(selection.apply(call)).await?;
-                let call = selection.apply(Call::get("/v1/consumers").param("limit", limit));
+                let call = selection.apply(op::LIST_CONSUMERS.call().param("limit", limit));
                 let workers = match parked {
                     true => None,
-                    false => Some(client.get(call.target()).await.map_err(failed)?),
+                    false => Some(client.send(call).await.map_err(failed)?),
                 };
                 let listing = Listing {
                     listed: &listed,
@@ -175,7 +172,7 @@ pub(in crate::cli) fn queue(home: &Home, args: &Queue, output: &Output) -> Resul
                 Ok(Done::Yes)
             }
             Queue::Show { id } => {
-                let call = Call::get("/v1/queue?text=true").param("id", id);
+                let call = op::LIST_QUEUE.call().param("text", true).param("id", id);
                 let Some(message) = list(call).await?.messages.pop() else {
                     let message = format!("{id} is not in the queue");
                     return Err(Failure::new("cli/not_in_queue", Fault::Usage, message));
@@ -186,14 +183,16 @@ pub(in crate::cli) fn queue(home: &Home, args: &Queue, output: &Output) -> Resul
                 super::recv::print_one(message, output).map(|()| Done::Yes)
             }
             Queue::Extend { leases, lease } => {
-                let call = Call::post("/v1/extend").duration("lease", *lease);
+                let call = op::EXTEND_LEASES.call().duration("lease", *lease);
                 let mut extensions = Settlement::new(home, call);
                 extensions.add(&leases.join(" ")).await?;
                 extensions.report("extended", LEASE_ENDED, output)
             }
             Queue::Park { ids, reason: why } => {
-                let call =
-                    Call::post("/v1/nack?park=true").optional("reason", reason(why.as_deref()));
+                let call = op::NACK
+                    .call()
+                    .param("park", true)
+                    .optional("reason", reason(why.as_deref()));
                 let mut parks = Settlement::new(home, call);
                 parks.add(&ids.join(" ")).await?;
                 parks.report(
@@ -203,12 +202,17 @@ pub(in crate::cli) fn queue(home: &Home, args: &Queue, output: &Output) -> Resul
                 )
             }
             Queue::Retry { ids, all } => {
-                let mut retries = Settlement::new(home, Call::post("/v1/queue/retry"));
+                let mut retries = Settlement::new(home, op::RETRY_PARKED.call());
                 retries.add(&ids.join(" ")).await?;
                 let mut more = *all;
                 while more {
-                    let parked =
-                        list(Call::get("/v1/queue?parked=true").param("limit", BATCH_MAX)).await?;
+                    let parked = list(
+                        op::LIST_QUEUE
+                            .call()
+                            .param("parked", true)
+                            .param("limit", BATCH_MAX),
+                    )
+                    .await?;
                     let ids: Vec<_> = parked.messages.into_iter().map(|it| it.id).collect();
                     retries.add(&ids.join(" ")).await?;
                     more = ids.len() == BATCH_MAX;

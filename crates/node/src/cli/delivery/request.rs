@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use overlane_core::Fault;
 use overlane_daemon::api::delivery::ReplyMessage;
-use overlane_daemon::api::{Call, Client, ClientError};
+use overlane_daemon::api::{Client, ClientError, operations as op};
 use overlane_node::home::Home;
 
 use super::failed;
@@ -24,7 +24,8 @@ pub(in crate::cli) fn request(
     args: &Request,
     output: &Output,
 ) -> Result<Done, Failure> {
-    let call = Call::post("/v1/request")
+    let call = op::SEND_REQUEST
+        .call()
         .param("to", &args.peer)
         .param("namespace", &args.namespace)
         .duration("timeout", args.timeout)

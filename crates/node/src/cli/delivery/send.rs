@@ -6,7 +6,9 @@ use std::time::{Duration, Instant};
 use indicatif::ProgressBar;
 use overlane_core::Fault;
 use overlane_daemon::api::delivery::MessageStatus;
-use overlane_daemon::api::{ArrivedReport, Call, Client, ClientError, Connection};
+use overlane_daemon::api::{
+    ArrivedReport, Call, Client, ClientError, Connection, Operation, operations as op,
+};
 use overlane_node::home::Home;
 use serde::Serialize;
 use serde_json::Value;
@@ -42,8 +44,9 @@ struct Sent {
     receipt_file: Option<String>,
 }
 
-pub(super) fn request(path: &str, args: &Send) -> Call {
-    Call::post(path)
+pub(super) fn request<Reply>(operation: Operation<(), Reply>, args: &Send) -> Call<Reply> {
+    operation
+        .call()
         .optional("to", args.did.as_ref())
         .param("namespace", &args.namespace)
         .duration("ttl", args.ttl)
@@ -92,7 +95,8 @@ pub(in crate::cli) fn send_durably(
     let body = body(args)?;
     let mut status = ask_or(Some(args.wait), unanswered, async {
         let (mut connection, bytes) = (Client::of(home).connection(), body.len() as u64);
-        let call = request("/v1/messages?alone=true", args)
+        let call = request(op::SEND_MESSAGE, args)
+            .param("alone", true)
             .optional("file_name", file_name(args).as_ref())
             .optional("until", args.receipt.is_wanted().then_some("receipt"))
             .duration("dial_wait", args.wait);
@@ -173,7 +177,7 @@ async fn follow(
     bar: Option<ProgressBar>,
 ) -> Result<(), ClientError> {
     let mut update = async |status: &mut MessageStatus, until: &str, wait: Duration| {
-        let call = Call::get(format!("/v1/outbox/{}", status.id)).param("until", until);
+        let call = op::SHOW_MESSAGE.of(&status.id).param("until", until);
         let duplicate = status.duplicate;
         *status = connection.send(call.duration("wait", wait)).await?;
         status.duplicate = duplicate;

@@ -2,16 +2,18 @@
 
 use std::sync::Arc;
 
-use overlane_daemon::api::checks::{self, ChecksReport, Facts, Step};
+use overlane_daemon::api::checks::{self, Facts, Step};
+use overlane_daemon::api::operations as op;
 use overlane_node::home::Home;
 
 use super::failed;
 use crate::cli::output::{Failure, Output, names};
-use crate::cli::request::get;
+use crate::cli::request::send;
 use crate::cli::{depths, members, team};
 
 pub(super) fn of_running(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> {
-    Ok(get::<ChecksReport>(home, &checks::checks_path(&output.overlane))?.checks)
+    let call = op::LIST_CHECKS.call().param("command", &output.overlane);
+    Ok(send(home, call)?.checks)
 }
 
 /// Opens the stores of a stopped node, except for the `damaged` ones.

@@ -2,9 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use axum::http::Method;
 use overlane_daemon::api::checks::words::is_full;
-use overlane_daemon::api::{Client, InboxReport, PeersReport, ProbeReport, counted};
+use overlane_daemon::api::{Client, InboxReport, ProbeReport, counted, operations as op};
 use overlane_node::home::Home;
 
 use super::super::output::{Failure, Output};
@@ -18,7 +17,7 @@ const HOLDERS_WAIT: Duration = Duration::from_secs(5);
 pub(super) fn await_holders(home: &Home) {
     let started = Instant::now();
     let is_joining = || {
-        let report = request::get_if_running::<InboxReport>(home, "/v1/inbox");
+        let report = request::send_if_running(home, op::INBOX);
         let report = report
             .ok()?
             .filter(|report| report.has_store && report.failed.is_none())?;
@@ -43,7 +42,7 @@ pub(super) fn await_holders(home: &Home) {
 /// Checks the mail of a running daemon.
 pub(super) fn steps(home: &Home, output: &Output) -> Result<Vec<Step>, Failure> {
     await_holders(home);
-    let report = request::get_if_running::<InboxReport>(home, "/v1/inbox")?;
+    let report = request::send_if_running(home, op::INBOX)?;
     let Some(report) = report else {
         let meaning = "other nodes hold its mail, for 24 hours by default";
         return Ok(vec![super::not_running(Severity::Bad, meaning, output)]);
@@ -90,13 +89,13 @@ fn store(report: &InboxReport, output: &Output) -> Step {
 /// Whether the node has leaves and no ring neighbour. Leaves hold no mail, and need no holder to
 /// reach their gateway.
 fn serves_only_leaves(home: &Home) -> bool {
-    let report = request::get_if_running::<PeersReport>(home, "/v1/peers");
+    let report = request::send_if_running(home, op::PEERS);
     matches!(report, Ok(Some(it)) if !it.role.leaves.is_empty() && it.neighbours.is_empty())
 }
 
 fn probe(client: &Client, output: &Output) -> Step {
     let tried = "store a test item with each holder and retrieve it";
-    let answer = request::wait_for(client.call(Method::POST, "/v1/inbox/probe", &()));
+    let answer = request::wait_for(client.send(op::PROBE_INBOX));
     let report: ProbeReport = match answer {
         Ok(report) => report,
         Err(failure) => {

@@ -19,7 +19,9 @@ mod way;
 use std::time::{Duration, Instant};
 
 use overlane_daemon::api::checks::{self, Severity, Step};
-use overlane_daemon::api::{Client, HealthReport, ModeName, StatusReport, counted};
+use overlane_daemon::api::{
+    Client, HealthReport, ModeName, StatusReport, counted, operations as op,
+};
 use overlane_node::home::Home;
 use serde_json::json;
 
@@ -28,7 +30,7 @@ use super::dials::{await_peers, has_failed, is_linked};
 use super::explain::to_do;
 use super::output::{Done, Failure, Output, Text, hide_passwords, names, span};
 use super::release;
-use super::request::get_if_running;
+use super::request::send_if_running;
 use super::{only_if_running, watchdog};
 pub(super) use servers::advise_server;
 
@@ -223,7 +225,7 @@ fn settled_status(home: &Home, output: &Output) -> Result<Option<StatusReport>, 
 }
 
 fn running_status(home: &Home) -> Result<Option<StatusReport>, Failure> {
-    get_if_running::<StatusReport>(home, "/v1/status")
+    send_if_running(home, op::STATUS)
 }
 
 /// Prints one line for a supervisor, and exits with 0 if the node is healthy.
@@ -271,7 +273,7 @@ fn is_healthy(home: &Home, asked: &Health, left: Duration) -> Result<HealthRepor
         why,
         ..HealthReport::default()
     };
-    let request = async { only_if_running(client.get("/v1/health").await) };
+    let request = async { only_if_running(client.send(op::HEALTH).await) };
     // A node that is still opening its stores does not answer either, and gets the whole wait.
     let mut answer: HealthReport = match watchdog::ask_within(Some(left), request) {
         Ok(Some(answer)) => answer,

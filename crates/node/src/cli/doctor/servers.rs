@@ -3,12 +3,12 @@
 use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
-use overlane_daemon::api::{ServersReport, SpareReport, StatusReport};
+use overlane_daemon::api::{ServersReport, SpareReport, StatusReport, operations as op};
 use overlane_link::http::NodeUrl;
 use overlane_node::home::Home;
 
 use super::super::output::{Output, notice};
-use super::super::request::get_if_running;
+use super::super::request::send_if_running;
 use super::super::shell_word;
 use super::{Severity, Step};
 
@@ -99,7 +99,7 @@ pub(in crate::cli) fn advise_server(home: &Home, url: Option<&str>, output: &Out
 }
 
 fn report(home: &Home) -> Option<ServersReport> {
-    get_if_running(home, "/v1/servers").ok()?
+    send_if_running(home, op::SERVERS).ok()?
 }
 
 fn own(report: &ServersReport, listens_at: Option<&str>, output: &Output) -> Option<Step> {

@@ -1,10 +1,9 @@
 //! Checks of the path to one other node.
 
 use overlane_daemon::api::{
-    DestinationRequest, LinkReport, PingReport, RouteReport, StatusReport, counted,
+    DestinationRequest, LinkReport, RouteReport, StatusReport, counted, operations as op,
 };
 use overlane_node::home::Home;
-use serde::de::DeserializeOwned;
 
 use super::super::explain::to_do;
 use super::super::output::{Failure, Output};
@@ -18,7 +17,10 @@ pub(super) fn steps(home: &Home, did: &str, output: &Output) -> Result<Vec<Step>
         let meaning = "other nodes cannot be checked";
         return Ok(vec![super::not_running(Severity::Bad, meaning, output)]);
     };
-    let route: RouteReport = ask_of(home, "/v1/route", did)?;
+    let asked = DestinationRequest {
+        destination: did.to_owned(),
+    };
+    let route = request::send(home, op::ROUTE.with(&asked))?;
     let links = |peer: &str| {
         let mut links = status.links.iter().filter(|link| link.peer == peer);
         let first = links.clone().next();
@@ -57,7 +59,7 @@ pub(super) fn steps(home: &Home, did: &str, output: &Output) -> Result<Vec<Step>
         steps.push(of_slot(link, &status, output));
     }
     steps.push(of_route(&route, output));
-    let pong: Result<PingReport, Failure> = ask_of(home, "/v1/ping", did);
+    let pong = request::send(home, op::PING.with(&asked));
     steps.push(match pong {
         Ok(pong) => {
             let found = format!(
@@ -147,10 +149,4 @@ fn of_route(route: &RouteReport, output: &Output) -> Step {
             format!("{} peer list", output.overlane),
         ),
     }
-}
-
-fn ask_of<T: DeserializeOwned>(home: &Home, path: &str, did: &str) -> Result<T, Failure> {
-    let destination = did.to_owned();
-    let asked = DestinationRequest { destination };
-    request::post(home, path, &asked)
 }

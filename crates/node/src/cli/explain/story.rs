@@ -1,7 +1,9 @@
 //! `explain TRANSACTION`: the running node's trace of one transaction.
 
 use overlane_core::TransactionDigest;
-use overlane_daemon::api::{ExplainRequest, FactReport, StoryReport, TransactionReport};
+use overlane_daemon::api::{
+    ExplainRequest, FactReport, StoryReport, TransactionReport, operations as op,
+};
 use overlane_node::home::Home;
 
 use super::super::args::Explain;
@@ -38,7 +40,7 @@ pub(super) fn explain(
     asked: &ExplainRequest,
     output: &Output,
 ) -> Result<Done, Failure> {
-    let report: TransactionReport = request::post(home, "/v1/explain", asked)?;
+    let report = request::send(home, op::EXPLAIN.with(asked))?;
     output.answer(&report, |report| in_words(report, output))?;
     let known = !report.stories.is_empty() || !report.stores.is_empty();
     Ok(if known { Done::Yes } else { Done::No })

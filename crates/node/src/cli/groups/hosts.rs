@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use overlane_daemon::api::checks::words::HOSTS_REMOVED;
 pub(in crate::cli) use overlane_daemon::api::checks::words::how_to_leave;
-use overlane_daemon::api::{GroupReport, GroupsReport, ServersReport, StatusReport, counted};
+use overlane_daemon::api::{GroupReport, counted, operations as op};
 use overlane_runtime::home::{GroupLeftovers, Home};
 
 use crate::cli::depths::list;
@@ -58,8 +58,8 @@ pub(super) fn advise_second_host(home: &Home, group: &GroupReport, output: &Outp
 
 /// The DID of the server that this node dials, or a placeholder for it. `None` if this node is a server itself.
 fn server_of(home: &Home) -> Option<String> {
-    let status: StatusReport = request::get(home, "/v1/status").ok()?;
-    let servers: ServersReport = request::get(home, "/v1/servers").ok()?;
+    let status = request::send(home, op::STATUS).ok()?;
+    let servers = request::send(home, op::SERVERS).ok()?;
     // A test by a peer on the same LAN or machine also passes for a laptop.
     let is_spare = servers.reachability == "reachable" && !servers.stated_urls.is_empty();
     if status.peers.is_empty() || is_spare {
@@ -93,7 +93,7 @@ pub(super) fn awaited(home: &Home, group: &str) -> Option<String> {
 pub(super) fn await_roster(home: &Home, group: &str) -> bool {
     let began = Instant::now();
     while began.elapsed() < CONFIRMED_WITHIN {
-        let Ok(report) = request::get::<GroupsReport>(home, "/v1/groups") else {
+        let Ok(report) = request::send(home, op::LIST_GROUPS) else {
             break;
         };
         let known = report.groups.iter().find(|full| full.group.group == group);

@@ -1,6 +1,6 @@
 //! `group invite`.
 
-use overlane_daemon::api::{GroupInvitationReport, GroupInvitationRequest, counted};
+use overlane_daemon::api::{GroupInvitationRequest, counted, operations as op};
 use overlane_node::home::Home;
 
 use crate::cli::args::GroupInvite;
@@ -27,7 +27,7 @@ pub(super) fn invite(home: &Home, args: GroupInvite, output: &Output) -> Result<
     asked.host = args.host || args.host_only;
     asked.history = args.history;
     asked.all = args.all;
-    let report = request::post::<GroupInvitationReport>(home, "/v1/groups/invite", &asked);
+    let report = request::send(home, op::INVITE_TO_GROUP.with(&asked));
     let report = report.map_err(|failure| match failure.code() {
         "group/in_already" => failure.with_remedy(format!(
             "to print the ticket again: {} group ticket {}",

@@ -2,34 +2,34 @@
 
 use std::collections::BTreeSet;
 
-use overlane_daemon::api::{GroupFetchReport, GroupReport, InvitedGroupsReport, counted, instant};
+use overlane_daemon::api::{
+    GroupFetchReport, InvitedGroupsReport, JoinGroupRequest, JoinStart, counted, instant,
+    operations as op,
+};
 use overlane_node::groups::Start;
 use overlane_node::home::Home;
 use overlane_peer::groups::{NAME_MAX_BYTES, is_same_name};
-use serde_json::{Map, Value};
 
 use crate::cli::args::GroupJoin;
 use crate::cli::output::{Done, Failure, Output, Text, names, notice};
 use crate::cli::{request, shell_word};
 
 pub(super) fn join(home: &Home, args: &GroupJoin, output: &Output) -> Result<Done, Failure> {
-    let part: Option<(&str, Value)> = match (args.from, args.last) {
-        (Some(Start::Now), _) => Some(("from", "now".into())),
-        (Some(Start::Since(since_ms)), _) => Some(("since_ms", since_ms.into())),
-        (_, Some(posts)) => Some(("last", posts.into())),
-        _ => args.publish_only.then(|| ("publish_only", true.into())),
+    let mut asked = JoinGroupRequest {
+        ticket: args.ticket.clone(),
+        owner: args.owner.clone(),
+        name: args.name.clone(),
+        ..JoinGroupRequest::default()
     };
-    let is_partial = part.is_some();
-    let fields = [
-        ("ticket", args.ticket.clone().into()),
-        ("name", args.name.clone().into()),
-    ];
-    let owner = args.owner.clone().map(|owner| ("owner", owner.into()));
-    let fields = fields.into_iter().chain(part).chain(owner);
-    let asked: Map<_, _> = fields
-        .map(|(name, value)| (name.to_owned(), value))
-        .collect();
-    let joined: GroupReport = request::post(home, "/v1/groups/join", &asked)?;
+    match (args.from, args.last) {
+        (Some(Start::Now), _) => asked.from = Some(JoinStart::Now),
+        (Some(Start::Since(since_ms)), _) => asked.since_ms = Some(since_ms),
+        (_, Some(posts)) => asked.last = Some(posts),
+        _ => asked.publish_only = args.publish_only,
+    }
+    let is_partial =
+        asked.from.is_some() || asked.since_ms.or(asked.last).is_some() || asked.publish_only;
+    let joined = request::send(home, op::JOIN_GROUP.with(&asked))?;
     match args.from {
         Some(Start::Since(since_ms)) => super::warn_of_future(since_ms),
         Some(Start::Last) => {
@@ -76,8 +76,7 @@ pub(in crate::cli) fn list_invitations(home: &Home, output: &Output) {
     if output.json {
         return;
     }
-    let Ok(InvitedGroupsReport { groups, .. }) = request::get(home, "/v1/groups/invitations")
-    else {
+    let Ok(InvitedGroupsReport { groups, .. }) = request::send(home, op::GROUP_INVITATIONS) else {
         return;
     };
     let joined = super::listed(home)

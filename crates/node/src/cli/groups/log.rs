@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use overlane_core::Fault;
 use overlane_daemon::api::{
-    Call, Client, Connection, FollowLine, GroupsReport, ListedGroupReport, PageReport, PostReport,
-    ReadGroupRequest, UnsentPostsReport, UnsentPostsRequest, counted, instant,
+    Client, Connection, FollowLine, GroupsReport, ListedGroupReport, PageReport, PostReport,
+    ReadGroupRequest, UnsentPostsRequest, counted, instant, operations as op,
 };
 use overlane_node::groups::GroupCursor;
 use overlane_node::home::Home;
@@ -77,7 +77,7 @@ fn print_unsent(home: &Home, args: &GroupLog, output: &Output) -> Result<Done, F
     asked.group.clone_from(&args.group);
     let mut left = usize::try_from(args.count.unwrap_or(u64::MAX)).unwrap_or(usize::MAX);
     loop {
-        let page: UnsentPostsReport = request::post(home, "/v1/groups/unsent", &asked)?;
+        let page = request::send(home, op::UNSENT_POSTS.with(&asked))?;
         if page.posts.is_empty() && asked.after.is_none() && output.is_terminal() {
             notice("no unsent posts");
         }
@@ -151,7 +151,7 @@ fn print_after_cursor(
             let page = connection.read_posts_after(&asked, &cursor, wait).await;
             let page = page.map_err(|error| Failure::of_daemon(&error))?;
             if !page.current && !std::mem::replace(&mut has_warned, true) {
-                let listed = connection.send(Call::get("/v1/groups")).await.ok();
+                let listed = connection.send(op::LIST_GROUPS.call()).await.ok();
                 warn_of_stale_log(listed, &output.overlane, &asked.group);
             }
             let Some(after) = page.cursor else {
@@ -243,7 +243,7 @@ async fn print_stream(
     count: Option<u64>,
     output: &Output,
 ) -> Result<Done, Failure> {
-    let lines = client.call_lines("/v1/groups/follow", &asked).await;
+    let lines = client.lines(op::FOLLOW_GROUP.with(&asked)).await;
     let mut lines = lines.map_err(|error| Failure::of_daemon(&error))?;
     for _ in 0..count.unwrap_or(u64::MAX) {
         match lines.next().await.map_err(interrupted)? {

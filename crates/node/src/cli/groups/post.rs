@@ -7,7 +7,7 @@ use std::time::Duration;
 use axum::body::Bytes;
 use overlane_core::Fault;
 use overlane_daemon::api::{
-    Call, Client, ClientError, Connection, GroupsReport, PostsAccepted, counted,
+    Call, Client, ClientError, Connection, PostsAccepted, counted, operations as op,
 };
 use overlane_node::groups::{POST_BODY_MAX_BYTES, POSTS_PER_ASK};
 use overlane_node::home::Home;
@@ -65,7 +65,7 @@ pub(super) fn post(home: &Home, args: &Post, output: &Output) -> Result<Done, Fa
             Some(text) => text.clone().into_bytes(),
             None => read_body(path)?,
         };
-        let call = Call::post("/v1/groups/post").duration("wait", args.wait);
+        let call = op::POST_TO_GROUP.call().duration("wait", args.wait);
         ask(async { poster.post(call, &[&body]).await.map_err(Poster::failure) })?;
     }
     crate::cli::send::warn_of_exclusion(home);
@@ -121,11 +121,15 @@ impl Poster<'_> {
             .await
     }
 
-    async fn post(&mut self, call: Call, bodies: &[&[u8]]) -> Result<(), ClientError> {
+    async fn post(
+        &mut self,
+        call: Call<PostsAccepted>,
+        bodies: &[&[u8]],
+    ) -> Result<(), ClientError> {
         let call = call
             .key(self.args.id.as_deref())
             .posts(&self.args.group, bodies);
-        let mut accepted: PostsAccepted = self.connection.send(call).await?;
+        let mut accepted = self.connection.send(call).await?;
         self.totals.posts += accepted.posts.len();
         self.totals.numbered += accepted
             .posts
@@ -154,7 +158,8 @@ impl Destination for Poster<'_> {
 
     async fn submit(&mut self, lines: Bytes, first: u64) -> Result<(), ClientError> {
         let wait = self.args.wait.unwrap_or(LINES_WAIT).min(BATCH_WAIT);
-        let call = Call::post("/v1/groups/post")
+        let call = op::POST_TO_GROUP
+            .call()
             .param("first", first)
             .duration("wait", wait);
         let (mut rest, mut bodies) = (&lines[..], Vec::new());
@@ -168,7 +173,7 @@ impl Destination for Poster<'_> {
     }
 
     async fn backlog(&mut self) -> Result<Self::Backlog, ClientError> {
-        let report: GroupsReport = self.connection.send(Call::get("/v1/groups")).await?;
+        let report = self.connection.send(op::LIST_GROUPS.call()).await?;
         Ok(super::find(report, &self.args.group).map(|group| group.waiting))
     }
 

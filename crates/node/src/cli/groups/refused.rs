@@ -1,8 +1,7 @@
 //! `group refused`, `group retry` and `group discard`.
 
 use overlane_daemon::api::{
-    RefusedPostsReport, RefusedPostsRequest, SettlePostsRequest, SettledPostsReport, counted,
-    instant,
+    RefusedPostsReport, RefusedPostsRequest, SettlePostsRequest, counted, instant, operations as op,
 };
 use overlane_node::home::Home;
 
@@ -15,10 +14,10 @@ use crate::cli::{request, shell_word};
 pub(super) fn fetch(home: &Home, group: &str) -> Result<RefusedPostsReport, Failure> {
     let mut asked = RefusedPostsRequest::default();
     group.clone_into(&mut asked.group);
-    let mut all: RefusedPostsReport = request::post(home, "/v1/groups/refused", &asked)?;
+    let mut all = request::send(home, op::REFUSED_POSTS.with(&asked))?;
     while let Some(next) = all.next.take() {
         asked.after = Some(next);
-        let page: RefusedPostsReport = request::post(home, "/v1/groups/refused", &asked)?;
+        let page = request::send(home, op::REFUSED_POSTS.with(&asked))?;
         all.posts.extend(page.posts);
         all.next = page.next;
     }
@@ -58,7 +57,7 @@ pub(super) fn list(home: &Home, group: &str, output: &Output) -> Result<Done, Fa
 
 pub(super) fn retry(home: &Home, args: GroupRefusals, output: &Output) -> Result<Done, Failure> {
     let asked = selection(home, args, true)?;
-    let report: SettledPostsReport = request::post(home, "/v1/groups/retry", &asked)?;
+    let report = request::send(home, op::RETRY_POSTS.with(&asked))?;
     output.answer(&report, |report| {
         format!("posted {} again", counted(report.posts.len(), "post"))
     })?;
@@ -67,7 +66,7 @@ pub(super) fn retry(home: &Home, args: GroupRefusals, output: &Output) -> Result
 
 pub(super) fn discard(home: &Home, args: GroupRefusals, output: &Output) -> Result<Done, Failure> {
     let asked = selection(home, args, false)?;
-    let report: SettledPostsReport = request::post(home, "/v1/groups/discard", &asked)?;
+    let report = request::send(home, op::DISCARD_POSTS.with(&asked))?;
     output.answer(&report, |report| {
         format!("discarded {}", counted(report.posts.len(), "post"))
     })?;

@@ -1,6 +1,6 @@
 //! `group retention`: shows and sets the limits of one group.
 
-use overlane_daemon::api::{RetentionReport, RetentionRequest, counted};
+use overlane_daemon::api::{RetentionRequest, counted, operations as op};
 use overlane_node::home::Home;
 
 use crate::cli::args::GroupLimits;
@@ -28,8 +28,7 @@ pub(super) fn retention(home: &Home, args: GroupLimits, output: &Output) -> Resu
             .with_remedy("give a limit within its range in `overlane group retention --help`"),
         _ => failure,
     };
-    let report: RetentionReport =
-        request::post(home, "/v1/groups/retention", &asked).map_err(explain)?;
+    let report = request::send(home, op::RETENTION.with(&asked)).map_err(explain)?;
     output.answer(&report, |report| {
         let mut text = Text::new(format_args!("the limits of {} on this node", asked.group));
         for (label, key, value) in [

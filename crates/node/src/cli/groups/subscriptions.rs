@@ -1,11 +1,11 @@
 //! `group subscribe`, `group subscriptions` and `group unsubscribe`.
 
 use overlane_daemon::api::{
-    Call, GroupReport, SubscriptionReport, SubscriptionsReport, counted, instant,
+    GroupReport, SubscribeRequest, SubscriptionReport, SubscriptionStart, UnsubscribeRequest,
+    counted, instant, operations as op,
 };
 use overlane_node::groups::Start;
 use overlane_node::home::Home;
-use serde_json::json;
 
 use crate::cli::args::Subscribe;
 use crate::cli::output::{Done, Failure, Output, Text};
@@ -18,14 +18,19 @@ pub(super) fn subscribe(home: &Home, args: &Subscribe, output: &Output) -> Resul
         from,
         last,
     } = args;
-    let asked = match from {
-        _ if last.is_some() => json!({"group": group, "name": name, "last": last}),
-        Start::Since(since_ms) => json!({"group": group, "name": name, "since_ms": since_ms}),
-        Start::Now => json!({"group": group, "name": name, "from": "now"}),
-        Start::Last => json!({"group": group, "name": name, "from": "last"}),
-        _ => json!({"group": group, "name": name}),
+    let mut asked = SubscribeRequest {
+        group: group.clone(),
+        name: name.clone(),
+        ..SubscribeRequest::default()
     };
-    let report: SubscriptionReport = request::post(home, "/v1/groups/subscribe", &asked)?;
+    match from {
+        _ if last.is_some() => asked.last = *last,
+        Start::Since(since_ms) => asked.since_ms = Some(*since_ms),
+        Start::Now => asked.from = Some(SubscriptionStart::Now),
+        Start::Last => asked.from = Some(SubscriptionStart::Last),
+        _ => {}
+    }
+    let report = request::send(home, op::SUBSCRIBE.with(&asked))?;
     if let Some(since_ms) = report.since_ms {
         super::warn_of_future(since_ms);
     }
@@ -48,8 +53,8 @@ pub(super) fn subscribe(home: &Home, args: &Subscribe, output: &Output) -> Resul
 
 /// The answer is negative if a subscription has a problem.
 pub(super) fn list(home: &Home, group: Option<&str>, output: &Output) -> Result<Done, Failure> {
-    let call = Call::get("/v1/groups/subscriptions").optional("group", group);
-    let report: SubscriptionsReport = request::get(home, call.target())?;
+    let call = op::LIST_SUBSCRIPTIONS.call().optional("group", group);
+    let report = request::send(home, call)?;
     output.answer(&report, |report| {
         let mut text = Text::default();
         if report.subscriptions.is_empty() {
@@ -72,8 +77,10 @@ pub(super) fn list(home: &Home, group: Option<&str>, output: &Output) -> Result<
 }
 
 pub(super) fn unsubscribe(home: &Home, name: &str, output: &Output) -> Result<Done, Failure> {
-    let last: SubscriptionReport =
-        request::post(home, "/v1/groups/unsubscribe", &json!({"name": name}))?;
+    let last = request::send(
+        home,
+        op::UNSUBSCRIBE.with(&UnsubscribeRequest { name: name.into() }),
+    )?;
     output.answer(&last, |last| match last.unread + last.queued {
         0 => format!("unsubscribed {}", last.name),
         lag => format!(
@@ -86,9 +93,9 @@ pub(super) fn unsubscribe(home: &Home, name: &str, output: &Output) -> Result<Do
 }
 
 pub(super) fn of_group(home: &Home, group: &GroupReport) -> Vec<SubscriptionReport> {
-    let call = Call::get("/v1/groups/subscriptions").param("group", &group.group);
-    request::get(home, call.target())
-        .map(|report: SubscriptionsReport| report.subscriptions)
+    let call = op::LIST_SUBSCRIPTIONS.call().param("group", &group.group);
+    request::send(home, call)
+        .map(|report| report.subscriptions)
         .unwrap_or_default()
 }
 

@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use std::time::Duration;
 
 use overlane_core::Fault;
-use overlane_daemon::api::{Call, Client, ClientError, PresenceLine, WhoReport};
+use overlane_daemon::api::{Client, ClientError, PresenceLine, WhoReport, operations as op};
 use overlane_node::home::Home;
 use overlane_os::stdout_is_closed;
 use tokio::time::sleep;
@@ -18,7 +18,7 @@ use crate::cli::output::{Done, Failure, Output, Text, names, notice};
 const RECONNECT_PAUSE: Duration = Duration::from_millis(250);
 
 pub(super) fn who(home: &Home, group: &str, output: &Output) -> Result<Done, Failure> {
-    let call = Call::get("/v1/groups/who").param("group", group);
+    let call = op::WHO.call().param("group", group);
     let report: WhoReport = ask(async {
         let report = Client::of(home).connection().send(call).await;
         report.map_err(|error| Failure::of_daemon(&error))
@@ -43,11 +43,11 @@ pub(super) fn who(home: &Home, group: &str, output: &Output) -> Result<Done, Fai
 
 /// Follows the presence until the node refuses. While the node is away, the presence is unknown.
 pub(super) fn follow(home: &Home, group: &str, output: &Output) -> Result<Done, Failure> {
-    let call = Call::get("/v1/groups/presence").param("group", group);
+    let call = op::PRESENCE.call().param("group", group);
     let client = Client::of(home);
     let mut board = Board::default();
     ask(async {
-        let lines = client.lines(call.target()).await;
+        let lines = client.lines(call.clone()).await;
         let mut lines = lines.map_err(|error| Failure::of_daemon(&error))?;
         loop {
             loop {
@@ -60,7 +60,7 @@ pub(super) fn follow(home: &Home, group: &str, output: &Output) -> Result<Done, 
             board.begin_list();
             // The node also ends the stream after a removal, which its refusal of the next one names.
             lines = loop {
-                match client.lines(call.target()).await {
+                match client.lines(call.clone()).await {
                     Ok(lines) => break lines,
                     Err(error) if !is_away(&error) => return Err(Failure::of_daemon(&error)),
                     Err(_) => print(board.update(PresenceLine::unknown()), output)?,

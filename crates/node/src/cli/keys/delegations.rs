@@ -1,12 +1,10 @@
 //! `key request | delegate | accept`: delegation from an account whose key is on another machine.
 
-use axum::http::Method;
 use overlane_core::Fault;
 use overlane_core::identity::{Delegation, DelegationRequest, KeyKind, Life};
-use overlane_daemon::api::{Client, DelegateeReport, instant};
+use overlane_daemon::api::{Client, DelegateeReport, Nothing, instant, operations as op};
 use overlane_runtime::home::{DelegatedKey, Home, HomeError};
 use serde::Serialize;
-use serde_json::json;
 
 use super::super::args::DAY_MS;
 use super::super::config::config;
@@ -122,7 +120,7 @@ pub(super) fn accept(home: &Home, delegation: &str, output: &Output) -> Result<D
 fn renew(home: &Home) -> Option<Result<(), String>> {
     let client = Client::of(home);
     let renewed: Result<Option<DelegateeReport>, Failure> = ask(async {
-        let answer = client.call(Method::POST, "/v1/key/renew", &json!({})).await;
+        let answer = client.send(op::RENEW_KEY.with(&Nothing {})).await;
         only_if_running(answer)
     });
     match renewed {

@@ -7,9 +7,8 @@ use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
 use axum::body::Body;
-use axum::http::Method;
 use overlane_core::Fault;
-use overlane_daemon::api::{Call, Client, ShareRequest, SharedContent};
+use overlane_daemon::api::{Client, ShareRequest, SharedContent, operations as op};
 use overlane_node::home::Home;
 use overlane_node::share::{self, Content};
 
@@ -29,7 +28,7 @@ pub(super) async fn offer(
     if copies {
         // Hashing can take long, so a stopped node is reported first.
         let _: serde::de::IgnoredAny = client
-            .get("/v1/status")
+            .send(op::STATUS.call().decode_as())
             .await
             .map_err(|error| Failure::of_daemon(&error))?;
         let original = path.to_owned();
@@ -42,9 +41,10 @@ pub(super) async fn offer(
             .map_err(|cause| Failure::new("share/unreadable", Fault::Usage, cause.to_string()))?;
         return upload(home, &client, content?, output).await;
     }
-    let call = Call::post("/v1/share").param("identity", share::identity(path)?);
-    let answer: Result<SharedContent, _> =
-        hashing(path, client.call(Method::POST, call.target(), &asked)).await;
+    let call = op::SHARE
+        .with(&asked)
+        .param("identity", share::identity(path)?);
+    let answer: Result<SharedContent, _> = hashing(path, client.send(call)).await;
     match answer {
         Err(error) if error.code() == "api/private_path" => {
             upload(home, &client, Content::open(path)?, output).await
@@ -71,7 +71,8 @@ async fn upload(
 ) -> Result<SharedContent, Failure> {
     let (about, summary) = (content.about().clone(), content.summary());
     share::check_room(home, about.size)?;
-    let call = Call::post("/v1/share/copy")
+    let call = op::SHARE_COPY
+        .call()
         .param("name", &about.name)
         .param("size", about.size)
         .param("public", about.is_public)
@@ -86,7 +87,7 @@ async fn upload(
         part.map_err(|error| io::Error::other(failed.get_or_init(|| error).clone()))
     });
     let body = Body::from_stream(futures_util::stream::iter(parts));
-    let shared = client.post_stream(call.target(), body).await;
+    let shared = client.post_stream(call, body).await;
     let mut shared: SharedContent = shared.map_err(|error| match unreadable.get() {
         Some(error) => error.clone().into(),
         None => Failure::of_daemon(&error),

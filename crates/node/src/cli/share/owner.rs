@@ -3,9 +3,8 @@
 use std::cell::Cell;
 use std::time::{Duration, Instant};
 
-use axum::http::Method;
 use overlane_core::Fault;
-use overlane_daemon::api::{Client, DestinationRequest, PingReport};
+use overlane_daemon::api::{Client, DestinationRequest, operations as op};
 use overlane_node::refs::Ticket;
 use tokio::time::sleep;
 
@@ -119,8 +118,7 @@ impl<'a> Owner<'a> {
         let request = DestinationRequest {
             destination: ticket.peer.to_string(),
         };
-        let pong: Result<PingReport, _> =
-            self.client.call(Method::POST, "/v1/ping", &request).await;
+        let pong = self.client.send(op::PING.with(&request)).await;
         pong.is_err_and(|error| error.fault() == Fault::Unreachable)
     }
 

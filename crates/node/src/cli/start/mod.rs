@@ -11,7 +11,7 @@ mod ports;
 use std::time::{Duration, Instant};
 
 use overlane_core::Fault;
-use overlane_daemon::api::{Client, ModeName, StatusReport};
+use overlane_daemon::api::{Client, ModeName, operations as op};
 use overlane_link::http::NodeUrl;
 use overlane_node::contacts::valid_name;
 use overlane_node::home::{Config, Home, Sources};
@@ -309,7 +309,7 @@ impl Steps<'_> {
 fn running(home: &Home) -> Result<Option<Running>, Failure> {
     let client = Client::of(home);
     ask(async {
-        let (mode, url, open) = match client.get::<StatusReport>("/v1/status").await {
+        let (mode, url, open) = match client.send(op::STATUS).await {
             Err(error) if error.code() == standby::REFUSAL => (ModeName::Standby, None, false),
             answer => match only_if_running(answer)? {
                 Some(status) => (ModeName::Active, status.url, status.open),

@@ -174,7 +174,7 @@ fn cli_bad_copy_is_refused_and_leaves_nothing() {
             .param("name", name)
             .param("size", size)
             .param("hash", blake3::hash(b"text"));
-        code_of(client.post_stream(call.target(), body.into()))
+        code_of(client.post_stream(call, body.into()))
     };
     for name in ["", "/", ".", "..", "../x", "/x", "x/.", "x//", "folder/"] {
         assert_eq!(upload(name, 4, "text"), "api/bad_request", "{name}");

@@ -10,14 +10,14 @@ use std::pin::pin;
 use std::time::{Duration, Instant};
 
 use overlane_core::Fault;
-use overlane_daemon::api::{Call, Client, ClientError, Lines, LiveLine, counted};
+use overlane_daemon::api::{Call, Client, ClientError, Lines, LiveLine, counted, operations as op};
 use overlane_node::home::Home;
 use overlane_node::live::LISTENER_MESSAGES_MAX;
 use overlane_node::logs::escape_json;
 use overlane_os::{stdout_has_unread, stdout_is_closed};
 use tokio::time::sleep;
 
-use super::{failed, path, stream_ended};
+use super::{failed, stream_ended};
 use crate::cli::args::Recv;
 use crate::cli::delivery::notice;
 use crate::cli::delivery::reading::heading;
@@ -64,11 +64,17 @@ pub(in crate::cli) fn recv_live(
         reported_at: None,
     };
     let done = ask_within(args.timeout, async {
-        let call = Call::get(path(args.group.as_ref()))
-            .optional("group", args.group.as_ref())
+        let call: Call<()> = match &args.group {
+            Some(group) => op::LISTEN_GROUP_LIVE
+                .call()
+                .param("group", group)
+                .decode_as(),
+            None => op::LISTEN_LIVE.call().decode_as(),
+        };
+        let call = call
             .param("namespace", printer.namespace)
             .optional("from", args.selection.from.as_ref());
-        let stream = Client::of(home).lines(call.target()).await;
+        let stream = Client::of(home).lines(call.clone()).await;
         let stream = stream.map_err(failed)?;
         if output.verbose || io::stderr().is_terminal() {
             let namespace = printer.namespace;
@@ -78,7 +84,7 @@ pub(in crate::cli) fn recv_live(
         }
         match listen(stream, &mut printer, args, &stop).await? {
             Some(done) => Ok(done),
-            None => Err(stream_ended(home, &call).await),
+            None => Err(stream_ended(home, call).await),
         }
     });
     printer.report_missed();

@@ -5,12 +5,12 @@ use std::time::{Duration, Instant};
 
 use axum::body::Bytes;
 use overlane_core::Fault;
-use overlane_daemon::api::{Call, Client, ClientError, Connection, counted};
+use overlane_daemon::api::{Call, Client, ClientError, Connection, counted, operations as op};
 use overlane_node::home::Home;
 use overlane_node::live::{BODY_MAX_BYTES, LISTENER_MESSAGES_MAX, LiveError};
 use serde::{Deserialize, Serialize};
 
-use super::{failed, path};
+use super::failed;
 use crate::cli::args::Send;
 use crate::cli::ask;
 use crate::cli::delivery::import::NODE_AWAY;
@@ -118,10 +118,12 @@ struct Sender<'a> {
 }
 
 impl Sender<'_> {
-    fn call(&self) -> Call {
-        Call::post(path(self.args.group.as_ref()))
-            .optional("group", self.args.group.as_ref())
-            .optional("to", self.args.did.as_ref())
+    fn call(&self) -> Call<Accepted> {
+        let call: Call<Accepted> = match &self.args.group {
+            Some(group) => op::SEND_GROUP_LIVE.call().param("group", group).decode_as(),
+            None => op::SEND_LIVE.call().decode_as(),
+        };
+        call.optional("to", self.args.did.as_ref())
             .param("namespace", &self.args.namespace)
     }
 

@@ -357,7 +357,7 @@ fn a_group_post_with_a_key_is_posted_once() {
 
 #[test]
 fn the_document_has_unique_operations_and_declares_durations() {
-    let document = serde_json::to_value(overlane_daemon::api::openapi()).unwrap();
+    let document = serde_json::to_value(overlane_daemon::api::PublishedOpenApi).unwrap();
     let mut ids = BTreeSet::new();
     for methods in document["paths"].as_object().unwrap().values() {
         for operation in methods.as_object().unwrap().values() {
