@@ -1,13 +1,16 @@
 //! Identifiers: networks, accounts, transactions, classes and streams.
 
+use crate::wire::cbor::record;
 use std::cmp::Ordering;
 use std::fmt;
 use std::str::FromStr;
 
-/// The network a node belongs to. Signed into every delegation, transaction and offer.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[cfg_attr(feature = "inspect", derive(serde::Serialize, serde::Deserialize))]
-pub struct NetworkId(pub u32);
+record! {
+    /// The network a node belongs to. Signed into every delegation, transaction and offer.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+    #[cfg_attr(feature = "inspect", derive(serde::Serialize, serde::Deserialize))]
+    pub struct NetworkId(pub u32);
+}
 
 impl fmt::Display for NetworkId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -15,17 +18,23 @@ impl fmt::Display for NetworkId {
     }
 }
 
-/// An account's address on the ring: 160 bits, big-endian, printed as 40 hexadecimal digits.
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
-pub struct Did(pub [u8; 20]);
+record! {
+    /// An account's address on the ring: 160 bits, big-endian, printed as 40 hexadecimal digits.
+    #[derive(Clone, Copy, PartialEq, Eq, Hash)]
+    pub struct Did(pub [u8; 20]);
+}
 
-/// 32-byte BLAKE3 digest of a transaction's transcript.
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
-pub struct TransactionDigest(pub [u8; 32]);
+record! {
+    /// 32-byte BLAKE3 digest of a transaction's transcript.
+    #[derive(Clone, Copy, PartialEq, Eq, Hash)]
+    pub struct TransactionDigest(pub [u8; 32]);
+}
 
-/// A transaction's 16-byte id, chosen by its sender.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct TxId(pub [u8; 16]);
+record! {
+    /// A transaction's 16-byte id, chosen by its sender.
+    #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+    pub struct TxId(pub [u8; 16]);
+}
 
 /// The text is not hexadecimal or has the wrong length.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -164,17 +173,19 @@ impl fmt::Display for Class {
     }
 }
 
-/// Identifies a stream, which is the unit of replay protection.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub struct StreamKey {
-    /// The network.
-    pub network: NetworkId,
-    /// The account that signed (not its delegatee, not a relay).
-    pub origin: Did,
-    /// The final destination.
-    pub destination: Did,
-    /// The class of the signed data.
-    pub class: Class,
+record! {
+    /// Identifies a stream, which is the unit of replay protection.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+    pub struct StreamKey {
+        /// The network.
+        pub network: NetworkId,
+        /// The account that signed (not its delegatee, not a relay).
+        pub origin: Did,
+        /// The final destination.
+        pub destination: Did,
+        /// The class of the signed data.
+        pub class: Class,
+    }
 }
 
 /// Orders by origin, then destination, network and class. Origins are hashes and usually differ, so

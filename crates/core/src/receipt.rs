@@ -11,7 +11,7 @@ use crate::fault::{Coded, Fault};
 use crate::identity::{Statement, StatementError, Subject, Verified, VerifyContext, sealed};
 use crate::ids::{Did, StreamKey, TransactionDigest};
 use crate::replay::Verdict;
-use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
+use crate::wire::cbor::{numbered, record};
 
 /// A receipt's maximum lifetime: ten years of 365 days. A longer one is refused with `statement/life_too_long`.
 pub const RECEIPT_TTL_MAX_MS: u64 = 10 * 365 * 24 * 60 * 60 * 1_000;
@@ -19,18 +19,20 @@ pub const RECEIPT_TTL_MAX_MS: u64 = 10 * 365 * 24 * 60 * 60 * 1_000;
 /// The largest encoded receipt.
 pub const RECEIPT_MAX_BYTES: usize = 1_024;
 
-/// The admission verdict, as far as the destination remembers it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-#[repr(u8)]
-pub enum Entered {
-    /// It started its stream.
-    First = 0,
-    /// It advanced the replay window.
-    Advance = 1,
-    /// It filled a gap in the replay window.
-    Late = 2,
-    /// It was admitted before the destination's last restart, so the verdict is no longer known.
-    Before = 3,
+numbered! {
+    /// The admission verdict, as far as the destination remembers it.
+    #[derive(Hash)]
+    #[repr(u8)]
+    pub enum Entered: u8 else "admission verdict" {
+        /// It started its stream.
+        First = 0,
+        /// It advanced the replay window.
+        Advance = 1,
+        /// It filled a gap in the replay window.
+        Late = 2,
+        /// It was admitted before the destination's last restart, so the verdict is no longer known.
+        Before = 3,
+    }
 }
 
 impl Entered {
@@ -55,19 +57,21 @@ impl Entered {
     }
 }
 
-/// `[stream, sequence, digest, entered, durable_ms]`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub struct AdmissionSubject {
-    /// The stream; its destination signs.
-    pub stream: StreamKey,
-    /// The sequence.
-    pub sequence: u64,
-    /// The transaction's digest.
-    pub digest: TransactionDigest,
-    /// How it was admitted.
-    pub entered: Entered,
-    /// A time by which the admission was durable, in Unix milliseconds on the destination's clock.
-    pub durable_ms: u64,
+record! {
+    /// `[stream, sequence, digest, entered, durable_ms]`.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+    pub struct AdmissionSubject {
+        /// The stream; its destination signs.
+        pub stream: StreamKey,
+        /// The sequence.
+        pub sequence: u64,
+        /// The transaction's digest.
+        pub digest: TransactionDigest,
+        /// How it was admitted.
+        pub entered: Entered,
+        /// A time by which the admission was durable, in Unix milliseconds on the destination's clock.
+        pub durable_ms: u64,
+    }
 }
 
 /// A destination's signed receipt for an admitted transaction.
@@ -135,40 +139,6 @@ impl Subject for AdmissionSubject {
     const NAME: &'static str = "admission receipt";
     const CONTEXT: &'static str = "overlane admission receipt";
     const TTL_MAX_MS: u64 = RECEIPT_TTL_MAX_MS;
-}
-
-impl Encode for AdmissionSubject {
-    fn encode(&self, writer: &mut Writer) {
-        writer
-            .array(5)
-            .value(&self.stream)
-            .uint(self.sequence)
-            .value(&self.digest)
-            .uint(self.entered as u64)
-            .uint(self.durable_ms);
-    }
-}
-
-impl<'a> Decode<'a> for AdmissionSubject {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(5)?;
-        let (stream, sequence, digest) = (reader.value()?, reader.uint()?, reader.value()?);
-        let at = reader.at();
-        let entered = match reader.u8()? {
-            0 => Entered::First,
-            1 => Entered::Advance,
-            2 => Entered::Late,
-            3 => Entered::Before,
-            _ => return Err(Reader::invalid(at, "admission verdict")),
-        };
-        Ok(Self {
-            stream,
-            sequence,
-            digest,
-            entered,
-            durable_ms: reader.uint()?,
-        })
-    }
 }
 
 #[cfg(test)]

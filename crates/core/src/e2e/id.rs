@@ -2,14 +2,16 @@
 
 use std::fmt;
 
-use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
+use crate::wire::cbor::record;
 
 /// The hash context for a session's ID.
 const NAME_CONTEXT: &str = "overlane session name";
 
-/// Identifies a session, by the hash of its second handshake message.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct SessionId(pub [u8; 16]);
+record! {
+    /// Identifies a session, by the hash of its second handshake message.
+    #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+    pub struct SessionId(pub [u8; 16]);
+}
 
 impl SessionId {
     /// The ID that is derived from a handshake message.
@@ -25,17 +27,5 @@ impl fmt::Debug for SessionId {
         f.write_str("SessionId(")?;
         self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))?;
         f.write_str(")")
-    }
-}
-
-impl Encode for SessionId {
-    fn encode(&self, writer: &mut Writer) {
-        writer.bytes(&self.0);
-    }
-}
-
-impl<'a> Decode<'a> for SessionId {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.byte_array().map(Self)
     }
 }

@@ -7,7 +7,7 @@ use super::{E2E_MARKER, SessionId};
 use crate::ring::RingMessage;
 use crate::ring::leaf_message::{VERSION, decode_marked, encode_marked};
 use crate::transaction::Message;
-use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice};
+use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, record};
 
 /// The largest body of a live message. A larger one fails with `live/too_large`.
 pub const BODY_MAX_BYTES: usize = 16 * 1024;
@@ -20,18 +20,20 @@ const FRAME_HEAD: u8 = 0x84;
 const DATA: u8 = 5;
 const ACK: u8 = 6;
 
-/// A message of the handshake.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum LiveHandshake {
-    /// The request. A retransmission has the same `first`.
-    Open {
-        /// Noise's first message.
-        first: First,
-        /// The time since the first transmission, from which the session's times count.
-        elapsed_ms: u64,
-    },
-    /// The reply. Its hash is the session's ID.
-    Accept(Second),
+record! {
+    /// A message of the handshake.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    pub enum LiveHandshake: [VERSION] else "kind of live handshake" {
+        /// The request. A retransmission has the same `first`.
+        Open {
+            /// Noise's first message.
+            first: First,
+            /// The time since the first transmission, from which the session's times count.
+            elapsed_ms: u64,
+        } = 19,
+        /// The reply. Its hash is the session's ID.
+        Accept(Second) = 20,
+    }
 }
 
 impl LiveHandshake {
@@ -55,32 +57,6 @@ impl LiveHandshake {
             RingMessage::Offer { offer: bytes, .. } | RingMessage::Answer { answer: bytes, .. }
                 if Self::from_bytes(bytes).is_ok()
         )
-    }
-}
-
-impl Encode for LiveHandshake {
-    fn encode(&self, writer: &mut Writer) {
-        match self {
-            Self::Open { first, elapsed_ms } => {
-                writer.array(4).value(&VERSION).uint(19);
-                writer.bytes(first).uint(*elapsed_ms)
-            }
-            Self::Accept(second) => writer.array(3).value(&VERSION).uint(20).bytes(second),
-        };
-    }
-}
-
-impl<'a> Decode<'a> for LiveHandshake {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        let at = reader.at();
-        Ok(match (reader.array()?, reader.u8()?, reader.u8()?) {
-            (4, VERSION, 19) => Self::Open {
-                first: reader.byte_array()?,
-                elapsed_ms: reader.uint()?,
-            },
-            (3, VERSION, 20) => Self::Accept(reader.byte_array()?),
-            _ => return Err(Reader::invalid(at, "kind of live handshake")),
-        })
     }
 }
 
@@ -155,124 +131,59 @@ impl<'a> Decode<'a> for LiveFrame<'a> {
     }
 }
 
-/// The plaintext of a frame from the sender.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct LiveData<'a> {
-    /// When it was sealed, on the sender's monotonic clock, counted from the first Open.
-    pub sent_ms: u64,
-    /// One more than the highest number whose acknowledgement the sender has.
-    pub acked: u64,
-    /// The messages of this session so far, including this one.
-    pub messages: u64,
-    /// Whether the sender wants an acknowledgement at once.
-    pub wants_ack: bool,
-    /// In a probe, the namespace that it asks about. Otherwise it is empty.
-    pub probed: &'a str,
-    /// `None` in a probe.
-    pub message: Option<Numbered<'a>>,
-    /// A note about who is here in a group, which a probe can carry. Otherwise it is empty.
-    pub note: &'a [u8],
-}
-
-/// A live message with its place in a stream, which is what one sender gives to one namespace of one destination.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Numbered<'a> {
-    /// The namespace.
-    pub namespace: &'a str,
-    /// Differs from the IDs of the sender's other streams, including those of its earlier runs.
-    pub stream: u64,
-    /// The index that follows the last one that was sent before it, or 0.
-    pub start: u64,
-    /// Its index. Dropped messages have one too.
-    pub index: u64,
-    /// The body.
-    pub body: &'a [u8],
-}
-
-impl Encode for LiveData<'_> {
-    fn encode(&self, writer: &mut Writer) {
-        writer.array(7).uint(self.sent_ms).uint(self.acked);
-        writer.uint(self.messages).boolean(self.wants_ack);
-        writer
-            .text(self.probed)
-            .value(&self.message)
-            .bytes(self.note);
+record! {
+    /// The plaintext of a frame from the sender.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+    pub struct LiveData<'a> {
+        /// When it was sealed, on the sender's monotonic clock, counted from the first Open.
+        pub sent_ms: u64,
+        /// One more than the highest number whose acknowledgement the sender has.
+        pub acked: u64,
+        /// The messages of this session so far, including this one.
+        pub messages: u64,
+        /// Whether the sender wants an acknowledgement at once.
+        pub wants_ack: bool,
+        /// In a probe, the namespace that it asks about. Otherwise it is empty.
+        pub probed: &'a str,
+        /// `None` in a probe.
+        pub message: Option<Numbered<'a>>,
+        /// A note about who is here in a group, which a probe can carry. Otherwise it is empty.
+        pub note: &'a [u8],
     }
 }
 
-impl<'a> Decode<'a> for LiveData<'a> {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(7)?;
-        Ok(Self {
-            sent_ms: reader.uint()?,
-            acked: reader.uint()?,
-            messages: reader.uint()?,
-            wants_ack: reader.boolean()?,
-            probed: reader.text()?,
-            message: reader.value()?,
-            note: reader.bytes()?,
-        })
+record! {
+    /// A live message with its place in a stream, which is what one sender gives to one namespace of one destination.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+    pub struct Numbered<'a> {
+        /// The namespace.
+        pub namespace: &'a str,
+        /// Differs from the IDs of the sender's other streams, including those of its earlier runs.
+        pub stream: u64,
+        /// The index that follows the last one that was sent before it, or 0.
+        pub start: u64,
+        /// Its index. Dropped messages have one too.
+        pub index: u64,
+        /// The body.
+        pub body: &'a [u8],
     }
+    check(|message| message.body.len() <= BODY_MAX_BYTES) else "size of a live message"
 }
 
-impl Encode for Numbered<'_> {
-    fn encode(&self, writer: &mut Writer) {
-        writer.array(5).text(self.namespace).uint(self.stream);
-        writer.uint(self.start).uint(self.index).bytes(self.body);
-    }
-}
-
-impl<'a> Decode<'a> for Numbered<'a> {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        let at = reader.at();
-        reader.expect_array(5)?;
-        let message = Self {
-            namespace: reader.text()?,
-            stream: reader.uint()?,
-            start: reader.uint()?,
-            index: reader.uint()?,
-            body: reader.bytes()?,
-        };
-        if message.body.len() > BODY_MAX_BYTES {
-            return Err(Reader::invalid(at, "size of a live message"));
-        }
-        Ok(message)
-    }
-}
-
-/// The plaintext of a frame from the receiver.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct LiveAck {
-    /// The highest number that has arrived.
-    pub number: u64,
-    /// How long ago it arrived.
-    pub held_ms: u64,
-    /// How many of the session's messages so far no listener has got.
-    pub undelivered: u64,
-    /// Whether an application's list of senders excludes the sender from the namespace of that frame.
-    pub is_refused: bool,
-    /// Whether the receiver wants a frame at once, because it cannot tell a backlog from a slower path.
-    pub wants_frame: bool,
-}
-
-impl Encode for LiveAck {
-    fn encode(&self, writer: &mut Writer) {
-        writer.array(5).uint(self.number).uint(self.held_ms);
-        writer.uint(self.undelivered).boolean(self.is_refused);
-        writer.boolean(self.wants_frame);
-    }
-}
-
-impl<'a> Decode<'a> for LiveAck {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(5)?;
-        Ok(Self {
-            number: reader.uint()?,
-            held_ms: reader.uint()?,
-            undelivered: reader.uint()?,
-            is_refused: reader.boolean()?,
-            wants_frame: reader.boolean()?,
-        })
+record! {
+    /// The plaintext of a frame from the receiver.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+    pub struct LiveAck {
+        /// The highest number that has arrived.
+        pub number: u64,
+        /// How long ago it arrived.
+        pub held_ms: u64,
+        /// How many of the session's messages so far no listener has got.
+        pub undelivered: u64,
+        /// Whether an application's list of senders excludes the sender from the namespace of that frame.
+        pub is_refused: bool,
+        /// Whether the receiver wants a frame at once, because it cannot tell a backlog from a slower path.
+        pub wants_frame: bool,
     }
 }
 

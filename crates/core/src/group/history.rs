@@ -2,13 +2,15 @@
 
 use super::roster::{GroupId, ROSTER_TTL_MAX_MS};
 use crate::identity::{Statement, Subject, sealed};
-use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
+use crate::wire::cbor::record;
 
-/// `[group, body (bytes)]`. `overlane-groups` defines the body, which carries its own version.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct HistorySubject {
-    group: GroupId,
-    body: Vec<u8>,
+record! {
+    /// `[group, body (bytes)]`. `overlane-groups` defines the body, which carries its own version.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    pub struct HistorySubject {
+        group: GroupId,
+        body: Vec<u8>,
+    }
 }
 
 /// A group's membership history. It counts only if its signer is the group's owner.
@@ -37,20 +39,4 @@ impl Subject for HistorySubject {
     const NAME: &'static str = "group history";
     const CONTEXT: &'static str = "overlane group history";
     const TTL_MAX_MS: u64 = ROSTER_TTL_MAX_MS;
-}
-
-impl Encode for HistorySubject {
-    fn encode(&self, writer: &mut Writer) {
-        writer.array(2).value(&self.group).bytes(&self.body);
-    }
-}
-
-impl<'a> Decode<'a> for HistorySubject {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(2)?;
-        Ok(Self {
-            group: reader.value()?,
-            body: reader.bytes()?.to_vec(),
-        })
-    }
 }

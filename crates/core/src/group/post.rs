@@ -6,9 +6,7 @@ use super::roster::GroupId;
 use crate::identity::{Life, Signer, Statement, Subject, Verified, VerifyContext, sealed};
 use crate::ids::{Did, NetworkId};
 use crate::wire::bounds::DATA_MAX_BYTES;
-use crate::wire::cbor::{
-    CborError, CborReason, Decode, Encode, Reader, Writer, from_slice, to_vec,
-};
+use crate::wire::cbor::{CborError, CborReason, Reader, from_slice, record, to_vec};
 use zeroize::Zeroizing;
 
 /// The largest encoded post. It fits in a log envelope, with room for the enclosing frame. A larger one is refused with
@@ -18,13 +16,15 @@ pub const POST_MAX_BYTES: usize = DATA_MAX_BYTES - 1024;
 /// The largest plaintext of a post. A larger one fails with `group/over_bound`.
 pub const POST_BODY_MAX_BYTES: usize = POST_MAX_BYTES - 1024;
 
-/// `[group, epoch, nonce, ciphertext]`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PostSubject {
-    group: GroupId,
-    epoch: u64,
-    nonce: [u8; 24],
-    ciphertext: Vec<u8>,
+record! {
+    /// `[group, epoch, nonce, ciphertext]`.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    pub struct PostSubject {
+        group: GroupId,
+        epoch: u64,
+        nonce: [u8; 24],
+        ciphertext: Vec<u8>,
+    }
 }
 
 /// A post: its signer is its author, `issued_ms` is when it was written.
@@ -203,29 +203,6 @@ impl Subject for PostSubject {
     const NAME: &'static str = "post";
     const CONTEXT: &'static str = "overlane group post";
     const TTL_MAX_MS: u64 = 0;
-}
-
-impl Encode for PostSubject {
-    fn encode(&self, writer: &mut Writer) {
-        writer
-            .array(4)
-            .value(&self.group)
-            .value(&self.epoch)
-            .value(&self.nonce)
-            .bytes(&self.ciphertext);
-    }
-}
-
-impl<'a> Decode<'a> for PostSubject {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(4)?;
-        Ok(Self {
-            group: reader.value()?,
-            epoch: reader.value()?,
-            nonce: reader.value()?,
-            ciphertext: reader.bytes()?.to_vec(),
-        })
-    }
 }
 
 #[cfg(test)]

@@ -7,9 +7,7 @@ use crate::identity::{
 };
 use crate::ids::{Did, NetworkId, NotHex, parse_hex};
 use crate::seal::SealingSecret;
-use crate::wire::cbor::{
-    CborError, CborReason, Decode, Encode, Reader, Writer, from_slice, to_vec,
-};
+use crate::wire::cbor::{CborError, CborReason, from_slice, record, to_vec};
 use std::fmt;
 
 /// The most members of a group, its owner included. More members or hosts are refused with `group/over_bound`.
@@ -31,27 +29,34 @@ const ROSTER_MAX_BYTES: usize =
 
 const _: () = assert!(ROSTER_MAX_BYTES < crate::wire::bounds::DATA_MAX_BYTES);
 
-/// A group's ID: the hash of its network, its owner and a nonce.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct GroupId(pub [u8; 32]);
-
-/// One member, and the current epoch's key sealed to it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Membership {
-    /// The member.
-    pub member: Did,
-    /// The wrapped key ([`GroupKey::wrap`]).
-    pub key: Vec<u8>,
+record! {
+    /// A group's ID: the hash of its network, its owner and a nonce.
+    #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+    pub struct GroupId(pub [u8; 32]);
 }
 
-/// `[nonce, revision, epoch, members, hosts]`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RosterSubject {
-    nonce: [u8; 16],
-    revision: u64,
-    epoch: u64,
-    members: Vec<Membership>,
-    hosts: Vec<Did>,
+record! {
+    /// One member, and the current epoch's key sealed to it.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    pub struct Membership {
+        /// The member.
+        pub member: Did,
+        /// The wrapped key ([`GroupKey::wrap`]).
+        pub key: Vec<u8> [max WRAPPED_KEY_MAX_BYTES],
+    }
+}
+
+record! {
+    /// `[nonce, revision, epoch, members, hosts]`.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    pub struct RosterSubject {
+        nonce: [u8; 16],
+        revision: u64,
+        epoch: u64,
+        members: Vec<Membership> [max GROUP_MEMBERS_MAX],
+        hosts: Vec<Did> [max GROUP_HOSTS_MAX],
+    }
+    check(Self::ascends) else "roster: not ascending" at 1
 }
 
 /// A roster: its signer is the group's owner.
@@ -60,7 +65,7 @@ pub type Roster = Statement<RosterSubject>;
 impl GroupId {
     /// The ID of the group that `owner` creates with this nonce.
     pub fn of(network: NetworkId, owner: Did, nonce: &[u8; 16]) -> Self {
-        Self(transcript(GROUP_CONTEXT, &Named(network, owner, nonce)))
+        Self(transcript(GROUP_CONTEXT, &(network, owner, nonce)))
     }
 }
 
@@ -132,6 +137,12 @@ impl RosterSubject {
         let found = self.members.binary_search_by_key(account, |it| it.member);
         self.members.get(found.ok()?).map(|it| it.key.as_slice())
     }
+
+    fn ascends(&self) -> bool {
+        self.members
+            .is_sorted_by(|one, next| one.member < next.member)
+            && self.hosts.is_sorted_by(|one, next| one < next)
+    }
 }
 
 impl Roster {
@@ -201,70 +212,6 @@ impl Subject for RosterSubject {
     const TTL_MAX_MS: u64 = ROSTER_TTL_MAX_MS;
 }
 
-impl Encode for RosterSubject {
-    fn encode(&self, writer: &mut Writer) {
-        writer
-            .array(5)
-            .value(&self.nonce)
-            .value(&self.revision)
-            .value(&self.epoch)
-            .list(&self.members)
-            .list(&self.hosts);
-    }
-}
-
-impl<'a> Decode<'a> for RosterSubject {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(5)?;
-        let at = reader.at();
-        let this = Self {
-            nonce: reader.value()?,
-            revision: reader.value()?,
-            epoch: reader.value()?,
-            members: reader.list(GROUP_MEMBERS_MAX)?,
-            hosts: reader.list(GROUP_HOSTS_MAX)?,
-        };
-        let members = this
-            .members
-            .is_sorted_by(|one, next| one.member < next.member);
-        if !members || !this.hosts.is_sorted_by(|one, next| one < next) {
-            return Err(Reader::invalid(at, "roster: not ascending"));
-        }
-        Ok(this)
-    }
-}
-
-impl Encode for Membership {
-    fn encode(&self, writer: &mut Writer) {
-        writer.array(2).value(&self.member).bytes(&self.key);
-    }
-}
-
-impl<'a> Decode<'a> for Membership {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(2)?;
-        let member = reader.value()?;
-        let at = reader.at();
-        let key = reader.bytes()?;
-        if key.len() > WRAPPED_KEY_MAX_BYTES {
-            let (bound, found) = (WRAPPED_KEY_MAX_BYTES, key.len());
-            let reason = CborReason::OverBound { bound, found };
-            return Err(CborError { at, reason });
-        }
-        let key = key.to_vec();
-        Ok(Self { member, key })
-    }
-}
-
-struct Named<'a>(NetworkId, Did, &'a [u8; 16]);
-
-impl Encode for Named<'_> {
-    fn encode(&self, writer: &mut Writer) {
-        let Self(network, owner, nonce) = self;
-        writer.array(3).value(network).value(owner).value(*nonce);
-    }
-}
-
 impl fmt::Display for GroupId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
@@ -282,17 +229,5 @@ impl std::str::FromStr for GroupId {
 impl fmt::Debug for GroupId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "GroupId({self})")
-    }
-}
-
-impl Encode for GroupId {
-    fn encode(&self, writer: &mut Writer) {
-        writer.bytes(&self.0);
-    }
-}
-
-impl<'a> Decode<'a> for GroupId {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.byte_array().map(Self)
     }
 }

@@ -1,7 +1,7 @@
 //! The Ed25519 key that signs everything but delegations, and strict verification.
 
 use super::{Claim, Strict, Verifier};
-use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
+use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer, record};
 use ed25519_dalek::{Signer, SigningKey, VerifyingKey};
 use std::fmt;
 use zeroize::Zeroizing;
@@ -9,27 +9,17 @@ use zeroize::Zeroizing;
 /// The low byte of the field prime `2^255 − 19`. A key's `y` must be below that prime.
 const FIELD_PRIME_LOW_BYTE: u8 = 0xed;
 
-/// An Ed25519 signature over a 32-byte transcript.
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
-pub struct Signature(pub [u8; 64]);
+record! {
+    /// An Ed25519 signature over a 32-byte transcript.
+    #[derive(Clone, Copy, PartialEq, Eq, Hash)]
+    pub struct Signature(pub [u8; 64]);
+}
 
 impl fmt::Debug for Signature {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Signature(")?;
         self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))?;
         f.write_str(")")
-    }
-}
-
-impl Encode for Signature {
-    fn encode(&self, writer: &mut Writer) {
-        writer.bytes(&self.0);
-    }
-}
-
-impl<'a> Decode<'a> for Signature {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.byte_array().map(Self)
     }
 }
 

@@ -8,7 +8,7 @@ use super::run::VerifiedRoots;
 use super::{Checked, Strict, Verified, Verifier, VerifyContext, recent, sealed, transcript};
 use crate::fault::{Coded, Fault};
 use crate::ids::{Did, NetworkId};
-use crate::wire::cbor::{CborError, CborReason, Decode, Encode, Reader, Writer};
+use crate::wire::cbor::{Bounded, CborError, Decode, Encode, Reader, Writer, record};
 use std::fmt;
 
 /// The default lifetime of a delegation: 30 days.
@@ -29,10 +29,12 @@ const DELEGATION_DOMAIN: &str = "overlane delegation";
 /// The hash domain of the delegatee's proof of possession.
 const POSSESSION_DOMAIN: &str = "overlane delegation possession";
 
-/// The first 20 bytes of a delegation's BLAKE3 hash. A frame uses it to refer to a delegation that
-/// the receiver already has.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct DelegationDigest(pub [u8; 20]);
+record! {
+    /// The first 20 bytes of a delegation's BLAKE3 hash. A frame uses it to refer to a delegation that
+    /// the receiver already has.
+    #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+    pub struct DelegationDigest(pub [u8; 20]);
+}
 
 impl DelegationDigest {
     /// The digest of a delegation's bytes.
@@ -55,18 +57,6 @@ impl fmt::Debug for DelegationDigest {
     }
 }
 
-impl Encode for DelegationDigest {
-    fn encode(&self, writer: &mut Writer) {
-        writer.bytes(&self.0);
-    }
-}
-
-impl<'a> Decode<'a> for DelegationDigest {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.byte_array().map(Self)
-    }
-}
-
 /// An unverified delegation. Check it with [`Delegation::verify`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Delegation {
@@ -81,13 +71,15 @@ pub struct Delegation {
     pub(super) roots: VerifiedRoots,
 }
 
-/// The fields that both keys sign.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Terms {
-    pub(super) delegatee: DelegateeKey,
-    pub(super) account: AccountKey,
-    pub(super) network: NetworkId,
-    pub(super) life: Life,
+record! {
+    /// The fields that both keys sign.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    pub(super) struct Terms: flat {
+        pub(super) delegatee: DelegateeKey,
+        pub(super) account: AccountKey,
+        pub(super) network: NetworkId,
+        pub(super) life: Life [flat],
+    }
 }
 
 /// Signs the terms to prove that the delegatee holds its key.
@@ -280,27 +272,6 @@ impl Checked for Delegation {
     }
 }
 
-impl Terms {
-    pub(super) const FIELDS: usize = 5;
-
-    pub(super) fn encode_fields<'w>(&self, writer: &'w mut Writer) -> &'w mut Writer {
-        writer
-            .value(&self.delegatee)
-            .value(&self.account)
-            .value(&self.network);
-        self.life.encode_fields(writer)
-    }
-
-    pub(super) fn decode_fields(reader: &mut Reader<'_>) -> Result<Self, CborError> {
-        Ok(Self {
-            delegatee: reader.value()?,
-            account: reader.value()?,
-            network: reader.value()?,
-            life: Life::decode_fields(reader)?,
-        })
-    }
-}
-
 impl Encode for Terms {
     fn encode(&self, writer: &mut Writer) {
         self.encode_fields(writer.array(Self::FIELDS));
@@ -337,16 +308,8 @@ impl<'a> Decode<'a> for Delegation {
         reader.expect_array(Terms::FIELDS + 2)?;
         let terms = Terms::decode_fields(reader)?;
         let possession = reader.value()?;
-        let at = reader.at();
-        let signature = reader.bytes()?;
-        if signature.len() > ACCOUNT_SIGNATURE_MAX_BYTES {
-            let reason = CborReason::OverBound {
-                bound: ACCOUNT_SIGNATURE_MAX_BYTES,
-                found: signature.len(),
-            };
-            return Err(CborError { at, reason });
-        }
-        Ok(Self::new(terms, possession, signature.to_vec()))
+        let signature = Vec::decode_at_most(reader, ACCOUNT_SIGNATURE_MAX_BYTES)?;
+        Ok(Self::new(terms, possession, signature))
     }
 }
 

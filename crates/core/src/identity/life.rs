@@ -1,6 +1,6 @@
 //! Validity periods of signed values.
 
-use crate::wire::cbor::{CborError, Reader, Writer};
+use crate::wire::cbor::record;
 
 /// σ: the maximum difference between two honest clocks, in milliseconds. Anything that was signed further ahead is
 /// refused with a code that ends in `from_the_future`.
@@ -12,13 +12,15 @@ pub const CLOCK_SKEW_MS: u64 = 300_000;
 /// Their dates would otherwise use up the skew that its peers allow.
 pub const CLOCK_SLACK_MS: u64 = 3_000;
 
-/// The validity period of a signed value. It is valid iff `issued − σ ≤ now ≤ issued + ttl`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub struct Life {
-    /// When it was issued, in milliseconds of Unix time.
-    pub issued_ms: u64,
-    /// Its lifetime, in milliseconds.
-    pub ttl_ms: u64,
+record! {
+    /// The validity period of a signed value. It is valid iff `issued − σ ≤ now ≤ issued + ttl`.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+    pub struct Life: flat {
+        /// When it was issued, in milliseconds of Unix time.
+        pub issued_ms: u64,
+        /// Its lifetime, in milliseconds.
+        pub ttl_ms: u64,
+    }
 }
 
 impl Life {
@@ -52,19 +54,6 @@ impl Life {
             return Err(LifeError::Expired { last_ms, now_ms });
         }
         Ok(())
-    }
-
-    /// Writes both fields directly into the enclosing structure's array.
-    pub(crate) fn encode_fields<'w>(&self, writer: &'w mut Writer) -> &'w mut Writer {
-        writer.uint(self.issued_ms).uint(self.ttl_ms)
-    }
-
-    /// Reads both fields.
-    pub(crate) fn decode_fields(reader: &mut Reader<'_>) -> Result<Self, CborError> {
-        Ok(Self {
-            issued_ms: reader.uint()?,
-            ttl_ms: reader.uint()?,
-        })
     }
 }
 

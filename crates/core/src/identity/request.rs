@@ -11,7 +11,7 @@ use super::delegation::{Delegation, DelegationError, Terms, possession};
 use super::life::Life;
 use crate::fault::{Coded, Fault};
 use crate::ids::{Did, NetworkId};
-use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
+use crate::wire::cbor::record;
 use crate::wire::word;
 use std::fmt;
 use std::str::FromStr;
@@ -22,11 +22,15 @@ const DELEGATION_PREFIX: &str = "delegation:";
 /// The maximum text length of a request or delegation. Longer text is not decoded.
 const TEXT_MAX_BYTES: usize = 512;
 
-/// A request for a delegation: its terms, and the delegatee's proof of possession.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct DelegationRequest {
-    terms: Terms,
-    possession: Signature,
+record! {
+    /// A request for a delegation: its terms, and the delegatee's proof of possession.
+    ///
+    /// Its encoding is the input of the account's signature: the terms and the proof of possession.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    pub struct DelegationRequest {
+        terms: Terms [flat],
+        possession: Signature,
+    }
 }
 
 /// Why a request was not granted.
@@ -171,25 +175,6 @@ impl FromStr for Delegation {
 
     fn from_str(text: &str) -> Result<Self, NotDelegationText> {
         word::read(DELEGATION_PREFIX, text, TEXT_MAX_BYTES).ok_or(NotDelegationText::Delegation)
-    }
-}
-
-/// Encodes the input of the account's signature: the terms and the proof of possession.
-impl Encode for DelegationRequest {
-    fn encode(&self, writer: &mut Writer) {
-        self.terms
-            .encode_fields(writer.array(Terms::FIELDS + 1))
-            .value(&self.possession);
-    }
-}
-
-impl<'a> Decode<'a> for DelegationRequest {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(Terms::FIELDS + 1)?;
-        Ok(Self {
-            terms: Terms::decode_fields(reader)?,
-            possession: reader.value()?,
-        })
     }
 }
 

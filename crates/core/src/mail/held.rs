@@ -7,9 +7,7 @@ use crate::ids::{Class, Did, TransactionDigest};
 use crate::seal::is_sealed;
 use crate::transaction::{Payload, VerifyError};
 use crate::wire::bounds::{FRAME_MAX_BYTES, PAYLOAD_OVERHEAD_MAX_BYTES};
-use crate::wire::cbor::{
-    CborError, CborReason, Decode, Encode, Reader, Writer, from_slice, to_vec,
-};
+use crate::wire::cbor::{CborError, CborReason, from_slice, record, to_vec};
 
 /// The maximum size of one mail's signed data. More fails with `mail/too_large`.
 pub const MAIL_DATA_MAX_BYTES: usize = 32 * 1024;
@@ -20,11 +18,13 @@ pub const HELD_MAIL_MAX_BYTES: usize = MAIL_DATA_MAX_BYTES + PAYLOAD_OVERHEAD_MA
 
 const _: () = assert!(HELD_MAIL_MAX_BYTES < FRAME_MAX_BYTES);
 
-/// Unverified mail: `[payload, hold proof]`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct HeldMail {
-    payload: Payload,
-    hold: HoldProof,
+record! {
+    /// Unverified mail: `[payload, hold proof]`.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    pub struct HeldMail {
+        payload: Payload,
+        hold: HoldProof,
+    }
 }
 
 /// Mail that verified as of its hold time. Only [`HeldMail::verify`] and [`Mail::hold`] construct
@@ -169,21 +169,5 @@ impl Mail {
             payload: self.payload.clone().into_payload(),
             hold: self.hold.clone(),
         }
-    }
-}
-
-impl Encode for HeldMail {
-    fn encode(&self, writer: &mut Writer) {
-        writer.array(2).value(&self.payload).value(&self.hold);
-    }
-}
-
-impl<'a> Decode<'a> for HeldMail {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(2)?;
-        Ok(Self {
-            payload: reader.value()?,
-            hold: reader.value()?,
-        })
     }
 }

@@ -3,16 +3,18 @@
 use super::MAIL_LIFE_MAX_MS;
 use crate::identity::{Statement, Subject, sealed};
 use crate::ids::TransactionDigest;
-use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
+use crate::wire::cbor::record;
 
 /// The default retention time of a mail: one day.
 pub const MAIL_LIFE_DEFAULT_MS: u64 = 24 * 3_600 * 1_000;
 
 const _: () = assert!(MAIL_LIFE_DEFAULT_MS <= MAIL_LIFE_MAX_MS);
 
-/// The transaction that is held.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub struct HoldSubject(pub TransactionDigest);
+record! {
+    /// The transaction that is held.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+    pub struct HoldSubject(pub TransactionDigest);
+}
 
 /// A holder's signed statement that it holds a transaction.
 ///
@@ -44,16 +46,4 @@ impl Subject for HoldSubject {
     const NAME: &'static str = "hold proof";
     const CONTEXT: &'static str = "overlane held mail";
     const TTL_MAX_MS: u64 = MAIL_LIFE_MAX_MS;
-}
-
-impl Encode for HoldSubject {
-    fn encode(&self, writer: &mut Writer) {
-        writer.value(&self.0);
-    }
-}
-
-impl<'a> Decode<'a> for HoldSubject {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.value().map(Self)
-    }
 }

@@ -3,14 +3,20 @@
 use super::MAIL_LIFE_MAX_MS;
 use crate::identity::{Statement, Subject, sealed};
 use crate::ids::TransactionDigest;
-use crate::wire::cbor::{CborError, CborReason, Decode, Encode, Reader, Writer};
+use crate::wire::cbor::record;
 
 /// The maximum number of mails in one removal. More are refused with `cbor/over_bound`.
 pub const REMOVAL_DIGESTS_MAX: usize = 64;
 
-/// The digests of the received transactions: at least one, strictly ascending.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub struct RemovalSubject(Vec<TransactionDigest>);
+record! {
+    /// The digests of the received transactions: at least one, strictly ascending.
+    #[derive(Debug, Clone, PartialEq, Eq, Hash)]
+    pub struct RemovalSubject(Vec<TransactionDigest> [
+        max REMOVAL_DIGESTS_MAX,
+        check(|digests| !digests.is_empty() && digests.is_sorted_by(|one, next| one < next))
+        else "removal: digests not ascending"
+    ]);
+}
 
 /// A statement that the signer has received these transactions and that holders should delete them.
 ///
@@ -42,22 +48,4 @@ impl Subject for RemovalSubject {
     const NAME: &'static str = "removal";
     const CONTEXT: &'static str = "overlane mail removal";
     const TTL_MAX_MS: u64 = MAIL_LIFE_MAX_MS;
-}
-
-impl Encode for RemovalSubject {
-    fn encode(&self, writer: &mut Writer) {
-        writer.list(&self.0);
-    }
-}
-
-impl<'a> Decode<'a> for RemovalSubject {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        let at = reader.at();
-        let digests: Vec<TransactionDigest> = reader.list(REMOVAL_DIGESTS_MAX)?;
-        if digests.is_empty() || !digests.is_sorted_by(|one, next| one < next) {
-            let reason = CborReason::Invalid("removal: digests not ascending");
-            return Err(CborError { at, reason });
-        }
-        Ok(Self(digests))
-    }
 }

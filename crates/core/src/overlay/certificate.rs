@@ -3,7 +3,7 @@
 use super::credential::NAME_MAX_BYTES;
 use super::{InvitationId, PassSubject, VERSION, sign};
 use crate::identity::{Signer, Statement, StatementError, Subject, Verified, sealed};
-use crate::wire::cbor::{CborError, Decode, Encode, Kind, Reader, Writer};
+use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer, record};
 use crate::wire::word;
 
 /// The longest certificate as text that is decoded.
@@ -26,13 +26,15 @@ impl ContactChanges {
     pub const WITHDRAWN_MAX: usize = 16;
 }
 
-/// `[tag, at_ms]`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct WithdrawnTag {
-    /// The tag, of up to 128 bytes.
-    pub tag: String,
-    /// When it was taken.
-    pub at_ms: u64,
+record! {
+    /// `[tag, at_ms]`.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    pub struct WithdrawnTag {
+        /// The tag, of up to 128 bytes.
+        pub tag: String [max NAME_MAX_BYTES else "certificate: tag too long"],
+        /// When it was taken.
+        pub at_ms: u64,
+    }
 }
 
 /// `[1, pass subject, ticket, name]`, or with changes `[2, pass subject, ticket, name, named_ms, withdrawn tags]`.
@@ -104,10 +106,7 @@ impl Encode for CertificateSubject {
         };
         writer.value(&self.admission);
         writer.value(&self.ticket.map(|id| id.0.to_be_bytes()));
-        match &self.name {
-            Some(name) => writer.text(name),
-            None => writer.null(),
-        };
+        writer.value(&self.name);
         if has_changes {
             writer
                 .uint(self.changes.named_ms)
@@ -127,13 +126,7 @@ impl<'a> Decode<'a> for CertificateSubject {
         let admission = reader.value()?;
         let ticket: Option<[u8; 8]> = reader.value()?;
         let at = reader.at();
-        let name = match reader.peek()? {
-            Kind::Null => reader.null().map(|()| None)?,
-            _ => Some(reader.text()?),
-        };
-        if name.is_some_and(|name| name.len() > NAME_MAX_BYTES) {
-            return Err(Reader::invalid(at, "certificate: name too long"));
-        }
+        let name = reader.at_most_or(NAME_MAX_BYTES, "certificate: name too long")?;
         let mut subject = Self::new(
             admission,
             ticket.map(u64::from_be_bytes).map(InvitationId),
@@ -149,25 +142,5 @@ impl<'a> Decode<'a> for CertificateSubject {
             }
         }
         Ok(subject)
-    }
-}
-
-impl Encode for WithdrawnTag {
-    fn encode(&self, writer: &mut Writer) {
-        writer.array(2).text(&self.tag).uint(self.at_ms);
-    }
-}
-
-impl<'a> Decode<'a> for WithdrawnTag {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(2)?;
-        let (at, tag) = (reader.at(), reader.text()?);
-        if tag.len() > NAME_MAX_BYTES {
-            return Err(Reader::invalid(at, "certificate: tag too long"));
-        }
-        Ok(Self {
-            tag: tag.to_owned(),
-            at_ms: reader.uint()?,
-        })
     }
 }

@@ -14,7 +14,7 @@ use crate::identity::{
     transcript,
 };
 use crate::ids::{Did, parse_hex};
-use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
+use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer, record};
 use crate::wire::word;
 
 /// The most administrators of an overlay.
@@ -93,9 +93,11 @@ impl<'a> Decode<'a> for RecoveryKey {
     }
 }
 
-/// `[1, public key]`: the public half of a [`RecoveryKey`]. As text, it is 64 hexadecimal digits.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Anchor(DelegateeKey);
+record! {
+    /// `[1, public key]`: the public half of a [`RecoveryKey`]. As text, it is 64 hexadecimal digits.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+    pub struct Anchor(DelegateeKey): [VERSION else "version" at 1];
+}
 
 impl Anchor {
     /// Signs the anchor as the overlay's founder.
@@ -138,44 +140,15 @@ impl Subject for Anchor {
     const TTL_MAX_MS: u64 = 0;
 }
 
-impl Encode for Anchor {
-    fn encode(&self, writer: &mut Writer) {
-        writer.array(2).uint(VERSION).value(&self.0);
-    }
-}
-
-impl<'a> Decode<'a> for Anchor {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        expect_versioned(reader, 1)?;
-        reader.value().map(Self)
-    }
-}
-
-/// `[owner, since_ms, signature]`: the recovery key's choice of an owner. The latest is in force.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Succession {
-    /// The new owner.
-    pub owner: Did,
-    /// When it took over, in milliseconds of Unix time.
-    pub since_ms: u64,
-    signature: Signature,
-}
-
-impl Encode for Succession {
-    fn encode(&self, writer: &mut Writer) {
-        writer.array(3).value(&self.owner);
-        writer.uint(self.since_ms).value(&self.signature);
-    }
-}
-
-impl<'a> Decode<'a> for Succession {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(3)?;
-        Ok(Self {
-            owner: reader.value()?,
-            since_ms: reader.uint()?,
-            signature: reader.value()?,
-        })
+record! {
+    /// `[owner, since_ms, signature]`: the recovery key's choice of an owner. The latest is in force.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+    pub struct Succession {
+        /// The new owner.
+        pub owner: Did,
+        /// When it took over, in milliseconds of Unix time.
+        pub since_ms: u64,
+        signature: Signature,
     }
 }
 
@@ -190,9 +163,14 @@ impl Encode for SuccessionBody {
     }
 }
 
-/// The administrators, in the form of a [`Roster`]: an admission appoints and a removal dismisses.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Appointments(Roster);
+record! {
+    /// The administrators, in the form of a [`Roster`]: an admission appoints and a removal dismisses.
+    #[derive(Debug, Clone, Default, PartialEq, Eq)]
+    pub struct Appointments(Roster [
+        check(|roster| roster.entries().count() <= APPOINTMENTS_MAX)
+        else "appointments: too many entries"
+    ]);
+}
 
 impl Appointments {
     /// The appointments and dismissals.
@@ -236,33 +214,18 @@ impl Subject for Appointments {
     const TTL_MAX_MS: u64 = 0;
 }
 
-impl Encode for Appointments {
-    fn encode(&self, writer: &mut Writer) {
-        self.0.encode(writer);
+record! {
+    /// `[1, anchor, succession, appointments]`, unverified. It is empty while the founder governs alone.
+    #[derive(Debug, Clone, Default, PartialEq, Eq)]
+    #[non_exhaustive]
+    pub struct Charter: [VERSION else "version" at 1] {
+        /// The recovery key, signed by the founder.
+        pub anchor: Option<Statement<Anchor>>,
+        /// The latest change of owner.
+        pub succession: Option<Succession>,
+        /// The administrators, signed by the current owner.
+        pub appointments: Option<Statement<Appointments>>,
     }
-}
-
-impl<'a> Decode<'a> for Appointments {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        let at = reader.at();
-        let roster: Roster = reader.value()?;
-        if roster.entries().count() > APPOINTMENTS_MAX {
-            return Err(Reader::invalid(at, "appointments: too many entries"));
-        }
-        Ok(Self(roster))
-    }
-}
-
-/// `[1, anchor, succession, appointments]`, unverified. It is empty while the founder governs alone.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Charter {
-    /// The recovery key, signed by the founder.
-    pub anchor: Option<Statement<Anchor>>,
-    /// The latest change of owner.
-    pub succession: Option<Succession>,
-    /// The administrators, signed by the current owner.
-    pub appointments: Option<Statement<Appointments>>,
 }
 
 impl Charter {
@@ -279,23 +242,5 @@ impl Charter {
     /// Reads what [`to_text`](Self::to_text) returned.
     pub fn from_text(text: &str) -> Option<Self> {
         word::read("", text, TEXT_MAX_BYTES)
-    }
-}
-
-impl Encode for Charter {
-    fn encode(&self, writer: &mut Writer) {
-        writer.array(4).uint(VERSION).value(&self.anchor);
-        writer.value(&self.succession).value(&self.appointments);
-    }
-}
-
-impl<'a> Decode<'a> for Charter {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        expect_versioned(reader, 3)?;
-        Ok(Self {
-            anchor: reader.value()?,
-            succession: reader.value()?,
-            appointments: reader.value()?,
-        })
     }
 }

@@ -1,9 +1,9 @@
 //! What a node shows in an offer or answer to prove that it belongs to a private overlay.
 
-use super::{Certificate, Charter, Claim, VERSION, expect_versioned, sign};
+use super::{Certificate, Charter, Claim, VERSION, sign};
 use crate::identity::{Signer, Statement, StatementError, Subject, Verified, sealed};
 use crate::ids::Did;
-use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
+use crate::wire::cbor::record;
 use crate::wire::word;
 
 /// The longest credential as text that is decoded.
@@ -12,13 +12,15 @@ const TEXT_MAX_BYTES: usize = 4_096;
 /// The longest name that is decoded.
 pub(super) const NAME_MAX_BYTES: usize = 128;
 
-/// `[1, account, since_ms]`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct PassSubject {
-    /// The member, or its [alias](super::OverlayId::alias).
-    pub account: Did,
-    /// When the owner admitted it, as the roster records.
-    pub since_ms: u64,
+record! {
+    /// `[1, account, since_ms]`.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+    pub struct PassSubject: [VERSION else "version" at 1] {
+        /// The member, or its [alias](super::OverlayId::alias).
+        pub account: Did,
+        /// When the owner admitted it, as the roster records.
+        pub since_ms: u64,
+    }
 }
 
 /// The owner's statement that it admitted an account. It is useless without that account's key.
@@ -42,42 +44,27 @@ impl Subject for PassSubject {
     const TTL_MAX_MS: u64 = 0;
 }
 
-impl Encode for PassSubject {
-    fn encode(&self, writer: &mut Writer) {
-        writer.array(3).uint(VERSION);
-        writer.value(&self.account).uint(self.since_ms);
+record! {
+    /// `[1, owner, pass, claim, grant]`, unverified. It holds no secret.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    #[non_exhaustive]
+    pub struct Credential: [VERSION else "version" at 1] {
+        /// The founder of the overlay that the sender belongs to.
+        pub owner: Did,
+        /// The sender's pass.
+        pub pass: Option<Pass>,
+        /// The sender's claim on an invitation, until the owner has answered it.
+        pub claim: Option<Claim>,
+        /// In an answer of the owner: the pass of the node that dialled.
+        pub grant: Option<Pass>,
+        /// The sender's charter. It is encoded separately.
+        pub charter: Charter [skip],
+        /// The name that the sender gives itself, as unchecked text. It is encoded separately too.
+        pub name: Option<String> [skip],
+        /// The certificate of the node that dials: its present one in an offer, and a new one in an answer. An answer to
+        /// the owner or an administrator has the sender's own instead. It is encoded separately too.
+        pub certificate: Option<Box<Certificate>> [skip],
     }
-}
-
-impl<'a> Decode<'a> for PassSubject {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        expect_versioned(reader, 2)?;
-        Ok(Self {
-            account: reader.value()?,
-            since_ms: reader.uint()?,
-        })
-    }
-}
-
-/// `[1, owner, pass, claim, grant]`, unverified. It holds no secret.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Credential {
-    /// The founder of the overlay that the sender belongs to.
-    pub owner: Did,
-    /// The sender's pass.
-    pub pass: Option<Pass>,
-    /// The sender's claim on an invitation, until the owner has answered it.
-    pub claim: Option<Claim>,
-    /// In an answer of the owner: the pass of the node that dialled.
-    pub grant: Option<Pass>,
-    /// The sender's charter. It is encoded separately.
-    pub charter: Charter,
-    /// The name that the sender gives itself, as unchecked text. It is encoded separately too.
-    pub name: Option<String>,
-    /// The certificate of the node that dials: its present one in an offer, and a new one in an answer. An answer to
-    /// the owner or an administrator has the sender's own instead. It is encoded separately too.
-    pub certificate: Option<Box<Certificate>>,
 }
 
 impl Credential {
@@ -119,28 +106,5 @@ impl Credential {
         let byte = |at: usize| u8::from_str_radix(text.get(at..at + 2)?, 16).ok();
         let bytes: Option<Vec<u8>> = (0..text.len()).step_by(2).map(byte).collect();
         String::from_utf8(bytes?).ok()
-    }
-}
-
-impl Encode for Credential {
-    fn encode(&self, writer: &mut Writer) {
-        writer.array(5).uint(VERSION).value(&self.owner);
-        writer.value(&self.pass).value(&self.claim);
-        writer.value(&self.grant);
-    }
-}
-
-impl<'a> Decode<'a> for Credential {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        expect_versioned(reader, 4)?;
-        Ok(Self {
-            owner: reader.value()?,
-            pass: reader.value()?,
-            claim: reader.value()?,
-            grant: reader.value()?,
-            name: None,
-            charter: Charter::default(),
-            certificate: None,
-        })
     }
 }

@@ -13,7 +13,7 @@ use super::{OverlayId, VERSION};
 use crate::identity::{Delegatee, DelegateeKey, Signature, transcript};
 use crate::ids::{Did, NotHex};
 use crate::ring::{NotATicket, TICKET_URL_MAX_BYTES, TICKET_URLS_MAX, Ticket};
-use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
+use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer, record};
 use crate::wire::word;
 
 const CLAIM_CONTEXT: &str = "overlane overlay claim";
@@ -169,11 +169,13 @@ impl FromStr for InvitationId {
     }
 }
 
-/// `[public key, signature]`: proves that one account was given an invitation.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Claim {
-    key: DelegateeKey,
-    signature: Signature,
+record! {
+    /// `[public key, signature]`: proves that one account was given an invitation.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+    pub struct Claim {
+        key: DelegateeKey,
+        signature: Signature,
+    }
 }
 
 impl Claim {
@@ -182,22 +184,6 @@ impl Claim {
         let signed = transcript(CLAIM_CONTEXT, &ClaimBody(overlay, account));
         let is_valid = self.key.verifies(&signed, &self.signature);
         is_valid.then(|| self.key.as_bytes())
-    }
-}
-
-impl Encode for Claim {
-    fn encode(&self, writer: &mut Writer) {
-        writer.array(2).value(&self.key).value(&self.signature);
-    }
-}
-
-impl<'a> Decode<'a> for Claim {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(2)?;
-        Ok(Self {
-            key: reader.value()?,
-            signature: reader.value()?,
-        })
     }
 }
 

@@ -35,7 +35,7 @@ use crate::identity::{
     Life, Signer, Statement, StatementError, Subject, Verified, VerifyContext, transcript,
 };
 use crate::ids::{Did, NetworkId};
-use crate::wire::cbor::{CborError, Encode, Reader, Writer};
+use crate::wire::cbor::{CborError, Reader};
 
 /// The first item of every format in this module.
 const VERSION: u64 = 1;
@@ -72,17 +72,8 @@ impl OverlayId {
         let Some(founder) = self.scope(signer) else {
             return account;
         };
-        let hash = transcript(ALIAS_CONTEXT, &AliasBody(founder, account));
+        let hash = transcript(ALIAS_CONTEXT, &(founder, account));
         Did(hash.first_chunk().copied().unwrap_or_default())
-    }
-}
-
-/// `[founder, account]`.
-struct AliasBody(Did, Did);
-
-impl Encode for AliasBody {
-    fn encode(&self, writer: &mut Writer) {
-        writer.array(2).value(&self.0).value(&self.1);
     }
 }
 

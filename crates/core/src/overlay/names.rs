@@ -1,11 +1,11 @@
 //! The names that an overlay's owner publishes for its members.
 
 use super::credential::NAME_MAX_BYTES;
-use super::{VERSION, expect_versioned, sign};
+use super::{VERSION, sign};
 use crate::identity::{Signer, Statement, StatementError, Subject, Verified, sealed};
 use crate::ids::Did;
 use crate::wire::bounds::DATA_MAX_BYTES;
-use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
+use crate::wire::cbor::record;
 
 /// The most entries of a [`NamePage`].
 pub const NAME_PAGE_ENTRIES_MAX: usize = 64;
@@ -22,22 +22,26 @@ const _: () = assert!(4 * super::ROSTER_ENTRIES_MAX < NAME_PAGES_MAX * NAME_PAGE
 /// The start of the hash of an encoded [`NamePage`].
 pub type NamePageId = [u8; 16];
 
-/// `[account, name, shape, changed_ms, since_ms, key]`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct NameEntry {
-    /// The member.
-    pub account: Did,
-    /// Its name, as unchecked text; empty if it has none.
-    pub name: String,
-    /// A hash that names share if they look alike. The owner computes it, so that readers need no Unicode tables.
-    pub shape: u64,
-    /// When the operator chose the name, in milliseconds of Unix time; 0 for the name that the member joined with.
-    pub changed_ms: u64,
-    /// When the owner first published this name for this member.
-    pub since_ms: u64,
-    /// The member's encoded public key, unchecked; empty if the owner lacks it.
-    pub key: Vec<u8>,
+record! {
+    /// `[account, name, shape, changed_ms, since_ms, key]`.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    #[non_exhaustive]
+    pub struct NameEntry {
+        /// The member.
+        pub account: Did,
+        /// Its name, as unchecked text; empty if it has none.
+        pub name: String,
+        /// A hash that names share if they look alike. The owner computes it, so that readers need no Unicode tables.
+        pub shape: u64,
+        /// When the operator chose the name, in milliseconds of Unix time; 0 for the name that the member joined with.
+        pub changed_ms: u64,
+        /// When the owner first published this name for this member.
+        pub since_ms: u64,
+        /// The member's encoded public key, unchecked; empty if the owner lacks it.
+        pub key: Vec<u8>,
+    }
+    check(|entry| entry.name.len() <= NAME_MAX_BYTES && entry.key.len() <= KEY_MAX_BYTES)
+    else "name entry: too long"
 }
 
 impl NameEntry {
@@ -54,16 +58,18 @@ impl NameEntry {
     }
 }
 
-/// `[1, founder, serial, entries]`: the entries of some members.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct NamePage {
-    /// The overlay's founder.
-    pub founder: Did,
-    /// It exceeds that of every page which the signer had.
-    pub serial: u64,
-    /// At most [`NAME_PAGE_ENTRIES_MAX`] entries.
-    pub entries: Vec<NameEntry>,
+record! {
+    /// `[1, founder, serial, entries]`: the entries of some members.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    #[non_exhaustive]
+    pub struct NamePage: [VERSION else "version" at 1] {
+        /// The overlay's founder.
+        pub founder: Did,
+        /// It exceeds that of every page which the signer had.
+        pub serial: u64,
+        /// At most [`NAME_PAGE_ENTRIES_MAX`] entries.
+        pub entries: Vec<NameEntry> [max NAME_PAGE_ENTRIES_MAX],
+    }
 }
 
 /// A page with the owner's signature.
@@ -99,77 +105,21 @@ impl Subject for NamePage {
     const TTL_MAX_MS: u64 = 0;
 }
 
-/// `[round, ids]`: the pages that a node offers, or those of them that its neighbour requests.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct NamePageList {
-    /// The number of the offer, which the request repeats.
-    pub round: u64,
-    /// At most [`NAME_PAGES_MAX`] pages.
-    pub ids: Vec<NamePageId>,
+record! {
+    /// `[round, ids]`: the pages that a node offers, or those of them that its neighbour requests.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    #[non_exhaustive]
+    pub struct NamePageList {
+        /// The number of the offer, which the request repeats.
+        pub round: u64,
+        /// At most [`NAME_PAGES_MAX`] pages.
+        pub ids: Vec<NamePageId> [max NAME_PAGES_MAX],
+    }
 }
 
 impl NamePageList {
     /// The list of these pages.
     pub fn new(round: u64, ids: Vec<NamePageId>) -> Self {
         Self { round, ids }
-    }
-}
-
-impl Encode for NameEntry {
-    fn encode(&self, writer: &mut Writer) {
-        writer.array(6).value(&self.account).text(&self.name);
-        writer.uint(self.shape).uint(self.changed_ms);
-        writer.uint(self.since_ms).bytes(&self.key);
-    }
-}
-
-impl<'a> Decode<'a> for NameEntry {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        let at = reader.at();
-        reader.expect_array(6)?;
-        let entry = Self {
-            account: reader.value()?,
-            name: reader.text()?.to_owned(),
-            shape: reader.uint()?,
-            changed_ms: reader.uint()?,
-            since_ms: reader.uint()?,
-            key: reader.bytes()?.to_vec(),
-        };
-        match entry.name.len() <= NAME_MAX_BYTES && entry.key.len() <= KEY_MAX_BYTES {
-            true => Ok(entry),
-            false => Err(Reader::invalid(at, "name entry: too long")),
-        }
-    }
-}
-
-impl Encode for NamePage {
-    fn encode(&self, writer: &mut Writer) {
-        writer.array(4).uint(VERSION).value(&self.founder);
-        writer.uint(self.serial).list(&self.entries);
-    }
-}
-
-impl<'a> Decode<'a> for NamePage {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        expect_versioned(reader, 3)?;
-        Ok(Self {
-            founder: reader.value()?,
-            serial: reader.uint()?,
-            entries: reader.list(NAME_PAGE_ENTRIES_MAX)?,
-        })
-    }
-}
-
-impl Encode for NamePageList {
-    fn encode(&self, writer: &mut Writer) {
-        writer.array(2).uint(self.round).list(&self.ids);
-    }
-}
-
-impl<'a> Decode<'a> for NamePageList {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(2)?;
-        Ok(Self::new(reader.uint()?, reader.list(NAME_PAGES_MAX)?))
     }
 }

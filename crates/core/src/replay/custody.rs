@@ -9,18 +9,21 @@
 //! stop offering the mail.
 
 use crate::ids::TransactionDigest;
+use crate::wire::cbor::record;
 
 /// The maximum number of mails in custody, across all streams. More are refused with `replay/relay_custody_full`, and
 /// stay with their holders.
 pub const CUSTODY_CAPACITY: usize = 64;
 
-/// One mail in custody.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub struct CustodyEntry {
-    /// Its sequence.
-    pub sequence: u64,
-    /// Its digest.
-    pub digest: TransactionDigest,
-    /// Its recorded expiry time, after which no holder can deliver it.
-    pub spent_ms: u64,
+record! {
+    /// One mail in custody.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+    pub struct CustodyEntry {
+        /// Its sequence.
+        pub sequence: u64,
+        /// Its digest.
+        pub digest: TransactionDigest,
+        /// Its recorded expiry time, after which no holder can deliver it.
+        pub spent_ms: u64,
+    }
 }

@@ -15,7 +15,7 @@ pub use delta::{DELTA_OPS_MAX, DeltaError, Op, RecordImage, apply, apply_all};
 
 use super::custody::{CUSTODY_CAPACITY, CustodyEntry};
 use super::gaps::{GAPS_MAX_BYTES, Gaps};
-use super::slots::{Introducer, Slot};
+use super::slots::Introducer;
 use super::window::{Verdict, Window};
 use crate::ids::{StreamKey, TransactionDigest};
 use crate::store::RecordName;

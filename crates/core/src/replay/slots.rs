@@ -14,6 +14,7 @@
 use std::fmt;
 
 use crate::ids::Did;
+use crate::wire::cbor::record;
 
 /// The default length of a node's successor list.
 pub const SUCCESSORS: u16 = 3;
@@ -63,10 +64,12 @@ pub const fn slot_count(successors: u16) -> u16 {
     2 * (160 + successors + 1)
 }
 
-/// The accounting slot of a connection. Slot numbers are local to this node.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[cfg_attr(feature = "inspect", derive(serde::Serialize))]
-pub struct Slot(u16);
+record! {
+    /// The accounting slot of a connection. Slot numbers are local to this node.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+    #[cfg_attr(feature = "inspect", derive(serde::Serialize))]
+    pub struct Slot(pub(super) u16);
+}
 
 impl Slot {
     /// The slot's number.
@@ -83,21 +86,21 @@ impl Slot {
         let index = usize::from(self.0.checked_sub(LEAF_SLOT_FIRST)?);
         (index < LEAF_SLOTS).then_some(index)
     }
-
-    pub(super) const fn restored(number: u16) -> Self {
-        Self(number)
-    }
 }
 
-/// The source that a new stream is charged to.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Introducer {
-    /// The connection that delivered its first transaction.
-    Slot(Slot),
-    /// Mail from this node's relay inbox.
-    Inbox,
-    /// The engine's caller, for a transaction that arrived on no connection.
-    Own,
+record! {
+    /// The source that a new stream is charged to.
+    ///
+    /// `[0, slot]`, `[1]` or `[2]`.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+    pub enum Introducer else "introducer" {
+        /// The connection that delivered its first transaction.
+        Slot(Slot) = 0,
+        /// Mail from this node's relay inbox.
+        Inbox = 1,
+        /// The engine's caller, for a transaction that arrived on no connection.
+        Own = 2,
+    }
 }
 
 impl fmt::Display for Introducer {

@@ -4,7 +4,7 @@
 //! offer and replies Decline, so a leaf learns in one round trip that the node cannot serve it.
 
 use crate::ids::Did;
-use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice};
+use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, record};
 
 /// Starts every leaf message. A signed offer starts with a CBOR array instead.
 const MARKER: [u8; 4] = *b"OvLf";
@@ -24,24 +24,26 @@ pub(crate) fn decode_marked<'a, T: Decode<'a>>(bytes: &'a [u8]) -> Result<T, Cbo
     }
 }
 
-/// A request from a leaf, or its reply.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum LeafMessage {
-    /// The sender of this link is a leaf.
-    Attach {
-        /// Whether it already has a gateway.
-        standby: bool,
-    },
-    /// Forward the sender's messages to its gateway.
-    Register {
-        /// The ring node that the sender is linked to.
-        gateway: Did,
-    },
-    /// A ring node accepts the request.
-    Accepted,
-    /// The receiver of Attach is a leaf too.
-    AlsoLeaf,
+record! {
+    /// A request from a leaf, or its reply.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+    #[non_exhaustive]
+    pub enum LeafMessage: [VERSION] else "kind of leaf message" {
+        /// The sender of this link is a leaf.
+        Attach {
+            /// Whether it already has a gateway.
+            standby: bool,
+        } = 0,
+        /// Forward the sender's messages to its gateway.
+        Register {
+            /// The ring node that the sender is linked to.
+            gateway: Did,
+        } = 1,
+        /// A ring node accepts the request.
+        Accepted = 2,
+        /// The receiver of Attach is a leaf too.
+        AlsoLeaf = 3,
+    }
 }
 
 impl LeafMessage {
@@ -64,46 +66,20 @@ impl LeafMessage {
     }
 }
 
-impl Encode for LeafMessage {
-    fn encode(&self, writer: &mut Writer) {
-        match self {
-            Self::Attach { standby } => writer.array(3).value(&VERSION).uint(0).value(standby),
-            Self::Register { gateway } => writer.array(3).value(&VERSION).uint(1).value(gateway),
-            Self::Accepted => writer.array(2).value(&VERSION).uint(2),
-            Self::AlsoLeaf => writer.array(2).value(&VERSION).uint(3),
-        };
+record! {
+    /// The leaf messages by which a gateway renews the registrations of its leaves.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    #[non_exhaustive]
+    pub enum RenewalMessage: [VERSION] else "kind of renewal message" {
+        /// From a leaf to its gateway: keep me registered with these nodes.
+        Maintain(Vec<Did> [max Self::REGISTRARS_MAX]) = 4,
+        /// From a gateway to a registrar: these leaves are still linked to me.
+        Renew(Vec<Did> [max Self::LEAVES_MAX]) = 5,
+        /// The reply to Renew: the leaves whose registration was not renewed.
+        Stale(Vec<Did> [max Self::LEAVES_MAX]) = 6,
+        /// From a gateway to a leaf: I no longer keep you registered.
+        Refresh = 7,
     }
-}
-
-impl<'a> Decode<'a> for LeafMessage {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        let at = reader.at();
-        Ok(match (reader.array()?, reader.u8()?, reader.u8()?) {
-            (3, VERSION, 0) => Self::Attach {
-                standby: reader.value()?,
-            },
-            (3, VERSION, 1) => Self::Register {
-                gateway: reader.value()?,
-            },
-            (2, VERSION, 2) => Self::Accepted,
-            (2, VERSION, 3) => Self::AlsoLeaf,
-            _ => return Err(Reader::invalid(at, "kind of leaf message")),
-        })
-    }
-}
-
-/// The leaf messages by which a gateway renews the registrations of its leaves.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum RenewalMessage {
-    /// From a leaf to its gateway: keep me registered with these nodes.
-    Maintain(Vec<Did>),
-    /// From a gateway to a registrar: these leaves are still linked to me.
-    Renew(Vec<Did>),
-    /// The reply to Renew: the leaves whose registration was not renewed.
-    Stale(Vec<Did>),
-    /// From a gateway to a leaf: I no longer keep you registered.
-    Refresh,
 }
 
 impl RenewalMessage {
@@ -124,30 +100,6 @@ impl RenewalMessage {
     /// They are not the canonical encoding of such a message of this version.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, CborError> {
         decode_marked(bytes)
-    }
-}
-
-impl Encode for RenewalMessage {
-    fn encode(&self, writer: &mut Writer) {
-        match self {
-            Self::Maintain(registrars) => writer.array(3).value(&VERSION).uint(4).list(registrars),
-            Self::Renew(leaves) => writer.array(3).value(&VERSION).uint(5).list(leaves),
-            Self::Stale(leaves) => writer.array(3).value(&VERSION).uint(6).list(leaves),
-            Self::Refresh => writer.array(2).value(&VERSION).uint(7),
-        };
-    }
-}
-
-impl<'a> Decode<'a> for RenewalMessage {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        let at = reader.at();
-        Ok(match (reader.array()?, reader.u8()?, reader.u8()?) {
-            (3, VERSION, 4) => Self::Maintain(reader.list(Self::REGISTRARS_MAX)?),
-            (3, VERSION, 5) => Self::Renew(reader.list(Self::LEAVES_MAX)?),
-            (3, VERSION, 6) => Self::Stale(reader.list(Self::LEAVES_MAX)?),
-            (2, VERSION, 7) => Self::Refresh,
-            _ => return Err(Reader::invalid(at, "kind of renewal message")),
-        })
     }
 }
 

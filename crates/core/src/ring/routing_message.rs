@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use super::leaf_message::{VERSION, decode_marked, encode_marked};
 use crate::ids::{Class, Did};
-use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
+use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer, record};
 
 /// A ring node that accepts offers over HTTP.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -17,49 +17,51 @@ pub struct ServerAddress {
     pub address: SocketAddr,
 }
 
-/// A request about routing, or its reply. [`Accepted`](super::LeafMessage::Accepted) is the positive reply.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum RoutingMessage {
-    /// The sender of this link has left the ring, or has returned to it.
-    Moved {
-        /// Whether it is in the ring now.
-        is_in_ring: bool,
-    },
-    /// The sender is short of link slots, and wants to close this link.
-    Release {
-        /// Whether it closes the link even if the receiver needs it.
-        is_refusal: bool,
-    },
-    /// To a node that the sender has dialled by URL: name other ways into the overlay.
-    Introduce {
-        /// Whether the sender listens beyond loopback.
-        is_listening: bool,
-    },
-    /// The reply to Introduce.
-    Introduced {
-        /// Other nodes that can be dialled by URL.
-        servers: Vec<ServerAddress>,
-        /// Nodes that dialled from the same public address as the requester.
-        housemates: Vec<Did>,
-    },
-    /// The sender has much relayed traffic for the receiver, and asks whether it may offer a link.
-    Direct,
-    /// The sender has left the ring, and has mail to hand off.
-    FormerHolder,
-    /// The sender reaches the receiver only via this waypoint, so replies should take it too.
-    ReplyVia(Did),
-    /// The negative reply to Release, Direct, IsServer or HasArrived.
-    Denied,
-    /// The sender knows of no server among its links, and asks whether the receiver is one.
-    IsServer,
-    /// The sender has a new direct link, and asks whether the last transaction that it relayed to the receiver has arrived.
-    HasArrived {
-        /// The class of its stream.
-        class: Class,
-        /// Its sequence.
-        sequence: u64,
-    },
+record! {
+    /// A request about routing, or its reply. [`Accepted`](super::LeafMessage::Accepted) is the positive reply.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    #[non_exhaustive]
+    pub enum RoutingMessage: [VERSION] else "kind of routing message" {
+        /// The sender of this link has left the ring, or has returned to it.
+        Moved {
+            /// Whether it is in the ring now.
+            is_in_ring: bool,
+        } = 8,
+        /// The sender is short of link slots, and wants to close this link.
+        Release {
+            /// Whether it closes the link even if the receiver needs it.
+            is_refusal: bool,
+        } = 9,
+        /// To a node that the sender has dialled by URL: name other ways into the overlay.
+        Introduce {
+            /// Whether the sender listens beyond loopback.
+            is_listening: bool,
+        } = 10,
+        /// The reply to Introduce.
+        Introduced {
+            /// Other nodes that can be dialled by URL.
+            servers: Vec<ServerAddress> [max Self::INTRODUCED_MAX],
+            /// Nodes that dialled from the same public address as the requester.
+            housemates: Vec<Did> [max Self::INTRODUCED_MAX],
+        } = 11,
+        /// The sender has much relayed traffic for the receiver, and asks whether it may offer a link.
+        Direct = 12,
+        /// The sender has left the ring, and has mail to hand off.
+        FormerHolder = 13,
+        /// The sender reaches the receiver only via this waypoint, so replies should take it too.
+        ReplyVia(Did) = 14,
+        /// The negative reply to Release, Direct, IsServer or HasArrived.
+        Denied = 15,
+        /// The sender knows of no server among its links, and asks whether the receiver is one.
+        IsServer = 16,
+        /// The sender has a new direct link, and asks whether the last transaction that it relayed to the receiver has arrived.
+        HasArrived {
+            /// The class of its stream.
+            class: Class,
+            /// Its sequence.
+            sequence: u64,
+        } = 21,
+    }
 }
 
 impl RoutingMessage {
@@ -77,67 +79,6 @@ impl RoutingMessage {
     /// They are not the canonical encoding of such a message of this version.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, CborError> {
         decode_marked(bytes)
-    }
-}
-
-impl Encode for RoutingMessage {
-    fn encode(&self, writer: &mut Writer) {
-        match self {
-            Self::Moved { is_in_ring } => writer.array(3).value(&VERSION).uint(8).value(is_in_ring),
-            Self::Release { is_refusal } => {
-                writer.array(3).value(&VERSION).uint(9).value(is_refusal)
-            }
-            Self::Introduce { is_listening } => {
-                writer.array(3).value(&VERSION).uint(10).value(is_listening)
-            }
-            Self::Introduced {
-                servers,
-                housemates,
-            } => {
-                writer.array(4).value(&VERSION).uint(11);
-                writer.list(servers).list(housemates)
-            }
-            Self::Direct => writer.array(2).value(&VERSION).uint(12),
-            Self::FormerHolder => writer.array(2).value(&VERSION).uint(13),
-            Self::ReplyVia(waypoint) => writer.array(3).value(&VERSION).uint(14).value(waypoint),
-            Self::Denied => writer.array(2).value(&VERSION).uint(15),
-            Self::IsServer => writer.array(2).value(&VERSION).uint(16),
-            Self::HasArrived { class, sequence } => {
-                writer.array(4).value(&VERSION).uint(21);
-                writer.value(class).uint(*sequence)
-            }
-        };
-    }
-}
-
-impl<'a> Decode<'a> for RoutingMessage {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        let at = reader.at();
-        Ok(match (reader.array()?, reader.u8()?, reader.u8()?) {
-            (3, VERSION, 8) => Self::Moved {
-                is_in_ring: reader.value()?,
-            },
-            (3, VERSION, 9) => Self::Release {
-                is_refusal: reader.value()?,
-            },
-            (3, VERSION, 10) => Self::Introduce {
-                is_listening: reader.value()?,
-            },
-            (4, VERSION, 11) => Self::Introduced {
-                servers: reader.list(Self::INTRODUCED_MAX)?,
-                housemates: reader.list(Self::INTRODUCED_MAX)?,
-            },
-            (2, VERSION, 12) => Self::Direct,
-            (2, VERSION, 13) => Self::FormerHolder,
-            (3, VERSION, 14) => Self::ReplyVia(reader.value()?),
-            (2, VERSION, 15) => Self::Denied,
-            (2, VERSION, 16) => Self::IsServer,
-            (4, VERSION, 21) => Self::HasArrived {
-                class: reader.value()?,
-                sequence: reader.value()?,
-            },
-            _ => return Err(Reader::invalid(at, "kind of routing message")),
-        })
     }
 }
 

@@ -5,15 +5,17 @@
 
 use super::key::SealingKey;
 use crate::identity::{Statement, StatementError, Subject, Verified, VerifyContext, sealed};
-use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
+use crate::wire::cbor::record;
 
 /// A contact card's maximum lifetime: thirty days. This limits how long senders keep using a lost sealing key. A longer
 /// lifetime is refused with `statement/life_too_long`.
 pub const CARD_TTL_MAX_MS: u64 = 30 * 24 * 3_600 * 1_000;
 
-/// The key an account's mail is sealed to.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub struct CardSubject(pub SealingKey);
+record! {
+    /// The key an account's mail is sealed to.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+    pub struct CardSubject(pub SealingKey);
+}
 
 /// A signed contact card: the account is its signer.
 pub type ContactCard = Statement<CardSubject>;
@@ -36,25 +38,15 @@ impl Subject for CardSubject {
     const TTL_MAX_MS: u64 = CARD_TTL_MAX_MS;
 }
 
-impl Encode for CardSubject {
-    fn encode(&self, writer: &mut Writer) {
-        writer.value(&self.0);
+record! {
+    /// The current one of a node's rotating keys.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+    pub struct DailySubject: [DAILY_VERSION else "version of a daily card" at 1] {
+        /// The key to seal to. Its owner keeps the secret until nothing sealed under this card can arrive.
+        pub key: SealingKey,
+        /// The node's long-term key. The card is void once the account has another.
+        pub long_term: SealingKey,
     }
-}
-
-impl<'a> Decode<'a> for CardSubject {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.value().map(Self)
-    }
-}
-
-/// The current one of a node's rotating keys.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub struct DailySubject {
-    /// The key to seal to. Its owner keeps the secret until nothing sealed under this card can arrive.
-    pub key: SealingKey,
-    /// The node's long-term key. The card is void once the account has another.
-    pub long_term: SealingKey,
 }
 
 /// A signed daily card. Its subject is `[1, key, long-term key]`, where 1 is the version.
@@ -77,26 +69,5 @@ impl DailyCard {
     /// It is invalid or has expired.
     pub fn verify(self, context: &VerifyContext) -> Result<Verified<Self>, StatementError> {
         Verified::verify(self, context)
-    }
-}
-
-impl Encode for DailySubject {
-    fn encode(&self, writer: &mut Writer) {
-        writer.array(3).uint(DAILY_VERSION);
-        writer.value(&self.key).value(&self.long_term);
-    }
-}
-
-impl<'a> Decode<'a> for DailySubject {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(3)?;
-        let at = reader.at();
-        if reader.uint()? != DAILY_VERSION {
-            return Err(Reader::invalid(at, "version of a daily card"));
-        }
-        Ok(Self {
-            key: reader.value()?,
-            long_term: reader.value()?,
-        })
     }
 }

@@ -7,9 +7,7 @@ use crate::identity::transcript;
 use crate::ids::{Class, Did, NetworkId};
 use crate::transaction::{Data, Message, Namespace};
 use crate::wire::bounds::MESSAGE_MAX_BYTES;
-use crate::wire::cbor::{
-    CborError, CborReason, Decode, Encode, Reader, Writer, from_slice, to_vec,
-};
+use crate::wire::cbor::{CborError, CborReason, Reader, Writer, from_slice, record, to_vec};
 use hpke::aead::{AeadTag, ChaCha20Poly1305};
 use hpke::kdf::HkdfSha256;
 use hpke::kem::{Kem, X25519HkdfSha256};
@@ -37,22 +35,27 @@ pub(super) const TAG_BYTES: usize = 16;
 /// gives the exact size. A result above the largest message fails with `seal/too_large`.
 pub const SEALED_OVERHEAD_BYTES: usize = ENC_BYTES + TAG_BYTES + 32;
 
-/// The network, sender and recipient that a sealed message is bound to.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct SealContext {
-    /// The network.
-    pub network: NetworkId,
-    /// The account that signs the enclosing transaction.
-    pub origin: Did,
-    /// The recipient.
-    pub destination: Did,
+record! {
+    /// The network, sender and recipient that a sealed message is bound to.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+    pub struct SealContext {
+        /// The network.
+        pub network: NetworkId,
+        /// The account that signs the enclosing transaction.
+        pub origin: Did,
+        /// The recipient.
+        pub destination: Did,
+    }
 }
 
-/// `[encapsulated key (32 bytes), ciphertext]`: the body of a sealed message.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct SealedMessage<'a> {
-    pub(super) enc: &'a [u8],
-    pub(super) ciphertext: &'a [u8],
+record! {
+    /// `[encapsulated key (32 bytes), ciphertext]`: the body of a sealed message.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+    pub struct SealedMessage<'a> {
+        pub(super) enc: &'a [u8] [read |reader| some_bytes(reader, ENC_BYTES..=ENC_BYTES)],
+        pub(super) ciphertext: &'a [u8]
+            [read |reader| some_bytes(reader, TAG_BYTES..=MESSAGE_MAX_BYTES)],
+    }
 }
 
 impl<'a> SealedMessage<'a> {
@@ -269,31 +272,6 @@ pub(crate) fn open_bytes(
 impl SealContext {
     pub(super) fn info(&self) -> [u8; 32] {
         transcript(SEALED_CONTEXT, self)
-    }
-}
-
-impl Encode for SealContext {
-    fn encode(&self, writer: &mut Writer) {
-        writer
-            .array(3)
-            .value(&self.network)
-            .value(&self.origin)
-            .value(&self.destination);
-    }
-}
-
-impl Encode for SealedMessage<'_> {
-    fn encode(&self, writer: &mut Writer) {
-        writer.array(2).bytes(self.enc).bytes(self.ciphertext);
-    }
-}
-
-impl<'a> Decode<'a> for SealedMessage<'a> {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(2)?;
-        let enc = some_bytes(reader, ENC_BYTES..=ENC_BYTES)?;
-        let ciphertext = some_bytes(reader, TAG_BYTES..=MESSAGE_MAX_BYTES)?;
-        Ok(Self { enc, ciphertext })
     }
 }
 

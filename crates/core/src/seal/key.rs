@@ -2,15 +2,17 @@
 
 use super::error::SealError;
 use crate::identity::{Account, AccountKey, KeyError};
-use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
+use crate::wire::cbor::record;
 use hpke::kem::{Kem, X25519HkdfSha256};
 use hpke::{Deserializable, Serializable};
 use std::fmt;
 use zeroize::Zeroizing;
 
-/// A public key to seal to: X25519, as its 32 bytes.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct SealingKey([u8; 32]);
+record! {
+    /// A public key to seal to: X25519, as its 32 bytes.
+    #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+    pub struct SealingKey([u8; 32]);
+}
 
 /// The secret half of a [`SealingKey`], wiped when it is dropped.
 #[derive(Clone)]
@@ -112,17 +114,5 @@ impl fmt::Debug for SealingKey {
 impl fmt::Debug for SealingSecret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "SealingSecret({:?})", self.key)
-    }
-}
-
-impl Encode for SealingKey {
-    fn encode(&self, writer: &mut Writer) {
-        writer.bytes(&self.0);
-    }
-}
-
-impl<'a> Decode<'a> for SealingKey {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.byte_array().map(Self)
     }
 }

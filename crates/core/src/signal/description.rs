@@ -7,9 +7,7 @@ use crate::identity::{
 };
 use crate::ids::Did;
 use crate::wire::bounds::{SDP_MAX_BYTES, SIGNAL_MAX_BYTES};
-use crate::wire::cbor::{
-    CborError, CborReason, Decode, Encode, Reader, Writer, from_slice, to_vec,
-};
+use crate::wire::cbor::{CborReason, Decode, Encode, Writer, from_slice, record, to_vec};
 use std::fmt;
 
 /// The default lifetime of an offer or answer.
@@ -30,27 +28,17 @@ pub(super) fn accepted_until_ms(life: Life) -> u64 {
     life.last_ms().saturating_add(CLOCK_SKEW_MS)
 }
 
-/// Identifies one signed offer.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct OfferDigest(pub [u8; 32]);
+record! {
+    /// Identifies one signed offer.
+    #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+    pub struct OfferDigest(pub [u8; 32]);
+}
 
 impl fmt::Debug for OfferDigest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("OfferDigest(")?;
         self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))?;
         f.write_str(")")
-    }
-}
-
-impl Encode for OfferDigest {
-    fn encode(&self, writer: &mut Writer) {
-        writer.bytes(&self.0);
-    }
-}
-
-impl<'a> Decode<'a> for OfferDigest {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.byte_array().map(Self)
     }
 }
 
@@ -61,18 +49,18 @@ pub struct SignalFacts {
     pub signer: Did,
 }
 
-/// The fields that offers and answers share.
-#[derive(Debug, Clone, PartialEq, Eq)]
-struct Description {
-    sdp: String,
-    nonce: [u8; 32],
-    life: Life,
-    delegation: Delegation,
+record! {
+    /// The fields that offers and answers share.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    struct Description: flat {
+        sdp: String [max SDP_MAX_BYTES],
+        nonce: [u8; 32],
+        life: Life [flat],
+        delegation: Delegation,
+    }
 }
 
 impl Description {
-    const FIELDS: usize = 5;
-
     fn new(sdp: String, nonce: [u8; 32], life: Life, signer: &Signer) -> Result<Self, SignalError> {
         let size_bytes = sdp.len();
         if size_bytes > SDP_MAX_BYTES {
@@ -116,28 +104,6 @@ impl Description {
         let signer = self.delegation.did();
         SignalError::Refused { signer, refusal }
     }
-
-    /// Writes the fields into the array of an offer or answer.
-    fn encode_fields<'w>(&self, writer: &'w mut Writer) -> &'w mut Writer {
-        writer.text(&self.sdp).value(&self.nonce);
-        self.life.encode_fields(writer).value(&self.delegation)
-    }
-
-    fn decode_fields(reader: &mut Reader<'_>) -> Result<Self, CborError> {
-        let at = reader.at();
-        let sdp = reader.text()?;
-        if sdp.len() > SDP_MAX_BYTES {
-            let (bound, found) = (SDP_MAX_BYTES, sdp.len());
-            let reason = CborReason::OverBound { bound, found };
-            return Err(CborError { at, reason });
-        }
-        Ok(Self {
-            sdp: sdp.to_owned(),
-            nonce: reader.value()?,
-            life: Life::decode_fields(reader)?,
-            delegation: reader.value()?,
-        })
-    }
 }
 
 /// The signed content: the network, the description and, for an answer, the offer's digest.
@@ -154,11 +120,13 @@ impl Encode for Signed<'_> {
     }
 }
 
-/// `[SDP, nonce, issued_ms, ttl_ms, delegation, signature]`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Offer {
-    description: Description,
-    signature: Signature,
+record! {
+    /// `[SDP, nonce, issued_ms, ttl_ms, delegation, signature]`.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    pub struct Offer {
+        description: Description [flat],
+        signature: Signature,
+    }
 }
 
 impl Offer {
@@ -252,12 +220,14 @@ impl Verified<Offer> {
     }
 }
 
-/// `[offer digest, SDP, nonce, issued_ms, ttl_ms, delegation, signature]`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Answer {
-    offer: OfferDigest,
-    description: Description,
-    signature: Signature,
+record! {
+    /// `[offer digest, SDP, nonce, issued_ms, ttl_ms, delegation, signature]`.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    pub struct Answer {
+        offer: OfferDigest,
+        description: Description [flat],
+        signature: Signature,
+    }
 }
 
 impl Answer {
@@ -360,42 +330,4 @@ fn read<'a, T: Decode<'a>>(bytes: &'a [u8]) -> Result<T, SignalError> {
         }
         _ => SignalError::Malformed(error),
     })
-}
-
-impl Encode for Offer {
-    fn encode(&self, writer: &mut Writer) {
-        self.description
-            .encode_fields(writer.array(Description::FIELDS + 1))
-            .value(&self.signature);
-    }
-}
-
-impl<'a> Decode<'a> for Offer {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(Description::FIELDS + 1)?;
-        Ok(Self {
-            description: Description::decode_fields(reader)?,
-            signature: reader.value()?,
-        })
-    }
-}
-
-impl Encode for Answer {
-    fn encode(&self, writer: &mut Writer) {
-        writer.array(Description::FIELDS + 2).value(&self.offer);
-        self.description
-            .encode_fields(writer)
-            .value(&self.signature);
-    }
-}
-
-impl<'a> Decode<'a> for Answer {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(Description::FIELDS + 2)?;
-        Ok(Self {
-            offer: reader.value()?,
-            description: Description::decode_fields(reader)?,
-            signature: reader.value()?,
-        })
-    }
 }

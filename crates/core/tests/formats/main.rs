@@ -14,6 +14,7 @@ mod cbor_vectors;
 mod chunks;
 mod identity;
 mod papers;
+mod records;
 mod sealed;
 mod signal;
 mod transaction;

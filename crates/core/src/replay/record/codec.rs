@@ -1,6 +1,6 @@
 //! The record encoding: `[table, key, version, …]`, with structures as arrays in field order.
 
-use super::{EVIDENCE_MAX_BYTES, Gaps, Introducer, Slot, Window};
+use super::{EVIDENCE_MAX_BYTES, Gaps, Window};
 use super::{FloorRecord, ForkRecord, ReceiverRecord, Record, SenderRecord, Table};
 use crate::ids::{Class, TransactionDigest};
 use crate::replay::custody::{CUSTODY_CAPACITY, CustodyEntry};
@@ -211,49 +211,5 @@ impl<'a> Decode<'a> for Window {
         let digests: Vec<_> = digests.iter().copied().map(TransactionDigest).collect();
         Self::from_parts(high, occupied, &digests)
             .map_err(|_| Reader::invalid(at, "window: inconsistent state"))
-    }
-}
-
-impl Encode for CustodyEntry {
-    fn encode(&self, writer: &mut Writer) {
-        writer
-            .array(3)
-            .uint(self.sequence)
-            .bytes(&self.digest.0)
-            .uint(self.spent_ms);
-    }
-}
-
-impl<'a> Decode<'a> for CustodyEntry {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(3)?;
-        Ok(Self {
-            sequence: reader.uint()?,
-            digest: TransactionDigest(reader.byte_array()?),
-            spent_ms: reader.uint()?,
-        })
-    }
-}
-
-/// `[0, slot]`, `[1]` or `[2]`.
-impl Encode for Introducer {
-    fn encode(&self, writer: &mut Writer) {
-        match self {
-            Self::Slot(slot) => writer.array(2).uint(0).uint(u64::from(slot.number())),
-            Self::Inbox => writer.array(1).uint(1),
-            Self::Own => writer.array(1).uint(2),
-        };
-    }
-}
-
-impl<'a> Decode<'a> for Introducer {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        let at = reader.at();
-        match (reader.array()?, reader.u8()?) {
-            (2, 0) => Ok(Self::Slot(Slot::restored(reader.u16()?))),
-            (1, 1) => Ok(Self::Inbox),
-            (1, 2) => Ok(Self::Own),
-            _ => Err(Reader::invalid(at, "introducer")),
-        }
     }
 }

@@ -12,44 +12,49 @@ use crate::ids::{Class, TransactionDigest};
 use crate::replay::custody::CUSTODY_CAPACITY;
 use crate::replay::window::Verdict;
 use crate::store::{Image, Step};
-use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
+use crate::wire::cbor::{CborError, Encode, Writer, from_slice, record, to_vec};
 
 /// The maximum number of operations in a delta. Above it, the whole record is written.
 pub const DELTA_OPS_MAX: usize = 12;
 
-/// One change to one record.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Op {
-    /// A receiver stream admits a transaction into its window.
-    Admit {
-        /// Its sequence.
-        sequence: u64,
-        /// Its digest.
-        digest: TransactionDigest,
-        /// The transaction's recorded expiry time.
-        spent_ms: u64,
-        /// Whether it is mail, held until its application takes it.
-        custody: bool,
-    },
-    /// A mail leaves custody.
-    LeaveCustody {
-        /// Its sequence.
-        sequence: u64,
-    },
-    /// A sender stream leases up to `end`.
-    Lease {
-        /// The first sequence that is not leased.
-        end: u64,
-        /// The recorded expiry time of everything signed under the lease.
-        spent_ms: u64,
-    },
-    /// The floors rise.
-    RaiseFloor {
-        /// The latest time at which a receiver stream was retired.
-        mail_ms: u64,
-        /// The largest end of a retired sender stream.
-        sender_end: u64,
-    },
+record! {
+    /// One change to one record.
+    ///
+    /// `[0, sequence, digest, spent_ms, custody]`, `[1, sequence]`, `[2, end, spent_ms]` or
+    /// `[3, mail_ms, sender_end]`.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+    pub enum Op else "delta operation" {
+        /// A receiver stream admits a transaction into its window.
+        Admit {
+            /// Its sequence.
+            sequence: u64,
+            /// Its digest.
+            digest: TransactionDigest,
+            /// The transaction's recorded expiry time.
+            spent_ms: u64,
+            /// Whether it is mail, held until its application takes it.
+            custody: bool,
+        } = 0,
+        /// A mail leaves custody.
+        LeaveCustody {
+            /// Its sequence.
+            sequence: u64,
+        } = 1,
+        /// A sender stream leases up to `end`.
+        Lease {
+            /// The first sequence that is not leased.
+            end: u64,
+            /// The recorded expiry time of everything signed under the lease.
+            spent_ms: u64,
+        } = 2,
+        /// The floors rise.
+        RaiseFloor {
+            /// The latest time at which a receiver stream was retired.
+            mail_ms: u64,
+            /// The largest end of a retired sender stream.
+            sender_end: u64,
+        } = 3,
+    }
 }
 
 /// Why a delta cannot be applied.
@@ -296,70 +301,9 @@ impl Op {
     }
 }
 
-struct DeltaBytes {
-    from: u64,
-    ops: Vec<Op>,
-}
-
-impl<'a> Decode<'a> for DeltaBytes {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(2)?;
-        Ok(Self {
-            from: reader.uint()?,
-            ops: reader.list(DELTA_OPS_MAX)?,
-        })
-    }
-}
-
-/// `[0, sequence, digest, spent_ms, custody]`, `[1, sequence]`, `[2, end, spent_ms]` or
-/// `[3, mail_ms, sender_end]`.
-impl Encode for Op {
-    fn encode(&self, writer: &mut Writer) {
-        match *self {
-            Self::Admit {
-                sequence,
-                digest,
-                spent_ms,
-                custody,
-            } => writer
-                .array(5)
-                .uint(0)
-                .uint(sequence)
-                .bytes(&digest.0)
-                .uint(spent_ms)
-                .boolean(custody),
-            Self::LeaveCustody { sequence } => writer.array(2).uint(1).uint(sequence),
-            Self::Lease { end, spent_ms } => writer.array(3).uint(2).uint(end).uint(spent_ms),
-            Self::RaiseFloor {
-                mail_ms,
-                sender_end,
-            } => writer.array(3).uint(3).uint(mail_ms).uint(sender_end),
-        };
-    }
-}
-
-impl<'a> Decode<'a> for Op {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        let at = reader.at();
-        match (reader.array()?, reader.u8()?) {
-            (5, 0) => Ok(Self::Admit {
-                sequence: reader.uint()?,
-                digest: TransactionDigest(reader.byte_array()?),
-                spent_ms: reader.uint()?,
-                custody: reader.boolean()?,
-            }),
-            (2, 1) => Ok(Self::LeaveCustody {
-                sequence: reader.uint()?,
-            }),
-            (3, 2) => Ok(Self::Lease {
-                end: reader.uint()?,
-                spent_ms: reader.uint()?,
-            }),
-            (3, 3) => Ok(Self::RaiseFloor {
-                mail_ms: reader.uint()?,
-                sender_end: reader.uint()?,
-            }),
-            _ => Err(Reader::invalid(at, "delta operation")),
-        }
+record! {
+    struct DeltaBytes {
+        from: u64,
+        ops: Vec<Op> [max DELTA_OPS_MAX],
     }
 }

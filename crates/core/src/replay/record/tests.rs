@@ -6,6 +6,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::ids::{Class, Did, NetworkId, TransactionDigest};
+use crate::replay::slots::Slot;
 use crate::store::Image;
 
 fn key() -> StreamKey {
@@ -51,7 +52,7 @@ fn receiver() -> impl Strategy<Value = ReceiverRecord> {
     let entries =
         prop::collection::btree_map(any::<u64>(), (any::<[u8; 32]>(), any::<u64>()), 0..8);
     let introducer = prop_oneof![
-        any::<u16>().prop_map(|number| Introducer::Slot(Slot::restored(number))),
+        any::<u16>().prop_map(|number| Introducer::Slot(Slot(number))),
         Just(Introducer::Inbox),
         Just(Introducer::Own),
     ];
@@ -195,7 +196,7 @@ fn full_receiver() -> ReceiverRecord {
         version: u64::MAX,
         window,
         custody: custody.collect(),
-        introducer: Introducer::Slot(Slot::restored(u16::MAX)),
+        introducer: Introducer::Slot(Slot(u16::MAX)),
         spent_ms: u64::MAX,
         gaps: gaps_of(&[&[1 << 40; 56][..], &[256, 24, 1]].concat()).unwrap(),
     }

@@ -5,23 +5,30 @@
 //! Lengths are therefore definite, heads are shortest, map keys strictly ascend, and text is UTF-8.
 //! Tags, `undefined` and unassigned simple values are not used, and are rejected.
 //!
-//! Hostile input is cheap to reject, because a reader never allocates for a declared length. The
+//! Hostile input is cheap to reject, because a reader reserves little for a declared length. The
 //! length of a string or container may not exceed the remaining bytes, since every item takes at
 //! least one. Containers nest at most [`DEPTH_MAX`] deep, so no input can overflow the stack.
 //!
 //! Structs are arrays in field order, enums are `[tag, fields…]`, and digests and keys are byte
-//! strings.
+//! strings. [`record!`](crate::record) declares such a type with its encoding.
 
+mod containers;
 mod error;
 mod reader;
+mod record;
 mod value;
 mod values;
 mod writer;
 
+pub use crate::{numbered, record};
+pub use containers::Bounded;
 pub use error::{CborError, CborReason};
 pub use reader::{Kind, Reader};
+pub use record::{Variants, checked};
 pub use value::Value;
 pub use writer::Writer;
+
+use bytes::Bytes;
 
 /// How deep containers may nest. Deeper ones are refused with `cbor/too_deep`.
 pub const DEPTH_MAX: usize = 16;
@@ -30,6 +37,19 @@ pub const DEPTH_MAX: usize = 16;
 pub trait Encode {
     /// Appends this value's canonical encoding.
     fn encode(&self, writer: &mut Writer);
+
+    /// About how long the encoding is. [`to_sized_vec`] reserves that much.
+    fn size_hint(&self) -> usize {
+        size_of_val(self) + 1
+    }
+
+    /// Appends a slice: an array, except that `u8` makes a byte string.
+    fn encode_slice(items: &[Self], writer: &mut Writer)
+    where
+        Self: Sized,
+    {
+        writer.list(items);
+    }
 }
 
 /// A value that can be decoded from its canonical encoding. It may borrow from the input.
@@ -39,6 +59,14 @@ pub trait Decode<'a>: Sized {
     /// # Errors
     /// The input is not what [`Encode`] would write.
     fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError>;
+
+    /// Reads what [`Encode::encode_slice`] writes.
+    ///
+    /// # Errors
+    /// As [`Decode::decode`], or there are more than `bound` items.
+    fn decode_vec(reader: &mut Reader<'a>, bound: usize) -> Result<Vec<Self>, CborError> {
+        reader.list(bound)
+    }
 }
 
 /// Encodes `value`.
@@ -46,6 +74,23 @@ pub fn to_vec(value: &(impl Encode + ?Sized)) -> Vec<u8> {
     let mut writer = Writer::new();
     value.encode(&mut writer);
     writer.into_bytes()
+}
+
+/// Encodes `value` into a buffer of about its size, for values that may be large or are kept.
+pub fn to_sized_vec(value: &impl Encode) -> Vec<u8> {
+    let mut writer = Writer::append(Vec::with_capacity(value.size_hint()));
+    value.encode(&mut writer);
+    writer.into_bytes()
+}
+
+/// Like [`from_slice`], but the value's [`Bytes`] share the buffer of `input`.
+///
+/// # Errors
+/// The input is not exactly one canonically encoded value.
+pub fn from_shared<'a, T: Decode<'a>>(input: &'a Bytes) -> Result<T, CborError> {
+    let mut reader = Reader::sharing(input);
+    let value = T::decode(&mut reader)?;
+    reader.finish().map(|()| value)
 }
 
 /// Decodes a value that fills all of `input`.

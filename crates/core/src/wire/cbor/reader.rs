@@ -2,9 +2,13 @@
 //! that is not canonical.
 
 use super::writer::shortest_head;
-use super::{CborError, CborReason, DEPTH_MAX, Decode};
+use super::{Bounded, CborError, CborReason, DEPTH_MAX, Decode};
+use bytes::Bytes;
 use ciborium_ll::{Decoder, Error, Header, simple};
 use std::fmt;
+
+/// The most items that a list gets room for on the word of its declared length.
+const PREALLOCATED_MAX: usize = 1_024;
 
 /// The kinds of item that are used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -83,6 +87,8 @@ impl Head {
 #[derive(Debug, Clone)]
 pub struct Reader<'a> {
     input: &'a [u8],
+    /// The buffer that holds `input`, if decoded [`Bytes`] may share it.
+    shared: Option<&'a Bytes>,
     at: usize,
     /// Items still to come in each open container, outermost first.
     open: [usize; DEPTH_MAX],
@@ -94,9 +100,18 @@ impl<'a> Reader<'a> {
     pub fn new(input: &'a [u8]) -> Self {
         Self {
             input,
+            shared: None,
             at: 0,
             open: [0; DEPTH_MAX],
             depth: 0,
+        }
+    }
+
+    /// A reader whose decoded [`Bytes`] share the buffer of `input`. Other readers copy them.
+    pub fn sharing(input: &'a Bytes) -> Self {
+        Self {
+            shared: Some(input),
+            ..Self::new(input)
         }
     }
 
@@ -181,6 +196,14 @@ impl<'a> Reader<'a> {
         }
     }
 
+    pub(super) fn shared_bytes(&mut self) -> Result<Bytes, CborError> {
+        let bytes = self.bytes()?;
+        Ok(match self.shared {
+            Some(input) => input.slice_ref(bytes),
+            None => Bytes::copy_from_slice(bytes),
+        })
+    }
+
     /// A byte string of exactly `N` bytes.
     ///
     /// # Errors
@@ -245,7 +268,11 @@ impl<'a> Reader<'a> {
         if found > bound {
             return Err(refuse(at, CborReason::OverBound { bound, found }));
         }
-        (0..found).map(|_| T::decode(self)).collect()
+        let mut items = Vec::with_capacity(found.min(PREALLOCATED_MAX));
+        for _ in 0..found {
+            items.push(T::decode(self)?);
+        }
+        Ok(items)
     }
 
     /// A boolean.
@@ -279,6 +306,35 @@ impl<'a> Reader<'a> {
     /// Those of `T`.
     pub fn value<T: Decode<'a>>(&mut self) -> Result<T, CborError> {
         T::decode(self)
+    }
+
+    /// Reads one value for each of `constants`, and returns whether they are all equal.
+    ///
+    /// # Errors
+    /// Those of `T`.
+    pub fn are<T: Decode<'a> + PartialEq>(&mut self, constants: &[T]) -> Result<bool, CborError> {
+        let mut are_equal = true;
+        for constant in constants {
+            are_equal &= T::decode(self)? == *constant;
+        }
+        Ok(are_equal)
+    }
+
+    /// A list or string of at most `bound` items or bytes.
+    ///
+    /// # Errors
+    /// Those of `T`. A longer one is not a valid `what`.
+    pub fn at_most_or<T: Bounded<'a>>(
+        &mut self,
+        bound: usize,
+        what: &'static str,
+    ) -> Result<T, CborError> {
+        let at = self.at;
+        T::decode_at_most(self, bound).map_err(|error| match error.reason {
+            // An error at another offset is about one of the items.
+            CborReason::OverBound { .. } if error.at == at => Self::invalid(at, what),
+            _ => error,
+        })
     }
 
     /// Skips the next item, including everything nested in it.

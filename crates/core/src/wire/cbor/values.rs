@@ -1,7 +1,8 @@
-//! Encodings of integers, byte arrays, options and identifiers.
+//! Encodings of integers, byte arrays, addresses and classes.
 
-use super::{CborError, Decode, Encode, Kind, Reader, Writer};
-use crate::ids::{Class, Did, NetworkId, StreamKey, TransactionDigest, TxId};
+use super::{Bounded, CborError, Decode, Encode, Reader, Writer};
+use crate::ids::Class;
+use std::net::IpAddr;
 
 macro_rules! uints {
     ($($uint:ty),*) => {$(
@@ -19,25 +20,27 @@ macro_rules! uints {
     )*};
 }
 
-uints!(u8, u16, u32, u64);
+uints!(u16, u32, u64);
 
-macro_rules! byte_strings {
-    ($($name:ident),*) => {$(
-        impl Encode for $name {
-            fn encode(&self, writer: &mut Writer) {
-                writer.bytes(&self.0);
-            }
-        }
+impl Encode for u8 {
+    fn encode(&self, writer: &mut Writer) {
+        writer.uint(u64::from(*self));
+    }
 
-        impl<'a> Decode<'a> for $name {
-            fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-                reader.byte_array().map(Self)
-            }
-        }
-    )*};
+    fn encode_slice(items: &[Self], writer: &mut Writer) {
+        writer.bytes(items);
+    }
 }
 
-byte_strings!(Did, TransactionDigest, TxId);
+impl<'a> Decode<'a> for u8 {
+    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
+        reader.uint_as()
+    }
+
+    fn decode_vec(reader: &mut Reader<'a>, bound: usize) -> Result<Vec<Self>, CborError> {
+        <&[Self]>::decode_at_most(reader, bound).map(<[Self]>::to_vec)
+    }
+}
 
 impl Encode for bool {
     fn encode(&self, writer: &mut Writer) {
@@ -63,34 +66,19 @@ impl<'a, const N: usize> Decode<'a> for [u8; N] {
     }
 }
 
-/// Null, or the value.
-impl<T: Encode> Encode for Option<T> {
+/// The 16 bytes of an IPv6 address, to which an IPv4 address is mapped.
+impl Encode for IpAddr {
     fn encode(&self, writer: &mut Writer) {
-        match self {
-            Some(value) => value.encode(writer),
-            None => drop(writer.null()),
-        }
+        writer.bytes(&match self {
+            Self::V4(address) => address.to_ipv6_mapped().octets(),
+            Self::V6(address) => address.octets(),
+        });
     }
 }
 
-impl<'a, T: Decode<'a>> Decode<'a> for Option<T> {
+impl<'a> Decode<'a> for IpAddr {
     fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        match reader.peek()? {
-            Kind::Null => reader.null().map(|()| None),
-            _ => T::decode(reader).map(Some),
-        }
-    }
-}
-
-impl Encode for NetworkId {
-    fn encode(&self, writer: &mut Writer) {
-        self.0.encode(writer);
-    }
-}
-
-impl<'a> Decode<'a> for NetworkId {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.u32().map(Self)
+        Ok(Self::from(reader.byte_array::<16>()?).to_canonical())
     }
 }
 
@@ -104,28 +92,5 @@ impl<'a> Decode<'a> for Class {
     fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
         let at = reader.at();
         Self::from_index(reader.u8()?).ok_or(Reader::invalid(at, "class"))
-    }
-}
-
-impl Encode for StreamKey {
-    fn encode(&self, writer: &mut Writer) {
-        writer
-            .array(4)
-            .value(&self.network)
-            .value(&self.origin)
-            .value(&self.destination)
-            .value(&self.class);
-    }
-}
-
-impl<'a> Decode<'a> for StreamKey {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(4)?;
-        Ok(Self {
-            network: reader.value()?,
-            origin: reader.value()?,
-            destination: reader.value()?,
-            class: reader.value()?,
-        })
     }
 }
