@@ -10,8 +10,8 @@ use bytes::Bytes;
 use overlane_core::Did;
 use overlane_core::group::GroupId;
 use overlane_core::ordered::OrderedMap;
+use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, record};
 
-use crate::codec::{CborError, Field, Reader, Writer, record};
 use crate::rows::{Rows, Stored, Table};
 use crate::wire::check_namespace;
 use crate::{DeliveryError, EPOCHS_MAX};
@@ -342,7 +342,7 @@ pub struct AppStats {
 }
 
 record! {
-    struct AppRow {
+    struct AppRow else "AppRow" {
         number: u64,
         name: Bytes,
         token: TokenHash,
@@ -353,7 +353,7 @@ record! {
 }
 
 record! {
-    struct GroupAccess {
+    struct GroupAccess else "GroupAccess" {
         version: u32,
         groups: Vec<[u8; 32]>,
         messages: bool,
@@ -366,23 +366,25 @@ const GROUP_ACCESS_VERSION: u32 = 1;
 /// neither damage nor an older release can keep the token and lose its limit.
 struct StoredApp(AppRow, Option<GroupAccess>);
 
-impl Field for StoredApp {
-    fn write(&self, writer: &mut Writer) {
+impl Encode for StoredApp {
+    fn encode(&self, writer: &mut Writer) {
         match self {
-            Self(row, None) => row.write(writer),
+            Self(row, None) => row.encode(writer),
             Self(row, Some(access)) => {
-                row.write(writer.array(2));
-                access.write(writer);
+                row.encode(writer.array(2));
+                access.encode(writer);
             }
         }
     }
+}
 
-    fn read(reader: &mut Reader<'_>, source: &Bytes) -> Result<Self, CborError> {
+impl<'a> Decode<'a> for StoredApp {
+    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
         let at = reader.at();
         if reader.clone().array()? != 2 {
-            return Ok(Self(AppRow::read(reader, source)?, None));
+            return Ok(Self(AppRow::decode(reader)?, None));
         }
-        let (row, access) = <(AppRow, GroupAccess)>::read(reader, source)?;
+        let (row, access) = <(AppRow, GroupAccess)>::decode(reader)?;
         match access.version {
             GROUP_ACCESS_VERSION => Ok(Self(row, Some(access))),
             _ => Err(Reader::invalid(at, "groups of an application: version")),
@@ -393,7 +395,7 @@ impl Field for StoredApp {
 record! {
     /// What an application holds in the receive queue.
     #[derive(Default)]
-    pub(crate) struct AppTotals {
+    pub(crate) struct AppTotals else "AppTotals" {
         pub(crate) messages: u64,
         pub(crate) bytes: u64,
         /// Pages from this message number on are still charged as undeclared.

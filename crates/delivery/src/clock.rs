@@ -15,8 +15,8 @@ use overlane_core::Did;
 use overlane_core::identity::CLOCK_SKEW_MS;
 use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::replay::Now;
+use overlane_core::wire::cbor::record;
 
-use crate::codec::record;
 use crate::rows::{Rows, Stored, Table};
 use crate::{CONVERSATION_IDLE_MS, TTL_MAX_MS};
 
@@ -62,7 +62,7 @@ const fn reading_of(stamp: u64) -> u64 {
 
 record! {
     /// An era that has ended, and those that follow it without an entry of their own.
-    struct Era {
+    struct Era else "Era" {
         /// The present, as a stamp of this era.
         now: u64,
         /// The time that has counted since the era ended.
@@ -101,7 +101,7 @@ impl Era {
 }
 
 record! {
-    struct State {
+    struct State else "State" {
         /// The present, as a stamp of the current era.
         now: u64,
         earlier: Vec<Era>,
@@ -116,7 +116,7 @@ record! {
 
 record! {
     /// The eras from `first` until before `end`.
-    struct Eras {
+    struct Eras else "Eras" {
         first: u64,
         end: u64,
     }

@@ -8,9 +8,9 @@
 use bytes::Bytes;
 use overlane_core::TxId;
 use overlane_core::transaction::PROOF_TTL_MAX_MS;
+use overlane_core::wire::cbor::{Decode, Reader};
 
 use crate::Arrival;
-use crate::codec::{Field, Reader};
 use crate::lineage::{LEGACY, name};
 use crate::wire::{Ack, Bundle, Frame, POSITION_END, Parsed, Record, VERSION};
 
@@ -120,7 +120,7 @@ impl Position {
 
 /// The acknowledgement in a frame whose fields are `[ack, features, ranges]`. `None` for any other frame.
 pub(crate) fn read_report(source: &Bytes) -> Option<Parsed> {
-    let mut reader = Reader::new(source);
+    let mut reader = Reader::sharing(source);
     let head = (
         reader.array().ok()?,
         reader.uint().ok()?,
@@ -130,10 +130,10 @@ pub(crate) fn read_report(source: &Bytes) -> Option<Parsed> {
         return None;
     }
     reader.expect_array(3).ok()?;
-    let ack = Ack::read(&mut reader, source).ok()?;
+    let ack = Ack::decode(&mut reader).ok()?;
     reader.uint().ok()?;
-    Vec::<(u64, u64)>::read(&mut reader, source).ok()?;
-    let proof = Frame::has_annex(source).then(|| Field::read(&mut reader, source));
+    Vec::<(u64, u64)>::decode(&mut reader).ok()?;
+    let proof = Frame::has_annex(source).then(|| reader.value());
     let parsed = Parsed::Ack(ack, proof.transpose().ok()?);
     reader.finish().ok()?;
     parsed.is_valid().then_some(parsed)

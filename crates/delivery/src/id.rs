@@ -6,9 +6,9 @@
 use std::fmt;
 use std::str::FromStr;
 
+use overlane_core::wire::cbor::record;
 use overlane_core::{Did, TransactionDigest};
 
-use crate::codec::record;
 use crate::lineage::LEGACY;
 use crate::{DeliveryError, LeaseToken};
 
@@ -52,7 +52,7 @@ pub(crate) fn run_id(conversation: ConversationId, term_name: u64) -> Conversati
 record! {
     /// What a destination derives a message's id from.
     #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-    pub(crate) struct Origin {
+    pub(crate) struct Origin else "Origin" {
         pub(crate) epoch: u64,
         /// As for [`run_id`].
         pub(crate) term_name: u64,
@@ -71,7 +71,7 @@ record! {
     /// Names a message, identically at its sender and its receiver. Its text form is 24 hexadecimal
     /// digits, a hyphen and a number.
     #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-    pub struct MessageId {
+    pub struct MessageId else "MessageId" {
         pub(crate) conversation: ConversationId,
         pub(crate) offset: u64,
     }

@@ -13,8 +13,8 @@
 use std::ops::Range;
 
 use overlane_core::identity::CLOCK_SKEW_MS;
+use overlane_core::wire::cbor::{numbered, record};
 
-use crate::codec::{numbered, record};
 use crate::held_mail::Tag;
 use crate::id::{ConversationId, run_id};
 use crate::skip::Skip;
@@ -57,7 +57,7 @@ pub(crate) const CHECKSUM_BIT: u64 = 1 << 63;
 record! {
     /// The history that a bundle continues.
     #[derive(Debug, Clone)]
-    pub(crate) struct Lineage {
+    pub(crate) struct Lineage else "Lineage" {
         /// The offset from which the sender needs proofs.
         pub(crate) base: u64,
         /// The sender's lowest pending offset.
@@ -90,7 +90,7 @@ record! {
 record! {
     /// What the destination must have of another conversation before it stores a mailed bundle.
     #[derive(Debug, Clone, Copy)]
-    pub(crate) struct Prerequisite {
+    pub(crate) struct Prerequisite else "Prerequisite" {
         pub(crate) epoch: u64,
         /// The offset that the conversation in that epoch must reach.
         pub(crate) end: u64,
@@ -185,7 +185,7 @@ numbered! {
 record! {
     /// Consecutive offsets with one term and one fate.
     #[derive(Debug, Clone, Copy)]
-    pub(crate) struct Extent {
+    pub(crate) struct Extent else "Extent" {
         pub(crate) first: u64,
         pub(crate) end: u64,
         /// The [`name`] of their term.
@@ -256,7 +256,7 @@ impl Extent {
 record! {
     /// What a destination has of a conversation.
     #[derive(Debug, Default)]
-    pub(crate) struct Proof {
+    pub(crate) struct Proof else "Proof" {
         /// Adjacent, from the latest [`Lineage::base`] on.
         pub(crate) extents: Vec<Extent>,
         /// The evicted extents arrived before this time of its wall clock.

@@ -6,9 +6,9 @@
 use bytes::Bytes;
 use overlane_core::Did;
 use overlane_core::store::StoreError;
+use overlane_core::wire::cbor::{from_shared, to_sized_vec};
 
 use crate::Row;
-use crate::codec::Field;
 use crate::machine::ROWS_VERSION;
 use crate::rows::{Table, corrupt};
 
@@ -55,7 +55,7 @@ pub fn is_confidential(key: &[u8], value: &[u8]) -> bool {
 
 /// The row that gives a store its salt. Every other row must have passed [`hash_keys`].
 pub fn salt_row(salt: &[u8; 32]) -> Row {
-    (Table::Salt.key(&[]), salt.to_bytes())
+    (Table::Salt.key(&[]), to_sized_vec(&salt))
 }
 
 /// A row as a store with this salt holds it. A row of such a store is returned unchanged.
@@ -65,8 +65,8 @@ pub fn salt_row(salt: &[u8; 32]) -> Row {
 pub fn hash_keys(salt: &[u8; 32], (key, value): Row) -> Result<Row, StoreError> {
     if Table::Version.owns(&key) {
         // A release that would not find the hashed keys refuses this version. A higher one would skip the migration.
-        return match u64::from_bytes(&value.into()).map_err(corrupt)? {
-            version @ ..=ROWS_VERSION => Ok((key, version.max(HASHED_VERSION).to_bytes())),
+        return match from_shared::<u64>(&value.into()).map_err(corrupt)? {
+            version @ ..=ROWS_VERSION => Ok((key, to_sized_vec(&version.max(HASHED_VERSION)))),
             later => Err(corrupt(format_args!("it has format version {later}"))),
         };
     }
@@ -74,9 +74,9 @@ pub fn hash_keys(salt: &[u8; 32], (key, value): Row) -> Result<Row, StoreError> 
     let Some((stamp, first)) = timer.filter(|_| Table::Timer.owns(&key)) else {
         return Ok((hashed(salt, &key), value));
     };
-    let rows = Vec::<Bytes>::from_bytes(&value.into()).map_err(corrupt)?;
+    let rows = from_shared::<Vec<Bytes>>(&value.into()).map_err(corrupt)?;
     let rows: Vec<Bytes> = rows.iter().map(|it| hashed(salt, it).into()).collect();
-    Ok(([stamp, &hashed(salt, first)].concat(), rows.to_bytes()))
+    Ok(([stamp, &hashed(salt, first)].concat(), to_sized_vec(&rows)))
 }
 
 /// The key of a row in a store with this salt.

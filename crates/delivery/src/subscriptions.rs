@@ -11,9 +11,9 @@ use bytes::Bytes;
 use overlane_core::Did;
 use overlane_core::ordered::OrderedMap;
 use overlane_core::store::StoreError;
+use overlane_core::wire::cbor::{Decode, Encode, from_shared, record, to_sized_vec};
 
 use crate::apps::is_name;
-use crate::codec::{Field, record};
 use crate::id::ConversationId;
 use crate::queue::post_conversation;
 use crate::repair::{MayHaveLost, lost_in};
@@ -90,7 +90,7 @@ record! {
     /// Counts of a subscription's posts.
     #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
     #[non_exhaustive]
-    pub struct SubscriptionTotals {
+    pub struct SubscriptionTotals else "SubscriptionTotals" {
         /// Posts in the queue, parked ones included.
         pub queued: u64,
         /// Posts that are parked.
@@ -128,7 +128,7 @@ pub struct SubscriptionState {
 
 record! {
     #[derive(Debug, Clone, Default, PartialEq, Eq)]
-    pub(crate) struct RefillRow {
+    pub(crate) struct RefillRow else "RefillRow" {
         /// The posts that a repair lost, sorted.
         pub(crate) lost: Vec<ConversationId>,
         /// The unparked posts that it kept, sorted. They are queued again with the others, to restore the order.
@@ -203,7 +203,7 @@ pub enum SubscriptionRequest {
 }
 
 record! {
-    struct SubscriptionRow {
+    struct SubscriptionRow else "SubscriptionRow" {
         key: u64,
         name: Bytes,
         group: [u8; 32],
@@ -224,11 +224,11 @@ pub(crate) struct Subscription {
 }
 
 /// A row is its version and its fields as a byte string, so that a later version is recognised as such.
-fn versioned(row: &impl Field) -> (u64, Bytes) {
-    (ROW_VERSION, row.to_bytes().into())
+fn versioned(row: &impl Encode) -> (u64, Bytes) {
+    (ROW_VERSION, to_sized_vec(row).into())
 }
 
-fn decode<T: Field>((version, row): (u64, Bytes)) -> Stored<T> {
+fn decode<T: for<'a> Decode<'a>>((version, row): (u64, Bytes)) -> Stored<T> {
     if version != ROW_VERSION {
         return Err(StoreError::WrongKind {
             path: "the queue store".to_owned(),
@@ -237,7 +237,7 @@ fn decode<T: Field>((version, row): (u64, Bytes)) -> Stored<T> {
             ),
         });
     }
-    T::from_bytes(&row).map_err(corrupt)
+    from_shared(&row).map_err(corrupt)
 }
 
 impl Subscription {

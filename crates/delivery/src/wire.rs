@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use overlane_core::seal::SEALED_NAMESPACE;
 use overlane_core::wire::bounds::{DATA_MAX_BYTES, NAMESPACE_MAX_BYTES};
+use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, numbered, record};
 
-use crate::codec::{CborError, Field, Reader, Writer, numbered, record};
 pub(crate) use crate::label::{label, split_label};
 use crate::lineage::{Lineage, PREREQUISITES_MAX, Prerequisite, Proof};
 use crate::{BODY_MAX_BYTES, DeliveryError, PART_BYTES, RECORD_OVERHEAD_BYTES};
@@ -18,7 +18,7 @@ pub const POSITION_END: u64 = 1 << 40;
 record! {
     /// A message, or one part of a large message.
     #[derive(Debug, Clone, PartialEq, Eq)]
-    pub struct Record {
+    pub struct Record else "Record" {
         /// Its offset in the conversation.
         pub offset: u64,
         /// Which part of the message it is, from zero.
@@ -119,7 +119,7 @@ impl Record {
 record! {
     /// Consecutive pending records of one conversation.
     #[derive(Debug, Clone, PartialEq, Eq)]
-    pub struct Bundle {
+    pub struct Bundle else "Bundle" {
         /// The conversation's epoch.
         pub epoch: u64,
         /// The bundle has every pending record from this offset up to its last one. Zero if nothing
@@ -157,7 +157,7 @@ NoQueue = 6,
 record! {
     /// A cumulative acknowledgement.
     #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-    pub struct Ack {
+    pub struct Ack else "Ack" {
         /// The conversation's epoch.
         pub epoch: u64,
         /// Every record below this offset is durable at the receiver, or was skipped by the sender.
@@ -197,7 +197,7 @@ impl Ack {
 record! {
     /// Asks for an acknowledgement.
     #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-    pub struct Probe {
+    pub struct Probe else "Probe" {
         /// The conversation's epoch.
         pub epoch: u64,
         /// Returned in [`Ack::echo`].
@@ -224,12 +224,12 @@ pub enum Frame {
 }
 
 /// Encodes a frame of about `bytes` beside its header.
-fn encode(kind: u64, fields: &impl Field, annex: Option<&impl Field>, bytes: usize) -> Bytes {
+fn encode(kind: u64, fields: &impl Encode, annex: Option<&impl Encode>, bytes: usize) -> Bytes {
     let mut writer = Writer::append(Vec::with_capacity(bytes + 128));
     writer.array(3 + usize::from(annex.is_some()));
-    fields.write(writer.uint(VERSION).uint(kind));
+    fields.encode(writer.uint(VERSION).uint(kind));
     if let Some(annex) = annex {
-        annex.write(&mut writer);
+        annex.encode(&mut writer);
     }
     writer.into_bytes().into()
 }
@@ -241,9 +241,9 @@ pub(crate) fn encode_follower(
     prerequisites: Vec<Prerequisite>,
 ) -> Bytes {
     let mut writer = Writer::append(Vec::with_capacity(bundle.size_hint() + 128));
-    bundle.write(writer.array(5).uint(VERSION).uint(0));
-    lineage.write(&mut writer);
-    prerequisites.write(&mut writer);
+    bundle.encode(writer.array(5).uint(VERSION).uint(0));
+    lineage.encode(&mut writer);
+    prerequisites.encode(&mut writer);
     writer.into_bytes().into()
 }
 
@@ -253,7 +253,7 @@ impl Frame {
         self.encode_with(None::<&Proof>)
     }
 
-    pub(crate) fn encode_with(&self, annex: Option<&impl Field>) -> Bytes {
+    pub(crate) fn encode_with(&self, annex: Option<&impl Encode>) -> Bytes {
         match self {
             Self::Bundle(bundle) => encode(
                 0,
@@ -293,25 +293,25 @@ pub(crate) enum Parsed {
 
 impl Parsed {
     pub(crate) fn decode(source: &Bytes) -> Result<Self, CborError> {
-        fn read<T: Field, Annex: Field>(
-            reader: &mut Reader<'_>,
+        fn read<'a, T: Decode<'a>, Annex: Decode<'a>>(
+            reader: &mut Reader<'a>,
             source: &Bytes,
         ) -> Result<(T, Option<Annex>), CborError> {
-            let fields = T::read(reader, source)?;
-            let annex = Frame::has_annex(source).then(|| Annex::read(reader, source));
+            let fields = T::decode(reader)?;
+            let annex = Frame::has_annex(source).then(|| Annex::decode(reader));
             Ok((fields, annex.transpose()?))
         }
 
         if source.len() > DATA_MAX_BYTES {
             return Err(Reader::invalid(0, "delivery frame size"));
         }
-        let mut reader = Reader::new(source);
+        let mut reader = Reader::sharing(source);
         let parsed = match (reader.array()?, reader.uint()?, reader.uint()?) {
             (3 | 4, VERSION, 0) => read(&mut reader, source)
                 .map(|(bundle, lineage)| Self::Bundle(bundle, lineage, Vec::new())),
             (5, VERSION, 0) => {
                 let (bundle, lineage) = read(&mut reader, source)?;
-                let prerequisites: Vec<_> = Field::read(&mut reader, source)?;
+                let prerequisites: Vec<_> = reader.value()?;
                 if !(1..=PREREQUISITES_MAX).contains(&prerequisites.len()) {
                     return Err(Reader::invalid(0, "delivery frame prerequisites"));
                 }
@@ -320,7 +320,7 @@ impl Parsed {
             (3 | 4, VERSION, 1) => {
                 read(&mut reader, source).map(|(ack, proof)| Self::Ack(ack, proof))
             }
-            (3, VERSION, 2) => Field::read(&mut reader, source).map(Self::Probe),
+            (3, VERSION, 2) => reader.value().map(Self::Probe),
             _ => Err(Reader::invalid(1, "delivery frame version or kind")),
         }?;
         reader.finish()?;

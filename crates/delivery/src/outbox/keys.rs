@@ -3,14 +3,13 @@
 //! A program repeats a whole import when a part of it has failed. So the key of a delivered message
 //! is renewed while later messages to its destination are overdue, or are remembered as failed.
 
-use bytes::Bytes;
 use overlane_core::Did;
 use overlane_core::ordered::OrderedMap;
+use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, record};
 
 use super::conversation::{Conversation, Ended};
 use super::expired::ExpiredPage;
 use super::{Outbox, expired, shared};
-use crate::codec::{CborError, Field, Reader, Writer, record};
 use crate::id::ConversationId;
 use crate::machine::Context;
 use crate::privacy::hashed;
@@ -28,7 +27,7 @@ const OVERDUE_MS: u64 = 3_600_000;
 
 record! {
     #[derive(Clone, Copy)]
-    struct Renewal {
+    struct Renewal else "Renewal" {
         /// A stamp. An earlier timer is that of a key that this one has replaced.
         until: u64,
         count: u64,
@@ -65,22 +64,24 @@ impl Keyed {
     }
 }
 
-impl Field for Keyed {
-    fn write(&self, writer: &mut Writer) {
+impl Encode for Keyed {
+    fn encode(&self, writer: &mut Writer) {
         self.id
-            .write(writer.array(2 + usize::from(self.renewal.is_some())));
-        self.hash.write(writer);
+            .encode(writer.array(2 + usize::from(self.renewal.is_some())));
+        self.hash.encode(writer);
         if let Some(renewal) = &self.renewal {
-            renewal.write(writer);
+            renewal.encode(writer);
         }
     }
+}
 
-    fn read(reader: &mut Reader<'_>, source: &Bytes) -> Result<Self, CborError> {
+impl<'a> Decode<'a> for Keyed {
+    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
         let (at, fields) = (reader.at(), reader.array()?);
-        let (id, hash) = (Field::read(reader, source)?, Field::read(reader, source)?);
+        let (id, hash) = (reader.value()?, reader.value()?);
         let renewal = match fields {
             2 => None,
-            3 => Some(Field::read(reader, source)?),
+            3 => Some(reader.value()?),
             _ => return Err(Reader::invalid(at, "idempotency key")),
         };
         Ok(Self { id, hash, renewal })

@@ -1,16 +1,16 @@
 //! Remembers which cancelled or expired messages their destination has confirmed afterwards. Their states are final.
 
+use overlane_core::wire::cbor::record;
 use std::ops::Range;
 
 use super::page::Page;
-use crate::codec::record;
 use crate::id::ConversationId;
 use crate::machine::Context;
 use crate::rows::{Stored, Table};
 
 record! {
     /// A message that ended after it may have left. Those of one page share a row, whose key is their last offset.
-    struct Unconfirmed {
+    struct Unconfirmed else "Unconfirmed" {
         first: u64,
         /// The offset of its last record.
         last: u64,

@@ -9,7 +9,6 @@ use super::Outbox;
 use super::conversation::{Conversation, Ended};
 use super::keys::RENEWALS_MAX;
 use super::terms::Routing;
-use crate::codec::record;
 use crate::id::{ConversationId, Origin, conversation_id, prefix_of, run_id};
 use crate::lineage::{LEGACY, UNKNOWN, name};
 use crate::machine::Context;
@@ -17,10 +16,11 @@ use crate::rows::{Rows, Stored, Table, position};
 use crate::{
     DeliveryError, MessageId, REMEMBERED_MS, Request, Response, SendState, SendStatus, TTL_MAX_MS,
 };
+use overlane_core::wire::cbor::record;
 
 record! {
     /// A term that no proof needs any more. Its key is its last offset.
-    struct Run {
+    struct Run else "Run" {
         first: u64,
         term_name: u64,
         /// When the term was dropped.
@@ -31,7 +31,7 @@ record! {
 record! {
     /// The id that a repeated message has taken over. Its key is the repeat's position.
     #[derive(Clone, Copy)]
-    pub(super) struct Repeat {
+    pub(super) struct Repeat else "Repeat" {
         /// The id at this node.
         pub(super) first: MessageId,
         /// The id at the destination, which differs if the first message had moved.

@@ -1,10 +1,9 @@
 //! The row that holds pending or expired records.
 
-use bytes::Bytes;
+use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
 
 use super::shared::BodyId;
 use crate::TTL_DEFAULT_MS;
-use crate::codec::{CborError, Field, Reader, Writer};
 use crate::wire::{Record, parts};
 
 /// Orders expired messages: the stamp and the offset with which a message was first accepted.
@@ -77,45 +76,44 @@ pub(super) fn stubs(first: &Record) -> Vec<Record> {
     numbered.map(stub).collect()
 }
 
-impl Field for Page {
+impl Encode for Page {
     fn size_hint(&self) -> usize {
         size_of::<Self>() + self.cost() as usize
     }
 
-    fn write(&self, writer: &mut Writer) {
+    fn encode(&self, writer: &mut Writer) {
         let shared = self.records.first().zip(self.shared);
         writer.array(4 + usize::from(shared.is_some()) + 2 * usize::from(self.resent.is_some()));
-        self.accepted.write(writer);
-        self.expires.write(writer);
-        self.alone.write(writer);
+        self.accepted.encode(writer);
+        self.expires.encode(writer);
+        self.alone.encode(writer);
         match shared {
             Some((first, body)) => {
-                first.write(writer);
-                body.write(writer);
+                first.encode(writer);
+                body.encode(writer);
             }
-            None => self.records.write(writer),
+            None => self.records.encode(writer),
         }
         if let Some((accepted, shift)) = self.resent {
-            accepted.write(writer);
-            shift.write(writer);
+            accepted.encode(writer);
+            shift.encode(writer);
         }
     }
+}
 
-    fn read(reader: &mut Reader<'_>, source: &Bytes) -> Result<Self, CborError> {
+impl<'a> Decode<'a> for Page {
+    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
         let (at, fields) = (reader.at(), reader.array()?);
-        let (accepted, expires) = (u64::read(reader, source)?, u64::read(reader, source)?);
-        let alone = bool::read(reader, source)?;
+        let (accepted, expires) = (u64::decode(reader)?, u64::decode(reader)?);
+        let alone = bool::decode(reader)?;
         let (records, shared) = match fields {
-            4 | 6 => (Field::read(reader, source)?, None),
-            5 | 7 => (
-                stubs(&Record::read(reader, source)?),
-                Some(Field::read(reader, source)?),
-            ),
+            4 | 6 => (reader.value()?, None),
+            5 | 7 => (stubs(&Record::decode(reader)?), Some(reader.value()?)),
             _ => return Err(Reader::invalid(at, "outbox page")),
         };
         let resent = match fields {
             4 | 5 => None,
-            _ => Some((u64::read(reader, source)?, u64::read(reader, source)?)),
+            _ => Some((u64::decode(reader)?, u64::decode(reader)?)),
         };
         Ok(Self {
             accepted,

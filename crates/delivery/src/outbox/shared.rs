@@ -7,11 +7,11 @@
 use bytes::Bytes;
 use overlane_core::mail::MAIL_DATA_MAX_BYTES;
 use overlane_core::ordered::{OrderedMap, OrderedSet};
+use overlane_core::wire::cbor::record;
 
 use super::conversation::Conversation;
 use super::expired;
 use super::page::Page;
-use crate::codec::record;
 use crate::machine::Context;
 use crate::rows::{Rows, Stored, Table, corrupt};
 use crate::wire::{Record, parts};
@@ -28,7 +28,7 @@ const MAILBOXES_MAX: u64 = 2;
 record! {
     /// How many pages name a body.
     #[derive(Default)]
-    pub(super) struct Body {
+    pub(super) struct Body else "Body" {
         id: BodyId,
         bytes: u64,
         /// The application whose budget it is charged to.

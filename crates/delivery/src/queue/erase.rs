@@ -4,11 +4,11 @@
 //! wait for that. Each body is overwritten with zeros of its length, so the stored accounts of room stay right.
 
 use bytes::Bytes;
+use overlane_core::wire::cbor::{Decode, from_shared, to_sized_vec};
 
 use super::marks::{Run, from_runs};
 use super::pages::is_large;
 use super::shared::StoredPage;
-use crate::codec::Field;
 use crate::rows::{Stored, Table};
 use crate::{Changes, QueueStore};
 
@@ -24,7 +24,7 @@ pub fn erase_acknowledged(store: &mut dyn QueueStore) -> Stored {
         let last = key.last_chunk().map_or(0, |last| u64::from_be_bytes(*last));
         let page_key = Table::QueuePage.number(last);
         let page = read::<StoredPage>(store, &page_key)?;
-        let Some((mut page, marks)) = page.zip(Vec::<Run>::from_bytes(&marks).ok()) else {
+        let Some((mut page, marks)) = page.zip(from_shared::<Vec<Run>>(&marks).ok()) else {
             continue;
         };
         let mut changes = Changes::new();
@@ -54,22 +54,22 @@ pub fn erase_acknowledged(store: &mut dyn QueueStore) -> Stored {
                         let key = Table::Part.at(&row.conversation, offset);
                         if let Some(mut part) = read::<Bytes>(store, &key)? {
                             zero(&mut part);
-                            changes.insert(key, Some(part.to_bytes()));
+                            changes.insert(key, Some(to_sized_vec(&part)));
                         }
                     }
                 }
             }
         }
-        changes.insert(page_key, Some(page.to_bytes()));
+        changes.insert(page_key, Some(to_sized_vec(&page)));
         store.commit_owned(changes)?;
     }
     Ok(())
 }
 
 /// `None` also for a row that does not decode, as an encrypted one does not.
-fn read<T: Field>(store: &mut dyn QueueStore, key: &[u8]) -> Stored<Option<T>> {
+fn read<T: for<'a> Decode<'a>>(store: &mut dyn QueueStore, key: &[u8]) -> Stored<Option<T>> {
     let row = store.first_shared(key, key)?;
-    Ok(row.and_then(|(_, value)| T::from_bytes(&value).ok()))
+    Ok(row.and_then(|(_, value)| from_shared(&value).ok()))
 }
 
 fn zero(body: &mut Bytes) {

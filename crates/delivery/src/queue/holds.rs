@@ -8,15 +8,15 @@
 use std::cmp::Reverse;
 
 use overlane_core::ordered::{OrderedMap, OrderedSet};
+use overlane_core::wire::cbor::record;
 
 use super::retries::Lane;
-use crate::codec::record;
 use crate::machine::Context;
 use crate::rows::{Stored, Table};
 use crate::{FAILING_LISTED_MAX, FAILURES_MAX, FailingMessage, Filter, MessageId, RETRIES_MAX};
 
 record! {
-    pub(super) struct Hold {
+    pub(super) struct Hold else "Hold" {
         pub(super) number: u64,
         pub(super) id: MessageId,
         pub(super) lane: Lane,

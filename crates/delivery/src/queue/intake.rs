@@ -16,6 +16,7 @@ use bytes::Bytes;
 use overlane_core::Did;
 use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::replay::{DELIVERY_NAMESPACE, MAIL_LIFE_MAX_MS, RIPE_MS};
+use overlane_core::wire::cbor::{from_shared, record};
 
 use super::ReceiveQueue;
 use super::apps::{Move, namespace};
@@ -23,7 +24,6 @@ use super::history::{Histories, extents_of, fingerprints_of, is_first_contact};
 use super::pages::{Pages, delete_parts, is_large};
 use super::refusals::Refusals;
 use crate::apps::UNDECLARED;
-use crate::codec::record;
 use crate::id::{ConversationId, conversation_id};
 use crate::lineage::{Extent, Fate, Lineage};
 use crate::machine::{Context, UNTRACKED};
@@ -57,7 +57,7 @@ const SWEEP_EVERY_MS: u64 = 60_000;
 
 record! {
     /// The durable state of an incoming conversation.
-    pub(super) struct Incoming {
+    pub(super) struct Incoming else "Incoming" {
         from: Did,
         epoch: u64,
         /// The linked peer or holder that it is charged to.
@@ -81,7 +81,7 @@ record! {
 
 /// Whether a stored [`Incoming`] may hold the headers of an incomplete message.
 pub(crate) fn may_hold_headers(value: &[u8]) -> bool {
-    let incoming = <Incoming as crate::codec::Field>::from_bytes(&value.to_vec().into());
+    let incoming = from_shared::<Incoming>(&value.to_vec().into());
     !incoming.is_ok_and(|it| it.partial.is_none())
 }
 

@@ -1,10 +1,7 @@
 //! The stored state of a page's messages. Messages are leased and acknowledged in ranges, so equal
 //! neighbours are stored once.
 
-use bytes::Bytes;
-use overlane_core::wire::cbor::Kind;
-
-use crate::codec::{CborError, Field, Reader, Writer};
+use overlane_core::wire::cbor::{CborError, Decode, Encode, Kind, Reader, Writer};
 
 /// The state of one message: three flags, then 13 bits of attempts and 16 of failures.
 #[derive(Debug, Clone, Copy, Default)]
@@ -45,18 +42,20 @@ pub(super) struct Run {
     bits: u32,
 }
 
-impl Field for Run {
-    fn write(&self, writer: &mut Writer) {
+impl Encode for Run {
+    fn encode(&self, writer: &mut Writer) {
         match self.count {
-            1 => self.bits.write(writer),
-            count => (count, self.bits).write(writer),
+            1 => self.bits.encode(writer),
+            count => (count, self.bits).encode(writer),
         }
     }
+}
 
-    fn read(reader: &mut Reader<'_>, source: &Bytes) -> Result<Self, CborError> {
+impl<'a> Decode<'a> for Run {
+    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
         let (count, bits) = match reader.peek()? {
-            Kind::Array => <(u32, u32)>::read(reader, source)?,
-            _ => (1, u32::read(reader, source)?),
+            Kind::Array => <(u32, u32)>::decode(reader)?,
+            _ => (1, u32::decode(reader)?),
         };
         Ok(Self { count, bits })
     }
@@ -84,15 +83,16 @@ pub(super) fn from_runs(runs: Vec<Run>) -> impl Iterator<Item = Mark> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use overlane_core::wire::cbor::{from_shared, to_sized_vec};
 
     #[test]
     fn ranges_are_stored_once_and_single_marks_are_still_read() {
         let single: Vec<u32> = [[1; 1_000], [8; 1_000]].concat();
         let read = |bytes: Vec<u8>| {
-            let runs = Vec::<Run>::from_bytes(&bytes.into()).unwrap();
+            let runs = from_shared::<Vec<Run>>(&bytes.into()).unwrap();
             from_runs(runs).take(2_000).collect::<Vec<_>>()
         };
-        let stored = to_runs(read(single.to_bytes()).iter()).to_bytes();
+        let stored = to_sized_vec(&to_runs(read(to_sized_vec(&single)).iter()));
         assert_eq!(stored.len(), 11);
         assert!(read(stored).iter().map(Mark::pack).eq(single));
     }

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use overlane_core::Did;
 use overlane_core::ordered::OrderedMap;
+use overlane_core::wire::cbor::record;
 
 use super::apps::Move;
 use super::marks::{Mark, Run, from_runs, to_runs};
@@ -18,7 +19,6 @@ use super::reclaim::expand;
 use super::retries::Lane;
 use super::shared::{Members, SharedPages, StoredPage, conversation_of};
 use super::usage::{Ledger, Usage};
-use crate::codec::record;
 use crate::id::ConversationId;
 use crate::machine::Context;
 use crate::rows::{Stored, Table, corrupt};
@@ -36,7 +36,7 @@ const RUN_SHARE_BYTES: usize = 576;
 
 record! {
     #[derive(Default)]
-    pub(super) struct Totals {
+    pub(super) struct Totals else "Totals" {
         /// The number of the next message.
         pub(super) next: u64,
         pub(super) messages: u64,
@@ -52,7 +52,7 @@ record! {
 }
 
 record! {
-    pub(super) struct PageRow {
+    pub(super) struct PageRow else "PageRow" {
         pub(super) conversation: ConversationId,
         pub(super) source: Source,
         /// One for each message. A large message has an empty body here and rows for its parts.

@@ -5,12 +5,10 @@
 use std::collections::VecDeque;
 use std::mem::take;
 
-use bytes::Bytes;
-use overlane_core::wire::cbor::Kind;
+use overlane_core::wire::cbor::{CborError, Decode, Encode, Kind, Reader, Writer};
 use overlane_core::{Did, TransactionDigest};
 
 use crate::RECEIPTABLE_MAX;
-use crate::codec::{CborError, Field, Reader, Writer};
 use crate::rows::{Rows, Stored, Table};
 
 /// A transaction's sender and digest.
@@ -19,21 +17,23 @@ type Entry = (Did, TransactionDigest);
 /// A list of entries. Before version 4 of the rows, a row was one bare entry.
 struct Row(Vec<Entry>);
 
-impl Field for Row {
+impl Encode for Row {
     fn size_hint(&self) -> usize {
         self.0.size_hint()
     }
 
-    fn write(&self, writer: &mut Writer) {
-        self.0.write(writer);
+    fn encode(&self, writer: &mut Writer) {
+        self.0.encode(writer);
     }
+}
 
-    fn read(reader: &mut Reader<'_>, source: &Bytes) -> Result<Self, CborError> {
+impl<'a> Decode<'a> for Row {
+    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
         let mut ahead = reader.clone();
         ahead.array()?;
         match ahead.peek()? {
-            Kind::Array => Field::read(reader, source).map(Self),
-            _ => Field::read(reader, source).map(|entry| Self(vec![entry])),
+            Kind::Array => reader.value().map(Self),
+            _ => reader.value().map(|entry| Self(vec![entry])),
         }
     }
 }

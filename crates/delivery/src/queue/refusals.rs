@@ -2,8 +2,8 @@
 
 use overlane_core::Did;
 use overlane_core::ordered::OrderedMap;
+use overlane_core::wire::cbor::record;
 
-use crate::codec::record;
 use crate::machine::Context;
 use crate::rows::{Stored, Table};
 
@@ -12,7 +12,7 @@ const REFUSALS_MAX: u64 = 4_096;
 
 record! {
     #[derive(Clone, Copy)]
-    struct Refusal {
+    struct Refusal else "Refusal" {
         /// Counts the refused conversations.
         number: u64,
         from: Did,

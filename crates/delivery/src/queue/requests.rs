@@ -9,10 +9,10 @@
 
 use overlane_core::Did;
 use overlane_core::ordered::{OrderedMap, OrderedSet};
+use overlane_core::wire::cbor::record;
 
 use super::ReceiveQueue;
 use crate::clock::era_of;
-use crate::codec::record;
 use crate::label::{Answer, Deadline, Extension, Role, split_label};
 use crate::machine::Context;
 use crate::rows::{Stored, Table};
@@ -35,7 +35,7 @@ const LAG_MAX_MS: u64 = 1_000;
 const LAGS_MAX: usize = 4_096;
 
 record! {
-    struct Waiting {
+    struct Waiting else "Waiting" {
         id: MessageId,
         from: Did,
         namespace: bytes::Bytes,

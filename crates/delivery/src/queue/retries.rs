@@ -5,9 +5,9 @@
 use bytes::Bytes;
 use overlane_core::Did;
 use overlane_core::ordered::{OrderedMap, OrderedSet};
+use overlane_core::wire::cbor::record;
 
 use crate::Filter;
-use crate::codec::record;
 use crate::machine::Context;
 use crate::rows::{Stored, Table};
 
@@ -15,7 +15,7 @@ use crate::rows::{Stored, Table};
 pub(super) type Lane = (Did, Bytes);
 
 record! {
-    struct RetryRow {
+    struct RetryRow else "RetryRow" {
         number: u64,
         lane: Lane,
         /// In Unix milliseconds.

@@ -12,11 +12,11 @@ use bytes::Bytes;
 use foldhash::HashMap;
 use overlane_core::Did;
 use overlane_core::ordered::OrderedSet;
+use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, record};
 
 use super::marks::{Mark, Run, from_runs, to_runs};
 use super::pages::{Page, PageRow, Pages, overhead};
 use super::usage::Ledger;
-use crate::codec::{CborError, Field, Reader, Writer, record};
 use crate::id::ConversationId;
 use crate::machine::Context;
 use crate::repair::{MayHaveLost, Missing};
@@ -50,7 +50,7 @@ const _: () = assert!(
 
 record! {
     /// A transaction in a shared page.
-    pub(super) struct Member {
+    pub(super) struct Member else "Member" {
         source: Source,
         namespace: Bytes,
         pub(super) body: Bytes,
@@ -59,7 +59,7 @@ record! {
 
 record! {
     /// A transaction in the index row of its page.
-    struct Listing {
+    struct Listing else "Listing" {
         conversation: ConversationId,
         from: Did,
         cost: u64,
@@ -168,7 +168,7 @@ pub(super) enum StoredPage {
     Shared(Vec<Option<Member>>),
 }
 
-impl Field for StoredPage {
+impl Encode for StoredPage {
     fn size_hint(&self) -> usize {
         match self {
             Self::Own(row) => row.size_hint(),
@@ -176,24 +176,26 @@ impl Field for StoredPage {
         }
     }
 
-    fn write(&self, writer: &mut Writer) {
+    fn encode(&self, writer: &mut Writer) {
         match self {
-            Self::Own(row) => row.write(writer),
+            Self::Own(row) => row.encode(writer),
             Self::Shared(members) if members.iter().flatten().any(Member::is_in_run) => {
-                separate_runs(members).write(writer.array(2).uint(RUNS_VERSION));
+                separate_runs(members).encode(writer.array(2).uint(RUNS_VERSION));
             }
-            Self::Shared(members) => members.write(writer.array(2).uint(VERSION)),
+            Self::Shared(members) => members.encode(writer.array(2).uint(VERSION)),
         }
     }
+}
 
-    fn read(reader: &mut Reader<'_>, source: &Bytes) -> Result<Self, CborError> {
+impl<'a> Decode<'a> for StoredPage {
+    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
         if reader.clone().array()? != 2 {
-            return PageRow::read(reader, source).map(Self::Own);
+            return PageRow::decode(reader).map(Self::Own);
         }
         reader.expect_array(2)?;
         match reader.uint()? {
-            VERSION => Field::read(reader, source).map(Self::Shared),
-            RUNS_VERSION => join_runs(Field::read(reader, source)?).map(Self::Shared),
+            VERSION => reader.value().map(Self::Shared),
+            RUNS_VERSION => join_runs(reader.value()?).map(Self::Shared),
             _ => Err(Reader::invalid(0, "version of a shared page")),
         }
     }

@@ -16,11 +16,11 @@
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use super::marks::Mark;
-use crate::codec::record;
 use crate::machine::Context;
 use crate::rows::{Stored, Table};
 use crate::{BATCH_MAX, FAILURES_MAX, Filter, MessageId};
 use overlane_core::ordered::{OrderedMap, OrderedSet};
+use overlane_core::wire::cbor::record;
 
 /// Unanswered leases in a row that make a suspect. One crash says little, and trials are slow.
 const SUSPECT_FROM: u32 = 2;
@@ -54,7 +54,7 @@ pub(super) const TURN_CHECK_MS: u64 = 2_000;
 record! {
     /// What a message's mark does not say. Without a row, each failure was an answer.
     #[derive(Clone, Copy)]
-    pub(super) struct History {
+    pub(super) struct History else "History" {
         /// Its attempts up to the last answer of a consumer or an operator.
         answered: u32,
         /// Its trials since then that a crash of the node interrupted.

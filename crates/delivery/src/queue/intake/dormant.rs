@@ -6,10 +6,10 @@
 //! message is queued twice.
 
 use overlane_core::Did;
+use overlane_core::wire::cbor::{record, to_sized_vec};
 
 use super::naming::has_queued;
 use super::{Incoming, Key, ReceiveQueue};
-use crate::codec::{Field, record};
 use crate::id::conversation_id;
 use crate::lineage::Lineage;
 use crate::machine::Context;
@@ -28,7 +28,7 @@ const BUDGET_DIVISOR: u64 = 8;
 const ROW_OVERHEAD_BYTES: u64 = 64;
 
 record! {
-    struct Dormant {
+    struct Dormant else "Dormant" {
         incoming: Incoming,
         history: Option<Packed>,
         /// The stamp of its timer.
@@ -39,7 +39,7 @@ record! {
 impl Dormant {
     /// Adds its size to the stored total, or subtracts it.
     fn count(&self, cx: &mut Context, apply: fn(u64, u64) -> u64) -> Stored {
-        let bytes = self.to_bytes().len() as u64 + ROW_OVERHEAD_BYTES;
+        let bytes = to_sized_vec(self).len() as u64 + ROW_OVERHEAD_BYTES;
         let total = apply(total_bytes(cx)?, bytes);
         cx.rows.put(Table::DormantBytes.key(&[]), &total);
         Ok(())

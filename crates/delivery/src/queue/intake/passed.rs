@@ -6,9 +6,9 @@
 //! Invariant: a message that was passed is never stored, and every run is below its conversation's next offset.
 
 use overlane_core::ordered::OrderedMap;
+use overlane_core::wire::cbor::record;
 
 use super::{Incoming, Intake, Key};
-use crate::codec::record;
 use crate::id::conversation_id;
 use crate::label::Role;
 use crate::lineage::Lineage;
@@ -25,7 +25,7 @@ const ALL_RUNS_MAX: usize = 1 << 18;
 record! {
     /// Consecutive messages whose sender was not allowed, or one message that was too large.
     #[derive(Clone, Copy)]
-    pub(super) struct Run {
+    pub(super) struct Run else "Run" {
         pub(super) first: u64,
         pub(super) end: u64,
         /// The size of the message that was too large.

@@ -9,9 +9,9 @@ use overlane_core::Did;
 use overlane_core::identity::CLOCK_SKEW_MS;
 use overlane_core::mail::MAIL_LIFE_DEFAULT_MS;
 use overlane_core::replay::MAIL_LIFE_MAX_MS;
+use overlane_core::wire::cbor::record;
 
 use crate::Source;
-use crate::codec::record;
 use crate::lineage::{Lineage, entry_at};
 use crate::machine::Context;
 use crate::rows::{Stored, Table};
@@ -21,7 +21,7 @@ const REPLACED_WITHIN_MS: u64 = 60_000;
 
 record! {
     /// A sender whose mail was turned away. Times are Unix times.
-    struct Unread {
+    struct Unread else "Unread" {
         /// The latest time at which that happened, to within [`REPLACED_WITHIN_MS`].
         latest_ms: u64,
         /// Whether a mail was rejected for good. A policy may still admit the mail that it has refused.
