@@ -10,7 +10,8 @@
 
 use overlane_core::Did;
 use overlane_core::ordered::{OrderedMap, OrderedSet};
-use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
+use overlane_core::wire::cbor::record;
+use overlane_logs::envelope_id;
 use overlane_logs::group::POST_AGE_MAX_MS;
 use overlane_logs::{Access, EnvelopeId, LogId, LogStore, LogsError};
 
@@ -33,11 +34,13 @@ pub(super) const LOST: &str = "group/lost_by_host";
 
 const ROW_VERSION: u8 = 1;
 
-/// `[id, written_ms]`: a post that its author has evicted.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct EvictedPost {
-    pub(super) id: EnvelopeId,
-    pub(super) written_ms: u64,
+record! {
+    /// `[id, written_ms]`: a post that its author has evicted.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+    pub struct EvictedPost {
+        pub(super) id: EnvelopeId [via envelope_id],
+        pub(super) written_ms: u64,
+    }
 }
 
 /// A member's audits of one group.
@@ -426,21 +429,5 @@ impl Groups {
             self.refuse_post(log, post.id, LOST, now);
         }
         Some(())
-    }
-}
-
-impl Encode for EvictedPost {
-    fn encode(&self, writer: &mut Writer) {
-        writer.array(2).value(&self.id.0).uint(self.written_ms);
-    }
-}
-
-impl<'a> Decode<'a> for EvictedPost {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(2)?;
-        Ok(Self {
-            id: overlane_recon::Id(reader.value()?),
-            written_ms: reader.uint()?,
-        })
     }
 }

@@ -5,7 +5,7 @@
 //! replies `NotHere`, as it does to any account that is not on the roster.
 
 use overlane_core::Did;
-use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, to_vec};
+use overlane_core::wire::cbor::{record, to_vec};
 use overlane_logs::LogId;
 
 use super::rows::{LEAVING_ROWS, key};
@@ -19,15 +19,19 @@ pub const LEAVING_MAX: usize = 64;
 /// How long a leave notice is retried, in milliseconds: 31 days.
 pub const LEAVING_MS: u64 = 31 * 24 * 3_600 * 1_000;
 
-/// An unconfirmed leave notice.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Leaving {
-    pub(super) owner: Did,
-    /// When it expires, on the store's clock.
-    until_ms: u64,
-    /// When it is next sent, on the monotonic clock.
-    pub(super) due_ms: u64,
-    tries: u32,
+record! {
+    /// An unconfirmed leave notice.
+    ///
+    /// `[owner, until_ms]`.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+    pub(super) struct Leaving {
+        pub(super) owner: Did,
+        /// When it expires, on the store's clock.
+        until_ms: u64,
+        /// When it is next sent, on the monotonic clock.
+        pub(super) due_ms: u64 [skip],
+        tries: u32 [skip],
+    }
 }
 
 impl Groups {
@@ -101,24 +105,5 @@ impl Groups {
 
     pub(super) fn leaving_due_ms(&self) -> Option<u64> {
         self.leaving.values().map(|it| it.due_ms).min()
-    }
-}
-
-/// `[owner, until_ms]`.
-impl Encode for Leaving {
-    fn encode(&self, writer: &mut Writer) {
-        writer.array(2).value(&self.owner).uint(self.until_ms);
-    }
-}
-
-impl<'a> Decode<'a> for Leaving {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(2)?;
-        Ok(Self {
-            owner: reader.value()?,
-            until_ms: reader.uint()?,
-            due_ms: 0,
-            tries: 0,
-        })
     }
 }

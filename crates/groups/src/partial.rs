@@ -9,7 +9,7 @@
 //! Stored rows of version 1 are still read.
 
 use overlane_core::Did;
-use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, to_vec};
+use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, record, to_vec};
 use overlane_logs::bounds::FULL_COMPARISON_MS;
 use overlane_logs::{Bookmark, Located, LogId, Numbering, Rules, Wanted};
 use overlane_recon::bounds::TOP;
@@ -55,10 +55,12 @@ pub(super) struct Part {
     pub(super) listed_below: u64,
 }
 
-#[derive(Debug, Clone, Copy)]
-struct Start {
-    host: Did,
-    bookmark: Bookmark,
+record! {
+    #[derive(Debug, Clone, Copy)]
+    struct Start {
+        host: Did,
+        bookmark: Bookmark,
+    }
 }
 
 impl Part {
@@ -333,22 +335,6 @@ impl<'a> Decode<'a> for Part {
             start: reader.value()?,
             is_whole: reader.boolean()?,
             listed_below: if is_current { reader.uint()? } else { 0 },
-        })
-    }
-}
-
-impl Encode for Start {
-    fn encode(&self, writer: &mut Writer) {
-        writer.array(2).value(&self.host).value(&self.bookmark);
-    }
-}
-
-impl<'a> Decode<'a> for Start {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(2)?;
-        Ok(Self {
-            host: reader.value()?,
-            bookmark: reader.value()?,
         })
     }
 }

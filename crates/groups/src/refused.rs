@@ -6,7 +6,7 @@
 
 use overlane_core::group::{GroupId, StoredPost};
 use overlane_core::ordered::OrderedMap;
-use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
+use overlane_core::wire::cbor::{from_slice, record, to_vec};
 use overlane_logs::{Entry, EnvelopeId, Event, LogId, LogStore, LogsError};
 
 use super::audit::LOST;
@@ -321,47 +321,13 @@ impl Groups {
     }
 }
 
-struct DroppedRow(u64);
-
-impl Encode for DroppedRow {
-    fn encode(&self, writer: &mut Writer) {
-        writer.array(2).uint(ROW_VERSION).uint(self.0);
-    }
+record! {
+    struct DroppedRow(u64): [ROW_VERSION else "dropped posts version"];
 }
 
-impl<'a> Decode<'a> for DroppedRow {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        let at = reader.at();
-        reader.expect_array(2)?;
-        if reader.uint()? != ROW_VERSION {
-            return Err(Reader::invalid(at, "dropped posts version"));
-        }
-        reader.uint().map(Self)
-    }
-}
-
-struct RefusedRow {
-    refused_ms: u64,
-    code: String,
-}
-
-impl Encode for RefusedRow {
-    fn encode(&self, writer: &mut Writer) {
-        let writer = writer.array(3).uint(ROW_VERSION);
-        writer.uint(self.refused_ms).text(&self.code);
-    }
-}
-
-impl<'a> Decode<'a> for RefusedRow {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        let at = reader.at();
-        reader.expect_array(3)?;
-        if reader.uint()? != ROW_VERSION {
-            return Err(Reader::invalid(at, "refused post version"));
-        }
-        Ok(Self {
-            refused_ms: reader.uint()?,
-            code: reader.text()?.to_owned(),
-        })
+record! {
+    struct RefusedRow: [ROW_VERSION else "refused post version"] {
+        refused_ms: u64,
+        code: String,
     }
 }

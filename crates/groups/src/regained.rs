@@ -8,7 +8,8 @@
 //! therefore repeats for another text no more often than a drawn one.
 
 use overlane_core::group::StoredPost;
-use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
+use overlane_core::wire::cbor::{from_slice, record, to_vec};
+use overlane_logs::envelope_id;
 use overlane_logs::{EnvelopeId, Event, Frame, LogId, LogStore, LogsError};
 
 use super::rows::{REFUSED_ROWS, REGAINED_ROWS, key};
@@ -27,10 +28,12 @@ pub(super) fn end_nonces_with(nonces: &mut [[u8; 24]], tails: &[NonceTail]) {
 
 const ROW_VERSION: u64 = 1;
 
-/// `[1, written_ms, post]`.
-struct RegainedRow {
-    written_ms: u64,
-    post: EnvelopeId,
+record! {
+    /// `[1, written_ms, post]`.
+    struct RegainedRow: [ROW_VERSION else "regained post version"] {
+        written_ms: u64,
+        post: EnvelopeId [via envelope_id],
+    }
 }
 
 impl RegainedRow {
@@ -106,26 +109,5 @@ impl Groups {
             }
         }
         Ok(())
-    }
-}
-
-impl Encode for RegainedRow {
-    fn encode(&self, writer: &mut Writer) {
-        let writer = writer.array(3).uint(ROW_VERSION);
-        writer.uint(self.written_ms).bytes(&self.post.0);
-    }
-}
-
-impl<'a> Decode<'a> for RegainedRow {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        let at = reader.at();
-        reader.expect_array(3)?;
-        if reader.uint()? != ROW_VERSION {
-            return Err(Reader::invalid(at, "regained post version"));
-        }
-        Ok(Self {
-            written_ms: reader.uint()?,
-            post: overlane_recon::Id(reader.byte_array()?),
-        })
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Invariant: the mark lasts until the next restore replaces it, and covers only the groups that the store had then.
 
-use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
+use overlane_core::wire::cbor::{from_slice, record, to_vec};
 use overlane_logs::{Change, LogId, LogStore};
 
 use super::rows::{GROUP_ROWS, GroupRow, MEMBER_ROWS, RESTORED_ROW, of_key};
@@ -11,12 +11,14 @@ use super::{GROUPS_MAX, Groups};
 
 const ROW_VERSION: u8 = 1;
 
-/// `[1, restored_ms, [log, …]]`.
-#[derive(Debug)]
-pub(super) struct Restored {
-    /// In Unix milliseconds.
-    pub(super) at_ms: u64,
-    logs: Vec<[u8; 32]>,
+record! {
+    /// `[1, restored_ms, [log, …]]`.
+    #[derive(Debug)]
+    pub(super) struct Restored: [ROW_VERSION] else "restore mark version" {
+        /// In Unix milliseconds.
+        pub(super) at_ms: u64,
+        logs: Vec<[u8; 32]> [max GROUPS_MAX],
+    }
 }
 
 /// Records in the store of a stopped node that it was restored from a backup at this Unix time.
@@ -89,29 +91,6 @@ impl Groups {
         match &self.restored {
             Some(restored) => restored.logs.contains(&log.0).then_some(restored.at_ms),
             None => Some(self.groups.get(log)?.order.restored_ms).filter(|at_ms| *at_ms > 0),
-        }
-    }
-}
-
-impl Encode for Restored {
-    fn encode(&self, writer: &mut Writer) {
-        writer
-            .array(3)
-            .value(&ROW_VERSION)
-            .uint(self.at_ms)
-            .list(&self.logs);
-    }
-}
-
-impl<'a> Decode<'a> for Restored {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        let at = reader.at();
-        match (reader.array()?, reader.u8()?) {
-            (3, ROW_VERSION) => Ok(Self {
-                at_ms: reader.uint()?,
-                logs: reader.list(GROUPS_MAX)?,
-            }),
-            _ => Err(Reader::invalid(at, "restore mark version")),
         }
     }
 }

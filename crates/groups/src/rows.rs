@@ -53,7 +53,7 @@
 
 use overlane_core::Did;
 use overlane_core::group::GROUP_HOSTS_MAX;
-use overlane_core::wire::cbor::{CborError, Decode, Encode, Kind, Reader, Writer};
+use overlane_core::wire::cbor::record;
 use overlane_logs::LogId;
 
 pub(super) const GROUP_ROWS: u8 = 0x90;
@@ -91,14 +91,16 @@ pub(super) const REFUSED_POST_ROWS: u8 = 0xb8;
 pub(super) const DROPPED_ROWS: u8 = 0xb9;
 pub(super) const DATE_ROWS: u8 = 0xbd;
 
-/// One group.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct GroupRow {
-    pub(super) name: String,
-    pub(super) owner: Did,
-    pub(super) least_revision: u64,
-    pub(super) hosts: Vec<Did>,
-    pub(super) roster: Option<Vec<u8>>,
+record! {
+    /// One group.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    pub(super) struct GroupRow {
+        pub(super) name: String,
+        pub(super) owner: Did,
+        pub(super) least_revision: u64,
+        pub(super) hosts: Vec<Did> [max GROUP_HOSTS_MAX],
+        pub(super) roster: Option<Vec<u8>>,
+    }
 }
 
 pub(super) fn key(kind: u8, log: &LogId, rest: &[u8]) -> Vec<u8> {
@@ -124,31 +126,4 @@ pub(super) fn ms_row(ms: u64) -> Vec<u8> {
 pub(super) fn read_ms(row: &[u8]) -> Option<u64> {
     let bytes = row.strip_prefix(&[MS_ROW_VERSION])?;
     bytes.try_into().ok().map(u64::from_be_bytes)
-}
-
-impl Encode for GroupRow {
-    fn encode(&self, writer: &mut Writer) {
-        let writer = writer.array(5).text(&self.name).value(&self.owner);
-        let writer = writer.uint(self.least_revision).list(&self.hosts);
-        match &self.roster {
-            Some(roster) => writer.bytes(roster),
-            None => writer.null(),
-        };
-    }
-}
-
-impl<'a> Decode<'a> for GroupRow {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(5)?;
-        Ok(Self {
-            name: reader.text()?.to_owned(),
-            owner: reader.value()?,
-            least_revision: reader.uint()?,
-            hosts: reader.list(GROUP_HOSTS_MAX)?,
-            roster: match reader.peek()? {
-                Kind::Null => reader.null().map(|()| None)?,
-                _ => Some(reader.bytes()?.to_vec()),
-            },
-        })
-    }
 }

@@ -6,9 +6,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use overlane_core::group::{GROUP_HOSTS_MAX, GroupId};
-use overlane_core::wire::cbor::{
-    CborError, Decode, Encode, Kind, Reader, Writer, from_slice, to_vec,
-};
+use overlane_core::wire::cbor::{from_slice, record, to_vec};
 use overlane_core::{Did, NetworkId};
 
 use super::NAME_MAX_BYTES;
@@ -27,23 +25,33 @@ const SUM_BYTES: usize = 4;
 
 const SUM_CONTEXT: &str = "overlane group ticket sum";
 
-/// An invitation to a group. It is not secret, because the roster controls access.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct GroupTicket {
-    /// The network it is on.
-    pub network: NetworkId,
-    /// The group.
-    pub group: GroupId,
-    /// The owner.
-    pub owner: Did,
-    /// The roster revision at the time of the invitation. Older rosters are rejected.
-    pub revision: u64,
-    /// The hosts.
-    pub hosts: Vec<Did>,
-    /// The owner's name for the group.
-    pub name: String,
-    /// The URL of the inviting node, if it has one.
-    pub url: Option<String>,
+record! {
+    /// An invitation to a group. It is not secret, because the roster controls access.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    pub struct GroupTicket {
+        /// The network it is on.
+        pub network: NetworkId,
+        /// The group.
+        pub group: GroupId,
+        /// The owner.
+        pub owner: Did,
+        /// The roster revision at the time of the invitation. Older rosters are rejected.
+        pub revision: u64,
+        /// The hosts.
+        pub hosts: Vec<Did> [max GROUP_HOSTS_MAX],
+        /// The owner's name for the group.
+        pub name: String,
+        /// The URL of the inviting node, if it has one.
+        pub url: Option<String>,
+    }
+    check(Self::is_within_limits) else "group ticket" at 1
+}
+
+impl GroupTicket {
+    fn is_within_limits(&self) -> bool {
+        let url_bytes = self.url.as_ref().map_or(0, String::len);
+        url_bytes <= GROUP_TICKET_URL_MAX_BYTES && super::is_name(&self.name)
+    }
 }
 
 /// The text is not a valid group ticket.
@@ -78,45 +86,6 @@ impl FromStr for GroupTicket {
             return Err(BadGroupTicket);
         }
         from_slice(bytes).map_err(|_| BadGroupTicket)
-    }
-}
-
-impl Encode for GroupTicket {
-    fn encode(&self, writer: &mut Writer) {
-        let writer = writer.array(7).value(&self.network).value(&self.group);
-        let writer = writer.value(&self.owner).uint(self.revision);
-        writer.list(&self.hosts).text(&self.name);
-        match &self.url {
-            Some(url) => writer.text(url),
-            None => writer.null(),
-        };
-    }
-}
-
-impl<'a> Decode<'a> for GroupTicket {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(7)?;
-        let at = reader.at();
-        let this = Self {
-            network: reader.value()?,
-            group: reader.value()?,
-            owner: reader.value()?,
-            revision: reader.uint()?,
-            hosts: reader.list(GROUP_HOSTS_MAX)?,
-            name: reader.text()?.to_owned(),
-            url: match reader.peek()? {
-                Kind::Null => reader.null().map(|()| None)?,
-                _ => Some(reader.text()?.to_owned()),
-            },
-        };
-        let long = this
-            .url
-            .as_ref()
-            .is_some_and(|it| it.len() > GROUP_TICKET_URL_MAX_BYTES);
-        if long || !super::is_name(&this.name) {
-            return Err(Reader::invalid(at, "group ticket"));
-        }
-        Ok(this)
     }
 }
 

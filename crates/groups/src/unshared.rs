@@ -15,7 +15,7 @@
 use overlane_core::Did;
 use overlane_core::group::{GROUP_HOSTS_MAX, Roster};
 use overlane_core::ordered::{OrderedMap, OrderedSet};
-use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, to_vec};
+use overlane_core::wire::cbor::{record, to_vec};
 use overlane_logs::{Entry, Event, Frame, LogId, LogStore, LogsError, Peer, is_evicted};
 use overlane_recon::Report;
 
@@ -59,20 +59,22 @@ pub struct Unshared {
     pub is_stuck: bool,
 }
 
-/// `[1, since_ms, from, own posts, member posts, has roster, [removed account, …], [removed host, …]]`.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Pending {
-    /// When something was last confirmed, or else when the record began, in Unix milliseconds.
-    since_ms: u64,
-    /// The counted posts are at this place in the log or later.
-    from: u64,
-    own_posts: u64,
-    member_posts: u64,
-    has_roster: bool,
-    /// Oldest first, and at most [`HISTORY_ACCOUNTS_MAX`].
-    removals: Vec<Did>,
-    /// The hosts among them that have yet to learn of it, and so still serve their followers.
-    removed_hosts: Vec<Did>,
+record! {
+    /// `[1, since_ms, from, own posts, member posts, has roster, [removed account, …], [removed host, …]]`.
+    #[derive(Debug, Clone, Default, PartialEq, Eq)]
+    pub struct Pending: [ROW_VERSION] else "unshared changes: version" {
+        /// When something was last confirmed, or else when the record began, in Unix milliseconds.
+        since_ms: u64,
+        /// The counted posts are at this place in the log or later.
+        from: u64,
+        own_posts: u64,
+        member_posts: u64,
+        has_roster: bool,
+        /// Oldest first, and at most [`HISTORY_ACCOUNTS_MAX`].
+        removals: Vec<Did> [max HISTORY_ACCOUNTS_MAX],
+        /// The hosts among them that have yet to learn of it, and so still serve their followers.
+        removed_hosts: Vec<Did> [max GROUP_HOSTS_MAX],
+    }
 }
 
 impl Pending {
@@ -461,38 +463,5 @@ impl Groups {
         let row = (!group.pending.is_empty()).then(|| to_vec(&group.pending));
         self.logs.put_row(key(UNSHARED_ROWS, &log, &[]), row);
         Some(())
-    }
-}
-
-impl Encode for Pending {
-    fn encode(&self, writer: &mut Writer) {
-        writer
-            .array(8)
-            .value(&ROW_VERSION)
-            .uint(self.since_ms)
-            .uint(self.from)
-            .uint(self.own_posts)
-            .uint(self.member_posts)
-            .boolean(self.has_roster)
-            .list(&self.removals)
-            .list(&self.removed_hosts);
-    }
-}
-
-impl<'a> Decode<'a> for Pending {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        let at = reader.at();
-        if (reader.array()?, reader.u8()?) != (8, ROW_VERSION) {
-            return Err(Reader::invalid(at, "unshared changes: version"));
-        }
-        Ok(Self {
-            since_ms: reader.uint()?,
-            from: reader.uint()?,
-            own_posts: reader.uint()?,
-            member_posts: reader.uint()?,
-            has_roster: reader.boolean()?,
-            removals: reader.list(HISTORY_ACCOUNTS_MAX)?,
-            removed_hosts: reader.list(GROUP_HOSTS_MAX)?,
-        })
     }
 }

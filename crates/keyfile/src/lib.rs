@@ -12,7 +12,7 @@ use argon2::{Algorithm, Argon2, Params, Version};
 use chacha20poly1305::aead::{Aead, KeyInit, Payload};
 use chacha20poly1305::{ChaCha20Poly1305, Nonce};
 use overlane_core::identity::{Account, AccountKey};
-use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
+use overlane_core::wire::cbor::{CborError, from_slice, record, to_vec};
 use zeroize::Zeroizing;
 
 /// The prefix of a sealed file. No protobuf key pair starts with it.
@@ -130,66 +130,25 @@ pub enum LockError {
     Platform(String),
 }
 
-/// The unencrypted header of a sealed file.
-#[derive(Debug, Clone, PartialEq, Eq)]
-struct Head {
-    kind: u8,
-    memory_kib: u32,
-    passes: u32,
-    lanes: u32,
-    salt: [u8; 16],
-    nonce: [u8; 12],
-    public: Vec<u8>,
-}
-
-impl Encode for Head {
-    fn encode(&self, writer: &mut Writer) {
-        writer
-            .array(7)
-            .uint(self.kind.into())
-            .uint(self.memory_kib.into())
-            .uint(self.passes.into())
-            .uint(self.lanes.into())
-            .bytes(&self.salt)
-            .bytes(&self.nonce)
-            .bytes(&self.public);
+record! {
+    /// The unencrypted header of a sealed file.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    struct Head {
+        kind: u8,
+        memory_kib: u32,
+        passes: u32,
+        lanes: u32,
+        salt: [u8; 16],
+        nonce: [u8; 12],
+        public: Vec<u8>,
     }
 }
 
-impl<'a> Decode<'a> for Head {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(7)?;
-        Ok(Self {
-            kind: reader.u8()?,
-            memory_kib: reader.u32()?,
-            passes: reader.u32()?,
-            lanes: reader.u32()?,
-            salt: reader.byte_array()?,
-            nonce: reader.byte_array()?,
-            public: reader.bytes()?.to_vec(),
-        })
-    }
-}
-
-/// A parsed sealed file.
-struct Parts<'a> {
-    head: &'a [u8],
-    sealed: &'a [u8],
-}
-
-impl Encode for Parts<'_> {
-    fn encode(&self, writer: &mut Writer) {
-        writer.array(2).bytes(self.head).bytes(self.sealed);
-    }
-}
-
-impl<'a> Decode<'a> for Parts<'a> {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(2)?;
-        Ok(Self {
-            head: reader.bytes()?,
-            sealed: reader.bytes()?,
-        })
+record! {
+    /// A parsed sealed file.
+    struct Parts<'a> {
+        head: &'a [u8],
+        sealed: &'a [u8],
     }
 }
 

@@ -6,7 +6,7 @@
 
 use overlane_core::identity::CLOCK_SLACK_MS;
 use overlane_core::replay::Now;
-use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
+use overlane_core::wire::cbor::record;
 
 /// The longest downtime that counts at once, and how long the wall clock must be confirmed before a longer one does.
 pub const PROBATION_MS: u64 = 3_600_000;
@@ -16,23 +16,27 @@ pub const EARLIEST_MS: u64 = 1_735_689_600_000;
 
 const ROW_VERSION: u64 = 1;
 
-/// The persistent part of an [`AgeClock`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct ClockRow {
-    /// The store's time.
-    now_ms: u64,
-    /// The latest reading of the wall clock.
-    wall_ms: u64,
-    /// How far the wall clock is ahead of the store's time for reasons that do not count, such as a past step.
-    offset_ms: u64,
-    /// Whether a peer ever confirmed the wall clock. Until then, downtime cannot be told from a correction.
-    anchored: bool,
-    /// Apparent downtime that does not count yet.
-    downtime_ms: u64,
-    /// Confirmed running time in the current probation.
-    probation_ms: u64,
-    /// The lowest confirmed reading of the current probation, advanced to now.
-    lowest_ms: u64,
+record! {
+    /// The persistent part of an [`AgeClock`].
+    ///
+    /// `[1, now, wall, offset, anchored, downtime, probation, lowest]`.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+    pub(super) struct ClockRow: [ROW_VERSION else "clock row version"] {
+        /// The store's time.
+        now_ms: u64,
+        /// The latest reading of the wall clock.
+        wall_ms: u64,
+        /// How far the wall clock is ahead of the store's time for reasons that do not count, such as a past step.
+        offset_ms: u64,
+        /// Whether a peer ever confirmed the wall clock. Until then, downtime cannot be told from a correction.
+        anchored: bool,
+        /// Apparent downtime that does not count yet.
+        downtime_ms: u64,
+        /// Confirmed running time in the current probation.
+        probation_ms: u64,
+        /// The lowest confirmed reading of the current probation, advanced to now.
+        lowest_ms: u64,
+    }
 }
 
 impl ClockRow {
@@ -203,36 +207,6 @@ impl AgeClock {
         }
         (self.saved_ms, self.changed) = (Some(self.row.now_ms), false);
         Some(self.row)
-    }
-}
-
-/// `[1, now, wall, offset, anchored, downtime, probation, lowest]`.
-impl Encode for ClockRow {
-    fn encode(&self, writer: &mut Writer) {
-        writer.array(8).uint(ROW_VERSION);
-        writer.uint(self.now_ms).uint(self.wall_ms);
-        writer.uint(self.offset_ms).boolean(self.anchored);
-        writer.uint(self.downtime_ms).uint(self.probation_ms);
-        writer.uint(self.lowest_ms);
-    }
-}
-
-impl<'a> Decode<'a> for ClockRow {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        let at = reader.at();
-        reader.expect_array(8)?;
-        if reader.uint()? != ROW_VERSION {
-            return Err(Reader::invalid(at, "clock row version"));
-        }
-        Ok(Self {
-            now_ms: reader.uint()?,
-            wall_ms: reader.uint()?,
-            offset_ms: reader.uint()?,
-            anchored: reader.boolean()?,
-            downtime_ms: reader.uint()?,
-            probation_ms: reader.uint()?,
-            lowest_ms: reader.uint()?,
-        })
     }
 }
 

@@ -15,7 +15,9 @@
 //! | `G`, log | `[1, common floor, [[author, floor]]]` |
 
 use overlane_core::ordered::OrderedMap;
-use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
+use overlane_core::wire::cbor::{
+    CborError, Decode, Encode, Reader, Writer, from_slice, record, to_vec,
+};
 use overlane_core::{Did, Fault};
 
 use super::bounds::{ENVELOPE_MAX_BYTES, FLOORS_MAX, TOMBSTONES_KEPT, TOMBSTONES_MAX};
@@ -60,12 +62,14 @@ pub(super) struct Evictions {
     examined: bool,
 }
 
-#[derive(Debug, Clone, Copy, Default)]
-struct Summary {
-    tombstones: u64,
-    highest_seq: u64,
-    /// A follower has seen every envelope that its host numbered below this.
-    settled_below: u64,
+record! {
+    #[derive(Debug, Clone, Copy, Default)]
+    struct Summary: [ROW_VERSION else "eviction row version"] {
+        tombstones: u64,
+        highest_seq: u64,
+        /// A follower has seen every envelope that its host numbered below this.
+        settled_below: u64,
+    }
 }
 
 /// The earliest accepted dates.
@@ -75,14 +79,14 @@ struct Floors {
     by_author: OrderedMap<Did, u64>,
 }
 
-struct AuthorFloor(Did, u64);
-
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Tombstone {
-    pub(super) seq: u64,
-    /// The envelope's date, or zero if the log's rules provide no dates.
-    written_ms: u64,
-    author: Did,
+record! {
+    #[derive(Debug, Clone, Copy)]
+    pub(super) struct Tombstone: [ROW_VERSION else "eviction row version"] {
+        pub(super) seq: u64,
+        /// The envelope's date, or zero if the log's rules provide no dates.
+        written_ms: u64,
+        author: Did,
+    }
 }
 
 /// Whether the code says that the log evicted the envelope, or may have. The log will never accept it.
@@ -458,45 +462,9 @@ fn expect_row(reader: &mut Reader<'_>, fields: usize) -> std::result::Result<(),
     }
 }
 
-impl Encode for Tombstone {
-    fn encode(&self, writer: &mut Writer) {
-        let writer = writer.array(4).uint(ROW_VERSION).uint(self.seq);
-        writer.uint(self.written_ms).value(&self.author);
-    }
-}
-
-impl<'a> Decode<'a> for Tombstone {
-    fn decode(reader: &mut Reader<'a>) -> std::result::Result<Self, CborError> {
-        expect_row(reader, 3)?;
-        Ok(Self {
-            seq: reader.uint()?,
-            written_ms: reader.uint()?,
-            author: reader.value()?,
-        })
-    }
-}
-
-impl Encode for Summary {
-    fn encode(&self, writer: &mut Writer) {
-        let writer = writer.array(4).uint(ROW_VERSION).uint(self.tombstones);
-        writer.uint(self.highest_seq).uint(self.settled_below);
-    }
-}
-
-impl<'a> Decode<'a> for Summary {
-    fn decode(reader: &mut Reader<'a>) -> std::result::Result<Self, CborError> {
-        expect_row(reader, 3)?;
-        Ok(Self {
-            tombstones: reader.uint()?,
-            highest_seq: reader.uint()?,
-            settled_below: reader.uint()?,
-        })
-    }
-}
-
 impl Encode for Floors {
     fn encode(&self, writer: &mut Writer) {
-        let floors = self.by_author.iter().map(|it| AuthorFloor(*it.0, *it.1));
+        let floors = self.by_author.iter();
         let writer = writer.array(3).uint(ROW_VERSION).uint(self.common_ms);
         writer.list(&floors.collect::<Vec<_>>());
     }
@@ -506,24 +474,11 @@ impl<'a> Decode<'a> for Floors {
     fn decode(reader: &mut Reader<'a>) -> std::result::Result<Self, CborError> {
         expect_row(reader, 2)?;
         let common_ms = reader.uint()?;
-        let floors: Vec<AuthorFloor> = reader.list(FLOORS_MAX)?;
+        let floors: Vec<(Did, u64)> = reader.list(FLOORS_MAX)?;
         Ok(Self {
             common_ms,
-            by_author: floors.into_iter().map(|it| (it.0, it.1)).collect(),
+            by_author: floors.into_iter().collect(),
         })
-    }
-}
-
-impl Encode for AuthorFloor {
-    fn encode(&self, writer: &mut Writer) {
-        writer.array(2).value(&self.0).uint(self.1);
-    }
-}
-
-impl<'a> Decode<'a> for AuthorFloor {
-    fn decode(reader: &mut Reader<'a>) -> std::result::Result<Self, CborError> {
-        reader.expect_array(2)?;
-        Ok(Self(reader.value()?, reader.uint()?))
     }
 }
 

@@ -7,7 +7,7 @@ use super::bounds::{CODE_MAX_BYTES, ENVELOPE_MAX_BYTES, FRAME_MAX_BYTES, NAMED_M
 use super::id::{EnvelopeId, LogId};
 use super::locate::Bookmark;
 use overlane_core::wire::cbor::{
-    CborError, CborReason, Decode, Encode, Reader, Writer, from_slice, to_vec,
+    Bounded, CborError, CborReason, Decode, Encode, Reader, Writer, from_slice, numbered, to_vec,
 };
 
 /// The sequence space a reconciliation runs over.
@@ -22,15 +22,17 @@ pub enum Space {
     Recent(Option<Bookmark>),
 }
 
-/// The role of a RECON payload in its exchange.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Turn {
-    /// A request from the initiator.
-    Ask,
-    /// A reply from the responder.
-    Answer,
-    /// A request in a dry run: the responder lists missing envelopes instead of pushing them.
-    Plan,
+numbered! {
+    /// The role of a RECON payload in its exchange.
+    #[derive(PartialOrd, Ord, Hash)]
+    pub enum Turn: u8 else "log frame: turn" {
+        /// A request from the initiator.
+        Ask = 0,
+        /// A reply from the responder.
+        Answer = 1,
+        /// A request in a dry run: the responder lists missing envelopes instead of pushing them.
+        Plan = 2,
+    }
 }
 
 /// An envelope listed in a dry run.
@@ -158,7 +160,11 @@ impl<'a> Frame<'a> {
     /// The input exceeds [`FRAME_MAX_BYTES`], or is not what [`Frame::to_bytes`] would write.
     pub fn from_bytes(bytes: &'a [u8]) -> Result<Self, CborError> {
         if bytes.len() > FRAME_MAX_BYTES {
-            return Err(over(0, FRAME_MAX_BYTES, bytes.len()));
+            let reason = CborReason::OverBound {
+                bound: FRAME_MAX_BYTES,
+                found: bytes.len(),
+            };
+            return Err(CborError { at: 0, reason });
         }
         from_slice(bytes)
     }
@@ -181,14 +187,14 @@ impl Encode for Frame<'_> {
     fn encode(&self, writer: &mut Writer) {
         match self {
             Self::Send { log, envelope } => {
-                writer.array(3).uint(0).value(&log.0).bytes(envelope);
+                writer.array(3).uint(0).value(log).bytes(envelope);
             }
             Self::SendAck { log, id, seq } => {
-                let writer = writer.array(4).uint(1).value(&log.0);
+                let writer = writer.array(4).uint(1).value(log);
                 writer.value(&id.0).uint(*seq);
             }
             Self::Push { log, seq, envelope } => {
-                let writer = writer.array(4).uint(2).value(&log.0);
+                let writer = writer.array(4).uint(2).value(log);
                 writer.uint(*seq).bytes(envelope);
             }
             Self::Recon {
@@ -202,13 +208,8 @@ impl Encode for Frame<'_> {
                     Space::Shared => (5, 1),
                     Space::Recent(_) => (6, 2),
                 };
-                let writer = writer.array(fields).uint(3).value(&log.0);
-                let turn = match turn {
-                    Turn::Ask => 0,
-                    Turn::Answer => 1,
-                    Turn::Plan => 2,
-                };
-                let writer = writer.uint(number).uint(turn).bytes(payload);
+                let writer = writer.array(fields).uint(3).value(log);
+                let writer = writer.uint(number).value(turn).bytes(payload);
                 if let Space::Recent(point) = space {
                     writer.value(point);
                 }
@@ -219,7 +220,7 @@ impl Encode for Frame<'_> {
                 code,
                 retry_ms,
             } => {
-                let writer = writer.array(5).uint(4).value(&log.0);
+                let writer = writer.array(5).uint(4).value(log);
                 let what = match what {
                     Refused::Recon => None,
                     Refused::Envelope(id) => Some(id.0),
@@ -227,10 +228,10 @@ impl Encode for Frame<'_> {
                 writer.value(&what).text(code).uint(*retry_ms);
             }
             Self::Named { log, items } => {
-                writer.array(3).uint(5).value(&log.0).bytes(items);
+                writer.array(3).uint(5).value(log).bytes(items);
             }
             Self::Feed { log, seq, envelope } => {
-                let writer = writer.array(4).uint(6).value(&log.0);
+                let writer = writer.array(4).uint(6).value(log);
                 writer.uint(*seq).bytes(envelope);
             }
         }
@@ -242,11 +243,11 @@ impl<'a> Decode<'a> for Frame<'a> {
         let at = reader.at();
         let fields = reader.array()?;
         let kind = reader.u8()?;
-        let log = LogId::read(reader)?;
+        let log = reader.value()?;
         Ok(match (kind, fields) {
             (0, 3) => Self::Send {
                 log,
-                envelope: envelope(reader)?,
+                envelope: Bounded::decode_at_most(reader, ENVELOPE_MAX_BYTES)?,
             },
             (1, 4) => Self::SendAck {
                 log,
@@ -256,7 +257,7 @@ impl<'a> Decode<'a> for Frame<'a> {
             (2, 4) => Self::Push {
                 log,
                 seq: reader.uint()?,
-                envelope: envelope(reader)?,
+                envelope: Bounded::decode_at_most(reader, ENVELOPE_MAX_BYTES)?,
             },
             (3, 5) => Self::Recon {
                 log,
@@ -265,12 +266,12 @@ impl<'a> Decode<'a> for Frame<'a> {
                 } else {
                     Space::Numbered
                 },
-                turn: turn(reader)?,
+                turn: reader.value()?,
                 payload: reader.bytes()?,
             },
             (3, 6) if reader.u8()? == 2 => Self::Recon {
                 log,
-                turn: turn(reader)?,
+                turn: reader.value()?,
                 payload: reader.bytes()?,
                 space: Space::Recent(reader.value()?),
             },
@@ -291,28 +292,16 @@ impl<'a> Decode<'a> for Frame<'a> {
             (6, 4) => Self::Feed {
                 log,
                 seq: reader.uint()?,
-                envelope: envelope(reader)?,
+                envelope: Bounded::decode_at_most(reader, ENVELOPE_MAX_BYTES)?,
             },
             _ => return Err(Reader::invalid(at, "log frame")),
         })
     }
 }
 
-fn envelope<'a>(reader: &mut Reader<'a>) -> Result<&'a [u8], CborError> {
-    let at = reader.at();
-    let bytes = reader.bytes()?;
-    if bytes.len() > ENVELOPE_MAX_BYTES {
-        return Err(over(at, ENVELOPE_MAX_BYTES, bytes.len()));
-    }
-    Ok(bytes)
-}
-
 fn code<'a>(reader: &mut Reader<'a>) -> Result<&'a str, CborError> {
     let at = reader.at();
-    let code = reader.text()?;
-    if code.len() > CODE_MAX_BYTES {
-        return Err(over(at, CODE_MAX_BYTES, code.len()));
-    }
+    let code = <&str>::decode_at_most(reader, CODE_MAX_BYTES)?;
     let plain = |it: u8| it.is_ascii_lowercase() || it.is_ascii_digit() || b"/_".contains(&it);
     if !code.bytes().all(plain) {
         return Err(Reader::invalid(at, "code"));
@@ -322,25 +311,11 @@ fn code<'a>(reader: &mut Reader<'a>) -> Result<&'a str, CborError> {
 
 fn items<'a>(reader: &mut Reader<'a>) -> Result<&'a [u8], CborError> {
     let at = reader.at();
-    let bytes = reader.bytes()?;
-    let bound = NAMED_MAX * NAMED_BYTES;
-    if bytes.len() > bound {
-        return Err(over(at, bound, bytes.len()));
-    }
+    let bytes = <&[u8]>::decode_at_most(reader, NAMED_MAX * NAMED_BYTES)?;
     if !bytes.len().is_multiple_of(NAMED_BYTES) {
         return Err(Reader::invalid(at, "log frame: named"));
     }
     Ok(bytes)
-}
-
-fn turn(reader: &mut Reader<'_>) -> Result<Turn, CborError> {
-    let at = reader.at();
-    match reader.u8()? {
-        0 => Ok(Turn::Ask),
-        1 => Ok(Turn::Answer),
-        2 => Ok(Turn::Plan),
-        _ => Err(Reader::invalid(at, "log frame: turn")),
-    }
 }
 
 fn flag(reader: &mut Reader<'_>) -> Result<bool, CborError> {
@@ -350,9 +325,4 @@ fn flag(reader: &mut Reader<'_>) -> Result<bool, CborError> {
         1 => Ok(true),
         _ => Err(Reader::invalid(at, "log frame: space")),
     }
-}
-
-fn over(at: usize, bound: usize, found: usize) -> CborError {
-    let reason = CborReason::OverBound { bound, found };
-    CborError { at, reason }
 }

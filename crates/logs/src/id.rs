@@ -1,7 +1,7 @@
 //! Log and envelope IDs.
 
 use overlane_core::group::GroupId;
-use overlane_core::wire::cbor::{CborError, Reader};
+use overlane_core::wire::cbor::record;
 use overlane_core::{Did, TransactionDigest};
 use std::fmt;
 
@@ -13,9 +13,11 @@ const INBOX_CONTEXT: &str = "overlane inbox";
 /// The same for a server's copies of an inbox, with the version of that log.
 const COPIES_CONTEXT: &str = "overlane inbox copies 1";
 
-/// The ID of a log.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct LogId(pub [u8; 32]);
+record! {
+    /// The ID of a log.
+    #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+    pub struct LogId(pub [u8; 32]);
+}
 
 impl LogId {
     /// The log of a group.
@@ -31,10 +33,6 @@ impl LogId {
     /// The log in which a server keeps copies of an account's mail.
     pub fn copies(owner: &Did) -> Self {
         Self(blake3::derive_key(COPIES_CONTEXT, &owner.0))
-    }
-
-    pub(super) fn read(reader: &mut Reader<'_>) -> Result<Self, CborError> {
-        reader.byte_array().map(Self)
     }
 }
 
@@ -64,5 +62,34 @@ impl fmt::Display for LogId {
 impl fmt::Debug for LogId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "LogId({self})")
+    }
+}
+
+/// The encoding of an [`EnvelopeId`] in a record. Its crate does not depend on the one with the traits.
+#[doc(hidden)]
+pub mod envelope_id {
+    use super::EnvelopeId;
+    use overlane_core::wire::cbor::{CborError, Reader, Writer};
+
+    pub fn encode(id: &EnvelopeId, writer: &mut Writer) {
+        writer.value(&id.0);
+    }
+
+    pub fn decode(reader: &mut Reader<'_>) -> Result<EnvelopeId, CborError> {
+        reader.value().map(overlane_recon::Id)
+    }
+}
+
+/// The encoding of an optional [`EnvelopeId`] in a record.
+pub(crate) mod optional_envelope_id {
+    use super::EnvelopeId;
+    use overlane_core::wire::cbor::{CborError, Reader, Writer};
+
+    pub(crate) fn encode(id: &Option<EnvelopeId>, writer: &mut Writer) {
+        writer.value(&id.map(|id| id.0));
+    }
+
+    pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Option<EnvelopeId>, CborError> {
+        Ok(reader.value::<Option<_>>()?.map(overlane_recon::Id))
     }
 }

@@ -16,7 +16,7 @@
 
 use overlane_core::Did;
 use overlane_core::ordered::OrderedMap;
-use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
+use overlane_core::wire::cbor::{Writer, from_slice, record, to_vec};
 
 use super::bounds::{EVICTED_PER_CALL, RANKED_AUTHORS_MAX};
 use super::id::{EnvelopeId, LogId};
@@ -31,28 +31,34 @@ pub(super) const LATE_ROWS: u8 = b'L';
 
 const ROW_VERSION: u64 = 1;
 
-/// An envelope's position among those of its author.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-#[doc(hidden)]
-pub struct Rank {
-    /// It grows with each envelope, unless its author has lost its store or gone back in time.
-    pub position: u64,
-    /// Its date.
-    pub written_ms: u64,
+record! {
+    /// An envelope's position among those of its author.
+    ///
+    /// `[position, date]`.
+    #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+    #[doc(hidden)]
+    pub struct Rank {
+        /// It grows with each envelope, unless its author has lost its store or gone back in time.
+        pub position: u64,
+        /// Its date.
+        pub written_ms: u64,
+    }
 }
 
-/// What a log knows of the order of one author's envelopes.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct AuthorRanks {
-    /// The last envelope that was not late.
-    newest: Rank,
-    /// The latest envelope that was evicted.
-    evicted: Option<Rank>,
-    /// The highest number that one has had.
-    last_seq: u64,
-    /// Whether the index may have rows of this author.
-    has_late: bool,
-    is_changed: bool,
+record! {
+    /// What a log knows of the order of one author's envelopes.
+    #[derive(Debug, Clone, Copy)]
+    pub(super) struct AuthorRanks: [ROW_VERSION else "rank row version"] {
+        /// The last envelope that was not late.
+        newest: Rank,
+        /// The latest envelope that was evicted.
+        evicted: Option<Rank>,
+        /// The highest number that one has had.
+        last_seq: u64,
+        /// Whether the index may have rows of this author.
+        has_late: bool,
+        is_changed: bool [skip],
+    }
 }
 
 impl Rank {
@@ -318,48 +324,4 @@ pub(super) fn late_key(log: &LogId, entry: &Entry, rank: Rank) -> Vec<u8> {
     row.extend_from_slice(&rank.position.to_be_bytes());
     row.extend_from_slice(&entry.id.0);
     row
-}
-
-/// `[position, date]`.
-impl Encode for Rank {
-    fn encode(&self, writer: &mut Writer) {
-        writer.array(2).uint(self.position).uint(self.written_ms);
-    }
-}
-
-impl<'a> Decode<'a> for Rank {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(2)?;
-        Ok(Self {
-            position: reader.uint()?,
-            written_ms: reader.uint()?,
-        })
-    }
-}
-
-impl Encode for AuthorRanks {
-    fn encode(&self, writer: &mut Writer) {
-        let writer = writer.array(5).uint(ROW_VERSION).value(&self.newest);
-        writer
-            .value(&self.evicted)
-            .uint(self.last_seq)
-            .boolean(self.has_late);
-    }
-}
-
-impl<'a> Decode<'a> for AuthorRanks {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        let at = reader.at();
-        reader.expect_array(5)?;
-        if reader.uint()? != ROW_VERSION {
-            return Err(Reader::invalid(at, "rank row version"));
-        }
-        Ok(Self {
-            newest: reader.value()?,
-            evicted: reader.value()?,
-            last_seq: reader.uint()?,
-            has_late: reader.boolean()?,
-            is_changed: false,
-        })
-    }
 }

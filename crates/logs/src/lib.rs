@@ -67,7 +67,7 @@ pub use any_logs::{AnyError, AnyIndex, AnyLogs};
 pub use clock::{EARLIEST_MS, PROBATION_MS};
 pub use evicted::{BELOW_FLOOR, EVICTED, is_evicted};
 pub use frame::{Frame, Named, Refused, Space, Turn};
-pub use id::{EnvelopeId, LogId, address, mail_id, shared_place};
+pub use id::{EnvelopeId, LogId, address, envelope_id, mail_id, shared_place};
 pub use image::{ImageIndex, LogImage};
 #[doc(hidden)]
 pub use late::Rank;

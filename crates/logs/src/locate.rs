@@ -1,11 +1,12 @@
 //! Finds the number at which a peer's range of a log begins, so that its reconciliations can skip the lower ones.
 
+use crate::id::optional_envelope_id;
 use std::ops::Range;
 
 use overlane_core::Did;
 use overlane_core::identity::CLOCK_SKEW_MS;
 use overlane_core::ordered::OrderedMap;
-use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
+use overlane_core::wire::cbor::record;
 use overlane_recon::Storage;
 use overlane_recon::bounds::TOP;
 
@@ -23,45 +24,58 @@ use super::store::{Entry, LogStore};
 /// The entries that a search reads at a time.
 const PAGE: usize = 256;
 
-/// A point between two numbers of a holder's log. The holder can tell from it whether it has lost envelopes since.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[doc(hidden)]
-pub struct Bookmark {
-    /// The number after the point.
-    pub seq: u64,
-    /// When the holder stored its last envelope before the point, by its store's time, or zero if it has none.
-    pub stored_ms: u64,
+record! {
+    /// A point between two numbers of a holder's log. The holder can tell from it whether it has lost envelopes since.
+    ///
+    /// `[number, stored_ms]`.
+    #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+    #[doc(hidden)]
+    pub struct Bookmark {
+        /// The number after the point.
+        pub seq: u64,
+        /// When the holder stored its last envelope before the point, by its store's time, or zero if it has none.
+        pub stored_ms: u64,
+    }
+    check(|bookmark| bookmark.seq <= NUMBER_MAX) else "bookmark"
 }
 
-/// Describes the start of a range.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[doc(hidden)]
-pub enum Wanted {
-    /// The newest envelopes, within both limits.
-    Last { entries: u64, bytes: u64 },
-    /// The envelopes behind `after`, or else those of the last `age_ms`. The search resumes at the number `from`.
-    Recent {
-        after: Option<EnvelopeId>,
-        age_ms: u64,
-        from: u64,
-    },
-    /// The envelopes behind an earlier answer, and those that have taken lower numbers since a restore.
-    After(Bookmark),
+record! {
+    /// Describes the start of a range.
+    ///
+    /// `[0, entries, bytes]`, `[1, ID or null, age_ms, number]` or `[2, bookmark]`.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+    #[doc(hidden)]
+    pub enum Wanted else "start of a range" {
+        /// The newest envelopes, within both limits.
+        Last { entries: u64, bytes: u64 } = 0,
+        /// The envelopes behind `after`, or else those of the last `age_ms`. The search resumes at the number `from`.
+        Recent {
+            after: Option<EnvelopeId> [via optional_envelope_id],
+            age_ms: u64,
+            from: u64,
+        } = 1,
+        /// The envelopes behind an earlier answer, and those that have taken lower numbers since a restore.
+        After(Bookmark) = 2,
+    }
 }
 
-/// The range of a holder's log that a peer wants.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-#[doc(hidden)]
-pub struct Located {
-    pub start: Bookmark,
-    /// The end of the log.
-    pub end: Bookmark,
-    /// The first envelope in the range.
-    pub first: Option<EnvelopeId>,
-    /// How long ago that was written.
-    pub age_ms: u64,
-    /// If not, the search has reached a limit, and can resume at `start`.
-    pub is_final: bool,
+record! {
+    /// The range of a holder's log that a peer wants.
+    ///
+    /// `[start, end, ID or null, age_ms, is final]`.
+    #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+    #[doc(hidden)]
+    pub struct Located {
+        pub start: Bookmark,
+        /// The end of the log.
+        pub end: Bookmark,
+        /// The first envelope in the range.
+        pub first: Option<EnvelopeId> [via optional_envelope_id],
+        /// How long ago that was written.
+        pub age_ms: u64,
+        /// If not, the search has reached a limit, and can resume at `start`.
+        pub is_final: bool,
+    }
 }
 
 impl<S: LogStore, R: Rules> Logs<S, R> {
@@ -406,86 +420,4 @@ fn written_ms<S: LogStore>(
 ) -> Result<Option<u64>, S::Error> {
     let envelope = store.envelope(log, entry.seq)?;
     Ok(envelope.and_then(|envelope| rules.written_ms(&envelope)))
-}
-
-/// `[number, stored_ms]`.
-impl Encode for Bookmark {
-    fn encode(&self, writer: &mut Writer) {
-        writer.array(2).uint(self.seq).uint(self.stored_ms);
-    }
-}
-
-impl<'a> Decode<'a> for Bookmark {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        let at = reader.at();
-        reader.expect_array(2)?;
-        let (seq, stored_ms) = (reader.uint()?, reader.uint()?);
-        match seq <= NUMBER_MAX {
-            true => Ok(Self { seq, stored_ms }),
-            false => Err(Reader::invalid(at, "bookmark")),
-        }
-    }
-}
-
-/// `[0, entries, bytes]`, `[1, ID or null, age_ms, number]` or `[2, bookmark]`.
-impl Encode for Wanted {
-    fn encode(&self, writer: &mut Writer) {
-        match self {
-            Self::Last { entries, bytes } => writer.array(3).uint(0).uint(*entries).uint(*bytes),
-            Self::Recent {
-                after,
-                age_ms,
-                from,
-            } => writer
-                .array(4)
-                .uint(1)
-                .value(&after.map(|id| id.0))
-                .uint(*age_ms)
-                .uint(*from),
-            Self::After(bookmark) => writer.array(2).uint(2).value(bookmark),
-        };
-    }
-}
-
-impl<'a> Decode<'a> for Wanted {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        let at = reader.at();
-        Ok(match (reader.array()?, reader.u8()?) {
-            (3, 0) => Self::Last {
-                entries: reader.uint()?,
-                bytes: reader.uint()?,
-            },
-            (4, 1) => Self::Recent {
-                after: reader.value::<Option<_>>()?.map(overlane_recon::Id),
-                age_ms: reader.uint()?,
-                from: reader.uint()?,
-            },
-            (2, 2) => Self::After(reader.value()?),
-            _ => return Err(Reader::invalid(at, "start of a range")),
-        })
-    }
-}
-
-/// `[start, end, ID or null, age_ms, is final]`.
-impl Encode for Located {
-    fn encode(&self, writer: &mut Writer) {
-        let writer = writer.array(5).value(&self.start).value(&self.end);
-        writer
-            .value(&self.first.map(|id| id.0))
-            .uint(self.age_ms)
-            .boolean(self.is_final);
-    }
-}
-
-impl<'a> Decode<'a> for Located {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(5)?;
-        Ok(Self {
-            start: reader.value()?,
-            end: reader.value()?,
-            first: reader.value::<Option<_>>()?.map(overlane_recon::Id),
-            age_ms: reader.uint()?,
-            is_final: reader.boolean()?,
-        })
-    }
 }

@@ -9,7 +9,9 @@ use super::retention::{Full, Quota, Retention};
 use super::store::Entry;
 use overlane_core::Did;
 use overlane_core::ordered::{OrderedMap, OrderedSet};
-use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
+use overlane_core::wire::cbor::{
+    CborError, Decode, Encode, Reader, Writer, from_slice, record, to_vec,
+};
 
 /// The connection slot charged for envelopes from another holder, whose original slot is unknown
 /// here.
@@ -30,11 +32,13 @@ pub enum Numbering {
     Of(Did),
 }
 
-/// A count of entries and bytes, for a whole log or for one author.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Share {
-    pub(super) entries: u64,
-    pub(super) bytes: u64,
+record! {
+    /// A count of entries and bytes, for a whole log or for one author.
+    #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+    pub(super) struct Share {
+        pub(super) entries: u64,
+        pub(super) bytes: u64,
+    }
 }
 
 #[derive(Debug, Clone)]
@@ -311,22 +315,6 @@ impl Share {
     fn take(&mut self, entry: &Entry) {
         self.entries = self.entries.saturating_sub(1);
         self.bytes = self.bytes.saturating_sub(u64::from(entry.bytes));
-    }
-}
-
-impl Encode for Share {
-    fn encode(&self, writer: &mut Writer) {
-        writer.array(2).uint(self.entries).uint(self.bytes);
-    }
-}
-
-impl<'a> Decode<'a> for Share {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(2)?;
-        Ok(Self {
-            entries: reader.uint()?,
-            bytes: reader.uint()?,
-        })
     }
 }
 

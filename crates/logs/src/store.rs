@@ -8,27 +8,33 @@
 //!   log grows.
 
 use super::id::{EnvelopeId, LogId};
+use crate::id::envelope_id;
 use overlane_core::Did;
-use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
+use overlane_core::wire::cbor::record;
 use overlane_recon::Storage;
 
-/// An envelope's metadata.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Entry {
-    /// Its number in the log. Never zero or `u64::MAX`.
-    pub seq: u64,
-    /// Its ID.
-    pub id: EnvelopeId,
-    /// Its author.
-    pub author: Did,
-    /// The connection slot that it arrived on.
-    pub slot: u32,
-    /// Its arrival time, by this node's clock.
-    pub stored_ms: u64,
-    /// The time after which it expires.
-    pub expires_ms: u64,
-    /// Its size in bytes.
-    pub bytes: u32,
+record! {
+    /// An envelope's metadata.
+    ///
+    /// Encoded as `[id, author, slot, stored_ms, expires_ms, bytes]`. The number is part of the row's
+    /// key instead.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+    pub struct Entry {
+        /// Its number in the log. Never zero or `u64::MAX`.
+        pub seq: u64 [skip],
+        /// Its ID.
+        pub id: EnvelopeId [via envelope_id],
+        /// Its author.
+        pub author: Did,
+        /// The connection slot that it arrived on.
+        pub slot: u32,
+        /// Its arrival time, by this node's clock.
+        pub stored_ms: u64,
+        /// The time after which it expires.
+        pub expires_ms: u64,
+        /// Its size in bytes.
+        pub bytes: u32,
+    }
 }
 
 /// One change of a transaction.
@@ -157,35 +163,5 @@ pub trait LogStore {
     /// The store is damaged or cannot be written, and must be reopened.
     fn maintain(&mut self) -> Result<bool, Self::Error> {
         Ok(false)
-    }
-}
-
-/// Encoded as `[id, author, slot, stored_ms, expires_ms, bytes]`. The number is part of the row's
-/// key instead.
-impl Encode for Entry {
-    fn encode(&self, writer: &mut Writer) {
-        writer
-            .array(6)
-            .value(&self.id.0)
-            .value(&self.author)
-            .value(&self.slot)
-            .value(&self.stored_ms)
-            .value(&self.expires_ms)
-            .value(&self.bytes);
-    }
-}
-
-impl<'a> Decode<'a> for Entry {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(6)?;
-        Ok(Self {
-            seq: 0,
-            id: overlane_recon::Id(reader.value()?),
-            author: reader.value()?,
-            slot: reader.value()?,
-            stored_ms: reader.value()?,
-            expires_ms: reader.value()?,
-            bytes: reader.value()?,
-        })
     }
 }

@@ -8,7 +8,7 @@
 //! markers of an inbox are deleted durably before any of its mail is sent. Deleting a mail keeps its marker.
 
 use overlane_core::ordered::OrderedMap;
-use overlane_core::wire::cbor::{CborError, Reader, Writer};
+use overlane_core::wire::cbor::{CborError, Reader, record, to_vec};
 use overlane_core::{Did, TransactionDigest};
 use overlane_logs::{AnyError, AnyLogs, EnvelopeId, Frame as LogFrame, LogId, LogStore, LogsError};
 use overlane_relay::inbox::{Inboxes, InboxesError, Outcome, OutcomeKind};
@@ -28,31 +28,26 @@ const UNSHARED_KEPT_MS: u64 = 38 * 24 * 3_600_000;
 /// The frame kind of a [`Recall`]. It differs from the kinds of all inbox frames.
 const KIND: u64 = 64;
 
-/// A peer's request to its own mail store to delete mail, and also the store's response. It never leaves the node.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[doc(hidden)]
-pub struct Recall {
-    /// The mail's destination.
-    pub owner: Did,
-    /// Matches the response to its request.
-    pub token: u64,
-    /// The mails to delete. Empty in the response.
-    pub mails: Vec<TransactionDigest>,
-    /// In the request, the mails whose markers to check. In the response, those of them that still have one.
-    pub unshared: Vec<TransactionDigest>,
+record! {
+    /// A peer's request to its own mail store to delete mail, and also the store's response. It never leaves the node.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    #[doc(hidden)]
+    pub struct Recall: [KIND] else "recall" {
+        /// The mail's destination.
+        pub owner: Did,
+        /// Matches the response to its request.
+        pub token: u64,
+        /// The mails to delete. Empty in the response.
+        pub mails: Vec<TransactionDigest> [max UNSHARED_MAX],
+        /// In the request, the mails whose markers to check. In the response, those of them that still have one.
+        pub unshared: Vec<TransactionDigest> [max UNSHARED_MAX],
+    }
 }
 
 impl Recall {
     /// Encodes the frame.
     pub fn to_bytes(&self) -> Vec<u8> {
-        let mut writer = Writer::new();
-        writer
-            .array(5)
-            .uint(KIND)
-            .value(&self.owner)
-            .uint(self.token);
-        writer.list(&self.mails).list(&self.unshared);
-        writer.into_bytes()
+        to_vec(self)
     }
 
     /// Decodes the frame.
@@ -60,16 +55,7 @@ impl Recall {
     /// # Errors
     /// The bytes are not a recall.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, CborError> {
-        let mut reader = Reader::new(bytes);
-        if (reader.array()?, reader.uint()?) != (5, KIND) {
-            return Err(Reader::invalid(0, "recall"));
-        }
-        Ok(Self {
-            owner: reader.value()?,
-            token: reader.uint()?,
-            mails: reader.list(UNSHARED_MAX)?,
-            unshared: reader.list(UNSHARED_MAX)?,
-        })
+        Reader::new(bytes).value()
     }
 }
 

@@ -7,9 +7,7 @@
 use overlane_core::TransactionDigest;
 use overlane_core::transaction::{Data, Message};
 use overlane_core::wire::bounds::DATA_MAX_BYTES;
-use overlane_core::wire::cbor::{
-    CborError, CborReason, Decode, Encode, Reader, Writer, from_slice, to_vec,
-};
+use overlane_core::wire::cbor::{CborError, CborReason, Reader, from_slice, record, to_vec};
 
 /// The marker with which the body of each mail protocol message begins.
 pub const INBOX_NAMESPACE: &str = "overlane/inbox";
@@ -17,29 +15,31 @@ pub const INBOX_NAMESPACE: &str = "overlane/inbox";
 /// The maximum length of a refusal's code.
 const CODE_MAX_BYTES: usize = 64;
 
-/// A wire message of the mail protocol.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Said {
-    /// `[0, bytes]`: a frame of [`overlane_relay::inbox::Frame`].
-    Inbox(Vec<u8>),
-    /// `[1, bytes]`: a frame of an inbox's log.
-    Log(Vec<u8>),
-    /// `[2, payload]`: hold this for its destination.
-    Deposit(Vec<u8>),
-    /// `[3, digest, code]`: that mail is not held here.
-    Refused(TransactionDigest, String),
-    /// `[4, digest]`: did you admit this message of mine?
-    Ask(TransactionDigest),
-    /// `[5, digest]`: it is admitted here, durably.
-    Have(TransactionDigest),
-    /// `[6]`: I am online; send the outcomes of my mail that you held.
-    Here,
+record! {
+    /// A wire message of the mail protocol.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    pub enum Said else "mail message" {
+        /// `[0, bytes]`: a frame of [`overlane_relay::inbox::Frame`].
+        Inbox(Vec<u8>) = 0,
+        /// `[1, bytes]`: a frame of an inbox's log.
+        Log(Vec<u8>) = 1,
+        /// `[2, payload]`: hold this for its destination.
+        Deposit(Vec<u8>) = 2,
+        /// `[3, digest, code]`: that mail is not held here.
+        Refused(TransactionDigest, String [check(|code| is_code(code)) else "refusal code"]) = 3,
+        /// `[4, digest]`: did you admit this message of mine?
+        Ask(TransactionDigest) = 4,
+        /// `[5, digest]`: it is admitted here, durably.
+        Have(TransactionDigest) = 5,
+        /// `[6]`: I am online; send the outcomes of my mail that you held.
+        Here = 6,
+    }
 }
 
 impl Said {
     /// Encodes it as a storage message. Returns `None` if it exceeds the size limit.
     pub fn to_data(&self) -> Option<Data> {
-        let body = to_vec(&Encoded(self));
+        let body = to_vec(&(INBOX_NAMESPACE, self));
         Data::parse(to_vec(&Message::Storage(&body))).ok()
     }
 
@@ -64,75 +64,14 @@ impl Said {
     }
 }
 
-/// Encodes `[namespace, message]`.
-struct Encoded<'a>(&'a Said);
-
-/// Decodes `[namespace, message]`.
-struct Decoded(Said);
-
-impl Encode for Encoded<'_> {
-    fn encode(&self, writer: &mut Writer) {
-        writer.array(2).text(INBOX_NAMESPACE).value(self.0);
-    }
+record! {
+    /// `[namespace, message]`.
+    struct Decoded(Said): [INBOX_NAMESPACE else "mail namespace" at 1];
 }
 
-impl Encode for Decoded {
-    fn encode(&self, writer: &mut Writer) {
-        Encoded(&self.0).encode(writer);
-    }
-}
-
-impl<'a> Decode<'a> for Decoded {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(2)?;
-        let at = reader.at();
-        if reader.text()? != INBOX_NAMESPACE {
-            return Err(Reader::invalid(at, "mail namespace"));
-        }
-        reader.value().map(Self)
-    }
-}
-
-impl Encode for Said {
-    fn encode(&self, writer: &mut Writer) {
-        match self {
-            Self::Inbox(frame) => writer.array(2).uint(0).bytes(frame),
-            Self::Log(frame) => writer.array(2).uint(1).bytes(frame),
-            Self::Deposit(payload) => writer.array(2).uint(2).bytes(payload),
-            Self::Refused(digest, code) => writer.array(3).uint(3).value(digest).text(code),
-            Self::Ask(digest) => writer.array(2).uint(4).value(digest),
-            Self::Have(digest) => writer.array(2).uint(5).value(digest),
-            Self::Here => writer.array(1).uint(6),
-        };
-    }
-}
-
-impl<'a> Decode<'a> for Said {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        let at = reader.at();
-        let fields = reader.array()?;
-        Ok(match (reader.u8()?, fields) {
-            (0, 2) => Self::Inbox(reader.bytes()?.to_vec()),
-            (1, 2) => Self::Log(reader.bytes()?.to_vec()),
-            (2, 2) => Self::Deposit(reader.bytes()?.to_vec()),
-            (3, 3) => Self::Refused(reader.value()?, code(reader)?),
-            (4, 2) => Self::Ask(reader.value()?),
-            (5, 2) => Self::Have(reader.value()?),
-            (6, 1) => Self::Here,
-            _ => return Err(Reader::invalid(at, "mail message")),
-        })
-    }
-}
-
-/// Reads an error code, which must be short and printable.
-fn code(reader: &mut Reader<'_>) -> Result<String, CborError> {
-    let at = reader.at();
-    let code = reader.text()?;
-    let fits = code.len() <= CODE_MAX_BYTES && code.bytes().all(|it| it.is_ascii_graphic());
-    if !fits {
-        return Err(Reader::invalid(at, "refusal code"));
-    }
-    Ok(code.to_owned())
+/// Whether an error code is short and printable.
+fn is_code(code: &str) -> bool {
+    code.len() <= CODE_MAX_BYTES && code.bytes().all(|byte| byte.is_ascii_graphic())
 }
 
 #[cfg(test)]
@@ -152,21 +91,21 @@ mod tests {
             Said::Here,
         ];
         for said in all {
-            let body = to_vec(&Encoded(&said));
+            let body = to_vec(&(INBOX_NAMESPACE, &said));
             assert!(Said::is_said(&body));
             assert_eq!(Said::from_body(&body), Ok(said.clone()));
             assert!(Said::from_body(&body[..body.len() - 1]).is_err());
             assert!(said.to_data().is_some());
         }
-        let here = hex(&to_vec(&Encoded(&Said::Here)));
+        let here = hex(&to_vec(&(INBOX_NAMESPACE, &Said::Here)));
         assert_eq!(here, "826e6f7665726c616e652f696e626f788106");
         for other in [&b""[..], b"\x82", b"\x82\x61x\x81\x06", b"OvRg"] {
             assert!(!Said::is_said(other));
             assert!(Said::from_body(other).is_err());
         }
-        let rude = to_vec(&Encoded(&Said::Refused(digest, "a b".to_owned())));
+        let rude = to_vec(&(INBOX_NAMESPACE, &Said::Refused(digest, "a b".to_owned())));
         assert!(Said::from_body(&rude).is_err());
-        let long = to_vec(&Encoded(&Said::Refused(digest, "x".repeat(65))));
+        let long = to_vec(&(INBOX_NAMESPACE, &Said::Refused(digest, "x".repeat(65))));
         assert!(Said::from_body(&long).is_err());
     }
 

@@ -5,7 +5,9 @@
 use std::path::PathBuf;
 
 use overlane_core::Did;
-use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
+use overlane_core::wire::cbor::{
+    CborError, Decode, Encode, Reader, Writer, from_slice, record, to_vec,
+};
 
 /// The most bytes in one part.
 pub const PART_BYTES: usize = 60 * 1024;
@@ -111,27 +113,29 @@ impl Note {
     }
 }
 
-/// A call to a file.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Wanted {
-    /// Its metadata.
-    About,
-    /// Some of its bytes.
-    Part {
-        /// The offset.
-        at: u64,
-        /// The most bytes to return.
-        bytes: u32,
-    },
-    /// Consecutive parts, sent as blocks before an empty answer.
-    Range {
-        /// The offset of the first.
-        at: u64,
-        /// How many, up to [`RANGE_PARTS_MAX`].
-        parts: u8,
-        /// Identifies the blocks.
-        id: [u8; 16],
-    },
+record! {
+    /// A call to a file.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+    pub enum Wanted else "file request" {
+        /// Its metadata.
+        About = 0,
+        /// Some of its bytes.
+        Part {
+            /// The offset.
+            at: u64,
+            /// The most bytes to return.
+            bytes: u32,
+        } = 1,
+        /// Consecutive parts, sent as blocks before an empty answer.
+        Range {
+            /// The offset of the first.
+            at: u64,
+            /// How many, up to [`RANGE_PARTS_MAX`].
+            parts: u8,
+            /// Identifies the blocks.
+            id: [u8; 16],
+        } = 3,
+    }
 }
 
 impl Encode for About {
@@ -152,7 +156,7 @@ impl<'a> Decode<'a> for About {
         let at = reader.at();
         let fields = reader.array()?;
         Ok(Self {
-            name: short(reader, NAME_MAX_BYTES)?,
+            name: reader.at_most_or(NAME_MAX_BYTES, "text: too long")?,
             size: reader.value()?,
             hash: reader.value()?,
             is_public: match fields {
@@ -194,7 +198,9 @@ impl<'a> Decode<'a> for Note {
         reader.expect_array(4)?;
         match reader.u8()? {
             0 => Ok(Self::Shared {
-                path: short(reader, PATH_MAX_BYTES)?.into(),
+                path: reader
+                    .at_most_or::<&str>(PATH_MAX_BYTES, "text: too long")?
+                    .into(),
                 modified_ns: reader.value()?,
                 about: reader.value()?,
             }),
@@ -206,51 +212,6 @@ impl<'a> Decode<'a> for Note {
             _ => Err(Reader::invalid(at, "file note")),
         }
     }
-}
-
-impl Encode for Wanted {
-    fn encode(&self, writer: &mut Writer) {
-        match self {
-            Self::About => writer.array(1).uint(0),
-            Self::Part { at, bytes } => writer.array(3).uint(1).value(at).value(bytes),
-            Self::Range { at, parts, id } => writer
-                .array(4)
-                .uint(3)
-                .value(at)
-                .uint((*parts).into())
-                .value(id),
-        };
-    }
-}
-
-impl<'a> Decode<'a> for Wanted {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        let at = reader.at();
-        let fields = reader.array()?;
-        match (reader.u8()?, fields) {
-            (0, 1) => Ok(Self::About),
-            (1, 3) => Ok(Self::Part {
-                at: reader.value()?,
-                bytes: reader.value()?,
-            }),
-            (3, 4) => Ok(Self::Range {
-                at: reader.value()?,
-                parts: reader.u8()?,
-                id: reader.value()?,
-            }),
-            _ => Err(Reader::invalid(at, "file request")),
-        }
-    }
-}
-
-/// Reads text, checking its length before it is copied.
-fn short(reader: &mut Reader<'_>, most: usize) -> Result<String, CborError> {
-    let at = reader.at();
-    let text = reader.text()?;
-    if text.len() > most {
-        return Err(Reader::invalid(at, "text: too long"));
-    }
-    Ok(text.to_owned())
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@
 //! the grant again, the next report repeats the revocation.
 
 use overlane_core::ordered::{OrderedMap, OrderedSet};
-use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
+use overlane_core::wire::cbor::record;
 
 use super::References;
 use super::notice::Tag;
@@ -29,9 +29,11 @@ pub enum GrantKind {
     Token,
 }
 
-/// The tags of the current grants of one kind: `[1, [tag, …]]`.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct GrantRow(Vec<Tag>);
+record! {
+    /// The tags of the current grants of one kind: `[1, [tag, …]]`.
+    #[derive(Debug, Default, PartialEq, Eq)]
+    pub(super) struct GrantRow(Vec<Tag> [max GRANTS_MAX]): [ROW_VERSION else "grants: version"];
+}
 
 #[derive(Debug, Default)]
 pub(super) struct Grants {
@@ -68,7 +70,11 @@ impl References {
         let row = GrantRow(current.keys().copied().collect());
         let stored = self.grants.stored.entry(kind).or_default();
         if *stored != row && self.failure.is_none() {
-            let change = Key::Grants(kind).holds(&row);
+            let key = match kind {
+                GrantKind::Invitation => Key::InvitationGrants,
+                GrantKind::Token => Key::TokenGrants,
+            };
+            let change = key.holds(&row);
             let mut ended = std::mem::replace(stored, row).0;
             ended.retain(|tag| !current.contains_key(tag));
             self.grants.revived.retain(|tag| !ended.contains(tag));
@@ -89,22 +95,5 @@ impl References {
             .find_map(|tag| Some((*tag, *current.get(tag)?)))?;
         revived.remove(&tag);
         Some(grant)
-    }
-}
-
-impl Encode for GrantRow {
-    fn encode(&self, writer: &mut Writer) {
-        writer.array(2).value(&ROW_VERSION).list(&self.0);
-    }
-}
-
-impl<'a> Decode<'a> for GrantRow {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        let at = reader.at();
-        reader.expect_array(2)?;
-        match reader.u8()? {
-            ROW_VERSION => reader.list(GRANTS_MAX).map(Self),
-            _ => Err(Reader::invalid(at, "grants: version")),
-        }
     }
 }

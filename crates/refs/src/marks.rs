@@ -14,7 +14,7 @@ use overlane_core::Did;
 use overlane_core::identity::CLOCK_SKEW_MS;
 use overlane_core::ordered::OrderedMap;
 use overlane_core::transaction::PROOF_TTL_MAX_MS;
-use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
+use overlane_core::wire::cbor::{from_slice, record, to_vec};
 
 use super::notice::{Mark, Notice, RESTRICTIONS_MAX, Restrictions, Tag};
 use super::returned::Returned;
@@ -44,13 +44,15 @@ const TAG_CONTEXT: &str = "overlane history mark";
 const CIPHER_CONTEXT: &str = "overlane history restrictions";
 const ROW_VERSION: u8 = 1;
 
-/// `[1, reverted_ms, [at_ms, …]]`, in Unix milliseconds.
-#[derive(Debug, Default)]
-pub(super) struct History {
-    /// When this node last learned of a revert; zero if it never has.
-    reverted_ms: u64,
-    /// The times of its marks, in ascending order.
-    marks: Vec<u64>,
+record! {
+    /// `[1, reverted_ms, [at_ms, …]]`, in Unix milliseconds.
+    #[derive(Debug, Default)]
+    pub(super) struct History: [ROW_VERSION else "history: version"] {
+        /// When this node last learned of a revert; zero if it never has.
+        reverted_ms: u64,
+        /// The times of its marks, in ascending order.
+        marks: Vec<u64> [max OWN_MARKS_MAX],
+    }
 }
 
 #[derive(Debug, Default)]
@@ -287,27 +289,6 @@ impl References {
         history.reverted_ms = history.reverted_ms.max(at_ms);
         self.marks.current = None;
         self.change(Key::History.holds(&self.marks.history));
-    }
-}
-
-impl Encode for History {
-    fn encode(&self, writer: &mut Writer) {
-        let writer = writer.array(3).value(&ROW_VERSION);
-        writer.uint(self.reverted_ms).list(&self.marks);
-    }
-}
-
-impl<'a> Decode<'a> for History {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        let at = reader.at();
-        reader.expect_array(3)?;
-        match reader.u8()? {
-            ROW_VERSION => Ok(Self {
-                reverted_ms: reader.uint()?,
-                marks: reader.list(OWN_MARKS_MAX)?,
-            }),
-            _ => Err(Reader::invalid(at, "history: version")),
-        }
     }
 }
 

@@ -14,7 +14,7 @@ use overlane_relay::refs::wire::{Hardness, Outcome, Reason};
 use super::dispatch::SERVICE_ENDED;
 use super::remotes::{Remote, Remotes};
 use super::rows::{CallId, CallRow, Key, Numbers, RemoteRow};
-use super::{Now, ReferenceCounters, References};
+use super::{GrantKind, Now, ReferenceCounters, References};
 
 /// An error loading the reference store.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -160,8 +160,15 @@ impl References {
             Key::Mark(owner) => {
                 self.marks.held.insert(owner, from_slice(value)?);
             }
-            Key::Grants(kind) => {
-                self.grants.stored.insert(kind, from_slice(value)?);
+            Key::InvitationGrants => {
+                self.grants
+                    .stored
+                    .insert(GrantKind::Invitation, from_slice(value)?);
+            }
+            Key::TokenGrants => {
+                self.grants
+                    .stored
+                    .insert(GrantKind::Token, from_slice(value)?);
             }
             Key::Repeat(id) => {
                 self.repeats.rows.insert(id, from_slice(value)?);

@@ -8,7 +8,7 @@
 //! - A mark lifts only blocks that an older mark has brought back.
 
 use overlane_core::Did;
-use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
+use overlane_core::wire::cbor::record;
 
 use super::References;
 use super::notice::{RESTRICTIONS_MAX, Restrictions};
@@ -27,21 +27,23 @@ pub struct Forgotten {
     pub unblocks: Vec<Did>,
 }
 
-/// Each list has at most [`RESTRICTIONS_MAX`] entries. A block beyond that is never lifted by a mark.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Returned {
-    /// The time of the newest returned mark.
-    at_ms: u64,
-    /// The node's blocks, as they were last set.
-    blocked: Vec<Did>,
-    /// The blocks that only returned marks have brought back.
-    added: Vec<Did>,
-    /// The latest accounts that the node has unblocked, and when, in Unix milliseconds.
-    unblocked: Vec<(Did, u64)>,
-    /// The restrictions of that mark, until the driver has saved them.
-    unsaved: Option<Restrictions>,
-    /// Whether the driver is saving some. It is not stored.
-    is_saving: bool,
+record! {
+    /// Each list has at most [`RESTRICTIONS_MAX`] entries. A block beyond that is never lifted by a mark.
+    #[derive(Debug, Clone, Default, PartialEq, Eq)]
+    pub(super) struct Returned: [ROW_VERSION else "returned restrictions: version"] {
+        /// The time of the newest returned mark.
+        at_ms: u64,
+        /// The node's blocks, as they were last set.
+        blocked: Vec<Did> [max RESTRICTIONS_MAX],
+        /// The blocks that only returned marks have brought back.
+        added: Vec<Did> [max RESTRICTIONS_MAX],
+        /// The latest accounts that the node has unblocked, and when, in Unix milliseconds.
+        unblocked: Vec<(Did, u64)>,
+        /// The restrictions of that mark, until the driver has saved them.
+        unsaved: Option<Restrictions>,
+        /// Whether the driver is saving some. It is not stored.
+        is_saving: bool [skip],
+    }
 }
 
 impl Returned {
@@ -144,39 +146,5 @@ impl References {
         if self.failure.is_none() {
             self.change(Key::Returned.holds(&self.marks.returned));
         }
-    }
-}
-
-impl Encode for Returned {
-    fn encode(&self, writer: &mut Writer) {
-        writer.array(6).value(&ROW_VERSION).uint(self.at_ms);
-        writer.list(&self.blocked).list(&self.added);
-        writer.array(self.unblocked.len());
-        for (account, at_ms) in &self.unblocked {
-            writer.array(2).value(account).uint(*at_ms);
-        }
-        writer.value(&self.unsaved);
-    }
-}
-
-impl<'a> Decode<'a> for Returned {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        let at = reader.at();
-        reader.expect_array(6)?;
-        if reader.u8()? != ROW_VERSION {
-            return Err(Reader::invalid(at, "returned restrictions: version"));
-        }
-        let mut returned = Self {
-            at_ms: reader.uint()?,
-            blocked: reader.list(RESTRICTIONS_MAX)?,
-            added: reader.list(RESTRICTIONS_MAX)?,
-            ..Self::default()
-        };
-        for _ in 0..reader.array()? {
-            reader.expect_array(2)?;
-            returned.unblocked.push((reader.value()?, reader.uint()?));
-        }
-        returned.unsaved = reader.value()?;
-        Ok(returned)
     }
 }

@@ -1,11 +1,13 @@
 //! The rows that a node keeps beside the reference tables, in the same store and the same commits.
 
 use overlane_core::Did;
-use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
+use overlane_core::wire::cbor::{
+    CborError, Decode, Encode, Reader, Writer, from_slice, record, to_vec,
+};
 use overlane_relay::refs::table::{Change, LinkId, Local, LocalObject, LocalPromise, Source};
 use overlane_relay::refs::wire::{Body, Epoch, Reason, Seq};
 
-use super::{GrantKind, NOTE_MAX_BYTES};
+use super::NOTE_MAX_BYTES;
 
 /// The key prefix of these rows: the CBOR head of a pair, then `"node"`. The tables' keys have a
 /// number there.
@@ -13,85 +15,96 @@ const PREFIX: [u8; 6] = *b"\x82\x64node";
 
 const REMOTE_VERSION: u8 = 2;
 
-/// Identifies a stored reference across restarts. Tokens are never reused.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Token(pub u64);
+record! {
+    /// Identifies a stored reference across restarts. Tokens are never reused.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+    pub struct Token(pub u64);
+}
 
-/// Identifies an open call by the frame that carried it and its index there.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct CallId {
-    pub(super) link: LinkId,
-    pub(super) epoch: Epoch,
-    pub(super) seq: Seq,
-    pub(super) index: u32,
+record! {
+    /// Identifies an open call by the frame that carried it and its index there.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+    pub struct CallId: flat {
+        pub(super) link: LinkId,
+        pub(super) epoch: Epoch,
+        pub(super) seq: Seq,
+        pub(super) index: u32,
+    }
 }
 
 impl CallId {
     /// The index of a call that waited for a promise. Its `seq` is the id of its result, which a restart keeps.
     pub(super) const PIPELINED: u32 = u32::MAX;
 
-    fn read(reader: &mut Reader<'_>) -> Result<Self, CborError> {
-        Ok(Self {
-            link: reader.value()?,
-            epoch: reader.value()?,
-            seq: reader.value()?,
-            index: reader.value()?,
-        })
-    }
-
     pub(super) fn is_pipelined(self) -> bool {
         self.index == Self::PIPELINED
     }
 }
 
-/// The key of a row.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Key {
-    /// `[0]`: the node's counters.
-    Numbers,
-    /// `[1, token]`: a kept reference, with its note, its revocation and its tickets' digests.
-    Kept(Token),
-    /// `[2, link]`: a peer, as `[2, account, epoch, its bootstrap object or null, whether it has redeemed a ticket]`.
-    Remote(LinkId),
-    /// `[3, link, epoch, frame, n]`: an unanswered call.
-    Call(CallId),
-    /// `[4, account]`: its revocations, as `[1, [tag, …]]`.
-    Revocations(Did),
-    /// `[5, link, epoch, frame, n]`: a call's repeats, as `[1, crashes, strikes, start position or null]`.
-    Repeat(CallId),
-    /// `[6]`: the calls that were failed after crashes, as `[1, [[object, method, caller, time], …]]`.
-    FatalCalls,
-    /// `[7, link]`: an owner's address, as `[1, URL]`.
-    Address(LinkId),
-    /// `[8]`: the last known revert and the node's marks, as `[1, reverted_ms, [at_ms, …]]`.
-    History,
-    /// `[9, account]`: its latest mark, as `[1, at_ms, tag, sealed]`.
-    Mark(Did),
-    /// `[10]` and `[11]`: the node's unspent invitations and its applications' tokens, as `[1, [tag, …]]`.
-    Grants(GrantKind),
-    /// `[12]`: what returned marks have restricted, as
-    /// `[1, at_ms, [blocked, …], [added, …], [[unblocked, at_ms], …], unsaved restrictions or null]`.
-    Returned,
+record! {
+    /// The key of a row.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+    pub(super) enum Key else "key of a peer row" {
+        /// `[0]`: the node's counters.
+        Numbers = 0,
+        /// `[1, token]`: a kept reference, with its note, its revocation and its tickets' digests.
+        Kept(Token) = 1,
+        /// `[2, link]`: a peer, as `[2, account, epoch, its bootstrap object or null, whether it has redeemed a ticket]`.
+        Remote(LinkId) = 2,
+        /// `[3, link, epoch, frame, n]`: an unanswered call.
+        Call(CallId [flat]) = 3,
+        /// `[4, account]`: its revocations, as `[1, [tag, …]]`.
+        Revocations(Did) = 4,
+        /// `[5, link, epoch, frame, n]`: a call's repeats, as `[1, crashes, strikes, start position or null]`.
+        Repeat(CallId [flat]) = 5,
+        /// `[6]`: the calls that were failed after crashes, as `[1, [[object, method, caller, time], …]]`.
+        FatalCalls = 6,
+        /// `[7, link]`: an owner's address, as `[1, URL]`.
+        Address(LinkId) = 7,
+        /// `[8]`: the last known revert and the node's marks, as `[1, reverted_ms, [at_ms, …]]`.
+        History = 8,
+        /// `[9, account]`: its latest mark, as `[1, at_ms, tag, sealed]`.
+        Mark(Did) = 9,
+        /// `[10]`: the node's unspent invitations, as `[1, [tag, …]]`.
+        InvitationGrants = 10,
+        /// `[11]`: its applications' tokens, as `[1, [tag, …]]`.
+        TokenGrants = 11,
+        /// `[12]`: what returned marks have restricted, as
+        /// `[1, at_ms, [blocked, …], [added, …], [[unblocked, at_ms], …], unsaved restrictions or null]`.
+        Returned = 12,
+    }
 }
 
-/// The node's counters and its bootstrap object.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Numbers {
-    pub(super) next_kept: u64,
-    pub(super) next_own_call: u64,
-    pub(super) bootstrap: Option<LocalObject>,
+record! {
+    /// The node's counters and its bootstrap object.
+    #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+    pub(super) struct Numbers {
+        pub(super) next_kept: u64,
+        pub(super) next_own_call: u64,
+        pub(super) bootstrap: Option<LocalObject>,
+    }
 }
 
-/// A reference that outlives the process.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct KeptRow {
-    pub(super) local: Local,
-    /// The application's note for recognising it.
-    pub(super) note: Vec<u8>,
-    /// The reason and explanation, if it was revoked.
-    pub(super) revoked: Option<(Reason, Vec<u8>)>,
-    /// The digests of its tickets' secrets.
-    pub(super) tickets: Vec<[u8; 32]>,
+record! {
+    /// A reference that outlives the process.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    pub(super) struct KeptRow {
+        pub(super) local: Local,
+        /// The application's note for recognising it.
+        pub(super) note: Vec<u8> [read read_note],
+        /// The reason and explanation, if it was revoked.
+        pub(super) revoked: Option<(Reason, Vec<u8>)>,
+        /// The digests of its tickets' secrets.
+        pub(super) tickets: Vec<[u8; 32]> [max super::TICKETS_MAX],
+    }
+}
+
+fn read_note(reader: &mut Reader<'_>) -> Result<Vec<u8>, CborError> {
+    let note = reader.bytes()?;
+    if note.len() > NOTE_MAX_BYTES {
+        return Err(Reader::invalid(reader.at(), "note of a stored reference"));
+    }
+    Ok(note.to_vec())
 }
 
 /// A node that references are shared with.
@@ -103,13 +116,15 @@ pub(super) struct RemoteRow {
     pub(super) has_redeemed: bool,
 }
 
-/// A call that was not answered yet.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct CallRow {
-    pub(super) from: Source,
-    pub(super) target: LocalObject,
-    pub(super) body: Body<Local>,
-    pub(super) result: Option<LocalPromise>,
+record! {
+    /// A call that was not answered yet.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    pub(super) struct CallRow {
+        pub(super) from: Source,
+        pub(super) target: LocalObject,
+        pub(super) body: Body<Local> [read Body::decode_stored],
+        pub(super) result: Option<LocalPromise>,
+    }
 }
 
 impl Key {
@@ -138,108 +153,6 @@ impl Key {
             key: self.to_bytes(),
             value: None,
         }
-    }
-}
-
-impl Encode for Key {
-    fn encode(&self, writer: &mut Writer) {
-        match self {
-            Self::Numbers => writer.array(1).uint(0),
-            Self::Kept(Token(number)) => writer.array(2).uint(1).value(number),
-            Self::Remote(link) => writer.array(2).uint(2).value(link),
-            Self::Revocations(owner) => writer.array(2).uint(4).value(owner),
-            Self::FatalCalls => writer.array(1).uint(6),
-            Self::Address(link) => writer.array(2).uint(7).value(link),
-            Self::History => writer.array(1).uint(8),
-            Self::Mark(owner) => writer.array(2).uint(9).value(owner),
-            Self::Grants(GrantKind::Invitation) => writer.array(1).uint(10),
-            Self::Grants(GrantKind::Token) => writer.array(1).uint(11),
-            Self::Returned => writer.array(1).uint(12),
-            Self::Call(call) | Self::Repeat(call) => writer
-                .array(5)
-                .uint(if matches!(self, Self::Call(_)) { 3 } else { 5 })
-                .value(&call.link)
-                .value(&call.epoch)
-                .value(&call.seq)
-                .value(&call.index),
-        };
-    }
-}
-
-impl<'a> Decode<'a> for Key {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        let at = reader.at();
-        let fields = reader.array()?;
-        match (reader.u8()?, fields) {
-            (0, 1) => Ok(Self::Numbers),
-            (1, 2) => Ok(Self::Kept(Token(reader.value()?))),
-            (2, 2) => reader.value().map(Self::Remote),
-            (3, 5) => CallId::read(reader).map(Self::Call),
-            (4, 2) => reader.value().map(Self::Revocations),
-            (5, 5) => CallId::read(reader).map(Self::Repeat),
-            (6, 1) => Ok(Self::FatalCalls),
-            (7, 2) => reader.value().map(Self::Address),
-            (8, 1) => Ok(Self::History),
-            (9, 2) => reader.value().map(Self::Mark),
-            (10, 1) => Ok(Self::Grants(GrantKind::Invitation)),
-            (11, 1) => Ok(Self::Grants(GrantKind::Token)),
-            (12, 1) => Ok(Self::Returned),
-            _ => Err(Reader::invalid(at, "key of a peer row")),
-        }
-    }
-}
-
-impl Encode for Numbers {
-    fn encode(&self, writer: &mut Writer) {
-        let writer = writer.array(3).value(&self.next_kept);
-        writer.value(&self.next_own_call).value(&self.bootstrap);
-    }
-}
-
-impl<'a> Decode<'a> for Numbers {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(3)?;
-        Ok(Self {
-            next_kept: reader.value()?,
-            next_own_call: reader.value()?,
-            bootstrap: reader.value()?,
-        })
-    }
-}
-
-impl Encode for KeptRow {
-    fn encode(&self, writer: &mut Writer) {
-        writer.array(4).value(&self.local).bytes(&self.note);
-        match &self.revoked {
-            Some((reason, said)) => writer.array(2).value(reason).bytes(said),
-            None => writer.null(),
-        };
-        writer.list(&self.tickets);
-    }
-}
-
-impl<'a> Decode<'a> for KeptRow {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        use overlane_core::wire::cbor::Kind;
-        reader.expect_array(4)?;
-        let local = reader.value()?;
-        let note = reader.bytes()?.to_vec();
-        if note.len() > NOTE_MAX_BYTES {
-            return Err(Reader::invalid(reader.at(), "note of a stored reference"));
-        }
-        let revoked = match reader.peek()? {
-            Kind::Null => reader.null().map(|()| None)?,
-            _ => {
-                reader.expect_array(2)?;
-                Some((reader.value()?, reader.bytes()?.to_vec()))
-            }
-        };
-        Ok(Self {
-            local,
-            note,
-            revoked,
-            tickets: reader.list(super::TICKETS_MAX)?,
-        })
     }
 }
 
@@ -273,25 +186,6 @@ impl<'a> Decode<'a> for RemoteRow {
             floor,
             bootstrap,
             has_redeemed,
-        })
-    }
-}
-
-impl Encode for CallRow {
-    fn encode(&self, writer: &mut Writer) {
-        let writer = writer.array(4).value(&self.from).value(&self.target);
-        writer.value(&self.body).value(&self.result);
-    }
-}
-
-impl<'a> Decode<'a> for CallRow {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(4)?;
-        Ok(Self {
-            from: reader.value()?,
-            target: reader.value()?,
-            body: Body::decode_stored(reader)?,
-            result: reader.value()?,
         })
     }
 }

@@ -7,7 +7,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use overlane_core::Did;
-use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
+use overlane_core::wire::cbor::{from_slice, record, to_vec};
 
 /// The maximum length of a ticket's URL, in bytes. A ticket with a longer one is invalid.
 pub const TICKET_URL_MAX_BYTES: usize = 256;
@@ -25,14 +25,16 @@ const SUM_BYTES: usize = 4;
 
 const SUM_CONTEXT: &str = "overlane reference ticket sum";
 
-/// A bearer token for a reference: the issuing node, its URL and a secret.
-#[derive(Clone, PartialEq, Eq)]
-pub struct Ticket {
-    /// The issuing node.
-    pub peer: Did,
-    /// That node's URL, if it has one.
-    pub url: Option<String>,
-    secret: [u8; 32],
+record! {
+    /// A bearer token for a reference: the issuing node, its URL and a secret.
+    #[derive(Clone, PartialEq, Eq)]
+    pub struct Ticket {
+        /// The issuing node.
+        pub peer: Did,
+        secret: [u8; 32],
+        /// That node's URL, if it has one.
+        pub url: Option<String> [max TICKET_URL_MAX_BYTES else "ticket address"],
+    }
 }
 
 #[doc(hidden)]
@@ -86,36 +88,6 @@ impl fmt::Debug for Ticket {
             .field("peer", &self.peer)
             .field("url", &self.url)
             .finish_non_exhaustive()
-    }
-}
-
-impl Encode for Ticket {
-    fn encode(&self, writer: &mut Writer) {
-        writer.array(3).value(&self.peer).value(&self.secret);
-        match &self.url {
-            Some(url) => writer.text(url),
-            None => writer.null(),
-        };
-    }
-}
-
-impl<'a> Decode<'a> for Ticket {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        use overlane_core::wire::cbor::Kind;
-        reader.expect_array(3)?;
-        let (peer, secret) = (reader.value()?, reader.value()?);
-        let at = reader.at();
-        let url = match reader.peek()? {
-            Kind::Null => reader.null().map(|()| None)?,
-            _ => Some(reader.text()?.to_owned()),
-        };
-        if url
-            .as_ref()
-            .is_some_and(|url| url.len() > TICKET_URL_MAX_BYTES)
-        {
-            return Err(Reader::invalid(at, "ticket address"));
-        }
-        Ok(Self { peer, url, secret })
     }
 }
 

@@ -3,7 +3,9 @@
 use overlane_core::seal::SEALED_OVERHEAD_BYTES;
 use overlane_core::transaction::{Data, Message, Namespace};
 use overlane_core::wire::bounds::DATA_MAX_BYTES;
-use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
+use overlane_core::wire::cbor::{
+    CborError, Decode, Encode, Reader, Writer, from_slice, record, to_vec,
+};
 use overlane_relay::refs::Limits;
 use overlane_relay::refs::wire::{Epoch, FRAME_MAX_BYTES};
 
@@ -27,15 +29,17 @@ const _: () = assert!(
     "every frame of references fits a transaction, also when sealed"
 );
 
-/// A wire message of the reference protocol.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum WireMessage<'a> {
-    /// Requests this epoch.
-    Begin(Epoch, Limits),
-    /// Confirms that this epoch has begun.
-    Begun(Epoch, Limits),
-    /// A frame of the tables.
-    Frame(&'a [u8]),
+record! {
+    /// A wire message of the reference protocol.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+    pub(super) enum WireMessage<'a> else "reference message" {
+        /// Requests this epoch.
+        Begin(Epoch, Limits) = 0,
+        /// Confirms that this epoch has begun.
+        Begun(Epoch, Limits) = 1,
+        /// A frame of the tables.
+        Frame(&'a [u8]) = 2,
+    }
 }
 
 impl<'a> WireMessage<'a> {
@@ -69,29 +73,6 @@ pub fn is_repeatable(body: &[u8]) -> bool {
         && matches!(reader.uint(), Ok(NUMBERED | ACK))
         && reader.uint().is_ok()
         && reader.uint().is_ok()
-}
-
-impl Encode for WireMessage<'_> {
-    fn encode(&self, writer: &mut Writer) {
-        match self {
-            Self::Begin(epoch, limits) => writer.array(3).uint(0).value(epoch).value(limits),
-            Self::Begun(epoch, limits) => writer.array(3).uint(1).value(epoch).value(limits),
-            Self::Frame(frame) => writer.array(2).uint(2).bytes(frame),
-        };
-    }
-}
-
-impl<'a> Decode<'a> for WireMessage<'a> {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        let at = reader.at();
-        let fields = reader.array()?;
-        match (reader.u8()?, fields) {
-            (0, 3) => Ok(Self::Begin(reader.value()?, reader.value()?)),
-            (1, 3) => Ok(Self::Begun(reader.value()?, reader.value()?)),
-            (2, 2) => Ok(Self::Frame(reader.bytes()?)),
-            _ => Err(Reader::invalid(at, "reference message")),
-        }
-    }
 }
 
 /// A call to a node's bootstrap object, which each end gives the other when an epoch begins.

@@ -1,7 +1,7 @@
 //! The routes of HTTP signalling, and the refusal that may come back instead of an answer.
 
 use overlane_core::wire::bounds::SIGNAL_MAX_BYTES;
-use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
+use overlane_core::wire::cbor::record;
 use overlane_core::{Coded, Did, Fault};
 
 use super::error::LinkError;
@@ -29,16 +29,20 @@ pub const URL_MAX_BYTES: usize = 512;
 
 const _: () = assert!(REFUSAL_CODE_MAX_BYTES + REFUSAL_MESSAGE_MAX_BYTES < SIGNAL_MAX_BYTES);
 
-/// A node's refusal of an offer: a stable code and a human-readable message.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Refusal {
-    /// The stable code.
-    pub code: String,
-    /// The explanation.
-    pub message: String,
-    /// The refusing node, so that a dialler whose offer crossed another knows whose link to wait
-    /// for. It is not authenticated, and used for nothing else.
-    pub refuser: Did,
+record! {
+    /// A node's refusal of an offer: a stable code and a human-readable message.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    pub struct Refusal {
+        /// The stable code.
+        pub code: String
+            [check(|code| is_printable(code, REFUSAL_CODE_MAX_BYTES)) else "refusal code"],
+        /// The explanation.
+        pub message: String
+            [check(|text| is_printable(text, REFUSAL_MESSAGE_MAX_BYTES)) else "refusal message"],
+        /// The refusing node, so that a dialler whose offer crossed another knows whose link to wait
+        /// for. It is not authenticated, and used for nothing else.
+        pub refuser: Did,
+    }
 }
 
 impl Refusal {
@@ -76,27 +80,6 @@ impl Refusal {
     }
 }
 
-impl Encode for Refusal {
-    fn encode(&self, writer: &mut Writer) {
-        writer
-            .array(3)
-            .text(&self.code)
-            .text(&self.message)
-            .bytes(&self.refuser.0);
-    }
-}
-
-impl<'a> Decode<'a> for Refusal {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(3)?;
-        Ok(Self {
-            code: read_printable(reader, REFUSAL_CODE_MAX_BYTES, "refusal code")?,
-            message: read_printable(reader, REFUSAL_MESSAGE_MAX_BYTES, "refusal message")?,
-            refuser: Did(reader.byte_array()?),
-        })
-    }
-}
-
 /// Whether a character can move a terminal's cursor, or reorder or hide text: controls, line and
 /// paragraph separators, and bidirectional or invisible formatting.
 fn is_unsafe_char(letter: char) -> bool {
@@ -117,18 +100,9 @@ pub fn printable(text: &str) -> String {
     letters.take(URL_MAX_BYTES).collect()
 }
 
-/// Reads text that is bounded and safe to print in a terminal.
-fn read_printable(
-    reader: &mut Reader<'_>,
-    max_bytes: usize,
-    what: &'static str,
-) -> Result<String, CborError> {
-    let at = reader.at();
-    let text = reader.text()?;
-    if text.len() > max_bytes || text.chars().any(is_unsafe_char) {
-        return Err(Reader::invalid(at, what));
-    }
-    Ok(text.to_owned())
+/// Whether `text` is short enough, and safe to print.
+fn is_printable(text: &str, max_bytes: usize) -> bool {
+    text.len() <= max_bytes && !text.chars().any(is_unsafe_char)
 }
 
 /// Why a node's signalling endpoint could not be reached.

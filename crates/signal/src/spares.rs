@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use overlane_core::Did;
 use overlane_core::wire::bounds::SIGNAL_MAX_BYTES;
-use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice};
+use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, record};
 
 use super::http::URL_MAX_BYTES;
 use super::url::NodeUrl;
@@ -31,15 +31,17 @@ const VERSION: u8 = 1;
 const ANNOUNCE: u8 = 17;
 const SPARES: u8 = 18;
 
-/// Another server, and the URLs at which to look for it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Spare {
-    /// The node.
-    pub did: Did,
-    /// Its URLs, the best first.
-    pub urls: Vec<NodeUrl>,
-    /// The only private address to which they may lead: the one at which its introducer sees it.
-    pub private_host: Option<IpAddr>,
+record! {
+    /// Another server, and the URLs at which to look for it.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    pub struct Spare {
+        /// The node.
+        pub did: Did,
+        /// Its URLs, the best first.
+        pub urls: Vec<NodeUrl> [max SPARE_URLS_MAX],
+        /// The only private address to which they may lead: the one at which its introducer sees it.
+        pub private_host: Option<IpAddr>,
+    }
 }
 
 impl Spare {
@@ -81,50 +83,38 @@ impl Claim {
     }
 }
 
-/// What a server tells one member.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Introduction {
-    /// The other servers that have passed its test.
-    pub spares: Vec<Spare>,
-    /// The sender's own claim.
-    pub claim: Claim,
-    /// The IPv4 address from which the member has dialled.
-    pub seen_at: Option<[u8; 4]>,
-    /// The member's own URLs that have passed; `None` during the first test.
-    pub passed: Option<Vec<NodeUrl>>,
+record! {
+    /// What a server tells one member.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    pub struct Introduction: flat {
+        /// The other servers that have passed its test.
+        pub spares: Vec<Spare> [max SPARES_MAX],
+        /// The sender's own claim.
+        pub claim: Claim,
+        /// The IPv4 address from which the member has dialled.
+        pub seen_at: Option<[u8; 4]>,
+        /// The member's own URLs that have passed; `None` during the first test.
+        pub passed: Option<Vec<NodeUrl>> [max SPARE_URLS_MAX],
+    }
 }
 
-/// A request about spares, or its reply.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum SpareMessage {
-    /// To a configured peer: test this claim, and name the other servers.
-    Announce(Claim),
-    /// The reply to Announce. It is also sent as a request after each change.
-    Spares(Introduction),
+record! {
+    /// A request about spares, or its reply.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    #[non_exhaustive]
+    pub enum SpareMessage: [VERSION] else "kind of message about spares" {
+        /// To a configured peer: test this claim, and name the other servers.
+        Announce(Claim) = ANNOUNCE,
+        /// The reply to Announce. It is also sent as a request after each change.
+        Spares(Introduction [flat]) = SPARES,
+    }
 }
 
 impl SpareMessage {
     /// The bytes for an Offer or Answer of the ring.
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut writer = Writer::append(MARKER.to_vec());
-        match self {
-            Self::Announce(claim) => {
-                writer
-                    .array(3)
-                    .value(&VERSION)
-                    .value(&ANNOUNCE)
-                    .value(claim);
-            }
-            Self::Spares(introduction) => {
-                writer.array(6).value(&VERSION).value(&SPARES);
-                writer
-                    .list(&introduction.spares)
-                    .value(&introduction.claim)
-                    .value(&introduction.seen_at);
-                writer.value(&introduction.passed.clone().map(Passed));
-            }
-        }
+        writer.value(self);
         writer.into_bytes()
     }
 
@@ -141,106 +131,25 @@ impl SpareMessage {
     }
 }
 
-impl<'a> Decode<'a> for SpareMessage {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        let at = reader.at();
-        match (reader.array()?, reader.u8()?, reader.u8()?) {
-            (3, VERSION, ANNOUNCE) => Ok(Self::Announce(reader.value()?)),
-            (6, VERSION, SPARES) => Ok(Self::Spares(Introduction {
-                spares: reader.list(SPARES_MAX)?,
-                claim: reader.value()?,
-                seen_at: reader.value()?,
-                passed: reader.value::<Option<Passed>>()?.map(|Passed(urls)| urls),
-            })),
-            _ => Err(Reader::invalid(at, "kind of message about spares")),
-        }
+record! {
+    /// A spare that a member remembers.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    pub struct KnownSpare {
+        /// As it was last introduced.
+        pub spare: Spare,
+        /// The Unix time since which no configured peer has named it.
+        pub missing_since_ms: Option<u64>,
     }
 }
 
-/// A spare that a member remembers.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct KnownSpare {
-    /// As it was last introduced.
-    pub spare: Spare,
-    /// The Unix time since which no configured peer has named it.
-    pub missing_since_ms: Option<u64>,
-}
-
-/// What a node keeps about servers across restarts.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct SavedServers {
-    /// Its own URLs, as they were given for invitations, the latest first.
-    pub invited_at: Vec<NodeUrl>,
-    /// Its spares, the best first.
-    pub spares: Vec<KnownSpare>,
-}
-
-impl Encode for SavedServers {
-    fn encode(&self, writer: &mut Writer) {
-        writer
-            .array(3)
-            .value(&VERSION)
-            .list(&self.invited_at)
-            .list(&self.spares);
-    }
-}
-
-impl<'a> Decode<'a> for SavedServers {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        let at = reader.at();
-        match (reader.array()?, reader.u8()?) {
-            (3, VERSION) => Ok(Self {
-                invited_at: reader.list(CLAIMED_MAX)?,
-                spares: reader.list(SPARES_MAX)?,
-            }),
-            _ => Err(Reader::invalid(at, "version of the saved servers")),
-        }
-    }
-}
-
-impl Encode for KnownSpare {
-    fn encode(&self, writer: &mut Writer) {
-        writer
-            .array(2)
-            .value(&self.spare)
-            .value(&self.missing_since_ms);
-    }
-}
-
-impl<'a> Decode<'a> for KnownSpare {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(2)?;
-        Ok(Self {
-            spare: reader.value()?,
-            missing_since_ms: reader.value()?,
-        })
-    }
-}
-
-impl Encode for Spare {
-    fn encode(&self, writer: &mut Writer) {
-        let octets = self.private_host.map(|host| match host {
-            IpAddr::V4(host) => host.to_ipv6_mapped().octets(),
-            IpAddr::V6(host) => host.octets(),
-        });
-        writer
-            .array(3)
-            .value(&self.did)
-            .list(&self.urls)
-            .value(&octets);
-    }
-}
-
-impl<'a> Decode<'a> for Spare {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(3)?;
-        Ok(Self {
-            did: reader.value()?,
-            urls: reader.list(SPARE_URLS_MAX)?,
-            private_host: reader
-                .value::<Option<[u8; 16]>>()?
-                .map(|octets| IpAddr::from(octets).to_canonical()),
-        })
+record! {
+    /// What a node keeps about servers across restarts.
+    #[derive(Debug, Clone, Default, PartialEq, Eq)]
+    pub struct SavedServers: [VERSION] else "version of the saved servers" {
+        /// Its own URLs, as they were given for invitations, the latest first.
+        pub invited_at: Vec<NodeUrl> [max CLAIMED_MAX],
+        /// Its spares, the best first.
+        pub spares: Vec<KnownSpare> [max SPARES_MAX],
     }
 }
 
@@ -260,20 +169,6 @@ impl<'a> Decode<'a> for Claim {
             port: Some(reader.u16()?).filter(|&port| port != 0),
             urls: reader.list(CLAIMED_MAX)?,
         })
-    }
-}
-
-struct Passed(Vec<NodeUrl>);
-
-impl Encode for Passed {
-    fn encode(&self, writer: &mut Writer) {
-        writer.list(&self.0);
-    }
-}
-
-impl<'a> Decode<'a> for Passed {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.list(SPARE_URLS_MAX).map(Self)
     }
 }
 

@@ -18,7 +18,7 @@ use overlane_core::Did;
 use overlane_core::group::{GroupError, GroupId, Roster};
 use overlane_core::identity::{Verified, VerifyContext};
 use overlane_core::ordered::OrderedMap;
-use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
+use overlane_core::wire::cbor::{from_slice, record, to_vec};
 use overlane_logs::{Access, LogId, LogStore, LogsError};
 
 use super::search::NO_EPOCH;
@@ -69,11 +69,13 @@ pub(crate) struct RosterFetch {
     due_ms: u64,
 }
 
-/// A row: `[last, roster]`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct EarlierRow {
-    pub(super) last: bool,
-    pub(super) roster: Vec<u8>,
+record! {
+    /// A row: `[last, roster]`.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    pub(super) struct EarlierRow {
+        pub(super) last: bool,
+        pub(super) roster: Vec<u8>,
+    }
 }
 
 impl EarlierRosters {
@@ -429,22 +431,6 @@ pub(super) fn ask_earlier(log: LogId, epoch: u64) -> WireMessage<'static> {
 
 pub(super) fn earlier_row(log: &LogId, epoch: u64) -> Vec<u8> {
     key(EARLIER_ROWS, log, &epoch.to_be_bytes())
-}
-
-impl Encode for EarlierRow {
-    fn encode(&self, writer: &mut Writer) {
-        writer.array(2).boolean(self.last).bytes(&self.roster);
-    }
-}
-
-impl<'a> Decode<'a> for EarlierRow {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(2)?;
-        Ok(Self {
-            last: reader.boolean()?,
-            roster: reader.bytes()?.to_vec(),
-        })
-    }
 }
 
 #[cfg(test)]

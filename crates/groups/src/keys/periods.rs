@@ -8,7 +8,7 @@
 //! decides what the node asks for.
 
 use overlane_core::Did;
-use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, to_vec};
+use overlane_core::wire::cbor::{record, to_vec};
 use overlane_logs::LogId;
 
 use crate::history::{HISTORY_ACCOUNTS_MAX, History, Role};
@@ -25,17 +25,22 @@ pub(crate) const PERIODS_SENT_MAX: usize = 32;
 
 const ROW_VERSION: u64 = 1;
 
-/// The ended memberships of one group. Its row is `[1, [[account, from_ms, to_ms], …]]`.
-#[derive(Debug, Default)]
-pub(crate) struct Periods(Vec<Period>);
+record! {
+    /// The ended memberships of one group. Its row is `[1, [[account, from_ms, to_ms], …]]`.
+    #[derive(Debug, Default)]
+    pub(crate) struct Periods(Vec<Period> [max PERIODS_MAX]):
+        [ROW_VERSION else "group periods: version"];
+}
 
-/// `[account, from_ms, to_ms]`: a membership that has ended.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[doc(hidden)]
-pub struct Period {
-    account: Did,
-    from_ms: u64,
-    to_ms: u64,
+record! {
+    /// `[account, from_ms, to_ms]`: a membership that has ended.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+    #[doc(hidden)]
+    pub struct Period {
+        account: Did,
+        from_ms: u64,
+        to_ms: u64,
+    }
 }
 
 impl Periods {
@@ -195,41 +200,6 @@ impl Groups {
             let row = key(PERIOD_ROWS, &log, &[]);
             self.logs.put_row(row, Some(to_vec(&group.keyring.periods)));
         }
-    }
-}
-
-impl Encode for Periods {
-    fn encode(&self, writer: &mut Writer) {
-        writer.array(2).uint(ROW_VERSION).list(&self.0);
-    }
-}
-
-impl<'a> Decode<'a> for Periods {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        let at = reader.at();
-        reader.expect_array(2)?;
-        if reader.uint()? != ROW_VERSION {
-            return Err(Reader::invalid(at, "group periods: version"));
-        }
-        reader.list(PERIODS_MAX).map(Self)
-    }
-}
-
-impl Encode for Period {
-    fn encode(&self, writer: &mut Writer) {
-        let writer = writer.array(3).value(&self.account);
-        writer.uint(self.from_ms).uint(self.to_ms);
-    }
-}
-
-impl<'a> Decode<'a> for Period {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(3)?;
-        Ok(Self {
-            account: reader.value()?,
-            from_ms: reader.uint()?,
-            to_ms: reader.uint()?,
-        })
     }
 }
 

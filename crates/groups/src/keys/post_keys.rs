@@ -10,7 +10,7 @@ use overlane_core::Did;
 use overlane_core::group::{GroupId, GroupKey, POST_MAX_BYTES, Post, StoredPost};
 use overlane_core::identity::CLOCK_SLACK_MS;
 use overlane_core::seal::SealingKey;
-use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice};
+use overlane_core::wire::cbor::{from_slice, record};
 use overlane_logs::{Access, Entry, EnvelopeId, LogId, LogStore, LogsError, address};
 use overlane_recon::Id;
 use zeroize::Zeroizing;
@@ -37,11 +37,13 @@ pub(crate) enum AskedPost<'a> {
 
 const ROW_VERSION: u8 = 1;
 
-/// `[post, key]`, where the key is encrypted under the secret of its message.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct MaskedPostKey {
-    id: [u8; 32],
-    key: [u8; 32],
+record! {
+    /// `[post, key]`, where the key is encrypted under the secret of its message.
+    #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+    pub struct MaskedPostKey {
+        id: [u8; 32],
+        key: [u8; 32],
+    }
 }
 
 impl Group {
@@ -259,21 +261,5 @@ impl Groups {
             }
         }
         Ok(())
-    }
-}
-
-impl Encode for MaskedPostKey {
-    fn encode(&self, writer: &mut Writer) {
-        writer.array(2).value(&self.id).value(&self.key);
-    }
-}
-
-impl<'a> Decode<'a> for MaskedPostKey {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(2)?;
-        Ok(Self {
-            id: reader.value()?,
-            key: reader.value()?,
-        })
     }
 }

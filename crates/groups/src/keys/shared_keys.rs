@@ -15,7 +15,9 @@ use overlane_core::group::{
 use overlane_core::identity::{Life, Verified, VerifyContext};
 use overlane_core::ordered::OrderedSet;
 use overlane_core::wire::bounds::DATA_MAX_BYTES;
-use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
+use overlane_core::wire::cbor::{
+    CborError, Decode, Encode, Reader, Writer, from_slice, record, to_vec,
+};
 use overlane_logs::LogId;
 use zeroize::Zeroizing;
 
@@ -61,11 +63,13 @@ pub struct KeyBundle {
     part: u8,
 }
 
-/// `[epoch, key]`, encrypted under the bundle's secret. An epoch's second key directly follows its first.
-#[derive(Debug, Clone, PartialEq, Eq)]
-struct MaskedKey {
-    epoch: u64,
-    key: [u8; 32],
+record! {
+    /// `[epoch, key]`, encrypted under the bundle's secret. An epoch's second key directly follows its first.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    struct MaskedKey {
+        epoch: u64,
+        key: [u8; 32],
+    }
 }
 
 /// A part with the owner's signature. Its row is the signed statement.
@@ -331,22 +335,6 @@ impl<'a> Decode<'a> for KeyBundle {
             return Err(Reader::invalid(at, "shared keys: part"));
         }
         Ok(bundle)
-    }
-}
-
-impl Encode for MaskedKey {
-    fn encode(&self, writer: &mut Writer) {
-        writer.array(2).uint(self.epoch).value(&self.key);
-    }
-}
-
-impl<'a> Decode<'a> for MaskedKey {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(2)?;
-        Ok(Self {
-            epoch: reader.uint()?,
-            key: reader.value()?,
-        })
     }
 }
 

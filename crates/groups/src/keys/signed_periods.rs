@@ -8,7 +8,9 @@
 use overlane_core::Did;
 use overlane_core::group::{GroupError, GroupId, HistorySubject, SignedHistory};
 use overlane_core::identity::{Verified, VerifyContext};
-use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
+use overlane_core::wire::cbor::{
+    CborError, Decode, Encode, Reader, Writer, from_slice, record, to_vec,
+};
 use overlane_logs::LogId;
 
 use super::periods::{PERIODS_SENT_MAX, Period};
@@ -31,9 +33,12 @@ pub struct PeriodList {
     periods: Vec<Period>,
 }
 
-/// The lists of a node's histories, and at most one whose history has yet to arrive. Its row is `[1, [list, …]]`.
-#[derive(Debug, Default)]
-pub(crate) struct SignedPeriods(Vec<SignedHistory>);
+record! {
+    /// The lists of a node's histories, and at most one whose history has yet to arrive. Its row is `[1, [list, …]]`.
+    #[derive(Debug, Default)]
+    pub(crate) struct SignedPeriods(Vec<SignedHistory> [max BRANCHES_MAX]):
+        [VERSION else "signed group periods: version"];
+}
 
 impl SignedPeriods {
     fn retain_current(&mut self, histories: &Histories) {
@@ -145,22 +150,5 @@ impl<'a> Decode<'a> for PeriodList {
             revision: reader.uint()?,
             periods: reader.list(PERIODS_SENT_MAX)?,
         })
-    }
-}
-
-impl Encode for SignedPeriods {
-    fn encode(&self, writer: &mut Writer) {
-        writer.array(2).uint(VERSION).list(&self.0);
-    }
-}
-
-impl<'a> Decode<'a> for SignedPeriods {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        let at = reader.at();
-        reader.expect_array(2)?;
-        if reader.uint()? != VERSION {
-            return Err(Reader::invalid(at, "signed group periods: version"));
-        }
-        reader.list(BRANCHES_MAX).map(Self)
     }
 }

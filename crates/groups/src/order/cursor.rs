@@ -10,7 +10,9 @@ use std::str::FromStr;
 
 use overlane_core::Did;
 use overlane_core::group::GroupId;
-use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
+use overlane_core::wire::cbor::{
+    CborError, Decode, Encode, Reader, Writer, from_slice, record, to_vec,
+};
 
 use super::Order;
 use super::mark::Mark;
@@ -48,23 +50,27 @@ pub struct GroupCursor {
     spans: Vec<Span>,
 }
 
-/// Whose numbers a cursor counts in.
-#[derive(Debug, Clone, PartialEq, Eq)]
-struct Origin {
-    group: GroupId,
-    node: Did,
-    terms: Vec<u64>,
+record! {
+    /// Whose numbers a cursor counts in.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    struct Origin {
+        group: GroupId,
+        node: Did,
+        terms: Vec<u64> [max CURSOR_TERMS_MAX],
+    }
 }
 
-/// Consecutive posts of one stream that a reader has passed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Span {
-    /// A hash of the author and the stream's id.
-    stream: [u8; 8],
-    first: u16,
-    last: u16,
-    /// A later post is another one, even if its author has used the place before.
-    newest_ms: u64,
+record! {
+    /// Consecutive posts of one stream that a reader has passed.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+    struct Span {
+        /// A hash of the author and the stream's id.
+        stream: [u8; 8],
+        first: u16,
+        last: u16,
+        /// A later post is another one, even if its author has used the place before.
+        newest_ms: u64,
+    }
 }
 
 /// The posts after a [`GroupCursor`].
@@ -343,46 +349,6 @@ impl<'a> Decode<'a> for GroupCursor {
             next: reader.uint()?,
             origin: reader.value()?,
             spans: reader.list(CURSOR_SPANS_MAX)?,
-        })
-    }
-}
-
-impl Encode for Origin {
-    fn encode(&self, writer: &mut Writer) {
-        writer
-            .array(3)
-            .bytes(&self.group.0)
-            .value(&self.node)
-            .list(&self.terms);
-    }
-}
-
-impl<'a> Decode<'a> for Origin {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(3)?;
-        Ok(Self {
-            group: GroupId(reader.byte_array()?),
-            node: reader.value()?,
-            terms: reader.list(CURSOR_TERMS_MAX)?,
-        })
-    }
-}
-
-impl Encode for Span {
-    fn encode(&self, writer: &mut Writer) {
-        writer.array(4).bytes(&self.stream).uint(self.first.into());
-        writer.uint(self.last.into()).uint(self.newest_ms);
-    }
-}
-
-impl<'a> Decode<'a> for Span {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(4)?;
-        Ok(Self {
-            stream: reader.byte_array()?,
-            first: reader.u16()?,
-            last: reader.u16()?,
-            newest_ms: reader.uint()?,
         })
     }
 }

@@ -16,6 +16,7 @@
 //! the random bytes alone, and not on stored state.
 
 use overlane_core::group::StoredPost;
+use overlane_core::wire::cbor::record;
 use overlane_logs::Rank;
 
 const FIRST_TAG: [u8; 4] = [0x9f, 0x4c, 0xb7, 0x10];
@@ -24,11 +25,13 @@ const LATER_TAG: [u8; 4] = [0x9f, 0x4c, 0xb7, 0x11];
 /// The id of a stream. It has 48 bits, and later streams have higher ids.
 pub(super) type Stream = u64;
 
-/// The point after the first `count` posts of a stream. The default is the start of all streams.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Place {
-    pub(super) stream: Stream,
-    pub(super) count: u16,
+record! {
+    /// The point after the first `count` posts of a stream. The default is the start of all streams.
+    #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+    pub(super) struct Place {
+        pub(super) stream: Stream,
+        pub(super) count: u16,
+    }
 }
 
 impl Place {

@@ -36,6 +36,7 @@ mod writing;
 use overlane_core::Did;
 use overlane_core::group::GroupId;
 use overlane_core::ordered::{OrderedMap, OrderedSet};
+use overlane_core::wire::cbor::record;
 use overlane_logs::{EnvelopeId, LogId, Numbering};
 
 use super::state::Stage;
@@ -67,18 +68,20 @@ const GAPS_MAX: usize = 16;
 /// The most nested branches whose held posts are numbered without a wait.
 const BRANCH_DEPTH_MAX: usize = 64;
 
-/// Posts that never arrived, so that their author's later posts were released without them.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize)]
-#[non_exhaustive]
-pub struct Gap {
-    /// The author.
-    pub author: Did,
-    /// How many posts were missing, at least.
-    pub missing: u64,
-    /// When the node stopped waiting, in Unix milliseconds.
-    pub skipped_ms: u64,
-    /// How many of the posts have arrived since, and were read after later ones.
-    pub late: u64,
+record! {
+    /// Posts that never arrived, so that their author's later posts were released without them.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize)]
+    #[non_exhaustive]
+    pub struct Gap {
+        /// The author.
+        pub author: Did,
+        /// How many posts were missing, at least.
+        pub missing: u64,
+        /// When the node stopped waiting, in Unix milliseconds.
+        pub skipped_ms: u64,
+        /// How many of the posts have arrived since, and were read after later ones.
+        pub late: u64,
+    }
 }
 
 /// The reading order of one log.

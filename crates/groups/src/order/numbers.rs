@@ -3,6 +3,8 @@
 //! Invariant: numbers only grow, and none is given twice. A log that is stored in reading order is
 //! one run.
 
+use overlane_core::wire::cbor::record;
+
 /// The most runs in one row.
 pub(super) const RUNS_PER_ROW: usize = 64;
 
@@ -15,22 +17,26 @@ pub(super) const JUMP_MIN: u64 = 1_000_000_000;
 /// The most terms that a log remembers.
 pub(super) const TERMS_MAX: usize = 32;
 
-/// The numbers that one run of the node has given. See [`cursor`](super::cursor).
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Term {
-    /// Random.
-    pub(super) id: u64,
-    pub(super) first: u64,
+record! {
+    /// The numbers that one run of the node has given. See [`cursor`](super::cursor).
+    #[derive(Debug, Clone, Copy)]
+    pub(super) struct Term {
+        /// Random.
+        pub(super) id: u64,
+        pub(super) first: u64,
+    }
 }
 
 /// The most jumps that a log remembers.
 pub(super) const JUMPS_MAX: usize = 32;
 
-/// The numbers `from..to`, which were skipped after a restore and stand for no post.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Jump {
-    pub(super) from: u64,
-    pub(super) to: u64,
+record! {
+    /// The numbers `from..to`, which were skipped after a restore and stand for no post.
+    #[derive(Debug, Clone, Copy)]
+    pub(super) struct Jump {
+        pub(super) from: u64,
+        pub(super) to: u64,
+    }
 }
 
 /// How many posts the unused numbers `from..to` stand for. That is unknown beside a jump that is not on record.
@@ -42,12 +48,14 @@ pub(super) fn missed_between(jumps: &[Jump], from: u64, to: u64) -> u64 {
     if posts < JUMP_MIN / 2 { posts } else { 0 }
 }
 
-/// `len` posts whose numbers start at `number`, and which the log stores from `seq` on.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Run {
-    pub(crate) number: u64,
-    pub(crate) seq: u64,
-    pub(crate) len: u64,
+record! {
+    /// `len` posts whose numbers start at `number`, and which the log stores from `seq` on.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+    pub(crate) struct Run {
+        pub(crate) number: u64,
+        pub(crate) seq: u64,
+        pub(crate) len: u64,
+    }
 }
 
 impl Run {

@@ -6,7 +6,7 @@
 //!
 //! Invariant: a post after the start that a host has had is stored here, or leaves a number unused.
 
-use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
+use overlane_core::wire::cbor::record;
 use overlane_core::{Defect, Did};
 use overlane_logs::bounds::NUMBER_MAX;
 use overlane_logs::{Access, LogId, Rank};
@@ -34,19 +34,23 @@ const _: () = assert!(
     "a host's progress fits one message"
 );
 
-/// `[author, rank of its last post, [[stream, posts], …]]`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct AuthorProgress {
-    author: Did,
-    newest: Rank,
-    streams: Vec<Place>,
+record! {
+    /// `[author, rank of its last post, [[stream, posts], …]]`.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    pub struct AuthorProgress {
+        author: Did,
+        newest: Rank,
+        streams: Vec<Place> [max STREAMS_MAX],
+    }
 }
 
-/// `[author, rank]`: its last post before the start of a log.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct AuthorStart {
-    pub(crate) author: Did,
-    pub(crate) last: Rank,
+record! {
+    /// `[author, rank]`: its last post before the start of a log.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+    pub struct AuthorStart {
+        pub(crate) author: Did,
+        pub(crate) last: Rank,
+    }
 }
 
 /// The comparisons with one host. Its times are on the monotonic clock.
@@ -376,42 +380,5 @@ impl Groups {
                 group.order.confirm(comparison, true);
             }
         }
-    }
-}
-
-impl Encode for AuthorProgress {
-    fn encode(&self, writer: &mut Writer) {
-        writer
-            .array(3)
-            .value(&self.author)
-            .value(&self.newest)
-            .list(&self.streams);
-    }
-}
-
-impl<'a> Decode<'a> for AuthorProgress {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(3)?;
-        Ok(Self {
-            author: reader.value()?,
-            newest: reader.value()?,
-            streams: reader.list(STREAMS_MAX)?,
-        })
-    }
-}
-
-impl Encode for AuthorStart {
-    fn encode(&self, writer: &mut Writer) {
-        writer.array(2).value(&self.author).value(&self.last);
-    }
-}
-
-impl<'a> Decode<'a> for AuthorStart {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(2)?;
-        Ok(Self {
-            author: reader.value()?,
-            last: reader.value()?,
-        })
     }
 }

@@ -6,9 +6,9 @@ use overlane_logs::{AnyLogs, Change, LogId, LogStore, LogsError, Row};
 
 use super::author::{Author, Latest, STREAMS_MAX};
 use super::mark::{Mark, Marker, Place};
-use super::numbers::{JUMPS_MAX, Jump, Numbers, RUNS_PER_ROW, Run, TERMS_MAX, Term};
+use super::numbers::{JUMPS_MAX, Jump, Numbers, RUNS_PER_ROW, Run, TERMS_MAX};
 use super::pass::Passed;
-use super::{BRANCH_DEPTH_MAX, GAPS_MAX, Gap, Order};
+use super::{BRANCH_DEPTH_MAX, GAPS_MAX, Order};
 use crate::rows::{
     AUTHOR_ORDER_ROWS, DATE_ROWS, HELD_ROWS, JUMP_ROWS, ORDER_ROWS, RUN_ROWS, key, of_key,
 };
@@ -245,12 +245,10 @@ impl<'a> Decode<'a> for Order {
             scanned: reader.uint()?,
             inherited_below: reader.uint()?,
             last_hole: reader.uint()?,
-            unblocked: {
-                let places = reader.list::<Unblocked>(BRANCH_DEPTH_MAX)?.into_iter();
-                places
-                    .map(|Unblocked(author, place)| (author, place))
-                    .collect()
-            },
+            unblocked: reader
+                .list::<(Did, Place)>(BRANCH_DEPTH_MAX)?
+                .into_iter()
+                .collect(),
             is_catching_up: reader.boolean()?,
             gaps: reader.list(GAPS_MAX)?,
             marker: Marker {
@@ -270,15 +268,6 @@ impl<'a> Decode<'a> for Order {
             false => (reader.boolean()?, reader.uint()?),
         };
         Ok(order)
-    }
-}
-
-struct Unblocked(Did, Place);
-
-impl<'a> Decode<'a> for Unblocked {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(2)?;
-        Ok(Self(reader.value()?, reader.value()?))
     }
 }
 
@@ -330,97 +319,5 @@ impl<'a> Decode<'a> for Author {
             _ => author.start = author.skipped_to,
         }
         Ok(author)
-    }
-}
-
-impl Encode for Place {
-    fn encode(&self, writer: &mut Writer) {
-        writer.array(2).uint(self.stream).uint(self.count.into());
-    }
-}
-
-impl<'a> Decode<'a> for Place {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(2)?;
-        Ok(Self {
-            stream: reader.uint()?,
-            count: reader.u16()?,
-        })
-    }
-}
-
-impl Encode for Run {
-    fn encode(&self, writer: &mut Writer) {
-        writer
-            .array(3)
-            .uint(self.number)
-            .uint(self.seq)
-            .uint(self.len);
-    }
-}
-
-impl<'a> Decode<'a> for Run {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(3)?;
-        Ok(Self {
-            number: reader.uint()?,
-            seq: reader.uint()?,
-            len: reader.uint()?,
-        })
-    }
-}
-
-impl Encode for Term {
-    fn encode(&self, writer: &mut Writer) {
-        writer.array(2).uint(self.id).uint(self.first);
-    }
-}
-
-impl<'a> Decode<'a> for Term {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(2)?;
-        Ok(Self {
-            id: reader.uint()?,
-            first: reader.uint()?,
-        })
-    }
-}
-
-impl Encode for Jump {
-    fn encode(&self, writer: &mut Writer) {
-        writer.array(2).uint(self.from).uint(self.to);
-    }
-}
-
-impl<'a> Decode<'a> for Jump {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(2)?;
-        Ok(Self {
-            from: reader.uint()?,
-            to: reader.uint()?,
-        })
-    }
-}
-
-impl Encode for Gap {
-    fn encode(&self, writer: &mut Writer) {
-        writer
-            .array(4)
-            .value(&self.author)
-            .uint(self.missing)
-            .uint(self.skipped_ms)
-            .uint(self.late);
-    }
-}
-
-impl<'a> Decode<'a> for Gap {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(4)?;
-        Ok(Self {
-            author: reader.value()?,
-            missing: reader.uint()?,
-            skipped_ms: reader.uint()?,
-            late: reader.uint()?,
-        })
     }
 }

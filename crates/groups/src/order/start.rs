@@ -8,7 +8,7 @@
 
 use overlane_core::Did;
 use overlane_core::group::GROUP_MEMBERS_MAX;
-use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
+use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, record};
 use overlane_logs::Rank;
 
 use super::Order;
@@ -41,11 +41,13 @@ pub(super) enum Kind {
     Since,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Floor {
-    /// The start of the author's DID.
-    author: [u8; 8],
-    last: Rank,
+record! {
+    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+    struct Floor {
+        /// The start of the author's DID.
+        author: [u8; 8],
+        last: Rank,
+    }
 }
 
 /// What a post is to a reader.
@@ -155,22 +157,6 @@ impl<'a> Decode<'a> for Start {
             is_exact: reader.boolean()?,
             has_moved: reader.boolean()?,
             floors: reader.list(FLOORS_MAX)?,
-        })
-    }
-}
-
-impl Encode for Floor {
-    fn encode(&self, writer: &mut Writer) {
-        writer.array(2).bytes(&self.author).value(&self.last);
-    }
-}
-
-impl<'a> Decode<'a> for Floor {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(2)?;
-        Ok(Self {
-            author: reader.byte_array()?,
-            last: reader.value()?,
         })
     }
 }

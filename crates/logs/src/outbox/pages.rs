@@ -4,7 +4,8 @@
 //!
 //! Invariant: after each commit, a page holds exactly those of its envelopes that still wait.
 
-use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
+use crate::id::envelope_id;
+use overlane_core::wire::cbor::{from_slice, record, to_vec};
 
 use crate::id::{EnvelopeId, LogId};
 use crate::logs::{Closing, Logs};
@@ -22,18 +23,23 @@ const ENTRY_BYTES: usize = 48;
 
 const VERSION: u8 = 1;
 
-/// An envelope in an outbox.
-#[derive(Debug)]
-pub(crate) struct Waiting {
-    pub(crate) written_ms: u64,
-    pub(crate) id: EnvelopeId,
-    pub(crate) envelope: Vec<u8>,
+record! {
+    /// An envelope in an outbox.
+    #[derive(Debug)]
+    pub(crate) struct Waiting {
+        pub(crate) written_ms: u64,
+        pub(crate) id: EnvelopeId [via envelope_id],
+        pub(crate) envelope: Vec<u8>,
+    }
 }
 
-/// Envelopes in the order in which they were written. Among the staged changes, an empty page stands for a stored one
-/// that has lost envelopes.
-#[derive(Debug, Default)]
-pub(crate) struct Page(pub(super) Vec<Waiting>);
+record! {
+    /// Envelopes in the order in which they were written. Among the staged changes, an empty page stands for a stored one
+    /// that has lost envelopes.
+    #[derive(Debug, Default)]
+    pub(crate) struct Page(pub(super) Vec<Waiting> [max PAGE_BYTES / ENTRY_BYTES]):
+        [VERSION else "outbox page version"];
+}
 
 impl Page {
     fn has_room(&self, envelope: &[u8]) -> bool {
@@ -122,42 +128,4 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
 fn page_key(log: &LogId, number: Option<u64>) -> Vec<u8> {
     let number = number.into_iter().flat_map(u64::to_be_bytes);
     [PAGE_ROWS].into_iter().chain(log.0).chain(number).collect()
-}
-
-impl Encode for Page {
-    fn encode(&self, writer: &mut Writer) {
-        writer.array(2).value(&VERSION).list(&self.0);
-    }
-}
-
-impl<'a> Decode<'a> for Page {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        let at = reader.at();
-        reader.expect_array(2)?;
-        match reader.u8()? {
-            VERSION => reader.list(PAGE_BYTES / ENTRY_BYTES).map(Self),
-            _ => Err(Reader::invalid(at, "outbox page version")),
-        }
-    }
-}
-
-impl Encode for Waiting {
-    fn encode(&self, writer: &mut Writer) {
-        writer
-            .array(3)
-            .uint(self.written_ms)
-            .bytes(&self.id.0)
-            .bytes(&self.envelope);
-    }
-}
-
-impl<'a> Decode<'a> for Waiting {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(3)?;
-        Ok(Self {
-            written_ms: reader.uint()?,
-            id: overlane_recon::Id(reader.byte_array()?),
-            envelope: reader.bytes()?.to_vec(),
-        })
-    }
 }

@@ -1,7 +1,7 @@
 //! The inbox frames for the copies of mail that servers keep: `[7, 1, [tag, …]]`.
 
 use overlane_core::mail::{HoldProof, REMOVAL_DIGESTS_MAX};
-use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
+use overlane_core::wire::cbor::{CborError, from_slice, record, to_vec};
 use overlane_core::{Did, TransactionDigest};
 
 use super::bounds::{COPIES_MAX, LISTING_MAX, REQUESTED_MAX, SERVERS_MAX};
@@ -10,155 +10,167 @@ use super::bounds::{COPIES_MAX, LISTING_MAX, REQUESTED_MAX, SERVERS_MAX};
 const KIND: u64 = 7;
 const VERSION: u64 = 1;
 
-/// A copy in a listing. Its order is the order of admission.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Listed {
-    /// The sender.
-    pub origin: Did,
-    /// The mail's sequence in its stream.
-    pub sequence: u64,
-    /// The mail's transaction.
-    pub digest: TransactionDigest,
+record! {
+    /// A copy in a listing. Its order is the order of admission.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+    pub struct Listed {
+        /// The sender.
+        pub origin: Did,
+        /// The mail's sequence in its stream.
+        pub sequence: u64,
+        /// The mail's transaction.
+        pub digest: TransactionDigest,
+    }
 }
 
-/// A server's settings for copies.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct CopyTerms {
-    /// The most copies per recipient. Zero stands for the limit of an ordinary inbox.
-    pub mails: u64,
-    /// How long it keeps a new copy.
-    pub lifetime_ms: u64,
+record! {
+    /// A server's settings for copies.
+    #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+    pub struct CopyTerms {
+        /// The most copies per recipient. Zero stands for the limit of an ordinary inbox.
+        pub mails: u64,
+        /// How long it keeps a new copy.
+        pub lifetime_ms: u64,
+    }
 }
 
-/// One page of the copies that a server has for a recipient.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Listing {
-    /// The server's settings.
-    pub terms: CopyTerms,
-    /// The cursor of the request.
-    pub after: Option<Listed>,
-    /// The copies, ascending.
-    pub items: Vec<Listed>,
-    /// The cursor of the next page, if there is one.
-    pub next: Option<Listed>,
+record! {
+    /// One page of the copies that a server has for a recipient.
+    #[derive(Debug, Clone, Default, PartialEq, Eq)]
+    pub struct Listing: flat {
+        /// The server's settings.
+        pub terms: CopyTerms,
+        /// The cursor of the request.
+        pub after: Option<Listed>,
+        /// The copies, ascending.
+        pub items: Vec<Listed> [max LISTING_MAX],
+        /// The cursor of the next page, if there is one.
+        pub next: Option<Listed>,
+    }
 }
 
-/// An administrator's request about the copies of one sender.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Survey {
-    /// Tells this request from an earlier one about the same sender.
-    pub nonce: u64,
-    /// The sender of the copies.
-    pub sender: Did,
-    /// Whether the server is to delete them. It does so only if it knows that the sender is removed.
-    pub discards: bool,
+record! {
+    /// An administrator's request about the copies of one sender.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+    pub struct Survey {
+        /// Tells this request from an earlier one about the same sender.
+        pub nonce: u64,
+        /// The sender of the copies.
+        pub sender: Did,
+        /// Whether the server is to delete them. It does so only if it knows that the sender is removed.
+        pub discards: bool,
+    }
 }
 
-/// The unexpired copies of one sender at one server.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct CopyTotals {
-    /// Their number.
-    pub mails: u64,
-    /// Their size.
-    pub bytes: u64,
-    /// When the first of them expires.
-    pub expires_ms: Option<u64>,
-    /// Their first [`LISTING_MAX`] recipients.
-    pub recipients: Vec<Did>,
+record! {
+    /// The unexpired copies of one sender at one server.
+    #[derive(Debug, Clone, Default, PartialEq, Eq)]
+    pub struct CopyTotals {
+        /// Their number.
+        pub mails: u64,
+        /// Their size.
+        pub bytes: u64,
+        /// When the first of them expires.
+        pub expires_ms: Option<u64>,
+        /// Their first [`LISTING_MAX`] recipients.
+        pub recipients: Vec<Did> [max LISTING_MAX],
+    }
 }
 
-/// A frame about copies.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum CopyFrame {
-    /// Requests a page of the sender's copies, and registers it as a recipient.
-    List {
-        /// The sender's servers, which may exchange its copies.
-        servers: Vec<Did>,
-        /// The page starts after this copy.
-        after: Option<Listed>,
-    },
-    /// Answers `List`.
-    Listing(Box<Listing>),
-    /// Requests copies.
-    Get(Vec<TransactionDigest>),
-    /// Answers `Get` for one copy, with the held mail.
-    Mail(TransactionDigest, Vec<u8>),
-    /// Answers `Get` for a copy that is gone.
-    Gone(TransactionDigest),
-    /// Asks a server to keep a copy.
-    Keep {
-        /// The signed mail.
-        payload: Vec<u8>,
-        /// Whether this is also a deposit, because the server is one of the ring's holders.
-        is_deposit: bool,
-    },
-    /// The copy is durable.
-    Kept(Box<HoldProof>),
-    /// The server keeps no copy.
-    Declined {
-        /// The mail.
-        digest: TransactionDigest,
-        /// Whether it only lacks room.
-        is_full: bool,
-    },
-    /// Asks a recipient to send `List`.
-    Offer,
-    /// Gives another server a new copy, as held mail.
-    Replica(Vec<u8>),
-    /// Asks another server to reconcile this recipient's copies with the sender.
-    Compare(Did),
-    /// Tells another server that these recipients have registered.
-    Recipients(Vec<Did>),
-    /// Tells another server that these mails of a recipient were rejected or retracted.
-    Discarded(Did, Vec<TransactionDigest>),
-    /// Asks a server for the first of the sender's mails that it lacks.
-    Check {
-        /// Returned in the answer.
-        nonce: u64,
-        /// The mails' destination.
-        recipient: Did,
-        /// The [short digest](Self::short_digest) of each mail.
-        mails: Vec<u64>,
-    },
-    /// Answers `Check`.
-    Checked {
-        /// The request's nonce.
-        nonce: u64,
-        /// The first mail that the server neither keeps nor knows to be taken.
-        missing: Option<u64>,
-        /// Whether it would take more mail for that recipient.
-        has_room: bool,
-    },
-    /// Asks a server to delete mails of the frame's sender. Only a server that announces the feature gets it.
-    Retract {
-        /// Returned in the answer.
-        nonce: u64,
-        /// The mails' destination.
-        recipient: Did,
-        /// The [short digest](Self::short_digest) of each mail.
-        mails: Vec<u64>,
-    },
-    /// Answers `Retract`: the server durably has none of those copies.
-    Retracted {
-        /// The request's nonce.
-        nonce: u64,
-        /// The mails' destination.
-        recipient: Did,
-    },
-    /// Like `Keep`, and retracts one copy if the new one is kept. It needs the same feature.
-    Replace {
-        /// The signed mail.
-        payload: Vec<u8>,
-        /// Whether this is also a deposit.
-        is_deposit: bool,
-        /// The sender's earlier mail for the same destination.
-        replaced: TransactionDigest,
-    },
-    /// Asks a server to count or delete the copies of one sender.
-    Survey(Survey),
-    /// Answers `Survey` with the copies that the server had, once any deletion is durable.
-    Surveyed(Survey, CopyTotals),
+record! {
+    /// A frame about copies.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    #[non_exhaustive]
+    pub enum CopyFrame: [KIND, VERSION, [..]] else "copy frame" {
+        /// Requests a page of the sender's copies, and registers it as a recipient.
+        List {
+            /// The sender's servers, which may exchange its copies.
+            servers: Vec<Did> [max SERVERS_MAX],
+            /// The page starts after this copy.
+            after: Option<Listed>,
+        } = 0,
+        /// Answers `List`.
+        Listing(Box<Listing> [flat Listing]) = 1,
+        /// Requests copies.
+        Get(Vec<TransactionDigest> [max REQUESTED_MAX]) = 2,
+        /// Answers `Get` for one copy, with the held mail.
+        Mail(TransactionDigest, Vec<u8>) = 3,
+        /// Answers `Get` for a copy that is gone.
+        Gone(TransactionDigest) = 4,
+        /// Asks a server to keep a copy.
+        Keep {
+            /// The signed mail.
+            payload: Vec<u8>,
+            /// Whether this is also a deposit, because the server is one of the ring's holders.
+            is_deposit: bool,
+        } = 5,
+        /// The copy is durable.
+        Kept(Box<HoldProof>) = 6,
+        /// The server keeps no copy.
+        Declined {
+            /// The mail.
+            digest: TransactionDigest,
+            /// Whether it only lacks room.
+            is_full: bool,
+        } = 7,
+        /// Asks a recipient to send `List`.
+        Offer = 8,
+        /// Gives another server a new copy, as held mail.
+        Replica(Vec<u8>) = 9,
+        /// Asks another server to reconcile this recipient's copies with the sender.
+        Compare(Did) = 10,
+        /// Tells another server that these recipients have registered.
+        Recipients(Vec<Did> [max LISTING_MAX]) = 11,
+        /// Tells another server that these mails of a recipient were rejected or retracted.
+        Discarded(Did, Vec<TransactionDigest> [max REMOVAL_DIGESTS_MAX]) = 12,
+        /// Asks a server for the first of the sender's mails that it lacks.
+        Check {
+            /// Returned in the answer.
+            nonce: u64,
+            /// The mails' destination.
+            recipient: Did,
+            /// The [short digest](Self::short_digest) of each mail.
+            mails: Vec<u64> [max COPIES_MAX as usize],
+        } = 13,
+        /// Answers `Check`.
+        Checked {
+            /// The request's nonce.
+            nonce: u64,
+            /// The first mail that the server neither keeps nor knows to be taken.
+            missing: Option<u64>,
+            /// Whether it would take more mail for that recipient.
+            has_room: bool,
+        } = 14,
+        /// Asks a server to delete mails of the frame's sender. Only a server that announces the feature gets it.
+        Retract {
+            /// Returned in the answer.
+            nonce: u64,
+            /// The mails' destination.
+            recipient: Did,
+            /// The [short digest](Self::short_digest) of each mail.
+            mails: Vec<u64> [max COPIES_MAX as usize],
+        } = 15,
+        /// Answers `Retract`: the server durably has none of those copies.
+        Retracted {
+            /// The request's nonce.
+            nonce: u64,
+            /// The mails' destination.
+            recipient: Did,
+        } = 16,
+        /// Like `Keep`, and retracts one copy if the new one is kept. It needs the same feature.
+        Replace {
+            /// The signed mail.
+            payload: Vec<u8>,
+            /// Whether this is also a deposit.
+            is_deposit: bool,
+            /// The sender's earlier mail for the same destination.
+            replaced: TransactionDigest,
+        } = 17,
+        /// Asks a server to count or delete the copies of one sender.
+        Survey(Survey) = 18,
+        /// Answers `Survey` with the copies that the server had, once any deletion is durable.
+        Surveyed(Survey, CopyTotals) = 19,
+    }
 }
 
 impl CopyFrame {
@@ -178,227 +190,6 @@ impl CopyFrame {
     /// The input is not what [`to_bytes`](Self::to_bytes) would write, or a list is too long.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, CborError> {
         from_slice(bytes)
-    }
-}
-
-impl Encode for CopyFrame {
-    fn encode(&self, writer: &mut Writer) {
-        writer.array(3).uint(KIND).uint(VERSION);
-        match self {
-            Self::List { servers, after } => writer.array(3).uint(0).list(servers).value(after),
-            Self::Listing(page) => {
-                writer.array(5).uint(1).value(&page.terms);
-                writer
-                    .value(&page.after)
-                    .list(&page.items)
-                    .value(&page.next)
-            }
-            Self::Get(digests) => writer.array(2).uint(2).list(digests),
-            Self::Mail(digest, mail) => writer.array(3).uint(3).value(digest).bytes(mail),
-            Self::Gone(digest) => writer.array(2).uint(4).value(digest),
-            Self::Keep {
-                payload,
-                is_deposit,
-            } => writer.array(3).uint(5).bytes(payload).value(is_deposit),
-            Self::Kept(proof) => writer.array(2).uint(6).value(&**proof),
-            Self::Declined { digest, is_full } => {
-                writer.array(3).uint(7).value(digest).value(is_full)
-            }
-            Self::Offer => writer.array(1).uint(8),
-            Self::Replica(mail) => writer.array(2).uint(9).bytes(mail),
-            Self::Compare(owner) => writer.array(2).uint(10).value(owner),
-            Self::Recipients(owners) => writer.array(2).uint(11).list(owners),
-            Self::Discarded(owner, digests) => writer.array(3).uint(12).value(owner).list(digests),
-            Self::Check {
-                nonce,
-                recipient,
-                mails,
-            } => writer
-                .array(4)
-                .uint(13)
-                .uint(*nonce)
-                .value(recipient)
-                .list(mails),
-            Self::Checked {
-                nonce,
-                missing,
-                has_room,
-            } => writer
-                .array(4)
-                .uint(14)
-                .uint(*nonce)
-                .value(missing)
-                .value(has_room),
-            Self::Retract {
-                nonce,
-                recipient,
-                mails,
-            } => writer
-                .array(4)
-                .uint(15)
-                .uint(*nonce)
-                .value(recipient)
-                .list(mails),
-            Self::Retracted { nonce, recipient } => {
-                writer.array(3).uint(16).uint(*nonce).value(recipient)
-            }
-            Self::Replace {
-                payload,
-                is_deposit,
-                replaced,
-            } => writer
-                .array(4)
-                .uint(17)
-                .bytes(payload)
-                .value(is_deposit)
-                .value(replaced),
-            Self::Survey(survey) => writer.array(2).uint(18).value(survey),
-            Self::Surveyed(survey, totals) => writer.array(3).uint(19).value(survey).value(totals),
-        };
-    }
-}
-
-impl<'a> Decode<'a> for CopyFrame {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        let at = reader.at();
-        reader.expect_array(3)?;
-        if (reader.uint()?, reader.uint()?) != (KIND, VERSION) {
-            return Err(Reader::invalid(at, "copy frame"));
-        }
-        let fields = reader.array()?;
-        Ok(match (reader.u8()?, fields) {
-            (0, 3) => Self::List {
-                servers: reader.list(SERVERS_MAX)?,
-                after: reader.value()?,
-            },
-            (1, 5) => Self::Listing(Box::new(Listing {
-                terms: reader.value()?,
-                after: reader.value()?,
-                items: reader.list(LISTING_MAX)?,
-                next: reader.value()?,
-            })),
-            (2, 2) => Self::Get(reader.list(REQUESTED_MAX)?),
-            (3, 3) => Self::Mail(reader.value()?, reader.bytes()?.to_vec()),
-            (4, 2) => Self::Gone(reader.value()?),
-            (5, 3) => Self::Keep {
-                payload: reader.bytes()?.to_vec(),
-                is_deposit: reader.value()?,
-            },
-            (6, 2) => Self::Kept(Box::new(reader.value()?)),
-            (7, 3) => Self::Declined {
-                digest: reader.value()?,
-                is_full: reader.value()?,
-            },
-            (8, 1) => Self::Offer,
-            (9, 2) => Self::Replica(reader.bytes()?.to_vec()),
-            (10, 2) => Self::Compare(reader.value()?),
-            (11, 2) => Self::Recipients(reader.list(LISTING_MAX)?),
-            (12, 3) => Self::Discarded(reader.value()?, reader.list(REMOVAL_DIGESTS_MAX)?),
-            (13, 4) => Self::Check {
-                nonce: reader.uint()?,
-                recipient: reader.value()?,
-                mails: reader.list(COPIES_MAX as usize)?,
-            },
-            (14, 4) => Self::Checked {
-                nonce: reader.uint()?,
-                missing: reader.value()?,
-                has_room: reader.value()?,
-            },
-            (15, 4) => Self::Retract {
-                nonce: reader.uint()?,
-                recipient: reader.value()?,
-                mails: reader.list(COPIES_MAX as usize)?,
-            },
-            (16, 3) => Self::Retracted {
-                nonce: reader.uint()?,
-                recipient: reader.value()?,
-            },
-            (17, 4) => Self::Replace {
-                payload: reader.bytes()?.to_vec(),
-                is_deposit: reader.value()?,
-                replaced: reader.value()?,
-            },
-            (18, 2) => Self::Survey(reader.value()?),
-            (19, 3) => Self::Surveyed(reader.value()?, reader.value()?),
-            _ => return Err(Reader::invalid(at, "copy frame")),
-        })
-    }
-}
-
-impl Encode for Listed {
-    fn encode(&self, writer: &mut Writer) {
-        writer
-            .array(3)
-            .value(&self.origin)
-            .uint(self.sequence)
-            .value(&self.digest);
-    }
-}
-
-impl<'a> Decode<'a> for Listed {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(3)?;
-        Ok(Self {
-            origin: reader.value()?,
-            sequence: reader.uint()?,
-            digest: reader.value()?,
-        })
-    }
-}
-
-impl Encode for Survey {
-    fn encode(&self, writer: &mut Writer) {
-        writer
-            .array(3)
-            .uint(self.nonce)
-            .value(&self.sender)
-            .value(&self.discards);
-    }
-}
-
-impl<'a> Decode<'a> for Survey {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(3)?;
-        Ok(Self {
-            nonce: reader.uint()?,
-            sender: reader.value()?,
-            discards: reader.value()?,
-        })
-    }
-}
-
-impl Encode for CopyTotals {
-    fn encode(&self, writer: &mut Writer) {
-        writer.array(4).uint(self.mails).uint(self.bytes);
-        writer.value(&self.expires_ms).list(&self.recipients);
-    }
-}
-
-impl<'a> Decode<'a> for CopyTotals {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(4)?;
-        Ok(Self {
-            mails: reader.uint()?,
-            bytes: reader.uint()?,
-            expires_ms: reader.value()?,
-            recipients: reader.list(LISTING_MAX)?,
-        })
-    }
-}
-
-impl Encode for CopyTerms {
-    fn encode(&self, writer: &mut Writer) {
-        writer.array(2).uint(self.mails).uint(self.lifetime_ms);
-    }
-}
-
-impl<'a> Decode<'a> for CopyTerms {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(2)?;
-        Ok(Self {
-            mails: reader.uint()?,
-            lifetime_ms: reader.uint()?,
-        })
     }
 }
 

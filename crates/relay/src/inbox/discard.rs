@@ -5,7 +5,7 @@
 
 use overlane_core::mail::REMOVAL_DIGESTS_MAX;
 use overlane_core::ordered::{OrderedMap, OrderedSet};
-use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
+use overlane_core::wire::cbor::{CborError, from_slice, record, to_vec};
 use overlane_core::{Did, TransactionDigest};
 use std::collections::VecDeque;
 
@@ -20,9 +20,12 @@ const VERSION: u64 = 1;
 const RETRY_MIN_MS: u64 = 30_000;
 const RETRY_MAX_MS: u64 = 6 * 3_600_000;
 
-/// The inbox frame `[6, 1, [digest, …]]`: its sender will never take these mails of its own inbox.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Discard(Vec<TransactionDigest>);
+record! {
+    /// The inbox frame `[6, 1, [digest, …]]`: its sender will never take these mails of its own inbox.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    pub struct Discard(Vec<TransactionDigest> [max REMOVAL_DIGESTS_MAX]):
+        [KIND, VERSION else "discard"];
+}
 
 impl Discard {
     /// The discard of one mail.
@@ -46,23 +49,6 @@ impl Discard {
     /// The input is not what [`to_bytes`](Self::to_bytes) would write.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, CborError> {
         from_slice(bytes)
-    }
-}
-
-impl Encode for Discard {
-    fn encode(&self, writer: &mut Writer) {
-        writer.array(3).uint(KIND).uint(VERSION).list(&self.0);
-    }
-}
-
-impl<'a> Decode<'a> for Discard {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        let at = reader.at();
-        reader.expect_array(3)?;
-        if (reader.uint()?, reader.uint()?) != (KIND, VERSION) {
-            return Err(Reader::invalid(at, "discard"));
-        }
-        reader.list(REMOVAL_DIGESTS_MAX).map(Self)
     }
 }
 

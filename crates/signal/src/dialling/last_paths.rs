@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use overlane_core::Did;
 use overlane_core::ring::TICKET_URLS_MAX;
-use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
+use overlane_core::wire::cbor::record;
 
 use crate::http::URL_MAX_BYTES;
 use crate::url::NodeUrl;
@@ -29,28 +29,34 @@ pub const RESOLVER_HEAD_START: Duration = Duration::from_millis(250);
 /// fails or hangs.
 pub const WEBSOCKET_LAG: Duration = Duration::from_millis(20);
 
-/// The paths that differ from a dial's defaults, which are the first URL, an address in that URL, and WebRTC.
-///
-/// A source is the text that is dialled: one URL, or the alternative URLs of one node. Each `note_` method returns
-/// whether anything has changed, and so needs saving.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct LastPaths(Vec<Path>);
-
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-struct Path {
-    source: String,
-    answer: Option<Answer>,
-    needs_websocket: bool,
+record! {
+    /// The paths that differ from a dial's defaults, which are the first URL, an address in that URL, and WebRTC.
+    ///
+    /// A source is the text that is dialled: one URL, or the alternative URLs of one node. Each `note_` method returns
+    /// whether anything has changed, and so needs saving.
+    #[derive(Debug, Clone, Default, PartialEq, Eq)]
+    pub struct LastPaths(Vec<Path> [max PATHS_MAX]): [VERSION] else "version of the last paths";
 }
 
-/// Where the last signed answer came from.
-#[derive(Debug, Clone, PartialEq, Eq)]
-struct Answer {
-    /// In canonical form.
-    url: String,
-    peer: Did,
-    /// What the name in the URL resolved to.
-    address: Option<IpAddr>,
+record! {
+    #[derive(Debug, Clone, Default, PartialEq, Eq)]
+    struct Path {
+        source: String,
+        answer: Option<Answer>,
+        needs_websocket: bool,
+    }
+}
+
+record! {
+    /// Where the last signed answer came from.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    struct Answer {
+        /// In canonical form.
+        url: String,
+        peer: Did,
+        /// What the name in the URL resolved to.
+        address: Option<IpAddr>,
+    }
 }
 
 impl LastPaths {
@@ -154,70 +160,6 @@ impl LastPaths {
             self.0.remove(0);
         }
         true
-    }
-}
-
-impl Encode for LastPaths {
-    fn encode(&self, writer: &mut Writer) {
-        writer.array(2).value(&VERSION).list(&self.0);
-    }
-}
-
-impl<'a> Decode<'a> for LastPaths {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        let at = reader.at();
-        match (reader.array()?, reader.u8()?) {
-            (2, VERSION) => reader.list(PATHS_MAX).map(Self),
-            _ => Err(Reader::invalid(at, "version of the last paths")),
-        }
-    }
-}
-
-impl Encode for Path {
-    fn encode(&self, writer: &mut Writer) {
-        writer
-            .array(3)
-            .text(&self.source)
-            .value(&self.answer)
-            .value(&self.needs_websocket);
-    }
-}
-
-impl<'a> Decode<'a> for Path {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(3)?;
-        Ok(Self {
-            source: reader.text()?.to_owned(),
-            answer: reader.value()?,
-            needs_websocket: reader.value()?,
-        })
-    }
-}
-
-impl Encode for Answer {
-    fn encode(&self, writer: &mut Writer) {
-        let octets = self.address.map(|address| match address {
-            IpAddr::V4(address) => address.to_ipv6_mapped().octets(),
-            IpAddr::V6(address) => address.octets(),
-        });
-        writer
-            .array(3)
-            .text(&self.url)
-            .value(&self.peer)
-            .value(&octets);
-    }
-}
-
-impl<'a> Decode<'a> for Answer {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(3)?;
-        Ok(Self {
-            url: reader.text()?.to_owned(),
-            peer: reader.value()?,
-            address: reader
-                .value::<Option<[u8; 16]>>()?
-                .map(|octets| IpAddr::from(octets).to_canonical()),
-        })
     }
 }
 

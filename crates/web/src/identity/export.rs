@@ -1,6 +1,6 @@
 //! The plaintext of an exported identity: `[1, secret, network, [membership], [[url, did or null], …]]`.
 
-use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
+use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, record};
 use overlane_core::{Did, NetworkId};
 
 const VERSION: u64 = 1;
@@ -17,12 +17,14 @@ pub(crate) struct Export<'a> {
     pub(crate) peers: Vec<SavedPeer>,
 }
 
-/// A node that the tab dials at every start.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct SavedPeer {
-    pub(crate) url: String,
-    /// Unknown if it was saved by version 0.2.0, or by a URL that has only refused so far.
-    pub(crate) did: Option<Did>,
+record! {
+    /// A node that the tab dials at every start.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    pub(crate) struct SavedPeer {
+        pub(crate) url: String,
+        /// Unknown if it was saved by version 0.2.0, or by a URL that has only refused so far.
+        pub(crate) did: Option<Did>,
+    }
 }
 
 impl Encode for Export<'_> {
@@ -52,22 +54,6 @@ impl<'a> Decode<'a> for Export<'a> {
                 _ => return Err(Reader::invalid(reader.at(), "membership")),
             },
             peers: reader.list(PEERS_MAX)?,
-        })
-    }
-}
-
-impl Encode for SavedPeer {
-    fn encode(&self, writer: &mut Writer) {
-        writer.array(2).text(&self.url).value(&self.did);
-    }
-}
-
-impl<'a> Decode<'a> for SavedPeer {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(2)?;
-        Ok(Self {
-            url: reader.text()?.to_owned(),
-            did: reader.value()?,
         })
     }
 }

@@ -3,7 +3,7 @@
 use overlane_core::Did;
 use overlane_core::group::{GROUP_MEMBERS_MAX, GroupId};
 use overlane_core::wire::bounds::DATA_MAX_BYTES;
-use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
+use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, numbered, record};
 
 /// The most namespaces of one group in which a node listens, and the most in which it sends. A send counts for 2
 /// minutes. A further namespace fails with `live/too_many_namespaces`.
@@ -17,63 +17,72 @@ const _: () = assert!(TABLE_MAX_BYTES + 1_024 < DATA_MAX_BYTES);
 /// The hash of a namespace. If two collide, a member gets messages for which it has no listener.
 pub(super) type Topic = u32;
 
-/// A member that is here.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Seat {
-    /// Whether it is metered or relayed, and may therefore be silent for longer.
-    pub(super) is_slow: bool,
-    /// The namespaces in which it listens.
-    pub(super) topics: Vec<Topic>,
+record! {
+    /// A member that is here.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    pub(super) struct Seat {
+        /// Whether it is metered or relayed, and may therefore be silent for longer.
+        pub(super) is_slow: bool,
+        /// The namespaces in which it listens.
+        pub(super) topics: Vec<Topic> [max ROOM_NAMESPACES_MAX],
+    }
 }
 
-/// The members that a subscriber wants to know of.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Scope {
-    /// Only those that listen in its topics.
-    Listeners = 0,
-    /// Also the overlay's owner and administrators.
-    Governors = 1,
-    Everyone = 2,
-    /// The subscriber is another host. It gets the members that use this host, with all their topics.
-    Mirror = 3,
+numbered! {
+    /// The members that a subscriber wants to know of.
+    pub(super) enum Scope: u8 else "choice in a presence note" {
+        /// Only those that listen in its topics.
+        Listeners = 0,
+        /// Also the overlay's owner and administrators.
+        Governors = 1,
+        Everyone = 2,
+        /// The subscriber is another host. It gets the members that use this host, with all their topics.
+        Mirror = 3,
+    }
 }
 
-/// What a subscriber is and wants.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Request {
-    /// `None` if it is not here.
-    pub(super) seat: Option<Seat>,
-    pub(super) scope: Scope,
-    /// The namespaces in which it sends.
-    pub(super) topics: Vec<Topic>,
+record! {
+    /// What a subscriber is and wants.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    pub(super) struct Request: flat {
+        /// `None` if it is not here.
+        pub(super) seat: Option<Seat>,
+        pub(super) scope: Scope,
+        /// The namespaces in which it sends.
+        pub(super) topics: Vec<Topic> [max ROOM_NAMESPACES_MAX],
+    }
 }
 
-/// Why a host sends an update.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Reason {
-    Change = 0,
-    /// It answers a request that it already had.
-    Renewal = 1,
-    /// It answers a request with the whole table.
-    Table = 2,
+numbered! {
+    /// Why a host sends an update.
+    #[derive(PartialOrd, Ord)]
+    pub(super) enum Reason: u8 else "choice in a presence note" {
+        Change = 0,
+        /// It answers a request that it already had.
+        Renewal = 1,
+        /// It answers a request with the whole table.
+        Table = 2,
+    }
 }
 
 /// A member, and its seat unless it has left.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Row(pub(super) Did, pub(super) Option<Seat>);
 
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Update {
-    /// That of the request that it serves.
-    pub(super) version: u64,
-    /// The count of earlier updates since the host took this subscriber.
-    pub(super) number: u64,
-    pub(super) reason: Reason,
-    /// The revision of the host's roster.
-    pub(super) revision: u64,
-    /// For how long members have been able to return to this host.
-    pub(super) age_ms: u64,
-    pub(super) rows: Vec<Row>,
+record! {
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    pub(super) struct Update: flat {
+        /// That of the request that it serves.
+        pub(super) version: u64,
+        /// The count of earlier updates since the host took this subscriber.
+        pub(super) number: u64,
+        pub(super) reason: Reason,
+        /// The revision of the host's roster.
+        pub(super) revision: u64,
+        /// For how long members have been able to return to this host.
+        pub(super) age_ms: u64,
+        pub(super) rows: Vec<Row> [max GROUP_MEMBERS_MAX],
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -100,22 +109,6 @@ pub(super) struct Note {
     pub(super) body: Body,
 }
 
-impl Encode for Seat {
-    fn encode(&self, writer: &mut Writer) {
-        writer.array(2).boolean(self.is_slow).list(&self.topics);
-    }
-}
-
-impl<'a> Decode<'a> for Seat {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.expect_array(2)?;
-        Ok(Self {
-            is_slow: reader.boolean()?,
-            topics: reader.list(ROOM_NAMESPACES_MAX)?,
-        })
-    }
-}
-
 impl Encode for Row {
     fn encode(&self, writer: &mut Writer) {
         writer.array(2).value(&self.0).value(&self.1);
@@ -139,14 +132,11 @@ impl Encode for Note {
             } => {
                 writer.array(7).uint(0).value(&self.group);
                 writer.uint(*version).boolean(*wants_table);
-                writer.value(&request.seat).uint(request.scope as u64);
-                writer.list(&request.topics)
+                request.encode_fields(writer)
             }
             Body::Update(update) => {
                 writer.array(8).uint(1).value(&self.group);
-                writer.uint(update.version).uint(update.number);
-                writer.uint(update.reason as u64).uint(update.revision);
-                writer.uint(update.age_ms).list(&update.rows)
+                update.encode_fields(writer)
             }
             Body::Unsubscribe => writer.array(2).uint(2).value(&self.group),
             Body::Refusal => writer.array(2).uint(3).value(&self.group),
@@ -158,7 +148,6 @@ impl Encode for Note {
 
 impl<'a> Decode<'a> for Note {
     fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        use {Reason::*, Scope::*};
         let at = reader.at();
         let head = (reader.array()?, reader.u8()?);
         let group = reader.value()?;
@@ -166,20 +155,9 @@ impl<'a> Decode<'a> for Note {
             (7, 0) => Body::Subscribe {
                 version: reader.uint()?,
                 wants_table: reader.boolean()?,
-                request: Request {
-                    seat: reader.value()?,
-                    scope: one_of(reader, &[Listeners, Governors, Everyone, Mirror])?,
-                    topics: reader.list(ROOM_NAMESPACES_MAX)?,
-                },
+                request: Request::decode_fields(reader)?,
             },
-            (8, 1) => Body::Update(Update {
-                version: reader.uint()?,
-                number: reader.uint()?,
-                reason: one_of(reader, &[Change, Renewal, Table])?,
-                revision: reader.uint()?,
-                age_ms: reader.uint()?,
-                rows: reader.list(GROUP_MEMBERS_MAX)?,
-            }),
+            (8, 1) => Body::Update(Update::decode_fields(reader)?),
             (2, 2) => Body::Unsubscribe,
             (2, 3) => Body::Refusal,
             (2, 4) => Body::Recall,
@@ -188,12 +166,6 @@ impl<'a> Decode<'a> for Note {
         };
         Ok(Self { group, body })
     }
-}
-
-fn one_of<T: Copy>(reader: &mut Reader<'_>, values: &[T]) -> Result<T, CborError> {
-    let at = reader.at();
-    let value = values.get(usize::from(reader.u8()?)).copied();
-    value.ok_or(Reader::invalid(at, "choice in a presence note"))
 }
 
 #[cfg(test)]

@@ -5,53 +5,56 @@ use super::names::{Allocator, Id, Local, LocalObject, LocalPromise, Packed};
 use super::rows::{Logged, Rows};
 use crate::refs::limits::Limits;
 use crate::refs::wire::{Epoch, Hardness, Kind, Reason, Seq};
+use overlane_core::wire::cbor::{numbered, record};
 use std::sync::Arc;
 
-/// Counters of one link.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
-pub(super) struct Head {
-    /// Our newest numbered frame.
-    pub(super) sent: Seq,
-    /// The peer's newest numbered frame that we processed.
-    pub(super) recv: Seq,
-    /// The peer's frames processed since our newest numbered frame.
-    pub(super) unacked_in: u64,
-    /// Our newest frame that the peer acknowledged in a numbered frame.
-    pub(super) acked_by_frames: Seq,
-    /// Our newest frame that the peer acknowledged in any kind of frame.
-    pub(super) peer_acked: Seq,
-    /// The next ids that we allocate.
-    pub(super) next_object: u64,
-    pub(super) next_promise: u64,
-    /// The highest id the peer has introduced.
-    pub(super) high_object: u64,
-    pub(super) high_promise: u64,
-    /// Objects of ours that the peer holds.
-    pub(super) exports: u32,
-    /// Objects of the peer's that we hold.
-    pub(super) imports: u32,
-    /// Promises that we introduced and that still have an id, including tombstones.
-    pub(super) our_promises: u32,
-    /// Promises that the peer introduced, except those that we are retiring.
-    pub(super) peer_promises: u32,
-    /// The peer's minor violations, such as messages to an object that it knew was revoked.
-    pub(super) soft_violations: u32,
-    /// The start of the current rate window for introductions, and their count in it.
-    pub(super) introductions_since_ms: u64,
-    pub(super) introductions: u32,
-    /// The start of the current rate window for the peer's frames, and their count in it.
-    pub(super) frames_since_ms: u64,
-    pub(super) frames: u32,
-    /// When to send a standalone acknowledgement, if the peer is waiting for one.
-    pub(super) ack_due_ms: Option<u64>,
-    /// When to probe the peer about unacknowledged frames.
-    pub(super) probe_due_ms: Option<u64>,
-    /// When the peer became reachable, if it is.
-    pub(super) connected_since_ms: Option<u64>,
-    /// When we last requested missing frames, if none has arrived since.
-    pub(super) asked_ms: Option<u64>,
-    /// When we last retransmitted on this connection.
-    pub(super) resent_ms: Option<u64>,
+record! {
+    /// Counters of one link.
+    #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
+    pub(super) struct Head {
+        /// Our newest numbered frame.
+        pub(super) sent: Seq,
+        /// The peer's newest numbered frame that we processed.
+        pub(super) recv: Seq,
+        /// The peer's frames processed since our newest numbered frame.
+        pub(super) unacked_in: u64,
+        /// Our newest frame that the peer acknowledged in a numbered frame.
+        pub(super) acked_by_frames: Seq,
+        /// Our newest frame that the peer acknowledged in any kind of frame.
+        pub(super) peer_acked: Seq,
+        /// The next ids that we allocate.
+        pub(super) next_object: u64,
+        pub(super) next_promise: u64,
+        /// The highest id the peer has introduced.
+        pub(super) high_object: u64,
+        pub(super) high_promise: u64,
+        /// Objects of ours that the peer holds.
+        pub(super) exports: u32,
+        /// Objects of the peer's that we hold.
+        pub(super) imports: u32,
+        /// Promises that we introduced and that still have an id, including tombstones.
+        pub(super) our_promises: u32,
+        /// Promises that the peer introduced, except those that we are retiring.
+        pub(super) peer_promises: u32,
+        /// The peer's minor violations, such as messages to an object that it knew was revoked.
+        pub(super) soft_violations: u32,
+        /// The start of the current rate window for introductions, and their count in it.
+        pub(super) introductions_since_ms: u64,
+        pub(super) introductions: u32,
+        /// The start of the current rate window for the peer's frames, and their count in it.
+        pub(super) frames_since_ms: u64,
+        pub(super) frames: u32,
+        /// When to send a standalone acknowledgement, if the peer is waiting for one.
+        pub(super) ack_due_ms: Option<u64>,
+        /// When to probe the peer about unacknowledged frames.
+        pub(super) probe_due_ms: Option<u64>,
+        /// When the peer became reachable, if it is.
+        pub(super) connected_since_ms: Option<u64>,
+        /// When we last requested missing frames, if none has arrived since.
+        pub(super) asked_ms: Option<u64>,
+        /// When we last retransmitted on this connection.
+        pub(super) resent_ms: Option<u64>,
+    }
 }
 
 impl Head {
@@ -70,33 +73,37 @@ impl Head {
 /// The rate window for a peer's frames and introductions.
 const RATE_WINDOW_MS: u64 = 1_000;
 
-/// The direction of a c-list entry. Promises have none.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) enum Direction {
-    Export,
-    Import,
-    Promise,
+numbered! {
+    /// The direction of a c-list entry. Promises have none.
+    #[derive(Hash)]
+    pub(super) enum Direction: u8 else "way" {
+        Export = 0,
+        Import = 1,
+        Promise = 2,
+    }
 }
 
-/// A c-list entry: a reference for which both ends have a wire id.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) struct Entry {
-    /// Read it with [`Entry::local`].
-    pub(super) local: Packed,
-    pub(super) direction: Direction,
-    /// Our newest frame that mentions it. A DROP is ignored unless the peer has processed that
-    /// frame.
-    pub(super) last_mentioned: Seq,
-    /// Our newest frame that sends a message to this promise.
-    pub(super) last_targeted: Seq,
-    /// The frame that made the peer the decider of this promise, if it already knew the promise.
-    pub(super) passed: Seq,
-    /// For a promise: its RESOLVE is in flight.
-    pub(super) retiring: bool,
-    /// For an export: the level at which it is revoked.
-    pub(super) revoked: Option<Hardness>,
-    /// For an export: messages that cross the REVOKE in flight must still get its error.
-    pub(super) needs_error: bool,
+record! {
+    /// A c-list entry: a reference for which both ends have a wire id.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+    pub(super) struct Entry {
+        /// Read it with [`Entry::local`].
+        pub(super) local: Packed,
+        pub(super) direction: Direction,
+        /// Our newest frame that mentions it. A DROP is ignored unless the peer has processed that
+        /// frame.
+        pub(super) last_mentioned: Seq,
+        /// Our newest frame that sends a message to this promise.
+        pub(super) last_targeted: Seq,
+        /// The frame that made the peer the decider of this promise, if it already knew the promise.
+        pub(super) passed: Seq,
+        /// For a promise: its RESOLVE is in flight.
+        pub(super) retiring: bool,
+        /// For an export: the level at which it is revoked.
+        pub(super) revoked: Option<Hardness>,
+        /// For an export: messages that cross the REVOKE in flight must still get its error.
+        pub(super) needs_error: bool,
+    }
 }
 
 impl Entry {
@@ -118,22 +125,26 @@ impl Entry {
     }
 }
 
-/// An id that we dropped, kept until the peer acknowledges the DROP. A mention that crosses the
-/// DROP restores the reference, including any revocation that also crossed it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) struct Tombstone {
-    /// The frame with the DROP.
-    pub(super) dropped: Seq,
-    pub(super) last_mentioned: Seq,
-    pub(super) revoked: Option<(Hardness, Reason)>,
+record! {
+    /// An id that we dropped, kept until the peer acknowledges the DROP. A mention that crosses the
+    /// DROP restores the reference, including any revocation that also crossed it.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+    pub(super) struct Tombstone {
+        /// The frame with the DROP.
+        pub(super) dropped: Seq,
+        pub(super) last_mentioned: Seq,
+        pub(super) revoked: Option<(Hardness, Reason)>,
+    }
 }
 
-/// An action to take when the peer acknowledges a frame.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) enum Pending {
-    RetirePromise(Id),
-    Revoked(Id, Hardness),
-    DropSent(Id),
+record! {
+    /// An action to take when the peer acknowledges a frame.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+    pub(super) enum Pending else "pending row" {
+        RetirePromise(Id) = 0,
+        Revoked(Id, Hardness) = 1,
+        DropSent(Id) = 2,
+    }
 }
 
 /// An operation to send once the window has room.
@@ -144,11 +155,13 @@ pub(super) enum Due {
     Drop(Id),
 }
 
-/// A numbered frame that the peer has not acknowledged.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(super) struct Sent {
-    pub(super) bytes: Arc<[u8]>,
-    pub(super) at_ms: u64,
+record! {
+    /// A numbered frame that the peer has not acknowledged.
+    #[derive(Debug, Clone, PartialEq, Eq, Hash)]
+    pub(super) struct Sent {
+        pub(super) bytes: Arc<[u8]>,
+        pub(super) at_ms: u64,
+    }
 }
 
 /// The tables of one link in one epoch.

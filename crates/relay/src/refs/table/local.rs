@@ -1,21 +1,24 @@
 //! The node-wide state of objects and promises, independent of any link.
 
 use super::names::{LinkId, Local, LocalPromise};
-use crate::refs::wire::{Body, Hardness, Outcome, Reason, Seq};
+use crate::refs::wire::{Body, FRAME_MAX_BYTES, Hardness, Outcome, Reason, Seq};
+use overlane_core::wire::cbor::record;
 use std::sync::Arc;
 
-/// The reference counts of a local row. The row is freed when all are zero and, for a promise, it
-/// is resolved.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
-pub(super) struct Refs {
-    /// Application handles, including those in events that the application has not read yet.
-    pub(super) app: u32,
-    /// Links to which we export it (objects) or on which it has an id (promises).
-    pub(super) links: u32,
-    /// Mentions in the outcomes of other promises.
-    pub(super) data: u32,
-    /// Mentions in messages queued here, and ordering holds.
-    pub(super) pins: u32,
+record! {
+    /// The reference counts of a local row. The row is freed when all are zero and, for a promise, it
+    /// is resolved.
+    #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
+    pub(super) struct Refs {
+        /// Application handles, including those in events that the application has not read yet.
+        pub(super) app: u32,
+        /// Links to which we export it (objects) or on which it has an id (promises).
+        pub(super) links: u32,
+        /// Mentions in the outcomes of other promises.
+        pub(super) data: u32,
+        /// Mentions in messages queued here, and ordering holds.
+        pub(super) pins: u32,
+    }
 }
 
 impl Refs {
@@ -24,13 +27,15 @@ impl Refs {
     }
 }
 
-/// Where messages to an object go.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) enum Owner {
-    App,
-    Link(LinkId),
-    /// Nowhere: the object is hard-revoked, or its link's epoch has ended.
-    Gone,
+record! {
+    /// Where messages to an object go.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+    pub(super) enum Owner else "owner" {
+        App = 0,
+        Link(LinkId) = 2,
+        /// Nowhere: the object is hard-revoked, or its link's epoch has ended.
+        Gone = 1,
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -148,30 +153,34 @@ pub enum Source {
     Link(LinkId),
 }
 
-/// A message queued on its target promise.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(super) struct Queued {
-    pub(super) from: Source,
-    pub(super) body: Body<Local>,
-    pub(super) result: Option<LocalPromise>,
+record! {
+    /// A message queued on its target promise.
+    #[derive(Debug, Clone, PartialEq, Eq, Hash)]
+    pub(super) struct Queued {
+        pub(super) from: Source,
+        pub(super) body: Body<Local> [read Body::decode_stored],
+        pub(super) result: Option<LocalPromise>,
+    }
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(super) struct Promise {
-    pub(super) state: State,
-    pub(super) refs: Refs,
-    /// The application holds the promise and has been notified of its outcome.
-    pub(super) told: bool,
-    /// An ordering hold. Messages from other sources than this link wait until the link
-    /// acknowledges this frame, because messages that we sent it earlier may still be forwarded
-    /// back.
-    pub(super) hold: Option<(LinkId, Seq)>,
-    /// Messages that wait for this node to resolve the promise.
-    pub(super) queue: Vec<Queued>,
-    /// Messages that wait for the hold to end.
-    pub(super) held: Vec<Queued>,
-    /// A local promise that resolves to the same outcome as this one.
-    pub(super) followed_by: Option<LocalPromise>,
+record! {
+    #[derive(Debug, Clone, PartialEq, Eq, Hash)]
+    pub(super) struct Promise {
+        pub(super) state: State,
+        pub(super) refs: Refs,
+        /// The application holds the promise and has been notified of its outcome.
+        pub(super) told: bool,
+        /// An ordering hold. Messages from other sources than this link wait until the link
+        /// acknowledges this frame, because messages that we sent it earlier may still be forwarded
+        /// back.
+        pub(super) hold: Option<(LinkId, Seq)>,
+        /// Messages that wait for this node to resolve the promise.
+        pub(super) queue: Vec<Queued> [max FRAME_MAX_BYTES],
+        /// Messages that wait for the hold to end.
+        pub(super) held: Vec<Queued> [max FRAME_MAX_BYTES],
+        /// A local promise that resolves to the same outcome as this one.
+        pub(super) followed_by: Option<LocalPromise>,
+    }
 }
 
 impl Promise {

@@ -47,6 +47,7 @@ pub use view::{Concern, LinkLoad, LinkView, Name, ObjectState, PromiseState};
 
 use overlane_core::Defect;
 use overlane_core::ordered::{OrderedMap, OrderedSet};
+use overlane_core::wire::cbor::record;
 
 use super::limits::Limits;
 use link::LinkTable;
@@ -75,11 +76,13 @@ pub struct Tables {
     mutants: Mutants,
 }
 
-/// The counters for allocating local ids.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
-struct Next {
-    object: u64,
-    promise: u64,
+record! {
+    /// The counters for allocating local ids.
+    #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
+    struct Next {
+        object: u64,
+        promise: u64,
+    }
 }
 
 impl Tables {

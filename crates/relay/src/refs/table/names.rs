@@ -1,19 +1,26 @@
 //! Local identifiers, and the tables' compact form of wire ids.
 
 use crate::refs::wire::{AsKind, Kind, Side, WireId};
+use overlane_core::wire::cbor::record;
 use std::fmt;
 
-/// Identifies a link. The driver assigns it, and it stays valid for the life of the tables.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct LinkId(pub u32);
+record! {
+    /// Identifies a link. The driver assigns it, and it stays valid for the life of the tables.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+    pub struct LinkId(pub u32);
+}
 
-/// The local id of an owned or imported object. Ids are never reused.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct LocalObject(pub u64);
+record! {
+    /// The local id of an owned or imported object. Ids are never reused.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+    pub struct LocalObject(pub u64);
+}
 
-/// The local id of a promise. Ids are never reused.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct LocalPromise(pub u64);
+record! {
+    /// The local id of a promise. Ids are never reused.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+    pub struct LocalPromise(pub u64);
+}
 
 /// A reference as the application of this node holds it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]

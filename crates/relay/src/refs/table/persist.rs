@@ -7,7 +7,9 @@ use super::rows::Logged;
 use crate::refs::limits::Limits;
 use crate::refs::wire::{Epoch, Seq};
 use overlane_core::ordered::OrderedSet;
-use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, from_slice, to_vec};
+use overlane_core::wire::cbor::{
+    CborError, Decode, Encode, Reader, Writer, from_slice, record, to_vec,
+};
 
 /// A row to write, or to remove.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -42,29 +44,31 @@ pub enum LoadError {
     Inconsistent(#[from] super::Inconsistency),
 }
 
-/// A row's key.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) enum Key {
-    /// `[0]`: the next local names.
-    Next,
-    /// `[1, object]`: its state.
-    Object(LocalObject),
-    /// `[2, promise]`: its state.
-    Promise(LocalPromise),
-    /// `[3, link]`: the link's header row, with its epoch, limits and counters. It sorts before the link's other rows.
-    Link(LinkId),
-    /// `[4, link, id]`: an entry of the link's c-list.
-    Entry(LinkId, Id),
-    /// `[5, link, frame, n]`: what waits for that frame's acknowledgement.
-    Pending(LinkId, Seq, u32),
-    /// `[6, link, id]`: a dropped name.
-    Tombstone(LinkId, Id),
-    /// `[7, link, frame]`: a frame that may need retransmission.
-    Outbox(LinkId, Seq),
-    /// `[8, link, what]`: a notification that waits for room in the window.
-    Due(LinkId, Due),
-    /// `[9, link, frame, promise]`: a held promise.
-    Hold(LinkId, Seq, LocalPromise),
+record! {
+    /// A row's key.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+    pub(super) enum Key else "name of a row" {
+        /// `[0]`: the next local names.
+        Next = 0,
+        /// `[1, object]`: its state.
+        Object(LocalObject) = 1,
+        /// `[2, promise]`: its state.
+        Promise(LocalPromise) = 2,
+        /// `[3, link]`: the link's header row, with its epoch, limits and counters. It sorts before the link's other rows.
+        Link(LinkId) = 3,
+        /// `[4, link, id]`: an entry of the link's c-list.
+        Entry(LinkId, Id) = 4,
+        /// `[5, link, frame, n]`: what waits for that frame's acknowledgement.
+        Pending(LinkId, Seq, u32) = 5,
+        /// `[6, link, id]`: a dropped name.
+        Tombstone(LinkId, Id) = 6,
+        /// `[7, link, frame]`: a frame that may need retransmission.
+        Outbox(LinkId, Seq) = 7,
+        /// `[8, link, what]`: a notification that waits for room in the window.
+        Due(LinkId, Due) = 8,
+        /// `[9, link, frame, promise]`: a held promise.
+        Hold(LinkId, Seq, LocalPromise) = 9,
+    }
 }
 
 /// A link's header row: its state apart from its tables.
@@ -291,55 +295,6 @@ impl Key {
             | Self::Outbox(link, _)
             | Self::Due(link, _)
             | Self::Hold(link, ..) => Some(link),
-        }
-    }
-}
-
-impl Encode for Key {
-    fn encode(&self, writer: &mut Writer) {
-        match self {
-            Self::Next => writer.array(1).uint(0),
-            Self::Object(name) => writer.array(2).uint(1).value(name),
-            Self::Promise(name) => writer.array(2).uint(2).value(name),
-            Self::Link(link) => writer.array(2).uint(3).value(link),
-            Self::Entry(link, id) => writer.array(3).uint(4).value(link).value(id),
-            Self::Pending(link, seq, index) => {
-                writer.array(4).uint(5).value(link).value(seq).value(index)
-            }
-            Self::Tombstone(link, id) => writer.array(3).uint(6).value(link).value(id),
-            Self::Outbox(link, seq) => writer.array(3).uint(7).value(link).value(seq),
-            Self::Due(link, due) => writer.array(3).uint(8).value(link).value(due),
-            Self::Hold(link, seq, name) => {
-                writer.array(4).uint(9).value(link).value(seq).value(name)
-            }
-        };
-    }
-}
-
-impl<'a> Decode<'a> for Key {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        let at = reader.at();
-        let fields = reader.array()?;
-        match (reader.u8()?, fields) {
-            (0, 1) => Ok(Self::Next),
-            (1, 2) => reader.value().map(Self::Object),
-            (2, 2) => reader.value().map(Self::Promise),
-            (3, 2) => reader.value().map(Self::Link),
-            (4, 3) => Ok(Self::Entry(reader.value()?, reader.value()?)),
-            (5, 4) => Ok(Self::Pending(
-                reader.value()?,
-                reader.value()?,
-                reader.value()?,
-            )),
-            (6, 3) => Ok(Self::Tombstone(reader.value()?, reader.value()?)),
-            (7, 3) => Ok(Self::Outbox(reader.value()?, reader.value()?)),
-            (8, 3) => Ok(Self::Due(reader.value()?, reader.value()?)),
-            (9, 4) => Ok(Self::Hold(
-                reader.value()?,
-                reader.value()?,
-                reader.value()?,
-            )),
-            _ => Err(Reader::invalid(at, "name of a row")),
         }
     }
 }

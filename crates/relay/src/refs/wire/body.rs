@@ -3,13 +3,15 @@
 
 use super::{ERROR_MAX_BYTES, FRAME_MAX_BYTES, Kind, REFS_PER_BODY_MAX, WireId};
 use crate::refs::SendError;
-use overlane_core::wire::cbor::{self, CborError, CborReason, Decode, Encode, Reader, Writer};
+use overlane_core::wire::cbor::{self, Bounded, CborError, Decode, Encode, Reader, Writer, record};
 use std::sync::Arc;
 
-/// Why a reference no longer works. Numbers below [`Reason::FIRST_FREE`] are the protocol's own,
-/// the others belong to the application.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Reason(pub u32);
+record! {
+    /// Why a reference no longer works. Numbers below [`Reason::FIRST_FREE`] are the protocol's own,
+    /// the others belong to the application.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+    pub struct Reason(pub u32);
+}
 
 impl Reason {
     /// The epoch in which it was known has ended.
@@ -129,18 +131,6 @@ impl<R> Outcome<R> {
     }
 }
 
-impl Encode for Reason {
-    fn encode(&self, writer: &mut Writer) {
-        self.0.encode(writer);
-    }
-}
-
-impl<'a> Decode<'a> for Reason {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        reader.u32().map(Self)
-    }
-}
-
 /// A reference is encoded as an integer, and a broken slot as an array containing its reason.
 impl<R: Encode> Encode for Slot<R> {
     fn encode(&self, writer: &mut Writer) {
@@ -174,7 +164,7 @@ impl<'a, R: Decode<'a>> Decode<'a> for Body<R> {
         reader.expect_array(2)?;
         Ok(Self {
             slots: reader.list(REFS_PER_BODY_MAX)?,
-            bytes: bounded(reader, FRAME_MAX_BYTES)?,
+            bytes: Arc::decode_at_most(reader, FRAME_MAX_BYTES)?,
         })
     }
 }
@@ -229,25 +219,11 @@ impl<'a, R: Decode<'a>> Outcome<R> {
             (2, 2) => body(reader).map(Self::Rejected),
             (3, 3) => Ok(Self::Broken {
                 reason: reader.value()?,
-                error: bounded(reader, error_max_bytes)?,
+                error: Arc::decode_at_most(reader, error_max_bytes)?,
             }),
             _ => Err(Reader::invalid(at, "outcome")),
         }
     }
-}
-
-/// Reads a byte string of at most `bound` bytes, checking its length before copying it.
-pub(super) fn bounded(reader: &mut Reader<'_>, bound: usize) -> Result<Arc<[u8]>, CborError> {
-    let at = reader.at();
-    let bytes = reader.bytes()?;
-    if bytes.len() > bound {
-        let found = bytes.len();
-        return Err(CborError {
-            at,
-            reason: CborReason::OverBound { bound, found },
-        });
-    }
-    Ok(bytes.into())
 }
 
 impl<R: AsKind> Outcome<R> {

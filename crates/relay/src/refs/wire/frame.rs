@@ -6,71 +6,79 @@
 
 use super::op::some;
 use super::{CLOSE_TEXT_MAX_BYTES, Epoch, FRAME_MAX_BYTES, OPS_PER_FRAME_MAX, Op, Seq};
-use overlane_core::wire::cbor::{
-    CborError, CborReason, Decode, Encode, Reader, Writer, from_slice, to_vec,
-};
+use overlane_core::wire::cbor::{CborError, CborReason, Writer, from_slice, record, to_vec};
 
-/// A frame of the reference protocol.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub enum Frame {
-    /// Operations that are applied in order and atomically.
-    Numbered(Numbered),
-    /// A standalone acknowledgement, for when there are no operations to send.
-    AckOnly(AckOnly),
-    /// The sender's position, sent after a reconnect or a gap.
-    Resume(Resume),
-    /// The sender ended the epoch.
-    Close(Close),
+record! {
+    /// A frame of the reference protocol.
+    #[derive(Debug, Clone, PartialEq, Eq, Hash)]
+    pub enum Frame else "frame" {
+        /// Operations that are applied in order and atomically.
+        Numbered(Numbered [flat]) = 0,
+        /// A standalone acknowledgement, for when there are no operations to send.
+        AckOnly(AckOnly [flat]) = 1,
+        /// The sender's position, sent after a reconnect or a gap.
+        Resume(Resume [flat]) = 2,
+        /// The sender ended the epoch.
+        Close(Close [flat]) = 3,
+    }
 }
 
-/// A frame that has a sequence number.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub struct Numbered {
-    /// The link's epoch.
-    pub epoch: Epoch,
-    /// The sequence number, one more than the previous frame's. If it is omitted, the frame still
-    /// counts.
-    pub seq: Option<Seq>,
-    /// How many of the receiver's frames the sender processed since its previous numbered frame.
-    pub ack_delta: u64,
-    /// The operations, in order.
-    pub ops: Vec<Op>,
+record! {
+    /// A frame that has a sequence number.
+    #[derive(Debug, Clone, PartialEq, Eq, Hash)]
+    pub struct Numbered: flat {
+        /// The link's epoch.
+        pub epoch: Epoch,
+        /// The sequence number, one more than the previous frame's. If it is omitted, the frame still
+        /// counts.
+        pub seq: Option<Seq>,
+        /// How many of the receiver's frames the sender processed since its previous numbered frame.
+        pub ack_delta: u64,
+        /// The operations, in order.
+        pub ops: Vec<Op> [read |reader| some(reader, OPS_PER_FRAME_MAX)],
+    }
 }
 
-/// An unnumbered acknowledgement. It consumes no sequence number and is not itself acknowledged.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub struct AckOnly {
-    /// The link's epoch.
-    pub epoch: Epoch,
-    /// The sender's newest numbered frame. A receiver that has not processed that frame must ignore
-    /// `recv`: the missing frames may mention ids that this acknowledgement would let it forget.
-    pub after: Seq,
-    /// The receiver's newest frame that the sender processed.
-    pub recv: Seq,
+record! {
+    /// An unnumbered acknowledgement. It consumes no sequence number and is not itself acknowledged.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+    pub struct AckOnly: flat {
+        /// The link's epoch.
+        pub epoch: Epoch,
+        /// The sender's newest numbered frame. A receiver that has not processed that frame must ignore
+        /// `recv`: the missing frames may mention ids that this acknowledgement would let it forget.
+        pub after: Seq,
+        /// The receiver's newest frame that the sender processed.
+        pub recv: Seq,
+    }
 }
 
-/// One end's frame counters. Both ends send it after a reconnect, and either sends it on a gap.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub struct Resume {
-    /// The sender's current epoch.
-    pub epoch: Epoch,
-    /// The sender's newest numbered frame.
-    pub sent: Seq,
-    /// The receiver's newest frame that the sender processed.
-    pub recv: Seq,
-    /// The sender's newest frame that it knows the receiver processed.
-    pub acked: Seq,
+record! {
+    /// One end's frame counters. Both ends send it after a reconnect, and either sends it on a gap.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+    pub struct Resume: flat {
+        /// The sender's current epoch.
+        pub epoch: Epoch,
+        /// The sender's newest numbered frame.
+        pub sent: Seq,
+        /// The receiver's newest frame that the sender processed.
+        pub recv: Seq,
+        /// The sender's newest frame that it knows the receiver processed.
+        pub acked: Seq,
+    }
 }
 
-/// Ends an epoch. It is not retransmitted.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub struct Close {
-    /// The epoch that ended.
-    pub epoch: Epoch,
-    /// The stable code of the cause.
-    pub code: String,
-    /// The human-readable cause.
-    pub text: String,
+record! {
+    /// Ends an epoch. It is not retransmitted.
+    #[derive(Debug, Clone, PartialEq, Eq, Hash)]
+    pub struct Close: flat {
+        /// The epoch that ended.
+        pub epoch: Epoch,
+        /// The stable code of the cause.
+        pub code: String [max CLOSE_TEXT_MAX_BYTES],
+        /// The human-readable cause.
+        pub text: String [max CLOSE_TEXT_MAX_BYTES],
+    }
 }
 
 impl Frame {
@@ -113,90 +121,10 @@ impl Numbered {
         encoded_ops: &[u8],
     ) -> Vec<u8> {
         let mut writer = Writer::append(Vec::with_capacity(encoded_ops.len() + 16));
-        head(&mut writer, epoch, seq, ack_delta).array(ops);
+        writer.array(1 + Self::FIELDS).uint(0).value(&epoch);
+        writer.value(&seq).uint(ack_delta).array(ops);
         let mut bytes = writer.into_bytes();
         bytes.extend_from_slice(encoded_ops);
         bytes
     }
-}
-
-fn head(writer: &mut Writer, epoch: Epoch, seq: Option<Seq>, ack_delta: u64) -> &mut Writer {
-    writer
-        .array(5)
-        .uint(0)
-        .value(&epoch)
-        .value(&seq)
-        .value(&ack_delta)
-}
-
-impl Encode for Frame {
-    fn encode(&self, writer: &mut Writer) {
-        match self {
-            Self::Numbered(frame) => {
-                head(writer, frame.epoch, frame.seq, frame.ack_delta).list(&frame.ops)
-            }
-            Self::AckOnly(frame) => writer
-                .array(4)
-                .uint(1)
-                .value(&frame.epoch)
-                .value(&frame.after)
-                .value(&frame.recv),
-            Self::Resume(frame) => writer
-                .array(5)
-                .uint(2)
-                .value(&frame.epoch)
-                .value(&frame.sent)
-                .value(&frame.recv)
-                .value(&frame.acked),
-            Self::Close(frame) => writer
-                .array(4)
-                .uint(3)
-                .value(&frame.epoch)
-                .text(&frame.code)
-                .text(&frame.text),
-        };
-    }
-}
-
-impl<'a> Decode<'a> for Frame {
-    fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-        let at = reader.at();
-        let fields = reader.array()?;
-        match (reader.u8()?, fields) {
-            (0, 5) => Ok(Self::Numbered(Numbered {
-                epoch: reader.value()?,
-                seq: reader.value()?,
-                ack_delta: reader.value()?,
-                ops: some(reader, OPS_PER_FRAME_MAX)?,
-            })),
-            (1, 4) => Ok(Self::AckOnly(AckOnly {
-                epoch: reader.value()?,
-                after: reader.value()?,
-                recv: reader.value()?,
-            })),
-            (2, 5) => Ok(Self::Resume(Resume {
-                epoch: reader.value()?,
-                sent: reader.value()?,
-                recv: reader.value()?,
-                acked: reader.value()?,
-            })),
-            (3, 4) => Ok(Self::Close(Close {
-                epoch: reader.value()?,
-                code: short_text(reader)?,
-                text: short_text(reader)?,
-            })),
-            _ => Err(Reader::invalid(at, "frame")),
-        }
-    }
-}
-
-fn short_text(reader: &mut Reader<'_>) -> Result<String, CborError> {
-    let at = reader.at();
-    let text = reader.text()?;
-    if text.len() > CLOSE_TEXT_MAX_BYTES {
-        let (found, bound) = (text.len(), CLOSE_TEXT_MAX_BYTES);
-        let reason = CborReason::OverBound { bound, found };
-        return Err(CborError { at, reason });
-    }
-    Ok(text.to_owned())
 }

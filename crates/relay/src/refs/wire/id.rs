@@ -1,18 +1,22 @@
 //! Frame numbers, epochs, and the wire ids of references.
 
-use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
+use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, record};
 use std::fmt;
 
-/// The number of a frame in one direction of a link, counted from 1 in each epoch.
-/// Zero stands for "none yet".
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize))]
-pub struct Seq(pub u64);
+record! {
+    /// The number of a frame in one direction of a link, counted from 1 in each epoch.
+    /// Zero stands for "none yet".
+    #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+    #[cfg_attr(feature = "serde", derive(serde::Serialize))]
+    pub struct Seq(pub u64);
+}
 
-/// One lifetime of the tables that two nodes share. Wire ids are valid only within their epoch.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize))]
-pub struct Epoch(pub u64);
+record! {
+    /// One lifetime of the tables that two nodes share. Wire ids are valid only within their epoch.
+    #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+    #[cfg_attr(feature = "serde", derive(serde::Serialize))]
+    pub struct Epoch(pub u64);
+}
 
 /// The type of a reference.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -102,21 +106,3 @@ impl<'a> Decode<'a> for WireId {
         })
     }
 }
-
-macro_rules! numbers {
-    ($($name:ident),*) => {$(
-        impl Encode for $name {
-            fn encode(&self, writer: &mut Writer) {
-                writer.uint(self.0);
-            }
-        }
-
-        impl<'a> Decode<'a> for $name {
-            fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
-                reader.uint().map(Self)
-            }
-        }
-    )*};
-}
-
-numbers!(Seq, Epoch);
