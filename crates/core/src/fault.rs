@@ -1,5 +1,8 @@
 //! Error categories and stable error codes.
 
+#[doc(hidden)]
+pub use overlane_derive::{Coded, Codes};
+
 /// The category of an error. Repeating the same call can help only after [`RefusedByBound`](Self::RefusedByBound) and
 /// [`Unreachable`](Self::Unreachable). After the others, somebody must change something first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

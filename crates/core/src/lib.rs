@@ -1,5 +1,8 @@
 #![doc = include_str!("../README.md")]
 
+// The derives name this crate.
+extern crate self as overlane_core;
+
 mod backoff;
 #[doc(hidden)]
 pub mod catalogue;
@@ -33,6 +36,8 @@ pub mod wire;
 pub use backoff::Backoff;
 #[doc(hidden)]
 pub use defect::Defect;
+#[doc(hidden)]
+pub use fault::Codes;
 pub use fault::{Coded, Fault};
 pub use ids::{Class, Did, NetworkId, StreamKey, TransactionDigest, TxId};
 #[doc(hidden)]

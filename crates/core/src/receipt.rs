@@ -7,7 +7,7 @@
 //! includes the delegation that it is signed under. It does not show that the application processed
 //! the message.
 
-use crate::fault::{Coded, Fault};
+use crate::fault::Coded;
 use crate::identity::{Statement, StatementError, Subject, Verified, VerifyContext, sealed};
 use crate::ids::{Did, StreamKey, TransactionDigest};
 use crate::replay::Verdict;
@@ -78,12 +78,14 @@ record! {
 pub type AdmissionReceipt = Statement<AdmissionSubject>;
 
 /// Why a receipt is invalid.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error, Coded)]
 pub enum ReceiptError {
     /// The signed statement is invalid.
     #[error(transparent)]
     Statement(#[from] StatementError),
-    /// The signer is not the stream's destination.
+    /// The receipt was not signed by the message's destination.
+    #[code("receipt/not_the_destination", PeerMisbehaved)]
+    #[remedy = "do not accept it as proof of delivery"]
     #[error("the receipt is signed by {signer}, not by the destination {destination}")]
     NotTheDestination {
         /// The signer.
@@ -91,22 +93,6 @@ pub enum ReceiptError {
         /// The stream's destination.
         destination: Did,
     },
-}
-
-impl Coded for ReceiptError {
-    fn code(&self) -> &'static str {
-        match self {
-            Self::Statement(error) => error.code(),
-            Self::NotTheDestination { .. } => "receipt/not_the_destination",
-        }
-    }
-
-    fn fault(&self) -> Fault {
-        match self {
-            Self::Statement(error) => error.fault(),
-            Self::NotTheDestination { .. } => Fault::PeerMisbehaved,
-        }
-    }
 }
 
 /// Verifies a receipt's signatures and lifetime at `now_ms`, and that the stream's destination

@@ -25,7 +25,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
-use crate::fault::{Coded, Fault};
+use crate::fault::Coded;
 use crate::ids::{NotHex, parse_hex};
 
 /// A record's name in a store: the first 20 bytes of the BLAKE3 hash of its record key, printed as
@@ -204,10 +204,13 @@ pub trait RecordStore: Send {
 }
 
 /// Why a store refused an operation, or failed closed.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Coded)]
 #[non_exhaustive]
 pub enum StoreError {
-    /// An I/O call failed.
+    /// Reading or writing a store failed.
+    #[code("store/io", StoreFailedClosed)]
+    #[remedy = "check the directory's owner and permissions and the state of its disk; a running node retries by \
+                itself"]
     #[error("{action} {path}: {cause}")]
     Io {
         /// The operation, such as "open", "write" or "flush".
@@ -217,13 +220,17 @@ pub enum StoreError {
         /// The platform's error message.
         cause: String,
     },
-    /// The disk or a quota is full.
+    /// The disk or a disk quota is full.
+    #[code("store/full", StoreFailedClosed)]
+    #[remedy = "free some space; a running node then resumes by itself"]
     #[error("no space left while writing {path}: free some space")]
     Full {
         /// The file or folder.
         path: String,
     },
-    /// A write would exceed the store's budget. Nothing is evicted to make room.
+    /// The replay store has reached its size budget. Records are never evicted to make room.
+    #[code("store/budget_exhausted", RefusedByBound)]
+    #[remedy = "stop the node and inspect the store with `{overlane} replay verify`"]
     #[error("store budget exceeded: {needed_bytes} bytes needed (limit {budget_bytes})")]
     BudgetExhausted {
         /// The budget.
@@ -231,7 +238,12 @@ pub enum StoreError {
         /// The store's size after the write, or on opening.
         needed_bytes: u64,
     },
-    /// A batch would exceed the store's record capacity. Nothing is evicted to make room.
+    /// The browser's store has reached its record capacity. It was opened with too low a capacity, or other code wrote
+    /// to it.
+    ///
+    /// Nothing is evicted to make room.
+    #[code("store/capacity_exhausted", RefusedByBound)]
+    #[remedy = "open it with its original capacity; the inspect page lists its records"]
     #[error("store capacity exceeded: {needed} records needed (limit {capacity})")]
     CapacityExhausted {
         /// The record capacity.
@@ -239,7 +251,10 @@ pub enum StoreError {
         /// The number of records after the write, or on opening.
         needed: u64,
     },
-    /// The platform offers no persistent storage here.
+    /// The browser provides no persistent storage. The page is in a private window or a sandboxed frame, storage is
+    /// disabled, or the page is not served over HTTPS or from localhost.
+    #[code("store/no_storage", StoreFailedClosed)]
+    #[remedy = "open the page in a normal window over HTTPS; see docs/guides/browser.md"]
     #[error("no persistent storage for {path}: {cause}")]
     NoStorage {
         /// The store.
@@ -247,19 +262,27 @@ pub enum StoreError {
         /// The platform's error message.
         cause: String,
     },
-    /// The platform ignored a request for strict durability.
+    /// The browser does not support durable IndexedDB transactions.
+    #[code("store/not_strict", StoreFailedClosed)]
+    #[remedy = "use a browser that supports strict durability; see docs/guides/browser.md"]
     #[error("cannot use {path}: this platform does not support durable commits")]
     NotStrict {
         /// The store.
         path: String,
     },
-    /// A page with an older version is keeping the store open.
+    /// The browser's store cannot be upgraded while a page with an older version has it open.
+    #[code("store/blocked", StoreFailedClosed)]
+    #[remedy = "close the site's other tabs, then reload this one"]
     #[error("{path} is open in a page with an older version: close that page")]
     Blocked {
         /// The store.
         path: String,
     },
-    /// Another process, or another page, has the store open.
+    /// Another process has the store open.
+    ///
+    /// In a browser, it is another page.
+    #[code("store/locked", StoreFailedClosed)]
+    #[remedy = "stop that process first"]
     #[error("{path} is in use by {}: stop it first", holder(*.pid))]
     Locked {
         /// The store's folder.
@@ -267,13 +290,18 @@ pub enum StoreError {
         /// The process that holds it, if the lock file records one.
         pid: Option<u32>,
     },
-    /// An earlier write failed, so the store must be reopened.
+    /// An earlier write failed, so the store refuses all writes until it is reopened.
+    #[code("store/poisoned", StoreFailedClosed)]
+    #[remedy(DISK)]
     #[error("the store is closed after a failure: {cause}")]
     Poisoned {
         /// The first failure.
         cause: String,
     },
-    /// The folder holds something that is not this kind of store.
+    /// A store's file `kind` is damaged, or names another type of store or a later format.
+    #[code("store/wrong_kind", StoreFailedClosed)]
+    #[remedy = "for the replay store, set `store` in config.toml to the type that the home was created with; for \
+                another store, use the release that wrote it or run `{overlane} store repair`"]
     #[error("{path} has the wrong store type: {cause}")]
     WrongKind {
         /// The store's folder.
@@ -281,13 +309,19 @@ pub enum StoreError {
         /// What was found instead.
         cause: String,
     },
-    /// A batch would overwrite a record that is marked as corrupt.
+    /// A corrupt record in the replay store cannot be updated.
+    ///
+    /// A batch would have overwritten it.
+    #[code("store/bad_record", StoreFailedClosed)]
+    #[remedy = "stop the node and run `{overlane} replay verify`"]
     #[error("record {name} is marked as damaged: stop the node and clear it to unblock its stream")]
     BadRecord {
         /// The record.
         name: RecordName,
     },
-    /// A record exceeds the size limit.
+    /// A record exceeds the store's size limit.
+    #[code("store/record_too_large", Rejected)]
+    #[remedy(NOTHING)]
     #[error("record {name} is too large: {bytes} bytes (limit {bytes_max})")]
     RecordTooLarge {
         /// The record.
@@ -297,7 +331,12 @@ pub enum StoreError {
         /// The limit.
         bytes_max: usize,
     },
-    /// The store is so damaged that the affected records cannot be identified.
+    /// A store is damaged. The error names its file or directory.
+    ///
+    /// The affected records cannot be identified.
+    #[code("store/damaged", StoreFailedClosed)]
+    #[remedy = "stop the node and run `{overlane} store repair`, or for the replay store `{overlane} replay recover`; \
+                do not delete a store or copy an old one into place"]
     #[error("{path} is damaged: {cause}")]
     Damaged {
         /// The file or folder.
@@ -305,13 +344,19 @@ pub enum StoreError {
         /// A description of the damage.
         cause: String,
     },
-    /// The store holds no record of this name.
+    /// The store has no record with that name.
+    #[code("store/unknown_record", Usage)]
+    #[remedy = "list the records with `{overlane} replay list`"]
     #[error("the store has no record named {name}")]
     UnknownRecord {
         /// The name asked for.
         name: RecordName,
     },
+    /// The replay store was deleted, damaged or replaced by an older copy, or its marker is unreadable.
+    ///
     /// The replay store lacks records that it once made durable.
+    #[code("store/rolled_back", StoreFailedClosed)]
+    #[remedy = "run `{overlane} replay recover`, then start the node; do not delete replay.marker"]
     #[error(
         "the replay store {path} was lost or rolled back ({cause}), so the node could admit messages twice"
     )]
@@ -322,6 +367,7 @@ pub enum StoreError {
         cause: String,
     },
     /// A database server failed or refused, or must not be used.
+    #[code(code, StoreFailedClosed)]
     #[error("{message}")]
     Database {
         /// The stable code.
@@ -336,36 +382,4 @@ fn holder(pid: Option<u32>) -> String {
         || String::from("another process or page"),
         |pid| format!("process {pid}"),
     )
-}
-
-impl Coded for StoreError {
-    fn code(&self) -> &'static str {
-        match self {
-            Self::Io { .. } => "store/io",
-            Self::Full { .. } => "store/full",
-            Self::BudgetExhausted { .. } => "store/budget_exhausted",
-            Self::CapacityExhausted { .. } => "store/capacity_exhausted",
-            Self::NoStorage { .. } => "store/no_storage",
-            Self::NotStrict { .. } => "store/not_strict",
-            Self::Blocked { .. } => "store/blocked",
-            Self::Locked { .. } => "store/locked",
-            Self::Poisoned { .. } => "store/poisoned",
-            Self::WrongKind { .. } => "store/wrong_kind",
-            Self::BadRecord { .. } => "store/bad_record",
-            Self::RecordTooLarge { .. } => "store/record_too_large",
-            Self::Damaged { .. } => "store/damaged",
-            Self::RolledBack { .. } => "store/rolled_back",
-            Self::UnknownRecord { .. } => "store/unknown_record",
-            Self::Database { code, .. } => code,
-        }
-    }
-
-    fn fault(&self) -> Fault {
-        match self {
-            Self::BudgetExhausted { .. } | Self::CapacityExhausted { .. } => Fault::RefusedByBound,
-            Self::RecordTooLarge { .. } => Fault::Rejected,
-            Self::UnknownRecord { .. } => Fault::Usage,
-            _ => Fault::StoreFailedClosed,
-        }
-    }
 }

@@ -4,12 +4,13 @@
 //! readmitted.
 
 use overlane_core::Did;
+use overlane_core::codes::SharedCode;
 
 use crate::machine::Context;
 use crate::outbox::OFFLINE;
 use crate::{QueueStats, Response, SendState, SendStatus};
 
-pub(crate) const REMOVED: &str = "overlay/removed";
+pub(crate) const REMOVED: &str = SharedCode::REMOVED;
 
 /// Why a private overlay or a gateway keeps this node and a destination apart.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

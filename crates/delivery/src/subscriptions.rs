@@ -14,6 +14,7 @@ use overlane_core::store::StoreError;
 use overlane_core::wire::cbor::{Decode, Encode, from_shared, record, to_sized_vec};
 
 use crate::apps::is_name;
+use crate::codes::Problem;
 use crate::id::ConversationId;
 use crate::queue::post_conversation;
 use crate::repair::{MayHaveLost, lost_in};
@@ -291,7 +292,7 @@ impl Subscription {
             key: self.key,
             totals: self.totals,
             created: false,
-            problem: (is_stuck && is_full).then_some("subscription/full"),
+            problem: (is_stuck && is_full).then_some(Problem::SUBSCRIPTION_FULL),
             failing: if is_at_limit { oldest_hold } else { None },
             refill: self.refill.clone().map(|row| Refill { key: self.key, row }),
         }

@@ -19,6 +19,7 @@ use super::order::GAP_WAIT_MS;
 use super::rows::{AUDIT_ROWS, AUDIT_START_ROWS, REFUSED_ROWS, key, ms_row, of_key};
 use super::wire::WireMessage;
 use super::{Groups, GroupsError, Now, REFUSED_MAX};
+use crate::codes::Problem;
 
 /// The most posts in one request.
 pub(super) const AUDIT_POSTS_MAX: usize = 64;
@@ -30,7 +31,7 @@ const AUDIT_EVERY_MS: u64 = GAP_WAIT_MS;
 /// A silent host is asked again after at most this many audits were due, which takes about an hour.
 const BACKOFF_MAX_AUDITS: u32 = 32;
 
-pub(super) const LOST: &str = "group/lost_by_host";
+pub(super) const LOST: &str = Problem::LOST_BY_HOST;
 
 const ROW_VERSION: u8 = 1;
 

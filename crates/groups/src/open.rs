@@ -8,18 +8,14 @@ use overlane_core::identity::{Signer, Verified, VerifyContext};
 use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::seal::{SealingKey, SealingSecret};
 use overlane_core::wire::cbor::from_slice;
-use overlane_core::{Coded, Defect, Did, Entropy, Fault, NetworkId};
+use overlane_core::{Coded, Defect, Did, Entropy, NetworkId};
 use overlane_logs::group::GroupRules;
 use overlane_logs::{AnyLogs, LogId, LogStore, Logs, LogsError, Numbering, Retention, Row};
 use zeroize::Zeroizing;
 
 use super::keys::Keyring;
 use super::leaving::Leaving;
-use super::rows::{
-    AUDIT_START_ROWS, COMPLETE_ROWS, GROUP_ROWS, GroupRow, HISTORY_ROWS, HOME_ROWS,
-    HOST_LATEST_ROWS, LEAVING_ROWS, LEFT_ROWS, MEMBER_ROWS, ORDER_ROWS, PART_ROWS, REMOVED_ROWS,
-    RESTORED_ROW, RETENTION_ROWS, UNSHARED_ROWS, of_key,
-};
+use super::rows::{AUDIT_START_ROWS, COMPLETE_ROWS, GROUP_ROWS, GroupRow, HISTORY_ROWS, HOME_ROWS, HOST_LATEST_ROWS, LEAVING_ROWS, LEFT_ROWS, MEMBER_ROWS, ORDER_ROWS, PART_ROWS, REMOVED_ROWS, RESTORED_ROW, RETENTION_ROWS, UNSHARED_ROWS, of_key};
 use super::state::Group;
 use super::{GONE_MAX_MS, GONE_MIN_MS, GONE_MS, GroupCounters, Groups, Workers};
 use crate::Now;
@@ -70,33 +66,24 @@ impl Default for Settings {
 }
 
 /// An error opening the group store.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Coded)]
 pub enum OpenError {
-    /// The store cannot be read.
+    /// The group store cannot be read.
+    #[code("group/store_unreadable", StoreFailedClosed)]
+    #[remedy = "check the permissions of the home's `groups` directory, then run `{overlane} store verify`"]
     #[error("cannot read the group store: {cause}")]
     Store {
         /// The store's error message.
         cause: String,
     },
-    /// A row cannot be decoded.
+    /// A record in the group store is corrupt.
+    #[code("group/store_corrupt", StoreFailedClosed)]
+    #[remedy(LOGS_CORRUPT)]
     #[error("group store is corrupt: cannot decode group row {key}")]
     Corrupt {
         /// The row's key, in hexadecimal.
         key: String,
     },
-}
-
-impl Coded for OpenError {
-    fn code(&self) -> &'static str {
-        match self {
-            Self::Store { .. } => "group/store_unreadable",
-            Self::Corrupt { .. } => "group/store_corrupt",
-        }
-    }
-
-    fn fault(&self) -> Fault {
-        Fault::StoreFailedClosed
-    }
 }
 
 impl Groups {

@@ -14,12 +14,13 @@ use super::order::rank;
 use super::rows::{DROPPED_ROWS, REFUSED_POST_ROWS, REFUSED_ROWS, key, of_key};
 use super::{Effect, GroupEvent, Groups, GroupsError, POSTS_PER_ASK, POSTS_WAITING_MAX, Posted};
 use crate::Now;
+use crate::codes::Problem;
 
 /// Refused posts of one group that stay on record. The oldest are dropped at the next maintenance.
 pub const REFUSED_MAX: usize = POSTS_WAITING_MAX;
 
 /// The code for a post that this node evicted before any host had confirmed it.
-const UNCONFIRMED: &str = "group/evicted_unconfirmed";
+const UNCONFIRMED: &str = Problem::EVICTED_UNCONFIRMED;
 
 const ROW_VERSION: u64 = 1;
 

@@ -13,9 +13,9 @@ use std::io::{BufReader, ErrorKind, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
 
+use overlane_core::Coded;
 use overlane_core::identity::CLOCK_SKEW_MS;
 use overlane_core::store::{Change, RecordStore, Scan, StoreError};
-use overlane_core::{Coded, Fault};
 use overlane_delivery::{Changes, QueueStore};
 use overlane_logs::{Change as LogChange, Entry, EnvelopeId, LogId, LogStore};
 use overlane_relay::refs::store::{Row, Store};
@@ -273,13 +273,18 @@ struct Listed {
 }
 
 /// Why a backup, restore or recovery failed.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Coded)]
 #[non_exhaustive]
 pub enum BackupError {
-    /// The destination exists.
+    /// The target of the backup or restore already exists.
+    #[code("backup/there", Usage)]
+    #[remedy = "choose a directory that does not exist yet"]
     #[error("{} already exists", .0.display())]
     There(PathBuf),
-    /// The backup directory cannot be created.
+    /// The backup cannot be created or written. Nothing was kept.
+    #[code("backup/no_place", Usage)]
+    #[remedy = "choose a new path inside a writable directory with enough free space; unlike the HTTP API, `{overlane} \
+                backup DIR` also writes outside the node's sandbox"]
     #[error("cannot create the backup {}: {cause}", path.display())]
     NoPlace {
         /// The directory.
@@ -287,13 +292,21 @@ pub enum BackupError {
         /// The operating system's error.
         cause: String,
     },
-    /// The running node ended its snapshot early.
+    /// The node stopped during the backup, or gave up on a destination that took no data for 20 seconds. Nothing was
+    /// kept.
+    #[code("backup/interrupted", Unreachable)]
+    #[remedy = "back up again; for a destination that stalls, stop the node first"]
     #[error("the node ended the backup early: it stopped, or the destination stalled")]
     Interrupted,
     /// This user may not read the backup.
+    #[code("backup/denied", StoreFailedClosed)]
+    #[remedy = "give the backup to the user who will run the node with `chown -R`, in a directory that this user can \
+                enter"]
     #[error("cannot read the backup {}: permission denied", .0.display())]
     Denied(PathBuf),
-    /// The backup is incomplete or was modified.
+    /// The backup is incomplete or has been modified. An interrupted backup has no backup.json.
+    #[code("backup/not_whole", StoreFailedClosed)]
+    #[remedy = "use another backup"]
     #[error("{} is not a complete backup: {cause}", path.display())]
     NotWhole {
         /// The directory.
@@ -301,10 +314,16 @@ pub enum BackupError {
         /// The reason.
         cause: String,
     },
-    /// The directory is a backup, and must be restored before a node can use it.
+    /// The directory is a backup. A node cannot run in it directly.
+    #[code("backup/is_copy", Usage)]
+    #[remedy = "restore it into a new directory with `overlane --home DIR restore BACKUP`"]
     #[error("{} is a backup, not a home: a node started in it could admit messages twice", .0.display())]
     IsCopy(PathBuf),
-    /// Version 0.1.0 restored the home a short time ago.
+    /// Version 0.1.0 restored this home recently. Starting now could admit messages from after the backup a second
+    /// time.
+    #[code("backup/not_ripe", RefusedByBound)]
+    #[remedy = "start the node after the time given in the error, or restore the backup again with this version, which \
+                needs no wait"]
     #[error(
         "an earlier version restored this home, so it cannot start for another {} minutes, until {}",
         left_ms.div_ceil(60_000), instant(*until_ms)
@@ -315,7 +334,12 @@ pub enum BackupError {
         /// The time until then.
         left_ms: u64,
     },
-    /// The clock is behind the time of the backup, so a fence would be too low.
+    /// This machine's clock is more than 5 minutes behind the time of the backup. A restore needs the correct time to
+    /// refuse replays.
+    ///
+    /// Its fence would be too low.
+    #[code("backup/clock_behind", Usage)]
+    #[remedy = "set the clock, then restore again"]
     #[error("the backup was taken at {}, but this machine's clock shows {}", instant(*taken_ms), instant(*now_ms))]
     ClockBehind {
         /// When the backup was taken, in Unix milliseconds.
@@ -329,36 +353,6 @@ pub enum BackupError {
     /// The replay store cannot be used.
     #[error(transparent)]
     Store(#[from] StoreError),
-}
-
-impl Coded for BackupError {
-    fn code(&self) -> &'static str {
-        match self {
-            Self::There(_) => "backup/there",
-            Self::IsCopy(_) => "backup/is_copy",
-            Self::NoPlace { .. } => "backup/no_place",
-            Self::Interrupted => "backup/interrupted",
-            Self::Denied(_) => "backup/denied",
-            Self::NotWhole { .. } => "backup/not_whole",
-            Self::NotRipe { .. } => "backup/not_ripe",
-            Self::ClockBehind { .. } => "backup/clock_behind",
-            Self::Home(error) => error.code(),
-            Self::Store(error) => error.code(),
-        }
-    }
-
-    fn fault(&self) -> Fault {
-        match self {
-            Self::There(_) | Self::IsCopy(_) | Self::NoPlace { .. } | Self::ClockBehind { .. } => {
-                Fault::Usage
-            }
-            Self::Interrupted => Fault::Unreachable,
-            Self::NotWhole { .. } | Self::Denied(_) => Fault::StoreFailedClosed,
-            Self::NotRipe { .. } => Fault::RefusedByBound,
-            Self::Home(error) => error.fault(),
-            Self::Store(error) => error.fault(),
-        }
-    }
 }
 
 impl Backup {

@@ -14,6 +14,7 @@ use std::path::Path;
 use std::str::FromStr;
 use std::sync::Arc;
 
+use overlane_core::Codes;
 use overlane_core::store::StoreError;
 use zeroize::Zeroizing;
 
@@ -75,27 +76,36 @@ impl fmt::Debug for PostgresUrl {
 }
 
 /// How a request conflicts with the location of a home's data.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Codes)]
 #[doc(hidden)]
 pub enum Mismatch {
+    /// This home keeps its data in PostgreSQL. On new embedded stores the node could admit messages twice.
+    #[code("postgres/url_missing")]
+    #[remedy = "set `postgres.url` in config.toml, or OVERLANE_POSTGRES_URL in the environment; do not delete \
+                replay.marker"]
     UrlMissing,
+    /// A database is configured, but the home has embedded stores that the database knows nothing of.
+    #[code("postgres/home_has_data")]
+    #[remedy = "move the data with `{overlane} store migrate --to postgres`, or unset `postgres.url`"]
     HomeHasData,
+    /// The command works only on embedded stores, or this program was built without PostgreSQL support.
+    #[code("postgres/unsupported")]
+    #[remedy = "back up and restore the database with PostgreSQL's tools, and copy the home's key and config.toml; see \
+                docs/guides/postgres.md"]
     Unsupported,
+    /// A node of this identity has already used the database, so a migration would overwrite its data.
+    #[code("postgres/not_empty")]
+    #[remedy = "migrate into a new database; if that node sent or received anything, run `{overlane} replay recover` \
+                first"]
     NotEmpty,
+    /// Messages wait in the tables of the SQL functions, which embedded stores do not have.
+    #[code("postgres/not_drained")]
+    #[remedy = "run the node until the workers have acknowledged every message, parked ones too, and it has taken \
+                every send"]
     NotDrained,
 }
 
 impl Mismatch {
-    fn code(&self) -> &'static str {
-        match self {
-            Self::UrlMissing => "postgres/url_missing",
-            Self::HomeHasData => "postgres/home_has_data",
-            Self::Unsupported => "postgres/unsupported",
-            Self::NotEmpty => "postgres/not_empty",
-            Self::NotDrained => "postgres/not_drained",
-        }
-    }
-
     #[doc(hidden)]
     pub fn error(self, message: impl fmt::Display) -> StoreError {
         StoreError::Database {

@@ -6,7 +6,7 @@
 //! Invariant: once the store's folder has a marker, no file in it holds a confidential row in
 //! plaintext. Each value says whether it is encrypted, so the store is readable at every step before.
 
-mod cipher;
+pub(crate) mod cipher;
 #[cfg(test)]
 mod tests;
 

@@ -2,44 +2,59 @@
 
 use std::path::{Path, PathBuf};
 
+use overlane_core::Coded;
+use overlane_core::codes::SharedCode;
 use overlane_core::identity::DelegationError;
 use overlane_core::store::StoreError;
-use overlane_core::{Coded, Fault};
 
 use super::sealed::LockError;
 
 /// An error using a home directory.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Coded)]
 #[non_exhaustive]
 pub enum HomeError {
-    /// There is no default home, because neither `XDG_DATA_HOME` nor `HOME` is set.
+    /// There is no default home directory, because neither XDG_DATA_HOME nor HOME is set.
+    #[code("home/nowhere", Usage)]
+    #[remedy = "pass --home DIR, or set OVERLANE_HOME"]
     #[error("neither XDG_DATA_HOME nor HOME is set, so there is no default home")]
     Nowhere,
-    /// The home has no account.
+    /// This home directory has no node yet.
+    #[code("home/not_initialised", Usage)]
+    #[remedy = "create and run one with `{overlane} start`, or only create it with `{overlane} init`"]
     #[error("no node has been initialised in {}", path.display())]
     NotInitialised {
         /// The home.
         path: PathBuf,
     },
-    /// The restore into the home was interrupted or is still running.
+    /// A restore into this home was interrupted, or is still running.
+    #[code("home/restore_unfinished", Usage)]
+    #[remedy = "repeat it with `{overlane} restore DIR`, where DIR is the backup"]
     #[error("the restore into {} is unfinished", path.display())]
     RestoreUnfinished {
         /// The home.
         path: PathBuf,
     },
-    /// The restore is confirmed, but the running node has not resumed in time.
+    /// The restore is confirmed, but the running node did not resume within 10 seconds, so it still serves nobody.
+    #[code("home/not_resumed", Unreachable)]
+    #[remedy = "it resumes when it responds again; check with `{overlane} doctor`, or restart it"]
     #[error("the restore into {} is confirmed, but its node has not resumed yet", path.display())]
     NotResumed {
         /// The home.
         path: PathBuf,
     },
-    /// The home already has an account. Its key is never overwritten.
+    /// This home directory already has an account. Its key is never overwritten.
+    #[code("home/already_initialised", Usage)]
+    #[remedy = "show the account with `{overlane} id`; for a second node, choose another directory with --home"]
     #[error("{} already has an account", path.display())]
     AlreadyInitialised {
         /// The home.
         path: PathBuf,
     },
-    /// Another process is using the home.
+    /// Another process is using this home directory.
+    // One daemon per home is a limit, so a locked home counts as a refusal by a limit.
+    #[code("home/in_use", RefusedByBound)]
+    #[remedy = "stop the node with `{overlane} stop` or wait for the other command to end, or choose another directory \
+                with --home"]
     #[error("{} is in use by {}", path.display(), holder(*pid))]
     InUse {
         /// The home.
@@ -47,13 +62,20 @@ pub enum HomeError {
         /// That process's id, if it was recorded.
         pid: Option<u32>,
     },
-    /// The output file for a key already exists.
+    /// The output file already exists and is never overwritten with a key.
+    #[code("home/key_there", Usage)]
+    #[remedy = "choose a path that does not exist yet"]
     #[error("{} already exists and will not be overwritten", path.display())]
     KeyThere {
         /// The file.
         path: PathBuf,
     },
-    /// Other users can modify the home directory.
+    /// The home directory belongs to another user or is world-writable, so others could replace its files.
+    // The key is local durable state, so a key that cannot be trusted or stored counts as a failed store.
+    #[code("home/folder_open", StoreFailedClosed)]
+    #[remedy = "run the command as its owner, which for the system service is `sudo -u overlane`; if it is \
+                world-writable and nobody has tampered with it, run `chmod 700` on it; on a volume whose mode you \
+                cannot change, set OVERLANE_HOME to a subdirectory"]
     #[error("{}: {cause}", path.display())]
     FolderOpen {
         /// The home.
@@ -61,7 +83,10 @@ pub enum HomeError {
         /// The reason.
         cause: String,
     },
-    /// The key file can be read or written by others.
+    /// The key file is accessible to other users.
+    #[code("home/key_mode", StoreFailedClosed)]
+    #[remedy = "run `chmod 600` on the file; if someone may have read the key, create a new account; in a pod, set \
+                `fsGroupChangePolicy: OnRootMismatch`, and give a Secret `defaultMode: 0440`"]
     #[error("{} has mode {mode:04o}: other users may have read the key", path.display())]
     KeyMode {
         /// The key file.
@@ -70,6 +95,8 @@ pub enum HomeError {
         mode: u32,
     },
     /// The key file belongs to another user.
+    #[code("home/key_owner", StoreFailedClosed)]
+    #[remedy = "run the command as that user, or change the owner with `chown`"]
     #[error("{} belongs to user {owner}, but this process runs as user {user}", path.display())]
     KeyOwner {
         /// The key file.
@@ -80,6 +107,9 @@ pub enum HomeError {
         user: u32,
     },
     /// The key file does not contain a valid key pair.
+    #[code("home/key_invalid", StoreFailedClosed)]
+    #[remedy = "restore a backup with `overlane --home DIR restore BACKUP`; the account cannot be recovered without a \
+                copy of its key"]
     #[error("{} does not contain a valid key pair: {cause}", path.display())]
     KeyInvalid {
         /// The key file.
@@ -87,7 +117,10 @@ pub enum HomeError {
         /// The reason.
         cause: String,
     },
-    /// The configuration holds a credential and can be read or written by others.
+    /// config.toml contains a TURN credential or a database password, and is accessible to other users.
+    #[code("home/config_mode", Usage)]
+    #[remedy = "run `chmod 600` on the file, and change the credential if someone may have read it; if the file is \
+                mounted, move the credential to OVERLANE_ICE_SERVERS or OVERLANE_POSTGRES_URL"]
     #[error("{} contains a TURN credential or a password and has mode {mode:04o}: other users may have read it", path.display())]
     ConfigMode {
         /// The file.
@@ -98,7 +131,10 @@ pub enum HomeError {
     /// The home's database cannot be used.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// The key is encrypted, and no secret was given.
+    /// The account key is encrypted, and no passphrase or key file was given.
+    #[code("home/key_locked", Usage)]
+    #[remedy = "set `key.passphrase_file` or `key.file` in config.toml, or OVERLANE_KEY_PASSPHRASE_FILE in the \
+                environment; in a terminal, the command prompts for the passphrase"]
     #[error("{} is encrypted and needs {needed}", path.display())]
     KeyLocked {
         /// The key file.
@@ -106,7 +142,9 @@ pub enum HomeError {
         /// The kind of secret that is needed.
         needed: &'static str,
     },
-    /// The secret does not decrypt the key.
+    /// The passphrase or key file does not decrypt the account key.
+    #[code("home/key_wrong_lock", Usage)]
+    #[remedy = "check for typos and stray spaces, and use the secret that the key was sealed with; it cannot be reset"]
     #[error("cannot decrypt {} with {given}: it is the wrong one, or the file was modified", path.display())]
     KeyWrongLock {
         /// The key file.
@@ -115,30 +153,43 @@ pub enum HomeError {
         given: &'static str,
     },
     /// The passphrase or key file is too short or too long.
+    #[code("home/key_weak_lock", Usage)]
+    #[remedy = "use a passphrase of at least 8 bytes, or a key file of at least 32: `head -c 32 /dev/urandom > FILE`"]
     #[error("{cause}")]
     KeyWeakLock {
         /// The reason.
         cause: String,
     },
-    /// The home has only a delegated key, not the account key.
+    /// The command needs the account key, but this home has only a delegated key.
+    #[code("home/delegated", Usage)]
+    #[remedy = "run the command in the home that has the account key"]
     #[error("{} has only a delegated key; the account key is kept elsewhere", path.display())]
     Delegated {
         /// The home.
         path: PathBuf,
     },
-    /// The home has the account key and needs no delegation.
+    /// This home has the account key itself and needs no delegation.
+    #[code("home/own_account", Usage)]
+    #[remedy = "to run a node without the account key, create its home with `overlane --home DIR init --delegated-by \
+                DID-KEY`"]
     #[error("{} has its own account key and needs no delegation", path.display())]
     OwnAccount {
         /// The home.
         path: PathBuf,
     },
-    /// The home has no delegation yet.
+    /// The account key is kept elsewhere and has not delegated to this home yet.
+    #[code("home/not_delegated", Usage)]
+    #[remedy(DELEGATE)]
     #[error("this home has no delegation from its account yet")]
     NotDelegated,
-    /// The delegation does not match this home's latest request.
+    /// The delegation does not match this home's latest request, or comes from another account.
+    #[code("home/not_asked_for", Usage)]
+    #[remedy(DELEGATE)]
     #[error("the delegation does not match this home's latest request")]
     NotAskedFor,
-    /// This account type cannot be kept off its node.
+    /// An Ed25519 account key cannot be kept off its node, because the node needs it to decrypt messages.
+    #[code("home/account_kind", Usage)]
+    #[remedy = "create an account that can be delegated with `overlane --home DIR init --kind secp256k1`"]
     #[error(
         "{account} is an Ed25519 account, whose node needs the account key to decrypt messages"
     )]
@@ -149,13 +200,17 @@ pub enum HomeError {
     /// The delegation is invalid or has expired.
     #[error(transparent)]
     Delegation(#[from] DelegationError),
-    /// The system's random number generator failed.
+    /// The system's random number generator failed while creating a key.
+    #[code("home/random", RefusedByBound)]
+    #[remedy(RANDOM)]
     #[error("cannot create a key: the system's random number generator failed: {cause}")]
     Random {
         /// The operating system's error message.
         cause: String,
     },
-    /// The configuration file is invalid.
+    /// config.toml is invalid at the reported line.
+    #[code("home/config", Usage)]
+    #[remedy = "correct the line, or remove it to use the default; `{overlane} config check` lists all errors"]
     #[error("{}:{line}: {cause}", path.display())]
     Config {
         /// The file.
@@ -165,7 +220,9 @@ pub enum HomeError {
         /// The reason.
         cause: String,
     },
-    /// An environment variable or flag has an invalid key or value.
+    /// An environment variable or flag has an invalid configuration key or value.
+    #[code("home/setting", Usage)]
+    #[remedy = "correct or remove it; `overlane config explain KEY` shows the allowed values"]
     #[error("{origin}: {cause}")]
     Setting {
         /// The variable or the flag.
@@ -174,6 +231,8 @@ pub enum HomeError {
         cause: String,
     },
     /// The path of the API socket exceeds the system's limit.
+    #[code("home/socket_path_too_long", Usage)]
+    #[remedy = "choose a shorter home directory with --home"]
     #[error("socket path too long: {} has {length} bytes (limit {limit})", path.display())]
     SocketPathTooLong {
         /// The socket.
@@ -183,7 +242,11 @@ pub enum HomeError {
         /// The limit.
         limit: usize,
     },
-    /// A passphrase file or key file cannot be read.
+    /// An input file cannot be read.
+    ///
+    /// Here it is a passphrase file or a key file.
+    #[code("cli/read", Usage)]
+    #[remedy = "check its path and permissions"]
     #[error("cannot read {}: {cause}", path.display())]
     SecretUnreadable {
         /// The file.
@@ -191,7 +254,10 @@ pub enum HomeError {
         /// The operating system's error.
         cause: String,
     },
-    /// Other users have access to a passphrase file or key file.
+    /// The passphrase file or key file is readable by other users.
+    #[code("key/secret_mode", Usage)]
+    #[remedy = "run `chmod 600` on the file, or give its Secret `defaultMode: 0440`; if someone may have read it, \
+                change the secret with `{overlane} key seal --passphrase-file FILE`"]
     #[error("{} has mode {mode:04o}: other users may have read the secret", path.display())]
     SecretMode {
         /// The file.
@@ -199,7 +265,9 @@ pub enum HomeError {
         /// Its permission bits.
         mode: u32,
     },
-    /// A file system operation failed.
+    /// A file in the home directory could not be read or written.
+    #[code("home/io", StoreFailedClosed)]
+    #[remedy = "check that the directory exists and belongs to you, and that its disk has free space"]
     #[error("{action} {}: {cause}", path.display())]
     Io {
         /// The operation.
@@ -209,13 +277,19 @@ pub enum HomeError {
         /// The operating system's error message.
         cause: String,
     },
-    /// The home of a running node, or a file of one of its stores, is no longer at its path, so the node has stopped.
+    /// The home, its `overlane.lock` or a file of one of its stores was deleted, moved or replaced while the node was
+    /// running. The node has stopped.
+    #[code("home/lost", StoreFailedClosed)]
+    #[remedy = "if the home was only moved, start it where it is now: `overlane --home DIR start`; if a copy was put \
+                back, first run `{overlane} replay recover --whole-home`; otherwise restore a backup or create a new \
+                node"]
     #[error("the home {} was deleted, moved or replaced while its node was running, in whole or in part", path.display())]
     Lost {
         /// Where the home was.
         path: PathBuf,
     },
     /// A handle has outlived its node, whose home may be another node's by now.
+    #[code(like = SharedCode::NodeClosed)]
     #[error("the node has shut down")]
     Closed,
 }
@@ -242,81 +316,6 @@ impl HomeError {
             action,
             path,
             cause: cause.to_string(),
-        }
-    }
-}
-
-impl Coded for HomeError {
-    fn code(&self) -> &'static str {
-        match self {
-            Self::Nowhere => "home/nowhere",
-            Self::NotInitialised { .. } => "home/not_initialised",
-            Self::RestoreUnfinished { .. } => "home/restore_unfinished",
-            Self::NotResumed { .. } => "home/not_resumed",
-            Self::AlreadyInitialised { .. } => "home/already_initialised",
-            Self::InUse { .. } => "home/in_use",
-            Self::KeyThere { .. } => "home/key_there",
-            Self::FolderOpen { .. } => "home/folder_open",
-            Self::KeyMode { .. } => "home/key_mode",
-            Self::KeyOwner { .. } => "home/key_owner",
-            Self::KeyInvalid { .. } => "home/key_invalid",
-            Self::ConfigMode { .. } => "home/config_mode",
-            Self::KeyLocked { .. } => "home/key_locked",
-            Self::KeyWrongLock { .. } => "home/key_wrong_lock",
-            Self::KeyWeakLock { .. } => "home/key_weak_lock",
-            Self::Delegated { .. } => "home/delegated",
-            Self::OwnAccount { .. } => "home/own_account",
-            Self::NotDelegated => "home/not_delegated",
-            Self::NotAskedFor => "home/not_asked_for",
-            Self::AccountKind { .. } => "home/account_kind",
-            Self::Delegation(error) => error.code(),
-            Self::Store(error) => error.code(),
-            Self::Random { .. } => "home/random",
-            Self::Config { .. } => "home/config",
-            Self::Setting { .. } => "home/setting",
-            Self::SocketPathTooLong { .. } => "home/socket_path_too_long",
-            Self::SecretUnreadable { .. } => "cli/read",
-            Self::SecretMode { .. } => "key/secret_mode",
-            Self::Io { .. } => "home/io",
-            Self::Lost { .. } => "home/lost",
-            Self::Closed => "node/closed",
-        }
-    }
-
-    fn fault(&self) -> Fault {
-        match self {
-            Self::Nowhere
-            | Self::Closed
-            | Self::NotInitialised { .. }
-            | Self::RestoreUnfinished { .. }
-            | Self::AlreadyInitialised { .. }
-            | Self::KeyThere { .. }
-            | Self::ConfigMode { .. }
-            | Self::Delegated { .. }
-            | Self::OwnAccount { .. }
-            | Self::NotDelegated
-            | Self::NotAskedFor
-            | Self::AccountKind { .. }
-            | Self::Config { .. }
-            | Self::Setting { .. }
-            | Self::KeyLocked { .. }
-            | Self::KeyWrongLock { .. }
-            | Self::KeyWeakLock { .. }
-            | Self::SecretUnreadable { .. }
-            | Self::SecretMode { .. }
-            | Self::SocketPathTooLong { .. } => Fault::Usage,
-            // One daemon per home is a limit, so a locked home counts as a refusal by a limit.
-            Self::InUse { .. } | Self::Random { .. } => Fault::RefusedByBound,
-            Self::NotResumed { .. } => Fault::Unreachable,
-            Self::Delegation(error) => error.fault(),
-            Self::Store(error) => error.fault(),
-            // The key is local durable state, and here it cannot be trusted or stored.
-            Self::FolderOpen { .. }
-            | Self::KeyMode { .. }
-            | Self::KeyOwner { .. }
-            | Self::KeyInvalid { .. }
-            | Self::Lost { .. }
-            | Self::Io { .. } => Fault::StoreFailedClosed,
         }
     }
 }

@@ -6,6 +6,8 @@
 mod access;
 mod backup;
 mod clock;
+#[doc(hidden)]
+pub mod codes;
 mod config;
 pub mod contacts;
 mod daily_keys;

@@ -16,6 +16,7 @@ use super::network::resolver::RESOLVE_DEADLINE_MS;
 pub use super::path::LinkPath;
 use super::sdp::CANDIDATES_MAX;
 use super::tried::{Attempts, Nat, Way};
+use crate::codes::IceFailure;
 
 /// The maximum number of STUN and TURN servers. Each may add one candidate to a description, next
 /// to the socket's own address.
@@ -193,8 +194,8 @@ impl IceServerState {
     pub const fn code(&self) -> Option<&'static str> {
         match self {
             Self::Unasked | Self::Works => None,
-            Self::Unreachable => Some("ice/unreachable"),
-            Self::Refused => Some("ice/refused"),
+            Self::Unreachable => Some(IceFailure::UNREACHABLE),
+            Self::Refused => Some(IceFailure::REFUSED),
         }
     }
 }

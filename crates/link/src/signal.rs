@@ -198,42 +198,45 @@ impl Status for LinkError {
 }
 
 /// An error in a request that is found before its offer is parsed.
-#[derive(Debug, thiserror::Error)]
-enum RequestError {
+#[derive(Debug, thiserror::Error, Coded)]
+pub(crate) enum RequestError {
+    /// The offer's content type is not application/cbor.
+    #[code("signal/content_type", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("the content type of an offer must be {CONTENT_TYPE}")]
     ContentType,
+    #[code(like = overlane_core::signal::SignalError::Oversized)]
     #[error("offer too large (limit {SIGNAL_MAX_BYTES} bytes)")]
     Oversized,
+    /// The connection closed before the whole offer arrived.
+    #[code("signal/broken_request", PeerMisbehaved)]
+    #[remedy = "check the network; the dialling node retries automatically"]
     #[error("the request body is incomplete")]
     Broken,
+    /// The offer did not arrive in time.
+    #[code("signal/late_request", PeerMisbehaved)]
+    #[remedy = "check the network and retry"]
     #[error("the request timed out")]
     Late,
+    /// A WebSocket request arrived without the upgrade headers or the subprotocol.
+    #[code("signal/no_upgrade", PeerMisbehaved)]
+    #[remedy = "make the reverse proxy forward the Upgrade and Connection headers over HTTP/1.1; see \
+                docs/guides/networks.md"]
     #[error(
         "expected a WebSocket upgrade for {PROTOCOL}; a reverse proxy must forward the Upgrade and Connection headers"
     )]
     NoUpgrade,
+    /// The dialled node does not accept WebSocket links.
+    #[code("signal/websocket_off", PeerMisbehaved)]
+    #[remedy = "allow UDP between the nodes, or set `links.websocket` to \"fallback\" on that node"]
     #[error("WebSocket links are turned off at this node (links.websocket)")]
     WebSocketOff,
+    /// A web page tried to reach an open node through loopback, and its origin is neither local nor listed.
+    #[code("signal/foreign_origin", PeerMisbehaved)]
+    #[remedy = "if the page is yours, add its origin to `http.allowed_origins`; behind a reverse proxy, make the proxy \
+                set X-Forwarded-For"]
     #[error("this page's origin may not reach the node through loopback (http.allowed_origins)")]
     ForeignOrigin,
-}
-
-impl Coded for RequestError {
-    fn code(&self) -> &'static str {
-        match self {
-            Self::ContentType => "signal/content_type",
-            Self::Oversized => "signal/oversized",
-            Self::Broken => "signal/broken_request",
-            Self::Late => "signal/late_request",
-            Self::NoUpgrade => "signal/no_upgrade",
-            Self::WebSocketOff => "signal/websocket_off",
-            Self::ForeignOrigin => "signal/foreign_origin",
-        }
-    }
-
-    fn fault(&self) -> Fault {
-        Fault::PeerMisbehaved
-    }
 }
 
 impl Status for RequestError {

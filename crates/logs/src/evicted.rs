@@ -28,6 +28,7 @@ use super::output::{LogsError, NumberSource};
 use super::refusal::Refusal;
 use super::rules::{Judged, Rules};
 use super::store::{Entry, LogStore};
+use crate::codes::Eviction;
 
 pub(super) const TOMBSTONE_ROWS: u8 = b'E';
 /// This row is written with a log's first envelope, and rebuilt from the tombstones if it is missing.
@@ -35,11 +36,11 @@ pub(super) const SUMMARY_ROWS: u8 = b'F';
 pub(super) const FLOOR_ROWS: u8 = b'G';
 
 /// The code for an envelope that the log held and evicted.
-pub const EVICTED: &str = "log/evicted";
+pub const EVICTED: &str = Eviction::EVICTED;
 
 /// The code for an envelope dated before its author's floor. The log no longer tracks evictions
 /// that old individually, so the envelope may never have arrived.
-pub const BELOW_FLOOR: &str = "log/below_floor";
+pub const BELOW_FLOOR: &str = Eviction::BELOW_FLOOR;
 
 const ROW_VERSION: u64 = 1;
 

@@ -5,7 +5,7 @@ use super::id::{EnvelopeId, LogId};
 use super::refusal::Refusal;
 use super::store::Entry;
 use overlane_core::ordered::OrderedMap;
-use overlane_core::{Coded, Did, Fault};
+use overlane_core::{Coded, Did};
 use overlane_recon::{Budget, Report};
 use std::collections::VecDeque;
 
@@ -118,41 +118,29 @@ pub struct Counters {
 }
 
 /// A store failure that closes the logs, or a refusal that is returned to the caller.
-#[derive(Debug, thiserror::Error)]
+#[derive(Debug, thiserror::Error, Coded)]
 pub enum LogsError<E> {
     /// A refusal that cannot be sent to a peer: a frame was malformed, or the request was local.
     #[error(transparent)]
     Peer(Refusal),
-    /// The store failed.
+    /// The group or mail store is damaged or cannot be written.
+    #[code("log/store_failed", StoreFailedClosed)]
+    #[remedy(DISK_OR_DAMAGE)]
     #[error("log store failed: {0}")]
     Store(E),
-    /// A stored row cannot be decoded.
+    /// A record in the group or mail store is corrupt.
+    #[code("log/store_corrupt", StoreFailedClosed)]
+    #[remedy(LOGS_CORRUPT)]
     #[error("log store is corrupt: cannot decode metadata for log {log}")]
     Corrupt {
         /// The log.
         log: LogId,
     },
-    /// The store failed earlier.
+    /// The group or mail store is closed after an earlier failure.
+    #[code("log/store_closed", StoreFailedClosed)]
+    #[remedy(DISK_OR_DAMAGE)]
     #[error("log store is closed after an earlier failure: reopen it")]
     Closed,
-}
-
-impl<E> Coded for LogsError<E> {
-    fn code(&self) -> &'static str {
-        match self {
-            Self::Peer(refusal) => refusal.code(),
-            Self::Store(_) => "log/store_failed",
-            Self::Corrupt { .. } => "log/store_corrupt",
-            Self::Closed => "log/store_closed",
-        }
-    }
-
-    fn fault(&self) -> Fault {
-        match self {
-            Self::Peer(refusal) => refusal.fault(),
-            _ => Fault::StoreFailedClosed,
-        }
-    }
 }
 
 /// A frame queued for a peer. Its envelope, if any, stays in the store until the frame is sent.

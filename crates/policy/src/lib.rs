@@ -15,7 +15,8 @@ use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-use overlane_core::{Class, Coded, Did, Fault};
+use overlane_core::codes::SharedCode;
+use overlane_core::{Class, Coded, Did};
 
 use crate::membership::{Denied, Gate};
 
@@ -108,76 +109,69 @@ pub trait Policy: Send + Sync + 'static {
 }
 
 /// A hook's refusal.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error, Coded)]
 #[non_exhaustive]
 pub enum PolicyRefusal {
-    /// A link was refused.
+    /// The node's policy does not allow a link with this account.
+    // A hook may limit a rate, so its refusal is not final.
+    #[code("policy/refused_link", RefusedByBound)]
+    #[remedy(NOTHING)]
     #[error("this node's policy refuses links with {peer}")]
     Link {
         /// The peer.
         peer: Did,
     },
     /// A message was refused.
+    #[code(like = SharedCode::RefusedMessage)]
     #[error("this node's policy refuses this message from {origin}")]
     Message {
         /// The sender.
         origin: Did,
     },
-    /// Holding a mail was refused.
+    /// The node's policy does not allow holding this mail.
+    #[code("policy/refused_mail", RefusedByBound)]
+    #[remedy(NOTHING)]
     #[error("this node's policy refuses to hold this mail for {owner}")]
     Mail {
         /// The recipient.
         owner: Did,
     },
     /// The sender is not accepted.
+    #[code(like = SharedCode::RefusedSender)]
     #[error("this node does not accept messages from {sender}")]
     Sender {
         /// The account that signed the message.
         sender: Did,
     },
-    /// The hook panicked.
+    /// A policy hook of the embedding program panicked, which counts as a rejection.
+    #[code("policy/broken", RefusedByBound)]
+    #[remedy = "fix the hook; the node's log shows the link, message or mail that caused the panic"]
     #[error("refused because a policy hook panicked")]
     Broken,
     /// The account is outside this node's private overlay.
     #[error(transparent)]
     Overlay(#[from] Denied),
     /// The node was restored from a backup, and the operator has not confirmed that.
+    #[code(like = SharedCode::Suspended)]
     #[error("this node accepts no messages until its restore is confirmed")]
     Suspended,
-    /// The operator switched off holding mail.
+    /// A node declined to hold mail, because its operator set `inbox.hold = "off"`. The recipient's other holders are
+    /// still asked.
+    #[code("inbox/holding_off", RefusedByBound)]
+    #[remedy = "no action needed if another node holds the mail; otherwise the outbox keeps the message until the \
+                recipient is online"]
     #[error("this node holds no mail for others")]
     HoldingOff,
-    /// The operator switched off relaying, or its limit is reached.
+    /// A node did not forward a message, because of its `relay` settings. The sender sees `route/congested` and dials
+    /// the destination directly.
+    #[code("relay/declined", RefusedByBound)]
+    #[remedy = "no action needed if the direct link opens; otherwise add the destination, or a node that relays, with \
+                `{overlane} peer add URL`"]
     #[error("this node declined to forward a message for {destination}")]
     RelayDeclined {
         /// The message's destination.
         destination: Did,
     },
-}
-
-impl Coded for PolicyRefusal {
-    fn code(&self) -> &'static str {
-        match self {
-            Self::Link { .. } => "policy/refused_link",
-            Self::Message { .. } => "policy/refused_message",
-            Self::Mail { .. } => "policy/refused_mail",
-            Self::Sender { .. } => "policy/refused_sender",
-            Self::Broken => "policy/broken",
-            Self::Overlay(denied) => denied.code(),
-            Self::Suspended => "policy/suspended",
-            Self::HoldingOff => "inbox/holding_off",
-            Self::RelayDeclined { .. } => "relay/declined",
-        }
-    }
-
-    fn fault(&self) -> Fault {
-        match self {
-            Self::Overlay(denied) => denied.fault(),
-            Self::Sender { .. } => Fault::Rejected,
-            // The other hooks may limit a rate.
-            _ => Fault::RefusedByBound,
-        }
-    }
 }
 
 /// A node's policy hooks, contacts and overlay membership, as its parts consult them.

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, VecDeque};
 
 use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::wire::cbor::{CborError, from_slice};
-use overlane_core::{Coded, Did, Fault};
+use overlane_core::{Coded, Did};
 use overlane_relay::refs::Limits;
-use overlane_relay::refs::store::Row;
+use overlane_relay::refs::store::{Row, StoreError};
 use overlane_relay::refs::table::{LoadError, Local, LocalObject, LocalPromise, Tables};
 use overlane_relay::refs::wire::{Hardness, Outcome, Reason};
 
@@ -17,31 +17,24 @@ use super::rows::{CallId, CallRow, Key, Numbers, RemoteRow};
 use super::{GrantKind, Now, ReferenceCounters, References};
 
 /// An error loading the reference store.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Coded)]
 #[non_exhaustive]
 pub enum OpenError {
     /// The rows of the tables are corrupt.
+    #[code(like = StoreError::<()>::Load)]
     #[error("reference store is corrupt: {0}")]
     Tables(#[from] LoadError),
     /// A row of the node's own state is corrupt.
+    #[code(like = StoreError::<()>::Load)]
     #[error("reference store is corrupt: cannot decode a row: {0}")]
     Row(CborError),
     /// A row refers to something that the tables do not have.
+    #[code(like = StoreError::<()>::Load)]
     #[error("reference store is corrupt: a row refers to {what} that does not exist")]
     Stray {
         /// The kind of the missing item.
         what: &'static str,
     },
-}
-
-impl Coded for OpenError {
-    fn code(&self) -> &'static str {
-        "refs/store_corrupt"
-    }
-
-    fn fault(&self) -> Fault {
-        Fault::StoreFailedClosed
-    }
 }
 
 /// Calls in their order of arrival, in which their result promises were numbered.

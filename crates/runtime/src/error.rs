@@ -2,11 +2,12 @@
 
 use std::net::SocketAddr;
 
+use overlane_core::Coded;
+use overlane_core::codes::SharedCode;
 use overlane_core::identity::DelegationError;
 use overlane_core::replay::DELEGATING_NAMESPACES;
 use overlane_core::ring::RingError;
 use overlane_core::store::StoreError;
-use overlane_core::{Coded, Fault};
 use overlane_home::{BackupError, HomeError};
 use overlane_link::LinkError;
 use overlane_peer::groups;
@@ -17,13 +18,17 @@ use crate::runtime::PEERS_MAX;
 use overlane_link::ice::IceServerError;
 
 /// An error starting a node or making a request to it.
-#[derive(Debug, Clone, thiserror::Error)]
+#[derive(Debug, Clone, thiserror::Error, Coded)]
 #[non_exhaustive]
 pub enum NodeError {
-    /// The builder was given no account.
+    /// The node was built without an account.
+    #[code("node/no_account", Usage)]
+    #[remedy = "start it with `Node::open`, or call `NodeBuilder::account`"]
     #[error("the node has no account: call NodeBuilder::account")]
     NoAccount,
-    /// The local API needs a home directory.
+    /// A program asked its node to serve the local API, but the node has no home directory for the socket.
+    #[code("node/no_home", Usage)]
+    #[remedy = "create the builder with `NodeBuilder::open`"]
     #[error(
         "cannot serve the local API without a home directory: create the builder with NodeBuilder::open"
     )]
@@ -37,16 +42,24 @@ pub enum NodeError {
     /// The home's contacts cannot be loaded.
     #[error(transparent)]
     Contacts(#[from] crate::contacts::ContactError),
-    /// The configured STUN and TURN servers cannot be used.
+    /// An entry in `ice.servers` is invalid.
+    #[code("cli/ice_servers", Usage)]
+    #[remedy = "list at most three servers, as stun:HOST:PORT or turn:HOST:PORT; TURN servers need a username and a \
+                credential"]
     #[error(transparent)]
     IceServers(#[from] IceServerError),
-    /// Another program is listening on the address.
+    /// Another program is already listening on the address.
+    #[code("node/listen_in_use", Usage)]
+    #[remedy = "stop it, or choose another port; `{overlane} run --listen 127.0.0.1:0` picks a free one"]
     #[error("{address} is in use by another program: stop it, or listen on another port")]
     ListenInUse {
         /// The requested address.
         address: SocketAddr,
     },
     /// The node cannot listen on the address.
+    #[code("node/listen", Usage)]
+    #[remedy = "set `listen` in config.toml to an address of this machine, or use `{overlane} run --listen \
+                127.0.0.1:0`"]
     #[error("cannot listen on {address}: {cause}")]
     Listen {
         /// The requested address.
@@ -58,12 +71,16 @@ pub enum NodeError {
     #[error(transparent)]
     Store(#[from] StoreError),
     /// The reference store cannot be read.
+    #[code("refs/store_unreadable", StoreFailedClosed)]
+    #[remedy = "check the permissions of the home's `references` directory, then run `{overlane} store verify`"]
     #[error("cannot read the reference store: {cause}")]
     ReferenceStore {
         /// The store's error message.
         cause: String,
     },
-    /// The mail store cannot be read.
+    /// The mail store cannot be read. Mail that other nodes hold for this node is not affected.
+    #[code("inbox/store_unreadable", StoreFailedClosed)]
+    #[remedy = "check the permissions of the home's `inbox` directory, then run `{overlane} store verify`"]
     #[error("cannot read the mail store: {cause}")]
     InboxStore {
         /// The store's error message.
@@ -82,27 +99,36 @@ pub enum NodeError {
     #[error(transparent)]
     Ring(#[from] RingError),
     /// The system's random number generator failed.
+    #[code(like = SharedCode::Random)]
     #[error("the system's random number generator failed: {cause}")]
     Random {
         /// The operating system's error message.
         cause: String,
     },
     /// A thread could not be started.
+    #[code("node/thread", RefusedByBound)]
+    #[remedy = "check the process and memory limits of the service or container that runs the node"]
     #[error("cannot start a thread: {cause}")]
     Thread {
         /// The operating system's error message.
         cause: String,
     },
     /// The delegation's lifetime is invalid.
+    #[code(like = SharedCode::Delegation)]
     #[error("cannot create a delegation: {cause}")]
     Delegation {
         /// The reason.
         cause: String,
     },
-    /// The delegatee cannot be rotated, because the account key is kept elsewhere.
+    /// The node cannot rotate its signing key, because the account key is kept elsewhere.
+    #[code("node/delegated", Usage)]
+    #[remedy(DELEGATE)]
     #[error("cannot rotate the signing key: the account key is kept elsewhere")]
     Delegated,
-    /// The signer belongs to another account or network, or the node has its own account key.
+    /// The delegation belongs to another account or network, or this node has its own account key.
+    #[code("node/other_account", Usage)]
+    #[remedy = "request a delegation from this node's account with `{overlane} key request`; if the account key is \
+                here, use `{overlane} key rotate`"]
     #[error(
         "cannot use this signer: it belongs to another account or network, or this node has its \
          own account key"
@@ -111,10 +137,14 @@ pub enum NodeError {
     /// The delegation is invalid or has expired.
     #[error(transparent)]
     NotDelegated(#[from] DelegationError),
-    /// There are too many configured peers.
+    /// The node already has the maximum of 64 configured peers.
+    #[code("node/peers_full", RefusedByBound)]
+    #[remedy = "remove one with `{overlane} peer drop URL`"]
     #[error("too many configured peers (limit {PEERS_MAX}): drop one first")]
     PeersFull,
     /// Too many namespaces use their own replay protection.
+    #[code("node/delegating_full", Usage)]
+    #[remedy = "combine several message types in one namespace"]
     #[error(
         "cannot register namespace {namespace:?}: too many namespaces use their own replay \
          protection (limit {DELEGATING_NAMESPACES})"
@@ -123,16 +153,20 @@ pub enum NodeError {
         /// The first namespace over the limit.
         namespace: String,
     },
-    /// The node stopped unexpectedly.
+    /// The node stopped unexpectedly. Committed data is intact.
+    #[code("node/broken", StoreFailedClosed)]
+    #[remedy = "check its log for the cause, then restart it with `{overlane} run`"]
     #[error("the node stopped unexpectedly; committed data is intact")]
     Broken,
     /// The node has shut down.
+    #[code(like = SharedCode::NodeClosed)]
     #[error("the node has shut down")]
     Closed,
     /// An operation on a private overlay failed.
     #[error(transparent)]
     Membership(MembershipError),
     /// A ring node refused to serve this leaf.
+    #[code(code, if *code == "leaf/full" { RefusedByBound } else { Unreachable })]
     #[error("{peer} {}", match *code {
         "leaf/unsupported" => "runs a release that cannot serve leaves",
         "leaf/full" => "has reached its limit of leaves, leaves.max",
@@ -176,72 +210,6 @@ impl From<MembershipError> for NodeError {
         match error {
             MembershipError::Stopped => Self::Closed,
             error => Self::Membership(error),
-        }
-    }
-}
-
-impl Coded for NodeError {
-    fn code(&self) -> &'static str {
-        match self {
-            Self::NoAccount => "node/no_account",
-            Self::NoHome => "node/no_home",
-            Self::Home(error) => error.code(),
-            Self::Backup(error) => error.code(),
-            Self::Contacts(error) => error.code(),
-            Self::IceServers(_) => "cli/ice_servers",
-            Self::ListenInUse { .. } => "node/listen_in_use",
-            Self::Listen { .. } => "node/listen",
-            Self::Store(error) => error.code(),
-            Self::ReferenceStore { .. } => "refs/store_unreadable",
-            Self::InboxStore { .. } => "inbox/store_unreadable",
-            Self::References(error) => error.code(),
-            Self::Groups(error) => error.code(),
-            Self::Link(error) => error.code(),
-            Self::Ring(error) => error.code(),
-            Self::Membership(error) => error.code(),
-            Self::LeafRefused { code, .. } => code,
-            Self::Random { .. } => "node/random",
-            Self::Thread { .. } => "node/thread",
-            Self::Delegation { .. } => "node/delegation",
-            Self::Delegated => "node/delegated",
-            Self::OtherAccount => "node/other_account",
-            Self::NotDelegated(error) => error.code(),
-            Self::PeersFull => "node/peers_full",
-            Self::DelegatingFull { .. } => "node/delegating_full",
-            Self::Broken => "node/broken",
-            Self::Closed => "node/closed",
-        }
-    }
-
-    fn fault(&self) -> Fault {
-        match self {
-            Self::Home(error) => error.fault(),
-            Self::Backup(error) => error.fault(),
-            Self::Contacts(error) => error.fault(),
-            Self::IceServers(_) => Fault::Usage,
-            Self::Store(error) => error.fault(),
-            Self::Link(error) => error.fault(),
-            Self::Ring(error) => error.fault(),
-            Self::Membership(error) => error.fault(),
-            Self::LeafRefused {
-                code: "leaf/full", ..
-            } => Fault::RefusedByBound,
-            Self::LeafRefused { .. } => Fault::Unreachable,
-            Self::References(error) => error.fault(),
-            Self::Groups(error) => error.fault(),
-            Self::NotDelegated(error) => error.fault(),
-            Self::Broken | Self::ReferenceStore { .. } | Self::InboxStore { .. } => {
-                Fault::StoreFailedClosed
-            }
-            Self::NoAccount | Self::NoHome | Self::ListenInUse { .. } | Self::Listen { .. } => {
-                Fault::Usage
-            }
-            Self::Random { .. } | Self::Thread { .. } | Self::PeersFull => Fault::RefusedByBound,
-            Self::Delegated
-            | Self::OtherAccount
-            | Self::Delegation { .. }
-            | Self::Closed
-            | Self::DelegatingFull { .. } => Fault::Usage,
         }
     }
 }

@@ -14,12 +14,15 @@ use crate::protocol::difference;
 use crate::registry::{EndReason, HandshakeError};
 
 /// An error of a link operation.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Coded)]
 pub enum LinkError {
-    /// No such link, or one that is down.
+    /// The link is closed or does not exist.
+    #[code("link/unknown", Unreachable)]
+    #[remedy = "list the open links with `{overlane} status`"]
     #[error("link {0} is closed or does not exist")]
     Unknown(LinkId),
     /// The lane did not take the frame.
+    #[code(of = error)]
     #[error("link {link}: {error}")]
     Lane {
         /// The link.
@@ -36,7 +39,9 @@ pub enum LinkError {
     /// The peer's signalling endpoint could not be reached.
     #[error(transparent)]
     Http(#[from] HttpError),
-    /// The peer refused this node's offer.
+    /// The other node refused the link.
+    #[code("link/refused_by_peer", refusal_fault(code))]
+    #[remedy(PEER_CODE)]
     #[error("{url} refused the offer: {message} ({code})")]
     RefusedByPeer {
         /// The URL that was dialled.
@@ -46,7 +51,9 @@ pub enum LinkError {
         /// The peer's explanation.
         message: String,
     },
-    /// The link did not open in time.
+    /// The peer accepted the offer, but the connection could not be established.
+    #[code("link/not_opened", reason.fault())]
+    #[remedy(FIREWALL)]
     #[error("cannot open a link to {peer}: {reason}")]
     NotOpened {
         /// The peer that answered.
@@ -54,10 +61,14 @@ pub enum LinkError {
         /// Why the attempt ended.
         reason: DownReason,
     },
-    /// The peer is this node itself.
+    /// The URL points to this node.
+    #[code("link/itself", Usage)]
+    #[remedy = "use another node's URL"]
     #[error("the URL points to this node: use another node's URL")]
     Itself,
-    /// The signer is not the node that was dialled, or that sent the offer.
+    /// The offer or answer was signed by an unexpected node, so no link was opened.
+    #[code("link/other_signer", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("expected a signature by {wanted}, found one by {found}")]
     OtherSigner {
         /// The expected signer.
@@ -66,6 +77,7 @@ pub enum LinkError {
         found: Did,
     },
     /// The peer's signed offer or answer states another protocol than this node's.
+    #[code(like = overlane_policy::codes::OverlayCode::UpgradeRequired)]
     #[error("{}", difference(&own.to_string(), &peer.to_string(), *protocol, release.as_deref()))]
     OtherProtocol {
         /// This node.
@@ -80,7 +92,9 @@ pub enum LinkError {
     /// The node could not be reached via the ring, or declined.
     #[error(transparent)]
     Ring(#[from] RingError),
-    /// Both sides offered at the same time, and the peer's offer wins.
+    /// Both nodes dialled each other at once, and the peer's offer took precedence.
+    #[code("link/crossed", RefusedByBound)]
+    #[remedy = "no action needed; the link opens automatically"]
     #[error("{peer} dialled this node at the same time; its link is used instead")]
     Crossed {
         /// The peer.
@@ -89,19 +103,28 @@ pub enum LinkError {
     /// The embedding program's policy refused the link.
     #[error(transparent)]
     Policy(#[from] PolicyRefusal),
-    /// The link limit is reached.
+    /// The node has reached its link limit.
+    #[code("link/links_full", RefusedByBound)]
+    #[remedy = "raise that node's `links.max`, or its `leaves.max` for leaves, or remove a peer with `{overlane} peer \
+                drop URL`"]
     #[error("too many links (limit {max}): raise links.max or leaves.max, or drop a peer")]
     LinksFull {
         /// The limit.
         max: usize,
     },
-    /// The handshake limit is reached.
+    /// Too many link handshakes are in progress.
+    #[code("link/handshakes_full", RefusedByBound)]
+    #[remedy = "retry later"]
     #[error("too many handshakes in progress (limit {max}): retry later")]
     HandshakesFull {
         /// The limit.
         max: usize,
     },
-    /// The offer's source has used its share of a limit.
+    /// One source address has used its share of the node's links or handshakes: at most half of `links.max` plus
+    /// `leaves.max`. Members of a private overlay are not counted by address.
+    #[code("link/share_full", RefusedByBound)]
+    #[remedy = "retry later; on the refusing node, raise `leaves.max`, or list its reverse proxy in \
+                `http.trusted_proxies`"]
     #[error("too many {places} from this address ({held}): retry later")]
     ShareFull {
         /// The number of slots that the source holds.
@@ -110,6 +133,8 @@ pub enum LinkError {
         places: &'static str,
     },
     /// The node is shutting down.
+    #[code("link/shutting_down", Unreachable)]
+    #[remedy(START)]
     #[error("the node is shutting down")]
     ShuttingDown,
 }
@@ -146,57 +171,16 @@ const FINAL_REFUSALS: [&str; 7] = [
     UPGRADE_REQUIRED,
 ];
 
-impl Coded for LinkError {
-    fn code(&self) -> &'static str {
-        match self {
-            Self::Unknown(_) => "link/unknown",
-            Self::Lane { error, .. } => error.code(),
-            Self::Transport(error) => error.code(),
-            Self::Signal(error) => error.code(),
-            Self::Http(error) => error.code(),
-            Self::RefusedByPeer { .. } => "link/refused_by_peer",
-            Self::NotOpened { .. } => "link/not_opened",
-            Self::Itself => "link/itself",
-            Self::OtherSigner { .. } => "link/other_signer",
-            Self::OtherProtocol { .. } => UPGRADE_REQUIRED,
-            Self::Ring(error) => error.code(),
-            Self::Crossed { .. } => "link/crossed",
-            Self::Policy(refusal) => refusal.code(),
-            Self::LinksFull { .. } => "link/links_full",
-            Self::HandshakesFull { .. } => "link/handshakes_full",
-            Self::ShareFull { .. } => "link/share_full",
-            Self::ShuttingDown => "link/shutting_down",
-        }
-    }
-
-    fn fault(&self) -> Fault {
-        match self {
-            Self::RefusedByPeer { code, .. } if FINAL_REFUSALS.contains(&code.as_str()) => {
-                Fault::Rejected
-            }
-            Self::OtherProtocol { .. } => Fault::Rejected,
-            Self::Unknown(_) | Self::RefusedByPeer { .. } | Self::ShuttingDown => {
-                Fault::Unreachable
-            }
-            Self::Lane { error, .. } => error.fault(),
-            Self::Transport(error) => error.fault(),
-            Self::Signal(error) => error.fault(),
-            Self::Http(error) => error.fault(),
-            Self::NotOpened { reason, .. } => reason.fault(),
-            Self::OtherSigner { .. } => Fault::PeerMisbehaved,
-            Self::Ring(error) => error.fault(),
-            Self::Policy(refusal) => refusal.fault(),
-            Self::Itself => Fault::Usage,
-            Self::Crossed { .. }
-            | Self::LinksFull { .. }
-            | Self::HandshakesFull { .. }
-            | Self::ShareFull { .. } => Fault::RefusedByBound,
-        }
+fn refusal_fault(code: &str) -> Fault {
+    if FINAL_REFUSALS.contains(&code) {
+        Fault::Rejected
+    } else {
+        Fault::Unreachable
     }
 }
 
 /// Why a link is down.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Coded)]
 pub enum DownReason {
     /// The link's session ended for this reason.
     #[error(transparent)]
@@ -207,19 +191,24 @@ pub enum DownReason {
     /// A frame could not be handed to the connection.
     #[error(transparent)]
     Send(#[from] TransportError),
-    /// The peer sent a payload frame that no honest peer sends.
+    /// The peer sent an invalid payload, so this node closed the link.
+    #[code("link/payload_violation", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("closed by this node after a payload protocol violation ({code})")]
     Payload {
         /// The code of the frame's refusal.
         code: &'static str,
     },
-    /// Another link to the same peer superseded it.
+    /// The link was replaced by a newer link to the same peer.
+    #[code("link/replaced", RefusedByBound)]
+    #[remedy(NOTHING)]
     #[error("replaced by link {by} to the same peer")]
     Replaced {
         /// The other link.
         by: LinkId,
     },
     /// The node is shutting down.
+    #[code(like = LinkError::ShuttingDown, Usage)]
     #[error("the node is shutting down")]
     ShuttingDown,
 }
@@ -246,30 +235,6 @@ impl DownReason {
                 | Self::Transport(Ended::Lost | Ended::Vanished | Ended::Closed)
                 | Self::Send(TransportError::SendDeadline { .. })
         )
-    }
-}
-
-impl Coded for DownReason {
-    fn code(&self) -> &'static str {
-        match self {
-            Self::Session(reason) => reason.code(),
-            Self::Transport(ended) => ended.code(),
-            Self::Send(error) => error.code(),
-            Self::Payload { .. } => "link/payload_violation",
-            Self::Replaced { .. } => "link/replaced",
-            Self::ShuttingDown => "link/shutting_down",
-        }
-    }
-
-    fn fault(&self) -> Fault {
-        match self {
-            Self::Session(reason) => reason.fault(),
-            Self::Transport(ended) => ended.fault(),
-            Self::Send(error) => error.fault(),
-            Self::Payload { .. } => Fault::PeerMisbehaved,
-            Self::Replaced { .. } => Fault::RefusedByBound,
-            Self::ShuttingDown => Fault::Usage,
-        }
     }
 }
 

@@ -2,11 +2,11 @@
 //!
 //! Invariant: every description that is signed here states this node's protocol, and none of another protocol is verified.
 
-use overlane_core::Did;
 use overlane_core::identity::{Life, Signer, Verified, VerifyContext};
 use overlane_core::overlay::Credential;
 use overlane_core::ring::{RingAnswer, RingError};
 use overlane_core::signal::{Answer, Offer, SIGNAL_TTL_DEFAULT_MS};
+use overlane_core::{Coded, Did};
 
 use super::credential::attach;
 use super::error::LinkError;

@@ -2,7 +2,7 @@
 
 use overlane_core::wire::bounds::SIGNAL_MAX_BYTES;
 use overlane_core::wire::cbor::record;
-use overlane_core::{Coded, Did, Fault};
+use overlane_core::{Coded, Did};
 
 use super::error::LinkError;
 
@@ -106,9 +106,11 @@ fn is_printable(text: &str, max_bytes: usize) -> bool {
 }
 
 /// Why a node's signalling endpoint could not be reached.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Coded)]
 pub enum HttpError {
-    /// Not the URL of a node.
+    /// The text is not a valid node URL.
+    #[code("link/url", Usage)]
+    #[remedy = "use http://HOST:PORT or https://HOST/PATH"]
     #[error("invalid node URL {url:?}: {cause}")]
     Url {
         /// The text that was given.
@@ -116,7 +118,9 @@ pub enum HttpError {
         /// What is wrong with it.
         cause: String,
     },
-    /// The request got no response.
+    /// Nothing answers at the URL.
+    #[code("link/unreachable", Unreachable)]
+    #[remedy = "check that the other node is running, and that its `listen` address is reachable from this machine"]
     #[error("cannot reach {url}: {cause}")]
     Unreachable {
         /// The URL.
@@ -124,7 +128,9 @@ pub enum HttpError {
         /// The platform's error message.
         cause: String,
     },
-    /// The server does not speak this protocol.
+    /// The server at the URL is not an Overlane node.
+    #[code("link/not_a_node", Unreachable)]
+    #[remedy = "use the URL that `overlane run` prints on the other node, and check any proxy in between"]
     #[error("{url} is not an Overlane node (HTTP status {status})")]
     NotANode {
         /// The URL.
@@ -132,23 +138,6 @@ pub enum HttpError {
         /// The status of the HTTP response.
         status: u16,
     },
-}
-
-impl Coded for HttpError {
-    fn code(&self) -> &'static str {
-        match self {
-            Self::Url { .. } => "link/url",
-            Self::Unreachable { .. } => "link/unreachable",
-            Self::NotANode { .. } => "link/not_a_node",
-        }
-    }
-
-    fn fault(&self) -> Fault {
-        match self {
-            Self::Url { .. } => Fault::Usage,
-            Self::Unreachable { .. } | Self::NotANode { .. } => Fault::Unreachable,
-        }
-    }
 }
 
 #[cfg(test)]

@@ -12,8 +12,8 @@
 
 use std::net::IpAddr;
 
+use overlane_core::Coded;
 use overlane_core::wire::bounds::SDP_MAX_BYTES;
-use overlane_core::{Coded, Fault};
 
 use super::listening;
 
@@ -184,36 +184,66 @@ fn parse_fingerprint(value: &str) -> Result<Fingerprint, SdpError> {
 }
 
 /// Why a session description was refused.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Coded)]
 pub enum SdpError {
-    /// Longer than [`SDP_MAX_BYTES`].
+    /// The session description exceeds 16 KiB.
+    ///
+    /// The limit is [`SDP_MAX_BYTES`].
+    #[code("sdp/too_long", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("session description too large: {bytes} bytes (limit {SDP_MAX_BYTES})")]
     TooLong {
         /// Its length.
         bytes: usize,
     },
-    /// More than [`SDP_MAX_LINES`] lines.
+    /// The session description has too many lines.
+    ///
+    /// The limit is [`SDP_MAX_LINES`].
+    #[code("sdp/too_many_lines", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("session description has too many lines (limit {SDP_MAX_LINES})")]
     TooManyLines,
+    /// A line of the session description is not in the form type=value.
+    ///
     /// A line that is not one letter, `=` and a value in printable ASCII without spaces around it.
+    #[code("sdp/not_a_line", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("a line of the session description is not type=value in printable ASCII")]
     NotALine,
-    /// Not exactly one section, or not one of data channels.
+    /// The session description has a media section other than one for data channels.
+    #[code("sdp/sections", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("a session description must have exactly one section, for data channels over DTLS")]
     Sections,
-    /// Not exactly one fingerprint.
+    /// The session description does not have exactly one certificate fingerprint.
+    #[code("sdp/fingerprints", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("a session description must have exactly one fingerprint")]
     Fingerprints,
-    /// A fingerprint that is not of SHA-256.
+    /// The certificate fingerprint is not SHA-256.
+    #[code("sdp/fingerprint_kind", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("the certificate fingerprint must be a 32-byte SHA-256 hash")]
     FingerprintKind,
+    /// The session description does not have exactly one ICE username fragment and password.
+    ///
     /// ICE credentials missing, repeated, or of a length that RFC 8839 does not allow.
+    #[code("sdp/ice_credentials", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("a session description must have exactly one ICE username fragment and password")]
     IceCredentials,
-    /// The signalling port is repeated, or is not a number from 1 to 65535.
+    /// The session description has a duplicate or invalid signalling port.
+    ///
+    /// A valid port is a number from 1 to 65535.
+    #[code("sdp/listens", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("session description has a duplicate or invalid signalling port")]
     Listens,
-    /// A candidate that this node must not send to.
+    /// An ICE candidate's address is not reachable from this node.
+    ///
+    /// This node must not send to it.
+    #[code("sdp/candidate_reach", RefusedByBound)]
+    #[remedy = "check that both machines have a network address, and that `links.bind` is not a loopback address"]
     #[error("ICE candidate {address} is unreachable from this node ({reach:?}): check links.bind")]
     CandidateReach {
         /// The address.
@@ -221,29 +251,6 @@ pub enum SdpError {
         /// Where this node's sockets may send.
         reach: Reach,
     },
-}
-
-impl Coded for SdpError {
-    fn code(&self) -> &'static str {
-        match self {
-            Self::TooLong { .. } => "sdp/too_long",
-            Self::TooManyLines => "sdp/too_many_lines",
-            Self::NotALine => "sdp/not_a_line",
-            Self::Sections => "sdp/sections",
-            Self::Fingerprints => "sdp/fingerprints",
-            Self::FingerprintKind => "sdp/fingerprint_kind",
-            Self::IceCredentials => "sdp/ice_credentials",
-            Self::Listens => "sdp/listens",
-            Self::CandidateReach { .. } => "sdp/candidate_reach",
-        }
-    }
-
-    fn fault(&self) -> Fault {
-        match self {
-            Self::CandidateReach { .. } => Fault::RefusedByBound,
-            _ => Fault::PeerMisbehaved,
-        }
-    }
 }
 
 #[cfg(test)]

@@ -2,52 +2,49 @@
 
 use overlane_core::tunnel::{PeerKey, TunnelError};
 use overlane_core::wire::bounds::FRAME_MAX_BYTES;
-use overlane_core::{Class, Coded, Fault};
+use overlane_core::{Class, Coded};
 
 use super::sdp::SdpError;
 
 /// How a transport ended.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error, Coded)]
 pub enum Ended {
-    /// The other side closed it.
+    /// The peer closed the connection.
+    #[code("transport/closed_by_peer", Unreachable)]
+    #[remedy(RETRIED)]
     #[error("the peer closed the connection")]
     Closed,
-    /// The peer was silent for too long, or the transport's handshake failed.
+    /// The connection was lost: the peer stopped responding, the path carried no data, or this machine's address
+    /// changed.
+    ///
+    /// The transport's handshake may also have failed.
+    #[code("transport/lost", Unreachable)]
+    #[remedy = "check the network; the node reconnects automatically"]
     #[error("the peer stopped responding")]
     Lost,
-    /// The peer's host reports its socket as closed: the process exited without closing the link.
+    /// The peer's process exited without closing the link. The last frames sent may be lost.
+    ///
+    /// The peer's host reports its socket as closed.
+    #[code("transport/vanished", Unreachable)]
+    #[remedy(RESEND)]
     #[error("the peer's process exited without closing the link")]
     Vanished,
-    /// The certificate is not the one whose fingerprint was signed.
+    /// The peer's certificate or WebSocket key does not match its signed offer or answer. Nothing was sent.
+    #[code("transport/wrong_certificate", PeerMisbehaved)]
+    #[remedy = "check the network path for a proxy or an attacker that intercepts the connection"]
     #[error("the peer's certificate does not match its signed fingerprint")]
     WrongCertificate,
-    /// It would use a TURN server, but links must be direct.
+    /// The link would use a TURN relay, but `links.require` is "direct". The peer is reached through other nodes
+    /// instead.
+    #[code("transport/relayed", RefusedByBound)]
+    #[remedy = "to allow relayed links, set `links.require` to \"any\""]
     #[error("the link would be relayed by a TURN server, and links.require is \"direct\"")]
     Relayed,
-    /// The peer opened a data channel other than the four lanes.
+    /// The peer opened an unexpected data channel or broke the WebSocket framing.
+    #[code("transport/foreign_channel", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("the peer opened an unexpected data channel")]
     ForeignChannel,
-}
-
-impl Coded for Ended {
-    fn code(&self) -> &'static str {
-        match self {
-            Self::Closed => "transport/closed_by_peer",
-            Self::Lost => "transport/lost",
-            Self::Vanished => "transport/vanished",
-            Self::WrongCertificate => "transport/wrong_certificate",
-            Self::Relayed => "transport/relayed",
-            Self::ForeignChannel => "transport/foreign_channel",
-        }
-    }
-
-    fn fault(&self) -> Fault {
-        match self {
-            Self::Closed | Self::Lost | Self::Vanished => Fault::Unreachable,
-            Self::Relayed => Fault::RefusedByBound,
-            Self::WrongCertificate | Self::ForeignChannel => Fault::PeerMisbehaved,
-        }
-    }
 }
 
 /// The nearest WebRTC equivalent: the signed key plays the part of the certificate.
@@ -69,15 +66,22 @@ pub fn tunnel_key(description: &str) -> Result<PeerKey, TransportError> {
 }
 
 /// An error of a transport operation.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Coded)]
 pub enum TransportError {
-    /// No connection could be made: no socket, no file descriptor, no certificate.
+    /// A local socket or connection could not be created.
+    ///
+    /// There is no socket, file descriptor or certificate for it.
+    #[code("transport/open", RefusedByBound)]
+    #[remedy = "check the open file limit with `ulimit -n`, and that `links.bind` and `links.ports` allow binding a \
+                UDP port"]
     #[error("cannot open a connection: {0}")]
     Open(String),
     /// The other side's session description is refused.
     #[error(transparent)]
     Sdp(#[from] SdpError),
-    /// The WebRTC stack refused.
+    /// WebRTC negotiation failed.
+    #[code("transport/negotiation", PeerMisbehaved)]
+    #[remedy(RETRIED)]
     #[error("cannot {action}: {cause}")]
     Negotiation {
         /// The operation that failed.
@@ -85,7 +89,9 @@ pub enum TransportError {
         /// The stack's error message.
         cause: String,
     },
-    /// The send buffer stayed full.
+    /// Sending timed out because the peer stopped reading.
+    #[code("transport/send_deadline", PeerMisbehaved)]
+    #[remedy = "check whether the peer is stuck; the node reconnects automatically"]
     #[error(
         "send on the {class} channel timed out after {deadline_ms} ms: the peer is not reading"
     )]
@@ -95,36 +101,19 @@ pub enum TransportError {
         /// The timeout, in milliseconds.
         deadline_ms: u64,
     },
-    /// Longer than [`FRAME_MAX_BYTES`].
+    /// A transport message exceeds the frame size limit.
+    ///
+    /// The limit is [`FRAME_MAX_BYTES`].
+    #[code("transport/message_too_long", Usage)]
+    #[remedy(NOTHING)]
     #[error("message too large: {bytes} bytes (limit {FRAME_MAX_BYTES})")]
     MessageTooLong {
         /// Its length.
         bytes: usize,
     },
     /// The connection is closed.
+    #[code("transport/closed", Unreachable)]
+    #[remedy(RETRIED)]
     #[error("the connection is closed")]
     Closed,
-}
-
-impl Coded for TransportError {
-    fn code(&self) -> &'static str {
-        match self {
-            Self::Open(_) => "transport/open",
-            Self::Sdp(error) => error.code(),
-            Self::Negotiation { .. } => "transport/negotiation",
-            Self::SendDeadline { .. } => "transport/send_deadline",
-            Self::MessageTooLong { .. } => "transport/message_too_long",
-            Self::Closed => "transport/closed",
-        }
-    }
-
-    fn fault(&self) -> Fault {
-        match self {
-            Self::Open(_) => Fault::RefusedByBound,
-            Self::Sdp(error) => error.fault(),
-            Self::Negotiation { .. } | Self::SendDeadline { .. } => Fault::PeerMisbehaved,
-            Self::MessageTooLong { .. } => Fault::Usage,
-            Self::Closed => Fault::Unreachable,
-        }
-    }
 }

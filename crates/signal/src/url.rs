@@ -4,8 +4,8 @@ use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 
 use http::Uri;
+use overlane_core::Coded;
 use overlane_core::ring::TICKET_URLS_MAX;
-use overlane_core::{Coded, Fault};
 
 use super::address::{is_portable, is_public};
 use super::http::{HttpError, NAME_PATH, OFFER_PATH, URL_MAX_BYTES, printable};
@@ -226,22 +226,14 @@ impl fmt::Display for NodeUrl {
     }
 }
 
-/// An `http` URL that a page served over HTTPS may not request.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+/// A page served over HTTPS was given the http URL of a node on another machine. Browsers block such requests.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Coded)]
+#[code("link/mixed_content", Usage)]
+#[remedy = "put the node behind an HTTPS reverse proxy, and use a ticket from `overlane invite --url URL` there"]
 #[error(
     "an https page cannot reach {0}: put the node behind an HTTPS reverse proxy, and join with its https:// URL"
 )]
 pub struct MixedContent(NodeUrl);
-
-impl Coded for MixedContent {
-    fn code(&self) -> &'static str {
-        "link/mixed_content"
-    }
-
-    fn fault(&self) -> Fault {
-        Fault::Usage
-    }
-}
 
 /// Whether a connection to `address` always stays on this machine.
 pub fn is_local(address: IpAddr) -> bool {

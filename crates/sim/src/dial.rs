@@ -4,7 +4,7 @@
 use overlane_core::identity::{Life as Lifetime, Verified, VerifyContext};
 use overlane_core::lane::SessionConfig;
 use overlane_core::signal::{Answer, Offer, OfferDigest, SIGNAL_TTL_DEFAULT_MS, Source};
-use overlane_core::{Class, Did};
+use overlane_core::{Class, Coded, Did};
 use overlane_host::lifecycle::Dial;
 use overlane_peer::driver::SIGNAL_DEADLINE_MS;
 use overlane_peer::driver::link::error::LinkError;

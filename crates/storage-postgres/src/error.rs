@@ -3,69 +3,84 @@
 use std::error::Error;
 use std::fmt::Display;
 
+use overlane_core::Codes;
 use overlane_core::store::StoreError;
 use tokio_postgres::error::DbError;
 
 use crate::DatabaseUrl;
 
 /// Why a database cannot be used.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Codes)]
 #[non_exhaustive]
 pub enum Cause {
-    /// The URL is invalid.
+    /// The PostgreSQL URL is invalid.
+    #[code("postgres/bad_url")]
+    #[remedy = "correct `postgres.url`; see docs/guides/postgres.md"]
     BadUrl,
-    /// No writable server answers, or the connection was lost.
+    /// No host of the URL accepts writes, or the server stopped answering.
+    #[code("postgres/unreachable")]
+    #[remedy = "start the server or its synchronous replica, or correct `postgres.url`; a running daemon resumes by \
+                itself"]
     Unreachable,
-    /// The TLS handshake failed, or a certificate file cannot be read.
+    /// The TLS handshake with the server failed, or a certificate file cannot be used.
+    #[code("postgres/tls")]
+    #[remedy = "check sslmode and sslrootcert in `postgres.url`, and the names in the server's certificate; a server \
+                without TLS on another machine needs sslmode=disable"]
     Tls,
-    /// The server refused the role or its password.
+    /// The server refused the role, its password or this machine.
+    #[code("postgres/authentication")]
+    #[remedy = "correct the user and password in `postgres.url`, or the server's rules for client authentication"]
     Authentication,
-    /// The database does not exist, or the role lacks a privilege in it.
+    /// The database does not exist, or the role may not create or use the node's schema in it.
+    #[code("postgres/no_access")]
+    #[remedy = "create the database with the node's role as its owner; see docs/guides/postgres.md"]
     NoAccess,
-    /// The server runs with `fsync = off`.
+    /// The server does not flush its commits, so a crash could make the node admit messages twice.
+    #[code("postgres/fsync_off")]
+    #[remedy = "set fsync = on in the server's configuration and reload it"]
     FsyncOff,
-    /// A later release has upgraded the schema.
+    /// A later release has upgraded the schema of the database.
+    #[code("postgres/schema_newer")]
+    #[remedy = "upgrade Overlane on this machine"]
     SchemaNewer,
-    /// The database belongs to another identity or network.
+    /// The database holds the state of another identity or network.
+    #[code("postgres/other_node")]
+    #[remedy = "give each node its own database; a standby needs the key and the `network` of the active node"]
     OtherNode,
-    /// The database is not the one that this home used before.
+    /// This home has used a database before, and the configured one is empty or a different one.
+    #[code("postgres/other_database")]
+    #[remedy = "correct `postgres.url`; only if the former database is lost for good, stop the node and run \
+                `{overlane} replay recover`"]
     OtherDatabase,
-    /// The database has lost commits.
+    /// The database has lost commits, for example through a restore or a failover to an asynchronous replica.
+    #[code("postgres/rolled_back")]
+    #[remedy = "if a server has the newer data, use that one; otherwise stop the node and run `{overlane} replay \
+                recover`"]
     RolledBack,
-    /// The data has moved elsewhere, or a migration is unfinished.
+    /// The node's data has moved out of this database, or a migration is unfinished.
+    #[code("postgres/moved")]
+    #[remedy = "if a migration was interrupted, repeat `overlane store migrate` in the home that began it; otherwise \
+                start the node where its data is now"]
     Moved,
-    /// Another process holds the lease.
+    /// A node of this identity is active and holds the lease of the database.
+    #[code("postgres/in_use")]
+    #[remedy = "stop every daemon of this identity first, standbys included"]
     InUse,
-    /// This process no longer holds the lease.
+    /// This process no longer holds the lease, so the database refuses its commits.
+    #[code("postgres/fenced")]
+    #[remedy = "use the active daemon; this one stands by"]
     Fenced,
-    /// Any other error of the server.
+    /// The server returned an unexpected error. Nothing that depended on the transaction was released.
+    #[code("postgres/failed")]
+    #[remedy = "read the server's log; a running node retries by itself"]
     Failed,
-    /// The server, the database or a pooler is set up in a way that cannot work.
+    /// The server, the database or a connection pooler is set up in a way that the node cannot work with.
+    #[code("postgres/unsuitable")]
+    #[remedy = "change what the message names; docs/guides/postgres.md lists the requirements"]
     Unsuitable,
 }
 
 impl Cause {
-    /// The stable code.
-    pub const fn code(&self) -> &'static str {
-        match self {
-            Self::BadUrl => "postgres/bad_url",
-            Self::Unreachable => "postgres/unreachable",
-            Self::Tls => "postgres/tls",
-            Self::Authentication => "postgres/authentication",
-            Self::NoAccess => "postgres/no_access",
-            Self::FsyncOff => "postgres/fsync_off",
-            Self::SchemaNewer => "postgres/schema_newer",
-            Self::OtherNode => "postgres/other_node",
-            Self::OtherDatabase => "postgres/other_database",
-            Self::RolledBack => "postgres/rolled_back",
-            Self::Moved => "postgres/moved",
-            Self::InUse => "postgres/in_use",
-            Self::Fenced => "postgres/fenced",
-            Self::Failed => "postgres/failed",
-            Self::Unsuitable => "postgres/unsuitable",
-        }
-    }
-
     /// Whether `error` has this cause.
     pub fn of(self, error: &StoreError) -> bool {
         matches!(error, StoreError::Database { code, .. } if *code == self.code())

@@ -3,6 +3,7 @@
 use std::fmt::Display;
 
 use overlane_core::{Coded, Fault};
+use overlane_peer::codes::TabError;
 
 /// An error of any part of the node, reduced to its code, category and message.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -23,6 +24,10 @@ impl Error {
         }
     }
 
+    pub(crate) fn of(error: TabError, message: impl Display) -> Self {
+        Self::new(error.code(), error.fault(), message)
+    }
+
     /// The caller passed something invalid.
     pub(crate) fn usage(code: &'static str, message: impl Display) -> Self {
         Self::new(code, Fault::Usage, message)
@@ -33,7 +38,10 @@ impl Error {
     }
 
     pub(crate) fn suspended() -> Self {
-        Error::usage("node/suspended", "the page entered the back/forward cache")
+        Error::of(
+            TabError::Suspended,
+            "the page entered the back/forward cache",
+        )
     }
 }
 

@@ -1,51 +1,46 @@
 //! Errors in receiving session messages.
 
 use super::SessionId;
-use crate::fault::{Coded, Fault};
+use crate::fault::Coded;
 use crate::wire::cbor::CborError;
 
 /// Why an incoming session message was refused.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error, Coded)]
 pub enum SessionRefusal {
-    /// The bytes are not a canonical session message.
+    /// A session message could not be decoded.
+    #[code("e2e/malformed", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("malformed session message: {0}")]
     Malformed(#[from] CborError),
-    /// The handshake failed: it has the wrong keys, network or account, or was modified in transit.
+    /// A session handshake does not match the identity of its signer.
+    ///
+    /// It has the wrong keys, network or account, or was modified in transit.
+    #[code("e2e/handshake", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("session handshake does not match its signer")]
     Handshake,
-    /// The peer exceeded the handshake rate limit.
+    /// A peer exceeded the per-minute rate limit for session handshakes.
+    #[code("e2e/paced", RefusedByBound)]
+    #[remedy(NOTHING)]
     #[error("session handshake rate limit exceeded")]
     Paced,
-    /// The session is unknown here.
+    /// A message belongs to a session that was evicted or lost in a restart. The sender notices the silence and opens a
+    /// new session.
+    #[code("e2e/unknown_session", RefusedByBound)]
+    #[remedy(NOTHING)]
     #[error("unknown session {0:?}: it has ended, or this node restarted")]
     Unknown(SessionId),
-    /// The message cannot be decrypted with its session's keys.
+    /// A session message could not be decrypted.
+    #[code("e2e/does_not_open", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("cannot decrypt session message")]
     DoesNotOpen,
-    /// The message is a duplicate.
+    /// A session message was received twice.
+    #[code("e2e/again", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("duplicate session message {number}")]
     Again {
         /// Its number.
         number: u64,
     },
-}
-
-impl Coded for SessionRefusal {
-    fn code(&self) -> &'static str {
-        match self {
-            Self::Malformed(_) => "e2e/malformed",
-            Self::Handshake => "e2e/handshake",
-            Self::Paced => "e2e/paced",
-            Self::Unknown(_) => "e2e/unknown_session",
-            Self::DoesNotOpen => "e2e/does_not_open",
-            Self::Again { .. } => "e2e/again",
-        }
-    }
-
-    fn fault(&self) -> Fault {
-        match self {
-            Self::Paced | Self::Unknown(_) => Fault::RefusedByBound,
-            _ => Fault::PeerMisbehaved,
-        }
-    }
 }

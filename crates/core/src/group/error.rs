@@ -1,22 +1,26 @@
 //! Errors in validating, encrypting and decrypting group posts and rosters.
 
 use super::roster::GroupId;
-use crate::fault::{Coded, Fault};
+use crate::fault::Coded;
 use crate::identity::StatementError;
 use crate::ids::Did;
 use crate::seal::SealError;
 use crate::wire::cbor::CborError;
 
 /// Why a group's post, roster or key was rejected.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error, Coded)]
 pub enum GroupError {
-    /// The bytes are not a canonical post or roster.
+    /// A group post or roster could not be decoded.
+    #[code("group/malformed", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("malformed group post or roster: {0}")]
     Malformed(#[from] CborError),
     /// Its signed statement is invalid.
     #[error(transparent)]
     Statement(#[from] StatementError),
-    /// It belongs to another group.
+    /// A post or roster belongs to a different group.
+    #[code("group/other_group", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("wrong group: expected {wanted}, found {found}")]
     OtherGroup {
         /// The expected group.
@@ -24,7 +28,9 @@ pub enum GroupError {
         /// The group that it belongs to.
         found: GroupId,
     },
-    /// Its author is not a member.
+    /// An account that is not a member tried to post to the group or requested its key.
+    #[code("group/not_a_member", PeerMisbehaved)]
+    #[remedy = "ask the group's owner for an invitation"]
     #[error("{author} is not a member of group {group}: ask its owner for an invitation")]
     NotAMember {
         /// The group.
@@ -32,19 +38,24 @@ pub enum GroupError {
         /// The author.
         author: Did,
     },
-    /// It is encrypted with a key that this member does not have.
+    /// A post was written before this member joined or after it left, so the member has no key for it.
+    #[code("group/no_key", RefusedByBound)]
+    #[remedy(NOTHING)]
     #[error("this member has no group key for epoch {epoch}")]
     NoKey {
         /// The epoch.
         epoch: u64,
     },
-    /// It cannot be decrypted with its epoch's key.
+    /// A group post could not be decrypted with the key of its epoch.
+    #[code("group/does_not_open", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("cannot decrypt the post with the group key of epoch {epoch}")]
     DoesNotOpen {
         /// The epoch.
         epoch: u64,
     },
     /// The group key could not be sealed to, or opened by, a member.
+    #[code(of = error, PeerMisbehaved)]
     #[error("cannot use the group key for {member}: {error}")]
     Key {
         /// The member.
@@ -52,7 +63,9 @@ pub enum GroupError {
         /// The cause.
         error: SealError,
     },
-    /// There are too many members or hosts, or a post is too long.
+    /// The group has too many members or hosts, or a post is too long.
+    #[code("group/over_bound", Rejected)]
+    #[remedy = "split the group or the post; the error states the limit"]
     #[error("too many {what}: {found} (limit {bound})")]
     OverBound {
         /// The limited resource.
@@ -62,7 +75,9 @@ pub enum GroupError {
         /// The limit.
         bound: usize,
     },
-    /// The roster is not newer than the current one.
+    /// A roster was ignored because it is not newer than the current one.
+    #[code("group/old_revision", RefusedByBound)]
+    #[remedy(NOTHING)]
     #[error("roster revision {found} is not newer than the current revision {current}")]
     OldRevision {
         /// The current revision.
@@ -70,29 +85,4 @@ pub enum GroupError {
         /// The offered revision.
         found: u64,
     },
-}
-
-impl Coded for GroupError {
-    fn code(&self) -> &'static str {
-        match self {
-            Self::Malformed(_) => "group/malformed",
-            Self::Statement(error) => error.code(),
-            Self::OtherGroup { .. } => "group/other_group",
-            Self::NotAMember { .. } => "group/not_a_member",
-            Self::NoKey { .. } => "group/no_key",
-            Self::DoesNotOpen { .. } => "group/does_not_open",
-            Self::Key { error, .. } => error.code(),
-            Self::OverBound { .. } => "group/over_bound",
-            Self::OldRevision { .. } => "group/old_revision",
-        }
-    }
-
-    fn fault(&self) -> Fault {
-        match self {
-            Self::Statement(error) => error.fault(),
-            Self::NoKey { .. } | Self::OldRevision { .. } => Fault::RefusedByBound,
-            Self::OverBound { .. } => Fault::Rejected,
-            _ => Fault::PeerMisbehaved,
-        }
-    }
 }

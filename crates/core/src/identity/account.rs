@@ -2,7 +2,7 @@
 
 use super::Verifier;
 use super::delegatee::{Signature, strict_key};
-use crate::fault::{Coded, Fault};
+use crate::fault::Coded;
 use crate::ids::Did;
 use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
 use ed25519_dalek::VerifyingKey;
@@ -30,31 +30,27 @@ pub enum KeyKind {
 }
 
 /// An error parsing an account key.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error, Coded)]
 pub enum KeyError {
-    /// The key is not canonical or has an unsupported type.
+    /// The data is not a canonical Ed25519 or secp256k1 public key.
+    #[code("identity/malformed_key", Usage)]
+    #[remedy = "copy the did:key that `overlane id` prints on the other node"]
     #[error("not a canonical Ed25519 or secp256k1 public key")]
     Malformed,
-    /// The key is a low-order point, so its signatures could be forged.
+    /// The public key is weak, so its signatures could be forged.
+    ///
+    /// It is a low-order point.
+    #[code("identity/weak_key", Usage)]
+    #[remedy(THEIRS)]
     #[error("weak public key: it is a low-order point or is not canonical")]
     Weak,
-    /// Text that does not begin `did:key:z`, or is not base58btc.
+    /// The text is not a supported did:key.
+    ///
+    /// It does not begin `did:key:z`, or is not base58btc.
+    #[code("identity/not_did_key", Usage)]
+    #[remedy = "copy the did:key that `overlane id` prints on the other node"]
     #[error("invalid did:key: expected did:key:z followed by base58btc")]
     NotDidKey,
-}
-
-impl Coded for KeyError {
-    fn code(&self) -> &'static str {
-        match self {
-            Self::Malformed => "identity/malformed_key",
-            Self::Weak => "identity/weak_key",
-            Self::NotDidKey => "identity/not_did_key",
-        }
-    }
-
-    fn fault(&self) -> Fault {
-        Fault::Usage
-    }
 }
 
 /// An account's key pair. It signs only delegations.

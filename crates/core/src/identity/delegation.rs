@@ -6,7 +6,8 @@ use super::key_table::KeyTable;
 use super::life::{Life, LifeError};
 use super::run::VerifiedRoots;
 use super::{Checked, Strict, Verified, Verifier, VerifyContext, recent, sealed, transcript};
-use crate::fault::{Coded, Fault};
+use crate::codes::DelegationLife;
+use crate::fault::Coded;
 use crate::ids::{Did, NetworkId};
 use crate::wire::cbor::{Bounded, CborError, Decode, Encode, Reader, Writer, record};
 use std::fmt;
@@ -314,7 +315,8 @@ impl<'a> Decode<'a> for Delegation {
 }
 
 /// An invalid delegation, with the account that it claims to be from.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error, Coded)]
+#[code(of = reason)]
 #[error("invalid delegation from {account}: {reason}")]
 pub struct DelegationError {
     /// The account the delegation claims.
@@ -324,9 +326,11 @@ pub struct DelegationError {
 }
 
 /// Why a delegation is invalid.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error, Coded)]
 pub enum DelegationReason {
-    /// It was issued for another network.
+    /// The delegation belongs to a different network.
+    #[code("delegation/wrong_network", PeerMisbehaved)]
+    #[remedy(NETWORK)]
     #[error("issued for network {found}, but this node is on network {wanted}")]
     WrongNetwork {
         /// This node's network.
@@ -335,32 +339,17 @@ pub enum DelegationReason {
         found: NetworkId,
     },
     /// Its validity period is too long, has not begun or has ended.
+    #[code(of = DelegationLife::from(inner))]
     #[error(transparent)]
     Life(#[from] LifeError),
-    /// The delegatee did not prove that it holds its key.
+    /// The delegatee's proof of key possession is invalid.
+    #[code("delegation/wrong_possession", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("the delegatee's proof of possession is invalid")]
     WrongPossession,
-    /// The account did not sign it.
+    /// The delegation has an invalid signature.
+    #[code("delegation/bad_signature", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("the account's signature is invalid")]
     BadSignature,
-}
-
-impl Coded for DelegationError {
-    fn code(&self) -> &'static str {
-        match self.reason {
-            DelegationReason::WrongNetwork { .. } => "delegation/wrong_network",
-            DelegationReason::Life(LifeError::FromTheFuture { .. }) => "delegation/from_the_future",
-            DelegationReason::Life(LifeError::Expired { .. }) => "delegation/expired",
-            DelegationReason::Life(LifeError::TooLong { .. }) => "delegation/life_too_long",
-            DelegationReason::WrongPossession => "delegation/wrong_possession",
-            DelegationReason::BadSignature => "delegation/bad_signature",
-        }
-    }
-
-    fn fault(&self) -> Fault {
-        match self.reason {
-            DelegationReason::Life(_) => Fault::RefusedByBound,
-            _ => Fault::PeerMisbehaved,
-        }
-    }
 }

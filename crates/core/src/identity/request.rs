@@ -9,7 +9,7 @@ use super::account::{Account, AccountKey, KeyError};
 use super::delegatee::{Delegatee, DelegateeKey, Signature};
 use super::delegation::{Delegation, DelegationError, Terms, possession};
 use super::life::Life;
-use crate::fault::{Coded, Fault};
+use crate::fault::Coded;
 use crate::ids::{Did, NetworkId};
 use crate::wire::cbor::record;
 use crate::wire::word;
@@ -34,9 +34,11 @@ record! {
 }
 
 /// Why a request was not granted.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error, Coded)]
 pub enum GrantError {
-    /// The request is addressed to another account.
+    /// The delegation request is addressed to a different account.
+    #[code("delegation/other_account", Usage)]
+    #[remedy = "run `overlane key delegate REQUEST` in the home of that account"]
     #[error(
         "the request is addressed to account {asked}, but this is {own}: grant it where that \
          account's key is"
@@ -56,14 +58,17 @@ pub enum GrantError {
 }
 
 /// An error parsing a delegation request or a delegation from text.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error, Coded)]
 pub enum NotDelegationText {
-    /// The text is not a request.
+    /// The text is not a complete delegation or delegation request.
+    #[code("delegation/malformed", Usage)]
+    #[remedy = "copy the whole output of `overlane key request`, or the whole output of `overlane key delegate`"]
     #[error(
         "invalid or incomplete delegation request: copy the whole output of `overlane key request`"
     )]
     Request,
     /// The text is not a delegation.
+    #[code(like = Self::Request)]
     #[error("invalid or incomplete delegation: copy the whole output of `overlane key delegate`")]
     Delegation,
 }
@@ -119,34 +124,6 @@ impl DelegationRequest {
         granted.check_life(now_ms)?;
         granted.check_signatures()?;
         Ok(granted)
-    }
-}
-
-impl Coded for GrantError {
-    fn code(&self) -> &'static str {
-        match self {
-            Self::OtherAccount { .. } => "delegation/other_account",
-            Self::Delegation(error) => error.code(),
-            Self::Key(error) => error.code(),
-        }
-    }
-
-    fn fault(&self) -> Fault {
-        match self {
-            Self::OtherAccount { .. } => Fault::Usage,
-            Self::Delegation(error) => error.fault(),
-            Self::Key(error) => error.fault(),
-        }
-    }
-}
-
-impl Coded for NotDelegationText {
-    fn code(&self) -> &'static str {
-        "delegation/malformed"
-    }
-
-    fn fault(&self) -> Fault {
-        Fault::Usage
     }
 }
 

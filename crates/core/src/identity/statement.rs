@@ -9,7 +9,8 @@
 
 use super::{Checked, Delegation, DelegationError, DelegationReason, Life, LifeError};
 use super::{Signature, Signer, Strict, VerifyContext, sealed, transcript};
-use crate::fault::{Coded, Fault};
+use crate::codes::StatementLife;
+use crate::fault::Coded;
 use crate::ids::Did;
 use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
 
@@ -33,7 +34,8 @@ pub struct Statement<T> {
 }
 
 /// An invalid statement, with the account that it claims to be from.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error, Coded)]
+#[code(of = reason)]
 #[error("invalid {kind} from {signer}: {reason}")]
 pub struct StatementError {
     /// The kind of statement.
@@ -45,15 +47,18 @@ pub struct StatementError {
 }
 
 /// Why a statement is invalid.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error, Coded)]
 pub enum StatementReason {
     /// Its validity period is too long, has not begun or has ended.
+    #[code(of = StatementLife::from(inner))]
     #[error(transparent)]
     Life(#[from] LifeError),
     /// The delegation that it was signed under is invalid.
     #[error(transparent)]
     Delegation(#[from] DelegationError),
-    /// The signature does not verify.
+    /// A signed statement has an invalid signature.
+    #[code("statement/bad_signature", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("the delegatee's signature is invalid")]
     BadSignature,
 }
@@ -211,25 +216,5 @@ impl<T: Encode> Encode for Signed<'_, T> {
         let Self(subject, life, delegation) = self;
         let digest = delegation.digest();
         life.encode_fields(writer.array(4).value(*subject).value(&digest));
-    }
-}
-
-impl Coded for StatementError {
-    fn code(&self) -> &'static str {
-        match self.reason {
-            StatementReason::Life(LifeError::FromTheFuture { .. }) => "statement/from_the_future",
-            StatementReason::Life(LifeError::Expired { .. }) => "statement/expired",
-            StatementReason::Life(LifeError::TooLong { .. }) => "statement/life_too_long",
-            StatementReason::Delegation(error) => error.code(),
-            StatementReason::BadSignature => "statement/bad_signature",
-        }
-    }
-
-    fn fault(&self) -> Fault {
-        match self.reason {
-            StatementReason::Life(_) => Fault::RefusedByBound,
-            StatementReason::Delegation(error) => error.fault(),
-            StatementReason::BadSignature => Fault::PeerMisbehaved,
-        }
     }
 }

@@ -15,7 +15,7 @@
 
 use std::collections::VecDeque;
 
-use crate::fault::{Coded, Fault};
+use crate::fault::Coded;
 use crate::ids::{Class, Did, TxId};
 use crate::ordered::OrderedMap;
 use crate::replay::Now;
@@ -86,61 +86,58 @@ pub enum Gathered {
 }
 
 /// Why a chunk was refused.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error, Coded)]
 pub enum ChunkRefusal {
-    /// The message has expired.
+    /// A chunk belongs to a message that has expired.
+    #[code("chunk/expired", RefusedByBound)]
+    #[remedy = "check the clocks of both nodes with `date -u`; the outbox retries automatically"]
     #[error("chunk belongs to a message that expired at {expiry_ms}")]
     Expired {
         /// Its expiry time.
         expiry_ms: u64,
     },
-    /// The message is already complete, or was rejected.
+    /// A duplicate chunk arrived after its message was complete, which is normal after a reconnect.
+    ///
+    /// The message may also have been rejected.
+    #[code("chunk/finished", RefusedByBound)]
+    #[remedy(NOTHING)]
     #[error("chunk belongs to a message that is already complete")]
     Finished,
-    /// The chunk's total, expiry or bytes conflict with an earlier chunk.
+    /// A chunk's total, expiry or content conflicts with earlier chunks of the same message.
+    #[code("chunk/disagrees", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("chunk conflicts with earlier chunks of its message")]
     Disagrees,
-    /// The chunks exceed the maximum message size.
+    /// The chunks of one message exceed 60 MB.
+    #[code("chunk/too_large", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("chunked message too large (limit {MESSAGE_MAX_BYTES} bytes)")]
     TooLarge,
-    /// The link has its maximum number of incomplete messages.
+    /// This link has too many incomplete messages.
+    #[code("chunk/link_sets", RefusedByBound)]
+    #[remedy(STALLED)]
     #[error("too many incomplete messages on this link (limit {SETS_PER_LINK_MAX})")]
     LinkSets,
-    /// The node has its maximum number of incomplete messages.
+    /// The node has too many incomplete messages.
+    #[code("chunk/node_sets", RefusedByBound)]
+    #[remedy(STALLED)]
     #[error("too many incomplete messages on this node (limit {SETS_MAX})")]
     NodeSets,
-    /// The link's reassembly buffer is full.
+    /// Incomplete messages from this link have reached their byte limit.
+    #[code("chunk/link_bytes", RefusedByBound)]
+    #[remedy(STALLED)]
     #[error("reassembly buffer of this link is full (limit {LINK_CHUNKS_MAX_BYTES} bytes)")]
     LinkBytes,
-    /// The node's reassembly buffer is full.
+    /// Incomplete messages from all links have reached their byte limit.
+    #[code("chunk/node_bytes", RefusedByBound)]
+    #[remedy = "wait, because stalled messages are dropped after 30 seconds, or raise `limits.chunks_max_bytes`"]
     #[error("reassembly buffer of this node is full (limits.chunks_max_bytes)")]
     NodeBytes,
-    /// The reassembled bytes are not a valid payload from the chunks' sender.
+    /// The reassembled chunks are not a valid message from their sender.
+    #[code("chunk/not_whole", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("reassembled chunks are not a valid payload from their sender")]
     NotWhole,
-}
-
-impl Coded for ChunkRefusal {
-    fn code(&self) -> &'static str {
-        match self {
-            Self::Expired { .. } => "chunk/expired",
-            Self::Finished => "chunk/finished",
-            Self::Disagrees => "chunk/disagrees",
-            Self::TooLarge => "chunk/too_large",
-            Self::LinkSets => "chunk/link_sets",
-            Self::NodeSets => "chunk/node_sets",
-            Self::LinkBytes => "chunk/link_bytes",
-            Self::NodeBytes => "chunk/node_bytes",
-            Self::NotWhole => "chunk/not_whole",
-        }
-    }
-
-    fn fault(&self) -> Fault {
-        match self {
-            Self::Disagrees | Self::TooLarge | Self::NotWhole => Fault::PeerMisbehaved,
-            _ => Fault::RefusedByBound,
-        }
-    }
 }
 
 /// The reassembly buffer. `L` identifies the link that is charged for a message.

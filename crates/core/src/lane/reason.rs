@@ -7,9 +7,13 @@ use crate::wire::cbor::CborError;
 use crate::wire::frame::FrameError;
 
 /// Why a frame was not queued. The caller may retry or give up.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error, Coded)]
 pub enum SendError {
+    /// The send queue for this peer has reached its frame limit.
+    ///
     /// The lane's reserve and the shared slots are full.
+    #[code("lane/full", RefusedByBound)]
+    #[remedy = "wait for it to drain; if it stays full, check the peer with `{overlane} doctor peer DID`"]
     #[error(
         "send queue is full: the {class} lane holds {queued} frames (limit {QUEUED_MAX} per peer)"
     )]
@@ -19,7 +23,11 @@ pub enum SendError {
         /// The number of queued frames.
         queued: usize,
     },
+    /// The send queue for this peer has reached its byte limit, because the peer reads too slowly.
+    ///
     /// The lane's reserve of bytes and the shared bytes are full.
+    #[code("lane/full_bytes", RefusedByBound)]
+    #[remedy = "wait for it to drain; a peer that stops reading is disconnected automatically"]
     #[error(
         "send queue is full: the {class} lane holds {queued_bytes} bytes (limit \
          {QUEUED_MAX_BYTES} per peer)"
@@ -30,16 +38,26 @@ pub enum SendError {
         /// The queued bytes.
         queued_bytes: usize,
     },
+    /// The send queues of all links together have reached their byte limit.
+    ///
     /// The lane's byte reserve and the node-wide shared budget are both full.
+    #[code("lane/node_full", RefusedByBound)]
+    #[remedy = "wait for them to drain, or raise `limits.queued_max_bytes`"]
     #[error("the send queues of this node are full (limits.queued_max_bytes)")]
     NodeFull {
         /// The lane.
         class: Class,
     },
-    /// The frame is not a payload frame of this protocol, or is too large.
+    /// The data passed to a lane is not a payload frame.
+    ///
+    /// It may also be too large.
+    #[code("lane/not_payload", Usage)]
+    #[remedy(NOTHING)]
     #[error("not a payload frame: {0}")]
     NotPayload(FrameError),
-    /// The link is closing or closed.
+    /// The link is closing or closed and accepts no more frames.
+    #[code("lane/ended", Unreachable)]
+    #[remedy = "wait until `{overlane} peer list` shows the link again; the outbox retries automatically"]
     #[error("the link is closing or closed")]
     Ended,
 }
@@ -51,38 +69,26 @@ impl SendError {
     }
 }
 
-impl Coded for SendError {
-    fn code(&self) -> &'static str {
-        match self {
-            Self::LaneFull { .. } => "lane/full",
-            Self::LaneFullBytes { .. } => "lane/full_bytes",
-            Self::NodeFull { .. } => "lane/node_full",
-            Self::NotPayload(_) => "lane/not_payload",
-            Self::Ended => "lane/ended",
-        }
-    }
-
-    fn fault(&self) -> Fault {
-        match self {
-            Self::LaneFull { .. } | Self::LaneFullBytes { .. } | Self::NodeFull { .. } => {
-                Fault::RefusedByBound
-            }
-            Self::NotPayload(_) => Fault::Usage,
-            Self::Ended => Fault::Unreachable,
-        }
-    }
-}
-
 /// Why a link generation ended.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Coded)]
 pub enum CloseReason {
-    /// This end closed it, and the peer received everything that was queued.
+    /// This node closed the link after the peer had received all queued frames.
+    #[code("link/closed_local", Usage)]
+    #[remedy(NOTHING)]
     #[error("closed by this node")]
     Local,
-    /// The peer closed it, and both ends received everything that was queued.
+    /// The peer closed the link after receiving all queued frames.
+    ///
+    /// This end has also received everything that was queued.
+    #[code("link/closed_peer", Unreachable)]
+    #[remedy(NOTHING)]
     #[error("closed by the peer")]
     Peer,
+    /// The handshake of a new link timed out.
+    ///
     /// Not every channel answered its HELLO in time.
+    #[code("link/handshake_timeout", Unreachable)]
+    #[remedy(FIREWALL)]
     #[error("handshake timed out after {deadline_ms} ms; no reply on: {waiting}")]
     HandshakeTimeout {
         /// The deadline.
@@ -90,7 +96,9 @@ pub enum CloseReason {
         /// The names of the lanes that were not ready.
         waiting: String,
     },
-    /// A closing link did not deliver what was queued in time.
+    /// Closing the link timed out. Queued frames may not have been delivered.
+    #[code("link/fin_timeout", RefusedByBound)]
+    #[remedy(RESEND)]
     #[error("close timed out after {deadline_ms} ms; {unconfirmed} frames may be undelivered")]
     FinTimeout {
         /// The deadline.
@@ -98,53 +106,40 @@ pub enum CloseReason {
         /// Frames that the peer has not confirmed.
         unconfirmed: u64,
     },
-    /// A probe was not answered.
+    /// The peer did not answer a keepalive probe for 45 seconds.
+    #[code("link/peer_gone", Unreachable)]
+    #[remedy = "check that it is running and online; the node reconnects automatically"]
     #[error("keepalive timed out after {unanswered_ms} ms")]
     Gone {
         /// How long the probe went unanswered.
         unanswered_ms: u64,
     },
-    /// The underlying transport closed.
+    /// The link's underlying connection was lost.
+    #[code("link/transport_ended", Unreachable)]
+    #[remedy = "check the network; the node reconnects automatically"]
     #[error("connection lost: {0}")]
     Transport(String),
     /// The peer violated the protocol.
+    #[code(of = inner)]
     #[error("link protocol violation by the peer: {0}")]
     Violation(#[from] Violation),
 }
 
-impl Coded for CloseReason {
-    fn code(&self) -> &'static str {
-        match self {
-            Self::Local => "link/closed_local",
-            Self::Peer => "link/closed_peer",
-            Self::HandshakeTimeout { .. } => "link/handshake_timeout",
-            Self::FinTimeout { .. } => "link/fin_timeout",
-            Self::Gone { .. } => "link/peer_gone",
-            Self::Transport(_) => "link/transport_ended",
-            Self::Violation(violation) => violation.code(),
-        }
-    }
-
-    fn fault(&self) -> Fault {
-        match self {
-            Self::Local => Fault::Usage,
-            Self::Violation(violation) => violation.fault(),
-            Self::FinTimeout { .. } => Fault::RefusedByBound,
-            _ => Fault::Unreachable,
-        }
-    }
-}
-
 /// A violation of the link protocol, which an honest peer never commits.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error, Coded)]
 pub enum Violation {
     /// The bytes are not a frame.
+    #[code(of = inner, PeerMisbehaved)]
     #[error(transparent)]
     Frame(#[from] FrameError),
-    /// A control frame is malformed or not canonical.
+    /// A link control frame could not be decoded.
+    #[code("link/control_malformed", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("malformed link control frame: {0}")]
     Control(#[from] CborError),
-    /// A control frame on a channel that it does not belong to.
+    /// A link control frame arrived on the wrong channel.
+    #[code("link/wrong_channel", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("control frame for the {belongs} channel arrived on the {arrived} channel")]
     WrongChannel {
         /// The channel that it belongs to.
@@ -152,7 +147,9 @@ pub enum Violation {
         /// The channel that it arrived on.
         arrived: Class,
     },
-    /// The peer is on another network.
+    /// The other node belongs to a different network.
+    #[code("link/wrong_network", PeerMisbehaved)]
+    #[remedy(NETWORK)]
     #[error("the peer is on network {theirs}, but this node is on network {ours}")]
     WrongNetwork {
         /// This end's network.
@@ -160,22 +157,38 @@ pub enum Violation {
         /// The peer's network.
         theirs: NetworkId,
     },
-    /// A HELLO that differs from the first.
+    /// The peer sent a HELLO that contradicts its first one.
+    #[code("link/hello_changed", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("HELLO on the {0} channel contradicts the link's first HELLO")]
     HelloChanged(Class),
-    /// More HELLOs on one channel than an honest end sends.
+    /// The peer sent too many HELLO frames.
+    ///
+    /// They exceed what an honest end sends on one channel.
+    #[code("link/hello_flood", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("too many HELLO frames on the {0} channel (limit {HELLOS_TAKEN_MAX})")]
     HelloFlood(Class),
-    /// A frame before the channel's HELLO.
+    /// The peer sent a frame before its HELLO.
+    #[code("link/before_hello", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("frame arrived before HELLO on the {0} channel")]
     BeforeHello(Class),
-    /// An acknowledgement of a HELLO or FIN that this end has not sent.
+    /// The peer sent an unsolicited reply.
+    ///
+    /// It acknowledged a HELLO or FIN that this end has not sent.
+    #[code("link/unasked", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("unsolicited reply on the {0} channel")]
     Unasked(Class),
-    /// A payload frame after the lane's FIN.
+    /// The peer sent data on a lane after closing it.
+    #[code("link/after_fin", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("payload frame arrived after FIN on the {0} lane")]
     AfterFin(Class),
-    /// A FIN whose frame count differs from the number received.
+    /// The peer closed a lane with a frame count that does not match the frames received.
+    #[code("link/fin_count", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("FIN on the {class} lane announced {announced} frames, but {received} arrived")]
     FinCount {
         /// The lane.
@@ -185,10 +198,14 @@ pub enum Violation {
         /// The number of frames received.
         received: u64,
     },
-    /// More messages with payload on a lane than were granted.
+    /// The peer exceeded a lane's flow control window in frames.
+    #[code("link/over_lane_frames", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("message window exceeded on the {0} lane")]
     OverLaneFrames(Class),
-    /// More payload bytes on a lane than were granted.
+    /// The peer exceeded a lane's flow control window in bytes.
+    #[code("link/over_lane_bytes", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("byte window exceeded on the {class} lane (limit {window_bytes})")]
     OverLaneBytes {
         /// The lane.
@@ -196,16 +213,22 @@ pub enum Violation {
         /// The lane's window.
         window_bytes: u64,
     },
-    /// More payload bytes on the link than were granted.
+    /// The peer exceeded the link's flow control window in bytes.
+    #[code("link/over_link_bytes", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("byte window of the link exceeded (limit {window_bytes})")]
     OverLinkBytes {
         /// The link's window.
         window_bytes: u64,
     },
-    /// More unacknowledged control frames than the window allows.
+    /// The peer exceeded the flow control window for control frames.
+    #[code("link/over_control", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("too many unacknowledged control frames (limit {CONTROL_WINDOW_FRAMES})")]
     OverControl,
-    /// A gap in the control frame numbers.
+    /// Link control frames are missing or out of order.
+    #[code("link/control_gap", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("control frame {number} is out of order; the previous one was {heard}")]
     ControlGap {
         /// The number received.
@@ -213,38 +236,16 @@ pub enum Violation {
         /// The one before it.
         heard: u64,
     },
-    /// Credit for data that was never sent.
+    /// The peer returned flow control credit for data that was never sent.
+    #[code("link/credit_unsent", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("credit on the {0} lane exceeds the data sent")]
     CreditUnsent(Class),
-    /// The peer acknowledged a control frame, a PING or link bytes that were never sent.
+    /// The peer acknowledged a control frame that was never sent.
+    ///
+    /// The same holds for a PING, and for link bytes.
+    #[code("link/heard_unsent", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("the peer acknowledged a control frame that was never sent")]
     HeardUnsent,
-}
-
-impl Coded for Violation {
-    fn code(&self) -> &'static str {
-        match self {
-            Self::Frame(error) => error.code(),
-            Self::Control(_) => "link/control_malformed",
-            Self::WrongChannel { .. } => "link/wrong_channel",
-            Self::WrongNetwork { .. } => "link/wrong_network",
-            Self::HelloChanged(_) => "link/hello_changed",
-            Self::HelloFlood(_) => "link/hello_flood",
-            Self::BeforeHello(_) => "link/before_hello",
-            Self::Unasked(_) => "link/unasked",
-            Self::AfterFin(_) => "link/after_fin",
-            Self::FinCount { .. } => "link/fin_count",
-            Self::OverLaneFrames(_) => "link/over_lane_frames",
-            Self::OverLaneBytes { .. } => "link/over_lane_bytes",
-            Self::OverLinkBytes { .. } => "link/over_link_bytes",
-            Self::OverControl => "link/over_control",
-            Self::ControlGap { .. } => "link/control_gap",
-            Self::CreditUnsent(_) => "link/credit_unsent",
-            Self::HeardUnsent => "link/heard_unsent",
-        }
-    }
-
-    fn fault(&self) -> Fault {
-        Fault::PeerMisbehaved
-    }
 }

@@ -9,6 +9,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::fault::Coded;
 use crate::ids::{Class, Did, StreamKey};
 use crate::ordered::{OrderedMap, OrderedSet};
 
@@ -46,21 +47,29 @@ impl Default for QuotaLimits {
 }
 
 /// Why the quota refused a transaction.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error, Coded)]
 pub enum QuotaRefusal {
-    /// Too many messages.
+    /// The sender exceeded its rate limit in messages per second.
+    #[code("replay/quota_messages", RefusedByBound)]
+    #[remedy = "send more slowly, or raise `quota.relayed_messages_per_s` or `quota.direct_messages_per_s` on the \
+                receiver; `quota.peers` sets limits per peer"]
     #[error("message rate limit exceeded: retry in {again_ms} ms")]
     Messages {
         /// The time until a message is allowed.
         again_ms: u64,
     },
-    /// Too many bytes.
+    /// The sender exceeded its rate limit in bytes per second.
+    #[code("replay/quota_bytes", RefusedByBound)]
+    #[remedy = "send more slowly, or raise `quota.relayed_bytes_per_s` or `quota.direct_bytes_per_s` on the receiver; \
+                `quota.peers` sets limits per peer"]
     #[error("byte rate limit exceeded: retry in {again_ms} ms")]
     Bytes {
         /// The time until this many bytes are allowed.
         again_ms: u64,
     },
-    /// The transaction is larger than the burst size, so it is never allowed.
+    /// The message is larger than the burst size of the receiver's rate limit.
+    #[code("replay/quota_over_burst", Rejected)]
+    #[remedy = "send smaller messages"]
     #[error("message of {data_bytes} bytes exceeds the burst limit of {burst_bytes}")]
     OverBurst {
         /// The size of the transaction's data.
@@ -68,7 +77,11 @@ pub enum QuotaRefusal {
         /// The burst size.
         burst_bytes: u64,
     },
-    /// The class tracks its maximum number of streams, and none has refilled its buckets.
+    /// The rate limiter is tracking the maximum number of streams.
+    ///
+    /// No stream of the class has refilled its buckets.
+    #[code("replay/quota_records", RefusedByBound)]
+    #[remedy = "retry later"]
     #[error("the rate limiter tracks too many streams in this class (limit {QUOTA_RECORDS})")]
     Records,
 }

@@ -10,7 +10,7 @@ use super::record::{EVIDENCE_MAX_BYTES, Table};
 use super::slots::{STREAM_CAPACITY, ShareFull};
 use super::unrestorable::Bad;
 use super::volatile::VOLATILE_STREAMS;
-use crate::fault::{Coded, Fault};
+use crate::fault::Coded;
 use crate::ids::{StreamKey, TransactionDigest};
 use crate::store::{RecordName, StoreError};
 
@@ -18,13 +18,19 @@ use crate::store::{RecordName, StoreError};
 pub const PENDING_MAX: usize = 65_536;
 
 /// Why a call was refused.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Coded)]
 #[non_exhaustive]
 pub enum Refusal {
-    /// The node runs without an authoritative store.
+    /// The node was built without a replay store, so it cannot send or admit messages.
+    #[code("replay/storage_unavailable", StoreFailedClosed)]
+    #[remedy = "start it with `Node::open`, or call `NodeBuilder::store`"]
     #[error("the node has no replay store, so it cannot send or admit messages")]
     StorageUnavailable,
+    /// A write to the replay store failed. The node refuses to send or admit messages until the store is reopened.
+    ///
     /// This call's batch failed, or an earlier one failed and the store has not been rescanned.
+    #[code("replay/store_failed", StoreFailedClosed)]
+    #[remedy(DISK)]
     #[error(
         "replay store failed, and may have recorded the transaction without acting on it: {cause}"
     )]
@@ -32,7 +38,10 @@ pub enum Refusal {
         /// The store's first failure.
         cause: Arc<StoreError>,
     },
-    /// The stream's record is damaged.
+    /// The stream's replay record is corrupt, so this stream cannot send or receive. Other streams are not affected.
+    #[code("replay/stream_unavailable", StoreFailedClosed)]
+    #[remedy = "stop the node; `{overlane} replay verify` names the record, and `{overlane} replay clear NAME --yes` \
+                unblocks its stream safely"]
     #[error(
         "the {} record {record} of stream {stream} is damaged ({bad}): stop the node, inspect it \
          with `overlane replay show {record}` and clear it with `overlane replay clear {record}`",
@@ -48,8 +57,12 @@ pub enum Refusal {
         /// What is wrong with it.
         bad: Bad,
     },
-    /// This transaction was admitted before. It may not have taken effect, if a crash followed. Below its window, a
-    /// standalone receiver recognises it by its sequence and not by its digest.
+    /// The transaction is a duplicate of one that was already admitted.
+    ///
+    /// It may not have taken effect, if a crash followed. Below its window, a standalone receiver recognises it by its
+    /// sequence and not by its digest.
+    #[code("replay/replay", PeerMisbehaved)]
+    #[remedy = "no action needed; the duplicate was discarded"]
     #[error("sequence {sequence} of stream {stream} was already admitted")]
     Replay {
         /// The stream.
@@ -57,10 +70,18 @@ pub enum Refusal {
         /// The sequence.
         sequence: u64,
     },
-    /// Another transaction was admitted under the sequence.
+    /// The sender signed two different transactions with the same sequence number. The second was refused.
+    #[code("replay/fork", PeerMisbehaved)]
+    #[remedy = "if the account is yours, make sure that only one node uses its key, and run `overlane replay recover \
+                --whole-home` there if its home was rolled back; `{overlane} replay forks` shows the evidence while \
+                this node is stopped"]
     #[error(transparent)]
     Fork(Box<Forked>),
-    /// The sequence is below the window.
+    /// The sequence number is below the replay window of 32, so the transaction is a duplicate, arrived too late, or
+    /// comes from a home that went back in time.
+    #[code("replay/stale", PeerMisbehaved)]
+    #[remedy = "the sender's outbox retransmits a missing message, and a sender that is behind skips ahead; if the \
+                refusals continue, check that only one node runs with that key"]
     #[error(
         "sequence {sequence} of stream {stream} is below the replay window, which starts at {lowest}"
     )]
@@ -73,6 +94,7 @@ pub enum Refusal {
         lowest: u64,
     },
     /// The stream's quota is used up.
+    #[code(of = quota)]
     #[error("stream {stream}: {quota}")]
     Quota {
         /// The stream.
@@ -80,7 +102,10 @@ pub enum Refusal {
         /// Which quota, and until when.
         quota: QuotaRefusal,
     },
-    /// The introducer of a new stream has used up its share of the table.
+    /// The peer that introduced this new stream has used its share of the stream table.
+    #[code("replay/stream_share_full", RefusedByBound)]
+    #[remedy = "wait for idle streams to expire, after two hours or, if their messages can be mail, seven days; \
+                `{overlane} bounds` shows the shares"]
     #[error("cannot accept new stream {stream}: {full}")]
     StreamShareFull {
         /// The stream.
@@ -88,13 +113,17 @@ pub enum Refusal {
         /// Whose share, and which bound.
         full: ShareFull,
     },
-    /// This node has its maximum number of outgoing streams.
+    /// This node has reached its limit of outgoing streams.
+    #[code("replay/sender_streams_full", RefusedByBound)]
+    #[remedy = "a node evicts idle streams unless its records are damaged: run `{overlane} doctor`"]
     #[error("cannot open stream {stream}: too many outgoing streams (limit {STREAM_CAPACITY})")]
     SenderStreamsFull {
         /// The stream.
         stream: StreamKey,
     },
-    /// The maximum number of mails is waiting for the application.
+    /// This node has reached its limit of unread mail. Further mail stays with its holders.
+    #[code("replay/relay_custody_full", RefusedByBound)]
+    #[remedy = "read the waiting mail with `{overlane} recv --save downloads`"]
     #[error(
         "too much unread mail (limit {CUSTODY_CAPACITY}); mail of stream {stream} stays with its \
          holders until some is read or expires at {earliest_ms} ms"
@@ -105,7 +134,9 @@ pub enum Refusal {
         /// When the first of them expires, in Unix milliseconds.
         earliest_ms: u64,
     },
-    /// The mail was already taken, or expired first.
+    /// The mail was already read or has expired.
+    #[code("replay/not_in_custody", RefusedByBound)]
+    #[remedy(NOTHING)]
     #[error("sequence {sequence} of stream {stream} is not in custody")]
     NotInCustody {
         /// The stream.
@@ -113,7 +144,11 @@ pub enum Refusal {
         /// The sequence.
         sequence: u64,
     },
+    /// The mail was refused because it is too old to be checked for replays.
+    ///
     /// The mail expired before the mail floor, so its stream may have been retired.
+    #[code("replay/spent_mail", Rejected)]
+    #[remedy = "if recent mail is refused, stop the node and run `{overlane} replay floor`"]
     #[error(
         "mail with sequence {sequence} of stream {stream} is too old to check for replays: \
          streams were retired at {floor_ms} ms"
@@ -126,7 +161,10 @@ pub enum Refusal {
         /// The time that the mail was checked against, in Unix milliseconds.
         floor_ms: u64,
     },
-    /// The proof expired while the transaction waited for admission.
+    /// The message's signature expired while it waited for admission.
+    #[code("replay/expired", Rejected)]
+    #[remedy = "the outbox retries automatically; otherwise send a new message only if the receiver confirms that no \
+                copy arrived"]
     #[error(
         "the signature of sequence {sequence} of stream {stream} expired at {last_ms} ms while it \
          waited for admission"
@@ -139,7 +177,12 @@ pub enum Refusal {
         /// The proof's last instant, in Unix milliseconds.
         last_ms: u64,
     },
+    /// The clock appears to have moved backwards, and no peer confirms it. New streams are refused.
+    ///
     /// The clock is behind an instant at which streams were retired, and no peer confirms it.
+    #[code("replay/clock_suspect", RefusedByBound)]
+    #[remedy = "correct the clock, or link to a peer if the clock is right; `{overlane} replay floor` shows the \
+                difference while the node is stopped"]
     #[error(
         "cannot accept new stream {stream}: the clock is behind {floor_ms} ms, when streams were \
          last retired, and no peer confirms it; check the clock"
@@ -150,7 +193,9 @@ pub enum Refusal {
         /// The mail floor, in Unix milliseconds.
         floor_ms: u64,
     },
-    /// The connection has its maximum number of link-local streams.
+    /// The connection has reached its limit of link-local streams.
+    #[code("replay/link_local_streams_full", RefusedByBound)]
+    #[remedy(NOTHING)]
     #[error(
         "cannot accept link-local stream {stream}: too many on this connection (limit {VOLATILE_STREAMS})"
     )]
@@ -158,31 +203,48 @@ pub enum Refusal {
         /// The stream.
         stream: StreamKey,
     },
+    /// The stream has run out of sequence numbers.
+    ///
     /// The stream has no sequence left, or the clock is too large to derive a start from.
+    #[code("replay/sequences_exhausted", RefusedByBound)]
+    #[remedy = "check that the system clock is not far in the future"]
     #[error("stream {stream} has run out of sequence numbers: check the clock")]
     SequencesExhausted {
         /// The stream.
         stream: StreamKey,
     },
-    /// The reservation is empty or too large.
+    /// The number of sequence numbers requested at once is out of range.
+    #[code("replay/reservation_size", Usage)]
+    #[remedy(NOTHING)]
     #[error("cannot reserve {count} sequence numbers at once: the range is 1 to {RESERVATION_MAX}")]
     ReservationSize {
         /// The requested count.
         count: u64,
     },
-    /// The fork log is full. Nothing is evicted from it.
+    /// The log of fork evidence is full.
+    ///
+    /// Nothing is evicted from it.
+    #[code("replay/fork_log_full", RefusedByBound)]
+    #[remedy = "stop the node, save the evidence with `{overlane} replay forks --export DIR`, then remove its records \
+                with `{overlane} replay clear NAME`"]
     #[error("the fork log is full (limit {FORK_LOG_CAPACITY} entries): export and clear some")]
     ForkLogFull,
-    /// The evidence is too large.
+    /// The fork evidence exceeds the size limit and was not stored.
+    #[code("replay/evidence_too_large", Usage)]
+    #[remedy(NOTHING)]
     #[error("fork evidence too large: {evidence_bytes} bytes (limit {EVIDENCE_MAX_BYTES})")]
     EvidenceTooLarge {
         /// Its size.
         evidence_bytes: usize,
     },
-    /// The maximum number of transitions is waiting for the store.
+    /// Too many admissions and sends are waiting for the replay store.
+    #[code("replay/pending_full", RefusedByBound)]
+    #[remedy = "retry later; if this persists, move the home to a faster disk"]
     #[error("too many operations are waiting for the replay store (limit {PENDING_MAX})")]
     PendingFull,
-    /// The store has lost history, so the transaction may have been admitted before.
+    /// This node was restored or recovered, and may have admitted the transaction before that.
+    #[code("replay/fenced", RefusedByBound)]
+    #[remedy = "the sender's outbox retransmits by itself; send any other message again only if it never arrived"]
     #[error(
         "sequence {sequence} of stream {stream} may be a replay: the replay store was recovered, and refuses \
          transactions dated up to five minutes after that ({until_ms} ms)"
@@ -230,65 +292,5 @@ impl Refusal {
                 | Self::Fenced { .. }
                 | Self::Expired { .. }
         )
-    }
-}
-
-impl Coded for Refusal {
-    fn code(&self) -> &'static str {
-        match self {
-            Self::StorageUnavailable => "replay/storage_unavailable",
-            Self::StoreFailed { .. } => "replay/store_failed",
-            Self::StreamUnavailable { .. } => "replay/stream_unavailable",
-            Self::Replay { .. } => "replay/replay",
-            Self::Fork(_) => "replay/fork",
-            Self::Stale { .. } => "replay/stale",
-            Self::Quota { quota, .. } => match quota {
-                QuotaRefusal::Messages { .. } => "replay/quota_messages",
-                QuotaRefusal::Bytes { .. } => "replay/quota_bytes",
-                QuotaRefusal::OverBurst { .. } => "replay/quota_over_burst",
-                QuotaRefusal::Records => "replay/quota_records",
-            },
-            Self::StreamShareFull { .. } => "replay/stream_share_full",
-            Self::SenderStreamsFull { .. } => "replay/sender_streams_full",
-            Self::RelayCustodyFull { .. } => "replay/relay_custody_full",
-            Self::NotInCustody { .. } => "replay/not_in_custody",
-            Self::SpentMail { .. } => "replay/spent_mail",
-            Self::Expired { .. } => "replay/expired",
-            Self::ClockSuspect { .. } => "replay/clock_suspect",
-            Self::LinkLocalStreamsFull { .. } => "replay/link_local_streams_full",
-            Self::SequencesExhausted { .. } => "replay/sequences_exhausted",
-            Self::ReservationSize { .. } => "replay/reservation_size",
-            Self::ForkLogFull => "replay/fork_log_full",
-            Self::EvidenceTooLarge { .. } => "replay/evidence_too_large",
-            Self::Fenced { .. } => "replay/fenced",
-            Self::PendingFull => "replay/pending_full",
-        }
-    }
-
-    fn fault(&self) -> Fault {
-        match self {
-            Self::StorageUnavailable
-            | Self::StoreFailed { .. }
-            | Self::StreamUnavailable { .. } => Fault::StoreFailedClosed,
-            Self::Replay { .. } | Self::Fork(_) | Self::Stale { .. } => Fault::PeerMisbehaved,
-            Self::ReservationSize { .. } | Self::EvidenceTooLarge { .. } => Fault::Usage,
-            Self::Quota {
-                quota: QuotaRefusal::OverBurst { .. },
-                ..
-            }
-            | Self::SpentMail { .. }
-            | Self::Expired { .. } => Fault::Rejected,
-            Self::Quota { .. }
-            | Self::StreamShareFull { .. }
-            | Self::SenderStreamsFull { .. }
-            | Self::RelayCustodyFull { .. }
-            | Self::NotInCustody { .. }
-            | Self::ClockSuspect { .. }
-            | Self::LinkLocalStreamsFull { .. }
-            | Self::SequencesExhausted { .. }
-            | Self::Fenced { .. }
-            | Self::ForkLogFull
-            | Self::PendingFull => Fault::RefusedByBound,
-        }
     }
 }

@@ -2,17 +2,23 @@
 
 use super::bounds::REQUESTS_MAX;
 use super::message::{RequestId, WhyUnreachable};
-use crate::fault::{Coded, Fault};
+use crate::fault::Coded;
 use crate::ids::Did;
 use crate::wire::cbor::CborError;
 
 /// Why a ring message was refused. A refused message changes no state.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error, Coded)]
 pub enum RingRefusal {
-    /// The bytes are not a canonical ring message.
+    /// A ring control message could not be decoded.
+    #[code("ring/malformed", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("malformed ring message: {0}")]
     Malformed(#[from] CborError),
+    /// A peer sent an unsolicited or duplicate reply.
+    ///
     /// The response matches no request, or comes from a node that was not asked.
+    #[code("ring/unasked", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("unsolicited reply from {from} to request {}", id.0)]
     Unasked {
         /// The sender.
@@ -20,19 +26,27 @@ pub enum RingRefusal {
         /// The request it names.
         id: RequestId,
     },
-    /// The listed neighbours are not in ring order.
+    /// A peer listed its neighbours out of ring order.
+    #[code("ring/disordered", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("{from} listed its neighbours out of ring order")]
     Disordered {
         /// The sender.
         from: Did,
     },
-    /// A lookup response names a node that is no closer, or an owner that cannot own the ID.
+    /// A peer answered a lookup with a node that is no closer to the target.
+    ///
+    /// Or it named an owner that cannot own the ID.
+    #[code("ring/no_progress", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("{from} answered a lookup with a node that is no closer to the target")]
     NoProgress {
         /// The sender.
         from: Did,
     },
-    /// The response has the wrong type for its request.
+    /// A reply does not match the type of its request.
+    #[code("ring/other_answer", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("{from} answered request {} with the wrong type of reply", id.0)]
     OtherAnswer {
         /// The sender.
@@ -42,26 +56,12 @@ pub enum RingRefusal {
     },
 }
 
-impl Coded for RingRefusal {
-    fn code(&self) -> &'static str {
-        match self {
-            Self::Malformed(_) => "ring/malformed",
-            Self::Unasked { .. } => "ring/unasked",
-            Self::Disordered { .. } => "ring/disordered",
-            Self::NoProgress { .. } => "ring/no_progress",
-            Self::OtherAnswer { .. } => "ring/other_answer",
-        }
-    }
-
-    fn fault(&self) -> Fault {
-        Fault::PeerMisbehaved
-    }
-}
-
 /// Why a caller's request failed.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Coded)]
 pub enum RingError {
-    /// The request timed out.
+    /// The other node did not reply in time.
+    #[code("ring/no_answer", Unreachable)]
+    #[remedy = "check that it is running and on the same network; `{overlane} route DID` shows where the route ends"]
     #[error("no reply from {to} within {waited_ms} ms: it may be offline or not in this ring")]
     NoAnswer {
         /// The destination.
@@ -70,6 +70,7 @@ pub enum RingError {
         waited_ms: u64,
     },
     /// A node on the route reported the destination as unreachable.
+    #[code(of = why, Unreachable)]
     #[error("{to} is unreachable ({}, reported by {reporter})", why.code())]
     Unreachable {
         /// The destination.
@@ -80,6 +81,7 @@ pub enum RingError {
         why: WhyUnreachable,
     },
     /// The request could not be sent.
+    #[code(code, Unreachable)]
     #[error("cannot send the request to {to}: {code}")]
     NotSent {
         /// The destination.
@@ -87,7 +89,9 @@ pub enum RingError {
         /// The code of the refusal.
         code: &'static str,
     },
-    /// An offer was declined.
+    /// The other node declined a direct link. Messages are routed through other nodes instead.
+    #[code("ring/declined", RefusedByBound)]
+    #[remedy(PEER_CODE)]
     #[error("{by} declined the link: {code}")]
     Declined {
         /// The node that declined.
@@ -96,40 +100,21 @@ pub enum RingError {
         code: String,
     },
     /// This node has not joined a ring.
+    #[code("ring/not_joined", Unreachable)]
+    #[remedy = "restart the node, which joins at startup"]
     #[error("this node has not joined a ring")]
     NotJoined,
-    /// The destination is this node.
+    /// The DID is this node's own.
+    #[code("ring/to_itself", Usage)]
+    #[remedy = "use the DID that `overlane id` prints on the other node"]
     #[error("{did} is this node's own DID")]
     ToItself {
         /// This node.
         did: Did,
     },
-    /// Too many requests are outstanding.
+    /// Too many ring requests are waiting for replies.
+    #[code("ring/too_many_requests", RefusedByBound)]
+    #[remedy = "retry when some have finished"]
     #[error("too many ring requests are waiting for replies (limit {REQUESTS_MAX})")]
     TooManyRequests,
-}
-
-impl Coded for RingError {
-    fn code(&self) -> &'static str {
-        match self {
-            Self::NoAnswer { .. } => "ring/no_answer",
-            Self::Unreachable { why, .. } => why.code(),
-            Self::NotSent { code, .. } => code,
-            Self::Declined { .. } => "ring/declined",
-            Self::NotJoined => "ring/not_joined",
-            Self::ToItself { .. } => "ring/to_itself",
-            Self::TooManyRequests => "ring/too_many_requests",
-        }
-    }
-
-    fn fault(&self) -> Fault {
-        match self {
-            Self::NoAnswer { .. }
-            | Self::Unreachable { .. }
-            | Self::NotSent { .. }
-            | Self::NotJoined => Fault::Unreachable,
-            Self::Declined { .. } | Self::TooManyRequests => Fault::RefusedByBound,
-            Self::ToItself { .. } => Fault::Usage,
-        }
-    }
 }

@@ -3,10 +3,8 @@
 //! A request carries an ID chosen by its sender, and the response repeats it. A response is valid
 //! only if the request is outstanding and the queried node signed it.
 
-use super::bounds::{
-    ACCOUNT_TOLD_MAX_BYTES, CARD_TOLD_MAX_BYTES, DECLINE_CODE_MAX_BYTES, SUCCESSORS_KEPT,
-};
-use crate::fault::{Coded, Fault};
+use super::bounds::{ACCOUNT_TOLD_MAX_BYTES, CARD_TOLD_MAX_BYTES, DECLINE_CODE_MAX_BYTES, SUCCESSORS_KEPT};
+use crate::fault::Coded;
 use crate::ids::{Did, TransactionDigest};
 use crate::replay::NextSequences;
 use crate::wire::bounds::SIGNAL_MAX_BYTES;
@@ -155,29 +153,23 @@ record! {
 
 numbered! {
     /// Why a message could not be routed.
-    #[derive(PartialOrd, Ord, Hash)]
+    #[derive(PartialOrd, Ord, Hash, Coded)]
     #[repr(u8)]
     pub enum WhyUnreachable: u8 else "reason of an unreachable destination" {
+        /// There is no route to the destination. It is offline or not in this ring.
+        ///
         /// No closer node is linked, and the message has already crossed its destination once.
+        #[code("route/destination_unreachable", Unreachable)]
+        #[remedy = "check the DID and that the destination is running; `{overlane} route DID` shows where the route ends"]
         NoRoute = 0,
-        /// The hop budget is used up.
+        /// The message reached its hop limit before it arrived.
+        #[code("route/hop_budget", Unreachable)]
+        #[remedy = "inspect the route with `{overlane} route DID`; the outbox retries automatically"]
         HopBudget = 1,
-        /// The next hop's lane is full.
+        /// A node on the route dropped the message because its send queue is full.
+        #[code("route/congested", Unreachable)]
+        #[remedy(RESEND)]
         Congested = 2,
-    }
-}
-
-impl Coded for WhyUnreachable {
-    fn code(&self) -> &'static str {
-        match self {
-            Self::NoRoute => "route/destination_unreachable",
-            Self::HopBudget => "route/hop_budget",
-            Self::Congested => "route/congested",
-        }
-    }
-
-    fn fault(&self) -> Fault {
-        Fault::Unreachable
     }
 }
 

@@ -7,7 +7,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use crate::fault::{Coded, Fault};
+use crate::fault::Coded;
 use crate::ids::{Did, NetworkId};
 use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
 use crate::wire::word;
@@ -34,20 +34,12 @@ pub struct Ticket {
     pub urls: Vec<String>,
 }
 
-/// The text is not a valid ticket.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+/// The text is not a complete invitation ticket.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error, Coded)]
+#[code("ticket/malformed", Usage)]
+#[remedy = "copy the whole output of `overlane invite`"]
 #[error("invalid or incomplete ticket: copy the whole output of `overlane invite`")]
 pub struct NotATicket;
-
-impl Coded for NotATicket {
-    fn code(&self) -> &'static str {
-        "ticket/malformed"
-    }
-
-    fn fault(&self) -> Fault {
-        Fault::Usage
-    }
-}
 
 impl fmt::Display for Ticket {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

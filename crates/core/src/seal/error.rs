@@ -1,28 +1,39 @@
 //! Why something could not be sealed or opened.
 
-use crate::fault::{Coded, Fault};
+use crate::fault::Coded;
 use crate::wire::cbor::CborError;
 
 /// Why something could not be sealed or opened.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error, Coded)]
 pub enum SealError {
-    /// The public key is a low-order point, which gives the same shared secret for every private
-    /// key.
+    /// The destination's encryption key is a low-order point and would protect nothing.
+    ///
+    /// It gives the same shared secret for every private key.
+    #[code("seal/weak_key", PeerMisbehaved)]
+    #[remedy = "ask its owner to publish a new contact card"]
     #[error("the encryption key is a low-order point: ask its owner for a new contact card")]
     WeakKey,
-    /// The bytes are not a canonical sealed message.
+    /// A sealed message could not be decoded.
+    #[code("seal/malformed", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("malformed sealed message: {0}")]
     Malformed(CborError),
-    /// Decryption failed: it was sealed to another key, network or origin, or was modified in
+    /// A sealed message could not be decrypted. It was encrypted for another key, sender or network, or was modified in
     /// transit.
+    #[code("seal/does_not_open", PeerMisbehaved)]
+    #[remedy = "if this node's key or contact card changed recently, ask the sender to send the message again"]
     #[error(
         "cannot decrypt the message: wrong key, network, sender or destination, or modified in transit"
     )]
     DoesNotOpen,
-    /// The inner message is not an application message, or is itself sealed.
+    /// The decrypted content is not an application message, or is sealed twice.
+    #[code("seal/not_a_message", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("the decrypted content is not an application message: {0}")]
     NotAMessage(CborError),
-    /// The sealed message would exceed the size limit.
+    /// The message exceeds the size limit once it is encrypted.
+    #[code("seal/too_large", Rejected)]
+    #[remedy = "split it, or run `{overlane} share FILE` and send the ticket"]
     #[error("sealed message too large: {size_bytes} bytes (limit {bound_bytes})")]
     TooLarge {
         /// Its size once sealed.
@@ -30,23 +41,4 @@ pub enum SealError {
         /// The limit.
         bound_bytes: usize,
     },
-}
-
-impl Coded for SealError {
-    fn code(&self) -> &'static str {
-        match self {
-            Self::WeakKey => "seal/weak_key",
-            Self::Malformed(_) => "seal/malformed",
-            Self::DoesNotOpen => "seal/does_not_open",
-            Self::NotAMessage(_) => "seal/not_a_message",
-            Self::TooLarge { .. } => "seal/too_large",
-        }
-    }
-
-    fn fault(&self) -> Fault {
-        match self {
-            Self::TooLarge { .. } => Fault::Rejected,
-            _ => Fault::PeerMisbehaved,
-        }
-    }
 }

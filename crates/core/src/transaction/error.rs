@@ -1,6 +1,7 @@
 //! Errors in verifying and signing payloads.
 
-use crate::fault::{Coded, Fault};
+use crate::codes::PayloadLife;
+use crate::fault::Coded;
 use crate::identity::run::MALFORMED_PATH;
 use crate::identity::{DelegationDigest, DelegationError, Domain, LifeError};
 use crate::ids::Did;
@@ -45,18 +46,24 @@ impl fmt::Display for Role {
 }
 
 /// Why a payload is refused.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error, Coded)]
 pub enum VerifyError {
     /// The frame is invalid.
+    #[code(of = inner, PeerMisbehaved)]
     #[error(transparent)]
     Frame(#[from] FrameError),
-    /// A link control frame where a payload was expected.
+    /// A link control frame arrived where a payload was expected.
+    #[code("payload/not_payload", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("expected a payload, found a link control frame")]
     NotPayload,
     /// The bytes are not a canonical payload.
+    #[code(of = MalformedPayload::from(inner))]
     #[error("malformed payload: {0}")]
     Malformed(#[from] CborError),
-    /// A reference to a delegation this node does not know.
+    /// The frame refers to a delegation that this node has not received.
+    #[code("payload/unknown_delegation", RefusedByBound)]
+    #[remedy(RESEND)]
     #[error("unknown delegation {digest} of the {role}: it must be sent inline first")]
     UnknownDelegation {
         /// The signer's role.
@@ -65,6 +72,7 @@ pub enum VerifyError {
         digest: DelegationDigest,
     },
     /// A delegation is invalid.
+    #[code(of = error)]
     #[error("{role}: {error}")]
     Delegation {
         /// The signer's role.
@@ -73,6 +81,7 @@ pub enum VerifyError {
         error: DelegationError,
     },
     /// A proof's validity period is too long, or does not include the current time.
+    #[code(of = PayloadLife::from(error))]
     #[error("proof of the {role} {did}: {error}")]
     Life {
         /// The signer's role.
@@ -82,7 +91,11 @@ pub enum VerifyError {
         /// The cause.
         error: LifeError,
     },
-    /// A proof that its delegatee did not sign.
+    /// The signature of the sender, the previous hop or the reporter is invalid.
+    ///
+    /// The proof was not signed by its delegatee.
+    #[code("payload/bad_signature", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("invalid signature of the {role} {did}")]
     BadSignature {
         /// The signer's role.
@@ -90,6 +103,34 @@ pub enum VerifyError {
         /// The account it claims.
         did: Did,
     },
+}
+
+/// The codes of [`VerifyError::Malformed`].
+#[derive(Debug, Clone, Copy, Coded)]
+pub(crate) enum MalformedPayload {
+    /// The Merkle path of a signed run has an unknown version, a wrong length, or too many levels.
+    #[code("payload/malformed_path", PeerMisbehaved)]
+    #[remedy(THEIRS)]
+    Path,
+    /// A transaction from a signed run was to be forwarded or held as mail. Tabs could not read it.
+    #[code("payload/misplaced_run", PeerMisbehaved)]
+    #[remedy = "resend the bytes of the sender's receipt, which have single signatures, and not a copy that a node \
+                received"]
+    MisplacedRun,
+    /// A payload frame could not be decoded.
+    #[code("payload/malformed", PeerMisbehaved)]
+    #[remedy(THEIRS)]
+    Other,
+}
+
+impl From<&CborError> for MalformedPayload {
+    fn from(error: &CborError) -> Self {
+        match error.reason {
+            CborReason::Invalid(MALFORMED_PATH) => Self::Path,
+            CborReason::Invalid(MISPLACED_RUN) => Self::MisplacedRun,
+            _ => Self::Other,
+        }
+    }
 }
 
 impl VerifyError {
@@ -104,40 +145,14 @@ impl VerifyError {
 /// How a decoding error names a misplaced run.
 const MISPLACED_RUN: &str = "proof to forward or hold: it is part of a signed run";
 
-impl Coded for VerifyError {
-    fn code(&self) -> &'static str {
-        match self {
-            Self::Frame(error) => error.code(),
-            Self::NotPayload => "payload/not_payload",
-            Self::Malformed(error) => match error.reason {
-                CborReason::Invalid(MALFORMED_PATH) => "payload/malformed_path",
-                CborReason::Invalid(MISPLACED_RUN) => "payload/misplaced_run",
-                _ => "payload/malformed",
-            },
-            Self::UnknownDelegation { .. } => "payload/unknown_delegation",
-            Self::Delegation { error, .. } => error.code(),
-            Self::Life { error, .. } => match error {
-                LifeError::FromTheFuture { .. } => "payload/from_the_future",
-                LifeError::Expired { .. } => "payload/expired",
-                LifeError::TooLong { .. } => "payload/life_too_long",
-            },
-            Self::BadSignature { .. } => "payload/bad_signature",
-        }
-    }
-
-    fn fault(&self) -> Fault {
-        match self {
-            Self::Delegation { error, .. } => error.fault(),
-            Self::UnknownDelegation { .. } | Self::Life { .. } => Fault::RefusedByBound,
-            _ => Fault::PeerMisbehaved,
-        }
-    }
-}
-
 /// Why signing failed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error, Coded)]
 pub enum SignError {
+    /// The message exceeds the size limit.
+    ///
     /// The message is too large for one payload, or for chunking.
+    #[code("sign/oversized", Rejected)]
+    #[remedy = "split it, or run `{overlane} share FILE` and send the ticket"]
     #[error(
         "message too large: {size_bytes} bytes (limit {DATA_MAX_BYTES} in one frame and \
          {MESSAGE_MAX_BYTES} in chunks, including headers)"
@@ -146,10 +161,14 @@ pub enum SignError {
         /// Its size, including CBOR heads.
         size_bytes: usize,
     },
-    /// The data is not an encoded message.
+    /// The data to sign is not an encoded message.
+    #[code("sign/not_message", Usage)]
+    #[remedy(NOTHING)]
     #[error("the data is not an encoded message: {0}")]
     NotMessage(CborError),
-    /// The requested lifetime exceeds a proof's maximum.
+    /// The requested signature lifetime exceeds the protocol's limit.
+    #[code("sign/life_too_long", Rejected)]
+    #[remedy = "choose a shorter lifetime; the error states the limit"]
     #[error("signature lifetime too long: {ttl_ms} ms (limit {ttl_max_ms} ms)")]
     LifeTooLong {
         /// The requested lifetime.
@@ -157,7 +176,9 @@ pub enum SignError {
         /// The maximum.
         ttl_max_ms: u64,
     },
-    /// The hop budget exceeds the maximum.
+    /// The requested hop limit exceeds the protocol's maximum.
+    #[code("sign/too_many_hops", Rejected)]
+    #[remedy = "choose a lower hop limit"]
     #[error("hop limit too high: {hops} (maximum {bound})")]
     TooManyHops {
         /// The requested budget.
@@ -165,7 +186,11 @@ pub enum SignError {
         /// The maximum.
         bound: u8,
     },
+    /// The transaction cannot be forwarded until its delegation is known.
+    ///
     /// The transaction names its delegation by digest, so its origin is not known.
+    #[code("sign/unresolved_delegation", Usage)]
+    #[remedy(NOTHING)]
     #[error("cannot forward the transaction until its delegation {0} is resolved")]
     Unresolved(DelegationDigest),
 }
@@ -179,25 +204,6 @@ impl From<CborError> for SignError {
                 Self::Oversized { size_bytes: found }
             }
             _ => Self::NotMessage(error),
-        }
-    }
-}
-
-impl Coded for SignError {
-    fn code(&self) -> &'static str {
-        match self {
-            Self::Oversized { .. } => "sign/oversized",
-            Self::NotMessage(_) => "sign/not_message",
-            Self::LifeTooLong { .. } => "sign/life_too_long",
-            Self::TooManyHops { .. } => "sign/too_many_hops",
-            Self::Unresolved(_) => "sign/unresolved_delegation",
-        }
-    }
-
-    fn fault(&self) -> Fault {
-        match self {
-            Self::NotMessage(_) | Self::Unresolved(_) => Fault::Usage,
-            _ => Fault::Rejected,
         }
     }
 }

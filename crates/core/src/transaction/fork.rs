@@ -6,7 +6,7 @@
 use super::error::{Role, VerifyError};
 use super::header::{HeaderFacts, SignedHeader, check_once_signed};
 use super::proof::{DelegationRef, Proof, ProofSignature};
-use crate::fault::{Coded, Fault};
+use crate::fault::Coded;
 use crate::identity::{Checked, Delegation, Life, Signature, Signer, Strict, Verified, sealed};
 use crate::ids::{Did, StreamKey, TransactionDigest};
 use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
@@ -173,12 +173,17 @@ impl Checked for ForkEvidence {
 }
 
 /// Why evidence does not prove a fork.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error, Coded)]
 pub enum ForkError {
     /// A signature in it does not verify.
+    #[code(of = inner, PeerMisbehaved)]
     #[error(transparent)]
     Unverified(#[from] VerifyError),
-    /// The reporter is not the stream's destination, so it has no replay window for it.
+    /// The fork evidence was not reported by the stream's destination.
+    ///
+    /// Only the destination has a replay window for the stream.
+    #[code("fork/not_the_destination", PeerMisbehaved)]
+    #[remedy(NOTHING)]
     #[error("{reporter} reported a fork of stream {stream} but is not its destination")]
     NotTheDestination {
         /// The stream.
@@ -186,7 +191,9 @@ pub enum ForkError {
         /// The reporter.
         reporter: Did,
     },
-    /// The headers belong to different streams or sequences.
+    /// The evidence shows no fork: its two headers differ in stream or sequence number.
+    #[code("fork/apart_streams", PeerMisbehaved)]
+    #[remedy(NOTHING)]
     #[error("the accepted header does not belong to sequence {sequence} of stream {stream}")]
     ApartStreams {
         /// The offered header's stream.
@@ -194,7 +201,9 @@ pub enum ForkError {
         /// The offered header's sequence.
         sequence: u64,
     },
-    /// Both are the same transaction, so this is a replay.
+    /// The evidence shows no fork: both headers describe the same transaction.
+    #[code("fork/same_transaction", PeerMisbehaved)]
+    #[remedy(NOTHING)]
     #[error(
         "sequence {sequence} of stream {stream} was signed only once: this is a replay, not a fork"
     )]
@@ -204,21 +213,6 @@ pub enum ForkError {
         /// The sequence.
         sequence: u64,
     },
-}
-
-impl Coded for ForkError {
-    fn code(&self) -> &'static str {
-        match self {
-            Self::Unverified(error) => error.code(),
-            Self::NotTheDestination { .. } => "fork/not_the_destination",
-            Self::ApartStreams { .. } => "fork/apart_streams",
-            Self::SameTransaction { .. } => "fork/same_transaction",
-        }
-    }
-
-    fn fault(&self) -> Fault {
-        Fault::PeerMisbehaved
-    }
 }
 
 impl Encode for ForkEvidence {

@@ -30,6 +30,7 @@ mod verify;
 
 pub use chunk::{Chunk, ChunkHead, Cutter};
 pub use data::{Data, Message, Namespace, NamespaceTooLong};
+pub(crate) use error::MalformedPayload;
 pub use error::{Role, SignError, VerifyError};
 pub use fork::{Accepted, Fork, ForkError, ForkEvidence};
 pub use header::{HeaderFacts, SignedHeader};

@@ -1,7 +1,7 @@
 //! Classifies a frame by its first four bytes, before anything is decoded.
 
 use super::bounds::{BATCH_MAX_BYTES, CONTROL_FRAME_MAX_BYTES, FRAME_MAX_BYTES, MARKER_BYTES};
-use crate::fault::{Coded, Fault};
+use crate::fault::Coded;
 
 /// Marker of a payload frame.
 pub const PAYLOAD_MARKER: [u8; MARKER_BYTES] = *b"OvPy";
@@ -53,9 +53,13 @@ impl<'a> Frame<'a> {
 }
 
 /// Why bytes are not a valid frame.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error, Coded)]
 pub enum FrameError {
-    /// The frame exceeds the size limit for its kind.
+    /// A frame exceeds 64 KiB.
+    ///
+    /// Some kinds of frame have a lower limit.
+    #[code("frame/oversized", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("frame too large: {size_bytes} bytes (limit {bound_bytes})")]
     Oversized {
         /// The frame's size, its marker included.
@@ -63,22 +67,11 @@ pub enum FrameError {
         /// The limit for its kind.
         bound_bytes: usize,
     },
-    /// The marker is unknown.
+    /// A frame starts with an unknown type marker.
+    #[code("frame/unknown_marker", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("unknown frame type marker")]
     UnknownMarker,
-}
-
-impl Coded for FrameError {
-    fn code(&self) -> &'static str {
-        match self {
-            Self::Oversized { .. } => "frame/oversized",
-            Self::UnknownMarker => "frame/unknown_marker",
-        }
-    }
-
-    fn fault(&self) -> Fault {
-        Fault::PeerMisbehaved
-    }
 }
 
 #[cfg(test)]

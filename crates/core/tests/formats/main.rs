@@ -12,6 +12,7 @@ mod any_bytes;
 mod cbor_properties;
 mod cbor_vectors;
 mod chunks;
+mod codes;
 mod identity;
 mod papers;
 mod records;

@@ -13,7 +13,7 @@ use futures_util::future::BoxFuture;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
-use overlane_core::Fault;
+use overlane_core::{Coded, Fault};
 use overlane_peer::driver::link::protocol::NUMBER;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -22,6 +22,7 @@ use self::connection::UntypedCall;
 use super::operations::{MODE, UPLOAD};
 use super::types::Refusal;
 use super::{protocol, ready, socket};
+use crate::codes::ApiCode;
 use crate::home::Home;
 pub(super) use connection::ESCAPED;
 pub use connection::{Call, Connection};
@@ -35,7 +36,6 @@ const LINE_MAX_BYTES: usize = 1 << 20;
 
 /// The longest URL that the HTTP library takes. It also bounds the idempotency key, which travels in a header.
 const HEAD_MAX_BYTES: usize = 65_534;
-const TOO_LONG: &str = "api/options_too_long";
 
 const OTHER_PROTOCOL: &str = "api/other_protocol";
 
@@ -48,11 +48,11 @@ fn check_head(bytes: usize) -> Result<(), ClientError> {
         return Ok(());
     }
     Err(ClientError::Refused(Refusal {
-        error: TOO_LONG.to_owned(),
+        error: ApiCode::OPTIONS_TOO_LONG.to_owned(),
         message: format!(
             "the names, headers and id take {bytes} bytes, and at most {HEAD_MAX_BYTES} can be sent"
         ),
-        fault: Fault::Usage.into(),
+        fault: ApiCode::OptionsTooLong.fault().into(),
     }))
 }
 
@@ -376,9 +376,9 @@ impl ClientError {
     /// The stable error code, which is the daemon's if it returned the error.
     pub fn code(&self) -> &str {
         match self {
-            Self::NotRunning { .. } => "api/not_running",
-            Self::NotOurs { .. } => "api/not_ours",
-            Self::Broken { .. } => "api/broken",
+            Self::NotRunning { .. } => ApiCode::NOT_RUNNING,
+            Self::NotOurs { .. } => ApiCode::NOT_OURS,
+            Self::Broken { .. } => ApiCode::BROKEN,
             Self::Refused(refusal) => &refusal.error,
         }
     }
@@ -386,8 +386,9 @@ impl ClientError {
     /// The error's category.
     pub fn fault(&self) -> Fault {
         match self {
-            Self::NotRunning { .. } | Self::Broken { .. } => Fault::Unreachable,
-            Self::NotOurs { .. } => Fault::Usage,
+            Self::NotRunning { .. } => ApiCode::NotRunning.fault(),
+            Self::NotOurs { .. } => ApiCode::NotOurs.fault(),
+            Self::Broken { .. } => ApiCode::Broken.fault(),
             Self::Refused(refusal) => refusal.fault.into(),
         }
     }

@@ -19,97 +19,140 @@ use super::types::{Cause, Refusal};
 use crate::home::{BackupError, HomeError};
 
 /// An error that the local API returns.
-#[derive(Debug, Clone, thiserror::Error)]
+#[derive(Debug, Clone, thiserror::Error, Coded)]
 #[non_exhaustive]
 pub enum ApiError {
-    /// No route has this path and method.
+    /// The API has no route with this path and method.
+    #[code("api/no_such_request", Usage)]
+    #[remedy = "list the routes with `overlane api --openapi`"]
     #[error("no such route or method")]
     NoSuchRequest,
-    /// The request is from a command or client of another protocol.
+    /// The running daemon and this command or client are of releases with different protocols. A daemon keeps its
+    /// release until it is restarted.
+    #[code("api/other_protocol", Usage)]
+    #[remedy = "use one release for both; to restart the daemon, restart its service, or run `{overlane} stop` and \
+                `{overlane} start`; to be able to go back, first take a backup with the old program"]
     #[error("{}", super::protocol::difference(overlane_peer::driver::link::protocol::NUMBER, *client))]
     OtherProtocol {
         /// The client's protocol.
         client: u32,
     },
     /// The route exists, but not with this method.
+    #[code(like = Self::NoSuchRequest)]
     #[error("the route does not take this method")]
     WrongMethod,
-    /// The body's type or encoding would be misread.
+    /// The request's body has a type or an encoding that the route would misread. None of it took effect.
+    #[code("api/unsupported_body", Usage)]
+    #[remedy = "send the body uncompressed, with the Content-Type that the error names"]
     #[error("{cause}")]
     UnsupportedBody {
         /// What it is, and what to send instead.
         cause: String,
     },
-    /// The request is invalid for its route.
+    /// The request body or query is invalid for this route.
+    #[code("api/bad_request", Usage)]
+    #[remedy = "compare it with the schema from `overlane api --openapi`"]
     #[error("invalid request: {cause}")]
     BadRequest {
         /// The underlying error.
         cause: String,
     },
     /// The destination is not a node address.
+    #[code(like = overlane_runtime::contacts::ContactError::Unknown)]
     #[error("invalid node address \"{text}\": expected 40 hexadecimal digits or did:key:z…")]
     BadDestination {
         /// The text.
         text: String,
     },
     /// The text is not a transaction digest.
+    #[code("api/bad_digest", Usage)]
+    #[remedy = "use the digest from the JSON output of `send`, or run `{overlane} explain DID SEQUENCE`"]
     #[error("invalid transaction digest \"{text}\": expected 64 hexadecimal digits")]
     BadDigest {
         /// The text.
         text: String,
     },
-    /// A field is not hexadecimal.
+    /// A request field is not valid hexadecimal.
+    #[code("api/not_hex", Usage)]
+    #[remedy = "encode the field with two hexadecimal digits per byte"]
     #[error("\"{field}\" is not valid hexadecimal")]
     NotHex {
         /// The field of the request.
         field: &'static str,
     },
-    /// The namespace is too long.
+    /// The namespace is longer than 64 bytes.
+    #[code("api/namespace_too_long", Rejected)]
+    #[remedy = "choose a shorter namespace"]
     #[error(transparent)]
     Namespace(NamespaceTooLong),
-    /// The text is not a node URL.
+    /// The peer address is not a valid node URL.
+    #[code("api/bad_peer_url", Usage)]
+    #[remedy = "use the URL that `overlane run` prints on the other node, such as http://HOST:PORT"]
     #[error("{cause}")]
     BadPeerUrl {
         /// The underlying error.
         cause: String,
     },
-    /// The Host header of a TCP request is not allowed.
+    /// The request's Host header is not allowed. This check prevents DNS rebinding attacks.
+    #[code("api/host_not_allowed", Usage)]
+    #[remedy = "connect by IP address or localhost, or add the host to `api.hosts`"]
     #[error("the request's Host header is not allowed")]
     HostNotAllowed,
-    /// The origin of a TCP request is not allowed.
+    /// A browser sent the request from an origin that is not allowed.
+    #[code("api/origin_not_allowed", Usage)]
+    #[remedy = "if you trust the page, add its origin to `api.origins`"]
     #[error("the request's origin is not allowed")]
     OriginNotAllowed,
-    /// A TCP request has no valid token.
+    /// The request has no API token, or the wrong one.
+    #[code("api/no_token", Usage)]
+    #[remedy = "send `Authorization: Bearer TOKEN` with the contents of the file api.token in the home directory, or \
+                with an application's token from `{overlane} app new-token NAME`"]
     #[error("missing or invalid API token")]
     NoToken,
     /// The store that has the applications' tokens is unavailable. It has the code of that failure.
+    #[code(like = DeliveryError::StoreFailed)]
     #[error("the token cannot be checked, because the node's queue store has failed")]
     TokenUnchecked,
-    /// The node is shutting down.
+    /// The node is shutting down and accepts no new requests.
+    #[code("api/stopping", Unreachable)]
+    #[remedy(START)]
     #[error("the node is shutting down")]
     Stopping,
-    /// The daemon does not hold the lease of its database.
+    /// This daemon is a standby. It serves only while it holds the lease of its database.
+    #[code("api/standby", Unreachable)]
+    #[remedy = "use the active daemon, which `{overlane} status` names, or wait with `{overlane} health --active \
+                --wait 30s`"]
     #[error("this daemon is a standby: {why}")]
     Standby {
         /// What it is waiting for.
         why: String,
     },
-    /// The program that embeds the node has not set up the daemon's log.
+    /// The node runs inside a program whose log the local API cannot reach.
+    #[code("api/no_log", Usage)]
+    #[remedy = "read that program's log, or add `Logs::layer` to its `tracing` subscriber"]
     #[error("the program that runs this node does its own logging")]
     NoLog,
     /// The log filter is invalid.
+    #[code("api/bad_log_filter", Usage)]
+    #[remedy = "use a level, or levels per target, as in `{overlane} log warn,overlane_node::link=debug`"]
     #[error("{cause}")]
     BadLogFilter {
         /// The underlying error.
         cause: String,
     },
-    /// The path is not absolute.
+    /// The API requires an absolute path, because the node has its own working directory.
+    #[code("api/relative_path", Usage)]
+    #[remedy = "use an absolute path"]
     #[error("\"{path}\" is not an absolute path")]
     RelativePath {
         /// The path.
         path: String,
     },
-    /// The daemon and its caller see different files at the path.
+    /// The node sees another file at this path, or none. The system service has its own /tmp and no access to home
+    /// directories.
+    #[code("api/private_path", Usage)]
+    #[remedy = "use `{overlane} backup DIR` or `{overlane} share PATH`, which work with any path, or name a directory \
+                that the node shares with you"]
     #[error(
         "the node cannot reach {path} as the caller sees it: it runs in a sandbox, or as another user"
     )]
@@ -117,7 +160,10 @@ pub enum ApiError {
         /// The path.
         path: String,
     },
-    /// The running process cannot decrypt the key file.
+    /// The running node cannot decrypt its key file, because the passphrase was typed at startup or the file is
+    /// missing.
+    #[code("api/key_not_opened", Usage)]
+    #[remedy = "restart the node; set `key.passphrase_file` or `key.file` to avoid the restart next time"]
     #[error("the running node cannot decrypt its key file: {cause}")]
     KeyNotOpened {
         /// The underlying error.
@@ -144,22 +190,28 @@ pub enum ApiError {
     /// A group operation failed.
     #[error(transparent)]
     Groups(#[from] GroupsError),
-    /// The group ticket is invalid.
+    /// The text is not a complete group ticket.
+    #[code("group/bad_ticket", Usage)]
+    #[remedy = "copy the whole output of `overlane group invite`, starting with \"group:\""]
     #[error(transparent)]
     GroupTicket(BadGroupTicket),
-    /// No group has this name.
+    /// This node has no group with that name.
+    #[code("api/no_such_group", Usage)]
+    #[remedy = "list the groups with `{overlane} group list`"]
     #[error("no group is named \"{text}\"")]
     NoSuchGroup {
         /// The text.
         text: String,
     },
     /// A member was invited without its public key.
+    #[code(like = GroupsError::NoKey)]
     #[error("inviting a member requires its public key: use its did:key instead of {account}")]
     NoKey {
         /// The member.
         account: Did,
     },
     /// The group belongs to another network.
+    #[code(like = GroupsError::OtherNetwork)]
     #[error("the ticket is for a group on network {found}, but this node is on network {wanted}")]
     GroupOfOtherNetwork {
         /// This node's network.
@@ -167,16 +219,21 @@ pub enum ApiError {
         /// The group's network.
         found: NetworkId,
     },
-    /// No listener can be opened for the dashboard.
+    /// The node could not open a loopback port for the dashboard.
+    #[code("cli/no_dashboard", RefusedByBound)]
+    #[remedy = "set `api.listen` in config.toml, or start the node with `{overlane} run --set \
+                api.listen=127.0.0.1:7490`"]
     #[error("cannot open a loopback port for the dashboard: {cause}")]
     NoDashboard {
         /// The system's error.
         cause: String,
     },
     /// The node has no address to put in a ticket.
+    #[code(like = overlane_peer::membership::MembershipError::NoUrl)]
     #[error("this node does not listen, so it has no address for a ticket")]
     NoUrl,
     /// A ticket for another network.
+    #[code(like = overlane_peer::membership::MembershipError::OtherNetwork)]
     #[error("the ticket is for network {found}, and this node is on network {wanted}")]
     TicketOfOtherNetwork {
         /// This node's network.
@@ -190,7 +247,9 @@ pub enum ApiError {
     /// A mail operation failed.
     #[error(transparent)]
     Inbox(#[from] InboxError),
-    /// The ticket is invalid.
+    /// The text is not a complete file or reference ticket.
+    #[code("refs/bad_ticket", Usage)]
+    #[remedy = "copy the whole ticket, starting with \"ref:\""]
     #[error(transparent)]
     Ticket(#[from] BadTicket),
     /// The outbox or the receive queue.
@@ -199,7 +258,9 @@ pub enum ApiError {
     /// A live message cannot be sent or received.
     #[error(transparent)]
     Live(LiveError),
-    /// The request exceeds a limit.
+    /// The request has too many bytes or messages. None of it took effect.
+    #[code("api/too_large", Rejected)]
+    #[remedy = "split the batch, or use `{overlane} share FILE` for a large file"]
     #[error("the request has more than {limit} {unit}: split it")]
     TooLarge {
         /// The limit.
@@ -207,12 +268,17 @@ pub enum ApiError {
         /// What it counts.
         unit: &'static str,
     },
-    /// The consumer is not open.
+    /// The consumer's connection has closed, and its leases have ended.
+    #[code("api/no_such_consumer", Usage)]
+    #[remedy = "open a new one with `GET /v1/consumer`, and keep that connection open"]
     #[error(
         "no such consumer is open: keep the connection of GET /v1/consumer open while receiving"
     )]
     NoSuchConsumer,
-    /// Too many calls of one kind are waiting.
+    /// The API holds as many open streams or waiting calls as it can. This call had no effect; acks, replies and calls
+    /// that do not wait still pass.
+    #[code("api/too_many_waiting", RefusedByBound)]
+    #[remedy = "retry later, run fewer consumers with a higher concurrency, or allow the node 16,384 open files"]
     #[error("the API already holds {limit} {kind}: retry later")]
     TooManyWaiting {
         /// The limit for this caller.
@@ -220,101 +286,6 @@ pub enum ApiError {
         /// What it counts.
         kind: &'static str,
     },
-}
-
-impl Coded for ApiError {
-    fn code(&self) -> &'static str {
-        match self {
-            Self::NoSuchRequest | Self::WrongMethod => "api/no_such_request",
-            Self::OtherProtocol { .. } => "api/other_protocol",
-            Self::UnsupportedBody { .. } => "api/unsupported_body",
-            Self::BadRequest { .. } => "api/bad_request",
-            Self::BadDestination { .. } => "api/bad_destination",
-            Self::BadDigest { .. } => "api/bad_digest",
-            Self::NotHex { .. } => "api/not_hex",
-            Self::Namespace(_) => "api/namespace_too_long",
-            Self::BadPeerUrl { .. } => "api/bad_peer_url",
-            Self::HostNotAllowed => "api/host_not_allowed",
-            Self::OriginNotAllowed => "api/origin_not_allowed",
-            Self::NoToken => "api/no_token",
-            Self::TokenUnchecked => "delivery/store_failed",
-            Self::Stopping => "api/stopping",
-            Self::Standby { .. } => "api/standby",
-            Self::NoLog => "api/no_log",
-            Self::BadLogFilter { .. } => "api/bad_log_filter",
-            Self::RelativePath { .. } => "api/relative_path",
-            Self::PrivatePath { .. } => "api/private_path",
-            Self::KeyNotOpened { .. } => "api/key_not_opened",
-            Self::Backup(error) => error.code(),
-            Self::Home(error) => error.code(),
-            Self::Node(error) => error.code(),
-            Self::Send(error) => error.code(),
-            Self::Reference(error) => error.code(),
-            Self::Share(error) => error.code(),
-            Self::Groups(error) => error.code(),
-            Self::GroupTicket(_) => "group/bad_ticket",
-            Self::NoSuchGroup { .. } => "api/no_such_group",
-            Self::NoKey { .. } => "api/no_key",
-            Self::GroupOfOtherNetwork { .. } => "api/group_of_other_network",
-            Self::Inbox(error) => error.code(),
-            Self::NoDashboard { .. } => "cli/no_dashboard",
-            Self::NoUrl => "ticket/no_url",
-            Self::TicketOfOtherNetwork { .. } => "ticket/other_network",
-            Self::Contact(error) => error.code(),
-            Self::Ticket(_) => "refs/bad_ticket",
-            Self::Delivery(error) => error.code(),
-            Self::Live(error) => error.code(),
-            Self::TooLarge { .. } => "api/too_large",
-            Self::TooManyWaiting { .. } => "api/too_many_waiting",
-            Self::NoSuchConsumer => "api/no_such_consumer",
-        }
-    }
-
-    fn fault(&self) -> Fault {
-        match self {
-            Self::NoSuchRequest
-            | Self::OtherProtocol { .. }
-            | Self::WrongMethod
-            | Self::UnsupportedBody { .. }
-            | Self::BadRequest { .. }
-            | Self::BadDestination { .. }
-            | Self::BadDigest { .. }
-            | Self::NotHex { .. }
-            | Self::BadPeerUrl { .. }
-            | Self::GroupTicket(_)
-            | Self::NoSuchGroup { .. }
-            | Self::NoKey { .. }
-            | Self::GroupOfOtherNetwork { .. }
-            | Self::NoLog
-            | Self::BadLogFilter { .. }
-            | Self::RelativePath { .. }
-            | Self::PrivatePath { .. }
-            | Self::KeyNotOpened { .. }
-            | Self::HostNotAllowed
-            | Self::OriginNotAllowed
-            | Self::NoToken
-            | Self::Ticket(_) => Fault::Usage,
-            Self::Namespace(_) | Self::TooLarge { .. } => Fault::Rejected,
-            Self::Stopping | Self::Standby { .. } => Fault::Unreachable,
-            Self::Backup(error) => error.fault(),
-            Self::Home(error) => error.fault(),
-            Self::Node(error) => error.fault(),
-            Self::Send(error) => error.fault(),
-            Self::Reference(error) => error.fault(),
-            Self::Share(error) => error.fault(),
-            Self::Groups(error) => error.fault(),
-            Self::Inbox(error) => error.fault(),
-            Self::NoDashboard { .. } => Fault::RefusedByBound,
-            Self::NoUrl => Fault::Usage,
-            Self::TokenUnchecked => Fault::StoreFailedClosed,
-            Self::TicketOfOtherNetwork { .. } => Fault::Usage,
-            Self::Contact(error) => error.fault(),
-            Self::Delivery(error) => error.fault(),
-            Self::Live(error) => error.fault(),
-            Self::TooManyWaiting { .. } => Fault::RefusedByBound,
-            Self::NoSuchConsumer => Fault::Usage,
-        }
-    }
 }
 
 impl From<JsonRejection> for ApiError {

@@ -25,7 +25,7 @@ use axum::http::uri::Authority;
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use overlane_core::{Coded, Fault};
+use overlane_core::Coded;
 use overlane_runtime::delivery::APP_TOKEN_PREFIX;
 use zeroize::Zeroizing;
 
@@ -59,16 +59,20 @@ impl fmt::Debug for Gate {
 }
 
 /// An error loading or creating the API token.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Coded)]
 #[non_exhaustive]
 pub enum GateError {
-    /// The system's random number generator failed.
+    /// The system's random number generator failed while creating the API token.
+    #[code("api/no_randomness", RefusedByBound)]
+    #[remedy(RANDOM)]
     #[error("cannot create an API token: the system's random number generator failed: {cause}")]
     NoRandomness {
         /// The system's error message.
         cause: String,
     },
-    /// The token file is readable by other users or belongs to another user.
+    /// The API token file is readable by other users or belongs to another user.
+    #[code("api/token_open", StoreFailedClosed)]
+    #[remedy = "delete the file and restart the node, which creates a new token"]
     #[error(
         "{path} is readable by other users or belongs to another user; anyone with the token \
          controls the node"
@@ -77,7 +81,9 @@ pub enum GateError {
         /// The file.
         path: String,
     },
-    /// The token file is malformed.
+    /// The API token file is malformed.
+    #[code("api/token_form", StoreFailedClosed)]
+    #[remedy = "delete the file and restart the node, which creates a new token"]
     #[error("{path} does not contain a token of {} hexadecimal digits", 2 * TOKEN_BYTES)]
     TokenForm {
         /// The file.
@@ -86,25 +92,6 @@ pub enum GateError {
     /// The token file cannot be read or written.
     #[error(transparent)]
     Home(#[from] HomeError),
-}
-
-impl Coded for GateError {
-    fn code(&self) -> &'static str {
-        match self {
-            Self::NoRandomness { .. } => "api/no_randomness",
-            Self::TokenOpen { .. } => "api/token_open",
-            Self::TokenForm { .. } => "api/token_form",
-            Self::Home(error) => error.code(),
-        }
-    }
-
-    fn fault(&self) -> Fault {
-        match self {
-            Self::NoRandomness { .. } => Fault::RefusedByBound,
-            Self::TokenOpen { .. } | Self::TokenForm { .. } => Fault::StoreFailedClosed,
-            Self::Home(error) => error.fault(),
-        }
-    }
 }
 
 impl Gate {

@@ -2,11 +2,12 @@
 
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use overlane_core::Fault;
+use overlane_core::Coded;
 use serde::{Deserialize, Serialize};
 
 use super::json::Json;
 use super::types::{Cause, HealthReport, Refusal};
+use crate::codes::ApiCode;
 
 /// The release of this daemon.
 pub(super) const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -81,9 +82,9 @@ impl HealthParams {
             return Json(report).into_response();
         }
         let refusal = Refusal {
-            error: "api/unhealthy".to_owned(),
+            error: ApiCode::UNHEALTHY.to_owned(),
             message: report.why.clone(),
-            fault: Fault::Unreachable.into(),
+            fault: ApiCode::Unhealthy.fault().into(),
         };
         (
             StatusCode::SERVICE_UNAVAILABLE,

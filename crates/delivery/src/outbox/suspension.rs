@@ -1,11 +1,11 @@
 //! Holds the messages to other nodes back while the node's access is suspended.
 
+use overlane_core::codes::SharedCode;
+
 use super::Outbox;
 use super::conversation::Conversation;
 use super::transmit::{Mode, Transmitter};
 use crate::machine::Context;
-
-pub(crate) const SUSPENDED: &str = "policy/suspended";
 
 impl Outbox {
     pub(super) fn set_suspended(&mut self, cx: &mut Context, is_suspended: bool) {
@@ -26,7 +26,7 @@ impl Conversation {
         if is_blocked {
             self.tx = Transmitter::default();
             self.tx.mode = Mode::Blocked;
-            self.tx.problem = Some(SUSPENDED);
+            self.tx.problem = Some(SharedCode::SUSPENDED);
         }
         is_blocked
     }

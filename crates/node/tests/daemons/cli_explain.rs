@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use crate::support::{Pair, Place, event, workspace};
 use serde_json::Value;
@@ -30,97 +30,65 @@ fn explained() -> BTreeSet<String> {
     set
 }
 
-/// Every code that the sources give an error: in a `fn code`, or to the constructor of an error.
-fn in_sources() -> BTreeSet<String> {
-    let mut codes = BTreeSet::new();
-    for krate in [
-        "core",
-        "logs",
-        "relay",
-        "storage-native",
-        "storage-postgres",
-        "delivery",
-        "policy",
-        "groups",
-        "refs",
-        "mailstore",
-        "signal",
-        "peer",
-        "link",
-        "home",
-        "runtime",
-        "daemon",
-        "sim",
-        "node",
-        "web",
-    ] {
-        collect(
-            &workspace().join("crates").join(krate).join("src"),
-            collect_in,
-            &mut codes,
-        );
-    }
-    // The reasons why a message waits are plain strings, not errors.
-    let outbox = workspace().join("crates/delivery/src/outbox");
-    collect(&outbox, codes_in, &mut codes);
-    // So are the reasons why a subscription is stuck, a copy is declined, or a frame is refused.
-    for (file, marker) in [
-        ("delivery/src/subscriptions.rs", "problem:"),
-        ("peer/src/mail/copies/mod.rs", "turned_away"),
-        ("daemon/src/api/bridge/error.rs", "usage("),
-        ("daemon/src/api/mode.rs", "error: \""),
-        ("delivery/src/error.rs", "const "),
-        ("delivery/src/message.rs", "const "),
-    ] {
-        let source = fs::read_to_string(workspace().join("crates").join(file)).expect("text");
-        for line in source.lines().filter(|line| line.contains(marker)) {
-            codes_in(line, &mut codes);
+/// The product's files with this ending, each with its text.
+fn sources(ending: &str) -> Vec<(PathBuf, String)> {
+    let entries = |folder: &Path| {
+        let entries = fs::read_dir(folder).expect("a folder");
+        entries.map(|entry| entry.expect("an entry").path())
+    };
+    let crates = entries(&workspace().join("crates"));
+    // The derives' own sources have only examples of codes.
+    let crates = crates.filter(|folder| !folder.ends_with("derive"));
+    let mut paths = Vec::from_iter(crates.map(|folder| folder.join("src")));
+    let mut sources = Vec::new();
+    while let Some(path) = paths.pop() {
+        if path.ends_with("tests") || path.ends_with("testkit") {
+            continue;
+        }
+        if path.is_dir() {
+            paths.extend(entries(&path));
+        } else if path.to_string_lossy().ends_with(ending) {
+            let text = fs::read_to_string(&path).expect("text");
+            sources.push((path, text));
         }
     }
-    // The SQL functions raise codes of their own.
-    for file in fs::read_dir(workspace().join("crates/storage-postgres/src/sql")).expect("a folder")
-    {
-        let source = fs::read_to_string(file.expect("an entry").path()).expect("text");
+    sources
+}
+
+/// The code that a piece of source declares, if it follows a `#[code(`.
+fn declared_in(arguments: &str) -> Option<&str> {
+    arguments.trim_start().strip_prefix('"')?.split('"').next()
+}
+
+/// The codes that are raised as text: by a constructor, a constant or an SQL function, or by `recon`, which has no derive.
+fn raised_as_text() -> BTreeSet<String> {
+    let mut codes = BTreeSet::new();
+    for (path, source) in sources(".rs") {
+        // The other codes of `recon` name the details of a refusal, which only its peers see.
+        if !path.starts_with(workspace().join("crates/recon")) || path.ends_with("report.rs") {
+            collect_in(&source, &mut codes);
+        }
+        // The reasons why a message waits are plain strings, not errors.
+        if path.starts_with(workspace().join("crates/delivery/src/outbox")) {
+            codes_in(&source, &mut codes);
+        }
+        for line in source.lines().filter(|line| line.ends_with("\";")) {
+            if line.contains("const ") {
+                codes_in(line, &mut codes);
+            }
+        }
+    }
+    for (_, source) in sources(".sql") {
         for line in source.lines().filter(|line| line.contains("'sql/")) {
             codes_in(&line.replace('\'', "\""), &mut codes);
         }
     }
-    // The codes of retention and of the client are constants.
-    for file in [
-        "policy/src/membership/protocols.rs",
-        "daemon/src/api/client.rs",
-        "daemon/src/api/groups/problems.rs",
-        "groups/src/audit.rs",
-        "groups/src/refused.rs",
-        "logs/src/evicted.rs",
-        "logs/src/refusal.rs",
-    ] {
-        let source = fs::read_to_string(workspace().join("crates").join(file)).expect("text");
-        for line in source.lines().filter(|line| line.contains("const ")) {
-            codes_in(line, &mut codes);
-        }
-    }
-    // The ways in which a reconciliation ends, which appear in group status and in mail refusals.
-    let ends = workspace().join("crates/recon/src/report.rs");
-    collect_in(&fs::read_to_string(ends).expect("text"), &mut codes);
+    // Namespaces and media types have the form of a code.
+    codes.retain(|code| !code.starts_with("overlane/") && !code.starts_with("application/"));
     codes.remove("recon/settled");
     // Never shown, because its reader is gone.
     codes.remove("cli/reader_gone");
     codes
-}
-
-fn collect(folder: &Path, find: fn(&str, &mut BTreeSet<String>), codes: &mut BTreeSet<String>) {
-    for entry in fs::read_dir(folder).expect("a folder") {
-        let path = entry.expect("an entry").path();
-        if path.is_dir() {
-            let name = path.file_name().and_then(|name| name.to_str());
-            if !matches!(name, Some("tests" | "testkit")) {
-                collect(&path, find, codes);
-            }
-        } else if path.extension().is_some_and(|extension| extension == "rs") {
-            find(&fs::read_to_string(&path).expect("text"), codes);
-        }
-    }
 }
 
 fn collect_in(source: &str, codes: &mut BTreeSet<String>) {
@@ -172,11 +140,50 @@ fn codes_in(source: &str, codes: &mut BTreeSet<String>) {
 
 #[test]
 fn cli_explain_knows_every_code_and_no_other() {
-    let (explained, in_sources) = (explained(), in_sources());
-    let missing: Vec<_> = in_sources.difference(&explained).collect();
-    let stray: Vec<_> = explained.difference(&in_sources).collect();
-    assert!(missing.is_empty(), "not explained: {missing:?}");
-    assert!(stray.is_empty(), "explained, and in no source: {stray:?}");
+    let explained = explained();
+    let mut declared = BTreeSet::new();
+    for (_, source) in sources(".rs") {
+        for code in source.split("#[code(").skip(1).filter_map(declared_in) {
+            assert!(declared.insert(code.to_owned()), "{code} is declared twice");
+        }
+    }
+    let missing: Vec<_> = declared.symmetric_difference(&explained).collect();
+    assert!(
+        missing.is_empty(),
+        "list the types of these codes in their crates' codes.rs: {missing:?}"
+    );
+    let raised = raised_as_text();
+    let unknown: Vec<_> = raised.difference(&explained).collect();
+    assert!(unknown.is_empty(), "not declared: {unknown:?}");
+}
+
+/// The compiler reports an unused variant only in a private type.
+#[test]
+fn cli_explain_knows_no_code_that_nothing_raises() {
+    let sources = sources(".rs");
+    // This makes `Type::TooLarge` and `Type::TOO_LARGE` equal.
+    let plain = |text: &str| text.replace('_', "").to_ascii_lowercase();
+    let users = sources
+        .iter()
+        .filter(|(_, source)| source.contains("codes::"));
+    let code = String::from_iter(users.map(|(_, source)| plain(source)));
+    let raised = raised_as_text();
+    let catalogues = sources
+        .iter()
+        .filter(|(path, _)| path.ends_with("codes.rs"));
+    let mut checked = 0;
+    for item in catalogues.flat_map(|(_, source)| source.split("\npub enum ").skip(1)) {
+        let name = item.split(' ').next().expect("a name");
+        for declaration in body(item).split("#[code(").skip(1) {
+            let mut lines = declaration.lines();
+            let variant = lines.find_map(|line| line.trim().strip_suffix(','));
+            let path = format!("{name}::{}", variant.expect("a variant"));
+            let is_raised = declared_in(declaration).is_some_and(|text| raised.contains(text));
+            assert!(is_raised || code.contains(&plain(&path)), "{path}");
+            checked += 1;
+        }
+    }
+    assert!(checked > 50, "{checked}");
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! The reasons for refusing an incoming frame.
 
+use overlane_core::codes::SharedCode;
 use overlane_core::e2e::SessionRefusal;
 use overlane_core::lane::chunks::ChunkRefusal;
 use overlane_core::ring::{RingRefusal, WhyUnreachable};
@@ -11,10 +12,12 @@ use crate::policy::PolicyRefusal;
 
 /// Why an incoming frame was refused. Each refusal is counted by code and emitted as an event. The
 /// frame's flow control credit is returned, unless the refusal closes the link.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Coded)]
 #[non_exhaustive]
 pub enum Refusal {
-    /// The frame arrived on the lane of another class.
+    /// The message arrived on a lane of a different traffic class.
+    #[code("payload/wrong_lane", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("message of class {signed} arrived on the {lane} lane")]
     WrongLane {
         /// The class of the signed data.
@@ -25,31 +28,41 @@ pub enum Refusal {
     /// The frame is malformed, or its signatures, lifetime or network are invalid.
     #[error(transparent)]
     Verify(#[from] VerifyError),
-    /// The hop proof was not signed by the link's peer.
+    /// The peer forwarded a frame with another node's hop signature.
+    #[code("payload/wrong_hop", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("the peer forwarded a payload with the hop signature of {signer}")]
     WrongHop {
         /// Who signed the hop proof.
         signer: Did,
     },
-    /// The frame names another node as its next hop.
+    /// The frame names a different node as its next hop.
+    #[code("payload/wrong_next_hop", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("the frame is addressed to another next hop, {next_hop}")]
     WrongNextHop {
         /// That node.
         next_hop: Did,
     },
-    /// The link was already closed for an earlier frame.
+    /// The frame was dropped because its link had been closed for a protocol violation.
+    #[code("payload/link_cut", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("the link was closed after an earlier protocol violation")]
     LinkCut,
-    /// The peer forwarded too many transactions with invalid signatures, so its link is closed.
+    /// The peer forwarded too many transactions with invalid signatures, so its link was closed.
+    #[code("payload/bad_origins", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("the peer forwarded too many transactions with invalid signatures")]
     BadOrigins,
     /// The transaction is for another node, but its route ends here.
+    #[code(like = SharedCode::WrongDestination)]
     #[error("the transaction is for {destination}, but its route ended at this node")]
     WrongDestination {
         /// The destination.
         destination: Did,
     },
     /// The transaction is for another node and cannot be forwarded.
+    #[code(of = why)]
     #[error("cannot forward the message for {destination}: {}", why.code())]
     Route {
         /// The destination.
@@ -57,7 +70,9 @@ pub enum Refusal {
         /// The reason.
         why: WhyUnreachable,
     },
-    /// The previous hop forwarded the transaction away from its destination.
+    /// A peer forwarded a message away from its destination, so its link was closed.
+    #[code("route/no_progress", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("the peer forwarded a message away from its destination {destination}")]
     NoProgress {
         /// The destination.
@@ -66,7 +81,9 @@ pub enum Refusal {
     /// A ring message was admitted and then rejected.
     #[error(transparent)]
     Ring(RingRefusal),
-    /// A report refers to a message that this node did not send.
+    /// A delivery failure was reported for a message that this node did not send recently.
+    #[code("route/unknown_report", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("{reporter} reported a message that this node did not send recently")]
     UnknownReport {
         /// The reporting node.
@@ -84,35 +101,51 @@ pub enum Refusal {
     /// A sealed message could not be decrypted. It was admitted and discarded.
     #[error(transparent)]
     Seal(SealError),
-    /// The message is unencrypted, and this node requires encryption. It was admitted and
-    /// discarded.
+    /// An unencrypted message was admitted and discarded, because this node accepts only sealed messages.
+    #[code("seal/required", RefusedByBound)]
+    #[remedy = "use `overlane send` on the sender, which always encrypts"]
     #[error("the message is unencrypted, and this node accepts only sealed messages")]
     NotSealed,
     /// A live frame is invalid, and was discarded.
     #[error(transparent)]
     Session(SessionRefusal),
-    /// A live session was offered by an account whose encryption key is unknown.
+    /// A peer opened a session, but its encryption key is unknown. Its account is not Ed25519, and its contact card has
+    /// not been received.
+    #[code("e2e/no_key", RefusedByBound)]
+    #[remedy = "send it an ordinary sealed message first, which fetches its contact card"]
     #[error("cannot accept a session from {from}: its contact card is unknown")]
     NoSessionKey {
         /// The sender.
         from: Did,
     },
-    /// The link closed while the admission queue was full.
+    /// A frame was dropped because its link closed while the admission queue was full.
+    #[code("payload/orphaned", RefusedByBound)]
+    #[remedy(RESEND)]
     #[error("the link closed while the admission queue was full")]
     Orphaned,
-    /// Signature verification stopped unexpectedly.
+    /// The signature verification task stopped unexpectedly, and the frame was dropped.
+    #[code("payload/verifier_stopped", RefusedByBound)]
+    #[remedy = "the sender's outbox retries automatically; if this persists, restart the node"]
     #[error("signature verification stopped unexpectedly")]
     VerifierStopped,
     /// The receive queue cannot store the message, so it was not admitted.
+    #[code(like = overlane_delivery::DeliveryError::StoreFailed)]
     #[error("the queue store failed: {cause}")]
     QueueFailed {
         /// The store's error.
         cause: String,
     },
-    /// The receive queue has no room for this sender's single transaction, so it was not admitted.
+    /// This sender's share of the destination's receive queue is full, or the destination's disk is. The message stays
+    /// in the outbox; a single transaction is refused before admission.
+    #[code("delivery/receiver_full", RefusedByBound)]
+    #[remedy = "do not resend; delivery resumes when the destination consumes messages, frees disk space or raises \
+                `queue.max_bytes`; `overlane doctor` there says how"]
     #[error("the receive queue or its disk is full for this sender")]
     QueueFull,
-    /// The program has left too many E2E transactions unread, and this one would have stopped live messages.
+    /// The program has left its single transactions of the E2E class unread. A further one was dropped, because it
+    /// would have stopped the live messages behind it.
+    #[code("e2e/unread", RefusedByBound)]
+    #[remedy = "read them with `Node::messages`, or send live or ordinary messages instead"]
     #[error("too many E2E transactions are unread")]
     Unread,
 }
@@ -164,64 +197,6 @@ impl Refusal {
             | Self::QueueFull
             | Self::Unread
             | Self::VerifierStopped => false,
-        }
-    }
-}
-
-impl Coded for Refusal {
-    fn code(&self) -> &'static str {
-        match self {
-            Self::WrongLane { .. } => "payload/wrong_lane",
-            Self::Verify(error) => error.code(),
-            Self::WrongHop { .. } => "payload/wrong_hop",
-            Self::WrongNextHop { .. } => "payload/wrong_next_hop",
-            Self::LinkCut => "payload/link_cut",
-            Self::BadOrigins => "payload/bad_origins",
-            Self::WrongDestination { .. } => "payload/wrong_destination",
-            Self::Route { why, .. } => why.code(),
-            Self::NoProgress { .. } => "route/no_progress",
-            Self::Ring(refusal) => refusal.code(),
-            Self::UnknownReport { .. } => "route/unknown_report",
-            Self::Chunk(refusal) => refusal.code(),
-            Self::Replay(refusal) => refusal.code(),
-            Self::Policy(refusal) => refusal.code(),
-            Self::Seal(error) => error.code(),
-            Self::NotSealed => "seal/required",
-            Self::Session(refusal) => refusal.code(),
-            Self::NoSessionKey { .. } => "e2e/no_key",
-            Self::Orphaned => "payload/orphaned",
-            Self::VerifierStopped => "payload/verifier_stopped",
-            Self::QueueFailed { .. } => "delivery/store_failed",
-            Self::QueueFull => "delivery/receiver_full",
-            Self::Unread => "e2e/unread",
-        }
-    }
-
-    fn fault(&self) -> Fault {
-        match self {
-            Self::Verify(error) => error.fault(),
-            Self::Chunk(refusal) => refusal.fault(),
-            Self::Replay(refusal) => refusal.fault(),
-            Self::Policy(refusal) => refusal.fault(),
-            Self::Route { why, .. } => why.fault(),
-            Self::Ring(refusal) => refusal.fault(),
-            Self::Seal(error) => error.fault(),
-            Self::Session(refusal) => refusal.fault(),
-            Self::QueueFailed { .. } => Fault::StoreFailedClosed,
-            Self::NoProgress { .. }
-            | Self::UnknownReport { .. }
-            | Self::WrongLane { .. }
-            | Self::WrongHop { .. }
-            | Self::WrongNextHop { .. }
-            | Self::WrongDestination { .. }
-            | Self::LinkCut
-            | Self::BadOrigins => Fault::PeerMisbehaved,
-            Self::NotSealed
-            | Self::NoSessionKey { .. }
-            | Self::Orphaned
-            | Self::QueueFull
-            | Self::Unread
-            | Self::VerifierStopped => Fault::RefusedByBound,
         }
     }
 }

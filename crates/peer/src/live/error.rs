@@ -1,16 +1,21 @@
 //! Errors of live messages.
 
+use overlane_core::codes::SharedCode;
 use overlane_core::group::GroupId;
-use overlane_core::{Coded, Did, Fault};
+use overlane_core::{Coded, Did};
 use overlane_delivery::DeliveryError;
 
 use super::{BODY_MAX_BYTES, LISTENERS_MAX, ROOM_NAMESPACES_MAX, SENDERS_MAX};
 
 /// Why a live message was not accepted, or a listener has ended.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Coded)]
 #[non_exhaustive]
 pub enum LiveError {
-    /// The body exceeds [`BODY_MAX_BYTES`].
+    /// The body of a live message is larger than 16 KiB.
+    ///
+    /// The limit is [`BODY_MAX_BYTES`].
+    #[code("live/too_large", Usage)]
+    #[remedy = "send it as an ordinary message"]
     #[error(
         "a live message has at most {BODY_MAX_BYTES} bytes, and this one has {bytes}: send it as an ordinary message"
     )]
@@ -18,7 +23,11 @@ pub enum LiveError {
         /// Its size.
         bytes: usize,
     },
-    /// The destination does not accept this node's messages, or it is no member of the private overlay.
+    /// The destination does not accept messages from this node, in general or in this namespace, or it is no member of
+    /// this node's private overlay.
+    #[code("live/refused", Rejected)]
+    #[remedy = "ask its operator to unblock this node, to add it as a contact, or to allow it in the namespace's \
+                application, and check `{overlane} member list`"]
     #[error("{to} does not accept messages from this node, or is no member of its overlay")]
     Refused {
         /// The destination.
@@ -26,6 +35,7 @@ pub enum LiveError {
     },
     /// An application of the destination lists the senders of this namespace, and this node is not among them. Or the
     /// destination hears this node only in a group.
+    #[code(like = Self::Refused)]
     #[error(
         "{to} does not accept this node's messages in the namespace {namespace}: it must accept this node, and its application there must list it with `--allow`"
     )]
@@ -35,7 +45,9 @@ pub enum LiveError {
         /// The namespace.
         namespace: String,
     },
-    /// The destination does not answer.
+    /// The destination does not answer, so live messages to it are dropped.
+    #[code("live/offline", Unreachable)]
+    #[remedy = "check it with `{overlane} peer ping DID`, or send an ordinary message, which waits for it"]
     #[error("{to} cannot be reached for live messages: {cause}")]
     Offline {
         /// The destination.
@@ -43,23 +55,34 @@ pub enum LiveError {
         /// What was observed.
         cause: String,
     },
-    /// This node has too many listeners, or the destination has too many senders.
+    /// This node has its maximum of listeners for live messages, or the destination has its maximum of senders.
+    #[code("live/full", RefusedByBound)]
+    #[remedy = "close listeners that are no longer read; or make the sender a contact of the destination, which \
+                prefers contacts to strangers"]
     #[error(
         "a node has at most {LISTENERS_MAX} listeners and {SENDERS_MAX} senders of live messages"
     )]
     Full,
-    /// This node is not on the group's roster, or does not know the group.
+    /// This node is no member of the group, so it has no part in its presence and live messages.
+    ///
+    /// It may also not know the group.
+    #[code("live/not_a_member", Usage)]
+    #[remedy = "ask the group's owner for an invitation, and then run `{overlane} group join GROUP`"]
     #[error("this node is no member of the group {group}: ask its owner for an invitation")]
     NotMember {
         /// The group.
         group: GroupId,
     },
     /// This node's private overlay has removed it, so it reaches no other member of the group.
+    #[code(like = SharedCode::Removed)]
     #[error(
         "this node was removed from its overlay, so it has no part in the group's room: ask the overlay's owner to readmit it"
     )]
     RemovedFromOverlay,
-    /// No host of the group answers, so its listeners are unknown.
+    /// No host of the group answers. Its presence is unknown, and live messages go only to the listeners that this node
+    /// already knows.
+    #[code("live/no_host", Unreachable)]
+    #[remedy = "check the group's hosts with `{overlane} group list`, and start one of them"]
     #[error(
         "no host of the group {group} answers, so this node cannot tell who is here: start one"
     )]
@@ -67,7 +90,11 @@ pub enum LiveError {
         /// The group.
         group: GroupId,
     },
-    /// The copies of a message to a group would exceed [`FAN_OUT_MAX_BYTES`](super::FAN_OUT_MAX_BYTES).
+    /// A live message to a group takes one copy for each listener, and these copies would exceed 256 KiB.
+    ///
+    /// The limit is [`FAN_OUT_MAX_BYTES`](super::FAN_OUT_MAX_BYTES).
+    #[code("live/too_many_listeners", Usage)]
+    #[remedy = "send smaller messages, spread the listeners over namespaces, or post to the group"]
     #[error(
         "{listeners} members listen, but a live message of this size goes to at most {listeners_max}: send a smaller one, or post it"
     )]
@@ -77,12 +104,18 @@ pub enum LiveError {
         /// How many the message's size allows.
         listeners_max: usize,
     },
-    /// This node uses too many namespaces of one group.
+    /// In one group, a node listens in at most 32 namespaces, and sends in at most 32 within two minutes.
+    #[code("live/too_many_namespaces", Usage)]
+    #[remedy = "use fewer namespaces, and put the distinction into the body"]
     #[error(
         "in one group, a node listens in at most {ROOM_NAMESPACES_MAX} namespaces and sends in as many: use fewer"
     )]
     TooManyNamespaces,
-    /// A listener's namespace is a pattern, such as `tele.*`.
+    /// A listener for live messages has exactly one namespace.
+    ///
+    /// This one was given a pattern, such as `tele.*`.
+    #[code("live/wildcard", Usage)]
+    #[remedy = "name the whole namespace, and start a listener for each"]
     #[error(
         "a listener for live messages takes one namespace, and no wildcard: start one for each"
     )]
@@ -91,6 +124,7 @@ pub enum LiveError {
     #[error(transparent)]
     Invalid(#[from] DeliveryError),
     /// The node has shut down.
+    #[code(like = SharedCode::NodeClosed)]
     #[error("the node has shut down")]
     Closed,
 }
@@ -99,39 +133,5 @@ impl LiveError {
     /// Whether the destination has answered, so that further messages are known to be useless.
     pub(super) fn is_answer(&self) -> bool {
         matches!(self, Self::Refused { .. } | Self::Full)
-    }
-}
-
-impl Coded for LiveError {
-    fn code(&self) -> &'static str {
-        match self {
-            Self::TooLarge { .. } => "live/too_large",
-            Self::Refused { .. } | Self::Excluded { .. } => "live/refused",
-            Self::Offline { .. } => "live/offline",
-            Self::Full => "live/full",
-            Self::NotMember { .. } => "live/not_a_member",
-            Self::RemovedFromOverlay => "overlay/removed",
-            Self::NoHost { .. } => "live/no_host",
-            Self::TooManyListeners { .. } => "live/too_many_listeners",
-            Self::TooManyNamespaces => "live/too_many_namespaces",
-            Self::Wildcard => "live/wildcard",
-            Self::Invalid(error) => error.code(),
-            Self::Closed => "node/closed",
-        }
-    }
-
-    fn fault(&self) -> Fault {
-        match self {
-            Self::TooLarge { .. } | Self::Wildcard | Self::Closed => Fault::Usage,
-            Self::Refused { .. } | Self::Excluded { .. } | Self::RemovedFromOverlay => {
-                Fault::Rejected
-            }
-            Self::Full => Fault::RefusedByBound,
-            Self::NotMember { .. } | Self::TooManyListeners { .. } | Self::TooManyNamespaces => {
-                Fault::Usage
-            }
-            Self::Offline { .. } | Self::NoHost { .. } => Fault::Unreachable,
-            Self::Invalid(error) => error.fault(),
-        }
     }
 }

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 
 use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::ring::{RequestId, RingAnswer, RingError, is_between};
-use overlane_core::{Coded, Did, Fault};
+use overlane_core::{Coded, Did};
 use overlane_delivery::Input;
 use overlane_logs::Peer as LogPeer;
 use overlane_relay::inbox::bounds::{CHAIN, INBOXES_MAX};
@@ -81,25 +81,15 @@ pub(super) struct Deposit {
 }
 
 /// Why a deposit is declined before verification.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Declined {
-    /// Too many deposits are waiting for their chain.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Coded)]
+pub(crate) enum Declined {
+    /// A holder has too many mail requests waiting for ring lookups.
+    #[code("inbox/busy", RefusedByBound)]
+    #[remedy(MAY_ARRIVE)]
     Busy,
     /// This node is not in its chain.
+    #[code(like = overlane_relay::inbox::InboxRefusal::NotAHolder)]
     NotAHolder,
-}
-
-impl Coded for Declined {
-    fn code(&self) -> &'static str {
-        match self {
-            Self::Busy => "inbox/busy",
-            Self::NotAHolder => "inbox/not_a_holder",
-        }
-    }
-
-    fn fault(&self) -> Fault {
-        Fault::RefusedByBound
-    }
 }
 
 impl Chains {

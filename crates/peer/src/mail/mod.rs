@@ -19,7 +19,7 @@ mod first_read;
 #[cfg(test)]
 mod fixture;
 mod handoff;
-mod holders;
+pub(crate) mod holders;
 mod polling;
 mod recipient;
 mod refused;

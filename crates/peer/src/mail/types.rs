@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use overlane_core::codes::SharedCode;
 use overlane_core::mail::{HoldProof, MailError};
-use overlane_core::{Coded, Did, Fault, TransactionDigest};
+use overlane_core::{Coded, Did, TransactionDigest};
 use overlane_relay::inbox::OutcomeKind;
 
 use super::HeldElsewhere;
@@ -76,31 +77,38 @@ pub enum MailEvent {
 }
 
 /// An error depositing or reading mail. After a failed deposit, the message may still arrive.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Coded)]
 #[non_exhaustive]
 pub enum InboxError {
     /// The destination does not accept messages from this account.
+    #[code(like = overlane_delivery::RequestError::Refused)]
     #[error("{destination} does not accept messages from this account")]
     Refused {
         /// The destination.
         destination: Did,
     },
     /// The destination has lost the key that the message was sealed to. It never arrives.
+    #[code(like = overlane_core::seal::SealError::DoesNotOpen, Unreachable)]
     #[error("{destination} has lost the key that this message was encrypted for: send it again")]
     KeyLost {
         /// The destination.
         destination: Did,
     },
-    /// The node has no mail store.
+    /// The node was built without a mail store, so it cannot hold or deposit mail.
+    #[code("inbox/no_store", StoreFailedClosed)]
+    #[remedy = "start it with `Node::open`, or call `NodeBuilder::inbox_store`"]
     #[error("mail is disabled: this node has no mail store")]
     NoStore,
-    /// The mail store failed.
+    /// The mail store is damaged or cannot be written, so mail is unavailable.
+    #[code("inbox/store_failed", StoreFailedClosed)]
+    #[remedy(DISK_OR_DAMAGE)]
     #[error("mail store failed, so mail is unavailable: {cause}")]
     StoreFailed {
         /// The store's error message.
         cause: String,
     },
     /// The message cannot be held.
+    #[code(of = error)]
     #[error("{destination} is offline, and the message cannot be held for it: {error}")]
     NotHoldable {
         /// The destination.
@@ -108,10 +116,15 @@ pub enum InboxError {
         /// The reason.
         error: MailError,
     },
-    /// Too many messages are waiting to be delivered or held.
+    /// Too many messages are waiting to be delivered or held. This one was not sent.
+    #[code("inbox/too_many_sends", RefusedByBound)]
+    #[remedy = "retry when some have finished"]
     #[error("too many messages are waiting to be delivered or held (limit {SENDING_MAX})")]
     TooManySends,
-    /// No holder was found.
+    /// The destination is offline, and no node was found to hold its mail.
+    #[code("inbox/no_holder", Unreachable)]
+    #[remedy = "check with `{overlane} status` that this node has joined a ring; do not resend, because the message \
+                may still arrive"]
     #[error("{destination} is offline, and no mail holder was found ({code})")]
     NoHolder {
         /// The destination.
@@ -119,7 +132,9 @@ pub enum InboxError {
         /// The error code.
         code: &'static str,
     },
-    /// No holder confirmed storing the message.
+    /// The destination is offline, and none of its mail holders confirmed storing the message.
+    #[code("inbox/not_held", Unreachable)]
+    #[remedy(MAY_ARRIVE)]
     #[error("{destination} is offline, and no mail holder confirmed storing the message{}", said(.refused))]
     NotHeld {
         /// The destination.
@@ -127,13 +142,19 @@ pub enum InboxError {
         /// The holders that refused it, with their error codes. The others did not reply.
         refused: BTreeMap<Did, String>,
     },
-    /// There is too much unread mail to receive more.
+    /// This node has reached its limit of unread mail. Further mail stays with its holders, and probes cannot run.
+    #[code("inbox/custody_full", RefusedByBound)]
+    #[remedy = "read the waiting mail with `{overlane} recv --save downloads`"]
     #[error("too much unread mail (limit {CUSTODY_CAPACITY}): read some to receive more")]
     CustodyFull,
-    /// There is no unread mail.
+    /// There is no unread mail on this node.
+    #[code("inbox/empty", Usage)]
+    #[remedy = "check the holders for new mail with `{overlane} inbox list --fetch`"]
     #[error("no unread mail")]
     Empty,
-    /// No unread mail has this digest.
+    /// No unread mail has this digest. It was already read, or has not been fetched from its holders.
+    #[code("inbox/not_waiting", Usage)]
+    #[remedy = "fetch and list the mail with `{overlane} inbox list --fetch`"]
     #[error("no unread mail with digest {digest}")]
     NotWaiting {
         /// The mail.
@@ -143,6 +164,7 @@ pub enum InboxError {
     #[error(transparent)]
     Replay(#[from] replay::Refusal),
     /// The node has shut down.
+    #[code(like = SharedCode::NodeClosed)]
     #[error("the node has shut down")]
     Closed,
 }
@@ -154,40 +176,6 @@ fn said(refused: &BTreeMap<Did, String>) -> String {
         String::from("; no holder replied")
     } else {
         all
-    }
-}
-
-impl Coded for InboxError {
-    fn code(&self) -> &'static str {
-        match self {
-            Self::Refused { .. } => "delivery/refused",
-            Self::KeyLost { .. } => "seal/does_not_open",
-            Self::NoStore => "inbox/no_store",
-            Self::StoreFailed { .. } => "inbox/store_failed",
-            Self::CustodyFull => "inbox/custody_full",
-            Self::NotHoldable { error, .. } => error.code(),
-            Self::TooManySends => "inbox/too_many_sends",
-            Self::NoHolder { .. } => "inbox/no_holder",
-            Self::NotHeld { .. } => "inbox/not_held",
-            Self::Empty => "inbox/empty",
-            Self::NotWaiting { .. } => "inbox/not_waiting",
-            Self::Replay(refusal) => refusal.code(),
-            Self::Closed => "node/closed",
-        }
-    }
-
-    fn fault(&self) -> Fault {
-        match self {
-            Self::NoStore | Self::StoreFailed { .. } => Fault::StoreFailedClosed,
-            Self::NotHoldable { error, .. } => error.fault(),
-            Self::TooManySends | Self::CustodyFull => Fault::RefusedByBound,
-            Self::Refused { .. } => Fault::Rejected,
-            Self::KeyLost { .. } | Self::NoHolder { .. } | Self::NotHeld { .. } => {
-                Fault::Unreachable
-            }
-            Self::Empty | Self::NotWaiting { .. } | Self::Closed => Fault::Usage,
-            Self::Replay(refusal) => refusal.fault(),
-        }
     }
 }
 

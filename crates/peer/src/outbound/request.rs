@@ -1,11 +1,12 @@
 //! The input, result and errors of a send.
 
 use bytes::Bytes;
+use overlane_core::codes::SharedCode;
 use overlane_core::identity::DelegationError;
 use overlane_core::replay;
 use overlane_core::seal::{SEALED_NAMESPACE, SealError, sealed_bytes};
 use overlane_core::transaction::{Data, PROOF_TTL_DEFAULT_MS, SignError, VerifyError};
-use overlane_core::{Class, Coded, Did, Fault, StreamKey, TransactionDigest, TxId};
+use overlane_core::{Class, Coded, Did, StreamKey, TransactionDigest, TxId};
 
 use crate::refs::RESERVED_NAMESPACES;
 use crate::{ASKED_KEYS_MAX, PENDING_SENDS_MAX, SealSeed};
@@ -100,23 +101,29 @@ pub struct Receipt {
 }
 
 /// Why a message was not sent.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Coded)]
 #[non_exhaustive]
 pub enum SendError {
-    /// There is no route to the destination. The message was not transmitted, but may have used a
-    /// sequence number.
+    /// There is no link or route to the destination.
+    ///
+    /// The message was not transmitted, but may have used a sequence number.
+    #[code("send/unreachable", Unreachable)]
+    #[remedy = "check the links with `{overlane} peer list`, and connect with `{overlane} join TICKET` or `{overlane} \
+                peer add URL`; to reach an offline node, use its did:key"]
     #[error("no link or route to {destination}: add a peer, or wait for one to connect")]
     Unreachable {
         /// The destination.
         destination: Did,
     },
     /// The destination is this node.
+    #[code(like = overlane_delivery::DeliveryError::ToItself)]
     #[error("the destination {destination} is this node")]
     ToItself {
         /// This node.
         destination: Did,
     },
     /// This node's delegation has expired and was not renewed.
+    #[code(of = inner)]
     #[error("{0}; request a new delegation from the account")]
     NotDelegated(DelegationError),
     /// No sequence number could be reserved.
@@ -125,16 +132,25 @@ pub enum SendError {
     /// The message cannot be signed.
     #[error(transparent)]
     Sign(#[from] SignError),
-    /// The bytes to resend are not a signed payload frame.
+    /// The data is not a signed message.
+    #[code("send/not_signed", Usage)]
+    #[remedy = "use a file written by `{overlane} transaction DID TEXT --keep FILE`"]
     #[error("not a signed message: {0}")]
     NotSigned(VerifyError),
     /// The namespace is reserved for the node's own protocols.
+    #[code(like = overlane_delivery::DeliveryError::ReservedNamespace)]
     #[error(
         "\"{SEALED_NAMESPACE}\" and namespaces that start with \"{RESERVED_NAMESPACES}\" are \
          reserved: choose another"
     )]
     ReservedNamespace,
-    /// The destination's encryption key could not be found. Nothing was signed.
+    /// The destination's encryption key is unknown, and neither the destination nor its mail holders supplied it.
+    /// Nothing was sent.
+    ///
+    /// Nothing was signed.
+    #[code("seal/no_key", Unreachable)]
+    #[remedy = "check the DID for typos and try `{overlane} peer ping DID`; to reach an offline node, use its did:key, \
+                which contains the key"]
     #[error(
         "cannot find the encryption key of {destination} ({why}): check the DID, or use the \
          node's did:key, which contains the key"
@@ -145,68 +161,38 @@ pub enum SendError {
         /// The error code.
         why: &'static str,
     },
-    /// Too many key lookups are in progress.
+    /// Too many lookups of encryption keys are in progress. Nothing was sent.
+    #[code("seal/keys_asked", RefusedByBound)]
+    #[remedy = "retry when some have finished, or address the destination by its did:key"]
     #[error("too many encryption key lookups in progress (limit {ASKED_KEYS_MAX}): retry later")]
     KeysAsked,
     /// The message cannot be sealed.
     #[error(transparent)]
     Seal(SealError),
-    /// Encryption stopped unexpectedly. Nothing was signed.
+    /// The encryption task stopped unexpectedly. Nothing was sent.
+    #[code("seal/stopped", RefusedByBound)]
+    #[remedy = "send the message again"]
     #[error("encryption stopped unexpectedly and nothing was sent: retry")]
     SealerStopped,
-    /// Too many sends are in flight, in total or to this destination.
+    /// Too many sends are in flight, in total or to this destination. This one was not sent.
+    #[code("send/too_many_pending", RefusedByBound)]
+    #[remedy = "retry when some have finished"]
     #[error(
         "too many sends in flight (limit {PENDING_SENDS_MAX} in total, fewer per destination): \
          retry later"
     )]
     TooManyPending,
     /// The node was restored from a backup, and the operator has not confirmed that.
+    #[code(like = SharedCode::Suspended)]
     #[error("this node sends nothing until its restore is confirmed")]
     Suspended,
-    /// The send was cancelled before it was queued on a link.
+    /// The message was cancelled before it was transmitted and will not arrive.
+    #[code("send/cancelled", Usage)]
+    #[remedy = "send it again if you still need it"]
     #[error("the send was cancelled before transmission")]
     Cancelled,
     /// The node has shut down.
+    #[code(like = SharedCode::NodeClosed)]
     #[error("the node has shut down")]
     Closed,
-}
-
-impl Coded for SendError {
-    fn code(&self) -> &'static str {
-        match self {
-            Self::Unreachable { .. } => "send/unreachable",
-            Self::ToItself { .. } => "send/to_itself",
-            Self::NotDelegated(error) => error.code(),
-            Self::Replay(refusal) => refusal.code(),
-            Self::Sign(error) => error.code(),
-            Self::NotSigned(_) => "send/not_signed",
-            Self::ReservedNamespace => "send/reserved_namespace",
-            Self::NoKey { .. } => "seal/no_key",
-            Self::KeysAsked => "seal/keys_asked",
-            Self::Seal(error) => error.code(),
-            Self::SealerStopped => "seal/stopped",
-            Self::TooManyPending => "send/too_many_pending",
-            Self::Suspended => "policy/suspended",
-            Self::Cancelled => "send/cancelled",
-            Self::Closed => "node/closed",
-        }
-    }
-
-    fn fault(&self) -> Fault {
-        match self {
-            Self::Unreachable { .. } | Self::NoKey { .. } => Fault::Unreachable,
-            Self::Seal(error) => error.fault(),
-            Self::ToItself { .. }
-            | Self::NotSigned(_)
-            | Self::ReservedNamespace
-            | Self::Cancelled
-            | Self::Closed => Fault::Usage,
-            Self::NotDelegated(error) => error.fault(),
-            Self::Replay(refusal) => refusal.fault(),
-            Self::Sign(error) => error.fault(),
-            Self::TooManyPending | Self::Suspended | Self::KeysAsked | Self::SealerStopped => {
-                Fault::RefusedByBound
-            }
-        }
-    }
 }

@@ -2,7 +2,7 @@
 
 use overlane_core::ordered::OrderedMap;
 use overlane_core::ring::{RequestId, RingAnswer, RingError};
-use overlane_core::{Coded, Did, Fault};
+use overlane_core::{Coded, Did};
 
 use super::{Context, RingState, Router};
 use crate::counters::count;
@@ -32,25 +32,17 @@ pub enum Ask {
 }
 
 /// Why an offer is declined before verification.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Declined {
-    /// Too many offers are waiting for an answer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Coded)]
+pub(crate) enum Declined {
+    /// Too many link offers are waiting for this node's answer.
+    #[code("ring/offers_full", RefusedByBound)]
+    #[remedy(RETRIED)]
     OffersFull,
-    /// No slot is free for a link that the ring does not need.
+    /// The node has no free slot for a link that the ring does not require. Messages are routed through other nodes
+    /// instead.
+    #[code("ring/slots_full", RefusedByBound)]
+    #[remedy = "to allow more direct links, raise `links.max` on that node"]
     SlotsFull,
-}
-
-impl Coded for Declined {
-    fn code(&self) -> &'static str {
-        match self {
-            Self::OffersFull => "ring/offers_full",
-            Self::SlotsFull => "ring/slots_full",
-        }
-    }
-
-    fn fault(&self) -> Fault {
-        Fault::RefusedByBound
-    }
 }
 
 /// The requests and offers in progress.

@@ -11,7 +11,7 @@ mod daily_keys;
 mod incoming;
 mod job;
 mod key_cache;
-mod key_lookup;
+pub(crate) mod key_lookup;
 mod mail_contexts;
 mod outgoing;
 mod reserved;

@@ -3,9 +3,10 @@
 use overlane_core::Did;
 
 use super::Gate;
+use crate::codes::OverlayCode;
 
 /// The code of a handshake between two protocols.
-pub const UPGRADE_REQUIRED: &str = "overlay/upgrade_required";
+pub const UPGRADE_REQUIRED: &str = OverlayCode::UPGRADE_REQUIRED;
 
 /// The most nodes on record. A further one evicts the oldest that this node has not dialled.
 const OTHER_PROTOCOLS_MAX: usize = 1_024;

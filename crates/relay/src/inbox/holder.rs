@@ -17,7 +17,7 @@ use overlane_core::mail::{HeldMail, HoldProof, MAIL_LIFE_MAX_MS, Mail, Removal};
 use overlane_core::ordered::{OrderedMap, OrderedSet};
 use overlane_core::transaction::Payload;
 use overlane_core::wire::cbor::{from_slice, to_vec};
-use overlane_core::{Coded, Did, Fault, NetworkId, TransactionDigest};
+use overlane_core::{Coded, Did, NetworkId, TransactionDigest};
 use overlane_logs::{
     Access, Entry, EnvelopeId, Event as LogEvent, Frame as LogFrame, LogId, LogStore, Logs,
     LogsError, Mutant, Peer, Refusal, Rules, Transmit,
@@ -57,7 +57,7 @@ pub enum Event {
 }
 
 /// A refusal, or a store failure that closes the inboxes.
-#[derive(Debug, thiserror::Error)]
+#[derive(Debug, thiserror::Error, Coded)]
 pub enum InboxesError<E> {
     /// The request was refused. The inboxes remain usable.
     #[error(transparent)]
@@ -65,22 +65,6 @@ pub enum InboxesError<E> {
     /// The underlying log store failed.
     #[error(transparent)]
     Logs(LogsError<E>),
-}
-
-impl<E: std::error::Error> Coded for InboxesError<E> {
-    fn code(&self) -> &'static str {
-        match self {
-            Self::Refused(refusal) => refusal.code(),
-            Self::Logs(error) => error.code(),
-        }
-    }
-
-    fn fault(&self) -> Fault {
-        match self {
-            Self::Refused(refusal) => refusal.fault(),
-            Self::Logs(error) => error.fault(),
-        }
-    }
 }
 
 impl<E> From<LogsError<E>> for InboxesError<E> {

@@ -7,21 +7,27 @@ use super::bounds::{
 use overlane_core::identity::{Verified, VerifyContext};
 use overlane_core::mail::{HeldMail, Mail, MailError, Removal};
 use overlane_core::ordered::{OrderedMap, OrderedSet};
-use overlane_core::{Coded, Did, Fault, NetworkId, TransactionDigest};
+use overlane_core::{Coded, Did, NetworkId, TransactionDigest};
 use overlane_logs::{Access, EnvelopeId, Judged, LogId, Refusal, Retention, Rules};
 use std::collections::VecDeque;
 use std::fmt;
 
 /// Why a holder refused a request.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Coded)]
 pub enum InboxRefusal {
-    /// This node is not in the chain of that inbox, by its view of the ring.
+    /// A node was asked to hold mail for an account, but is not one of that account's successors on the ring.
+    ///
+    /// The node judges by its own view of the ring.
+    #[code("inbox/not_a_holder", RefusedByBound)]
+    #[remedy(MAY_ARRIVE)]
     #[error("this node is not a mail holder for {owner}")]
     NotAHolder {
         /// The inbox's owner.
         owner: Did,
     },
-    /// The sender's proof has expired by this node's clock.
+    /// The message's signature had already expired according to the holder's clock.
+    #[code("inbox/not_fresh", RefusedByBound)]
+    #[remedy = "check the clocks of both nodes with `date -u`; the outbox retries automatically"]
     #[error("the sender's signature expired at {last_ms}; the holder's time is {now_ms}")]
     NotFresh {
         /// The proof's expiry time.
@@ -29,13 +35,17 @@ pub enum InboxRefusal {
         /// This node's time.
         now_ms: u64,
     },
-    /// The mail was already taken and removed.
+    /// The destination has already collected this mail, so it is not stored again.
+    #[code("inbox/removed", RefusedByBound)]
+    #[remedy(NOTHING)]
     #[error("mail {digest} was already collected by its destination")]
     Removed {
         /// The transaction.
         digest: TransactionDigest,
     },
-    /// Too many inboxes.
+    /// A holder has reached its limit of inboxes and cannot create another.
+    #[code("inbox/inboxes_full", RefusedByBound)]
+    #[remedy(MAY_ARRIVE)]
     #[error("this node holds too many inboxes (limit {INBOXES_MAX})")]
     InboxesFull,
     /// The mail is invalid.
@@ -44,27 +54,6 @@ pub enum InboxRefusal {
     /// The inbox's log refused the request.
     #[error(transparent)]
     Log(#[from] Refusal),
-}
-
-impl Coded for InboxRefusal {
-    fn code(&self) -> &'static str {
-        match self {
-            Self::NotAHolder { .. } => "inbox/not_a_holder",
-            Self::NotFresh { .. } => "inbox/not_fresh",
-            Self::Removed { .. } => "inbox/removed",
-            Self::InboxesFull => "inbox/inboxes_full",
-            Self::Mail(error) => error.code(),
-            Self::Log(refusal) => refusal.code(),
-        }
-    }
-
-    fn fault(&self) -> Fault {
-        match self {
-            Self::Mail(error) => error.fault(),
-            Self::Log(refusal) => refusal.fault(),
-            _ => Fault::RefusedByBound,
-        }
-    }
 }
 
 /// An inbox known to this node.

@@ -7,7 +7,7 @@
 
 use super::limits::Limits;
 use super::table::{Change, LoadError, Tables};
-use overlane_core::{Coded, Fault};
+use overlane_core::Coded;
 
 /// A row's key and value.
 pub type Row = (Vec<u8>, Vec<u8>);
@@ -51,31 +51,24 @@ pub struct DurableTables<S> {
 }
 
 /// Why the tables could not be opened, or a change may not be durable.
-#[derive(Debug, thiserror::Error)]
+#[derive(Debug, thiserror::Error, Coded)]
 pub enum StoreError<E> {
-    /// The store failed.
+    /// The reference store is damaged or cannot be written, so references are unavailable. After the store is reopened,
+    /// a program must restore its references by token.
+    #[code("refs/store_failed", StoreFailedClosed)]
+    #[remedy(DISK_OR_DAMAGE)]
     #[error("reference store failed: {0}")]
     Store(E),
-    /// The stored rows are corrupt.
+    /// The reference store is corrupt and was not loaded.
+    #[code("refs/store_corrupt", StoreFailedClosed)]
+    #[remedy = "stop the node and run `{overlane} store repair references`"]
     #[error("reference store is corrupt: {0}")]
     Load(LoadError),
-    /// The store failed earlier.
+    /// The reference store is closed after an earlier failure.
+    #[code("refs/store_closed", StoreFailedClosed)]
+    #[remedy(DISK_OR_DAMAGE)]
     #[error("reference store is closed after an earlier failure: reopen it")]
     Closed,
-}
-
-impl<E> Coded for StoreError<E> {
-    fn code(&self) -> &'static str {
-        match self {
-            Self::Store(_) => "refs/store_failed",
-            Self::Load(_) => "refs/store_corrupt",
-            Self::Closed => "refs/store_closed",
-        }
-    }
-
-    fn fault(&self) -> Fault {
-        Fault::StoreFailedClosed
-    }
 }
 
 impl<S: Store> DurableTables<S> {

@@ -2,7 +2,8 @@
 
 use std::path::PathBuf;
 
-use overlane_core::{Coded, Did, Fault};
+use overlane_core::codes::SharedCode;
+use overlane_core::{Coded, Did};
 use overlane_home::HomeError;
 use overlane_home::contacts::BadName;
 pub(super) use overlane_home::contacts::excerpt;
@@ -10,10 +11,13 @@ pub(super) use overlane_home::contacts::excerpt;
 use super::{CONTACTS_MAX, NAME_MAX_CHARS, TAGS_MAX};
 
 /// Why an identifier did not resolve, or the contacts did not change.
-#[derive(Debug, Clone, thiserror::Error)]
+#[derive(Debug, Clone, thiserror::Error, Coded)]
 #[non_exhaustive]
 pub enum ContactError {
-    /// The text identifies no account.
+    /// The text is not a contact name, a published name, a DID or a unique prefix of one, a did:key or a peer ID.
+    #[code("api/bad_destination", Usage)]
+    #[remedy = "use a name from `{overlane} contact list` or `{overlane} member list`, or an identifier that `overlane \
+                id` prints on the other node"]
     #[error("\"{}\" does not identify a node: {hint}", text.escape_debug())]
     Unknown {
         /// The start of the text.
@@ -21,7 +25,9 @@ pub enum ContactError {
         /// What was expected instead.
         hint: String,
     },
-    /// The prefix matches several accounts.
+    /// The prefix matches the DIDs of several contacts or peers.
+    #[code("contact/ambiguous", Usage)]
+    #[remedy = "type more digits, or use a contact name"]
     #[error("{prefix:?} matches several nodes: {}", candidates.join(", "))]
     Ambiguous {
         /// The prefix.
@@ -29,13 +35,17 @@ pub enum ContactError {
         /// Each match, with its name if it has one.
         candidates: Vec<String>,
     },
-    /// The name is not allowed.
+    /// A contact name has 1 to 32 letters, digits or the characters - _ . @, and starts with a letter or digit.
+    #[code("contact/bad_name", Usage)]
+    #[remedy = "choose another name; to add a contact, put the name first: `{overlane} contact add NAME DID-OR-TICKET`"]
     #[error("{}", BadName(name.clone()))]
     BadName {
         /// The start of the name.
         name: String,
     },
-    /// The tag is not allowed.
+    /// A tag has 1 to 32 letters, digits or the characters - _ . @, and starts with a letter or digit.
+    #[code("contact/bad_tag", Usage)]
+    #[remedy = "choose another tag; `send` takes one, and other commands take several as separate arguments"]
     #[error(
         "{tag:?} is not a valid tag: use 1 to {NAME_MAX_CHARS} letters, digits or the characters - _ . @, starting with a letter or digit"
     )]
@@ -43,10 +53,14 @@ pub enum ContactError {
         /// The start of the tag.
         tag: String,
     },
-    /// A contact or invitation would have too many tags.
+    /// A contact or an invitation has at most 16 tags.
+    #[code("contact/too_many_tags", Usage)]
+    #[remedy = "use fewer tags, or remove some with `{overlane} contact untag PEER TAG`"]
     #[error("a contact or an invitation may have at most {TAGS_MAX} tags")]
     TooManyTags,
-    /// Another account has the name.
+    /// Another account has this name. Names ignore case.
+    #[code("contact/name_taken", Usage)]
+    #[remedy = "choose another name, or free this one with `{overlane} contact remove NAME`"]
     #[error("the name \"{name}\" already belongs to {did}")]
     NameTaken {
         /// The name.
@@ -54,7 +68,10 @@ pub enum ContactError {
         /// The account that has it.
         did: Did,
     },
-    /// A member has this published name, or one that looks like it.
+    /// A member of the team has this name, or one that looks like it.
+    #[code("contact/name_in_use", Usage)]
+    #[remedy = "a member that has joined needs no new ticket; for another node, choose another name, or first free it \
+                with `{overlane} member rename MEMBER NAME` or `{overlane} member remove MEMBER`"]
     #[error("the name \"{name}\" is not available, because a member is called \"{used}\"")]
     NameInUse {
         /// The name.
@@ -62,8 +79,11 @@ pub enum ContactError {
         /// The member's name.
         used: String,
     },
-    /// A published name has passed to another account. It is unusable until that is
-    /// [accepted](crate::membership::Members::accept_name).
+    /// The owner has given this published name to another account than the one that this node knew by it.
+    ///
+    /// The name is unusable until that is [accepted](crate::membership::Members::accept_name).
+    #[code("contact/name_moved", Usage)]
+    #[remedy = "if that is expected, as for a replaced laptop, run `{overlane} member accept NAME`"]
     #[error("the name \"{name}\" has moved from {from} to {to}")]
     NameMoved {
         /// The name.
@@ -73,37 +93,58 @@ pub enum ContactError {
         /// The account that has it now.
         to: Did,
     },
-    /// A published name was given where access is granted.
+    /// Access is granted only to a contact or an address, because the owner chooses published names.
+    #[code("contact/only_published", Usage)]
+    #[remedy = "make it a contact with `{overlane} contact add NAME NAME`, or give its DID"]
     #[error("\"{name}\" is only a published name, which grants nothing")]
     OnlyPublished {
         /// The name.
         name: String,
     },
-    /// The name would hide another identifier.
+    /// A published name cannot be `self`, or four or more hexadecimal digits.
+    ///
+    /// It would hide another identifier.
+    #[code("contact/unpublishable", Usage)]
+    #[remedy = "choose another name, or add a surname"]
     #[error("\"{name}\" cannot be published, because it reads as `self` or as the start of a DID")]
     Unpublishable {
         /// The name.
         name: String,
     },
-    /// This node publishes no names.
+    /// The owner does not publish its members' names.
+    #[code("contact/names_off", Usage)]
+    #[remedy = "run `{overlane} config set overlay.names true` and restart the node; `{overlane} contact add NAME DID` \
+                gives a local name"]
     #[error("this node does not publish names")]
     NamesOff,
-    /// The ticket's node is in a network that this node has not joined.
+    /// The ticket's node is in another network. Adding a contact does not move this node there, so messages to it would
+    /// wait in vain.
+    #[code("contact/not_joined", Usage)]
+    #[remedy = "run `{overlane} join TICKET` first; to save only the name, give the DID, or add --no-join"]
     #[error("this node has not joined the ticket's network, so it cannot reach that contact")]
     NotJoined,
-    /// The account is this node's own.
+    /// The identifier or ticket belongs to this node.
+    #[code("contact/own", Usage)]
+    #[remedy = "use what `overlane id` prints on the other node, or a ticket from `overlane invite` there"]
     #[error("this identifier is the node's own, so it cannot be added or blocked")]
     Own,
-    /// The account is blocked.
+    /// A blocked account cannot be invited to a group.
+    #[code("contact/blocked", Usage)]
+    #[remedy = "unblock it first: `{overlane} contact unblock PEER`"]
     #[error("{did} is blocked")]
     Blocked {
         /// The account.
         did: Did,
     },
-    /// The list is full.
+    /// The contact list has reached its limit, which includes blocked accounts.
+    #[code("contact/full", RefusedByBound)]
+    #[remedy = "remove or unblock some entries; `accept = \"contacts\"` refuses all strangers without listing them"]
     #[error("the contact list is full (limit {CONTACTS_MAX}, blocked accounts included)")]
     Full,
-    /// The file is damaged, or of a later version.
+    /// contacts.json is damaged or was written by a later release. The node does not start without it, because that
+    /// would lift every block.
+    #[code("contact/unreadable", StoreFailedClosed)]
+    #[remedy = "correct the file or copy it from a backup; moving it away discards all names and blocks"]
     #[error("cannot load the contacts from {}: {cause}", path.display())]
     Unreadable {
         /// The file.
@@ -115,40 +156,7 @@ pub enum ContactError {
     #[error(transparent)]
     Home(#[from] HomeError),
     /// The node has shut down.
+    #[code(like = SharedCode::NodeClosed)]
     #[error("the node has shut down")]
     Closed,
-}
-
-impl Coded for ContactError {
-    fn code(&self) -> &'static str {
-        match self {
-            Self::Unknown { .. } => "api/bad_destination",
-            Self::Ambiguous { .. } => "contact/ambiguous",
-            Self::BadName { .. } => "contact/bad_name",
-            Self::BadTag { .. } => "contact/bad_tag",
-            Self::TooManyTags => "contact/too_many_tags",
-            Self::NameTaken { .. } => "contact/name_taken",
-            Self::NameInUse { .. } => "contact/name_in_use",
-            Self::NameMoved { .. } => "contact/name_moved",
-            Self::OnlyPublished { .. } => "contact/only_published",
-            Self::Unpublishable { .. } => "contact/unpublishable",
-            Self::NamesOff => "contact/names_off",
-            Self::NotJoined => "contact/not_joined",
-            Self::Own => "contact/own",
-            Self::Blocked { .. } => "contact/blocked",
-            Self::Full => "contact/full",
-            Self::Unreadable { .. } => "contact/unreadable",
-            Self::Home(error) => error.code(),
-            Self::Closed => "node/closed",
-        }
-    }
-
-    fn fault(&self) -> Fault {
-        match self {
-            Self::Full => Fault::RefusedByBound,
-            Self::Unreadable { .. } => Fault::StoreFailedClosed,
-            Self::Home(error) => error.fault(),
-            _ => Fault::Usage,
-        }
-    }
 }

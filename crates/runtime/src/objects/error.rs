@@ -2,16 +2,17 @@
 
 use std::time::Duration;
 
-use overlane_core::{Coded, Fault};
+use overlane_core::Coded;
 use overlane_peer::refs::typed::Rejection;
 
 use crate::refs::{CallError, Reason, ReferenceError, STALE_HANDLE, TakenBack};
 
 /// An error of a remote object.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Coded)]
 #[non_exhaustive]
 pub enum ObjectError {
     /// The method returned an error.
+    #[code(like = CallError::Refused)]
     #[error("method {method:?} failed: {message}")]
     Failed {
         /// The method's name.
@@ -19,13 +20,19 @@ pub enum ObjectError {
         /// The text of its error.
         message: String,
     },
-    /// The object has no such method.
+    /// The called object has no method of that name.
+    #[code("refs/unknown_method", Usage)]
+    #[remedy = "check the name, and the version of the program that owns the object"]
     #[error("the object has no method {method:?}")]
     UnknownMethod {
         /// The name that was called.
         method: String,
     },
-    /// The method did not run, because its arguments could not be encoded or decoded.
+    /// The arguments of a call do not have the types that its method takes.
+    ///
+    /// They could not be encoded or decoded, so the method did not run.
+    #[code("refs/bad_arguments", Usage)]
+    #[remedy = "compare the call with the method; several arguments are a tuple"]
     #[error("wrong arguments for method {method:?}: {message}")]
     BadArguments {
         /// The method's name.
@@ -33,7 +40,9 @@ pub enum ObjectError {
         /// What is wrong with them.
         message: String,
     },
-    /// The method ran, but its result has another type.
+    /// The method ran, but its result does not have the type that the caller expects.
+    #[code("refs/bad_result", Usage)]
+    #[remedy = "compare the call's result type with the method's"]
     #[error("unexpected result of method {method:?}: {message}")]
     BadResult {
         /// The method's name.
@@ -41,7 +50,9 @@ pub enum ObjectError {
         /// What is wrong with it.
         message: String,
     },
-    /// No answer came in time.
+    /// A call was not answered in time. It may have run, or may still run.
+    #[code("refs/timeout", Unreachable)]
+    #[remedy = "check that the owner is online, and repeat the call only if that is harmless"]
     #[error("method {method:?} was not answered within {after:?}; it may still run")]
     Timeout {
         /// The method's name.
@@ -49,7 +60,9 @@ pub enum ObjectError {
         /// The time limit.
         after: Duration,
     },
-    /// No object is published under this name.
+    /// No object is published under that name.
+    #[code("refs/not_published", Usage)]
+    #[remedy = "check the name, or publish the object first"]
     #[error("no object is published as {name:?}")]
     NotPublished {
         /// The name.
@@ -88,30 +101,5 @@ impl From<CallError> for ObjectError {
             };
         }
         Self::Call(error)
-    }
-}
-
-impl Coded for ObjectError {
-    fn code(&self) -> &'static str {
-        match self {
-            Self::Failed { .. } => "refs/refused",
-            Self::UnknownMethod { .. } => "refs/unknown_method",
-            Self::BadArguments { .. } => "refs/bad_arguments",
-            Self::BadResult { .. } => "refs/bad_result",
-            Self::Timeout { .. } => "refs/timeout",
-            Self::NotPublished { .. } => "refs/not_published",
-            Self::Reference(error) => error.code(),
-            Self::Call(error) => error.code(),
-        }
-    }
-
-    fn fault(&self) -> Fault {
-        match self {
-            Self::Failed { .. } => Fault::Rejected,
-            Self::Timeout { .. } => Fault::Unreachable,
-            Self::Reference(error) => error.fault(),
-            Self::Call(error) => error.fault(),
-            _ => Fault::Usage,
-        }
     }
 }

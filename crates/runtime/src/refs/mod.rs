@@ -26,6 +26,7 @@ pub use context::CallContext;
 pub use handle::Ref;
 #[doc(hidden)]
 pub use handle::RefId;
+pub(crate) use of_node::redemption_fault;
 pub use of_node::{RedeemError, ReferenceStatus, Refs};
 pub use service::Service;
 

@@ -18,13 +18,15 @@ use crate::runtime::ReferenceReply;
 const REACH_TRIES: u32 = 3;
 
 /// An error redeeming a ticket.
-#[derive(Debug, Clone, thiserror::Error)]
+#[derive(Debug, Clone, thiserror::Error, Coded)]
 #[non_exhaustive]
 pub enum RedeemError {
     /// The issuing node could not be reached.
     #[error(transparent)]
     Node(#[from] NodeError),
-    /// Another node answers at the ticket's address.
+    /// A different node answers at the ticket's address.
+    #[code("refs/other_node", Unreachable)]
+    #[remedy = "ask the ticket's owner for the current URL, run `{overlane} peer add URL`, and fetch again"]
     #[error("the ticket was issued by {wanted}, but {found} answers at its address")]
     OtherNode {
         /// The node that issued the ticket.
@@ -36,31 +38,17 @@ pub enum RedeemError {
     #[error(transparent)]
     Reference(#[from] ReferenceError),
     /// The issuing node refused the ticket.
+    #[code(of = inner, redemption_fault(inner))]
     #[error(transparent)]
     Call(#[from] CallError),
 }
 
-impl Coded for RedeemError {
-    fn code(&self) -> &'static str {
-        match self {
-            Self::Node(error) => error.code(),
-            Self::OtherNode { .. } => "refs/other_node",
-            Self::Reference(error) => error.code(),
-            Self::Call(error) => error.code(),
-        }
-    }
-
-    fn fault(&self) -> Fault {
-        match self {
-            Self::Node(error) => error.fault(),
-            Self::OtherNode { .. } => Fault::Unreachable,
-            Self::Reference(error) => error.fault(),
-            // Unlike a call, a repeat asks for a new reference.
-            Self::Call(CallError::Broken(cause)) if cause.reason == Reason::DISCONNECTED => {
-                Fault::Unreachable
-            }
-            Self::Call(error) => error.fault(),
-        }
+/// The fault of a call that needs a ticket to be redeemed first.
+pub(crate) fn redemption_fault(error: &CallError) -> Fault {
+    match error {
+        // Unlike a plain call, a repeat redeems the ticket again and gets a new reference.
+        CallError::Broken(cause) if cause.reason == Reason::DISCONNECTED => Fault::Unreachable,
+        _ => error.fault(),
     }
 }
 

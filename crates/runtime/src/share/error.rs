@@ -3,16 +3,19 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use overlane_core::Coded;
 use overlane_core::manifest::ManifestError;
-use overlane_core::{Coded, Fault};
 
-use crate::refs::{CallError, Reason, RedeemError, ReferenceError};
+use crate::refs::{CallError, RedeemError, ReferenceError, redemption_fault};
 
 /// Why a file or folder was not shared or fetched.
-#[derive(Debug, Clone, thiserror::Error)]
+#[derive(Debug, Clone, thiserror::Error, Coded)]
 #[non_exhaustive]
 pub enum ShareError {
-    /// A file or directory cannot be read.
+    /// The node cannot read the file to share.
+    #[code("share/unreadable", Usage)]
+    #[remedy = "check that the file exists and is readable; unlike the HTTP API, `{overlane} share PATH` also reads \
+                outside the node's sandbox"]
     #[error("cannot read {}: {cause}", path.display())]
     Unreadable {
         /// Its path.
@@ -20,7 +23,9 @@ pub enum ShareError {
         /// The operating system's error.
         cause: String,
     },
-    /// The path is not a regular file or a folder, or is otherwise unsuitable.
+    /// The path is not a regular file or a folder, or the folder contains a node's home.
+    #[code("share/no_file", Usage)]
+    #[remedy = "share a regular file, or a folder that contains no home"]
     #[error("cannot share {}: {what}", path.display())]
     NoFile {
         /// The path.
@@ -28,7 +33,9 @@ pub enum ShareError {
         /// The reason.
         what: &'static str,
     },
-    /// The folder exceeds a limit of its manifest.
+    /// The folder has too many entries, or a path in it is too long or too deep.
+    #[code("share/folder_too_large", Rejected)]
+    #[remedy = "share its subfolders separately, or pack it into an archive and share that"]
     #[error("cannot share {}: {cause}", path.display())]
     FolderTooLarge {
         /// The folder.
@@ -36,7 +43,9 @@ pub enum ShareError {
         /// The limit.
         cause: ManifestError,
     },
-    /// The node cannot read the content in place, and its home has no room for a copy.
+    /// The node cannot read the content in place, and a copy would take over half of the free space in its home.
+    #[code("share/no_room", RefusedByBound)]
+    #[remedy = "move the content to a directory that the node can read, such as /srv, or free disk space"]
     #[error("the node needs a copy of {bytes} bytes, but its home can spare only {spare_bytes}")]
     NoRoom {
         /// The size of the content.
@@ -44,28 +53,40 @@ pub enum ShareError {
         /// Half of the free space.
         spare_bytes: u64,
     },
-    /// The reference is not to a file or folder of this node.
+    /// Only the node that shares a file or folder can print its ticket.
+    #[code("share/not_shared", Usage)]
+    #[remedy = "choose a reference that `{overlane} ref list` shows as shared"]
     #[error("reference {number} is not a file or folder that this node shares")]
     NotShared {
         /// The reference's number.
         number: u64,
     },
+    /// The ticket refers to a service that is not a shared file.
+    ///
     /// The ticket's service does not behave as a shared file does.
+    #[code("share/not_a_file", Rejected)]
+    #[remedy = "ask the owner for a ticket from `overlane share FILE`"]
     #[error("the ticket does not lead to a file: {what}")]
     NotAFile {
         /// The reason.
         what: &'static str,
     },
-    /// The owner sent an invalid or unsafe manifest.
+    /// The folder's list of files is malformed, too large or contains an unsafe path. Nothing was written.
+    #[code("share/bad_manifest", PeerMisbehaved)]
+    #[remedy = "ask the owner to share the folder again with a current version of Overlane"]
     #[error("cannot fetch the folder: {0}")]
     BadManifest(ManifestError),
-    /// The target exists.
+    /// The output path already exists.
+    #[code("share/exists", Usage)]
+    #[remedy = "choose another path with `{overlane} fetch TICKET -o PATH`"]
     #[error("{} already exists", path.display())]
     Exists {
         /// The target.
         path: PathBuf,
     },
-    /// The target cannot be written.
+    /// A file could not be read or written.
+    #[code("share/io", Usage)]
+    #[remedy = "check the path, its permissions and the free disk space"]
     #[error("cannot write {}: {cause}", path.display())]
     Unwritable {
         /// The file or directory.
@@ -73,7 +94,9 @@ pub enum ShareError {
         /// The operating system's error.
         cause: String,
     },
-    /// The content differs from what the owner announced.
+    /// The downloaded data does not match its hash. A partial file or folder has been removed.
+    #[code("share/wrong_hash", PeerMisbehaved)]
+    #[remedy = "fetch it again; if this persists, ask the owner to share the file again"]
     #[error("the fetched data does not match its hash {}", hex::encode(expected))]
     WrongHash {
         /// The announced hash.
@@ -86,6 +109,7 @@ pub enum ShareError {
     #[error(transparent)]
     Redeem(#[from] RedeemError),
     /// The owner refused the request.
+    #[code(of = inner, redemption_fault(inner))]
     #[error(transparent)]
     Call(#[from] CallError),
 }
@@ -108,45 +132,5 @@ impl ShareError {
     pub(super) fn no_file(path: &Path, what: &'static str) -> Self {
         let path = path.to_owned();
         Self::NoFile { path, what }
-    }
-}
-
-impl Coded for ShareError {
-    fn code(&self) -> &'static str {
-        match self {
-            Self::Unreadable { .. } => "share/unreadable",
-            Self::NoFile { .. } => "share/no_file",
-            Self::FolderTooLarge { .. } => "share/folder_too_large",
-            Self::NoRoom { .. } => "share/no_room",
-            Self::NotShared { .. } => "share/not_shared",
-            Self::NotAFile { .. } => "share/not_a_file",
-            Self::BadManifest(_) => "share/bad_manifest",
-            Self::Exists { .. } => "share/exists",
-            Self::Unwritable { .. } => "share/io",
-            Self::WrongHash { .. } => "share/wrong_hash",
-            Self::Reference(error) => error.code(),
-            Self::Redeem(error) => error.code(),
-            Self::Call(error) => error.code(),
-        }
-    }
-
-    fn fault(&self) -> Fault {
-        match self {
-            Self::Unreadable { .. }
-            | Self::NoFile { .. }
-            | Self::NotShared { .. }
-            | Self::Exists { .. }
-            | Self::Unwritable { .. } => Fault::Usage,
-            Self::NoRoom { .. } => Fault::RefusedByBound,
-            Self::FolderTooLarge { .. } | Self::NotAFile { .. } => Fault::Rejected,
-            Self::BadManifest(_) | Self::WrongHash { .. } => Fault::PeerMisbehaved,
-            Self::Reference(error) => error.fault(),
-            Self::Redeem(error) => error.fault(),
-            // Another fetch redeems the ticket again.
-            Self::Call(CallError::Broken(cause)) if cause.reason == Reason::DISCONNECTED => {
-                Fault::Unreachable
-            }
-            Self::Call(error) => error.fault(),
-        }
     }
 }

@@ -1,24 +1,28 @@
 //! The errors of receivers and senders.
 
+use overlane_core::codes::SharedCode;
 use overlane_core::replay::{Bad, Refusal};
 use overlane_core::store::{RecordName, StoreError};
 use overlane_core::transaction::{SignError, VerifyError};
-use overlane_core::{Coded, Did, Fault};
+use overlane_core::{Coded, Did};
 
 /// Why a request was not admitted or signed, or a store was not opened.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Coded)]
 #[non_exhaustive]
 pub enum Error {
     /// The frame is malformed, forged or expired.
     #[error(transparent)]
     Invalid(#[from] VerifyError),
     /// The frame belongs to one of a node's own protocols.
+    #[code(like = SharedCode::RefusedMessage, PeerMisbehaved)]
     #[error("the frame is not an application request: sign it with a `Sender`")]
     NotRequest,
     /// The request is addressed to this other receiver.
+    #[code(like = SharedCode::WrongDestination)]
     #[error("the request is for another receiver, {0}")]
     WrongDestination(Did),
     /// This account is not among the receiver's [`Senders`](super::Senders).
+    #[code(like = SharedCode::RefusedSender)]
     #[error("{0} may not send to this receiver")]
     NotAllowed(Did),
     /// The engine refused the call. The same frame may be admitted later, unless the refusal
@@ -28,6 +32,7 @@ pub enum Error {
     #[error(transparent)]
     Refused(Refusal),
     /// The request needs a record that is damaged.
+    #[code(like = Refusal::StreamUnavailable)]
     #[error("record {record} is damaged ({bad}): close the store and call `admission::repair`")]
     Damaged {
         /// The record.
@@ -36,6 +41,7 @@ pub enum Error {
         bad: Bad,
     },
     /// The store has lost history, so it could admit requests twice.
+    #[code(of = inner)]
     #[error("{0}: call `admission::repair`")]
     NeedsRepair(StoreError),
     /// The store cannot be opened or repaired.
@@ -45,9 +51,11 @@ pub enum Error {
     #[error(transparent)]
     Sign(#[from] SignError),
     /// The account could not delegate to a signing key.
+    #[code(like = SharedCode::Delegation)]
     #[error("cannot make a signing key: {0}")]
     Delegation(String),
     /// The system has no randomness.
+    #[code(like = SharedCode::Random, Usage)]
     #[error("the system's random number generator failed: {0}")]
     Random(String),
 }
@@ -66,36 +74,6 @@ impl From<StoreError> for Error {
         match error {
             StoreError::RolledBack { .. } | StoreError::Damaged { .. } => Self::NeedsRepair(error),
             _ => Self::Store(error),
-        }
-    }
-}
-
-impl Coded for Error {
-    fn code(&self) -> &'static str {
-        match self {
-            Self::Invalid(error) => error.code(),
-            Self::NotRequest => "policy/refused_message",
-            Self::WrongDestination(_) => "payload/wrong_destination",
-            Self::NotAllowed(_) => "policy/refused_sender",
-            Self::Refused(refusal) => refusal.code(),
-            Self::Damaged { .. } => "replay/stream_unavailable",
-            Self::NeedsRepair(error) | Self::Store(error) => error.code(),
-            Self::Sign(error) => error.code(),
-            Self::Delegation(_) => "node/delegation",
-            Self::Random(_) => "node/random",
-        }
-    }
-
-    fn fault(&self) -> Fault {
-        match self {
-            Self::Invalid(error) => error.fault(),
-            Self::NotRequest | Self::WrongDestination(_) => Fault::PeerMisbehaved,
-            Self::NotAllowed(_) => Fault::Rejected,
-            Self::Refused(refusal) => refusal.fault(),
-            Self::Damaged { .. } => Fault::StoreFailedClosed,
-            Self::NeedsRepair(error) | Self::Store(error) => error.fault(),
-            Self::Sign(error) => error.fault(),
-            Self::Delegation(_) | Self::Random(_) => Fault::Usage,
         }
     }
 }

@@ -1,8 +1,9 @@
 //! Joining by ticket, invitation or URL.
 
+use overlane_core::codes::SharedCode;
 use overlane_core::overlay::Invitation;
 use overlane_core::ring::{NotATicket, Ticket};
-use overlane_core::{Coded, Did, Fault, NetworkId};
+use overlane_core::{Coded, Did, NetworkId};
 use overlane_peer::driver::link::error::LinkError;
 use overlane_peer::driver::link::url::{MixedContent, NodeUrl, URL_SEPARATOR};
 use overlane_peer::membership::{Denied, MembershipError, UPGRADE_REQUIRED};
@@ -18,10 +19,12 @@ pub(crate) struct Joined {
 }
 
 /// Why a tab cannot join a node.
-#[derive(Debug, Clone, thiserror::Error)]
+#[derive(Debug, Clone, thiserror::Error, Coded)]
 pub(crate) enum JoinError {
+    #[code(link_code(inner), inner.fault())]
     #[error(transparent)]
     Link(LinkError),
+    #[code(of = cause)]
     #[error(
         "this device's clock is too far {side} the node's: correct the one that is wrong ({cause})"
     )]
@@ -35,6 +38,7 @@ pub(crate) enum JoinError {
     Membership(#[from] MembershipError),
     #[error(transparent)]
     Ticket(#[from] NotATicket),
+    #[code(like = MembershipError::OtherNetwork)]
     #[error("the ticket is for network {ticket}, but this node is on network {own}")]
     OtherNetwork { ticket: NetworkId, own: NetworkId },
 }
@@ -79,39 +83,26 @@ impl JoinError {
     }
 }
 
-impl Coded for JoinError {
-    fn code(&self) -> &'static str {
-        match self {
-            // Preserve an overlay's refusal code, because the page can act on it.
-            Self::Link(error @ LinkError::RefusedByPeer { code, .. }) => {
-                let denials = [
-                    Denied::NotMember(Did([0; 20])),
-                    Denied::Removed(Did([0; 20])),
-                    Denied::OtherOverlay(Did([0; 20])),
-                    Denied::InvitationExpired,
-                    Denied::InvitationUsed,
-                    Denied::InvitationRevoked,
-                    Denied::Full,
-                    Denied::Unavailable,
-                ];
-                let mut codes = denials.iter().map(Denied::code).chain([UPGRADE_REQUIRED]);
-                codes.find(|it| it == code).unwrap_or(error.code())
-            }
-            Self::Link(error) | Self::Clock { cause: error, .. } => error.code(),
-            Self::MixedContent(error) => error.code(),
-            Self::Membership(error) => error.code(),
-            Self::Ticket(error) => error.code(),
-            Self::OtherNetwork { .. } => "ticket/other_network",
-        }
-    }
-
-    fn fault(&self) -> Fault {
-        match self {
-            Self::Link(error) | Self::Clock { cause: error, .. } => error.fault(),
-            Self::Membership(error) => error.fault(),
-            Self::MixedContent(_) | Self::Ticket(_) | Self::OtherNetwork { .. } => Fault::Usage,
-        }
-    }
+/// Preserves an overlay's refusal code, because the page can act on it.
+fn link_code(error: &LinkError) -> &'static str {
+    let LinkError::RefusedByPeer { code, .. } = error else {
+        return error.code();
+    };
+    let denials = [
+        Denied::NOT_MEMBER,
+        SharedCode::REMOVED,
+        Denied::OTHER_OVERLAY,
+        Denied::INVITATION_EXPIRED,
+        Denied::INVITATION_USED,
+        Denied::INVITATION_REVOKED,
+        Denied::FULL,
+        Denied::UNAVAILABLE,
+        UPGRADE_REQUIRED,
+    ];
+    denials
+        .into_iter()
+        .find(|denial| denial == code)
+        .unwrap_or(error.code())
 }
 
 /// The URLs of one node.

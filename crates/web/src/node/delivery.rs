@@ -10,6 +10,7 @@ use overlane_delivery::{
     Until,
 };
 use overlane_peer::Admission;
+use overlane_peer::codes::TabError;
 use overlane_storage_web::now;
 
 use super::{Driver, Node, Reply};
@@ -108,7 +109,7 @@ impl Node {
     pub(crate) async fn receipt(&self, id: MessageId) -> Result<Vec<u8>> {
         let none = |cause: &str| {
             let message = format_args!("there is no receipt for message {id}: {cause}");
-            Error::usage("receipt/unavailable", message)
+            Error::of(TabError::NoReceipt, message)
         };
         let status = match self
             .request(Request::Status(id, Until::Final), None)

@@ -13,6 +13,7 @@ use overlane_core::store::{Change, Scan};
 use overlane_core::wire::cbor::{from_slice, to_vec};
 use overlane_delivery::Changes;
 use overlane_keyfile::{KeyLock, LockError, open_bytes, seal_bytes};
+use overlane_peer::codes::TabError;
 use overlane_peer::membership::Membership;
 use overlane_storage_web::{WebConfig, WebStore, now};
 use zeroize::Zeroizing;
@@ -60,7 +61,7 @@ pub(crate) async fn import(name: &str, file: Vec<u8>, passphrase: String) -> Res
         let message = format_args!(
             "the node {name:?} has another identity: import under another name, or delete it with deleteNode"
         );
-        return Err(Error::usage("key/exists", message));
+        return Err(Error::of(TabError::KeyExists, message));
     }
     let fenced = fence(store.scan().await?, now().wall_ms);
     store.write(&fenced).await?;
@@ -118,5 +119,5 @@ fn of_lock(error: LockError) -> Error {
 
 fn invalid(cause: impl Display) -> Error {
     let message = format_args!("the file is not the result of exportIdentity: {cause}");
-    Error::usage("key/bad_export", message)
+    Error::of(TabError::BadExport, message)
 }

@@ -1,10 +1,11 @@
 //! CBOR decoding errors.
 
 use super::{DEPTH_MAX, Kind};
-use crate::fault::{Coded, Fault};
+use crate::fault::Coded;
 
 /// A decoding error, with the offset of the offending item.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error, Coded)]
+#[code(of = reason)]
 #[error("invalid CBOR at byte {at}: {reason}")]
 pub struct CborError {
     /// Offset of the item in the input, in bytes.
@@ -14,21 +15,33 @@ pub struct CborError {
 }
 
 /// Why an item is invalid.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error, Coded)]
 pub enum CborReason {
-    /// The input ends inside an item.
+    /// The CBOR data ends in the middle of an item.
+    #[code("cbor/truncated", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("unexpected end of input")]
     Truncated,
-    /// A reserved additional-information value, or a break outside an indefinite item.
+    /// A CBOR item has an invalid initial byte.
+    ///
+    /// It has a reserved additional-information value, or is a break outside an indefinite item.
+    #[code("cbor/malformed", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("invalid initial byte")]
     Malformed,
-    /// A number or a length in more bytes than it needs.
+    /// A CBOR integer or length is not in its shortest encoding.
+    #[code("cbor/not_shortest", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("integer or length is not in its shortest encoding")]
     NotShortest,
-    /// A string or a container of indefinite length.
+    /// The CBOR data uses an indefinite length, which is not allowed.
+    #[code("cbor/indefinite", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("indefinite lengths are not allowed")]
     Indefinite,
-    /// A length that the rest of the input cannot hold.
+    /// A CBOR length exceeds the remaining input.
+    #[code("cbor/too_long", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("declared length {declared} exceeds the {remaining} remaining bytes")]
     TooLong {
         /// Bytes of a string, or items of a container.
@@ -36,19 +49,35 @@ pub enum CborReason {
         /// Bytes left after the head.
         remaining: usize,
     },
-    /// Containers nested deeper than [`DEPTH_MAX`].
+    /// The CBOR data is nested too deeply.
+    ///
+    /// The limit is [`DEPTH_MAX`].
+    #[code("cbor/too_deep", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("nesting too deep (limit {DEPTH_MAX})")]
     TooDeep,
-    /// Text that is not UTF-8.
+    /// A CBOR text string is not valid UTF-8.
+    #[code("cbor/not_utf8", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("text is not valid UTF-8")]
     NotUtf8,
-    /// Map keys that do not ascend in the order of their encodings, or repeat.
+    /// CBOR map keys are unsorted or duplicated.
+    ///
+    /// Keys must ascend in the order of their encodings.
+    #[code("cbor/key_order", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("map keys are unsorted or duplicated")]
     KeyOrder,
-    /// A tag, `undefined`, or a simple value other than a boolean or null.
+    /// The CBOR data contains an unsupported tag or simple value.
+    ///
+    /// The only simple values are the booleans and null.
+    #[code("cbor/not_used", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("tags, undefined and unassigned simple values are not supported")]
     NotUsed,
-    /// An item of another kind.
+    /// A CBOR value has the wrong type.
+    #[code("cbor/unexpected", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("expected {wanted}, found {found}")]
     Unexpected {
         /// The expected kind.
@@ -56,7 +85,9 @@ pub enum CborReason {
         /// The actual kind.
         found: Kind,
     },
-    /// An array or byte string of the wrong length.
+    /// A CBOR structure has the wrong number of fields.
+    #[code("cbor/length", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("expected a length of {wanted}, found {found}")]
     Length {
         /// The required length.
@@ -64,7 +95,9 @@ pub enum CborReason {
         /// The length found.
         found: usize,
     },
-    /// A list longer than its limit.
+    /// A CBOR array or string exceeds its length limit.
+    #[code("cbor/over_bound", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("too many elements: {found} (limit {bound})")]
     OverBound {
         /// The limit.
@@ -72,35 +105,16 @@ pub enum CborReason {
         /// The length found.
         found: usize,
     },
-    /// An item of the right kind whose value is invalid for the type.
+    /// A CBOR value is out of range for its field.
+    #[code("cbor/invalid", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("not a valid {0}")]
     Invalid(&'static str),
-    /// Bytes after the value, or a container not read to its end.
+    /// There is trailing data after the CBOR value.
+    ///
+    /// Or a container was not read to its end.
+    #[code("cbor/trailing", PeerMisbehaved)]
+    #[remedy(THEIRS)]
     #[error("trailing data after the value")]
     Trailing,
-}
-
-impl Coded for CborError {
-    fn code(&self) -> &'static str {
-        match self.reason {
-            CborReason::Truncated => "cbor/truncated",
-            CborReason::Malformed => "cbor/malformed",
-            CborReason::NotShortest => "cbor/not_shortest",
-            CborReason::Indefinite => "cbor/indefinite",
-            CborReason::TooLong { .. } => "cbor/too_long",
-            CborReason::TooDeep => "cbor/too_deep",
-            CborReason::NotUtf8 => "cbor/not_utf8",
-            CborReason::KeyOrder => "cbor/key_order",
-            CborReason::NotUsed => "cbor/not_used",
-            CborReason::Unexpected { .. } => "cbor/unexpected",
-            CborReason::Length { .. } => "cbor/length",
-            CborReason::OverBound { .. } => "cbor/over_bound",
-            CborReason::Invalid(_) => "cbor/invalid",
-            CborReason::Trailing => "cbor/trailing",
-        }
-    }
-
-    fn fault(&self) -> Fault {
-        Fault::PeerMisbehaved
-    }
 }

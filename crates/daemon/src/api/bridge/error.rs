@@ -5,6 +5,8 @@ use std::fmt::Display;
 use overlane_core::{Coded, Fault};
 use overlane_runtime::refs::{CallError, RefState};
 
+use crate::codes::ApiCode;
+
 #[derive(Debug)]
 pub(super) struct SessionError {
     pub(super) code: &'static str,
@@ -13,6 +15,13 @@ pub(super) struct SessionError {
 }
 
 impl SessionError {
+    pub(super) fn of(code: ApiCode, message: impl Display) -> Self {
+        Self {
+            fault: code.fault(),
+            ..Self::usage(code.code(), message)
+        }
+    }
+
     pub(super) fn usage(code: &'static str, message: impl Display) -> Self {
         Self {
             code,
@@ -29,7 +38,7 @@ impl SessionError {
     }
 
     pub(super) fn bad_frame(cause: impl Display) -> Self {
-        Self::usage("api/bad_frame", format!("invalid frame: {cause}"))
+        Self::of(ApiCode::BadFrame, format!("invalid frame: {cause}"))
     }
 
     pub(super) fn not_held() -> Self {

@@ -9,6 +9,7 @@ use tokio::sync::Mutex;
 
 use super::Session;
 use super::error::SessionError;
+use crate::codes::ApiCode;
 
 /// The most names that an application has. They outlast its sessions.
 const APP_NAMES_MAX: usize = 64;
@@ -88,7 +89,7 @@ impl Session {
                 let message = format!(
                     "a running program already publishes {name:?}: stop it, or choose another name"
                 );
-                return Err(SessionError::usage("refs/name_in_use", message));
+                return Err(SessionError::of(ApiCode::NameInUse, message));
             }
         }
         // The calls that have waited may mention the object, and they start before `publish` returns.

@@ -29,6 +29,7 @@ pub fn catalogue() -> impl Iterator<Item = &'static Entry> {
         overlane_runtime::codes::POSTGRES,
         overlane_peer::codes::ENTRIES,
         overlane_link::codes::ENTRIES,
+        overlane_home::codes::ENTRIES,
         overlane_runtime::codes::DELIVERY,
         overlane_runtime::codes::ENTRIES,
         crate::codes::ENTRIES,
@@ -36,6 +37,8 @@ pub fn catalogue() -> impl Iterator<Item = &'static Entry> {
     crates
         .into_iter()
         .chain(overlane_peer::codes::INHERITED)
+        .flatten()
+        .copied()
         .flatten()
 }
 

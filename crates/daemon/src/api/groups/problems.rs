@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use overlane_core::Coded;
 use overlane_home::internal::wall_ms;
+use overlane_peer::groups::codes::Problem;
 use overlane_runtime::Node;
 use overlane_runtime::contacts::ContactList;
 use overlane_runtime::groups::{
@@ -24,10 +25,10 @@ const KEY_IN_TRANSIT_MS: u64 = 180_000;
 /// How long a skipped gap is reported.
 const GAP_REPORTED_MS: u64 = 7 * 24 * 3_600 * 1_000;
 
-const AUDIT_UNANSWERED: &str = "group/audit_unanswered";
+const AUDIT_UNANSWERED: &str = Problem::AUDIT_UNANSWERED;
 pub(in crate::api) const AT_LIMIT: &str = "log/at_limit";
-pub(in crate::api) const UNSHARED: &str = "group/unshared";
-pub(in crate::api) const UNSHARED_REMOVAL: &str = "group/unshared_removal";
+pub(in crate::api) const UNSHARED: &str = Problem::UNSHARED;
+pub(in crate::api) const UNSHARED_REMOVAL: &str = Problem::UNSHARED_REMOVAL;
 
 /// The kind of a [`GroupProblem`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

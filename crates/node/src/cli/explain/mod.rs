@@ -14,6 +14,8 @@ use overlane_daemon::api::checks::words::{COMMAND, catalogue, remedy_of};
 use overlane_node::home::Home;
 use serde::Serialize;
 
+pub(super) use codes::CliCode;
+
 use super::args::Explain;
 use super::output::{Done, Failure, Output};
 
@@ -26,7 +28,7 @@ struct Explained {
 }
 
 fn entries() -> impl Iterator<Item = &'static Entry> {
-    catalogue().chain(codes::ENTRIES)
+    catalogue().chain(CliCode::ENTRIES)
 }
 
 /// The remedy for a code, as prose or a command. `overlane` is the command that selects this home.

@@ -20,7 +20,7 @@ use overlane_core::ordered::OrderedMap;
 use overlane_core::ring::{
     LeafMessage, RenewalMessage, RequestId, Ring, RingAnswer, RingError, RoutingMessage,
 };
-use overlane_core::{Backoff, Coded, Did, Fault};
+use overlane_core::{Backoff, Coded, Did};
 
 use super::{Context, RingState, Role, Router};
 use crate::links::LinkTable;
@@ -54,15 +54,25 @@ pub struct LeafStatus {
 }
 
 /// Why a node does not serve a leaf.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum LeafRefusal {
-    /// It does not know the leaf role, or this version of it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Coded)]
+pub(crate) enum LeafRefusal {
+    /// The other node runs a release without the leaf role. A leaf cannot link to it, and is reachable only if one of
+    /// the two ring nodes next to its DID supports leaves.
+    #[code("leaf/unsupported", Unreachable)]
+    #[remedy = "upgrade that node, join through a newer one, or set `role` to \"ring\""]
     Unsupported,
-    /// It has reached its limit of leaves or of registrations.
+    /// A ring node has reached its limit of linked leaves, `leaves.max`, or of registered leaves. The leaf keeps
+    /// retrying, at least every 40 seconds.
+    #[code("leaf/full", RefusedByBound)]
+    #[remedy = "join through another node, or ask that node's operator to raise `leaves.max`"]
     Full,
-    /// The leaf's DID is not next to it on the ring.
+    /// A leaf tried to register with a node that is not next to its DID on the ring. This happens while nodes join or
+    /// leave.
+    #[code("leaf/not_responsible", Unreachable)]
+    #[remedy = "no action needed; the leaf repeats its lookup"]
     NotResponsible,
     /// It did not reply.
+    #[code(like = RingError::NoAnswer)]
     NoAnswer,
 }
 
@@ -75,24 +85,6 @@ impl LeafRefusal {
                 .unwrap_or(Self::Unsupported),
             Err(_) => Self::NoAnswer,
             Ok(_) => Self::Unsupported,
-        }
-    }
-}
-
-impl Coded for LeafRefusal {
-    fn code(&self) -> &'static str {
-        match self {
-            Self::Unsupported => "leaf/unsupported",
-            Self::Full => "leaf/full",
-            Self::NotResponsible => "leaf/not_responsible",
-            Self::NoAnswer => "ring/no_answer",
-        }
-    }
-
-    fn fault(&self) -> Fault {
-        match self {
-            Self::Full => Fault::RefusedByBound,
-            _ => Fault::Unreachable,
         }
     }
 }

@@ -9,6 +9,7 @@ use overlane_storage_postgres::monitor::{Monitor, Sample};
 use parking_lot::Mutex;
 
 use super::{Ended, Link};
+use crate::codes::Warning;
 use crate::delivery::{SqlProblem, SqlStatus};
 
 /// A thread that has worked for this long has recovered.
@@ -44,26 +45,7 @@ impl Task {
     }
 }
 
-#[derive(Debug, Clone, Copy)]
-pub(super) enum Warning {
-    AutovacuumOff,
-    LongTransaction,
-    NotStored,
-    Plaintext,
-    PossiblyRestored,
-}
-
 impl Warning {
-    fn code(&self) -> &'static str {
-        match self {
-            Self::AutovacuumOff => "postgres/autovacuum_off",
-            Self::LongTransaction => "postgres/long_transaction",
-            Self::NotStored => "sql/not_stored",
-            Self::Plaintext => "postgres/plaintext",
-            Self::PossiblyRestored => "postgres/possibly_restored",
-        }
-    }
-
     pub(super) fn about(self, message: impl Display) -> SqlProblem {
         SqlProblem {
             code: self.code(),

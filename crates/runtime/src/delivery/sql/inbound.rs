@@ -15,8 +15,8 @@ use overlane_storage_postgres::Cause;
 use overlane_storage_postgres::application::MessageTable;
 use tokio::runtime::Runtime;
 
-use super::health::Warning;
 use super::{Ended, Link};
+use crate::codes::Warning;
 use crate::delivery::QueueClient;
 use crate::delivery::client::{Pending, Unread};
 

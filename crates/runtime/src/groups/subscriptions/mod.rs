@@ -4,8 +4,9 @@ mod catch_up;
 mod feeder;
 
 use futures_util::future::join_all;
+use overlane_core::Coded;
 use overlane_core::group::{GroupError, GroupId};
-use overlane_core::{Coded, Fault};
+use overlane_delivery::codes::Problem;
 use overlane_delivery::{
     DeliveryError, MessageId, SubscriptionRequest, SubscriptionSpec, SubscriptionState,
 };
@@ -35,7 +36,7 @@ pub enum Start {
 }
 
 /// Why a subscription could not be created or read.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Coded)]
 #[non_exhaustive]
 pub enum SubscriptionError {
     /// The group is unknown, or this node cannot read it.
@@ -44,22 +45,6 @@ pub enum SubscriptionError {
     /// The name is invalid or unknown, or the queue store is unavailable.
     #[error(transparent)]
     Queue(#[from] DeliveryError),
-}
-
-impl Coded for SubscriptionError {
-    fn code(&self) -> &'static str {
-        match self {
-            Self::Group(error) => error.code(),
-            Self::Queue(error) => error.code(),
-        }
-    }
-
-    fn fault(&self) -> Fault {
-        match self {
-            Self::Group(error) => error.fault(),
-            Self::Queue(error) => error.fault(),
-        }
-    }
 }
 
 /// The progress of a subscription.
@@ -314,6 +299,6 @@ struct PublishOnly;
 
 impl PublishOnly {
     fn code(&self) -> &'static str {
-        "subscription/publish_only"
+        Problem::SUBSCRIPTION_PUBLISH_ONLY
     }
 }
