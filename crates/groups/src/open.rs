@@ -15,7 +15,11 @@ use zeroize::Zeroizing;
 
 use super::keys::Keyring;
 use super::leaving::Leaving;
-use super::rows::{AUDIT_START_ROWS, COMPLETE_ROWS, GROUP_ROWS, GroupRow, HISTORY_ROWS, HOME_ROWS, HOST_LATEST_ROWS, LEAVING_ROWS, LEFT_ROWS, MEMBER_ROWS, ORDER_ROWS, PART_ROWS, REMOVED_ROWS, RESTORED_ROW, RETENTION_ROWS, UNSHARED_ROWS, of_key};
+use super::rows::{
+    AUDIT_START_ROWS, COMPLETE_ROWS, GROUP_ROWS, GroupRow, HISTORY_ROWS, HOME_ROWS,
+    HOST_LATEST_ROWS, LEAVING_ROWS, LEFT_ROWS, MEMBER_ROWS, ORDER_ROWS, PART_ROWS, REMOVED_ROWS,
+    RESTORED_ROW, RETENTION_ROWS, UNSHARED_ROWS, of_key,
+};
 use super::state::Group;
 use super::{GONE_MAX_MS, GONE_MIN_MS, GONE_MS, GroupCounters, Groups, Workers};
 use crate::Now;

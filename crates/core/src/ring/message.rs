@@ -3,7 +3,9 @@
 //! A request carries an ID chosen by its sender, and the response repeats it. A response is valid
 //! only if the request is outstanding and the queried node signed it.
 
-use super::bounds::{ACCOUNT_TOLD_MAX_BYTES, CARD_TOLD_MAX_BYTES, DECLINE_CODE_MAX_BYTES, SUCCESSORS_KEPT};
+use super::bounds::{
+    ACCOUNT_TOLD_MAX_BYTES, CARD_TOLD_MAX_BYTES, DECLINE_CODE_MAX_BYTES, SUCCESSORS_KEPT,
+};
 use crate::fault::Coded;
 use crate::ids::{Did, TransactionDigest};
 use crate::replay::NextSequences;

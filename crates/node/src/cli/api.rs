@@ -1,12 +1,12 @@
 //! `api`: prints the local API's address or its OpenAPI document.
 
-use overlane_core::Fault;
 use overlane_daemon::api::{Client, PublishedOpenApi, operations as op};
 use overlane_node::home::Home;
 use serde_json::json;
 
 use super::ask;
 use super::config::config;
+use super::explain::CliCode;
 use super::output::{Done, Failure, Output, Text};
 
 /// Prints the OpenAPI document, which needs no node.
@@ -16,8 +16,7 @@ pub(super) fn document(output: &Output) -> Result<Done, Failure> {
     } else {
         serde_json::to_string_pretty(&PublishedOpenApi)
     };
-    let unwritten =
-        |cause: serde_json::Error| Failure::new("cli/openapi", Fault::Usage, cause.to_string());
+    let unwritten = |cause: serde_json::Error| Failure::of(CliCode::Openapi, cause.to_string());
     output.page(&text.map_err(unwritten)?)?;
     Ok(Done::Yes)
 }

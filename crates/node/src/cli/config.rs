@@ -1,6 +1,5 @@
 //! `config`: edits, checks, shows and explains the configuration.
 
-use overlane_core::Fault;
 use overlane_daemon::api::counted;
 use overlane_runtime::home::{
     Config, Home, HomeError, KEYS, KeySpec, Origin, Profile, Setting, Settings, Sources,
@@ -10,6 +9,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::args::{Config as Asked, Set};
+use super::explain::CliCode;
 use super::files;
 use super::output::{Done, Failure, Output, notice};
 
@@ -187,7 +187,7 @@ pub(super) fn explain(name: Option<&str>, page: bool, output: &Output) -> Result
     let asked: Vec<&KeySpec> = match name {
         None => KEYS.iter().collect(),
         Some(name) => {
-            let unknown = |cause: String| Failure::new("cli/unknown_key", Fault::Usage, cause);
+            let unknown = |cause: String| Failure::of(CliCode::UnknownKey, cause);
             vec![key(name).map_err(unknown)?]
         }
     };

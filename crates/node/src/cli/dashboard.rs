@@ -2,13 +2,13 @@
 
 use std::process::{Command, Stdio};
 
-use overlane_core::Fault;
 use overlane_daemon::api::{Client, Nothing, operations as op};
 use overlane_node::home::Home;
 use serde_json::json;
 use zeroize::Zeroizing;
 
 use super::ask;
+use super::explain::CliCode;
 use super::output::{Done, Failure, Output};
 
 /// The program that opens a page in the user's browser.
@@ -46,7 +46,7 @@ fn open_page(home: &Home, url: &str) -> Result<(), Failure> {
     ));
     let failed = |cause: String| {
         let message = format!("{OPENER} could not open the page: {cause}");
-        Failure::new("cli/no_browser", Fault::Usage, message)
+        Failure::of(CliCode::NoBrowser, message)
     };
     // A home may share its directory with a project that has a page of this name.
     let path = home.dashboard_path();

@@ -7,6 +7,7 @@ use std::path::Path;
 use overlane_core::Fault;
 use zeroize::Zeroizing;
 
+use super::explain::CliCode;
 use super::output::{Failure, notice};
 
 pub(super) const STANDARD: &str = "-";
@@ -63,7 +64,7 @@ pub(super) fn write(
     let written = create(path).and_then(|mut file| file.write_all(bytes));
     written.map_err(|cause| {
         let message = format!("cannot write {}: {cause}", path.display());
-        Failure::new("cli/write", Fault::Usage, message)
+        Failure::of(CliCode::Write, message)
     })
 }
 

@@ -1,7 +1,7 @@
 //! `init` and `id`: create and show a node's identity.
 
+use overlane_core::NetworkId;
 use overlane_core::identity::{Account, AccountKey};
-use overlane_core::{Fault, NetworkId};
 use overlane_daemon::api::Identity;
 use overlane_node::membership::MembershipError;
 use overlane_runtime::home::{Config, DelegatedKey, Home, KeyLock, Sources};
@@ -9,6 +9,7 @@ use serde::Serialize;
 use zeroize::Zeroizing;
 
 use super::args::Init;
+use super::explain::CliCode;
 use super::output::{Done, Failure, Output, Text};
 use super::{config, members, team};
 
@@ -147,7 +148,7 @@ fn seed() -> Result<Zeroizing<[u8; 32]>, Failure> {
 pub(super) fn random(bytes: &mut [u8]) -> Result<(), Failure> {
     getrandom::fill(bytes).map_err(|cause| {
         let message = format!("cannot get random bytes from the operating system: {cause}");
-        Failure::new("cli/no_randomness", Fault::RefusedByBound, message)
+        Failure::of(CliCode::NoRandomness, message)
     })
 }
 

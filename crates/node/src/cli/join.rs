@@ -16,6 +16,7 @@ use serde::Serialize;
 
 use super::config::config;
 use super::dials::{announcing, code_in, remedy};
+use super::explain::CliCode;
 use super::output::{Done, Failure, Output, Text, names, notice};
 use super::{ask, members, peers, request, team};
 
@@ -75,7 +76,7 @@ impl NodeTicket {
             return Ok(());
         }
         let message = "the ticket is for a private overlay, whose members are never open";
-        Err(Failure::new("cli/usage", Fault::Usage, message).with_remedy("leave out --open"))
+        Err(Failure::of(CliCode::Usage, message).with_remedy("leave out --open"))
     }
 }
 

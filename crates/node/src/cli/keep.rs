@@ -4,7 +4,6 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::Path;
 
-use overlane_core::Fault;
 use overlane_core::receipt::{AdmissionReceipt, RECEIPT_MAX_BYTES};
 use overlane_core::transaction::Payload;
 use overlane_core::wire::bounds::FRAME_MAX_BYTES;
@@ -13,6 +12,7 @@ use overlane_daemon::api::SendReceipt;
 
 use super::args::ReceiptOptions;
 use super::delivery::sync_parent;
+use super::explain::CliCode;
 use super::output::{Failure, notice};
 
 /// Refuses, before anything is sent, to overwrite a file that is not a signed message.
@@ -49,7 +49,7 @@ fn check_replaceable(
         return Ok(());
     }
     let message = format!("{name} exists and is not a {kind}; nothing was sent");
-    let failure = Failure::new("cli/write", Fault::Usage, message);
+    let failure = Failure::of(CliCode::Write, message);
     Err(failure.with_remedy("choose another file name, or delete the file"))
 }
 
@@ -96,5 +96,5 @@ impl<'a> Keep<'a> {
 
 fn unwritable(path: &Path, cause: &io::Error) -> Failure {
     let message = format!("cannot write {}: {cause}; nothing was sent", path.display());
-    Failure::new("cli/write", Fault::Usage, message)
+    Failure::of(CliCode::Write, message)
 }

@@ -14,6 +14,7 @@ use zeroize::Zeroizing;
 
 use super::args::{Key, Lock};
 use super::config::config;
+use super::explain::CliCode;
 use super::output::{Done, Failure, Output, Text, notice};
 use super::request;
 
@@ -114,7 +115,7 @@ fn export(
     let sealed = lock.given()?;
     if matches!(sealed, KeyLock::Open) != open {
         let message = "give exactly one of --passphrase-file, --key-file and --open";
-        return Err(Failure::new("cli/export_lock", Fault::Usage, message));
+        return Err(Failure::of(CliCode::ExportLock, message));
     }
     // The secret for the copy is often the one that protects the home's key too.
     let account = match home.account(&sealed) {

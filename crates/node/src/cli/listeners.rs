@@ -5,6 +5,7 @@ use std::net::{SocketAddr, TcpListener};
 use overlane_core::{Coded, Fault};
 use overlane_node::NodeError;
 
+use super::explain::CliCode;
 use super::output::Failure;
 
 #[derive(Debug, Clone, Copy)]
@@ -26,8 +27,16 @@ impl Listener {
         };
         match self {
             Self::Node => Failure::new(error.code(), fault, error.to_string()),
-            Self::Api => Failure::new("cli/api_listen", fault, format!("api.listen: {error}")),
-            Self::Metrics => Failure::new("cli/metrics_listen", fault, format!("metrics: {error}")),
+            Self::Api => Failure::new(
+                CliCode::ApiListen.code(),
+                fault,
+                format!("api.listen: {error}"),
+            ),
+            Self::Metrics => Failure::new(
+                CliCode::MetricsListen.code(),
+                fault,
+                format!("metrics: {error}"),
+            ),
         }
     }
 }

@@ -80,12 +80,12 @@ use std::task::{Context, Poll};
 
 use clap::Parser;
 use clap::error::ErrorKind;
-use overlane_core::Fault;
 use overlane_daemon::api::ClientError;
 use overlane_daemon::api::checks::words::shell_word;
 use overlane_node::home::{Home, HomeError};
 use overlane_node::logs::{Logs, escape_line};
 
+use self::explain::CliCode;
 use args::{CheckForks, Cli, Command, Config as Asked, Forks, Global, Receipt, Replay};
 use output::{Failure, Output, escape_around, hide_passwords, notice};
 
@@ -169,7 +169,7 @@ fn run(
     if consumes_what_it_prints(&command) && !overlane_os::stdout_is_writable() {
         let message =
             "standard output is closed or read-only, so what this command prints would be lost";
-        let failure = Failure::new("cli/output", Fault::Usage, message)
+        let failure = Failure::of(CliCode::Output, message)
             .with_remedy("redirect it to a file, or to /dev/null to discard it");
         return output.end(Err(failure));
     }
@@ -329,7 +329,7 @@ fn invocation(home: Option<&Path>) -> String {
 
 fn no_runtime(cause: std::io::Error) -> Failure {
     let message = format!("cannot start the async runtime: {cause}");
-    Failure::new("cli/no_runtime", Fault::Usage, message)
+    Failure::of(CliCode::NoRuntime, message)
 }
 
 fn not_understood(error: &clap::Error, typed: &[OsString]) -> ExitCode {
@@ -376,5 +376,5 @@ fn not_understood(error: &clap::Error, typed: &[OsString]) -> ExitCode {
     }
     let message = error.to_string();
     let message = message.trim().trim_start_matches("error: ");
-    output.end(Err(Failure::new("cli/usage", Fault::Usage, message)))
+    output.end(Err(Failure::of(CliCode::Usage, message)))
 }

@@ -24,6 +24,7 @@ use overlane_node::logs::{escape_json, escape_line};
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use super::explain::CliCode;
 use super::explain::to_do;
 pub(super) use handover::Handover;
 pub(super) use overlane_daemon::api::checks::words::{size, span};
@@ -245,6 +246,11 @@ impl Failure {
         }
     }
 
+    /// An error of the command line itself.
+    pub(super) fn of(code: CliCode, message: impl Into<String>) -> Self {
+        Self::new(code.code(), code.fault(), message)
+    }
+
     /// Appends a clause to the message.
     pub(super) fn and(mut self, clause: impl Display) -> Self {
         self.message = format!("{}; {clause}", self.message);
@@ -299,7 +305,7 @@ impl Failure {
             return Failure::new(READER_GONE, Fault::Usage, "");
         }
         let message = format!("write to standard output: {cause}");
-        Failure::new("cli/output", Fault::Usage, message)
+        Failure::of(CliCode::Output, message)
     }
 }
 

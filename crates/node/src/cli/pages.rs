@@ -5,10 +5,10 @@ use std::path::Path;
 use std::{fs, io};
 
 use clap::{Command, CommandFactory};
-use overlane_core::Fault;
 use serde_json::json;
 
 use super::args::{Cli, Completions, Manual};
+use super::explain::CliCode;
 use super::output::{Done, Failure, Output};
 
 /// Prints a shell's completion script.
@@ -33,7 +33,7 @@ pub(super) fn manual(asked: &Manual, output: &Output) -> Result<Done, Failure> {
     let written = fs::create_dir_all(dir).and_then(|()| write_pages(program, dir));
     written.map_err(|cause| {
         let message = format!("cannot write man pages to {}: {cause}", dir.display());
-        Failure::new("cli/man", Fault::Usage, message)
+        Failure::of(CliCode::Man, message)
     })?;
     output.answer(&json!({ "dir": dir }), |_| {
         format!(

@@ -3,13 +3,13 @@
 use std::fs::File;
 use std::path::Path;
 
-use overlane_core::Fault;
 use overlane_core::receipt::{self, AdmissionReceipt, RECEIPT_MAX_BYTES};
 use overlane_core::wire::cbor::{from_slice, to_vec};
 use overlane_daemon::api::instant;
 use overlane_home::internal::wall_ms;
 use serde_json::{Value, json};
 
+use super::explain::CliCode;
 use super::files;
 use super::output::{Done, Failure, Output, Text};
 
@@ -47,7 +47,7 @@ pub(super) fn read_hex(text: &str) -> Result<AdmissionReceipt, Failure> {
 fn read(bytes: &[u8]) -> Result<AdmissionReceipt, Failure> {
     from_slice(bytes).map_err(|cause| {
         let message = format!("not a valid receipt: {cause}");
-        Failure::new("receipt/form", Fault::PeerMisbehaved, message)
+        Failure::of(CliCode::ReceiptForm, message)
     })
 }
 

@@ -3,13 +3,13 @@
 use std::path::Path;
 use std::{fs, io};
 
-use overlane_core::Fault;
 use overlane_daemon::api::{RecoverOverlayRequest, RecoveryKeyRequest, counted, operations as op};
 use overlane_node::home::Home;
 use overlane_node::membership::{MembershipError, RecoveryKey};
 use serde_json::json;
 use zeroize::Zeroizing;
 
+use super::explain::CliCode;
 use super::members::{note_set_aside_mail, report};
 use super::output::{Done, Failure, Output, Text, notice};
 use super::{files, request};
@@ -29,7 +29,7 @@ pub(super) fn create(home: &Home, file: &Path, output: &Output) -> Result<Done, 
     if file == Path::new(files::STANDARD) || is_inside(file, home.dir())? {
         let message =
             "the recovery key needs a file outside the home, such as on a removable drive";
-        return Err(Failure::new("cli/recovery_file", Fault::Usage, message));
+        return Err(Failure::of(CliCode::RecoveryFile, message));
     }
     let key = match (file.exists(), overlay.recovery_key) {
         (true, _) => read(file).map_err(|it| it.and("name a file that does not exist yet"))?,
@@ -107,6 +107,6 @@ fn is_inside(file: &Path, dir: &Path) -> Result<bool, Failure> {
             "cannot check that {} is outside the home: {cause}",
             file.display()
         );
-        Failure::new("cli/recovery_file", Fault::Usage, message)
+        Failure::of(CliCode::RecoveryFile, message)
     })
 }

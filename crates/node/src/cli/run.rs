@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{FutureExt, OptionFuture};
-use overlane_core::{Fault, NetworkId};
+use overlane_core::NetworkId;
 use overlane_daemon::api::{
     self, Gate, Identity, LocalApi, LocalListener, ModeName, OpenedStore, counted,
 };
@@ -22,6 +22,7 @@ use tokio::sync::oneshot;
 
 use super::args::Run;
 use super::config::sources_with;
+use super::explain::CliCode;
 use super::listeners::{self, Bound, Listener};
 use super::on_demand::{self, InheritedOutput};
 use super::output::{Done, Failure, Output, Text, size};
@@ -380,11 +381,7 @@ fn require_loopback(address: SocketAddr) -> Result<(), Failure> {
         return Ok(());
     }
     let message = format!("--metrics needs a loopback address, not {address}");
-    Err(Failure::new(
-        "cli/metrics_not_loopback",
-        Fault::Usage,
-        message,
-    ))
+    Err(Failure::of(CliCode::MetricsNotLoopback, message))
 }
 
 impl Run {
@@ -554,5 +551,5 @@ impl Stop {
 
 fn no_signals(cause: std::io::Error) -> Failure {
     let message = format!("cannot install signal handlers: {cause}");
-    Failure::new("cli/no_signals", Fault::Usage, message)
+    Failure::of(CliCode::NoSignals, message)
 }

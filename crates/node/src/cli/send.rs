@@ -10,6 +10,7 @@ use overlane_node::home::Home;
 
 use super::args::Send;
 use super::delivery::{notice, send_durably, send_lines, send_live, send_many};
+use super::explain::CliCode;
 use super::keep::check_receipt_file;
 use super::output::{Done, Failure, Output};
 use super::{files, shell_word};
@@ -23,7 +24,7 @@ pub(super) fn send(home: &Home, mut send: Send, output: &Output) -> Result<Done,
     {
         let message =
             "--group takes the place of the recipient, so give no recipient and only one body";
-        return Err(Failure::new("cli/usage", Fault::Usage, message));
+        return Err(Failure::of(CliCode::Usage, message));
     }
     warn_of_text_after_receipt(send.text.as_deref());
     check_file_is_no_folder(send.file.as_deref(), output)?;
@@ -148,7 +149,7 @@ fn read_body() -> Result<Vec<u8>, Failure> {
     let body = read(files::STANDARD.as_ref(), MESSAGE_MAX_BYTES)?;
     if body.is_empty() {
         let message = "nothing to send: give TEXT, --file or standard input; to send an empty message, use \"\"";
-        return Err(Failure::new("cli/no_body", Fault::Usage, message));
+        return Err(Failure::of(CliCode::NoBody, message));
     }
     Ok(body)
 }
@@ -161,11 +162,7 @@ pub(super) fn read(path: &Path, max_bytes: usize) -> Result<Vec<u8>, Failure> {
             "{} is larger than the limit of {max_bytes} bytes",
             files::input_name(path)
         );
-        return Err(Failure::new(
-            "cli/too_large",
-            Fault::RefusedByBound,
-            message,
-        ));
+        return Err(Failure::of(CliCode::TooLarge, message));
     }
     Ok(bytes)
 }

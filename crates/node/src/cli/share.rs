@@ -8,7 +8,6 @@ use std::io::{self, IsTerminal, Write};
 use std::path::Path;
 use std::time::Duration;
 
-use overlane_core::Fault;
 use overlane_daemon::api::{
     Client, DropRequest, FetchLine, FetchRequest, FileReport, Lines, RawPart, ReferenceReport,
     counted, operations as op,
@@ -19,6 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use super::args::{Fetch, Share};
 use super::ask;
+use super::explain::CliCode;
 use super::output::{Done, Failure, Output, Text, notice, size};
 use super::progress::Progress;
 use owner::Owner;
@@ -281,9 +281,9 @@ fn about(
 
 fn interrupted() -> Failure {
     let message = "the node stopped before the download was complete";
-    Failure::new("share/cut_short", Fault::Unreachable, message)
+    Failure::of(CliCode::ShareCutShort, message)
 }
 
 fn usage(message: &str) -> Failure {
-    Failure::new("cli/usage", Fault::Usage, message)
+    Failure::of(CliCode::Usage, message)
 }

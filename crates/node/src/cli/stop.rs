@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use overlane_core::Fault;
 use overlane_daemon::api::{Client, counted};
 use overlane_runtime::home::{Home, HomeError, Leftovers};
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
+use super::explain::CliCode;
 use super::output::{Done, Failure, Output, names, notice};
 use super::{ask, on_demand, only_if_running};
 
@@ -29,7 +29,7 @@ pub(super) fn stop(home: &Home, wait: Duration, output: &Output) -> Result<Done,
         terminate(pid)?;
         timeout(wait, released(home)).await.map_err(|_| {
             let message = format!("the node is still shutting down after {wait:?}");
-            Failure::new("cli/stop_timeout", Fault::Unreachable, message)
+            Failure::of(CliCode::StopTimeout, message)
         })??;
         Ok(true)
     })?;
@@ -146,7 +146,7 @@ fn terminate(pid: Option<i32>) -> Result<(), Failure> {
         None => "it runs in another container or PID namespace".to_owned(),
     };
     let message = format!("cannot signal the node: {cause}");
-    Err(Failure::new("cli/stop_refused", Fault::Usage, message))
+    Err(Failure::of(CliCode::StopRefused, message))
 }
 
 async fn released(home: &Home) -> Result<(), Failure> {

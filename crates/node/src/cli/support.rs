@@ -5,12 +5,12 @@
 
 use std::path::Path;
 
-use overlane_core::Fault;
 use overlane_daemon::api::{Client, operations as op};
 use overlane_node::home::{Home, Sources};
 use overlane_node::logs::Redactor;
 use serde_json::{Value, json};
 
+use super::explain::CliCode;
 use super::files;
 use super::identity::random;
 use super::output::{Done, Failure, Output, size};
@@ -20,11 +20,7 @@ use super::{ask, doctor, only_if_running};
 /// Writes the bundle.
 pub(super) fn bundle(home: &Home, file: &Path, output: &Output) -> Result<Done, Failure> {
     let failed = |cause: std::io::Error| {
-        Failure::new(
-            "cli/write",
-            Fault::Usage,
-            format!("write {}: {cause}", file.display()),
-        )
+        Failure::of(CliCode::Write, format!("write {}: {cause}", file.display()))
     };
     let text = serde_json::to_string_pretty(&collected(home, output)?);
     let text = text.map_err(|cause| failed(cause.into()))?;

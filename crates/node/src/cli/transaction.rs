@@ -18,6 +18,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::args::Transaction;
+use super::explain::CliCode;
 use super::keep::{Keep, check_kept_file, check_receipt_file};
 use super::output::{Done, Failure, Output, Text, notice, size};
 use super::send::{
@@ -316,7 +317,7 @@ fn upload(
             "--keep works only for bodies of up to {} bytes",
             DATA_MAX_BYTES - BODY_HEAD_MAX_BYTES
         );
-        return Err(Failure::new("cli/keep_too_large", Fault::Usage, message));
+        return Err(Failure::of(CliCode::KeepTooLarge, message));
     }
     let asked = UploadRequest {
         destination: send.did.clone().unwrap_or_default(),
@@ -349,11 +350,7 @@ fn upload(
                 }
                 None => {
                     let message = "the node stopped during the upload";
-                    return Err(Failure::new(
-                        "cli/upload_ended",
-                        Fault::Unreachable,
-                        message,
-                    ));
+                    return Err(Failure::of(CliCode::UploadEnded, message));
                 }
             }
         }

@@ -4,9 +4,9 @@ use std::io;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use overlane_core::Fault;
 use overlane_storage_native::vfs::{OpenMode, RealVfs, Vfs, write_all_at};
 
+use crate::cli::explain::CliCode;
 use crate::cli::output::Failure;
 
 const SAMPLES_MAX: usize = 51;
@@ -20,7 +20,7 @@ pub(super) async fn sync_time(folder: &Path) -> Result<Duration, Failure> {
     let timed = tokio::task::spawn_blocking(move || time_syncs(&path)).await;
     timed.map_err(io::Error::other).flatten().map_err(|cause| {
         let message = format!("cannot write to the temporary stores: {cause}");
-        Failure::new("bench/folder", Fault::Usage, message)
+        Failure::of(CliCode::BenchFolder, message)
     })
 }
 

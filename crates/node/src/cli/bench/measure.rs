@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use indicatif::ProgressBar;
-use overlane_core::{Did, Fault};
+use overlane_core::Did;
 use overlane_node::delivery::{MessageId, NewMessage, SendState, Until};
 use overlane_node::{Message, Namespace, Node};
 use overlane_runtime::internal::Internals;
@@ -13,6 +13,7 @@ use overlane_runtime::internal::Internals;
 use super::report::{Latency, Rate, Report};
 use super::respond::{COUNT, COUNTED, LOAD};
 use crate::cli::args::Bench;
+use crate::cli::explain::CliCode;
 use crate::cli::output::{Failure, notice};
 
 /// How long the other node may confirm nothing.
@@ -111,7 +112,7 @@ impl<'a> Client<'a> {
     async fn admissions(&self, body: &[u8]) -> Result<Rate, Failure> {
         let start = async |namespace, body| {
             let namespace = Namespace::new(namespace)
-                .map_err(|cause| Failure::new("cli/usage", Fault::Usage, cause.to_string()))?;
+                .map_err(|cause| Failure::of(CliCode::Usage, cause.to_string()))?;
             let message = Message::Application { namespace, body };
             Ok::<_, Failure>(
                 unless_stalled(self.node.transaction(self.server, message).in_run().start())
@@ -138,7 +139,7 @@ impl<'a> Client<'a> {
         let count = reply.body.as_ref().try_into().map(u64::from_be_bytes);
         let count = count.map_err(|_| {
             let message = "the other node's count of admissions is malformed";
-            Failure::new("bench/bad_answer", Fault::PeerMisbehaved, message)
+            Failure::of(CliCode::BenchBadAnswer, message)
         })?;
         reply.ack().await?;
         Ok(Rate::of(count, body.len(), elapsed))
@@ -186,17 +187,13 @@ impl<'a> Client<'a> {
             return Ok(());
         }
         let message = format!("a message ended as {} instead of delivered", status.state);
-        Err(Failure::new(
-            "bench/bad_answer",
-            Fault::PeerMisbehaved,
-            message,
-        ))
+        Err(Failure::of(CliCode::BenchBadAnswer, message))
     }
 }
 
 async fn unless_stalled<T>(work: impl Future<Output = T>) -> Result<T, Failure> {
     tokio::time::timeout(STALL, work).await.map_err(|_| {
         let message = format!("the other node confirmed nothing for {} s", STALL.as_secs());
-        Failure::new("bench/stalled", Fault::Unreachable, message)
+        Failure::of(CliCode::BenchStalled, message)
     })
 }

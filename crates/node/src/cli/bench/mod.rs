@@ -12,7 +12,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
 
-use overlane_core::{Did, Fault};
+use overlane_core::Did;
 use overlane_node::home::{Home, Settings, Sources};
 use overlane_node::membership::{Invitation, InviteOptions};
 use overlane_node::{Node, NodeBuilder, NodeError};
@@ -20,6 +20,7 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use super::args::Bench;
+use super::explain::CliCode;
 use super::no_runtime;
 use super::output::{Done, Failure, Output, notice};
 use super::run::Stop;
@@ -37,7 +38,7 @@ const TICKET_LIFETIME: Duration = Duration::from_secs(86_400);
 pub(super) fn bench(home: &Home, args: &Bench, output: &Output) -> Result<Done, Failure> {
     if !args.serve && (args.listen.is_some() || !args.url.is_empty()) {
         let message = "--listen and --url need --serve";
-        return Err(Failure::new("cli/usage", Fault::Usage, message));
+        return Err(Failure::of(CliCode::Usage, message));
     }
     let invitation = args.peer.as_deref().map(invitation).transpose()?;
     let has_home = home.is_initialised()?;
@@ -82,7 +83,7 @@ fn invitation(ticket: &str) -> Result<Invitation, Failure> {
     parsed.and_then(Result::ok).ok_or_else(|| {
         let message =
             "the peer must be given as a whole benchmark ticket, which begins with bench:";
-        Failure::new("bench/bad_ticket", Fault::Usage, message)
+        Failure::of(CliCode::BenchBadTicket, message)
     })
 }
 
@@ -90,7 +91,7 @@ fn temporary(parent: &Path) -> Result<TempDir, Failure> {
     let folder = TempDir::with_prefix_in("bench-", parent);
     folder.map_err(|cause| {
         let message = format!("cannot create the temporary stores: {cause}");
-        Failure::new("bench/folder", Fault::Usage, message)
+        Failure::of(CliCode::BenchFolder, message)
     })
 }
 
@@ -190,7 +191,7 @@ async fn run(
         report = client.measure(sync) => report?,
         _ = links.wait_for(|links| links.is_empty()) => {
             let message = "the link to the other node closed during the benchmark";
-            return Err(Failure::new("bench/stalled", Fault::Unreachable, message));
+            return Err(Failure::of(CliCode::BenchStalled, message));
         }
     };
     output.answer(&report, report::describe)

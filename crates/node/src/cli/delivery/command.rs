@@ -4,7 +4,6 @@ use std::io::{self, Read, Seek, Write};
 use std::process::{Command, ExitStatus};
 use std::time::Duration;
 
-use overlane_core::Fault;
 use overlane_daemon::api::delivery::ReceivedMessage;
 use overlane_node::delivery::{BODY_MAX_BYTES, Headers};
 use overlane_node::home::Home;
@@ -12,6 +11,7 @@ use overlane_node::home::Home;
 use super::consumer::lease;
 use super::recv::body;
 use super::save::safe_name;
+use crate::cli::explain::CliCode;
 use crate::cli::output::Failure;
 
 pub(super) enum Ended {
@@ -107,7 +107,7 @@ pub(super) async fn run(
         Err(cause) => cause.to_string(),
     };
     let message = format!("cannot run {command:?} ({cause}); the message stays in the queue");
-    Err(Failure::new("cli/exec", Fault::Usage, message))
+    Err(Failure::of(CliCode::Exec, message))
 }
 
 async fn wait(mut shell: Command, limit: Option<Duration>) -> io::Result<Ended> {

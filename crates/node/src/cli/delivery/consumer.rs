@@ -4,7 +4,6 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use overlane_core::Fault;
 use overlane_daemon::api::delivery::{ConsumerOpened, MessageList, ReceivedMessage, Settled};
 use overlane_daemon::api::{Call, Client, ClientError, Connection, Lines, operations as op};
 use overlane_node::delivery::BATCH_MAX;
@@ -13,6 +12,7 @@ use tokio::sync::Mutex;
 use super::prefetch::Window;
 use super::stop::Stop;
 use super::{failed, notice};
+use crate::cli::explain::CliCode;
 use crate::cli::output::{Failure, span};
 
 /// The length of one long poll, for a reader without a timeout.
@@ -260,5 +260,5 @@ pub(in crate::cli) fn interrupted(error: ClientError) -> Failure {
 
 pub(in crate::cli) fn stopped() -> Failure {
     let message = "the node has stopped; unread messages are kept";
-    Failure::new("cli/node_stopped", Fault::Unreachable, message)
+    Failure::of(CliCode::NodeStopped, message)
 }

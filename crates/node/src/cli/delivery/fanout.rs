@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use overlane_core::Fault;
 use overlane_daemon::api::delivery::{MessageStatus, RecipientStatus};
 use overlane_daemon::api::{Client, counted, operations as op};
 use overlane_node::home::Home;
@@ -12,6 +11,7 @@ use super::outbox::{UNLESS_HOLDER_STAYS, problem, summary};
 use super::send::{file_name, not_accepted, request};
 use crate::cli::args::Send;
 use crate::cli::depths;
+use crate::cli::explain::CliCode;
 use crate::cli::output::{Done, Failure, Output, Text, names};
 use crate::cli::send::body;
 use crate::cli::watchdog::ask_or;
@@ -28,7 +28,7 @@ pub(in crate::cli) fn send_many(
     let text = args.did.take();
     if text.is_some() && (args.text.is_some() || args.file.is_some()) {
         let message = "--all and --tag take the place of the recipient: give only TEXT or --file";
-        return Err(Failure::new("cli/usage", Fault::Usage, message));
+        return Err(Failure::of(CliCode::Usage, message));
     }
     args.text = text;
     let call = request(op::SEND_MANY, &args)

@@ -2,7 +2,6 @@
 
 use std::io::{self, IsTerminal};
 
-use overlane_core::Fault;
 use overlane_daemon::api::delivery::{ConsumersReport, MessageList, ReceivedMessage, Settled};
 use overlane_daemon::api::{Call, Client, Connection, counted, instant, operations as op};
 use overlane_node::delivery::{BATCH_MAX, MessageId, REASON_MAX_BYTES};
@@ -13,6 +12,7 @@ use super::stdin::InputLines;
 use super::{activity, failed, notice};
 use crate::cli::args::{Nack, Queue};
 use crate::cli::ask;
+use crate::cli::explain::CliCode;
 use crate::cli::output::{Done, Failure, Output, Text, span};
 
 const LEASE_ENDED: &str = "no longer leased";
@@ -66,7 +66,7 @@ impl Settlement {
             [id] => format!("{id} is {unknown}; {done}"),
             [id, more @ ..] => format!("{id} and {} more are {unknown}; {done}", more.len()),
         };
-        let failure = Failure::new("cli/not_in_queue", Fault::Usage, message);
+        let failure = Failure::of(CliCode::NotInQueue, message);
         Err(failure
             .with("settled", self.total.settled)
             .with("unknown", self.total.unknown))
@@ -90,9 +90,8 @@ pub(in crate::cli) fn nack(home: &Home, args: &Nack, output: &Output) -> Result<
 /// Sends these ids, or else those on the standard input.
 fn settle(home: &Home, call: Call<Settled>, ids: &[String]) -> Result<Settlement, Failure> {
     if ids.is_empty() && io::stdin().is_terminal() {
-        return Err(Failure::new(
-            "cli/usage",
-            Fault::Usage,
+        return Err(Failure::of(
+            CliCode::Usage,
             "name the message ids, or pipe them in",
         ));
     }
@@ -175,7 +174,7 @@ pub(in crate::cli) fn queue(home: &Home, args: &Queue, output: &Output) -> Resul
                 let call = op::LIST_QUEUE.call().param("text", true).param("id", id);
                 let Some(message) = list(call).await?.messages.pop() else {
                     let message = format!("{id} is not in the queue");
-                    return Err(Failure::new("cli/not_in_queue", Fault::Usage, message));
+                    return Err(Failure::of(CliCode::NotInQueue, message));
                 };
                 if !output.json {
                     notice(state(&message));

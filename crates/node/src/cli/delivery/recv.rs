@@ -17,6 +17,7 @@ use super::prefetch::{Window, has_reader};
 use super::stop::Stop;
 use super::{Consumer, SaveDir, exec, reading};
 use crate::cli::args::Recv;
+use crate::cli::explain::CliCode;
 use crate::cli::no_runtime;
 use crate::cli::output::{Done, Failure, Handover, Output, notice};
 use crate::cli::watchdog::ask_within;
@@ -290,7 +291,7 @@ fn require_printable(id: &str, bytes: u64) -> Result<(), Failure> {
         return Ok(());
     }
     let message = format!("message {id} has {bytes} bytes of binary data; it stays in the queue");
-    Err(Failure::new("cli/binary_body", Fault::Usage, message))
+    Err(Failure::of(CliCode::BinaryBody, message))
 }
 
 /// Escapes a body for a terminal, keeping its line breaks and tabs. With `one_line` the escaping is

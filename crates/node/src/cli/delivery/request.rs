@@ -12,6 +12,7 @@ use super::failed;
 use super::recv::escape;
 use crate::cli::args::Request;
 use crate::cli::ask_unwatched;
+use crate::cli::explain::CliCode;
 use crate::cli::output::{Done, Failure, Output};
 use crate::cli::send::body_of;
 use crate::cli::watchdog::frozen;
@@ -64,7 +65,7 @@ pub(in crate::cli) fn request(
 
 fn stopped() -> Failure {
     let message = "the node stopped before the reply came; the handler may have run";
-    Failure::new("cli/node_stopped", Fault::Unreachable, message)
+    Failure::of(CliCode::NodeStopped, message)
 }
 
 fn timed_out() -> Failure {

@@ -4,11 +4,11 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use overlane_core::Fault;
 use overlane_node::logs::escape_line;
 use overlane_os::windows_name;
 use tempfile::NamedTempFile;
 
+use crate::cli::explain::CliCode;
 use crate::cli::output::Failure;
 
 /// The longest name that common file systems allow.
@@ -84,7 +84,7 @@ impl SaveDir {
             "cannot save in {}: {cause}; unsaved messages stay in the queue",
             self.0.display()
         );
-        Failure::new("cli/write", Fault::Usage, message)
+        Failure::of(CliCode::Write, message)
     }
 }
 

@@ -9,6 +9,7 @@ use overlane_node::delivery::BODY_MAX_BYTES;
 use overlane_os::text::LineDecoder;
 use tokio::sync::mpsc;
 
+use crate::cli::explain::CliCode;
 use crate::cli::output::Failure;
 
 const READ_BYTES: usize = 64 << 10;
@@ -65,11 +66,7 @@ impl InputLines {
             }
             if chunk.len() > BODY_MAX_BYTES + "\r".len() {
                 let message = format!("a line is longer than {BODY_MAX_BYTES} bytes");
-                return Err(Failure::new(
-                    "cli/too_large",
-                    Fault::RefusedByBound,
-                    message,
-                ));
+                return Err(Failure::of(CliCode::TooLarge, message));
             }
             match self.reads.recv().await {
                 Some(Ok(read)) => {

@@ -7,13 +7,14 @@ use overlane_core::identity::Account;
 use overlane_core::replay::Verdict;
 use overlane_core::replay::record::{ForkRecord, Record, Table};
 use overlane_core::store::Found;
-use overlane_core::{Did, Fault, StreamKey};
+use overlane_core::{Did, StreamKey};
 use overlane_node::home::{Config, Home, KeyLock};
 use overlane_node::{Delivery, Event, Node, Refusal};
 use tokio::sync::broadcast::Receiver;
 use tokio::time::timeout;
 
 use super::NETWORK;
+use crate::cli::explain::CliCode;
 use crate::cli::identity::new_account;
 use crate::cli::output::Failure;
 
@@ -125,7 +126,7 @@ impl Actor {
         let silent = format!("{} did not respond within {ANSWER_WITHIN:?}", self.name);
         let running = self.running.as_mut().ok_or(stopped)?;
         let answer = timeout(ANSWER_WITHIN, running.answer()).await;
-        let silent = Failure::new("demo/no_verdict", Fault::Unreachable, silent);
+        let silent = Failure::of(CliCode::DemoNoVerdict, silent);
         answer.ok().flatten().ok_or(silent)
     }
 
@@ -142,16 +143,12 @@ impl Actor {
             "{}'s store keeps no evidence of a fork of {stream}",
             self.name
         );
-        Err(Failure::new(
-            "demo/no_evidence",
-            Fault::StoreFailedClosed,
-            message,
-        ))
+        Err(Failure::of(CliCode::DemoNoEvidence, message))
     }
 
     fn stopped(&self) -> Failure {
         let message = format!("{}'s node is stopped", self.name);
-        Failure::new("demo/stopped", Fault::Usage, message)
+        Failure::of(CliCode::DemoStopped, message)
     }
 }
 

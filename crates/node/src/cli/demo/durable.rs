@@ -4,13 +4,13 @@ use std::io::{self, BufRead, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use overlane_core::Fault;
 use overlane_node::delivery::{MessageId, SendState, Until};
 use serde::Serialize;
 use serde_json::Value;
 
 use super::cast::{ANSWER_WITHIN, Actor};
 use super::tell::Narrator;
+use crate::cli::explain::CliCode;
 use crate::cli::output::Failure;
 
 const TEXT: &str = "order 1042";
@@ -102,7 +102,7 @@ fn field(report: &Value, name: &str) -> io::Result<String> {
 
 fn failed(actor: &Actor, cause: &io::Error) -> Failure {
     let message = format!("the daemon of {} failed: {cause}", actor.name);
-    Failure::new("demo/daemon", Fault::Unreachable, message)
+    Failure::of(CliCode::DemoDaemon, message)
 }
 
 pub(super) async fn in_time<T>(what: &str, future: impl Future<Output = T>) -> Result<T, Failure> {
@@ -110,7 +110,7 @@ pub(super) async fn in_time<T>(what: &str, future: impl Future<Output = T>) -> R
         .await
         .map_err(|_| {
             let message = format!("timed out after {ANSWER_WITHIN:?} waiting for {what}");
-            Failure::new("demo/no_verdict", Fault::Unreachable, message)
+            Failure::of(CliCode::DemoNoVerdict, message)
         })
 }
 

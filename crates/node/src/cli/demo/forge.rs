@@ -5,10 +5,11 @@ use overlane_core::identity::{Account, Delegatee, Delegation, Life, Signer, Veri
 use overlane_core::transaction::{
     Draft, Message, Namespace, PROOF_TTL_DEFAULT_MS, Payload, RelayFields, Transaction,
 };
-use overlane_core::{Did, Fault, NetworkId, TxId};
+use overlane_core::{Did, NetworkId, TxId};
 use overlane_home::internal::wall_ms;
 use zeroize::Zeroizing;
 
+use crate::cli::explain::CliCode;
 use crate::cli::identity::random;
 use crate::cli::output::Failure;
 
@@ -29,8 +30,8 @@ impl Forger {
         };
         let delegation = Delegation::issue(account, &delegatee, network, life)?;
         let signer = Signer::new(delegatee, delegation.verify(&context)?);
-        let signer = signer
-            .map_err(|cause| Failure::new("demo/delegatee", Fault::Usage, cause.to_string()))?;
+        let signer =
+            signer.map_err(|cause| Failure::of(CliCode::DemoDelegatee, cause.to_string()))?;
         Ok(Self { signer })
     }
 

@@ -14,7 +14,7 @@ mod tell;
 use overlane_core::replay::Verdict;
 use overlane_core::transaction::{ForkEvidence, Message, Namespace};
 use overlane_core::wire::cbor::from_slice;
-use overlane_core::{Did, Fault, NetworkId};
+use overlane_core::{Did, NetworkId};
 use overlane_node::Receipt;
 
 use cast::{Actor, Answer};
@@ -22,6 +22,7 @@ use durable::{Daemon, Recovered};
 use forge::{Forger, tampered};
 use tell::{Expected, Line, Narrator};
 
+use super::explain::CliCode;
 use super::output::{Done, Failure, Output};
 
 /// The demo's own network, which isolates its nodes from all others.
@@ -37,7 +38,7 @@ const STALE_BELOW: u64 = 40;
 pub(super) fn demo(output: &Output) -> Result<Done, Failure> {
     let folder = tempfile::tempdir().map_err(|cause| {
         let message = format!("cannot create a temporary directory: {cause}");
-        Failure::new("demo/folder", Fault::StoreFailedClosed, message)
+        Failure::of(CliCode::DemoFolder, message)
     })?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()

@@ -4,7 +4,6 @@ use std::path::Path;
 use std::pin::pin;
 
 use futures_util::StreamExt;
-use overlane_core::Fault;
 use overlane_node::Node;
 use overlane_node::groups::GroupInvitation;
 use overlane_node::refs::{Reason, RefState};
@@ -14,6 +13,7 @@ use serde::Serialize;
 use super::cast::Actor;
 use super::durable::in_time;
 use super::tell::Narrator;
+use crate::cli::explain::CliCode;
 use crate::cli::output::Failure;
 
 const POSTS: [&str; 3] = ["pump 7 started", "pressure is normal", "pump 7 stopped"];
@@ -81,7 +81,7 @@ async fn revoke(
     let path = folder.join("orders.txt");
     std::fs::write(&path, FILE).map_err(|cause| {
         let message = format!("cannot write {}: {cause}", path.display());
-        Failure::new("demo/folder", Fault::StoreFailedClosed, message)
+        Failure::of(CliCode::DemoFolder, message)
     })?;
     let offer = share::share(plant, &path).await?;
     let fetch = in_time("the file", Fetch::of(office, &offer.ticket)).await??;

@@ -8,7 +8,6 @@ mod tests;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use overlane_core::Fault;
 use overlane_core::catalogue::Entry;
 use overlane_daemon::api::checks::words::{COMMAND, catalogue, remedy_of};
 use overlane_node::home::Home;
@@ -80,7 +79,7 @@ pub(super) fn explain(
             "\"{code}\" is not an error code, a transaction digest, or a DID with a sequence \
              number; `outbox show` takes a message id"
         );
-        Err(Failure::new("cli/unknown_code", Fault::Usage, message))
+        Err(Failure::of(CliCode::UnknownCode, message))
     })
 }
 

@@ -6,6 +6,7 @@ use std::path::Path;
 
 use overlane_core::Fault;
 
+use crate::cli::explain::CliCode;
 use crate::cli::files;
 use crate::cli::output::Failure;
 
@@ -56,6 +57,6 @@ pub(super) fn save(path: &Path, cursor: &str) -> Result<(), Failure> {
     };
     write().map_err(|cause: io::Error| {
         let message = format!("cannot write {}: {cause}", path.display());
-        Failure::new("cli/write", Fault::Usage, message)
+        Failure::of(CliCode::Write, message)
     })
 }

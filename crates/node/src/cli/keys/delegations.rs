@@ -1,6 +1,5 @@
 //! `key request | delegate | accept`: delegation from an account whose key is on another machine.
 
-use overlane_core::Fault;
 use overlane_core::identity::{Delegation, DelegationRequest, KeyKind, Life};
 use overlane_daemon::api::{Client, DelegateeReport, Nothing, instant, operations as op};
 use overlane_runtime::home::{DelegatedKey, Home, HomeError};
@@ -11,6 +10,7 @@ use super::super::config::config;
 use super::super::output::{Done, Failure, Output};
 use super::super::{ask, only_if_running, replay};
 use super::opening;
+use crate::cli::explain::CliCode;
 
 /// The output for a delegation that is requested, granted or accepted.
 #[derive(Serialize)]
@@ -68,7 +68,7 @@ pub(super) fn delegate(
             "the request is for {} days, but the limit is {days}; request a shorter period or raise --days",
             asked.div_ceil(DAY_MS)
         );
-        return Err(Failure::new("key/too_long", Fault::RefusedByBound, message));
+        return Err(Failure::of(CliCode::KeyTooLong, message));
     }
     let shown = Shown::of_request(&request);
     let granted = request.grant(&account, replay::now().wall_ms)?;

@@ -4,7 +4,6 @@
 //! A reset fences everything up to now and keeps the floor of sequences. So earlier transactions
 //! stay refused, and no sequence is signed twice.
 
-use overlane_core::Fault;
 use overlane_core::identity::CLOCK_SKEW_MS;
 use overlane_core::replay::record::{FloorRecord, Record, RecordId};
 use overlane_core::replay::restored;
@@ -16,6 +15,7 @@ use serde::Serialize;
 use std::sync::Arc;
 
 use super::{Done, Failure, Opened, Output, Text, now};
+use crate::cli::explain::CliCode;
 use crate::cli::output::span;
 
 #[derive(Serialize)]
@@ -80,11 +80,7 @@ fn read(opened: &mut Opened) -> Result<FloorRecord, Failure> {
         Err(bad) => bad.to_string(),
     };
     let message = format!("the floor record {name} is damaged: {bad}");
-    Err(Failure::new(
-        "replay/floor_unavailable",
-        Fault::StoreFailedClosed,
-        message,
-    ))
+    Err(Failure::of(CliCode::ReplayFloorUnavailable, message))
 }
 
 fn lower(opened: &mut Opened, found: FloorRecord, mail_ms: u64) -> Result<(), StoreError> {

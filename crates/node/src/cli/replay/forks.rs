@@ -3,7 +3,6 @@
 use std::fs;
 use std::path::Path;
 
-use overlane_core::Fault;
 use overlane_core::replay::record::{EVIDENCE_MAX_BYTES, Record};
 use overlane_core::replay::restored;
 use overlane_core::store::RecordName;
@@ -13,6 +12,7 @@ use overlane_daemon::api::instant;
 use serde::Serialize;
 
 use super::{Done, Failure, Opened, Output};
+use crate::cli::explain::CliCode;
 use crate::cli::send::read;
 
 #[derive(Serialize)]
@@ -128,5 +128,5 @@ fn write(folder: &Path, name: RecordName, evidence: &[u8]) -> Result<String, Fai
 
 fn unwritable(path: &Path, cause: &std::io::Error) -> Failure {
     let message = format!("cannot write {}: {cause}", path.display());
-    Failure::new("cli/write", Fault::Usage, message)
+    Failure::of(CliCode::Write, message)
 }

@@ -7,7 +7,6 @@ mod floor;
 mod forks;
 mod recover;
 
-use overlane_core::Fault;
 use overlane_core::replay::inspect::{self, Bound, Figures, RecordLine, Verified};
 use overlane_core::replay::record::Record;
 use overlane_core::replay::{Bad, Fence, Now, restored};
@@ -18,6 +17,7 @@ use overlane_runtime::home::{BackupError, Home, HomeLock, check_start, read_fenc
 use overlane_storage_native::{StoreAdmin, StoreSummary};
 
 use super::args::Replay;
+use super::explain::CliCode;
 use super::output::{Done, Failure, Output, Text};
 
 pub(super) use forks::verify_fork;
@@ -64,7 +64,7 @@ impl Opened {
                 "the node has never run, so {} does not exist yet",
                 path.display()
             );
-            Failure::new("replay/no_store", Fault::Usage, message)
+            Failure::of(CliCode::ReplayNoStore, message)
         })?;
         Ok(Self {
             store: home.open_store(kind)?,

@@ -17,6 +17,7 @@ use serde_json::Value;
 use zeroize::Zeroizing;
 
 use crate::cli::args::Run;
+use crate::cli::explain::CliCode;
 use crate::cli::output::{Done, Failure, Output, READER_GONE, notice};
 use crate::cli::{keys, run};
 
@@ -98,7 +99,7 @@ fn launch(home: &Home, flags: &[String], key_lock: &KeyLock) -> io::Result<Child
 }
 
 fn failed(message: String) -> Failure {
-    Failure::new("cli/start_failed", Fault::Unreachable, message)
+    Failure::of(CliCode::StartFailed, message)
 }
 
 /// Runs the node in the process that [`spawn`] started.

@@ -12,6 +12,7 @@ use overlane_runtime::input::{parse_boolean, shortened_name};
 use overlane_runtime::membership::MembershipError;
 
 use crate::cli::args::Run;
+use crate::cli::explain::CliCode;
 use crate::cli::join::{self, NodeTicket};
 use crate::cli::output::{Done, Failure, Output, notice};
 use crate::cli::tickets::{TICKET_MAX_BYTES, unwrapped};
@@ -69,7 +70,7 @@ fn transient(failure: &Failure) -> Failure {
 }
 
 fn usage(message: impl Into<String>) -> Failure {
-    Failure::new("cli/usage", Fault::Usage, message)
+    Failure::of(CliCode::Usage, message)
 }
 
 fn prepare(home: &Home, args: &Run, output: &Output) -> Result<(), Failure> {

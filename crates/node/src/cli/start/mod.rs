@@ -21,6 +21,7 @@ use serde::Serialize;
 use self::ports::{Ports, check_free};
 use super::args::Start;
 use super::config::config;
+use super::explain::CliCode;
 use super::join::{self, Joined, NodeTicket};
 use super::output::{Done, Failure, Output, Text, notice};
 use super::{ask, identity, keys, members, only_if_running, standby, team};
@@ -210,11 +211,7 @@ impl Steps<'_> {
         }) = running(home)?
         else {
             let message = format!("the node has stopped again; see {log}");
-            return Err(Failure::new(
-                "cli/start_failed",
-                Fault::Unreachable,
-                message,
-            ));
+            return Err(Failure::of(CliCode::StartFailed, message));
         };
         Ok(Started {
             up: true,

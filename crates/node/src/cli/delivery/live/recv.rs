@@ -22,6 +22,7 @@ use crate::cli::args::Recv;
 use crate::cli::delivery::notice;
 use crate::cli::delivery::reading::heading;
 use crate::cli::delivery::stop::Stop;
+use crate::cli::explain::CliCode;
 use crate::cli::no_runtime;
 use crate::cli::output::{Done, Failure, Output, Text, names};
 use crate::cli::watchdog::ask_within;
@@ -52,7 +53,7 @@ pub(in crate::cli) fn recv_live(
 ) -> Result<Done, Failure> {
     if args.timeout == Some(Duration::ZERO) {
         let message = "live messages are never queued, so --timeout 0 would read nothing";
-        return Err(Failure::new("cli/usage", Fault::Usage, message)
+        return Err(Failure::of(CliCode::Usage, message)
             .with_remedy("give a time such as --timeout 5s, or omit the option"));
     }
     let stop = Stop::catch(false).map_err(no_runtime)?;
