@@ -35,7 +35,7 @@ pub mod wire;
 
 pub use backoff::Backoff;
 #[doc(hidden)]
-pub use defect::Defect;
+pub use defect::{ALLOWS_MUTANTS, Defect, check_mutant_request};
 #[doc(hidden)]
 pub use fault::Codes;
 pub use fault::{Coded, Fault};

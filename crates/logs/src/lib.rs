@@ -45,8 +45,6 @@ mod locate;
 mod logs;
 mod meta;
 mod mutant;
-#[doc(hidden)]
-pub mod mutants;
 mod outbox;
 mod output;
 mod recount;

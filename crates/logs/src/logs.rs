@@ -120,14 +120,14 @@ impl<S: LogStore, R: Rules> Logs<S, R> {
     /// Injects a deliberate fault, for mutation testing.
     #[cfg(feature = "testkit")]
     pub fn break_rule(&mut self, mutant: Mutant) {
-        crate::mutants::check_request(true);
+        overlane_core::check_mutant_request(true);
         self.broken = Some(mutant);
     }
 
     /// Whether this fault is injected.
     #[cfg(feature = "testkit")]
     pub fn is_broken(&self, mutant: Mutant) -> bool {
-        crate::mutants::COMPILED && self.broken == Some(mutant)
+        overlane_core::ALLOWS_MUTANTS && self.broken == Some(mutant)
     }
 
     /// No fault is injected without the test kit.

@@ -1,5 +1,5 @@
 //! Deliberate faults for mutation testing. The test suite must detect each one. They can be enabled
-//! only with the `mutants` feature, or with `testkit` and debug assertions.
+//! only with the feature `testkit`, in a build that [allows them](overlane_core::ALLOWS_MUTANTS).
 
 /// A deliberate fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]

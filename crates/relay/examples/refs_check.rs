@@ -2,7 +2,7 @@
 //! mutant and verifies that the checker finds it. Prints the state counts and the shortest trace to
 //! each fault.
 //!
-//! `cargo run --release -p overlane-relay -F mutants --example refs_check -- 4 4`
+//! `cargo run --release -p overlane-relay -F overlane-core/mutants --example refs_check -- 4 4`
 //!
 //! The numbers are the action budgets of the owner and of the other side. A third argument limits
 //! the states of each model.

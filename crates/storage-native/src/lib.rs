@@ -15,7 +15,7 @@ mod mutant;
 mod queues;
 mod refs;
 pub mod repair;
-#[cfg(any(test, feature = "suites"))]
+#[cfg(any(test, feature = "testkit"))]
 pub mod testkit;
 pub mod vfs;
 mod wal;

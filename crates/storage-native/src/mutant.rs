@@ -2,7 +2,7 @@
 //! `broken!` is the constant `false`.
 
 /// One way to break a store. Each omits a step that might look unnecessary.
-#[cfg(any(test, feature = "suites"))]
+#[cfg(any(test, feature = "testkit"))]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mutant {
     /// The folder is never flushed.
@@ -45,14 +45,11 @@ pub enum Mutant {
     RecentStays,
 }
 
-#[cfg(any(test, feature = "suites"))]
+#[cfg(any(test, feature = "testkit"))]
 mod active {
     use std::cell::Cell;
 
     use super::Mutant;
-
-    /// The program shares its features with the tests, so `suites` alone must not put a variant into a release.
-    const COMPILED: bool = cfg!(any(test, debug_assertions, feature = "testkit"));
 
     thread_local! {
         static ACTIVE: Cell<Option<Mutant>> = const { Cell::new(None) };
@@ -84,11 +81,8 @@ mod active {
 
         /// Runs `with` while this variant is enabled on the current thread.
         pub fn run<T>(self, with: impl FnOnce() -> T) -> T {
+            overlane_core::check_mutant_request(true);
             ACTIVE.set(Some(self));
-            assert!(
-                is(self),
-                "broken variants need debug assertions or `--features overlane-storage-native/testkit`"
-            );
             let done = with();
             ACTIVE.set(None);
             done
@@ -96,21 +90,21 @@ mod active {
     }
 
     pub(crate) fn is(mutant: Mutant) -> bool {
-        COMPILED && ACTIVE.get() == Some(mutant)
+        overlane_core::ALLOWS_MUTANTS && ACTIVE.get() == Some(mutant)
     }
 }
 
-#[cfg(any(test, feature = "suites"))]
+#[cfg(any(test, feature = "testkit"))]
 pub(crate) use active::is;
 
 /// Whether the named variant is enabled. Always `false` outside test builds.
 macro_rules! broken {
     ($mutant:ident) => {{
-        #[cfg(any(test, feature = "suites"))]
+        #[cfg(any(test, feature = "testkit"))]
         {
             crate::mutant::is(crate::mutant::Mutant::$mutant)
         }
-        #[cfg(not(any(test, feature = "suites")))]
+        #[cfg(not(any(test, feature = "testkit")))]
         {
             false
         }

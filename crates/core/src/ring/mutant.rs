@@ -6,7 +6,8 @@
 macro_rules! mutant {
     ($members:expr, $name:ident) => {{
         #[cfg(any(test, feature = "sim"))]
-        let on = $members.mutant == Some($crate::ring::mutant::Mutant::$name);
+        let on =
+            $crate::ALLOWS_MUTANTS && $members.mutant == Some($crate::ring::mutant::Mutant::$name);
         #[cfg(not(any(test, feature = "sim")))]
         let on = false;
         on
@@ -47,6 +48,7 @@ mod variants {
         /// This ring with a deliberate fault, or with none.
         #[must_use]
         pub fn with_mutant(mut self, mutant: Option<Mutant>) -> Self {
+            crate::check_mutant_request(mutant.is_some());
             self.members.mutant = mutant;
             self
         }

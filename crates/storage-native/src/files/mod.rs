@@ -12,7 +12,7 @@
 //! never overwritten.
 
 mod admin;
-#[cfg(any(test, feature = "suites"))]
+#[cfg(any(test, feature = "testkit"))]
 pub(crate) use envelope::ENVELOPE_BYTES;
 
 use std::collections::BTreeMap;

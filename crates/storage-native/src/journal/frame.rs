@@ -429,7 +429,7 @@ fn cells_of(keys: &Keys, frame: &[u8], names: Vec<Named>) -> Vec<(RecordName, Op
 }
 
 /// The byte ranges of a record's cells in a segment, in block order.
-#[cfg(any(test, feature = "suites"))]
+#[cfg(any(test, feature = "testkit"))]
 pub(super) fn cell_ranges(
     keys: &Keys,
     bytes: &[u8],

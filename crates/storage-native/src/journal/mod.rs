@@ -18,7 +18,7 @@ mod checkpoint;
 pub(crate) mod fields;
 mod frame;
 mod load;
-#[cfg(any(test, feature = "suites"))]
+#[cfg(any(test, feature = "testkit"))]
 mod locate;
 mod make;
 mod open;
@@ -48,10 +48,10 @@ use stage::{Stage, Staged};
 use table::{Entry, Location, Table};
 
 pub use checkpoint::Pace;
-#[cfg(any(test, feature = "suites"))]
+#[cfg(any(test, feature = "testkit"))]
 pub(crate) use locate::locate;
 pub(crate) use make::refuse_used;
-#[cfg(any(test, feature = "suites"))]
+#[cfg(any(test, feature = "testkit"))]
 pub(crate) use snapshot::RECORD_OVERHEAD_BYTES;
 
 /// Applies a series of deltas to a whole record.

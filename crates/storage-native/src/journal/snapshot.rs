@@ -435,7 +435,7 @@ fn read_directory(
 }
 
 /// Where a snapshot holds a record's block.
-#[cfg(any(test, feature = "suites"))]
+#[cfg(any(test, feature = "testkit"))]
 pub(super) fn block_range(bytes: &[u8], name: RecordName) -> Option<std::ops::Range<usize>> {
     let head = [BLOCK_MARKER.as_slice(), &name.0].concat();
     let start = bytes.windows(head.len()).position(|at| at == head)?;

@@ -178,7 +178,7 @@ impl LogsStore {
     }
 
     /// Sends every commit to the database, for the tests of that layer.
-    #[cfg(any(test, feature = "suites"))]
+    #[cfg(any(test, feature = "testkit"))]
     #[must_use]
     pub fn without_log(mut self) -> Self {
         self.front.is_used = false;
@@ -187,7 +187,7 @@ impl LogsStore {
 
     /// Overrides [`LARGE_LOG_ENVELOPES`] and [`RECENT_NAMES_MAX`], so that tests can cross them
     /// often.
-    #[cfg(any(test, feature = "suites"))]
+    #[cfg(any(test, feature = "testkit"))]
     #[must_use]
     pub fn filing(mut self, large_envelopes: usize, recent_max: usize) -> Self {
         (self.recent.large, self.recent.most) = (large_envelopes.max(1), recent_max);

@@ -138,7 +138,7 @@ impl Tables {
     #[cfg(feature = "testkit")]
     #[must_use]
     pub fn broken_by(self, mutants: &[Mutant]) -> Self {
-        overlane_logs::mutants::check_request(!mutants.is_empty());
+        overlane_core::check_mutant_request(!mutants.is_empty());
         Self {
             mutants: Mutants::of(mutants),
             ..self
@@ -147,7 +147,7 @@ impl Tables {
 
     #[cfg(feature = "testkit")]
     fn is(&self, mutant: mutant::Mutant) -> bool {
-        overlane_logs::mutants::COMPILED && self.mutants.contains(mutant)
+        overlane_core::ALLOWS_MUTANTS && self.mutants.contains(mutant)
     }
 
     #[cfg(not(feature = "testkit"))]

@@ -1,5 +1,5 @@
 //! Deliberate faults for mutation testing. The model checker must detect each one. They can be
-//! enabled only with the `mutants` feature, or with `testkit` and debug assertions.
+//! enabled only with the feature `testkit`, in a build that [allows them](overlane_core::ALLOWS_MUTANTS).
 
 /// A deliberate fault.
 #[cfg_attr(
