@@ -4,7 +4,7 @@
 //! replayed messages. A duplicate delivery would create a coin, so the total must never grow. Banks
 //! that credit each payment ten times must fail that check.
 //!
-//! Run it with `cargo run --example simulated`.
+//! Run it with `cargo run --example simulated --features testkit`.
 
 use std::cell::RefCell;
 use std::error::Error;

@@ -148,14 +148,14 @@
 //!
 //! # Features
 //!
-//! All are on by default. The examples above need none of them.
+//! All but `testkit` are on by default. The examples above need none of them.
 //!
 //! | Feature | Adds |
 //! |---|---|
 //! | `daemon` | The local HTTP API (`api`) and log setup (`logs`) |
 //! | `cli` | The `overlane` program; implies `daemon` |
 //! | `postgres` | Stores in PostgreSQL, selected by `postgres.url` |
-//! | `sim` | The deterministic simulator (`testkit`, and the command `overlane sim`) |
+//! | `testkit` | The module `testkit`, which runs an application in the deterministic simulator |
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
@@ -232,7 +232,7 @@ pub mod prelude {
 
 /// Tests an [`Application`](testkit::Application) on many simulated nodes. They run the production
 /// code with a virtual clock, network and disk, and with seeded faults.
-#[cfg(feature = "sim")]
+#[cfg(feature = "testkit")]
 pub mod testkit {
     pub use overlane_sim::{Application, ConfigError, Faults, Outbox, Report, Sim, SimConfig};
 }

@@ -12,7 +12,7 @@ use super::check::Observation;
 use super::link::End;
 use super::names::{Broken, Fault};
 use super::net::Transmission;
-use super::node::{EndId, has_queues};
+use super::node::EndId;
 use super::report::Phase;
 use super::world::{Event, World};
 
@@ -359,7 +359,7 @@ impl World<'_> {
             self.note_dialled_link(node, far, at.1 == 0);
         }
         let dialled = is_by_url && at.1 == 0 && !self.blackout.is_sought(far);
-        let quotas = far.and_then(|far| self.quotas_of(far));
+        let quotas = far.map(|far| self.quotas_of(far));
         let account = far.and_then(|far| Some(self.nodes.get(far)?.key()));
         if let Some(running) = self.running(node) {
             let new = NewLink {
@@ -370,7 +370,7 @@ impl World<'_> {
                 quota: quotas.map(|quotas| quotas.direct.direct_hint()),
                 is_pinned: dialled,
                 is_leaving: leaving,
-                has_fast_path: has_queues(node) && far.is_some_and(has_queues),
+                has_fast_path: true,
                 is_metered: false,
             };
             running.host.link_up(&new, now);

@@ -180,7 +180,7 @@ impl SimConfig {
             broken,
         } = self;
         let mut command = format!(
-            "overlane sim --nodes {nodes} --minutes {minutes} --seed {seed} --faults {faults} \
+            "overlane-sim --nodes {nodes} --minutes {minutes} --seed {seed} --faults {faults} \
              --messages {messages_per_minute} --mails {mails_per_minute} \
              --groups {groups} --references {references_per_minute}"
         );

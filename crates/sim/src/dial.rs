@@ -6,12 +6,12 @@ use overlane_core::lane::SessionConfig;
 use overlane_core::signal::{Answer, Offer, OfferDigest, SIGNAL_TTL_DEFAULT_MS, Source};
 use overlane_core::{Class, Coded, Did};
 use overlane_host::lifecycle::Dial;
+use overlane_peer::LinkId;
 use overlane_peer::driver::SIGNAL_DEADLINE_MS;
 use overlane_peer::driver::link::error::LinkError;
 use overlane_peer::driver::registry::Direction;
 use overlane_peer::driver::registry::HandshakeError;
 use overlane_peer::driver::rule::Mark;
-use overlane_peer::{LinkId, Quota};
 
 use super::link::{End, SimLink};
 use super::names::{Broken, Topology};
@@ -416,8 +416,7 @@ impl World<'_> {
 
     fn session_config(&self, node: usize, jitter_seed: u64) -> SessionConfig {
         let mut config = SessionConfig::new(NETWORK);
-        let quota = self.quotas_of(node).map(|quotas| quotas.direct);
-        config.quota = quota.map_or(config.quota, Quota::direct_hint);
+        config.quota = self.quotas_of(node).direct.direct_hint();
         config.jitter_seed = jitter_seed;
         config
     }

@@ -311,7 +311,6 @@ impl World<'_> {
             Phase::Healing if since_heal_ms <= RESTART_AFTER_MS => {}
             Phase::Healing => {
                 self.advance_blackout();
-                self.advance_night();
                 let missing = self.missing();
                 if missing.is_empty() {
                     self.phase = Phase::Healed;
@@ -319,7 +318,7 @@ impl World<'_> {
                     self.healed_ms = Some(self.now_ms);
                     self.checks.healed(self.now_ms);
                     self.probe();
-                } else if since_heal_ms > self.heals_within_ms() + self.night.lasted_ms {
+                } else if since_heal_ms > self.heals_within_ms() {
                     self.record_violation("healing", missing.join("; "));
                     self.phase = Phase::Over;
                 }

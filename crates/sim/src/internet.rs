@@ -4,6 +4,7 @@
 //! other. It is checked with pings soon after those links are up, whatever the state of the ring, and again without each
 //! server in turn.
 
+mod private;
 mod servers;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,7 +14,6 @@ use overlane_peer::driver::RoutingOptions;
 use overlane_peer::{Ask, AskId};
 
 use crate::lifecycle::LINK_DEAD_WITHIN_MS;
-use crate::node::has_queues;
 use crate::report::Phase;
 use crate::world::{CHECK_EVERY_MS, Event, World};
 use crate::{Sim, Topology};
@@ -38,7 +38,7 @@ pub struct Internet {
 }
 
 impl Internet {
-    /// The flags of `overlane sim` that select these settings.
+    /// The flags of `overlane-sim` that select these settings.
     pub fn flags(self) -> &'static str {
         match self.has_plain_chord {
             true => " --internet --broken plain-chord",
@@ -152,14 +152,12 @@ impl World<'_> {
         })
     }
 
-    /// `None` for a node that routes like an older release.
+    /// `None` in the broken variant whose nodes keep to the ring.
     pub(crate) fn routing_of(&self, node: usize) -> Option<RoutingOptions> {
         let mut options = RoutingOptions::default();
         options.is_listening = self.is_listening(node);
-        let adapts = self
-            .sites
-            .as_ref()
-            .map_or(has_queues(node), |sites| !sites.settings.has_plain_chord);
+        let sites = self.sites.as_ref();
+        let adapts = sites.is_none_or(|sites| !sites.settings.has_plain_chord);
         adapts.then_some(options)
     }
 

@@ -41,7 +41,6 @@ mod mail;
 mod mailbox;
 mod names;
 mod net;
-mod nights;
 mod node;
 mod queue;
 mod readers;
@@ -75,7 +74,6 @@ pub use names::{
     UnknownBrokenAccess, UnknownBrokenDelivery, UnknownBrokenLife, UnknownBrokenRetention,
     UnknownBrokenTurnover, UnknownCondition, UnknownFault, UnknownTopology,
 };
-pub use nights::Nights;
 pub use refs::slow_relays::SlowRelays;
 pub use report::{Counts, GroupCounts, MailCounts, Minute, Phase, ReferenceCounts, Report};
 pub use tiny::TinyLimits;

@@ -170,7 +170,7 @@ impl World<'_> {
                 },
                 limits: Limits::default(),
                 leaves_max: None,
-                quotas: self.quotas_of(number),
+                quotas: Some(self.quotas_of(number)),
                 relaying: Relaying::default(),
                 require_sealed: false,
                 delegating: Delegating::default(),

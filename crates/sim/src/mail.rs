@@ -252,7 +252,6 @@ impl World<'_> {
     /// Passes the mail worker's output to the peer.
     fn handle_mail_worker_output(&mut self, incarnation: Incarnation, mut told: Vec<Told>) {
         let node = incarnation.node;
-        self.delay_first_mail(node, &mut told);
         self.keep_late_mail(node, &mut told);
         let mut failed = false;
         for told in &told {
@@ -354,7 +353,6 @@ impl World<'_> {
             }
             Ok(Arrived::Held(_)) => {
                 self.counts.mail.held += 1;
-                self.night.note_held(digest);
                 "held"
             }
             Err(error) => {
@@ -394,10 +392,7 @@ impl World<'_> {
         }
         match event {
             // The receive queue has taken it already.
-            MailEvent::Waits { digest, .. } if has_queues(node) => {
-                if let Some(&signed) = self.mails.get(&digest) {
-                    self.note_night_arrival(signed);
-                }
+            MailEvent::Waits { .. } if has_queues(node) => {
                 self.counts.mail.waited += 1;
                 self.counts.mail.taken += 1;
             }

@@ -115,7 +115,7 @@ Rollbacks = "rollbacks",
 Clones = "clones",
 /// A queue store loses its latest commits, although they were durable.
 LostTails = "lost-tails",
-/// A node wakes hundreds of times, for a moment each.
+/// A node wakes many times, for a moment each.
 ShortWakes = "short-wakes",
     }
 }
@@ -134,6 +134,10 @@ named! {
         DiscardedEarlyMail = "discarded-early-mail",
         /// A returning sender's messages expire before it has read its inbox.
         HastyExpiry = "hasty-expiry",
+        /// A sender takes any answer of a server to mean that it has every copy.
+        UncheckedCopies = "unchecked-copies",
+        /// A full server evicts a copy for another sender's mail.
+        EvictingServers = "evicting-servers",
         /// A live message is taken whatever its number.
         RepeatedLive = "repeated-live",
         /// A server confirms a retraction, and keeps the mail.
@@ -340,7 +344,7 @@ named! {
         /// An added host fetches posts by their hashes and evicts them as they arrived, as in version 0.5.0.
         HashOrder = "hash-order",
         /// Groups do not see that the disk is nearly full, as in version 0.5.0.
-        BlindDisk = "blind-disk",
+        BlindDisk = "blind-groups",
         /// A start is only a number, and partial members return no posts, as in version 0.6.0.
         NumberedStarts = "numbered-starts",
         /// A member that is invited again gets the key of its absence, as in version 0.6.0.

@@ -39,12 +39,12 @@ use super::store::SimStore;
 /// The network of every simulation.
 pub(super) const NETWORK: NetworkId = NetworkId(7);
 
-/// One node in this many runs like an older release.
-const LEGACY_ONE_IN: usize = 5;
+/// One node in this many has no queues, like one that a program builds without a home.
+const QUEUELESS_ONE_IN: usize = 5;
 
-/// Whether a node has queues, and with them the daily keys, quotas and fast path of a daemon.
+/// Whether a node has queues, and with them daily keys.
 pub(super) fn has_queues(node: usize) -> bool {
-    !(node + 1).is_multiple_of(LEGACY_ONE_IN)
+    !(node + 1).is_multiple_of(QUEUELESS_ONE_IN)
 }
 
 /// The state that survives a restart.

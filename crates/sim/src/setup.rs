@@ -1,9 +1,7 @@
 //! The [`Setup`] of each simulated node. It is the daemon's, except where a field says otherwise.
 
-use overlane_core::Defect;
 use overlane_delivery::QueueLimits;
 use overlane_host::setup::Setup;
-use overlane_relay::inbox::bounds::COPIES_MAX;
 
 use crate::delivery::Leaf;
 use crate::world::World;
@@ -14,15 +12,12 @@ impl World<'_> {
             is_leaf: self.leaf(node).is_some(),
             is_metered: self.leaf(node).is_some_and(|leaf| leaf != Leaf::Default),
             routing: self.routing_of(node),
-            skips_mail_copies: Defect::injected_if(self.night.settings.has_ring_mail_only),
-            expires_hastily: Defect::injected_if(self.night.settings.has_hasty_expiry),
             ..Setup::default()
         };
         if let Some(life) = &self.life {
             return life.configure(node, daemon);
         }
         let limits = self.limits_of(node);
-        let is_team_server = self.delivery.holiday.has_begun() && self.is_server(node);
         Setup {
             // The workloads must reach these limits within minutes.
             queue_limits: self.small_queue_limits(QueueLimits::default()),
@@ -32,11 +27,6 @@ impl World<'_> {
                 .as_ref()
                 .and_then(|scenario| scenario.retention_of(node))
                 .unwrap_or(limits.retention),
-            copies_max: if is_team_server {
-                COPIES_MAX
-            } else {
-                daemon.copies_max
-            },
             // The workload of single transactions does not wait for room, so the peer has to refuse it.
             driver_limits_sends: false,
             ..daemon

@@ -212,7 +212,8 @@ pub(super) struct World<'t> {
     pub(super) ring_checker: RingChecker,
     pub(super) blackout: crate::blackout::Blackout,
     pub(super) slow_relays: crate::refs::slow_relays::Scenario,
-    pub(super) night: crate::nights::Night,
+    /// Each node's membership of a private overlay that never changes. Empty in other scenarios.
+    pub(super) private_gates: Vec<overlane_peer::membership::Gate>,
     pub(super) trace: Trace<'t>,
     pub(super) applications: Applications<'t>,
     pub(super) counts: Counts,
@@ -278,7 +279,7 @@ impl<'t> World<'t> {
             turnover: None,
             ring_checker: RingChecker::default(),
             blackout: Default::default(),
-            night: Default::default(),
+            private_gates: Vec::new(),
             slow_relays: Default::default(),
             trace,
             applications: Applications::default(),

@@ -78,14 +78,13 @@ fn own(targets: &Targets) -> Targets {
 }
 
 /// Public module paths of `overlane-node`, and the targets that their code logs under.
-const ALIASES: [(&str, &str); 7] = [
+const ALIASES: [(&str, &str); 6] = [
     ("overlane_node", "overlane_runtime"),
     ("overlane_node::api", "overlane_daemon::api"),
     ("overlane_node::link", "overlane_link"),
     ("overlane_node::logs", "overlane_daemon::logs"),
     ("overlane_node::peer", "overlane_peer"),
     ("overlane_node::policy", "overlane_peer::policy"),
-    ("overlane_node::sim", "overlane_sim"),
 ];
 
 /// Public module paths of other crates whose code logs under another target.

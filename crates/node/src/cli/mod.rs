@@ -56,8 +56,6 @@ mod send;
 mod service;
 mod share;
 mod signals;
-#[cfg(feature = "sim")]
-mod sim;
 mod standby;
 mod start;
 mod status;
@@ -140,8 +138,6 @@ fn run(
     // These commands need no home.
     match &command {
         Command::Demo => return output.end(demo::demo(&output)),
-        #[cfg(feature = "sim")]
-        Command::Sim(asked) => return output.end(sim::sim(asked, &output)),
         Command::Config(Asked::Explain { key, page }) => {
             return output.end(config::explain(key.as_deref(), *page, &output));
         }
@@ -253,8 +249,6 @@ fn run(
         Command::Completions(asked) => pages::completions(&asked, &output),
         Command::Man(asked) => pages::manual(&asked, &output),
         Command::Demo => demo::demo(&output),
-        #[cfg(feature = "sim")]
-        Command::Sim(asked) => sim::sim(&asked, &output),
     };
     git::warn_of_secrets(&secrets, &home);
     output.end(ended.map_err(|failure| embedded::explain(failure, &home)))

@@ -123,8 +123,6 @@ impl World<'_> {
     pub(crate) fn is_kept_offline(&self, node: usize) -> bool {
         self.offline_until_ms(node) > self.now_ms
             || self.blackout.keeps_down(node)
-            || self.night.keeps_down(node)
-            || self.is_on_holiday(node)
             || self
                 .turnover
                 .as_ref()

@@ -86,7 +86,7 @@ impl World<'_> {
     pub(crate) fn gate_of(&self, node: usize) -> Gate {
         let private = self.home(node).map(|home| &home.gate);
         let open = self.nodes.get(node).map(|node| &node.open_gate);
-        let gate = private.or(self.night.gates.get(node)).or(open);
+        let gate = private.or(self.private_gates.get(node)).or(open);
         gate.cloned().unwrap_or_default()
     }
 
@@ -98,7 +98,11 @@ impl World<'_> {
     /// A node's membership and contacts. The defect `unguarded` omits the membership.
     pub(crate) fn policies_of(&self, node: usize, unguarded: BrokenAccess) -> Policies {
         let mut policies = Policies::default();
-        if let Some(gate) = self.night.gates.get(node).filter(|_| self.access.is_none()) {
+        if let Some(gate) = self
+            .private_gates
+            .get(node)
+            .filter(|_| self.access.is_none())
+        {
             return policies.in_overlay(gate.clone());
         }
         let Some(home) = self.home(node) else {

@@ -236,12 +236,6 @@ impl MailChecker {
         }
     }
 
-    /// Records that a backup has replaced a node's store.
-    pub(crate) fn restored(&mut self, node: Did) {
-        self.over
-            .extend(self.stores.remove(&node).unwrap_or_default().into_keys());
-    }
-
     /// Records the start of a process.
     pub(crate) fn started(&mut self, node: Did) {
         self.near.remove(&node);

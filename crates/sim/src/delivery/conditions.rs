@@ -34,8 +34,6 @@ pub(crate) enum Change {
     Revert(usize),
     /// A node restarts, and then this many times more.
     Wake(usize, u64),
-    /// The same while all other nodes are off.
-    WakeAlone(u64),
     /// Another program frees the space that it took on a node's volume.
     FreeSpace(usize),
     /// A node that takes turns with another stops.
@@ -71,7 +69,9 @@ impl World<'_> {
         for condition in self.delivery.config.conditions().iter() {
             match condition {
                 Condition::RoundTrips => self.net.add_near_paths(),
-                Condition::Turns => self.draw_turns(),
+                Condition::Turns => {
+                    self.delivery.alternating = self.permille(500).then(|| self.any_pair())
+                }
                 _ => self.strike_later(condition),
             }
         }
@@ -95,7 +95,6 @@ impl World<'_> {
     pub(crate) fn change_conditions(&mut self, change: Change) {
         match change {
             Change::Exchange(one, other, rounds) => self.exchange(one, other, rounds),
-            Change::WakeAlone(left) => _ = self.wake_alone(left),
             // Healing has undone the others.
             _ if self.phase != Phase::Faults => {}
             Change::Strike(condition) => {
@@ -156,7 +155,43 @@ impl World<'_> {
         for disk in self.delivery.disks.values() {
             disk.lock().foreign_bytes = 0;
         }
-        self.delivery.turns.alternating = None;
+        self.delivery.alternating = None;
+    }
+
+    /// Restarts a node, and then `left` times more.
+    fn wake_briefly(&mut self, node: usize, left: u64) {
+        self.count_condition(Condition::ShortWakes, &format!("node {node} wakes"));
+        self.kill(node);
+        self.ring_disturbed();
+        self.after(100, Event::Start(node));
+        if left > 0 {
+            let awake_ms = self.between(150, 2_000);
+            self.change_after(awake_ms, Change::Wake(node, left - 1));
+        }
+    }
+
+    fn partner_of(&self, node: usize) -> Option<usize> {
+        let (one, other) = self.delivery.alternating?;
+        (node == one)
+            .then_some(other)
+            .or((node == other).then_some(one))
+    }
+
+    /// Whether a node must stay offline until the one that it alternates with has stopped.
+    pub(crate) fn waits_for_turn(&self, node: usize) -> bool {
+        let partner = self
+            .partner_of(node)
+            .and_then(|partner| self.nodes.get(partner));
+        partner.is_some_and(|partner| partner.running.is_some())
+    }
+
+    /// Limits the visit of a node that has just started, if it alternates with another.
+    pub(super) fn limit_turn(&mut self, node: usize) {
+        if self.partner_of(node).is_some() {
+            self.count_condition(Condition::Turns, &format!("it is node {node}'s turn"));
+            let for_ms = self.between(1_000, 40_000);
+            self.change_after(for_ms, Change::EndTurn(self.incarnation(node)));
+        }
     }
 
     /// For a new link: which side answers late, and by how much.
@@ -192,7 +227,7 @@ impl World<'_> {
                 ..Sent::new(from, to, self.between(bytes_max / 10, bytes_max))
             });
             let batch = batch.collect();
-            if self.worker(from).is_some() && !self.are_strangers(from, to) {
+            if self.worker(from).is_some() {
                 self.send_batch(batch);
             }
         }

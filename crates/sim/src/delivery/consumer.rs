@@ -113,7 +113,6 @@ impl World<'_> {
                         format!("message {serial} has lost its headers"),
                     );
                 }
-                self.end_glance(node, serial);
             }
         }
         self.observe(&Observed::BatchEnded);

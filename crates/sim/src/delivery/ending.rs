@@ -4,10 +4,9 @@ use overlane_core::Class;
 use overlane_core::mail::MAIL_DATA_MAX_BYTES;
 use overlane_delivery::{Request, Until};
 
-use super::holiday::MAY_LEAVE;
 use super::worker::Purpose;
 use crate::Condition;
-use crate::check::queues::{EXPIRY, FULL_MEANS_WAIT, Observed, PROGRESS, STALL, Sent, Serial};
+use crate::check::queues::{FULL_MEANS_WAIT, Observed, PROGRESS, STALL, Sent, Serial};
 use crate::fault_schedule::{DELIVER_WITHIN_MS, REPLICATE_WITHIN_MS};
 use crate::world::World;
 
@@ -30,7 +29,6 @@ const MAIL_MIN_BYTES: usize = 16 * 1024;
 const CRAWL_REPEATS_MAX: u64 = 2;
 
 const SLOW_IS_NOT_DEAD: &str = "a slow line is not a dead one";
-const OFFLINE_FOR_DAYS: &str = "turns suffice";
 
 /// The roles in the test of a full queue.
 const RECEIVER: usize = 0;
@@ -46,8 +44,6 @@ enum Stage {
     Exchange,
     /// A message crosses a slow line in time, and its destination is never called offline.
     Crawl,
-    /// Two nodes take turns online.
-    Turns,
     /// The receiver's consumers pause and one sender fills its share. Both ends report that.
     Flood,
     /// Another sender still gets through, and so do the flooder's acknowledgements.
@@ -56,10 +52,6 @@ enum Stage {
     Rest,
     /// Every message is queried once more.
     Audit,
-    /// A node wakes hundreds of times alone. Its messages then arrive or expire, by their real age.
-    Wakes,
-    /// A laptop is away for longer than mail lasts.
-    Holiday,
     Done,
 }
 
@@ -98,14 +90,8 @@ impl Ending {
 
     /// Whether the stage itself keeps a flow from moving, and judges it by a rule of its own.
     pub(super) fn holds_up(&self, from: usize, to: usize) -> bool {
-        matches!(self.stage, Stage::Turns | Stage::Wakes | Stage::Holiday)
-            || self.crawl.is_some_and(|it| (it.from, it.to) == (from, to))
+        self.crawl.is_some_and(|it| (it.from, it.to) == (from, to))
             || (from == FLOODER && self.pauses(to))
-    }
-
-    /// Gives the stage its full time again.
-    pub(super) fn restart_clock(&mut self, now_ms: u64) {
-        self.since_ms = Some(now_ms);
     }
 }
 
@@ -138,9 +124,9 @@ impl World<'_> {
                     .or_else(|| self.delivery.checks.unacknowledged()),
                 Stage::Done,
             ),
-            // Later stages skip days, which would excuse stranded mail as expired. It would also share the slow line.
-            Stage::Drain | Stage::Audit
-                if self.is_disturbed_after(stage)
+            // Stranded mail would share the slow line.
+            Stage::Drain
+                if self.has_condition(Condition::SlowLines)
                     && self.mail_owed() > 0
                     && self.backlog().is_none() =>
             {
@@ -157,32 +143,14 @@ impl World<'_> {
             Stage::Crawl => (
                 SLOW_IS_NOT_DEAD,
                 self.follow_crawl(elapsed_ms),
-                Stage::Turns,
+                Stage::Flood,
             ),
-            Stage::Turns => (OFFLINE_FOR_DAYS, self.follow_script(), Stage::Flood),
             Stage::Flood => (FULL_MEANS_WAIT, self.unreported_flood(), Stage::Bypass),
             Stage::Bypass => (FULL_MEANS_WAIT, self.pending(|_| false), Stage::Rest),
             Stage::Rest => (PROGRESS, self.unrest(), Stage::Audit),
-            Stage::Audit if self.has_condition(Condition::ShortWakes) => {
-                (PROGRESS, None, Stage::Wakes)
-            }
-            // All nodes have restarted, so the time that mail had after the healing says nothing.
-            Stage::Wakes if self.unsettled_reading().is_none() && self.mail_owed() > 0 => {
-                (PROGRESS, Some("mail is not fetched".to_owned()), stage)
-            }
-            Stage::Wakes => (
-                EXPIRY,
-                self.unsettled_reading()
-                    .or_else(|| self.delivery.checks.unacknowledged()),
-                Stage::Done,
-            ),
-            Stage::Holiday => {
-                limit_ms = REPLICATE_WITHIN_MS;
-                (MAY_LEAVE, self.follow_holiday(), Stage::Done)
-            }
             Stage::Audit | Stage::Done => (PROGRESS, None, Stage::Done),
         };
-        // A visit that has just met its goal has given the stage its full time again.
+        // A slow transfer that is repeated has given the stage its full time again.
         let is_renewed = self.delivery.ending.since_ms == Some(self.now_ms);
         match obstacle {
             None => self.enter(next),
@@ -199,31 +167,12 @@ impl World<'_> {
         true
     }
 
-    /// Whether a slow line or a jump in time follows this stage.
-    fn is_disturbed_after(&self, stage: Stage) -> bool {
-        match stage {
-            Stage::Drain => {
-                self.has_condition(Condition::SlowLines) || self.has_condition(Condition::Turns)
-            }
-            _ => self.has_condition(Condition::ShortWakes),
-        }
-    }
-
     fn enter(&mut self, stage: Stage) {
         match stage {
             Stage::Exchange if !self.has_condition(Condition::Bulk) => {
                 return self.enter(Stage::Crawl);
             }
-            Stage::Done
-                if self.night.settings.has_holiday
-                    && self.delivery.ending.stage != Stage::Holiday =>
-            {
-                return self.enter(Stage::Holiday);
-            }
             Stage::Crawl if !self.has_condition(Condition::SlowLines) => {
-                return self.enter(Stage::Turns);
-            }
-            Stage::Turns if !self.has_condition(Condition::Turns) || !self.config.has_mail() => {
                 return self.enter(Stage::Flood);
             }
             _ => {}
@@ -239,7 +188,7 @@ impl World<'_> {
         self.note_delivery(RECEIVER, &format!("stage {stage:?}"));
         let nodes = 0..self.nodes.len();
         match stage {
-            Stage::Drain | Stage::Holiday => {}
+            Stage::Drain => {}
             Stage::Exchange => {
                 for _ in 0..EXCHANGES.0 {
                     let (one, other) = self.any_pair();
@@ -247,7 +196,6 @@ impl World<'_> {
                 }
             }
             Stage::Crawl => self.delivery.ending.crawl = self.begin_crawl(),
-            Stage::Turns => self.begin_script(),
             Stage::Flood => {
                 self.enlarge_disks();
                 let bytes = self.delivery.budgets.queue_bytes / 10;
@@ -292,7 +240,6 @@ impl World<'_> {
                     }
                 }
             }
-            Stage::Wakes => self.begin_lonely_wakes(),
             Stage::Done => self.observe(&Observed::End),
         }
     }
@@ -300,9 +247,7 @@ impl World<'_> {
     /// `None` if the drawn nodes have no link.
     fn begin_crawl(&mut self) -> Option<Crawl> {
         let (from, to) = self.any_pair();
-        let link = self
-            .link_between(from, to)
-            .filter(|_| !self.are_strangers(from, to))?;
+        let link = self.link_between(from, to)?;
         self.enlarge_disks();
         let bytes = self.slow_down(from, to) * CRAWL_MS / 1_000;
         let bytes = bytes.min(self.delivery.budgets.queue_bytes * 2 / 5);

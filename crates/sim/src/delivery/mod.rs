@@ -10,12 +10,9 @@ mod control;
 mod disk;
 mod ending;
 mod fleet;
-mod holiday;
 mod producer;
 mod rollback;
 mod transport;
-mod turns;
-mod wakes;
 mod watch;
 mod worker;
 
@@ -223,9 +220,8 @@ pub(crate) struct Workload {
     /// Transactions that arrived between a backup and its restore.
     rolled_back: BTreeSet<TransactionDigest>,
     snapshots: BTreeMap<usize, rollback::Snapshot>,
-    turns: turns::Turns,
-    wakes: wakes::Wakes,
-    pub(crate) holiday: holiday::Holiday,
+    /// The pair that is never online together during the faults.
+    alternating: Option<(usize, usize)>,
     /// The nodes whose clock has been behind since their first start, or since a downtime that hid the error.
     always_behind: BTreeSet<usize>,
     /// How much time the outages had skipped when each node last started with a clock that was not behind.

@@ -12,7 +12,7 @@ use crate::check::queues::Observed;
 use crate::check::{Observation, Signed};
 use crate::node::{NETWORK, has_queues};
 use crate::world::World;
-use crate::{APPLICATIONS_NAMESPACE, BrokenDelivery};
+use crate::{APPLICATIONS_NAMESPACE, BrokenDelivery, BrokenLife};
 
 fn is_acknowledgement(frame: &Bytes) -> bool {
     matches!(Frame::decode(frame), Ok(Frame::Ack(_)))
@@ -37,7 +37,7 @@ impl World<'_> {
 
     /// Gives the queues an input from their peer.
     pub(crate) fn feed_queues(&mut self, node: usize, mut input: Input) {
-        self.break_holiday(&mut input);
+        self.break_mail_input(&mut input);
         if self.tamper(node, &mut input).is_none() {
             return;
         }
@@ -153,7 +153,7 @@ impl World<'_> {
     /// Gives a report of the queues to their host.
     pub(super) fn report_queues(&mut self, node: usize, mut report: Report) {
         if let Report::QueueRound(round) = &mut report {
-            if self.night.settings.has_discarded_early_mail
+            if self.breaks_life(BrokenLife::DiscardedEarlyMail)
                 && let Some(allowance) = &mut round.allowance
             {
                 allowance.take_mail_requests();

@@ -118,8 +118,7 @@ impl World<'_> {
     pub(crate) fn small_queue_limits(&self, limits: QueueLimits) -> QueueLimits {
         let budgets = self.delivery.budgets;
         let limits = limits.outbox_bytes(budgets.outbox_bytes).failures_max(2);
-        // The files of a holiday can exceed the small budget.
-        let fills_queues = self.delivery.config.per_minute > 0 || self.night.settings.has_holiday;
+        let fills_queues = self.delivery.config.per_minute > 0;
         if fills_queues && !self.delivery.is_broken(BrokenDelivery::UnboundedQueue) {
             return limits.queue_bytes(budgets.queue_bytes);
         }
@@ -408,7 +407,6 @@ impl World<'_> {
                         .reports
                         .named
                         .extend(status.retried_as.map(|id| (serial, id)));
-                    self.note_promise(serial, &status);
                     self.status_reported(node, serial, status.state);
                 }
             }

@@ -3,6 +3,8 @@
 //! Faults need several particular steps to meet, which a uniform choice among all verbs rarely achieves. So most seeds
 //! take one pair of machines and a few related verbs. Sizes lie on both sides of the limits that apply to them.
 
+mod absences;
+
 use overlane_delivery::{BATCH_MAX, BODY_MAX_BYTES, PART_BYTES};
 use overlane_relay::inbox::bounds::{COPIES_MAX, INBOX_MAILS};
 use overlane_storage_native::disk::Seeded;
@@ -130,6 +132,9 @@ pub(super) fn steps(seed: u64) -> Vec<Step> {
         slept_hours: 0,
     };
     draw.add(Verb::Seed, Who::Server, [seed, 0]);
+    if draw.absence(seed) {
+        return draw.steps;
+    }
     let is_wide = draw.permille(80);
     let mut verbs = Vec::new();
     for _ in 0..if is_wide { TOPICS.len() } else { 2 } {

@@ -362,15 +362,27 @@ impl<'t> Run<'_, 't> {
         Some(())
     }
 
-    /// Skips time with every machine off. Those that were on start again, the laptops after the servers have linked.
+    /// Skips time with every machine off.
     pub(super) fn sleep(&mut self, duration_ms: u64) -> Option<()> {
+        self.outage(|run| {
+            run.world.switch_off(duration_ms);
+            Some(())
+        })
+    }
+
+    /// Runs `switch_off`, which must end every process. The machines that were on start again, the laptops after the
+    /// servers have linked.
+    pub(super) fn outage(
+        &mut self,
+        switch_off: impl FnOnce(&mut Self) -> Option<()>,
+    ) -> Option<()> {
         self.finish_restart()?;
         let awake = Vec::from_iter(self.everybody().into_iter().filter(|&who| self.is_on(who)));
         for &who in &awake {
             self.save_shared_mark(who);
             self.note_end(who);
         }
-        self.world.switch_off(duration_ms);
+        switch_off(self)?;
         // No link has an end that could mistake it for alive.
         self.upset_ms = None;
         for &server in awake.iter().filter(|who| who.is_server()) {

@@ -12,7 +12,7 @@
 //! | `machines`, `restarts` | Lines, starts and stops, also in the middle of a step |
 //! | `conditions`, `room` | Whether a promise applies: its time, and the room at the servers |
 //! | `letters` | What users were told about their messages |
-//! | `sending`, `by_name`, `receiving`, `progress`, `job`, `group`, `team`, `live`, `presence`, `history` | The other steps, each with its checks |
+//! | `sending`, `by_name`, `receiving`, `progress`, `job`, `group`, `team`, `live`, `presence`, `history`, `wakes` | The other steps, each with its checks |
 
 mod by_name;
 mod conditions;
@@ -38,6 +38,7 @@ mod shrink;
 mod stage;
 mod steps;
 mod team;
+mod wakes;
 
 use std::fmt;
 use std::str::FromStr;
@@ -99,7 +100,7 @@ impl Life {
     pub fn command(&self) -> String {
         let broken = self.broken.map(|broken| format!(" --broken {broken}"));
         let broken = broken.unwrap_or_default();
-        format!("overlane sim --life{broken} --steps '{self}'")
+        format!("overlane-sim --life{broken} --steps '{self}'")
     }
 
     /// Runs the steps.

@@ -3,7 +3,7 @@
 use overlane_delivery::{PART_BYTES, QueueLimits};
 
 use super::conditions::PATIENCE_MS;
-use super::coverage::{CONFIRMED, FULL, MAY_LEAVE, ROOM};
+use super::coverage::{CONFIRMED, DURABLE, FULL, MAY_LEAVE, ROOM};
 use super::letters::{EXPIRY_MARGIN_MS, Letter};
 use super::room::SPARE_MAILS;
 use super::run::Run;
@@ -160,7 +160,8 @@ impl Run<'_, '_> {
         })
     }
 
-    /// Runs a consumer until the node has its promised mail, and the confirmations of its own.
+    /// Runs a consumer until the node has its promised mail and the confirmations of its own, and its overdue
+    /// messages have expired.
     pub(super) fn stay_online(&mut self, who: Who) -> Option<()> {
         let servers = Vec::from_iter(
             self.servers()
@@ -182,6 +183,12 @@ impl Run<'_, '_> {
             .filter(|letter| letter.to == who && !letter.is_collected);
         let transfer_ms = self.transfer_ms(who, waiting.map(Letter::stored_bytes).sum());
         let is_answered = self.is_answered(who) && self.is_calm() && !self.has_late_mail(who);
+        // A link must confirm the clock, and every server may hold a confirmation.
+        let can_expire = is_answered && !who.is_server() && servers == self.servers();
+        let overdue = self.letters.indices(|letter| {
+            let is_overdue = self.world.true_ms() > letter.expires_ms() + EXPIRY_MARGIN_MS;
+            can_expire && letter.from == who && letter.is_pending() && is_overdue
+        });
         let spare_ms = IMPATIENCE_MS.saturating_sub(transfer_ms);
         let leeway = self.leeway(if is_answered { spare_ms } else { 0 });
         let began_ms = self.world.now_ms;
@@ -199,6 +206,7 @@ impl Run<'_, '_> {
                 .any(|letter| !letter.is_seen())
                 || unconfirmed
                     .iter()
+                    .chain(&overdue)
                     .filter_map(|&index| self.letters.all.get(index))
                     .any(Letter::is_pending);
             let limit_ms = match (is_missing, is_reachable(self)) {
@@ -235,6 +243,14 @@ impl Run<'_, '_> {
             if is_due && letter.is_pending() && self.awaits_confirmation(&letter) {
                 self.check(CONFIRMED, false, |_| {
                     format!("{who} is online, but gets no confirmation of {letter:?}")
+                });
+            }
+        }
+        for index in overdue {
+            let letter = self.letter(index)?;
+            if has_had_time || !letter.is_pending() {
+                self.check(DURABLE, !letter.is_pending(), |_| {
+                    format!("{who} is online, but {letter:?} outlives its time")
                 });
             }
         }

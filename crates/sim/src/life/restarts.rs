@@ -1,5 +1,8 @@
 //! A server or a host restarts in the middle of another machine's step, or returns with older mail.
 
+use overlane_storage_native::disk::Image;
+
+use super::conditions::CALM_MS;
 use super::run::{CALL_MS, Run};
 use super::steps::{Step, Verb, Who};
 use crate::world::{Event, World};
@@ -117,23 +120,55 @@ impl Run<'_, '_> {
         if from == server || !self.is_on(server) {
             return Some(());
         }
-        self.stop(server)?;
-        self.survey();
-        let backup = self.world.nodes.get(server.node())?.mail.image();
-        self.start(server)?;
+        let backup = self.back_up_mail(server)?;
         self.as_program(from, |run| {
             run.await_link(from);
             run.cancel_all(from, to)?;
             run.pass(RETRACTING_MS + 8 * run.round_trip_ms(from));
             Some(())
         })?;
+        self.restore_mail(server, from, &backup)
+    }
+
+    /// Copies a server's mail store, lets a sender deposit a message, and puts the copy back while the sender is online.
+    /// Only the sender can bring the mail back, so it must not keep its promise without doing so.
+    pub(super) fn send_before_restore(&mut self, from: Who, to: Who, bytes: u64) -> Option<()> {
+        self.finish_restart()?;
+        let server = self.server_of(from);
+        if from == server || !self.is_on(server) {
+            return Some(());
+        }
+        let backup = self.back_up_mail(server)?;
+        self.as_program(from, |run| {
+            let draft = run.draft(from, to, bytes)?;
+            let Some(index) = run.submit(draft)? else {
+                return Some(());
+            };
+            run.await_promise(index)?;
+            run.restore_mail(server, from, &backup)?;
+            run.await_link(from);
+            run.pass(CALM_MS);
+            run.survey();
+            // The user asks again before leaving, and relies only on that answer.
+            run.letters.all.get_mut(index)?.promise = None;
+            run.query(index)?;
+            run.await_promise(index)
+        })
+    }
+
+    fn back_up_mail(&mut self, server: Who) -> Option<Image> {
         self.stop(server)?;
         self.survey();
-        self.world
-            .nodes
-            .get_mut(server.node())?
-            .mail
-            .revert(&backup);
+        let backup = self.world.nodes.get(server.node())?.mail.image();
+        self.start(server)?;
+        Some(backup)
+    }
+
+    /// Puts back a copy of a server's mail store. Since it was taken, `from` has run beside the machines that are on.
+    fn restore_mail(&mut self, server: Who, from: Who, backup: &Image) -> Option<()> {
+        self.stop(server)?;
+        self.survey();
+        self.world.nodes.get_mut(server.node())?.mail.revert(backup);
         // The backup lacks the mail that was deposited since, and has the mail that was fetched since.
         let mut has_run = self.everybody();
         has_run.retain(|&who| who == from || who == server || self.is_on(who));

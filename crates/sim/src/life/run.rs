@@ -128,12 +128,14 @@ impl<'w, 't> Run<'w, 't> {
             Verb::PowerCut => self.crash(who, World::cut_power)?,
             Verb::Wait => self.pass(amount * 1_000),
             Verb::Sleep => self.sleep(amount * HOUR_MS)?,
+            Verb::Wake => self.wake_alone(who, other, amount)?,
             Verb::Restore => self.go_back(who, other, true, Self::forget_exchange)?,
             Verb::Revert => self.go_back(who, other, false, Self::forget_exchange)?,
             Verb::RepeatAfterRestore => self.go_back(who, other, true, Self::repeat_lost)?,
             Verb::RepeatAfterRevert => self.go_back(who, other, false, Self::repeat_lost)?,
             Verb::BecomeLeaf => self.become_leaf(who)?,
             Verb::CancelBeforeRestore => self.cancel_before_restore(who, other)?,
+            Verb::SendBeforeRestore => self.send_before_restore(who, other, amount)?,
             Verb::Send | Verb::Queue | Verb::SendBriefly | Verb::Invoice => {
                 self.as_program(who, |run| run.send(step))?
             }

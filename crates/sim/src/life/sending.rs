@@ -104,7 +104,7 @@ impl Run<'_, '_> {
     }
 
     /// Sends a draft, and returns its index if it was accepted.
-    fn submit(&mut self, letter: Letter) -> Option<Option<usize>> {
+    pub(super) fn submit(&mut self, letter: Letter) -> Option<Option<usize>> {
         let messages = (0..letter.count as u32).map(|position| message_of(&letter, position));
         let request = Request::Send(self.world.account_of(letter.to.node())?, messages.collect());
         match self.call(letter.from, request)? {

@@ -32,7 +32,7 @@ pub struct ShortRuns {
 }
 
 impl ShortRuns {
-    /// The flags of `overlane sim` that select these settings.
+    /// The flags of `overlane-sim` that select these settings.
     pub fn flags(self) -> &'static str {
         if self.is_hasty {
             " --short-runs --broken hasty-runs"

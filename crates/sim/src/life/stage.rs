@@ -3,8 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use overlane_core::{Defect, TransactionDigest};
-use overlane_delivery::{DeliveryError, QueueLimits, Response};
+use overlane_delivery::wire::Frame;
+use overlane_delivery::{DeliveryError, Input, QueueLimits, Response, Stock};
 use overlane_host::setup::Setup;
+use overlane_logs::{LogId, LogStore as _, SEPARATE_SLOT};
 use overlane_peer::groups::{GroupsError, Reply};
 use overlane_peer::inbox::{Job, Told, Work};
 use overlane_relay::inbox::CopyFrame;
@@ -72,6 +74,10 @@ impl Stage {
             setup.queue_limits = limits;
         }
         setup.is_leaf |= self.leaves.contains(&node);
+        setup.skips_mail_copies =
+            Defect::injected_if(self.life.broken == Some(BrokenLife::RingMailOnly));
+        setup.expires_hastily =
+            Defect::injected_if(self.life.broken == Some(BrokenLife::HastyExpiry));
         setup.repeats_live =
             Defect::injected_if(self.life.broken == Some(BrokenLife::RepeatedLive));
         setup.keeps_silent_members =
@@ -92,15 +98,6 @@ impl Sim<'_> {
         world.config.faults = Faults::none();
         // That checker reads the stores, and expects a network that heals.
         world.checks.mail = None;
-        let defects = &mut world.night.settings;
-        match life.broken {
-            Some(BrokenLife::RingMailOnly) => defects.has_ring_mail_only = true,
-            Some(BrokenLife::ChainedExpiry) => defects.has_chained_expiry = true,
-            Some(BrokenLife::DiscardedEarlyMail) => defects.has_discarded_early_mail = true,
-            Some(BrokenLife::HastyExpiry) => defects.has_hasty_expiry = true,
-            // The others act where a node or a step meets them.
-            _ => {}
-        }
         world.life = Some(Stage {
             life,
             coverage: Coverage::default(),
@@ -169,6 +166,44 @@ impl World<'_> {
             *frame = retraction.to_bytes();
         }
         work
+    }
+
+    /// Applies the broken variant in which a full server evicts the latest copy of another sender.
+    pub(crate) fn break_full_server(&mut self, node: usize, job: &Job) -> Option<()> {
+        if self.breaks_life(BrokenLife::EvictingServers)
+            && let Job::Deposit { owner, by, .. } = job
+            && by.slot == SEPARATE_SLOT
+        {
+            let room = self.life.as_ref()?.life.room().0;
+            let log = LogId::copies(owner);
+            let worker = self.running(node)?.mail.as_mut()?;
+            let logs = worker.machine.keeper.inboxes().logs();
+            // A server declines a large sender's mail just before its room is used up.
+            if logs.size(&log).ok()?.0 + room / 32 + 1 >= room {
+                let entries = logs.store().entries(&log, 0, usize::MAX).ok()?;
+                let victim = entries.iter().rfind(|entry| entry.author != by.account)?;
+                logs.remove(&log, &victim.id).ok()?;
+            }
+        }
+        Some(())
+    }
+
+    /// Applies the broken variants that mislead the queues about mail.
+    pub(crate) fn break_mail_input(&self, input: &mut Input) {
+        match input {
+            Input::Checked { stock, .. } if self.breaks_life(BrokenLife::UncheckedCopies) => {
+                *stock = Stock::Complete
+            }
+            // Mail that seems new waits for the mail before it.
+            Input::Arrival(arrival) if self.breaks_life(BrokenLife::ChainedExpiry) => {
+                if let Some(mail) = &mut arrival.source.mail
+                    && matches!(Frame::decode(&arrival.body), Ok(Frame::Bundle(bundle)) if bundle.from > 0)
+                {
+                    mail.held_ms = arrival.source.received_ms;
+                }
+            }
+            _ => {}
+        }
     }
 
     /// Takes a node's late mail out of the outputs of its mail worker.

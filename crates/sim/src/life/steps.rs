@@ -100,11 +100,13 @@ verbs! {
     BecomeLeaf = "A becomes a leaf";
     Wait = "N seconds pass", 3_600;
     Sleep = "all sleep for N hours", 30 * 24;
+    Wake = "A wakes N times alone with readings for B", 400;
     Restore = "A is restored after an exchange with B";
     Revert = "A is reverted after an exchange with B";
     RepeatAfterRestore = "A is restored before B repeats a message";
     RepeatAfterRevert = "A is reverted before B repeats a message";
     CancelBeforeRestore = "A cancels all messages to B before the server is restored";
+    SendBeforeRestore = "A sends B N bytes before the server is restored", BYTES;
 
     Send = "A sends B N bytes", BYTES;
     Queue = "A queues N bytes for B", BYTES;

@@ -40,7 +40,7 @@ pub struct SlowRelays {
 }
 
 impl SlowRelays {
-    /// The flags of `overlane sim` that select these settings.
+    /// The flags of `overlane-sim` that select these settings.
     pub fn flags(self) -> &'static str {
         match self.is_eager {
             true => " --slow-relays --broken eager-retransmission",
@@ -135,10 +135,7 @@ impl World<'_> {
             *readers.first()?
         };
         for &node in readers.iter().chain([&owner]) {
-            // Some readers run an older release, whose probes the owner must see through.
-            if self.slow_relays.settings.is_eager
-                || end == NarrowEnd::Reader && node != owner && self.permille(500)
-            {
+            if self.slow_relays.settings.is_eager {
                 let now = self.now_at(node);
                 self.running(node)?
                     .host

@@ -149,14 +149,13 @@ impl World<'_> {
         }
     }
 
-    /// `None` for a node that has the fixed quota of an older release.
-    pub(crate) fn quotas_of(&self, node: usize) -> Option<Quotas> {
+    pub(crate) fn quotas_of(&self, node: usize) -> Quotas {
         let mut quotas = Quotas::default();
-        let Some(quota) = self.limits_of(node).quota else {
-            return crate::node::has_queues(node).then_some(quotas);
-        };
-        (quotas.direct, quotas.relayed) = (quota, quota);
-        Some(quotas)
+        if let Some(quota) = self.limits_of(node).quota {
+            quotas.direct = quota;
+            quotas.relayed = quota;
+        }
+        quotas
     }
 
     /// Whether a node refuses a stream only because its replay table was made tiny.

@@ -80,3 +80,20 @@ fn sim_a_team_does_not_outlive_its_server_if_spares_are_untested() {
         quiet(seed, false).with_internet(internet)
     });
 }
+
+#[test]
+#[ignore = "slow"]
+fn sim_copies_at_servers_survive_every_fault() {
+    let config = SimConfig {
+        nodes: 8,
+        minutes: 1,
+        messages_per_minute: 1,
+        groups: 0,
+        references_per_minute: 0,
+        ..SimConfig::default()
+    };
+    let sim = Sim::new(config).unwrap().with_internet(Internet::default());
+    let report = sim.with_private_overlay().run(|_| ());
+    assert_eq!(report.first, []);
+    assert!(report.counts.mail.held > 0);
+}

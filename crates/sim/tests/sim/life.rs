@@ -401,6 +401,16 @@ fn sim_a_life_catches_each_broken_variant() {
                 "ann sends ben 100 bytes that expire in 3600 seconds; ben stays online; all sleep for 2 hours; \
                  ann stays online",
             ),
+            BrokenLife::UncheckedCopies => (
+                "the sender may leave",
+                "ann sends ben 100 bytes before the server is restored; ben stays online",
+            ),
+            BrokenLife::EvictingServers => (
+                "the sender may leave",
+                "servers keep 12 mails for 24 hours; ann sends ben 100 bytes; cat sends ben 270000 bytes; \
+                 cat sends ben 100 bytes; cat sends ben 100 bytes; cat sends ben 100 bytes; cat sends ben 100 bytes; \
+                 ben stays online",
+            ),
             BrokenLife::RepeatedLive => (
                 "live messages are fresh, and never repeated",
                 "servers repeat live frames; ann streams 20 live messages to ben",
@@ -526,6 +536,26 @@ fn sim_a_restored_server_keeps_no_cancelled_mail() {
     assert_keeps(
         "ended mail frees its room",
         "ann sends ben 300000 bytes; ann cancels all messages to ben before the server is restored; ann stays online",
+    );
+}
+
+#[test]
+#[ignore = "slow"]
+fn sim_messages_expire_by_their_real_age_after_lonely_wakes() {
+    let steps =
+        "ann wakes 300 times alone with readings for ben; ben stays online; ann stays online";
+    assert_keeps("the sender may leave", steps);
+    assert_keeps("arrived means delivered", steps);
+}
+
+#[test]
+#[ignore = "slow"]
+fn sim_turns_suffice_although_a_break_outlasts_the_mail() {
+    assert_keeps(
+        "arrived means delivered",
+        "servers keep 64 mails for 24 hours; ann sends ben 100 bytes; \
+         ann sends ben 100 bytes that expire in 86400 seconds; all sleep for 48 hours; ann stays online; \
+         ben stays online; ann stays online",
     );
 }
 

@@ -1,6 +1,6 @@
 //! The simulator: seeds replay exactly, honest runs violate no invariant, and defects are detected.
 //!
-//! More seeds by command: `overlane sim --seed 1 --seeds 400`.
+//! More seeds by command: `overlane-sim --seed 1 --seeds 400`.
 
 #![allow(
     clippy::expect_used,
@@ -14,8 +14,9 @@ mod blackout;
 mod delivery;
 mod internet;
 mod life;
-mod nights;
 mod pins;
+#[cfg(feature = "cli")]
+mod program;
 mod services;
 mod short_runs;
 mod slow_relays;

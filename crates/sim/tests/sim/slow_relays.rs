@@ -1,6 +1,6 @@
 //! Relayed fetches over slow lines.
 
-use overlane_sim::{Faults, Internet, Nights, Sim, SimConfig, SlowRelays};
+use overlane_sim::{Faults, Internet, Sim, SimConfig, SlowRelays};
 
 use crate::catch;
 
@@ -50,7 +50,7 @@ fn sim_a_request_that_times_out_behind_a_transfer_keeps_its_route() {
     let sim = Sim::new(config)
         .unwrap()
         .with_internet(Internet::default())
-        .with_nights(Nights::default())
+        .with_private_overlay()
         .with_slow_relays(SlowRelays::default());
     assert_eq!(sim.run(|_| ()).first, []);
 }
