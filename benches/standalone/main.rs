@@ -25,19 +25,14 @@ use overlane_storage_native::admission::{Options, Receiver, Sender, Senders};
 const RECEIVER: Did = Did([2; 20]);
 const BODY: [u8; 100] = [b'x'; 100];
 
-/// So many senders all get a key table.
 const MANY: usize = 4_096;
-
-/// Most of so many senders get none.
 const CROWD: usize = 20_000;
 
-/// The requests after which a sender has earned its key table. The first comes before its delegation is cached.
-const WARM_UP_REQUESTS: usize = 9;
-
 /// Each row's name, its senders, the requests that a sender signs together, and those of one call.
-const ROWS: [(&str, usize, usize, usize); 7] = [
+const ROWS: [(&str, usize, usize, usize); 8] = [
     ("runs", 1, 512, 512),
     ("runs", 1, 64, 64),
+    ("single", 1, 1, 512),
     ("single", 1, 1, 64),
     ("single", 1, 1, 1),
     ("senders_4096_runs", MANY, 64, 512),
@@ -75,7 +70,7 @@ fn admit(receiver: &Receiver, frames: &[Vec<u8>]) {
     assert!(receiver.admit_all(frames).iter().all(Result::is_ok));
 }
 
-/// Opens a receiver on disk that has already admitted requests from each of its senders.
+/// Opens a receiver on disk that has already admitted a request from each of its senders.
 fn warm_receiver(folder: &Path, senders: usize) -> (Receiver, Vec<Sender>) {
     let senders = Vec::from_iter((0..senders).map(sender));
     let receiver = Receiver::open(
@@ -84,13 +79,10 @@ fn warm_receiver(folder: &Path, senders: usize) -> (Receiver, Vec<Sender>) {
         Senders::only(senders.iter().map(Sender::did)),
     )
     .expect("the receiver's store needs a writable disk with free space");
-    for round in 0..WARM_UP_REQUESTS {
-        let active = senders.iter().take(if round == 0 { CROWD } else { MANY });
-        admit(
-            &receiver,
-            &Vec::from_iter(active.flat_map(|sender| sign(sender, 1))),
-        );
-    }
+    admit(
+        &receiver,
+        &Vec::from_iter(senders.iter().flat_map(|sender| sign(sender, 1))),
+    );
     (receiver, senders)
 }
 

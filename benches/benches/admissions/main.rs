@@ -28,9 +28,10 @@ use criterion::{
 use live::LivePair;
 use node::Loaded;
 use overlane_core::TransactionDigest;
+use overlane_core::identity::BatchSecret;
 use overlane_core::replay::Window;
 use overlane_core::store::Effect;
-use overlane_core::transaction::Payload;
+use overlane_core::transaction::{Payload, Unverified, verify_batch};
 use overlane_node::NodeBuilder;
 use overlane_storage_native::StoreKind;
 use slow_disk::{Pair, SYNC_DELAY, Traffic};
@@ -267,16 +268,24 @@ fn verification(c: &mut Criterion) {
             BatchSize::SmallInput,
         );
     });
-    let mut batch = vec![(known, verify_context()); 63];
-    batch.push((with_bad_hop_signature(), verify_context()));
-    group.throughput(Throughput::Elements(batch.len() as u64));
-    group.bench_function("batch_with_a_bad_signature", |bencher| {
-        bencher.iter_batched(
-            || batch.clone(),
-            Payload::verify_batch,
-            BatchSize::SmallInput,
+    let secret = BatchSecret::new([1; 32].into());
+    for (name, last) in [
+        ("batch", known.clone()),
+        ("batch_with_a_bad_signature", with_bad_hop_signature()),
+    ] {
+        let payloads = std::iter::repeat_n(known.clone(), 63).chain([last]);
+        let batch = Vec::from_iter(
+            payloads.map(|payload| (Unverified::Payload(payload), verify_context())),
         );
-    });
+        group.throughput(Throughput::Elements(batch.len() as u64));
+        group.bench_function(name, |bencher| {
+            bencher.iter_batched(
+                || batch.clone(),
+                |batch| verify_batch(batch, &secret),
+                BatchSize::SmallInput,
+            );
+        });
+    }
     group.finish();
 }
 

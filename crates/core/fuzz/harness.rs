@@ -4,7 +4,7 @@ use std::path::{Component, Path};
 use std::sync::{Arc, LazyLock};
 
 use overlane_core::group::{Post, PostVerifier, StoredPost};
-use overlane_core::identity::{AccountKey, Delegation, Verified, VerifyContext};
+use overlane_core::identity::{AccountKey, BatchSecret, Delegation, Verified, VerifyContext};
 use overlane_core::lane::bounds::{HELD_DEFAULT_MAX_BYTES, QUEUED_MAX};
 use overlane_core::lane::{ControlFrame, Session, SessionConfig, SessionEvent};
 use overlane_core::manifest::Manifest;
@@ -16,7 +16,9 @@ use overlane_core::replay::Fence;
 use overlane_core::replay::marker::Marker;
 use overlane_core::seal::{SealContext, SealingSecret, open};
 use overlane_core::signal::{Answer, Offer, OfferDigest};
-use overlane_core::transaction::{ForkEvidence, Payload, Series, SignedHeader, Transaction};
+use overlane_core::transaction::{
+    ForkEvidence, Payload, SignedHeader, Transaction, Unverified, verify_batch,
+};
 use overlane_core::tunnel::{FRAGMENT_MAX_BYTES, PeerKey, Reassembler};
 use overlane_core::wire::cbor::{Decode, Encode, Value, from_slice, to_vec};
 use overlane_core::wire::frame::{Frame, PAYLOAD_MARKER};
@@ -118,7 +120,8 @@ pub(crate) fn payload(bytes: &[u8]) {
     known_delegation(bytes);
 }
 
-/// A frame has the same verdict whether its delegation is decoded, looked up or expected.
+/// A frame has the same verdict whether its delegation is decoded, looked up or expected, and whether it is
+/// verified alone or in a batch.
 #[allow(clippy::expect_used, reason = "the frame is part of the corpus")]
 fn known_delegation(bytes: &[u8]) {
     static VALID: LazyLock<Verified<Payload>> = LazyLock::new(|| {
@@ -130,12 +133,15 @@ fn known_delegation(bytes: &[u8]) {
     let decoded = Payload::from_frame(bytes)
         .and_then(|payload| payload.verify(&CONTEXT))
         .map(|verified| verified.digest());
-    let mut series = Series::default();
     for expected in [None, known()] {
-        series.expected = expected;
-        let verdict = series
-            .read(bytes, &|_| known())
-            .and_then(|payload| series.verify(payload, &CONTEXT))
+        let verdict = Payload::from_frame_expecting(bytes, expected.as_ref(), &|_| known())
+            .and_then(|payload| {
+                let frames = [Payload::clone(&VALID), payload]
+                    .map(|payload| (Unverified::Payload(payload), CONTEXT));
+                let mut results = verify_batch(frames.into(), &BatchSecret::new([1; 32].into()));
+                assert!(results.first().is_some_and(Result::is_ok));
+                results.remove(1)
+            })
             .map(|verified| verified.digest());
         assert_eq!(verdict, decoded);
     }

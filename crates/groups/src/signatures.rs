@@ -39,8 +39,11 @@ impl Groups {
     ) -> Result<Vec<Vec<u8>>, GroupsError> {
         let signer = Arc::clone(&self.signer);
         let drafts = bodies.iter().cloned().zip(nonces).collect();
-        let written = map(self.workers.as_deref(), drafts, move |(body, nonce)| {
-            ValidPost::write(group, &key, &signer, body, *nonce, now.wall_ms)
+        let written = map(self.workers.as_deref(), drafts, move |drafts| {
+            let write = |(body, nonce): &(Vec<u8>, [u8; 24])| {
+                ValidPost::write(group, &key, &signer, body, *nonce, now.wall_ms)
+            };
+            drafts.iter().map(write).collect()
         });
         let mut envelopes = Vec::with_capacity(written.len());
         for post in written {
@@ -53,15 +56,11 @@ impl Groups {
         Ok(envelopes)
     }
 
-    /// Verifies the posts in a message in parallel, before its frames are handled one by one.
+    /// Verifies the posts in a message in batches, before its frames are handled one by one.
     pub(super) fn verify_ahead(&mut self, from: &Did, frames: &[FrameBytes<'_>], now: Now) {
-        let Some(workers) = self
-            .workers
-            .as_deref()
-            .filter(|_| frames.len() > POSTS_PER_TASK)
-        else {
+        if frames.len() < 2 {
             return;
-        };
+        }
         let envelopes =
             self.logs
                 .to_be_judged(from, frames.iter().map(|frame| frame.0), now.wall_ms);
@@ -71,34 +70,28 @@ impl Groups {
             .filter(|envelope| !rules.knows(envelope));
         let new: Vec<Vec<u8>> = new.map(<[u8]>::to_vec).collect();
         let verifier = rules.verifier().clone();
-        for post in map(Some(workers), new, move |envelope| {
-            verifier.verify_known(envelope)
-        })
-        .into_iter()
-        .flatten()
-        {
+        let secret = self.signer.batch_secret().clone();
+        let verified = map(self.workers.as_deref(), new, move |envelopes| {
+            verifier.verify_known(envelopes, &secret)
+        });
+        for post in verified.into_iter().flatten() {
             rules.remember(post);
         }
     }
 }
 
-/// Applies `work` to each item, and returns the results in the same order.
+/// Applies `work` to the items, a slice at a time, and returns the results in the same order.
 fn map<T: Send + Sync + 'static, U: Send + 'static>(
     workers: Option<&dyn Workers>,
     items: Vec<T>,
-    work: impl Fn(&T) -> U + Send + Sync + 'static,
+    work: impl Fn(&[T]) -> Vec<U> + Send + Sync + 'static,
 ) -> Vec<U> {
     let Some(workers) = workers.filter(|_| items.len() > POSTS_PER_TASK) else {
-        return items.iter().map(work).collect();
+        return work(&items);
     };
     let parts = items.len().div_ceil(POSTS_PER_TASK);
     let run_part = Arc::new(move |part: usize| -> Vec<U> {
-        items
-            .iter()
-            .skip(part * POSTS_PER_TASK)
-            .take(POSTS_PER_TASK)
-            .map(&work)
-            .collect()
+        work(items.chunks(POSTS_PER_TASK).nth(part).unwrap_or_default())
     });
     let (sender, finished) = mpsc::channel();
     let task = |part| -> Task {
@@ -143,7 +136,8 @@ mod tests {
             POSTS_PER_TASK + 1,
             10 * POSTS_PER_TASK - 1,
         ] {
-            let doubled = map(Some(&Unreliable), (0..count).collect(), |number| 2 * number);
+            let double = |numbers: &[usize]| numbers.iter().map(|number| 2 * number).collect();
+            let doubled: Vec<usize> = map(Some(&Unreliable), (0..count).collect(), double);
             assert_eq!(doubled, Vec::from_iter((0..count).map(|number| 2 * number)));
         }
     }

@@ -1,6 +1,5 @@
 //! Cryptographic jobs, which may run on any thread and finish in any order.
 
-use overlane_core::transaction::Series;
 use overlane_peer::{
     Now, Refusal, SealJob, SealResult, SealTicket, VerifyJob, VerifyResult, VerifyTicket,
 };
@@ -10,7 +9,7 @@ use crate::Host;
 /// Work for [`Host::handle_job`].
 #[derive(Debug)]
 pub enum Job {
-    /// Verifies the signatures of a frame.
+    /// Verifies the signatures of frames that arrived together.
     Verify(VerifyTicket, VerifyJob),
     /// Encrypts or decrypts a message.
     Seal(SealTicket, SealJob),
@@ -28,6 +27,9 @@ pub enum JobResult {
 /// The most data in a job that takes no longer than a signature check or two.
 const SMALL_BYTES: usize = 16 * 1024;
 
+/// The most frames in such a job.
+const SMALL_FRAMES: usize = 2;
+
 /// How long a [`Job`] takes, for a driver that chooses where it runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Cost {
@@ -35,7 +37,7 @@ pub enum Cost {
     Trivial,
     /// A few curve operations: about as long as the way to another thread and back.
     Small,
-    /// It grows with the message.
+    /// It grows with the message, or with the number of frames.
     Large,
 }
 
@@ -43,6 +45,7 @@ impl Job {
     /// How long it takes.
     pub fn cost(&self) -> Cost {
         match self {
+            Self::Verify(ticket, _) if ticket.frames() > SMALL_FRAMES => Cost::Large,
             Self::Verify(_, job) if job.data_bytes() <= SMALL_BYTES => Cost::Small,
             Self::Seal(_, job) if job.data_bytes() <= SMALL_BYTES => match job.is_symmetric() {
                 true => Cost::Trivial,
@@ -57,18 +60,6 @@ impl Job {
         match self {
             Self::Verify(ticket, job) => JobResult::Verified(ticket, job.run()),
             Self::Seal(ticket, job) => JobResult::Sealed(ticket, job.run()),
-        }
-    }
-
-    /// Like [`run`](Self::run), for a thread that runs one job after another. Frames of a run share hashing.
-    #[doc(hidden)]
-    pub fn run_in(self, series: &Series) -> JobResult {
-        match self {
-            Self::Verify(ticket, job) => {
-                let result = job.run_with(|payload, context| series.verify(payload, context));
-                JobResult::Verified(ticket, result)
-            }
-            Self::Seal(..) => self.run(),
         }
     }
 
@@ -88,7 +79,7 @@ impl Host {
     pub fn handle_job(&mut self, result: JobResult, now: Now) {
         match result {
             JobResult::Verified(ticket, result) => {
-                self.verifying = self.verifying.saturating_sub(1);
+                self.verifying = self.verifying.saturating_sub(ticket.frames());
                 self.peer.handle_verified(ticket, result, now);
             }
             JobResult::Sealed(ticket, result) => self.peer.handle_sealed(ticket, result, now),

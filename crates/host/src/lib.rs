@@ -38,6 +38,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use overlane_core::identity::AccountKey;
 use overlane_core::lane::QuotaHint;
+use overlane_core::wire::bounds::BATCH_MAX_FRAMES;
 use overlane_core::{Class, Did};
 use overlane_peer::driver::VERIFY_OUTSTANDING_MAX;
 use overlane_peer::{LinkId, Now, Peer};
@@ -175,14 +176,22 @@ impl Host {
         self.frames.extend(frames);
     }
 
-    /// Reads one queued frame, unless there is none or too many verifications are outstanding.
+    /// Reads the next queued frame, and up to a batch of those behind it in the same lane, which then share a job.
+    /// Returns `false` if there is none, or too many frames are being verified.
     pub fn read_frame(&mut self, now: Now) -> bool {
-        let has_room = self.verifying < self.verifying_max;
-        let Some((link, class, frame)) = has_room.then(|| self.frames.pop_front()).flatten() else {
+        let room = self.verifying_max.saturating_sub(self.verifying);
+        let Some(&(link, class, _)) = self.frames.front().filter(|_| room > 0) else {
             return false;
         };
+        let together = self
+            .frames
+            .iter()
+            .take(room.min(BATCH_MAX_FRAMES))
+            .take_while(|(its_link, its_class, _)| *its_link == link && *its_class == class);
+        let frames = Vec::from_iter(together.map(|(.., frame)| &frame[..]));
         self.lifecycle.heard_ms = now.steady_ms;
-        self.peer.handle_frame(link, class, &frame, now);
+        self.peer.handle_frames(link, class, &frames, now);
+        self.frames.drain(..frames.len());
         true
     }
 

@@ -98,7 +98,9 @@ impl Host {
         let peer = &mut self.peer;
         let mut effects = std::iter::from_fn(|| peer.poll_effect());
         if let Some(effect) = effects.find(|effect| !self.lifecycle.pings.take_answer(effect)) {
-            self.verifying += usize::from(matches!(effect, Effect::Verify { .. }));
+            if let Effect::Verify { ticket, .. } = &effect {
+                self.verifying += ticket.frames();
+            }
             Some(route(effect))
         } else if let Some(keys) = peer.poll_daily_keys() {
             Some(Output::DailyKeys(keys))

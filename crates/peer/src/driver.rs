@@ -20,13 +20,9 @@ pub mod link {
 /// events, so flow control pauses the senders.
 pub const VERIFY_OUTSTANDING_MAX: usize = 1_024;
 
-/// The most frames that a worker verifies as one batch.
-const VERIFY_BATCH_MAX: usize = 128;
-
-/// How many of the `waiting` jobs one of `workers` workers takes at once. It leaves the others their share.
-pub fn verify_batch_size(waiting: usize, workers: usize) -> usize {
-    waiting.div_ceil(workers.max(1)).min(VERIFY_BATCH_MAX)
-}
+/// A worker takes no further job into a batch that has this many frames. A larger one would hardly be cheaper, and would
+/// delay its first result.
+pub const VERIFY_BATCH_FRAMES: usize = 128;
 
 /// The maximum number of store jobs that share a flush.
 pub const GATHERED_MAX: usize = 512;

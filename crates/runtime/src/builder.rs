@@ -77,7 +77,6 @@ pub struct NodeBuilder {
     pub(crate) delegation_ttl_ms: u64,
     pub(crate) delegating: Vec<String>,
     pub(crate) limits: Limits,
-    pub(crate) key_tables_max_bytes: Option<u64>,
     pub(crate) require_sealed: bool,
     pub(crate) connection: ConnectionConfig,
     pub(crate) addresses: crate::addresses::Addresses,
@@ -131,7 +130,6 @@ impl NodeBuilder {
             delegation_ttl_ms: overlane_core::identity::DELEGATION_TTL_DEFAULT_MS,
             delegating: Vec::new(),
             limits: Limits::default(),
-            key_tables_max_bytes: None,
             require_sealed: false,
             connection: ConnectionConfig::default(),
             addresses: Default::default(),
@@ -295,15 +293,6 @@ impl NodeBuilder {
     /// Sets the link and memory limits.
     pub fn limits(mut self, limits: Limits) -> Self {
         self.limits = limits;
-        self
-    }
-
-    /// Sets the memory budget for key tables: 84 MiB by default, 128 MiB at most, and 0 for none. A busy sender gets a
-    /// table of 20 KiB, which shortens its signature checks by about a third.
-    ///
-    /// All nodes of a process share one budget, and the last that starts with this setting decides it.
-    pub fn key_tables_max_bytes(mut self, bytes: u64) -> Self {
-        self.key_tables_max_bytes = Some(bytes);
         self
     }
 

@@ -120,6 +120,7 @@ def standalone(setup: Setup) -> Table:
     for function, senders, signatures, per_call in (
         ("runs", "1", "Runs", 512),
         ("runs", "1", "Runs", 64),
+        ("single", "1", "Single", 512),
         ("single", "1", "Single", 64),
         ("single", "1", "Single", 1),
         ("senders_4096_runs", "4,096", "Runs", 512),

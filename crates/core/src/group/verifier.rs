@@ -11,7 +11,9 @@ use super::error::GroupError;
 use super::key::GroupKey;
 use super::post::{POST_MAX_BYTES, Post, PostSubject};
 use super::roster::GroupId;
-use crate::identity::{Delegation, Life, RawStatement, Signer};
+use crate::identity::{
+    Batch, BatchSecret, Delegation, Life, RawStatement, Signer, Strict, Verifier,
+};
 use crate::ids::{Did, NetworkId};
 use crate::ordered::OrderedMap;
 use crate::wire::cbor::from_slice;
@@ -102,7 +104,7 @@ impl PostVerifier {
     /// Those of [`Post::read`].
     pub fn verify(&mut self, bytes: &[u8], group: GroupId) -> Result<ValidPost, GroupError> {
         if let Some(valid) = self
-            .verify_known(bytes)
+            .check_known(&Strict, bytes)
             .filter(|valid| valid.0.group == group)
         {
             return Ok(valid);
@@ -124,18 +126,27 @@ impl PostVerifier {
         ))
     }
 
-    /// Verifies a post of any group with one signature check. Returns `None` if the post is invalid, or if its
-    /// delegation is not known yet.
-    pub fn verify_known(&self, bytes: &[u8]) -> Option<ValidPost> {
+    /// Verifies posts of any groups as one batch. A post's result is `None` if it is invalid, or if its delegation is
+    /// not known yet.
+    pub fn verify_known(&self, posts: &[Vec<u8>], secret: &BatchSecret) -> Vec<Option<ValidPost>> {
+        let batch = Batch::default();
+        let assume = |post: &Vec<u8>| batch.assume(|batch| self.check_known(batch, post));
+        let assumed = Vec::from_iter(posts.iter().map(assume));
+        let verdicts = batch.verify(secret);
+        let results = assumed.into_iter().map(|post| verdicts.confirm(post)?);
+        results.collect()
+    }
+
+    fn check_known(&self, verifier: &impl Verifier, bytes: &[u8]) -> Option<ValidPost> {
         let post: RawPost<'_> = from_slice(bytes)
             .ok()
             .filter(|_| bytes.len() <= POST_MAX_BYTES)?;
         let delegation = self.delegations.get(post.delegation)?;
-        post.was_valid_under(delegation)
+        post.was_valid_under(verifier, delegation)
             .then(|| ValidPost::new(bytes, &post.subject, post.life, delegation))
     }
 
-    /// Forgets the delegations, which frees the key tables of busy authors.
+    /// Forgets the delegations.
     pub fn forget(&mut self) {
         self.delegations = Arc::default();
     }
@@ -185,10 +196,11 @@ mod tests {
     fn law_a_known_delegation_changes_no_verdict() {
         let mut verifier = PostVerifier::new(NETWORK);
         let (valid, proof) = write(GROUP, NETWORK, LIFE.issued_ms);
-        assert_eq!(verifier.verify_known(&valid), None);
+        let secret = BatchSecret::new([6; 32].into());
+        let alone = std::slice::from_ref(&valid);
+        assert_eq!(verifier.verify_known(alone, &secret), [None]);
         assert_eq!(verifier.verify(&valid, GROUP).ok(), proof);
-        // Enough uses for the key to get a table.
-        assert!((0..200).all(|_| verifier.verify_known(&valid) == proof));
+        assert_eq!(verifier.verify_known(alone, &secret), [proof]);
 
         let mut posts = vec![
             write(GroupId([2; 32]), NETWORK, LIFE.issued_ms).0,
@@ -226,6 +238,13 @@ mod tests {
             accepted += usize::from(expected.is_ok());
         }
         assert_eq!(accepted, 2);
+
+        // A batch also accepts the post of the other group.
+        let batched = verifier.verify_known(&posts, &secret);
+        assert_eq!(batched.iter().flatten().count(), 3);
+        for (post, batched) in posts.iter().zip(batched) {
+            assert_eq!(batched, verifier.check_known(&Strict, post));
+        }
     }
 
     #[test]

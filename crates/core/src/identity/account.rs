@@ -1,11 +1,13 @@
 //! The long-lived key pair, and its public half.
 
 use super::Verifier;
-use super::delegatee::{Signature, strict_key};
+use super::delegatee::Signature;
+use super::ed25519::strict_key;
 use crate::fault::Coded;
 use crate::ids::Did;
 use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer};
-use ed25519_dalek::VerifyingKey;
+use curve25519_dalek::edwards::CompressedEdwardsY;
+use ed25519_zebra::VerificationKey;
 use libp2p_identity::{KeyType, Keypair, PeerId, PublicKey, ed25519, secp256k1};
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -153,7 +155,7 @@ pub struct AccountKey {
 
 #[derive(Clone)]
 enum Inner {
-    Ed25519(VerifyingKey),
+    Ed25519(VerificationKey),
     Secp256k1(secp256k1::PublicKey),
 }
 
@@ -246,7 +248,10 @@ impl AccountKey {
     /// The X25519 form of an Ed25519 key.
     pub(crate) fn x25519(&self) -> Option<[u8; 32]> {
         match &self.inner {
-            Inner::Ed25519(key) => Some(key.to_montgomery().to_bytes()),
+            Inner::Ed25519(key) => {
+                let point = CompressedEdwardsY((*key).into()).decompress()?;
+                Some(point.to_montgomery().to_bytes())
+            }
             Inner::Secp256k1(_) => None,
         }
     }
@@ -254,7 +259,7 @@ impl AccountKey {
     /// The key's own bytes: 32 for Ed25519, 33 (compressed) for secp256k1.
     pub(super) fn raw(&self) -> Vec<u8> {
         match &self.inner {
-            Inner::Ed25519(key) => key.to_bytes().to_vec(),
+            Inner::Ed25519(key) => key.as_ref().to_vec(),
             Inner::Secp256k1(key) => key.to_bytes().to_vec(),
         }
     }

@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use ed25519_dalek::VerifyingKey;
+use ed25519_zebra::VerificationKey;
 use foldhash::fast::FixedState;
 
 use super::{Signature, Strict, Verifier};
@@ -60,11 +60,11 @@ impl SignatureCache {
 }
 
 impl Verifier for SignatureCache {
-    fn verify(&self, key: &VerifyingKey, message: &[u8], signature: &Signature) -> bool {
+    fn verify(&self, key: &VerificationKey, message: &[u8], signature: &Signature) -> bool {
         let Ok(transcript) = message.try_into() else {
             return Strict.verify(key, message, signature);
         };
-        let entry = (key.to_bytes(), transcript, *signature);
+        let entry = ((*key).into(), transcript, *signature);
         let mut verdicts = self.lock();
         let newer = verdicts.newer.get(&entry);
         if let Some(&valid) = newer.or_else(|| verdicts.older.get(&entry)) {

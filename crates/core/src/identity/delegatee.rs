@@ -1,13 +1,13 @@
-//! The Ed25519 key that signs everything but delegations, and strict verification.
+//! The Ed25519 key that signs everything but delegations.
 
+use super::ed25519::strict_key;
 use super::{Claim, Strict, Verifier};
 use crate::wire::cbor::{CborError, Decode, Encode, Reader, Writer, record};
-use ed25519_dalek::{Signer, SigningKey, VerifyingKey};
+use ed25519_dalek::{Signer, SigningKey};
+use ed25519_zebra::VerificationKey;
 use std::fmt;
+use std::hash::{Hash, Hasher};
 use zeroize::Zeroizing;
-
-/// The low byte of the field prime `2^255 − 19`. A key's `y` must be below that prime.
-const FIELD_PRIME_LOW_BYTE: u8 = 0xed;
 
 record! {
     /// An Ed25519 signature over a 32-byte transcript.
@@ -25,26 +25,34 @@ impl fmt::Debug for Signature {
 
 /// A node's signing key. Its secret is wiped when it is dropped.
 #[derive(Clone)]
-pub struct Delegatee(SigningKey);
+pub struct Delegatee {
+    secret: SigningKey,
+    key: DelegateeKey,
+}
 
 impl Delegatee {
     /// Creates a key from 32 random bytes, which are zeroised.
     pub fn from_seed(seed: Zeroizing<[u8; 32]>) -> Self {
-        Self(SigningKey::from_bytes(&seed))
+        let secret = SigningKey::from_bytes(&seed);
+        let bytes = secret.verifying_key().to_bytes();
+        // A derived key always decodes. The default is the identity point, for which nothing verifies.
+        let point = strict_key(&bytes).unwrap_or_default();
+        let key = DelegateeKey { bytes, point };
+        Self { secret, key }
     }
 
     /// The 32 secret bytes, wiped when dropped.
     pub fn to_seed(&self) -> Zeroizing<[u8; 32]> {
-        Zeroizing::new(self.0.to_bytes())
+        Zeroizing::new(self.secret.to_bytes())
     }
 
     /// The public half.
     pub fn key(&self) -> DelegateeKey {
-        DelegateeKey(self.0.verifying_key())
+        self.key
     }
 
     pub(crate) fn sign(&self, transcript: &[u8; 32]) -> Signature {
-        Signature(self.0.sign(transcript).to_bytes())
+        Signature(self.secret.sign(transcript).to_bytes())
     }
 }
 
@@ -55,18 +63,25 @@ impl fmt::Debug for Delegatee {
 }
 
 /// A delegatee's validated public key: canonical and not of small order.
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
-pub struct DelegateeKey(pub(super) VerifyingKey);
+#[derive(Clone, Copy)]
+pub struct DelegateeKey {
+    bytes: [u8; 32],
+    point: VerificationKey,
+}
 
 impl DelegateeKey {
     /// Decodes a key. Returns `None` if it is weak or not canonical.
     pub fn from_bytes(bytes: &[u8; 32]) -> Option<Self> {
-        strict_key(bytes).map(Self)
+        let point = strict_key(bytes)?;
+        Some(Self {
+            bytes: *bytes,
+            point,
+        })
     }
 
     /// The key's 32 bytes.
     pub fn as_bytes(&self) -> &[u8; 32] {
-        self.0.as_bytes()
+        &self.bytes
     }
 
     pub(crate) fn verifies(&self, transcript: &[u8; 32], signature: &Signature) -> bool {
@@ -75,7 +90,7 @@ impl DelegateeKey {
 
     pub(crate) const fn claim(&self, transcript: [u8; 32], signature: Signature) -> Claim {
         Claim {
-            key: self.0,
+            key: self.point,
             transcript,
             signature,
         }
@@ -87,7 +102,21 @@ impl DelegateeKey {
         transcript: &[u8; 32],
         signature: &Signature,
     ) -> bool {
-        verifier.verify(&self.0, transcript, signature)
+        verifier.verify(&self.point, transcript, signature)
+    }
+}
+
+impl PartialEq for DelegateeKey {
+    fn eq(&self, other: &Self) -> bool {
+        self.bytes == other.bytes
+    }
+}
+
+impl Eq for DelegateeKey {}
+
+impl Hash for DelegateeKey {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.bytes.hash(state);
     }
 }
 
@@ -112,14 +141,4 @@ impl<'a> Decode<'a> for DelegateeKey {
         let bytes = reader.byte_array()?;
         Self::from_bytes(&bytes).ok_or(Reader::invalid(at, "delegatee key"))
     }
-}
-
-/// Decodes a key, if its encoding is canonical and its point is not of small order.
-pub(super) fn strict_key(bytes: &[u8; 32]) -> Option<VerifyingKey> {
-    let [low, middle @ .., high] = bytes;
-    let reduced = *low < FIELD_PRIME_LOW_BYTE
-        || high & 0x7f != 0x7f
-        || middle.iter().any(|&byte| byte != 0xff);
-    let key = VerifyingKey::from_bytes(bytes).ok()?;
-    (reduced && !key.is_weak()).then_some(key)
 }

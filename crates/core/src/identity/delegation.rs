@@ -2,10 +2,11 @@
 
 use super::account::{ACCOUNT_SIGNATURE_MAX_BYTES, Account, AccountKey, KeyError};
 use super::delegatee::{Delegatee, DelegateeKey, Signature};
-use super::key_table::KeyTable;
 use super::life::{Life, LifeError};
 use super::run::VerifiedRoots;
-use super::{Checked, Strict, Verified, Verifier, VerifyContext, recent, sealed, transcript};
+use super::{
+    Checked, Domain, Strict, Verified, Verifier, VerifyContext, recent, sealed, transcript,
+};
 use crate::codes::DelegationLife;
 use crate::fault::Coded;
 use crate::ids::{Did, NetworkId};
@@ -22,7 +23,7 @@ pub const DELEGATION_TTL_MAX_MS: u64 = 365 * 24 * 60 * 60 * 1_000;
 const _: () = assert!(DELEGATION_TTL_DEFAULT_MS <= DELEGATION_TTL_MAX_MS);
 
 /// The hash domain of a delegation's digest.
-const DIGEST_DOMAIN: &str = "overlane delegation digest";
+static DIGEST_DOMAIN: Domain = Domain::new("overlane delegation digest");
 
 /// The hash domain of the account's signature.
 const DELEGATION_DOMAIN: &str = "overlane delegation";
@@ -40,8 +41,11 @@ record! {
 impl DelegationDigest {
     /// The digest of a delegation's bytes.
     pub(crate) fn of(delegation: &[u8]) -> Self {
-        let [digest @ .., _, _, _, _, _, _, _, _, _, _, _, _] =
-            blake3::derive_key(DIGEST_DOMAIN, delegation);
+        let [digest @ .., _, _, _, _, _, _, _, _, _, _, _, _] = *DIGEST_DOMAIN
+            .hasher()
+            .update(delegation)
+            .finalize()
+            .as_bytes();
         Self(digest)
     }
 }
@@ -68,7 +72,6 @@ pub struct Delegation {
     encoded: Box<[u8]>,
     digest: DelegationDigest,
     did: Did,
-    table: KeyTable,
     pub(super) roots: VerifiedRoots,
 }
 
@@ -120,20 +123,6 @@ impl Delegation {
         Ok(Self::new(terms, possession, account_signature))
     }
 
-    /// Whether its delegatee has made this signature.
-    pub(crate) fn covers(
-        &self,
-        verifier: &impl Verifier,
-        transcript: &[u8; 32],
-        signature: &Signature,
-    ) -> bool {
-        verifier.verify_often(
-            (&self.terms.delegatee.0, &self.table),
-            transcript,
-            signature,
-        )
-    }
-
     fn new(terms: Terms, possession: Signature, account_signature: Vec<u8>) -> Self {
         let mut writer = Writer::new();
         terms
@@ -147,7 +136,6 @@ impl Delegation {
             account_signature,
             encoded: writer.as_bytes().into(),
             digest: DelegationDigest::of(writer.as_bytes()),
-            table: KeyTable::default(),
             roots: VerifiedRoots::default(),
         }
     }

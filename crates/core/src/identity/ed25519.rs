@@ -1,26 +1,68 @@
 //! Ed25519 verification.
 //!
-//! Invariant (strict): [`Strict`] accepts exactly what `VerifyingKey::verify_strict` accepts.
+//! Invariant (one rule): a signature is valid if its key and its `R` are canonical and not of small order, its `s` is
+//! below the group order, and `[8][s]B = [8]R + [8][k]A`. That is the cofactored equation of RFC 8032 and ZIP 215, on
+//! which a batch and a single check agree. It holds for every signature that `verify_strict` of ed25519-dalek accepts.
 
-use ed25519_dalek::VerifyingKey;
+use std::sync::LazyLock;
 
-use super::comb::{SMALL_ORDER, Table};
-use super::key_table::KeyTable;
+use curve25519_dalek::constants::EIGHT_TORSION;
+use ed25519_zebra::{VerificationKey, batch};
+
 use super::run::RunSignature;
 use super::{Delegation, Signature};
+use crate::seal::Seed;
 
-/// Verifies Ed25519 signatures: [`Strict`] in a node, a cache in front of it in a simulation.
+/// The low byte of the field prime `2^255 − 19`. A point's `y` must be below that prime.
+const FIELD_PRIME_LOW_BYTE: u8 = 0xed;
+
+/// The `y` of each point of small order.
+static SMALL_ORDER: LazyLock<[[u8; 32]; 8]> =
+    LazyLock::new(|| EIGHT_TORSION.map(|point| y_of(point.compress().as_bytes())));
+
+/// An encoded point without the sign of its `x`.
+fn y_of(point: &[u8; 32]) -> [u8; 32] {
+    let mut y = *point;
+    let [.., high] = &mut y;
+    *high &= 0x7f;
+    y
+}
+
+/// Whether an encoded point is canonical and not of small order. ZIP 215 alone demands neither.
+///
+/// The sign does not matter: it can be non-canonical only where `x` is zero, and both those points have small order.
+fn is_strict(point: &[u8; 32]) -> bool {
+    let y = y_of(point);
+    let [low, middle @ .., high] = y;
+    let is_reduced = low < FIELD_PRIME_LOW_BYTE || high != 0x7f || middle != [0xff; 30];
+    is_reduced && !SMALL_ORDER.contains(&y)
+}
+
+/// Decodes a key, if its encoding is canonical and its point is not of small order.
+pub(super) fn strict_key(bytes: &[u8; 32]) -> Option<VerificationKey> {
+    is_strict(bytes).then(|| VerificationKey::try_from(*bytes).ok())?
+}
+
+/// The signature in the library's form, unless its key or its `R` is refused.
+fn strict_signature(key: &[u8; 32], signature: &Signature) -> Option<ed25519_zebra::Signature> {
+    let signature = ed25519_zebra::Signature::from_bytes(&signature.0);
+    (is_strict(key) && is_strict(signature.r_bytes())).then_some(signature)
+}
+
+/// Verifies Ed25519 signatures: [`Strict`] or a [`Batch`](super::Batch) in a node, and a cache in a simulation.
 pub(crate) trait Verifier: Sized {
-    fn verify(&self, key: &VerifyingKey, message: &[u8], signature: &Signature) -> bool;
+    fn verify(&self, key: &VerificationKey, message: &[u8], signature: &Signature) -> bool;
 
-    /// The same for a key that may be used often, and so has a place for a table.
-    fn verify_often(
+    /// Whether the delegatee has signed `statement`. A batch postpones this check, so the caller must not cache the answer.
+    fn verify_single(
         &self,
-        (key, _): (&VerifyingKey, &KeyTable),
-        message: &[u8],
+        delegation: &Delegation,
+        statement: &[u8; 32],
         signature: &Signature,
     ) -> bool {
-        self.verify(key, message, signature)
+        delegation
+            .delegatee()
+            .verifies_by(self, statement, signature)
     }
 
     /// The inner node of a run that has these children, at a level of a path.
@@ -28,7 +70,7 @@ pub(crate) trait Verifier: Sized {
         super::run::node(left, right)
     }
 
-    /// Whether the delegatee has signed `statement` as part of this run.
+    /// Like [`verify_single`](Self::verify_single), for a statement that is signed as part of this run.
     fn verify_run(
         &self,
         delegation: &Delegation,
@@ -39,54 +81,47 @@ pub(crate) trait Verifier: Sized {
     }
 }
 
-/// RFC 8032 without cofactor: `R` compared as bytes, `s` below the order, no small-order point.
+/// Checks each signature at once and by itself.
 pub(crate) struct Strict;
 
 impl Verifier for Strict {
-    fn verify(&self, key: &VerifyingKey, message: &[u8], signature: &Signature) -> bool {
-        Self::check((key, None), message, signature)
-    }
-
-    fn verify_often(
-        &self,
-        (key, table): (&VerifyingKey, &KeyTable),
-        message: &[u8],
-        signature: &Signature,
-    ) -> bool {
-        table.verify(key, |table| Self::check((key, table), message, signature))
-    }
-}
-
-impl Strict {
-    /// `verify_strict` decompresses `R` only to learn its order. The plain check accepts only
-    /// canonical encodings of `R`, so a comparison with eight constants does the same.
-    fn check(
-        (key, table): (&VerifyingKey, Option<&Table>),
-        message: &[u8],
-        signature: &Signature,
-    ) -> bool {
-        let signature = ed25519_dalek::Signature::from_bytes(&signature.0);
-        if let Some(table) = table {
-            return table.verifies(key, message, &signature);
-        }
-        !SMALL_ORDER.contains(signature.r_bytes())
-            && !key.is_weak()
-            && ed25519_dalek::Verifier::verify(key, message, &signature).is_ok()
+    fn verify(&self, key: &VerificationKey, message: &[u8], signature: &Signature) -> bool {
+        strict_signature(&(*key).into(), signature)
+            .is_some_and(|signature| key.verify(&signature, message).is_ok())
     }
 }
 
 /// A signature, with the key and transcript that it is to be checked against.
 pub(crate) struct Claim {
-    pub(super) key: VerifyingKey,
+    pub(super) key: VerificationKey,
     pub(super) transcript: [u8; 32],
     pub(super) signature: Signature,
+}
+
+impl Claim {
+    pub(super) fn is_valid(&self) -> bool {
+        Strict.verify(&self.key, &self.transcript, &self.signature)
+    }
+
+    /// Whether every claim is valid, by one equation whose coefficients come from `seed`. If no signer can predict
+    /// those, an invalid claim passes with a probability of 2^-128.
+    pub(super) fn are_all_valid(claims: &[Self], seed: Seed) -> bool {
+        let mut batch = batch::Verifier::new();
+        for claim in claims {
+            let Some(signature) = strict_signature(&claim.key.into(), &claim.signature) else {
+                return false;
+            };
+            batch.queue((claim.key.into(), signature, &claim.transcript));
+        }
+        batch.verify(seed).is_ok()
+    }
 }
 
 /// Accepts one claim that was verified before, and checks every other signature strictly.
 pub(crate) struct StrictBesides<'a>(pub(crate) Option<&'a Claim>);
 
 impl Verifier for StrictBesides<'_> {
-    fn verify(&self, key: &VerifyingKey, message: &[u8], signature: &Signature) -> bool {
+    fn verify(&self, key: &VerificationKey, message: &[u8], signature: &Signature) -> bool {
         let verified = |claim: &Claim| {
             claim.signature == *signature && claim.transcript == message && claim.key == *key
         };
@@ -96,7 +131,6 @@ impl Verifier for StrictBesides<'_> {
 
 #[cfg(test)]
 mod tests {
-    use curve25519_dalek::constants::EIGHT_TORSION;
     use curve25519_dalek::{EdwardsPoint, Scalar};
     use sha2::{Digest, Sha512};
 
@@ -150,38 +184,80 @@ mod tests {
         signature
     }
 
+    /// A valid claim with a key and an `R` of prime order.
+    fn honest(number: u8) -> Claim {
+        let secret = scalar("honest secret", number);
+        let nonce = scalar("honest nonce", number);
+        let [a, r] = [secret, nonce].map(|scalar| encodings(scalar)[0]);
+        Claim {
+            key: strict_key(&a).unwrap(),
+            transcript: [number; 32],
+            signature: Signature(sign(secret, a, nonce, r, &[number; 32])),
+        }
+    }
+
+    fn seed(number: usize) -> Seed {
+        Seed(blake3::derive_key("test seed", &number.to_be_bytes()).into())
+    }
+
+    /// Every signature here satisfies the cofactored equation, so only the checks beside it can refuse one.
     #[test]
-    fn law_strict_accepts_exactly_what_verify_strict_accepts() {
-        let (mut accepted, mut only_lenient) = (0, 0);
-        for round in 0..16 {
+    fn law_batches_and_single_checks_follow_one_rule() {
+        let mut cases = 0;
+        let mut cofactorless = 0;
+        let mut only_cofactored = 0;
+        for round in 0..4 {
             let or_zero = |bit: u8, label| match round & bit {
                 0 => scalar(label, round),
                 _ => Scalar::ZERO,
             };
-            let (secret, nonce, message) = (or_zero(1, "secret"), or_zero(2, "nonce"), [round; 32]);
+            let secret = or_zero(1, "secret");
+            let nonce = or_zero(2, "nonce");
+            let transcript = [round; 32];
             for a in encodings(secret) {
-                let key = VerifyingKey::from_bytes(&a).unwrap();
-                let table = Table::new(&key);
+                assert_eq!(strict_key(&a).is_some(), secret != Scalar::ZERO, "{a:x?}");
                 for r in encodings(nonce) {
-                    let signature = sign(secret, a, nonce, r, &message);
-                    for bytes in [signature, unreduced(signature)] {
-                        let parsed = ed25519_dalek::Signature::from_bytes(&bytes);
-                        let expected = key.verify_strict(&message, &parsed).is_ok();
-                        let found = Strict.verify(&key, &message, &Signature(bytes));
-                        assert_eq!(found, expected, "round {round}, A {a:x?}, R {r:x?}");
-                        let by_table =
-                            Strict::check((&key, Some(&table)), &message, &Signature(bytes));
-                        assert_eq!(by_table, expected, "round {round}, A {a:x?}, R {r:x?}");
-                        let lenient = ed25519_dalek::Verifier::verify(&key, &message, &parsed);
-                        accepted += u32::from(expected);
-                        only_lenient += u32::from(lenient.is_ok() && !expected);
+                    let reduced = sign(secret, a, nonce, r, &transcript);
+                    for bytes in [reduced, unreduced(reduced)] {
+                        cases += 1;
+                        let expected = round == 0 && bytes == reduced;
+                        let claim = Claim {
+                            key: VerificationKey::try_from(a).unwrap(),
+                            transcript,
+                            signature: Signature(bytes),
+                        };
+                        assert_eq!(claim.is_valid(), expected, "A {a:x?}, R {r:x?}");
+                        let batch = [honest(round), claim];
+                        let together = Claim::are_all_valid(&batch, seed(cases));
+                        assert_eq!(together, expected, "A {a:x?}, R {r:x?}");
+
+                        // Stored signatures have passed this check.
+                        let is_cofactorless = ed25519_dalek::VerifyingKey::from_bytes(&a)
+                            .unwrap()
+                            .verify_strict(&transcript, &bytes.into())
+                            .is_ok();
+                        assert!(expected || !is_cofactorless, "A {a:x?}, R {r:x?}");
+                        cofactorless += u32::from(is_cofactorless);
+                        only_cofactored += u32::from(expected && !is_cofactorless);
                     }
                 }
             }
         }
         assert!(
-            accepted > 16 && only_lenient > 48,
-            "{accepted}, {only_lenient}"
+            cofactorless > 1 && only_cofactored > 32,
+            "{cofactorless}, {only_cofactored}"
         );
+    }
+
+    /// With equal coefficients, these two errors would cancel.
+    #[test]
+    fn law_invalid_signatures_do_not_cancel_in_a_batch() {
+        let mut claims = [honest(1), honest(2)];
+        assert!(Claim::are_all_valid(&claims, seed(0)));
+        for (claim, error) in claims.iter_mut().zip([Scalar::ONE, -Scalar::ONE]) {
+            let s = claim.signature.0.last_chunk_mut().unwrap();
+            *s = (Scalar::from_bytes_mod_order(*s) + error).to_bytes();
+        }
+        assert!(!Claim::are_all_valid(&claims, seed(0)));
     }
 }

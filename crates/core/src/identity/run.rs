@@ -11,7 +11,7 @@
 
 use std::collections::VecDeque;
 use std::fmt;
-use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 
 use super::{Delegation, Signature, Signer, Verifier, transcript};
 use crate::wire::bounds::RUN_DEPTH_MAX;
@@ -215,24 +215,24 @@ impl RunSignature {
         delegation: &Delegation,
         statement: &Hash,
     ) -> bool {
-        let signed = SignedRoot {
-            root: self.path.root(verifier, statement),
-            signature: self.signature,
-        };
-        if delegation.roots.lock().contains(&signed) {
+        let signed = self.signed_root(verifier, statement);
+        if delegation.roots.contains(&signed) {
             return true;
         }
-        let is_valid = delegation.covers(
-            verifier,
-            &transcript(ROOT_DOMAIN, &signed.root),
-            &signed.signature,
-        );
+        let key = delegation.delegatee();
+        let is_valid = key.verifies_by(verifier, &signed.transcript(), &signed.signature);
         if is_valid {
-            let mut roots = delegation.roots.lock();
-            roots.truncate(VERIFIED_ROOTS_MAX - 1);
-            roots.push_front(signed);
+            delegation.roots.insert(signed);
         }
         is_valid
+    }
+
+    /// The root to which the path leads from `statement`.
+    pub(super) fn signed_root(&self, verifier: &impl Verifier, statement: &Hash) -> SignedRoot {
+        SignedRoot {
+            root: self.path.root(verifier, statement),
+            signature: self.signature,
+        }
     }
 
     fn read(reader: &mut Reader<'_>) -> Option<Self> {
@@ -272,16 +272,39 @@ impl<'a> Decode<'a> for RunSignature {
 }
 
 #[derive(PartialEq, Eq)]
-struct SignedRoot {
+pub(super) struct SignedRoot {
     root: Hash,
-    signature: Signature,
+    pub(super) signature: Signature,
+}
+
+impl SignedRoot {
+    /// What the signature must cover.
+    pub(super) fn transcript(&self) -> Hash {
+        transcript(ROOT_DOMAIN, &self.root)
+    }
 }
 
 /// The latest valid roots of one delegation, newest first. It is a cache, so a clone is empty and all compare equal.
 #[derive(Default)]
-pub(super) struct VerifiedRoots(Mutex<VecDeque<SignedRoot>>);
+pub(super) struct VerifiedRoots(Arc<Mutex<VecDeque<SignedRoot>>>);
 
 impl VerifiedRoots {
+    pub(super) fn contains(&self, signed: &SignedRoot) -> bool {
+        self.lock().contains(signed)
+    }
+
+    /// Remembers a root whose signature is valid.
+    pub(super) fn insert(&self, signed: SignedRoot) {
+        let mut roots = self.lock();
+        roots.truncate(VERIFIED_ROOTS_MAX - 1);
+        roots.push_front(signed);
+    }
+
+    /// Another handle on the same cache.
+    pub(super) fn share(&self) -> Self {
+        Self(Arc::clone(&self.0))
+    }
+
     fn lock(&self) -> MutexGuard<'_, VecDeque<SignedRoot>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -382,7 +405,7 @@ pub(crate) mod tests {
         assert!(!shortened.verifies(&Strict, delegation, &node(leaf(&[0; 32]), leaf(&[1; 32]))));
 
         let root = run.path.root(&Strict, &[0; 32]);
-        assert!(!delegation.covers(&Strict, &root, &run.signature));
+        assert!(!Strict.verify_single(delegation, &root, &run.signature));
         let single = RunSignature {
             signature: signer.sign(&root),
             ..run

@@ -1,16 +1,21 @@
 //! A delegatee with the delegation it signs under.
 
+use super::batch::BatchSecret;
 use super::delegatee::{Delegatee, Signature};
 use super::delegation::Delegation;
 use super::verified::Verified;
 use crate::ids::{Did, NetworkId};
 use std::sync::Arc;
 
+/// The hash domain that derives the secret of a node's batches from its delegatee's.
+const BATCH_SECRET_DOMAIN: &str = "overlane batch secret";
+
 /// Signs transactions, hops and offers. It holds a delegatee and a verified delegation to it.
 #[derive(Debug, Clone)]
 pub struct Signer {
     delegatee: Delegatee,
     delegation: Arc<Verified<Delegation>>,
+    batch_secret: BatchSecret,
     #[cfg(feature = "sim")]
     cache: Option<super::SignatureCache>,
 }
@@ -33,7 +38,9 @@ impl Signer {
             return Err(OtherDelegatee);
         }
         let delegation = Arc::new(delegation);
+        let batch_secret = blake3::derive_key(BATCH_SECRET_DOMAIN, &*delegatee.to_seed());
         Ok(Self {
+            batch_secret: BatchSecret::new(batch_secret.into()),
             delegatee,
             delegation,
             #[cfg(feature = "sim")]
@@ -62,6 +69,12 @@ impl Signer {
     /// The delegation that it signs under.
     pub fn delegation(&self) -> &Arc<Verified<Delegation>> {
         &self.delegation
+    }
+
+    /// The secret with which its node verifies batches. It is derived from the delegatee's.
+    #[doc(hidden)]
+    pub fn batch_secret(&self) -> &BatchSecret {
+        &self.batch_secret
     }
 
     pub(crate) fn sign(&self, transcript: &[u8; 32]) -> Signature {

@@ -8,7 +8,7 @@
 //! key.
 
 use super::{Checked, Delegation, DelegationError, DelegationReason, Life, LifeError};
-use super::{Signature, Signer, Strict, VerifyContext, sealed, transcript};
+use super::{Signature, Signer, Verifier, VerifyContext, sealed, transcript};
 use crate::codes::StatementLife;
 use crate::fault::Coded;
 use crate::ids::Did;
@@ -185,11 +185,15 @@ pub(crate) struct RawStatement<'a, T> {
 impl<T: Subject> RawStatement<'_, T> {
     /// Whether the statement was valid when it was issued. `delegation` must be the statement's own, with its network
     /// and signatures verified.
-    pub(crate) fn was_valid_under(&self, delegation: &Delegation) -> bool {
+    pub(crate) fn was_valid_under(
+        &self,
+        verifier: &impl Verifier,
+        delegation: &Delegation,
+    ) -> bool {
         let signed = transcript(T::CONTEXT, &Signed(&self.subject, self.life, delegation));
         self.life.check(self.life.issued_ms, T::TTL_MAX_MS).is_ok()
             && delegation.check_life(self.life.issued_ms).is_ok()
-            && delegation.covers(&Strict, &signed, &self.signature)
+            && verifier.verify_single(delegation, &signed, &self.signature)
     }
 }
 

@@ -303,11 +303,12 @@ impl DelegationCache {
         let Some([origin, hop]) = named(&came.frame) else {
             return came;
         };
-        let of_origin = self.take(&origin.by, asks, now_ms);
+        let origin_digest = origin.by.digest();
+        let of_origin = self.take(&origin.by, origin_digest, asks, now_ms);
         let of_hop = match hop.by {
             // The hop may always refer to the origin's delegation in the same frame.
-            NamedBy::Digest(digest) if digest == origin.by.digest() => FieldAction::Stays,
-            by => self.take(&by, asks, now_ms),
+            NamedBy::Digest(digest) if digest == origin_digest => FieldAction::Stays,
+            by => self.take(&by, by.digest(), asks, now_ms),
         };
         let takes = [(origin.at, of_origin), (hop.at, of_hop)];
         let misses = takes.iter().any(|(_, take)| *take == FieldAction::Missed);
@@ -392,13 +393,19 @@ impl DelegationCache {
     }
 
     /// Resolves one delegation field of a frame.
-    fn take(&mut self, by: &NamedBy<'_>, asks: bool, now_ms: u64) -> FieldAction {
+    fn take(
+        &mut self,
+        by: &NamedBy<'_>,
+        digest: DelegationDigest,
+        asks: bool,
+        now_ms: u64,
+    ) -> FieldAction {
         match *by {
             NamedBy::Inline(bytes) => {
-                self.hold(bytes, now_ms);
+                self.hold(bytes, digest, now_ms);
                 FieldAction::Stays
             }
-            NamedBy::Digest(digest) => {
+            NamedBy::Digest(_) => {
                 if let Some(one) = self.delegations.get_mut(&digest) {
                     one.named_ms = now_ms;
                     return FieldAction::Cached(digest);
@@ -417,12 +424,11 @@ impl DelegationCache {
         }
     }
 
-    /// Caches a delegation that the sender sent inline.
-    pub(super) fn hold(&mut self, bytes: &[u8], now_ms: u64) {
+    /// Caches a delegation that the sender sent inline, under the digest of its bytes.
+    pub(super) fn hold(&mut self, bytes: &[u8], digest: DelegationDigest, now_ms: u64) {
         if bytes.len() > REFERRED_MAX_BYTES {
             return;
         }
-        let digest = DelegationDigest::of(bytes);
         if let Some(one) = self.delegations.get_mut(&digest) {
             one.named_ms = now_ms;
             // It still arrives inline: either the frame crossed the KNOWN, or the sender forgot.

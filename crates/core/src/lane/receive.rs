@@ -172,8 +172,8 @@ impl Session {
             }
             Numbered::Show(delegation) => {
                 let (held, now_ms) = (&mut self.held, self.now_ms);
-                held.hold(&delegation, now_ms);
                 let digest = DelegationDigest::of(&delegation);
+                held.hold(&delegation, digest, now_ms);
                 self.incoming.write_out_missed(|came| {
                     held.write_out_shown(came, digest, &delegation, now_ms)
                 });

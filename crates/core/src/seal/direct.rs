@@ -290,7 +290,7 @@ fn some_bytes<'a>(
 }
 
 /// An RNG that yields the caller's random bytes once. Any further output is derived from them.
-pub(super) struct Seed(pub(super) Zeroizing<[u8; 32]>);
+pub(crate) struct Seed(pub(crate) Zeroizing<[u8; 32]>);
 
 impl Seed {
     fn next(&mut self) -> Zeroizing<[u8; 32]> {

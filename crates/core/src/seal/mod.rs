@@ -30,4 +30,4 @@ pub use error::SealError;
 pub use key::{SealingKey, SealingSecret};
 pub use reuse::{ContextKey, open_reusing};
 
-pub(crate) use direct::{open_bytes, seal_bytes};
+pub(crate) use direct::{Seed, open_bytes, seal_bytes};

@@ -14,6 +14,7 @@
 //! nobody can substitute a renewed delegation, which would keep the transaction valid after its
 //! stream was retired as expired.
 
+mod batch;
 mod chunk;
 mod data;
 mod error;
@@ -24,10 +25,11 @@ mod payload;
 mod pending;
 mod proof;
 mod run;
-mod series;
 mod stored;
 mod verify;
 
+#[doc(hidden)]
+pub use batch::{Unverified, verify_batch};
 pub use chunk::{Chunk, ChunkHead, Cutter};
 pub use data::{Data, Message, Namespace, NamespaceTooLong};
 pub(crate) use error::MalformedPayload;
@@ -42,7 +44,5 @@ pub use proof::{DelegationRef, PROOF_TTL_DEFAULT_MS, PROOF_TTL_MAX_MS, Proof};
 #[doc(hidden)]
 pub use run::{Run, RunHeader, payloads_in};
 #[doc(hidden)]
-pub use series::Series;
-#[doc(hidden)]
-pub use stored::stored_alone;
+pub use stored::{stored_alone, stored_delegations};
 pub use verify::PayloadFacts;

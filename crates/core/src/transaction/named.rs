@@ -27,7 +27,12 @@ pub(crate) enum NamedBy<'a> {
 /// Finds the origin's and the hop's delegation references. Returns `None` if the frame does not
 /// have a payload's structure. Nothing else in the frame is checked.
 pub(crate) fn named(frame: &[u8]) -> Option<[Named<'_>; 2]> {
-    let mut reader = Reader::new(frame.get(MARKER_BYTES..).unwrap_or_default());
+    named_from(frame, MARKER_BYTES)
+}
+
+/// The same for a payload that begins at `offset`.
+pub(super) fn named_from(bytes: &[u8], offset: usize) -> Option<[Named<'_>; 2]> {
+    let mut reader = Reader::new(bytes.get(offset..)?);
     reader.expect_array(3).ok()?;
     reader.expect_array(5).ok()?;
     // Destination, tx_id, sequence, data.
@@ -35,16 +40,16 @@ pub(crate) fn named(frame: &[u8]) -> Option<[Named<'_>; 2]> {
         reader.skip().ok()?;
     }
     reader.expect_array(4).ok()?;
-    let origin = reference(&mut reader)?;
+    let origin = reference(&mut reader, offset)?;
     // The proof's life and signature, the relay fields.
     for _ in 0..4 {
         reader.skip().ok()?;
     }
     reader.expect_array(4).ok()?;
-    Some([origin, reference(&mut reader)?])
+    Some([origin, reference(&mut reader, offset)?])
 }
 
-fn reference<'a>(reader: &mut Reader<'a>) -> Option<Named<'a>> {
+fn reference<'a>(reader: &mut Reader<'a>, offset: usize) -> Option<Named<'a>> {
     let start = reader.at();
     reader.expect_array(2).ok()?;
     let by = match reader.u8().ok()? {
@@ -56,6 +61,6 @@ fn reference<'a>(reader: &mut Reader<'a>) -> Option<Named<'a>> {
         1 => NamedBy::Digest(reader.value().ok()?),
         _ => return None,
     };
-    let at = MARKER_BYTES.saturating_add(start)..MARKER_BYTES.saturating_add(reader.at());
+    let at = offset.saturating_add(start)..offset.saturating_add(reader.at());
     Some(Named { at, by })
 }

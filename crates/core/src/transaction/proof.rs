@@ -128,7 +128,7 @@ impl ProofSignature {
         statement: &[u8; 32],
     ) -> bool {
         match self {
-            Self::Single(signature) => delegation.covers(verifier, statement, signature),
+            Self::Single(signature) => verifier.verify_single(delegation, statement, signature),
             Self::Run(run) => verifier.verify_run(delegation, statement, run),
             Self::Member(member) => verifier.verify_run(delegation, statement, &member.share()),
             Self::Sibling => false,

@@ -19,9 +19,10 @@ use super::stored::stored_run;
 use super::verify::PayloadFacts;
 use crate::identity::run::{Hash, Pair, RunSignature, signed_hash};
 use crate::identity::{
-    Delegation, DelegationDigest, Life, Signature, Signer, Strict, Verified, VerifyContext,
+    Delegation, DelegationDigest, Life, Signature, Signer, Strict, Verified, Verifier,
+    VerifyContext,
 };
-use crate::ids::TransactionDigest;
+use crate::ids::{StreamKey, TransactionDigest};
 use crate::wire::bounds::{
     BATCH_MAX_BYTES, MARKER_BYTES, PAYLOAD_OVERHEAD_MAX_BYTES, RUN_PAYLOADS_MAX,
 };
@@ -174,30 +175,63 @@ impl Run {
 
     /// Checks the signature and the delegation once, and the lifetime of each transaction. Returns a result for each.
     pub fn verify(self, context: &VerifyContext) -> Vec<Result<Verified<Payload>, VerifyError>> {
-        let role = Role::Hop;
-        let Some(delegation) = self.delegation.delegation() else {
-            let digest = self.delegation.digest();
-            return vec![Err(VerifyError::UnknownDelegation { role, digest })];
-        };
+        let run = self.hash();
+        let signer = run.check_signer(&Strict, context);
+        run.finish(signer, context)
+    }
+
+    pub(super) fn hash(self) -> HashedRun {
         let hash = |payload: &Payload| {
-            let transcript = payload.transaction().transcript(delegation);
+            let transcript = payload
+                .transaction()
+                .transcript(self.delegation.delegation()?);
             let digest = transcript.digest();
-            (transcript.stream(), digest, payload.pair(digest))
+            Some((transcript.stream(), digest, payload.pair(digest)))
         };
-        let hashed = Vec::from_iter(self.payloads.iter().map(hash));
-        let pairs = Vec::from_iter(hashed.iter().map(|(.., pair)| pair.hash));
-        let signer = match self.check_signer(delegation, &pairs, context) {
+        let hashed = Vec::from_iter(self.payloads.iter().map_while(hash));
+        HashedRun {
+            pairs: hashed.iter().map(|(.., pair)| pair.hash).collect(),
+            hashed,
+            run: self,
+        }
+    }
+}
+
+/// The verified delegation that has signed a run, or the refusal of all its transactions.
+pub(super) type RunSigner = Result<Arc<Verified<Delegation>>, VerifyError>;
+
+/// A run with the hashes of its transactions. There are none without its delegation.
+pub(super) struct HashedRun {
+    run: Run,
+    hashed: Vec<(StreamKey, TransactionDigest, Pair)>,
+    pairs: Vec<Hash>,
+}
+
+impl HashedRun {
+    /// Checks the lifetime of each transaction. `signer` is the result of [`check_signer`](Self::check_signer).
+    pub(super) fn finish(
+        self,
+        signer: RunSigner,
+        context: &VerifyContext,
+    ) -> Vec<Result<Verified<Payload>, VerifyError>> {
+        let role = Role::Hop;
+        let Self {
+            run: frame,
+            hashed,
+            pairs,
+        } = self;
+        let signer = match signer {
             Ok(signer) => signer,
-            Err(error) => return vec![Err(error); pairs.len()],
+            Err(error) => return vec![Err(error); frame.payloads.len()],
         };
         let known = DelegationRef::Known(Arc::clone(&signer));
         let run = Arc::new(SignedRun {
-            stored: stored_run(&signer, &self.relay, &self.signature, &pairs),
+            stored: stored_run(&signer, &frame.relay, &frame.signature, &pairs),
             signer,
-            signature: self.signature,
+            signature: frame.signature,
             pairs,
         });
-        let members = self.payloads.into_iter().zip(hashed).enumerate();
+        let members = frame.payloads.into_iter().zip(hashed).enumerate();
         let verified = members.map(|(index, (mut payload, (stream, digest, pair)))| {
             payload.parts.transaction.proof_mut().signature = ProofSignature::Member(Member {
                 run: Arc::clone(&run),
@@ -214,20 +248,24 @@ impl Run {
         verified.collect()
     }
 
-    fn check_signer(
+    /// Checks the signature and the delegation.
+    pub(super) fn check_signer(
         &self,
-        delegation: &Delegation,
-        pairs: &[Hash],
+        verifier: &impl Verifier,
         context: &VerifyContext,
-    ) -> Result<Arc<Verified<Delegation>>, VerifyError> {
+    ) -> RunSigner {
         let role = Role::Hop;
+        let named = &self.run.delegation;
+        let digest = named.digest();
+        let unknown = VerifyError::UnknownDelegation { role, digest };
+        let delegation = named.delegation().ok_or(unknown)?;
         let refuse = |error| VerifyError::Delegation { role, error };
         delegation.check_live(context).map_err(refuse)?;
-        if !delegation.covers(&Strict, &signed_hash(pairs), &self.signature) {
+        if !verifier.verify_single(delegation, &signed_hash(&self.pairs), &self.run.signature) {
             let did = delegation.did();
             return Err(VerifyError::BadSignature { role, did });
         }
-        match &self.delegation {
+        match named {
             DelegationRef::Known(known) => Ok(Arc::clone(known)),
             _ => Ok(Arc::new(
                 delegation.clone().verify(context).map_err(refuse)?,

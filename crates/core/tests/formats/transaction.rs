@@ -7,7 +7,7 @@ use overlane_core::identity::{
 use overlane_core::transaction::{
     Accepted, DelegationRef, Draft, ForkError, ForkEvidence, HOP_BUDGET_MAX, Message, Namespace,
     PROOF_TTL_DEFAULT_MS, PROOF_TTL_MAX_MS, Payload, RelayFields, Role, SignError, SignedHeader,
-    Transaction, VerifyError,
+    Transaction, Unverified, VerifyError, verify_batch,
 };
 use overlane_core::wire::bounds::{
     DATA_MAX_BYTES, FRAME_MAX_BYTES, NAMESPACE_MAX_BYTES, PAYLOAD_OVERHEAD_MAX_BYTES,
@@ -778,7 +778,11 @@ fn law_a_batch_gives_each_payload_the_result_of_a_single_check() {
         batch.insert(at % 4, (changed, NOW));
         let single = batch.iter().map(|(it, now)| it.clone().verify(now));
         let single: Vec<_> = single.collect();
-        assert_eq!(Payload::verify_batch(batch), single, "byte {at}");
+        let frames = batch
+            .into_iter()
+            .map(|(payload, now)| (Unverified::Payload(payload), now));
+        let batched = verify_batch(frames.collect(), signer(2).batch_secret());
+        assert_eq!(batched, single, "byte {at}");
         refused.extend(single.into_iter().filter_map(Result::err));
     }
     let bad_hop = |error: &VerifyError| {

@@ -4,7 +4,6 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use overlane_core::group::GROUP_MEMBERS_MAX;
-use overlane_core::identity::KEY_TABLES_MAX_BYTES;
 use overlane_core::lane::bounds::QUEUED_SHARED_BYTES;
 use overlane_core::lane::chunks::LINK_CHUNKS_MAX_BYTES;
 use overlane_core::mail::{MAIL_LIFE_DEFAULT_MS, MAIL_LIFE_MAX_MS};
@@ -273,12 +272,6 @@ settings! {
     LimitsQueued = "limits.queued_max_bytes", Number(QUEUED_SHARED_BYTES as u64 + 1, BYTES_MAX),
         unit = "bytes"
         => limits.queued_max_bytes;
-
-    /// Memory budget for key tables. A busy sender gets one of 20 KiB, which shortens its signature checks by
-    /// about a third. Further senders are checked without one, and 0 turns tables off.
-    LimitsKeyTables = "limits.key_tables_max_bytes", Number(0, KEY_TABLES_MAX_BYTES), unit = "bytes",
-        write = values::key_tables_in_effect
-        => key_tables_max_bytes: Option<u64> = None;
 
     /// Disk budget for sent messages that their destination has not confirmed. Its last sixteenth is a reserve
     /// that offline destinations cannot use up. When it is full, sends fail with `delivery/outbox_full`.

@@ -31,8 +31,8 @@ const NON_KEY_VARIABLES: &[&str] = &[
     "OVERLANE_TICKET_FILE",
 ];
 
-/// A key that stored files may still set, and that has no effect.
-const RETIRED_KEY: &str = "compatibility";
+/// The keys that stored files may still set, and that have no effect.
+const RETIRED_KEYS: [&str; 2] = ["compatibility", "limits.key_tables_max_bytes"];
 
 /// The variables that decide whether an enrolling node is private.
 const ENROLMENT_VARIABLES: [&str; 3] = [
@@ -349,7 +349,7 @@ impl Reader<'_> {
     fn table(&mut self, table: &dyn TableLike, prefix: &str) {
         for (name, item) in table.iter() {
             let dotted = format!("{prefix}{name}");
-            if dotted == RETIRED_KEY {
+            if RETIRED_KEYS.contains(&dotted.as_str()) {
                 continue;
             }
             let at = table.key(name).and_then(toml_edit::Key::span);

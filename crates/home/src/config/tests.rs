@@ -52,6 +52,8 @@ fn a_stored_file_with_the_retired_key_reads_as_one_without_it() {
         let text = format!("compatibility = \"{value}\"\nprofile = \"server\"\n");
         assert_eq!(parse(&text), Ok(Config::of(Profile::Server)));
     }
+    let text = "profile = \"server\"\n[limits]\nkey_tables_max_bytes = 0\n";
+    assert_eq!(parse(text), Ok(Config::of(Profile::Server)));
 }
 
 #[test]
@@ -382,9 +384,8 @@ fn every_key_is_in_the_table_once_and_is_read_as_it_is_written() {
                 continue;
             };
             values::set(&mut config, spec, &value).expect(spec.name);
-            // These are unset by default, and are written as the values that they then have.
+            // This is unset by default, and is written as the value that it then has.
             config.leaves_max = None;
-            config.key_tables_max_bytes = None;
             assert_eq!(config, Config::of(profile), "{}", spec.name);
         }
         if let Kind::Text(_, example) = spec.kind {

@@ -12,7 +12,6 @@ use crate::input::{
     parse_boolean, parse_duration_in, parse_listen_address, parse_local_address, parse_size,
 };
 use crate::{PEERS_MAX, PostgresUrl, Profile};
-use overlane_core::identity::KEY_TABLES_DEFAULT_BYTES;
 use overlane_core::seal::SEALED_NAMESPACE;
 use overlane_core::wire::bounds::NAMESPACE_MAX_BYTES;
 use overlane_core::{Did, NetworkId};
@@ -201,11 +200,6 @@ impl Field for bool {
 pub(super) fn leaves_in_effect(config: &Config, spec: &KeySpec) -> Option<Value> {
     let budget = LinkBudget::new(config.limits.links_max, config.leaves_max);
     budget.leaves_max().write(spec)
-}
-
-pub(super) fn key_tables_in_effect(config: &Config, spec: &KeySpec) -> Option<Value> {
-    let bytes = config.key_tables_max_bytes;
-    bytes.unwrap_or(KEY_TABLES_DEFAULT_BYTES).write(spec)
 }
 
 /// A port or a Unix group may be written without quotes.

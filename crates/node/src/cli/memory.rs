@@ -20,7 +20,7 @@ const WORK_MIN: Duration = Duration::from_millis(500);
 /// The same within one interval. A single message of a few megabytes takes that long, and an idle daemon a tenth of it.
 const BURST_MIN: Duration = Duration::from_millis(40);
 
-/// How long after that work the daemon goes on returning memory. Timers free some late, such as key tables.
+/// How long after that work the daemon goes on returning memory. Timers free some of it late.
 const AFTERMATH: Duration = Duration::from_secs(60);
 
 /// The free memory that each thread may keep at the end of its heap. With half of this, a fetch keeps returning pages and

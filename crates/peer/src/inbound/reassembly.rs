@@ -13,7 +13,7 @@ use overlane_core::transaction::{Message, Payload, VerifyError};
 
 use super::reorder::InboundLane;
 use super::{Arrival, Subject, slot_bytes};
-use crate::{Effect, Now, Peer, Refusal, VerifyJob, VerifyTicket};
+use crate::{Now, Peer, Refusal, VerifyTicket};
 
 impl Peer {
     /// Takes the chunk at the head of a lane.
@@ -32,12 +32,8 @@ impl Peer {
             Ok(Gathered::Whole(bytes)) => {
                 let ticket = self.inbound.arrivals.push_front_working(lane, link);
                 self.inbound.wholes.insert(ticket, of);
-                let job = VerifyJob {
-                    subject: Subject::Whole(bytes, of),
-                    context: self.verify_context(now),
-                };
                 // The credit of this chunk is returned when the whole message leaves the lane.
-                return self.effects.push_back(Effect::Verify { ticket, job });
+                return self.start_verifying(ticket, Subject::Whole(bytes, of), now);
             }
             Ok(Gathered::Waits | Gathered::Again) => {}
             Err(refusal) => self.refuse(link, lane, refusal.into()),

@@ -222,10 +222,6 @@ fn configured(config: &Config) -> Result<NodeBuilder, NodeError> {
         .leaves_max
         .into_iter()
         .fold(builder, NodeBuilder::leaves_max);
-    let builder = config
-        .key_tables_max_bytes
-        .into_iter()
-        .fold(builder, NodeBuilder::key_tables_max_bytes);
     let builder = config.name.iter().fold(builder, NodeBuilder::name);
     Ok(builder
         .web(config.http.web())

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use overlane_core::identity::{Signer, expire_key_tables};
+use overlane_core::identity::Signer;
 use overlane_core::ring::{RingAnswer, RingError, ServerAddress};
 use overlane_core::{Class, Did, TransactionDigest};
 use overlane_delivery::{Action, Route};
@@ -259,7 +259,6 @@ impl Driver {
                     self.note_neighbours();
                 }
                 _ = clock_check.tick() => {
-                    expire_key_tables(std::time::Instant::now());
                     let now = self.read_clock();
                     if self.handles.len() > BACKLOG_SCAN_MAX {
                         self.report_backlogs(now);
@@ -419,20 +418,12 @@ impl Driver {
 
     /// Carries out the host's outputs, and reads frames while it has room for them.
     fn drain(&mut self) {
-        let mut verifications = Vec::new();
-        loop {
-            self.do_outputs(&mut verifications);
-            let now = self.clock.now();
-            while self.host.read_frame(now) {
-                self.do_outputs(&mut verifications);
-            }
-            if verifications.is_empty() {
-                return self.end_turn();
-            }
-            for result in self.workers.submit_all(&mut verifications) {
-                self.host.handle_job(result, self.clock.now());
-            }
+        self.do_outputs();
+        let now = self.clock.now();
+        while self.host.read_frame(now) {
+            self.do_outputs();
         }
+        self.end_turn();
     }
 
     fn handle_link(&mut self, event: LinkEvent) {
@@ -647,12 +638,10 @@ impl Driver {
             .at(due.into_iter().flatten().fold(u64::MAX, u64::min))
     }
 
-    /// Carries out the host's outputs, except that it only collects the verifications.
-    fn do_outputs(&mut self, verifications: &mut Vec<Job>) {
+    fn do_outputs(&mut self) {
         while let Some(output) = self.host.poll_output() {
             match output {
                 host::Output::Link(command) => self.command_link(command),
-                host::Output::Job(job @ Job::Verify(..)) => verifications.push(job),
                 host::Output::Job(job) => self.run_job(job),
                 host::Output::Store(input) => self.store(input),
                 host::Output::DailyKeys(keys) => {
@@ -740,7 +729,12 @@ impl Driver {
 
     fn handle_worked(&mut self, result: JobResult, now: Now) {
         self.workers.finished();
+        let is_batch = matches!(&result, JobResult::Verified(ticket, _) if ticket.frames() > 1);
         self.host.handle_job(result, now);
+        // A few batches of forwarded frames would overflow their next lane, unless it takes them in between.
+        if is_batch {
+            self.do_outputs();
+        }
     }
 
     fn store(&mut self, input: StoreInput) {

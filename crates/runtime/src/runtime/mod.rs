@@ -174,9 +174,6 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
             return Err(error);
         }
     };
-    if let Some(bytes) = builder.key_tables_max_bytes {
-        overlane_core::identity::set_key_tables_max_bytes(bytes);
-    }
     let limits = builder.limits;
     let (commands, commands_in) = mpsc::channel(COMMANDS_MAX);
     let weak_driver = WeakDriver::new(&commands);

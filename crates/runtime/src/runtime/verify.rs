@@ -1,7 +1,7 @@
 //! A bounded thread pool that verifies signatures, and seals and opens messages.
 //!
-//! It has one thread per core, and each takes its share of the waiting jobs at once. Results
-//! return in any order; the peer restores each lane's. A small job runs on the driver's task while that is
+//! It has one thread per core, and each takes its share of the waiting jobs at once. It checks their
+//! signatures as one batch, and never waits for more. Results return in any order; the peer restores each lane's. A small job runs on the driver's task while that is
 //! idle, which saves a lone message two thread switches per job. The groups' thread shares its batches of posts with
 //! the pool through [`Helpers`].
 
@@ -9,11 +9,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::{iter, thread};
 
-use overlane_core::transaction::Series;
 use overlane_host::{Cost, Job, JobResult};
-use overlane_peer::driver::{VERIFY_OUTSTANDING_MAX, verify_batch_size};
+use overlane_peer::driver::{VERIFY_BATCH_FRAMES, VERIFY_OUTSTANDING_MAX};
 use overlane_peer::groups::{Task, Workers};
-use overlane_peer::{DISPATCH_QUEUE_MAX, PENDING_SENDS_MAX, PIPELINE_MAX};
+use overlane_peer::{DISPATCH_QUEUE_MAX, PENDING_SENDS_MAX, PIPELINE_MAX, VerifyJob, VerifyTicket};
 use parking_lot::Mutex;
 use tokio::sync::mpsc::UnboundedSender;
 
@@ -28,14 +27,9 @@ const JOBS_MAX: usize =
 /// than that are a burst, which the pool does in parallel.
 pub(super) const INLINE_MAX: usize = 2;
 
-/// A burst of this many jobs is queued in batches.
-const BURST_MIN: usize = 8;
-
 /// An item of the pool's queue.
 pub(super) enum Work {
     Job(Job),
-    /// One worker's share of a burst.
-    Batch(Vec<Job>),
     /// A request to take tasks from [`Helpers`].
     Help(Arc<SharedTasks>),
 }
@@ -48,7 +42,6 @@ pub(crate) struct CryptoPool {
     /// Small jobs that may still run inline in this turn of the driver.
     inline_left: usize,
     inline_max: usize,
-    workers: usize,
 }
 
 impl CryptoPool {
@@ -72,7 +65,6 @@ impl CryptoPool {
             outstanding: 0,
             inline_left: 0,
             inline_max,
-            workers: cores(),
         }
     }
 
@@ -107,29 +99,10 @@ impl CryptoPool {
             Cost::Small | Cost::Large => {
                 let refused = self.jobs.try_send(Work::Job(job)).err();
                 self.outstanding += usize::from(refused.is_none());
-                return refused.and_then(|error| error.into_inner().stopped().pop());
+                return refused.and_then(|error| error.into_inner().stopped());
             }
         }
-        Some(run_job(job, &Series::default()))
-    }
-
-    /// Like [`submit`](Self::submit) for each job. A worker verifies a frame of a run sooner than the driver queues the
-    /// next, so a burst is queued in batches, which wake each worker once.
-    pub(crate) fn submit_all(&mut self, jobs: &mut Vec<Job>) -> Vec<JobResult> {
-        if jobs.len() < BURST_MIN || self.jobs.len() >= JOBS_MAX {
-            return jobs.drain(..).filter_map(|job| self.submit(job)).collect();
-        }
-        let size = verify_batch_size(jobs.len(), self.workers);
-        let (mut jobs, mut stopped) = (jobs.drain(..), Vec::new());
-        while jobs.len() > 0 {
-            let batch: Vec<_> = jobs.by_ref().take(size).collect();
-            let count = batch.len();
-            match self.jobs.try_send(Work::Batch(batch)) {
-                Ok(()) => self.outstanding += count,
-                Err(error) => stopped.extend(error.into_inner().stopped()),
-            }
-        }
-        stopped
+        Some(run_job(job))
     }
 
     /// The driver has taken the result of a queued job.
@@ -139,12 +112,11 @@ impl CryptoPool {
 }
 
 impl Work {
-    /// The results of its jobs if they cannot be run.
-    fn stopped(&self) -> Vec<JobResult> {
+    /// The result of its job if that cannot be run.
+    fn stopped(&self) -> Option<JobResult> {
         match self {
-            Self::Job(job) => vec![job.stopped()],
-            Self::Batch(jobs) => jobs.iter().map(Job::stopped).collect(),
-            Self::Help(_) => Vec::new(),
+            Self::Job(job) => Some(job.stopped()),
+            Self::Help(_) => None,
         }
     }
 }
@@ -204,9 +176,17 @@ fn cores() -> usize {
 }
 
 /// A frame that causes a panic must not stop the pool.
-fn run_job(job: Job, series: &Series) -> JobResult {
+fn run_job(job: Job) -> JobResult {
     let stopped = job.stopped();
-    catch_panic(|| job.run_in(series)).unwrap_or(stopped)
+    catch_panic(|| job.run()).unwrap_or(stopped)
+}
+
+/// Verifies jobs as one batch. After a panic they have no results, and the peer refuses their frames.
+fn verify_all(tickets: Vec<VerifyTicket>, jobs: Vec<VerifyJob>) -> impl Iterator<Item = JobResult> {
+    let results = catch_panic(|| VerifyJob::run_batch(jobs));
+    let mut results = results.unwrap_or_default().into_iter();
+    let answer = move |ticket| JobResult::Verified(ticket, results.next().unwrap_or_default());
+    tickets.into_iter().map(answer)
 }
 
 fn run(
@@ -214,26 +194,32 @@ fn run(
     results: &UnboundedSender<JobResult>,
     workers: usize,
 ) {
-    let series = Series::default();
     while let Ok(first) = queue.recv_blocking() {
-        let count = verify_batch_size(1 + queue.len(), workers);
-        let (mut done, mut help) = (Vec::new(), None);
+        // The other workers are left their share.
+        let share = (1 + queue.len()).div_ceil(workers);
+        let mut done = Vec::new();
+        let mut help = None;
+        let mut tickets = Vec::new();
+        let mut verifications = Vec::new();
+        let mut frames = 0;
         for work in iter::once(first)
             .chain(iter::from_fn(|| queue.try_recv().ok()))
-            .take(count)
+            .take(share)
         {
             match work {
-                Work::Job(job) => done.push(run_job(job, &series)),
-                Work::Batch(jobs) => {
-                    done.extend(jobs.into_iter().map(|job| run_job(job, &series)));
-                    break;
+                Work::Job(Job::Verify(ticket, job)) => {
+                    frames += ticket.frames();
+                    tickets.push(ticket);
+                    verifications.push(job);
                 }
-                Work::Help(shared) => {
-                    help = Some(shared);
-                    break;
-                }
+                Work::Job(job) => done.push(run_job(job)),
+                Work::Help(shared) => help = Some(shared),
+            }
+            if help.is_some() || frames + done.len() >= VERIFY_BATCH_FRAMES {
+                break;
             }
         }
+        done.extend(verify_all(tickets, verifications));
         // Results that arrive together wake the driver once.
         if done.into_iter().any(|result| results.send(result).is_err()) {
             return;
@@ -301,31 +287,35 @@ mod tests {
     }
 
     #[test]
-    fn a_burst_is_queued_in_batches_and_each_job_gets_one_result() {
+    fn law_the_jobs_of_a_batch_keep_their_own_results() {
         let signer = signer(NOW.wall_ms);
-        let frame = frame(&signer, life(NOW.wall_ms));
+        let valid = frame(&signer, life(NOW.wall_ms));
+        let mut forged = valid.clone();
+        // The frame ends with the hop's signature, and this is the lowest byte of its `s`.
+        forged[valid.len() - 32] ^= 1;
         let did = signer.did();
         let mut peer = Peer::new(signer.into(), Some(Scan::default()), NOW);
         peer.handle_link_up(LinkId(1), did, None, NOW);
-        let mut burst = || -> Vec<Job> {
-            (0..2 * BURST_MIN)
-                .for_each(|_| peer.handle_frame(LinkId(1), Class::Control, &frame, NOW));
-            let jobs = iter::from_fn(|| peer.poll_effect()).filter_map(|effect| match effect {
-                Effect::Verify { ticket, job } => Some(Job::Verify(ticket, job)),
-                _ => None,
-            });
-            jobs.collect()
-        };
+        for frames in [&[&valid[..], &forged, &valid][..], &[&valid, &valid]] {
+            peer.handle_frames(LinkId(1), Class::Control, frames, NOW);
+        }
         let (mut workers, queue) = CryptoPool::idle();
-        workers.workers = 2;
-        assert!(workers.submit_all(&mut burst()).is_empty());
-        assert_eq!((queue.len(), workers.outstanding), (2, 2 * BURST_MIN));
-
-        queue.close();
-        assert_eq!(workers.submit_all(&mut burst()).len(), 2 * BURST_MIN);
-        let (results, found) = mpsc::unbounded_channel();
-        run(&queue, &results, 2);
-        assert_eq!(found.len(), 2 * BURST_MIN);
+        while let Some(effect) = peer.poll_effect() {
+            if let Effect::Verify { ticket, job } = effect {
+                assert!(workers.submit(Job::Verify(ticket, job)).is_none());
+            }
+        }
+        drop(workers);
+        let (results, mut found) = mpsc::unbounded_channel();
+        run(&queue, &results, 1);
+        let verdicts = iter::from_fn(|| found.try_recv().ok()).map(|worked| match worked {
+            JobResult::Verified(_, result) => Vec::from_iter(result.iter().map(Result::is_ok)),
+            JobResult::Sealed(..) => panic!("nothing was to be sealed"),
+        });
+        assert_eq!(
+            Vec::from_iter(verdicts),
+            [vec![true, false, true], vec![true, true]]
+        );
     }
 
     #[test]

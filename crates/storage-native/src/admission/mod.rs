@@ -28,7 +28,6 @@
 
 mod commit;
 mod error;
-mod expiry;
 mod options;
 mod receiver;
 mod sender;

@@ -29,7 +29,6 @@ const NO_QUOTA: QuotaLimits = QuotaLimits {
 pub struct Options {
     pub(super) network: NetworkId,
     pub(super) capacity: usize,
-    pub(super) key_tables_max_bytes: Option<u64>,
     pub(super) quota: QuotaLimits,
     pub(super) ttl_ms: u64,
     pub(super) vfs: Arc<dyn Vfs>,
@@ -42,7 +41,6 @@ impl Default for Options {
         Self {
             network: NetworkId(1),
             capacity: CAPACITY_DEFAULT,
-            key_tables_max_bytes: None,
             quota: NO_QUOTA,
             ttl_ms: PROOF_TTL_DEFAULT_MS,
             vfs: Arc::new(RealVfs),
@@ -64,23 +62,10 @@ impl Options {
     /// memory, and counts until five minutes after its requests expire. Further ones get `replay/stream_share_full`.
     /// A new folder preallocates 32 MiB at the default, and in proportion otherwise.
     ///
-    /// The receiver also caches up to twice as many delegations, at 1 to 3 kB each. Busy senders also get
-    /// [key tables](Self::key_tables_max_bytes).
+    /// The receiver also caches up to twice as many delegations, at 1 to 3 kB each.
     pub fn capacity(self, senders: usize) -> Self {
         Self {
             capacity: senders.clamp(1, CAPACITY_MAX),
-            ..self
-        }
-    }
-
-    /// The memory budget for key tables: 84 MiB by default, 128 MiB at most, and 0 for none. A busy sender gets a table
-    /// of 20 KiB, which shortens its signature checks by about a third.
-    ///
-    /// All receivers and nodes of a process share one budget, and the last that opens with this setting decides it.
-    /// While there are tables, the process has one thread that frees those unused for about half a minute.
-    pub fn key_tables_max_bytes(self, bytes: u64) -> Self {
-        Self {
-            key_tables_max_bytes: Some(bytes),
             ..self
         }
     }

@@ -5,16 +5,14 @@ use std::fmt;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
-use overlane_core::identity::{
-    Delegation, DelegationDigest, Verified, VerifyContext, set_key_tables_max_bytes,
-};
+use overlane_core::identity::{BatchSecret, Delegation, DelegationDigest, Verified, VerifyContext};
 use overlane_core::replay::{Counters, Introducer};
 use overlane_core::store::{RecordName, RecordStore, StoreError};
-use overlane_core::transaction::{Message, Payload, Series};
+use overlane_core::transaction::{DelegationRef, Message, Payload, Unverified, verify_batch};
 use overlane_core::{Class, Did, StreamKey, TransactionDigest};
 
 use super::commit::{Committer, Outcome, lock};
-use super::expiry::watch_key_tables;
+use super::sender::random;
 use super::{Error, Options, stored};
 
 /// The most frames that one caller stages at once.
@@ -29,6 +27,7 @@ pub struct Receiver {
     did: Did,
     senders: Senders,
     delegations: Mutex<Cache<Arc<Verified<Delegation>>>>,
+    batch_secret: BatchSecret,
     committer: Committer,
 }
 
@@ -140,13 +139,11 @@ impl Receiver {
         options: &Options,
     ) -> Result<Self, Error> {
         let committer = Committer::open(open, options)?;
-        if let Some(bytes) = options.key_tables_max_bytes {
-            set_key_tables_max_bytes(bytes);
-        }
         Ok(Self {
             did,
             senders,
             delegations: Mutex::new(Cache::new(options.capacity)),
+            batch_secret: BatchSecret::new(random()?),
             committer,
         })
     }
@@ -156,25 +153,20 @@ impl Receiver {
     /// # Errors
     /// The request must not be acted on.
     pub fn admit(&self, frame: &[u8]) -> Result<Request, Error> {
-        let now_ms = self.committer.options.now().wall_ms;
-        let payload = self.verify(frame, now_ms, &mut Series::default())?;
-        admitted(self.commit(vec![payload]).pop())
+        let result = self.admit_all(&[frame]).pop();
+        result.unwrap_or(Err(Error::NotRequest))
     }
 
-    /// Like [`admit`](Self::admit) for each frame in order, with one write for up to 1,024 of them.
+    /// Like [`admit`](Self::admit) for each frame in order. Up to 1,024 of them share one write and one batch of
+    /// signature checks.
     #[must_use = "an admitted request is never returned again"]
     pub fn admit_all(&self, frames: &[impl AsRef<[u8]>]) -> Vec<Result<Request, Error>> {
         let mut results = Vec::with_capacity(frames.len());
-        let mut series = Series::default();
         for frames in frames.chunks(STAGED_MAX) {
-            let now_ms = self.committer.options.now().wall_ms;
             let mut payloads = Vec::with_capacity(frames.len());
-            let checks: Vec<_> = frames
-                .iter()
-                .map(|frame| {
-                    self.verify(frame.as_ref(), now_ms, &mut series)
-                        .map(|payload| payloads.push(payload))
-                })
+            let checks: Vec<_> = self
+                .verify(frames)
+                .map(|verified| verified.map(|payload| payloads.push(payload)))
                 .collect();
             let mut outcomes = self.commit(payloads).into_iter();
             results.extend(
@@ -210,13 +202,42 @@ impl Receiver {
         })
     }
 
+    /// Makes every check that comes before the replay check, and gives a result for each frame.
     fn verify(
         &self,
+        frames: &[impl AsRef<[u8]>],
+    ) -> impl Iterator<Item = Result<Verified<Payload>, Error>> {
+        let context = VerifyContext {
+            network: self.committer.options.network,
+            now_ms: self.committer.options.now().wall_ms,
+        };
+        let mut latest = None;
+        let mut batch = Vec::with_capacity(frames.len());
+        let early = Vec::from_iter(frames.iter().map(|frame| {
+            let payload = self.read(frame.as_ref(), latest.as_ref())?;
+            let DelegationRef::Known(known) = payload.transaction().proof().delegation() else {
+                // A new delegation is verified at once, so that the frames behind it need not decode it.
+                return self.accept(payload.verify(&context)?).map(Some);
+            };
+            latest = Some(Arc::clone(known));
+            batch.push((Unverified::Payload(payload), context));
+            Ok(None)
+        }));
+        let mut batched = verify_batch(batch, &self.batch_secret).into_iter();
+        early.into_iter().map(move |early| match early? {
+            Some(payload) => Ok(payload),
+            None => self.accept(batched.next().ok_or(Error::NotRequest)??),
+        })
+    }
+
+    /// Decodes a request. `latest` is the delegation of an earlier one, which this one probably has too.
+    fn read(
+        &self,
         frame: &[u8],
-        now_ms: u64,
-        series: &mut Series,
-    ) -> Result<Verified<Payload>, Error> {
-        let payload = series.read(frame, &|digest| lock(&self.delegations).get(digest))?;
+        latest: Option<&Arc<Verified<Delegation>>>,
+    ) -> Result<Payload, Error> {
+        let known = |digest| lock(&self.delegations).get(digest);
+        let payload = Payload::from_frame_expecting(frame, latest, &known)?;
         let transaction = payload.transaction();
         if transaction.destination() != self.did {
             return Err(Error::WrongDestination(transaction.destination()));
@@ -224,22 +245,16 @@ impl Receiver {
         if !matches!(transaction.data().message(), Message::Application { .. }) {
             return Err(Error::NotRequest);
         }
-        let payload = series.verify(
-            payload,
-            &VerifyContext {
-                network: self.committer.options.network,
-                now_ms,
-            },
-        )?;
-        watch_key_tables();
+        Ok(payload)
+    }
+
+    /// Checks that the sender is allowed, and remembers its delegation.
+    fn accept(&self, payload: Verified<Payload>) -> Result<Verified<Payload>, Error> {
         if !(self.senders.0)(payload.origin()) {
             return Err(Error::NotAllowed(payload.origin()));
         }
         let delegation = payload.origin_delegation();
-        if series.expected.as_ref().map(Arc::as_ptr) != Some(Arc::as_ptr(delegation)) {
-            lock(&self.delegations).keep(delegation.digest(), delegation);
-            series.expected = Some(Arc::clone(delegation));
-        }
+        lock(&self.delegations).keep(delegation.digest(), delegation);
         Ok(payload)
     }
 

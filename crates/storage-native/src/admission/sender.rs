@@ -252,7 +252,7 @@ fn not_delegated(cause: impl fmt::Display) -> Error {
     Error::Delegation(cause.to_string())
 }
 
-fn random<const BYTES: usize>() -> Result<Zeroizing<[u8; BYTES]>, Error> {
+pub(super) fn random<const BYTES: usize>() -> Result<Zeroizing<[u8; BYTES]>, Error> {
     let mut bytes = Zeroizing::new([0; BYTES]);
     getrandom::fill(&mut *bytes).map_err(|error| Error::Random(error.to_string()))?;
     Ok(bytes)

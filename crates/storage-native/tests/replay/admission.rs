@@ -7,12 +7,14 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use overlane_core::identity::{Account, KEY_TABLES_DEFAULT_BYTES, key_tables_bytes};
+use overlane_core::identity::Account;
 use overlane_core::replay::record::{RecordId, Table};
 use overlane_core::replay::{Fence, GAPS_MAX, Now, QuotaLimits};
 use overlane_core::store::{Change, RecordName, RecordStore, Scan, StoreError};
 use overlane_core::{Coded, Did, NetworkId, Seeded};
-use overlane_storage_native::admission::{Options, Receiver, Sender, Senders, recover, repair};
+use overlane_storage_native::admission::{
+    Error, Options, Receiver, Sender, Senders, recover, repair,
+};
 use overlane_storage_native::disk::{Disk, FaultKind, FaultPlan};
 use overlane_storage_native::testkit::MemoryStore;
 use overlane_storage_native::vfs::{RealVfs, Vfs};
@@ -188,25 +190,28 @@ fn the_defaults_admit_bursts_of_senders_and_of_requests() {
 }
 
 #[test]
-#[ignore = "slow"]
-fn key_tables_follow_their_budget_and_are_freed_without_traffic() {
-    let busy = sender(1, &Options::default());
-    let serve = |budget| {
-        let receiver = in_memory(&Options::default().key_tables_max_bytes(budget));
-        for _ in 0..200 {
-            receiver.admit(&sign(&busy)).unwrap();
-        }
-        receiver
-    };
-    let _without_tables = serve(0);
-    assert_eq!(key_tables_bytes(), 0);
-    let _with_tables = serve(KEY_TABLES_DEFAULT_BYTES);
-    assert!(key_tables_bytes() > 0);
-    let is_freed = (0..300).any(|_| {
-        std::thread::sleep(Duration::from_secs(1));
-        key_tables_bytes() == 0
-    });
-    assert!(is_freed);
+fn a_forged_request_refuses_no_other_of_its_call() {
+    let options = Options::default();
+    let senders = [1, 2].map(|number| sender(number, &options));
+    let receiver = in_memory(&options);
+    // The second call knows the delegations.
+    for _ in 0..2 {
+        let mut frames = Vec::from_iter(senders.iter().cycle().take(6).map(sign));
+        // A request ends with its signature, the relay fields and the hop's proof, which take 86 bytes.
+        let in_signature = frames[2].len() - 100;
+        frames[2][in_signature] ^= 1;
+        frames[4].pop();
+        let results = receiver.admit_all(&frames);
+        let codes = results
+            .iter()
+            .map(|result| result.as_ref().err().map(Error::code));
+        let forged = Some("payload/bad_signature");
+        let malformed = Some("payload/malformed");
+        assert_eq!(
+            Vec::from_iter(codes),
+            [None, None, forged, None, malformed, None]
+        );
+    }
 }
 
 #[test]

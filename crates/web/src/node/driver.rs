@@ -38,7 +38,7 @@ const ROUND_MS: f64 = 4.0;
 /// The most calls that one turn answers.
 const ANSWERS_MAX: usize = 256;
 
-/// Frames whose signatures are checked in one step. Links are not read while this many wait.
+/// Links are not read while this many frames wait for verification. All that wait are checked in one step.
 const VERIFY_STEP: usize = 8;
 
 /// The number of every save of the daily keys. The application's saves count up from zero.
@@ -236,18 +236,24 @@ impl Driver {
             self.handle_output(output, now);
         } else if let Some(job) = self.sealing.pop_front() {
             self.host.handle_job(job.run(), now);
-        } else if self.verifying.len() >= VERIFY_STEP || !links.feed(&mut self.host, now) {
-            let count = self.verifying.len().min(VERIFY_STEP);
-            if count == 0 {
+        } else if self.frames_to_verify() >= VERIFY_STEP || !links.feed(&mut self.host, now) {
+            if self.verifying.is_empty() {
                 return false;
             }
-            let (tickets, jobs): (Vec<_>, Vec<_>) = self.verifying.drain(..count).unzip();
+            let (tickets, jobs): (Vec<_>, Vec<_>) = self.verifying.drain(..).unzip();
             for (ticket, result) in tickets.into_iter().zip(VerifyJob::run_batch(jobs)) {
                 self.host
                     .handle_job(JobResult::Verified(ticket, result), now);
             }
         }
         true
+    }
+
+    fn frames_to_verify(&self) -> usize {
+        self.verifying
+            .iter()
+            .map(|(ticket, _)| ticket.frames())
+            .sum()
     }
 
     /// Runs a round of the stores. Returns whether it may have left something to do.

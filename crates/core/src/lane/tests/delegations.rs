@@ -218,7 +218,7 @@ fn law_a_missing_delegation_is_requested_and_resent() {
     while let Some(delegation) = shown.next_to_show() {
         assert!(came.misses);
         let of = DelegationDigest::of(&delegation);
-        held.hold(&delegation, 1);
+        held.hold(&delegation, DelegationDigest::of(&delegation), 1);
         came = held.write_out_shown(came, of, &delegation, 1);
     }
     assert_eq!((&came.frame[..], came.misses), (&whole[..], false));

@@ -1,6 +1,6 @@
 use std::cell::{Cell, RefCell};
 
-use ed25519_dalek::VerifyingKey;
+use ed25519_zebra::VerificationKey;
 
 use super::*;
 use crate::identity::run::tests::{CONTEXT, signer};
@@ -8,8 +8,8 @@ use crate::identity::{Delegation, Signature, Strict, Verifier, VerifyContext};
 use crate::replay::{Admitted, Candidate, HEADER_MAX_BYTES, Verdict};
 use crate::seal::SEALED_NAMESPACE;
 use crate::transaction::{
-    Accepted, ForkEvidence, Message, Namespace, Role, Run, Series, VerifyError, payloads_in,
-    stored_alone,
+    Accepted, ForkEvidence, Message, Namespace, Role, Run, Unverified, VerifyError, payloads_in,
+    stored_alone, stored_delegations, verify_batch,
 };
 use crate::wire::bounds::{BATCH_MAX_BYTES, PAYLOAD_OVERHEAD_MAX_BYTES, RUN_DEPTH_MAX};
 use crate::wire::cbor::{Writer, from_slice, to_vec};
@@ -156,27 +156,59 @@ fn prop_any_changed_byte_of_a_run_is_refused_with_a_cold_or_a_warm_cache() {
 }
 
 #[test]
-fn law_a_series_changes_no_verdict() {
+fn law_a_batch_changes_no_verdict() {
     let nodes = Nodes::new();
-    let mut series = Series::default();
-    series.expected = Some(Arc::clone(nodes.own.delegation()));
-    let verify = |frame: &[u8]| {
-        series
-            .verify(series.read(frame, &|_| None)?, &CONTEXT)
-            .map(|payload| payload.digest())
+    let mut frames = frames((0..3).map(|sequence| nodes.mixed(sequence)));
+    frames.push(nodes.mixed(1).sign_singly().to_frame(|_| false));
+    frames.push(
+        PendingPayload::sign_frame(&[nodes.direct(0), nodes.direct(1)])
+            .unwrap()
+            .0,
+    );
+    let read = |frame: &[u8], expected| match Run::from_frame(frame, expected, &|_| None).ok()? {
+        Some(run) => Some(Unverified::Run(Box::new(run))),
+        None => Payload::from_frame_expecting(frame, expected, &|_| None)
+            .map(Unverified::Payload)
+            .ok(),
     };
-    let frames = frames((0..9).map(|sequence| nodes.mixed(sequence)));
-    assert!(frames.iter().all(|frame| verify(frame).is_ok()));
-    for frame in &frames[..3] {
-        for at in (0..frame.len()).step_by(3) {
+    let digest = |result: Result<Verified<Payload>, VerifyError>| Ok(result?.digest());
+    let alone = |frame: &[u8]| match read(frame, None) {
+        Some(Unverified::Run(run)) => run.verify(&CONTEXT),
+        Some(Unverified::Payload(payload)) => vec![payload.verify(&CONTEXT)],
+        None => Vec::new(),
+    };
+    // The batches share the cache of one delegation, which no bad frame may spoil.
+    let compare = |frames: &[Vec<u8>]| {
+        let warm = frames
+            .iter()
+            .filter_map(|frame| Some((read(frame, Some(nodes.own.delegation()))?, CONTEXT)));
+        let batched = verify_batch(warm.collect(), nodes.neighbour.batch_secret());
+        let batched: Vec<Result<_, VerifyError>> = batched.into_iter().map(digest).collect();
+        let singly = frames.iter().flat_map(|frame| alone(frame)).map(digest);
+        assert_eq!(batched, Vec::from_iter(singly));
+        batched.iter().flatten().count()
+    };
+    for (index, frame) in frames.iter().enumerate() {
+        let mut mixed = frames.clone();
+        for at in (index..frame.len()).step_by(7) {
             let mut changed = frame.clone();
             changed[at] ^= 1 << (at % 8);
-            for bad in [&changed[..], &frame[..at]] {
-                assert_eq!(verify(bad), Err(verify_cold(bad).unwrap_err()), "byte {at}");
-            }
-            // A bad frame must not spoil the cache, and the next one must find it warm.
-            assert!(verify(frame).is_ok(), "byte {at}");
+            mixed.insert(at % mixed.len(), changed);
         }
+        assert_eq!(compare(&mixed), 6);
+        assert_eq!(compare(&frames), 6);
+    }
+}
+
+#[test]
+fn the_delegations_of_stored_proofs_are_found() {
+    let nodes = Nodes::new();
+    let signers = [vec![&nodes.own], vec![&nodes.origin, &nodes.own]];
+    for (frame, signers) in frames([nodes.mixed(0), nodes.mixed(1)]).iter().zip(signers) {
+        let stored = verify_cold(frame).unwrap().to_stored(Verdict::First, false);
+        // Each reference has two bytes before its delegation.
+        let found = stored_delegations(&stored).map(|at| &stored[at][2..]);
+        assert!(found.eq(signers.iter().map(|signer| signer.delegation().encoded())));
     }
 }
 
@@ -185,7 +217,7 @@ fn law_a_series_changes_no_verdict() {
 struct SkipsPath(RefCell<Vec<Signature>>);
 
 impl Verifier for SkipsPath {
-    fn verify(&self, key: &VerifyingKey, message: &[u8], signature: &Signature) -> bool {
+    fn verify(&self, key: &VerificationKey, message: &[u8], signature: &Signature) -> bool {
         Strict.verify(key, message, signature)
     }
 
@@ -242,7 +274,7 @@ fn a_run_costs_one_signature_check() {
     struct Counting(Cell<usize>);
 
     impl Verifier for Counting {
-        fn verify(&self, key: &VerifyingKey, message: &[u8], signature: &Signature) -> bool {
+        fn verify(&self, key: &VerificationKey, message: &[u8], signature: &Signature) -> bool {
             self.0.set(self.0.get() + 1);
             Strict.verify(key, message, signature)
         }

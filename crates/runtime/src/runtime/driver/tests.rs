@@ -1,6 +1,7 @@
 //! The driver's backpressure on its links, and its shutdown.
 
 use overlane_core::lane::QuotaHint;
+use overlane_core::wire::bounds::BATCH_MAX_FRAMES;
 use overlane_link::LinkConfig;
 use overlane_peer::driver::VERIFY_OUTSTANDING_MAX;
 use overlane_peer::{Peer, Refusal, VerifyResult};
@@ -28,22 +29,6 @@ fn up(peer: Did) -> LinkEvent {
     }
 }
 
-/// The pool's queue, with each job of a batch as an item of its own.
-fn unbatched(queue: async_channel::Receiver<Work>) -> async_channel::Receiver<Work> {
-    let (items, unbatched) = async_channel::unbounded();
-    tokio::spawn(async move {
-        while let Ok(work) = queue.recv().await {
-            match work {
-                Work::Batch(jobs) => jobs
-                    .into_iter()
-                    .for_each(|job| _ = items.try_send(Work::Job(job))),
-                work => _ = items.try_send(work),
-            }
-        }
-    });
-    unbatched
-}
-
 /// A driver whose cryptographic jobs the test runs.
 struct TestDriver {
     links: mpsc::Sender<LinkEvent>,
@@ -56,7 +41,6 @@ impl TestDriver {
     fn start(waiting: impl IntoIterator<Item = LinkEvent>, identity: &Arc<Identity>) -> Self {
         let clock = Clock::start();
         let (workers, jobs) = CryptoPool::idle();
-        let jobs = unbatched(jobs);
         let (links, _) = Links::start(LinkConfig::default(), Arc::clone(identity) as _);
         let (worked_out, worked) = mpsc::unbounded_channel();
         let (store_workers, stored) = StoreWorkers::new(clock);
@@ -205,18 +189,16 @@ async fn the_verification_limit_applies_within_a_batch() {
         frames: vec![bytes; VERIFY_OUTSTANDING_MAX + BEYOND],
     };
     let driven = TestDriver::start([up(signer.did()), frames], &identity);
-    for _ in 0..=BEYOND {
-        driven.until_jobs(VERIFY_OUTSTANDING_MAX).await;
+    let jobs = VERIFY_OUTSTANDING_MAX / BATCH_MAX_FRAMES;
+    // The first result makes room for the frames beyond the limit, which are one job.
+    for _ in 0..2 {
+        driven.until_jobs(jobs).await;
         driven.rounds(64).await;
-        assert_eq!(driven.jobs.len(), VERIFY_OUTSTANDING_MAX);
+        assert_eq!(driven.jobs.len(), jobs);
         driven.answer(|| vec![Err(Refusal::VerifierStopped)]).await;
     }
     driven.rounds(64).await;
-    assert_eq!(
-        driven.jobs.len(),
-        VERIFY_OUTSTANDING_MAX - 1,
-        "no more came"
-    );
+    assert_eq!(driven.jobs.len(), jobs - 1, "no more came");
 }
 
 /// A dial sends its offer through the driver, and a shutdown waits for dials. The driver must therefore
