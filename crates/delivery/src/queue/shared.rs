@@ -3,7 +3,7 @@
 //! A shared page takes one row for its transactions and one that lists their ids, senders and costs. The ids are
 //! digests and have no order, so those lists are loaded into memory at a start. Each transaction keeps its own number,
 //! mark and proofs, and its room in the budget is free as soon as it is acknowledged. The part of the proofs that a
-//! run frame's transactions share is stored once in each page.
+//! run frame's transactions share is stored once in each page, and so is each delegation.
 
 use std::mem::take;
 use std::sync::Arc;
@@ -12,6 +12,7 @@ use bytes::Bytes;
 use foldhash::HashMap;
 use overlane_core::Did;
 use overlane_core::ordered::OrderedSet;
+use overlane_core::transaction::stored_delegations;
 use overlane_core::wire::cbor::{CborError, Decode, Encode, Reader, Writer, record};
 
 use super::marks::{Mark, Run, from_runs, to_runs};
@@ -25,10 +26,16 @@ use crate::wire::{Record, message_cost};
 use crate::{Action, Arrival, MessageId, PART_BYTES, Source};
 
 /// The first item of a shared page's row.
-const VERSION: u64 = 1;
+const VERSION: u64 = 3;
 
-/// The same if it has transactions of run frames.
+/// The same in stored pages that share no part of their proofs.
+const PLAIN_VERSION: u64 = 1;
+
+/// The same in stored pages that share only runs.
 const RUNS_VERSION: u64 = 2;
+
+/// The most delegations in one transaction's proofs: the origin's and the hop's. A page with more is corrupt.
+const DELEGATIONS_MAX: usize = 2;
 
 /// A transaction with a larger body gets a page of its own.
 const BODY_MAX_BYTES: usize = 4 << 10;
@@ -72,10 +79,6 @@ pub(super) fn conversation_of(source: &Source) -> ConversationId {
 }
 
 impl Member {
-    fn is_in_run(&self) -> bool {
-        self.source.run.is_some()
-    }
-
     fn listing(&self) -> Listing {
         Listing {
             conversation: conversation_of(&self.source),
@@ -120,33 +123,103 @@ fn is_same_run(one: &Bytes, other: &Bytes) -> bool {
     std::ptr::eq(&one[..], &other[..])
 }
 
-fn separate_runs(members: &[Option<Member>]) -> WithRuns {
-    let mut runs = Vec::new();
-    let mut separate = |member: &Member| {
+/// Where each delegation goes into what is left of a member's proofs, and its index in the page.
+type Cuts = Vec<(u32, u32)>;
+
+/// The delegations of a page, and the cuts of each member that is not null.
+type Delegations = (Vec<Bytes>, Vec<Cuts>);
+
+/// Takes the parts that members may share out of their proofs.
+#[derive(Default)]
+struct Separator<'a> {
+    runs: Vec<Bytes>,
+    delegations: Vec<Bytes>,
+    indices: HashMap<&'a [u8], u32>,
+    cuts: Vec<Cuts>,
+}
+
+impl<'a> Separator<'a> {
+    fn separate(members: &'a [Option<Member>]) -> (WithRuns, Delegations) {
+        let mut parts = Self::default();
+        let separate = |member: &'a Option<Member>| Some(parts.member(member.as_ref()?));
+        let members = members.iter().map(separate).collect();
+        ((parts.runs, members), (parts.delegations, parts.cuts))
+    }
+
+    fn member(&mut self, member: &'a Member) -> (Option<u32>, Member) {
+        let run = member.source.run.as_ref().map(|run| self.run(run));
         let source = Source {
-            proofs: member.source.proofs.clone(),
+            proofs: self.cut_delegations(&member.source.proofs),
             run: None,
             ..member.source
         };
-        let index = member.source.run.as_ref().map(|run| {
-            let known = runs.iter().rposition(|known| is_same_run(known, run));
-            known.unwrap_or_else(|| {
-                runs.push(run.clone());
-                runs.len() - 1
-            }) as u32
-        });
         let member = Member {
             source,
             namespace: member.namespace.clone(),
             body: member.body.clone(),
         };
-        (index, member)
-    };
-    let members = members
-        .iter()
-        .map(|member| member.as_ref().map(&mut separate));
-    let members = members.collect();
-    (runs, members)
+        (run, member)
+    }
+
+    fn run(&mut self, run: &Bytes) -> u32 {
+        let known = self.runs.iter().rposition(|known| is_same_run(known, run));
+        known.unwrap_or_else(|| {
+            self.runs.push(run.clone());
+            self.runs.len() - 1
+        }) as u32
+    }
+
+    /// Returns what is left of the proofs.
+    fn cut_delegations(&mut self, proofs: &'a Bytes) -> Bytes {
+        let mut left = Vec::new();
+        let mut cuts = Cuts::new();
+        let mut copied = 0;
+        for range in stored_delegations(proofs) {
+            left.reserve_exact(proofs.len() - copied - range.len());
+            left.extend_from_slice(proofs.get(copied..range.start).unwrap_or_default());
+            copied = range.end;
+            let delegation = proofs.get(range).unwrap_or_default();
+            let index = self.indices.entry(delegation).or_insert_with(|| {
+                self.delegations.push(proofs.slice_ref(delegation));
+                self.delegations.len() as u32 - 1
+            });
+            cuts.push((left.len() as u32, *index));
+        }
+        self.cuts.push(cuts);
+        if copied == 0 {
+            return proofs.clone();
+        }
+        left.extend_from_slice(proofs.get(copied..).unwrap_or_default());
+        left.into()
+    }
+}
+
+/// Restores a member's proofs. Returns `None` if the cuts do not fit them.
+fn insert_delegations(left: &[u8], cuts: &Cuts, delegations: &[Bytes]) -> Option<Bytes> {
+    let mut pieces = [&[][..]; 2 * DELEGATIONS_MAX + 1];
+    let mut unused = pieces.iter_mut();
+    let mut copied = 0;
+    for &(offset, index) in cuts {
+        *unused.next()? = left.get(copied..offset as usize)?;
+        *unused.next()? = delegations.get(index as usize)?;
+        copied = offset as usize;
+    }
+    *unused.next()? = left.get(copied..)?;
+    Some(pieces.concat().into())
+}
+
+fn join_delegations(
+    mut members: Vec<Option<Member>>,
+    (delegations, cuts): Delegations,
+) -> Option<Vec<Option<Member>>> {
+    let mut cuts = cuts.iter();
+    for member in members.iter_mut().flatten() {
+        let cuts = cuts.next()?;
+        if !cuts.is_empty() {
+            member.source.proofs = insert_delegations(&member.source.proofs, cuts, &delegations)?;
+        }
+    }
+    cuts.next().is_none().then_some(members)
 }
 
 fn join_runs((runs, members): WithRuns) -> Result<Vec<Option<Member>>, CborError> {
@@ -164,7 +237,7 @@ fn join_runs((runs, members): WithRuns) -> Result<Vec<Option<Member>>, CborError
 /// A row of the table of pages.
 pub(super) enum StoredPage {
     Own(PageRow),
-    /// `[version, members]`, or `[version, [runs, members]]`. An acknowledged member may be null, but at least one is left.
+    /// `[version, [[runs, members], [delegations, cuts]]]`. An acknowledged member may be null, but at least one is left.
     Shared(Vec<Option<Member>>),
 }
 
@@ -179,10 +252,9 @@ impl Encode for StoredPage {
     fn encode(&self, writer: &mut Writer) {
         match self {
             Self::Own(row) => row.encode(writer),
-            Self::Shared(members) if members.iter().flatten().any(Member::is_in_run) => {
-                separate_runs(members).encode(writer.array(2).uint(RUNS_VERSION));
+            Self::Shared(members) => {
+                Separator::separate(members).encode(writer.array(2).uint(VERSION));
             }
-            Self::Shared(members) => members.encode(writer.array(2).uint(VERSION)),
         }
     }
 }
@@ -194,7 +266,13 @@ impl<'a> Decode<'a> for StoredPage {
         }
         reader.expect_array(2)?;
         match reader.uint()? {
-            VERSION => reader.value().map(Self::Shared),
+            VERSION => {
+                let (with_runs, delegations) = reader.value()?;
+                join_delegations(join_runs(with_runs)?, delegations)
+                    .map(Self::Shared)
+                    .ok_or(Reader::invalid(0, "delegations of a shared page"))
+            }
+            PLAIN_VERSION => reader.value().map(Self::Shared),
             RUNS_VERSION => join_runs(reader.value()?).map(Self::Shared),
             _ => Err(Reader::invalid(0, "version of a shared page")),
         }

@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::path::Path;
 
 use bytes::Bytes;
+use overlane_core::wire::cbor::{Reader, Writer};
 use overlane_core::{Did, Seeded};
 use overlane_delivery::*;
 use overlane_storage_native::QueuesStore;
@@ -291,4 +292,83 @@ fn a_page_stores_each_run_once_and_only_while_it_needs_it() {
     assert_eq!(stored_runs(&mut node), 0);
     assert_eq!(node.drain().len(), 1);
     assert_eq!(node.stats().queue.bytes, 0);
+}
+
+/// The bytes with which each delegation begins.
+const DELEGATION_MARK: &str = "<delegation";
+
+/// A transaction of one of five origins, with proofs that have the structure of a relayed one's.
+fn relayed(number: u64) -> Arrival {
+    let mut proofs = Writer::new();
+    proofs.array(6).array(3).array(5);
+    for signer in [number % 5, 5] {
+        proofs.uint(number).null().null().null();
+        proofs.array(4).array(2).uint(0);
+        proofs.text(&format!("{DELEGATION_MARK} {signer}>"));
+    }
+    proofs.uint(number);
+    let mut single = single(number);
+    single.source.proofs = proofs.into_bytes().into();
+    single
+}
+
+#[test]
+fn a_page_stores_each_delegation_once_and_only_while_it_needs_it() {
+    let stored_delegations = |node: &mut Node| {
+        let stored = Vec::from_iter(node.backup().rows.into_values()).concat();
+        String::from_utf8_lossy(&stored)
+            .matches(DELEGATION_MARK)
+            .count()
+    };
+    let mut node = node();
+    for number in 1..31 {
+        node.queues
+            .handle(Input::Arrival(Box::new(relayed(number))), node.now);
+    }
+    node.flush();
+    assert_eq!(stored_delegations(&mut node), 6);
+    node.restart();
+    let leased = node.lease(1, &Filter::default(), 30);
+    let sources = leased.iter().map(|message| Source::clone(&message.source));
+    assert!(sources.eq((1..31).map(|number| relayed(number).source)));
+    node.settle(&leased[..29], Disposition::Ack);
+    assert_eq!(stored_delegations(&mut node), 2);
+    node.restart();
+    assert_eq!(*node.drain()[0].source, relayed(30).source);
+    assert_eq!(node.stats().queue.bytes, 0);
+}
+
+#[test]
+fn pages_of_the_first_two_versions_open() {
+    for version in [1, 2] {
+        let mut node = node();
+        arrive_together(&mut node, 1..4);
+        let mut image = node.backup();
+        let mut rows = image.rows.values_mut();
+        let page = rows
+            .find(|row| row.starts_with(b"\x82\x03\x82\x82\x80"))
+            .unwrap();
+        let mut reader = Reader::new(&page[5..]);
+        let mut older = Writer::new();
+        older.array(2).uint(version);
+        if version == 2 {
+            older.array(2).array(0);
+        }
+        older.array(reader.array().unwrap());
+        for _ in 1..4 {
+            reader.expect_array(2).unwrap();
+            reader.null().unwrap();
+            let start = reader.at();
+            reader.skip().unwrap();
+            if version == 2 {
+                older.array(2).null();
+            }
+            let mut bytes = older.into_bytes();
+            bytes.extend_from_slice(&page[5..][start..reader.at()]);
+            older = Writer::append(bytes);
+        }
+        *page = older.into_bytes();
+        node.revert(image);
+        assert_eq!(numbers(&node.drain()), [1, 2, 3]);
+    }
 }
