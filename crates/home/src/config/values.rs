@@ -111,11 +111,11 @@ macro_rules! fields {
 
 fields! {
     u32, u64, usize:
-        |spec, value| Ok(number(spec, value)?.try_into().unwrap_or(Self::MAX)),
-        |number| i64::try_from(*number).unwrap_or(i64::MAX);
+        |spec, value| Ok(narrowed(number(spec, value)?, Self::MAX)),
+        |number| narrowed(*number, i64::MAX);
     Option<u32>, Option<u64>, Option<usize>:
         |spec, value| Field::read(spec, value).map(Some),
-        |number| i64::try_from((*number)?).unwrap_or(i64::MAX);
+        |number| narrowed((*number)?, i64::MAX);
     NetworkId:
         |spec, value| Field::read(spec, value).map(NetworkId),
         |network| i64::from(network.0);
@@ -200,6 +200,10 @@ impl Field for bool {
 pub(super) fn leaves_in_effect(config: &Config, spec: &KeySpec) -> Option<Value> {
     let budget = LinkBudget::new(config.limits.links_max, config.leaves_max);
     budget.leaves_max().write(spec)
+}
+
+fn narrowed<T>(number: impl TryInto<T>, most: T) -> T {
+    number.try_into().unwrap_or(most)
 }
 
 /// A port or a Unix group may be written without quotes.
