@@ -134,7 +134,7 @@ export class OverlaneNode {
   async join(ticket, { signal, ...unknown } = {}) {
     refuseUnknown("join", unknown);
     const { did, changed, joined, failure } = await this.#command(["join", "-"], { input: ticket, signal });
-    if (failure && !joined && (changed || failure.error !== "link/unreachable")) throw new OverlaneError(failure.error, "unreachable", failure.message);
+    if (failure && !joined && (changed || failure.error !== "link/unreachable")) throw new OverlaneError(failure.error, failure.fault, failure.message);
     return did;
   }
 

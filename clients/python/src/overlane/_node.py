@@ -438,7 +438,7 @@ class AsyncNode:
         """
         report = await self._command("join", "-", stdin=ticket)
         if (failure := report["failure"]) and not report.get("joined"):
-            raise OverlaneError(failure["error"], "unreachable", failure["message"])
+            raise OverlaneError(failure["error"], failure["fault"], failure["message"])
         return str(report["did"])
 
     async def create_group(self, name: str, *, exist_ok: bool = False) -> AsyncGroup:

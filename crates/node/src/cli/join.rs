@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
-use overlane_core::Fault;
 use overlane_core::overlay::Invitation;
 use overlane_core::ring::Ticket;
+use overlane_core::{Coded, Fault};
 use overlane_daemon::api::{
-    AwaitJoinRequest, Cause, Client, JoinOverlayRequest, JoinStatusReport, PeerChanged,
+    AwaitJoinRequest, Cause, Client, FaultName, JoinOverlayRequest, JoinStatusReport, PeerChanged,
     PeerRequest, TicketContactRequest, operations as op,
 };
 use overlane_node::contacts::{ticket_name, valid_name};
 use overlane_node::home::{Home, Sources};
-use overlane_node::membership::{MembershipError, check_ticket};
+use overlane_node::membership::{Denied, MembershipError, check_ticket};
 use serde::Serialize;
 
 use super::config::config;
@@ -48,6 +48,7 @@ pub(super) struct Joined {
 struct FailedDial {
     url: String,
     error: String,
+    fault: FaultName,
     message: String,
     next: Option<String>,
 }
@@ -264,8 +265,19 @@ fn failed_dial(url: String, cause: &Cause, output: &Output) -> FailedDial {
     } else {
         remedy(cause, output)
     };
+    let passes = |code| {
+        [Denied::Full, Denied::Unavailable]
+            .iter()
+            .any(|denial| denial.code() == code)
+    };
+    let fault = match reason {
+        None => Fault::Unreachable,
+        Some(code) if passes(code) => Fault::RefusedByBound,
+        Some(_) => Fault::Rejected,
+    };
     FailedDial {
         url,
+        fault: fault.into(),
         error: reason.unwrap_or(&cause.error).to_owned(),
         message: cause.message.clone(),
         next,
@@ -298,6 +310,7 @@ pub(super) fn describe(joined: &Joined, output: &Output) -> Text {
             error,
             message,
             next,
+            ..
         } = failure;
         lines.push(
             match message.contains(url.as_str()) && message.contains(error.as_str()) {

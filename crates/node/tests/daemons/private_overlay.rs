@@ -152,6 +152,9 @@ impl Host {
         let joined = self.place.overlane(["join", ticket, "--json"]);
         assert_eq!(joined.code, 1, "{joined:?}");
         assert_eq!(joined.json()["failure"]["error"], code, "{joined:?}");
+        if code.starts_with("overlay/invitation_") {
+            assert_eq!(joined.json()["failure"]["fault"], "rejected");
+        }
         let doctor = self.place.overlane(["doctor"]);
         assert!(doctor.code == 1 && doctor.out.contains(code), "{doctor:?}");
     }

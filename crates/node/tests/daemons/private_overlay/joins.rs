@@ -40,6 +40,7 @@ fn cli_only_a_node_that_has_joined_repeats_its_start_offline() {
         let repeat = &member.ok(&["start", &ticket])["joined"];
         assert_eq!(repeat["joined"], true);
         assert_eq!(repeat["failure"]["error"], "link/unreachable");
+        assert_eq!(repeat["failure"]["fault"], "unreachable");
         let newcomer = Host::running(&[]);
         for _ in 0..2 {
             assert_eq!(newcomer.place.overlane(["start", &unused]).code, 1);
