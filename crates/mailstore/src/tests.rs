@@ -3,6 +3,7 @@
 use overlane_core::mail::{MAIL_DATA_MAX_BYTES, MAIL_LIFE_DEFAULT_MS, Mail};
 use overlane_core::seal::SEALED_NAMESPACE;
 use overlane_core::transaction::PROOF_TTL_DEFAULT_MS;
+use overlane_logs::LogStore;
 use overlane_logs::testkit::MemoryLogs;
 use overlane_policy::membership::Gate;
 use overlane_policy::{Decision, Policy};
