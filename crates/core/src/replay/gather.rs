@@ -10,7 +10,7 @@
 
 use super::{Batch, Candidate, Engine};
 
-/// The number of verification results, valid or not, after which a batch stops waiting.
+/// The number of results of verification jobs, valid or not, after which a batch stops waiting.
 pub const GATHER_RESULTS: u32 = 16;
 
 /// Decides when the open batch of an [`Engine`] is taken.
@@ -21,12 +21,12 @@ pub struct Gather {
 }
 
 impl Gather {
-    /// Records that a verification worker finished a payload, whatever the result.
+    /// Records that a verification worker finished a job, whatever its results.
     pub fn handle_verified(&mut self) {
         self.results = self.results.saturating_add(1);
     }
 
-    /// Takes the open batch, unless it should wait for the `verifying` payloads that the workers
+    /// Takes the open batch, unless it should wait for the `verifying` jobs that the workers
     /// still have. Also returns `None` if [`Engine::take_batch`] does.
     pub fn take_batch<T: Candidate>(
         &mut self,
