@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::batch;
-use super::bounds::HELLOS_TAKEN_MAX;
+use super::bounds::{ANSWER_DUE_FRAMES, HELLOS_TAKEN_MAX};
 use super::channel::Fin;
 use super::control::{ControlFrame, Hello, Numbered};
 use super::delegations::ReceivedFrame;
@@ -151,7 +151,8 @@ impl Session {
                 self.counters.credits_received += 1;
                 let grant = self.outgoing.granted(&credit, windows)?;
                 answers |= grant.is_new;
-                if !grant.was_due {
+                // An acknowledgement that was due is no signal either.
+                if !grant.was_due && answered < ANSWER_DUE_FRAMES {
                     self.outgoing.shows_early();
                 }
             }

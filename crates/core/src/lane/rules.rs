@@ -30,6 +30,9 @@ pub(super) struct Rules {
     pub(super) early_if_shown: bool,
     /// Whether a sender relies on early grants only while the peer has room to send them.
     pub(super) early_needs_room: bool,
+    /// Whether a side grants early after every plain CREDIT that was not due, including an early
+    /// acknowledgement.
+    pub(super) honours_any_signal: bool,
     /// Whether link bytes are credited when the application consumes them, instead of on arrival.
     pub(super) link_waits_for_taking: bool,
     /// The number of HELLOs sent at the quick interval. With zero, a HELLO is sent only once.
@@ -68,6 +71,7 @@ impl Rules {
         answers_early: true,
         early_if_shown: true,
         early_needs_room: true,
+        honours_any_signal: true,
         link_waits_for_taking: false,
         hello_quick: HELLO_QUICK_MAX,
         heeds_credit: true,

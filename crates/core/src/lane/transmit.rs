@@ -130,7 +130,7 @@ impl Session {
                 Some(statements) => Numbered::Delegations(credit, statements),
                 None => {
                     // The peer takes any plain CREDIT that is not due as the signal, also an early acknowledgement.
-                    self.early_shown |= !due;
+                    self.early_shown |= !due && (shows_early || rules.honours_any_signal);
                     Numbered::Credit(credit)
                 }
             };

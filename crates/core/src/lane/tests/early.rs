@@ -210,6 +210,16 @@ fn law_ends_that_measure_different_round_trips_agree_on_credit() {
 }
 
 #[test]
+fn misreading_an_early_ack_stalls_a_sender() {
+    let broken = Rules {
+        honours_any_signal: false,
+        ..Rules::PROTOCOL
+    };
+    let law = caught(|seed| unequal_round_trips(seed, [broken; 2]));
+    assert_eq!(law, Some("no wait"));
+}
+
+#[test]
 fn law_short_queues_survive_rtt_rounding() {
     let mut outgoing = Outgoing::default();
     let most = near(u64::from(LINK_WINDOW_DEFAULT_BYTES), true);
