@@ -551,19 +551,20 @@ mod tests {
         let class = Class::Application;
         world.session_event(end, 0, SessionEvent::Frames { class, frames });
         world.settle();
-        for read in 0..=BEYOND {
-            let running = world.running(0).unwrap();
-            assert_eq!(running.jobs.len(), VERIFY_OUTSTANDING_MAX);
-            assert_eq!(running.host.queued_frames(), BEYOND - read);
-            assert!(!running.host.wants_frames());
-            let ticket = *running.jobs.keys().next().unwrap();
-            // Pumping the link meanwhile takes no event from its session.
-            world.dirty_ends.insert(end);
-            world.verified(incarnation, ticket);
-            world.settle();
-        }
+        let jobs = VERIFY_OUTSTANDING_MAX / overlane_core::wire::bounds::BATCH_MAX_FRAMES;
         let running = world.running(0).unwrap();
-        assert_eq!(running.jobs.len(), VERIFY_OUTSTANDING_MAX - 1);
+        assert_eq!(running.jobs.len(), jobs);
+        assert_eq!(running.host.queued_frames(), BEYOND);
+        assert!(!running.host.wants_frames());
+        let ticket = *running.jobs.keys().next().unwrap();
+        // Pumping the link meanwhile takes no event from its session.
+        world.dirty_ends.insert(end);
+        world.verified(incarnation, ticket);
+        world.settle();
+        // The first result makes room for the frames beyond the limit, which are one job.
+        let running = world.running(0).unwrap();
+        assert_eq!(running.jobs.len(), jobs);
+        assert_eq!(running.host.queued_frames(), 0);
         assert!(
             running.host.wants_frames() && !running.is_full,
             "its ends are asked again"
