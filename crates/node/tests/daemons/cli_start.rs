@@ -210,7 +210,7 @@ fn config_examples() -> Vec<String> {
         for (at, part) in page.split("```").enumerate() {
             if at % 2 == 1 {
                 let block = part.strip_prefix("toml\n");
-                let block = block.filter(|it| !it.starts_with("[dependencies]"));
+                let block = block.filter(|block| !block.contains("dependencies]"));
                 examples.extend(block.map(str::to_owned));
                 continue;
             }
