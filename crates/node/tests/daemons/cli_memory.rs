@@ -5,6 +5,9 @@ use crate::support::{Daemon, Place, eventually, run_text};
 const MESSAGES: usize = 600;
 const BODY_BYTES: usize = 100_000;
 
+/// What may stay of the 60 MB. Each thread that has worked keeps up to 2 MiB at the end of its heap.
+const KEPT_MAX_KIB: u64 = 8 << 10;
+
 /// The resident memory without the program's code.
 fn anonymous_kib(daemon: &Daemon) -> u64 {
     let path = format!("/proc/{}/status", daemon.running.child.id());
@@ -22,7 +25,7 @@ fn cli_memory_returns_after_a_backlog() {
     let daemon = place.daemon();
     run_text(&place, &["send", "self", "first"]);
     run_text(&place, &["recv", "--count", "1"]);
-    let allowed_kib = anonymous_kib(&daemon) * 3 / 2;
+    let allowed_kib = anonymous_kib(&daemon) + KEPT_MAX_KIB;
 
     let lines = format!("{}\n", "x".repeat(BODY_BYTES)).repeat(MESSAGES);
     let sent = place.overlane_reading(["send", "self", "--lines"], lines.as_bytes());
