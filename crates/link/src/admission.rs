@@ -91,17 +91,25 @@ impl Links {
         }
     }
 
-    /// Judges the verified offer `sdp`, and returns the credential for the answer.
+    /// Judges the verified offer `sdp` by the credential `shown`, and returns the credential for the answer.
     pub(super) async fn admit_offer(
         &self,
         peer: Did,
         sdp: &str,
+        shown: Option<Credential>,
     ) -> Result<Option<Credential>, LinkError> {
         let Some(admission) = self.shared.admission.get() else {
             return Ok(None);
         };
-        let judged = admission.offer(peer, extract(sdp)).await;
-        let answer = judged.map_err(PolicyRefusal::from)?;
+        let judged = admission.offer(peer, shown).await;
+        let mut answer = judged.map_err(PolicyRefusal::from)?;
+        // A server claims its ticket in an answer, so that also has the name that it asks for.
+        if let Some(answer) = &mut answer
+            && answer.claim.is_some()
+            && answer.grant.is_none()
+        {
+            answer.name = admission.credential().and_then(|own| own.name);
+        }
         admission.accepted(peer, release(sdp));
         Ok(answer)
     }
@@ -111,7 +119,15 @@ impl Links {
         let Some(admission) = self.shared.admission.get() else {
             return Ok(());
         };
-        let judged = admission.answer(peer, extract(sdp)).await;
+        let shown = extract(sdp);
+        let has_claim = shown.as_ref().is_some_and(|shown| shown.claim.is_some());
+        let judged = match admission.answer(peer, shown.clone()).await {
+            // A server is dialled by its issuer, so its claim arrives in an answer.
+            Err(Denied::NotMember(_) | Denied::Removed(_)) if has_claim => {
+                admission.offer(peer, shown).await.map(drop)
+            }
+            judged => judged,
+        };
         judged.map_err(PolicyRefusal::from)?;
         admission.accepted(peer, release(sdp));
         Ok(())

@@ -14,6 +14,7 @@ use overlane_core::lane::bounds::PROBE_IDLE_MS;
 use overlane_core::lane::{Session, SessionConfig, Windows};
 use overlane_core::signal::Source;
 use overlane_signal::LinkId;
+use overlane_signal::claims;
 use overlane_signal::dialling::{Dial, Route, Step};
 use overlane_signal::handshake::{Signing, mark};
 use overlane_signal::listening;
@@ -139,8 +140,10 @@ impl Links {
             .inspect_err(|error| self.note_protocol(error, false))?;
         let peer = offer.signer();
         self.may_connect(peer, false)?;
-        let (credential, is_visit) = self.admit_offer_or_visit(peer, offer.sdp()).await?;
         let caller = from.is_none().then_some(source);
+        let shown = self.forward_claim(&offer, caller).await?;
+        let admitted = self.admit_offer_or_visit(peer, offer.sdp(), shown.credential);
+        let (credential, is_visit) = admitted.await?;
         // Only a private overlay answers with a credential. Its members may share an address.
         let source = credential
             .as_ref()
@@ -165,7 +168,7 @@ impl Links {
             let answer = transport.answer(offer.sdp());
             let sdp = self.within_signal_deadline(answer).await?;
             let sdp = listening::told(sdp, self.shared.config.listens);
-            let sdp = visit::mark(sdp, is_visit);
+            let sdp = claims::attach(visit::mark(sdp, is_visit), shown.admission.as_deref());
             let nonce = self.shared.identity.nonce();
             self.signing().answer(&offer, sdp, credential, nonce)
         };
@@ -299,6 +302,7 @@ impl Links {
             dial.note_reached(peer);
             self.may_connect(peer, true)?;
         }
+        self.take_admission(&offer, answer.sdp()).await?;
         self.admit_answer_or_visit(peer, answer.sdp(), visited)
             .await?;
         if let Target::Url(source, dial) = target {
@@ -341,7 +345,7 @@ impl Links {
         Ok(described.unwrap_or(Err(TransportError::Closed))?)
     }
 
-    fn signing(&self) -> Signing {
+    pub(super) fn signing(&self) -> Signing {
         Signing {
             signer: self.shared.identity.signer(),
             now_ms: self.shared.identity.now_ms(),

@@ -36,7 +36,8 @@ impl Links {
     }
 
     /// The account that the node at `url` claims.
-    pub(super) async fn identify(
+    #[doc(hidden)]
+    pub async fn identify(
         &self,
         url: &NodeUrl,
         deadline: Duration,

@@ -12,6 +12,7 @@
 //! - **Nothing left.** A link that is down holds no task, driver or socket ([`count::Held`]).
 
 mod admission;
+mod claims;
 #[doc(hidden)]
 pub mod codes;
 pub mod config;
@@ -53,6 +54,8 @@ use overlane_signal::{error, path};
 
 #[doc(hidden)]
 pub use admission::Admission;
+#[doc(hidden)]
+pub use claims::Carrier;
 pub use config::LinkConfig;
 pub use error::{DownReason, LinkError};
 pub use forwarded::TrustedProxies;

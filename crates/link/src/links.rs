@@ -22,6 +22,7 @@ use super::connection::WebRtc;
 use super::count::Held;
 use super::dial::{PathMemory, UrlDials};
 use super::driver::{Link, lock};
+use super::claims::Forwarder;
 use super::error::{DownReason, LinkError};
 use super::ice::{IceServers, LinkPath};
 use super::queued::Queued;
@@ -173,6 +174,7 @@ pub(super) struct Shared {
     pub(super) policies: OnceLock<Policies>,
     /// Judges the credentials in offers and answers; set once, before the first link.
     pub(super) admission: OnceLock<Arc<dyn Admission>>,
+    pub(super) forwarder: Forwarder,
     pub(super) web: WebConfig,
     pub(super) nat: Arc<NatState>,
 }
@@ -354,6 +356,7 @@ impl Links {
             epoch: Instant::now(),
             policies: OnceLock::new(),
             admission: OnceLock::new(),
+            forwarder: Forwarder::default(),
             web,
         };
         let links = Self {

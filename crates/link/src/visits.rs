@@ -20,7 +20,7 @@ impl Links {
         self.dial(url).await
     }
 
-    fn gate(&self) -> Option<&Gate> {
+    pub(super) fn gate(&self) -> Option<&Gate> {
         Some(self.shared.policies.get()?.gate())
     }
 
@@ -34,12 +34,13 @@ impl Links {
         &self,
         peer: Did,
         sdp: &str,
+        shown: Option<Credential>,
     ) -> Result<(Option<Credential>, bool), LinkError> {
         if visit::is_marked(sdp) && self.hosts_visit(extract(sdp)) {
             self.note_handshake(peer, Some(Visit::Hosted));
             return Ok((None, true));
         }
-        let credential = self.admit_offer(peer, sdp).await?;
+        let credential = self.admit_offer(peer, sdp, shown).await?;
         self.note_handshake(peer, None);
         Ok((credential, false))
     }

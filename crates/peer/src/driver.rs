@@ -11,7 +11,7 @@ pub use overlane_signal::{
 /// The parts of a link that need no I/O.
 pub mod link {
     pub use overlane_signal::{
-        credential, dialling, error, fallback, handshake, http, listening, path, protocol, sdp,
+        claims, credential, dialling, error, fallback, handshake, http, listening, path, protocol, sdp,
         spares, transport, url, visit,
     };
 }

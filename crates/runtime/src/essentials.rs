@@ -49,6 +49,10 @@ impl Node {
     /// A name in the ticket becomes a contact. The first join needs the other node online. A repeat, as at every start
     /// of a program, succeeds also while it is offline. A join that links returns with the current members and names.
     ///
+    /// If a server answers while the ticket's issuer is offline, the call fails with `overlay/issuer_offline`. The node
+    /// then keeps trying, also after a restart, and joins by itself. With a server's ticket, the node must listen at the
+    /// ticket's URL, and the call waits up to 30 seconds for the issuer's dial before it fails in the same way.
+    ///
     /// ```
     /// # use overlane_runtime::{Node, NodeBuilder};
     /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {

@@ -2,6 +2,7 @@
 
 use futures_util::future::join_all;
 use overlane_core::Did;
+use overlane_core::codes::SharedCode;
 use overlane_core::ring::Ticket;
 use overlane_link::LinkError;
 use overlane_link::http::NodeUrl;
@@ -10,11 +11,22 @@ pub use overlane_peer::driver::Reachability;
 use tokio::time::{Duration, Instant, sleep};
 
 use crate::config_edits::edit_config;
+use crate::membership::Denied;
 use crate::runtime::{Command, PROBE_DEADLINE};
-use crate::{Node, NodeBuilder, NodeError};
+use crate::{Node, NodeBuilder, NodeError, PeerState, PeerStatus};
 
 /// How long to wait for the result of a test that is in progress.
 const RESULT_WITHIN: Duration = PROBE_DEADLINE.saturating_add(Duration::from_secs(4));
+
+/// How long a URL has to show which node answers there.
+const IDENTIFY_WITHIN: Duration = Duration::from_secs(2);
+
+/// The failures of a dial which show that no other member answers at its URL.
+const NOT_A_SERVER: [&str; 3] = [
+    LinkError::ITSELF,
+    Denied::OTHER_OVERLAY,
+    SharedCode::REMOVED,
+];
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -73,19 +85,61 @@ impl Servers<'_> {
     }
 
     /// [States](Self::add_urls) URLs of this node, and [advertises](NodeBuilder::advertise) their hosts, at once and in
-    /// the home's `config.toml`. Returns a warning for each host that was not added or not saved.
+    /// the home's `config.toml`. Returns a warning for each host that was not added or not saved, such as that of
+    /// another node's URL.
     ///
     /// # Errors
     /// [`NodeError::Closed`].
     pub async fn advertise(self, urls: Vec<NodeUrl>) -> Result<Vec<String>, NodeError> {
         let mut warnings = Vec::new();
-        for url in &urls {
+        let mut own = Vec::new();
+        for url in urls {
+            if self.leads_elsewhere(&url).await {
+                warnings.push(format!(
+                    "{url} is another node's address, so this node does not advertise it"
+                ));
+                continue;
+            }
             if let Some(host) = Host::of_url(&url.to_string()) {
                 warnings.extend(self.advertise_host(host).await.err());
             }
+            own.push(url);
         }
-        self.add_urls(urls).await?;
+        self.add_urls(own).await?;
         Ok(warnings)
+    }
+
+    /// The URLs of the configured peers and the spares, linked ones first. Those that lead to this node or to no member
+    /// are left out.
+    pub(crate) fn urls_of_others(self) -> Vec<NodeUrl> {
+        let gate = self.0.parts().registrar.gate();
+        let is_stranger = |peer: &PeerStatus| {
+            let error = peer.last_error.as_ref();
+            peer.did.is_some_and(|did| gate.is_removed(did))
+                || error.is_some_and(|(code, _)| NOT_A_SERVER.contains(code))
+        };
+        let mut peers = self.0.peers();
+        peers.retain(|peer| !is_stranger(peer));
+        peers.sort_by_key(|peer| peer.state != PeerState::Linked);
+        let configured = peers.iter().filter_map(|peer| NodeUrl::parse_list(&peer.url).ok());
+        let mut spares = self.0.parts().supervisor.spares().known();
+        spares.retain(|spare| gate.check(spare.did).is_ok());
+        let spares = spares.into_iter().map(|spare| spare.urls);
+        configured.chain(spares).flatten().collect()
+    }
+
+    /// Whether `url` is that of a server of this node.
+    async fn leads_elsewhere(self, url: &NodeUrl) -> bool {
+        let others = self.urls_of_others();
+        if others.iter().all(NodeUrl::is_local) {
+            return others.contains(url);
+        }
+        // A server may have another name than the one that this node dials, and this node may have inherited that one.
+        let parts = self.0.parts();
+        match parts.links.identify(url, IDENTIFY_WITHIN).await {
+            Ok(did) => did != self.0.did(),
+            Err(_) => others.contains(url),
+        }
     }
 
     /// The hosts that this node offers to its peers besides its own addresses.

@@ -4,6 +4,8 @@
 pub mod address;
 mod budget;
 #[doc(hidden)]
+pub mod claims;
+#[doc(hidden)]
 pub mod codes;
 pub mod credential;
 #[doc(hidden)]

@@ -139,7 +139,8 @@ impl Redial {
             Some(("signal" | "delegation", "expired" | "from_the_future")) if !self.is_metered => {
                 self.reset();
             }
-            Some(("overlay", reason)) if reason != "unavailable" => self.refused(),
+            Some(("overlay", "unavailable" | "issuer_offline")) => self.refusals = 0,
+            Some(("overlay", _)) => self.refused(),
             _ => self.refusals = 0,
         }
     }
@@ -214,6 +215,8 @@ mod tests {
         );
         assert!(member.iter().sum::<u128>() * 100 > leaf.iter().sum::<u128>() * 99);
         assert_eq!(tries(Redial::for_member(), "overlay/removed", 3_600).1, 60);
+        let waiting = tries(Redial::for_member(), "overlay/issuer_offline", 7 * 86_400);
+        assert_eq!(waiting.1, 11);
     }
 
     #[test]

@@ -23,6 +23,9 @@ const PREFIX: &str = "invite:";
 /// The version of a confining invitation. Releases that would not enforce it cannot read it.
 const CONFINING_VERSION: u64 = 2;
 
+/// The version of a server's invitation. Releases that would dial its URLs cannot read it.
+const SERVER_VERSION: u64 = 3;
+
 /// The longest invitation that is decoded.
 const TEXT_MAX_BYTES: usize = 2 * TICKET_URLS_MAX * TICKET_URL_MAX_BYTES;
 
@@ -33,6 +36,7 @@ pub struct Invitation {
     expires_ms: u64,
     secret: Delegatee,
     is_confining: bool,
+    is_for_server: bool,
 }
 
 impl Invitation {
@@ -43,6 +47,7 @@ impl Invitation {
             expires_ms,
             secret: Delegatee::from_seed(seed),
             is_confining: false,
+            is_for_server: false,
         }
     }
 
@@ -58,12 +63,25 @@ impl Invitation {
         self.is_confining
     }
 
+    /// Sets whether it is for a server: its URLs are then the invited node's own, at which the issuer dials it. Such
+    /// an invitation cannot also be confining.
+    #[must_use]
+    pub fn for_server(mut self, is_for_server: bool) -> Self {
+        self.is_for_server = is_for_server;
+        self
+    }
+
+    /// Whether it is [for a server](Self::for_server).
+    pub fn is_for_server(&self) -> bool {
+        self.is_for_server
+    }
+
     /// Whether `text` is meant as an invitation, valid or not.
     pub fn is_invitation(text: &str) -> bool {
         text.trim_start().starts_with(PREFIX)
     }
 
-    /// The owner's network, DID and URLs.
+    /// The issuer's network and DID, and the URLs at which it or one of its servers answers.
     pub fn ticket(&self) -> &Ticket {
         &self.ticket
     }
@@ -119,6 +137,8 @@ impl Encode for Invitation {
     fn encode(&self, writer: &mut Writer) {
         let version = if self.is_confining {
             CONFINING_VERSION
+        } else if self.is_for_server {
+            SERVER_VERSION
         } else {
             VERSION
         };
@@ -131,12 +151,14 @@ impl<'a> Decode<'a> for Invitation {
     fn decode(reader: &mut Reader<'a>) -> Result<Self, CborError> {
         reader.expect_array(4)?;
         let (at, version) = (reader.at(), reader.uint()?);
-        if ![VERSION, CONFINING_VERSION].contains(&version) {
+        if ![VERSION, CONFINING_VERSION, SERVER_VERSION].contains(&version) {
             return Err(Reader::invalid(at, "version"));
         }
         let (ticket, expires_ms) = (reader.value()?, reader.uint()?);
         let seed = Zeroizing::new(reader.byte_array()?);
-        Ok(Self::new(ticket, expires_ms, seed).confining(version == CONFINING_VERSION))
+        Ok(Self::new(ticket, expires_ms, seed)
+            .confining(version == CONFINING_VERSION)
+            .for_server(version == SERVER_VERSION))
     }
 }
 

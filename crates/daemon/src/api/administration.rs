@@ -58,6 +58,9 @@ pub struct RecoveryKeyReport {
 pub struct RecoverOverlayRequest {
     /// The secret, starting with `recovery:`.
     pub key: String,
+    /// Whether the previous owner stays an ordinary member, as a server does that is no longer to govern.
+    #[serde(default)]
+    pub keep: bool,
 }
 
 fn malformed(error: NotARecoveryKey) -> NodeError {
@@ -131,9 +134,13 @@ pub(super) async fn recover_overlay(
     daemon: Shared,
     asked: RecoverOverlayRequest,
 ) -> Answer<OverlayReport> {
-    let RecoverOverlayRequest { key } = asked;
+    let RecoverOverlayRequest { key, keep } = asked;
     let key: RecoveryKey = Zeroizing::new(key).parse().map_err(malformed)?;
     let members = daemon.node.members();
+    if keep {
+        members.administration().recover_keeping_owner(&key).await?;
+        return Ok(OverlayReport::of_running(&daemon));
+    }
     // The report must name the owner that the recovery removes, which may have changed while this node was off.
     members.ready().await;
     let membership = members.membership().ok_or(MembershipError::NotPrivate);

@@ -41,6 +41,7 @@ pub(super) async fn await_join(
     asked: AwaitJoinRequest,
 ) -> Answer<JoinStatusReport> {
     let AwaitJoinRequest { ticket, wait_ms } = asked;
+    let is_for_server = (ticket.parse()).is_ok_and(|invitation: Invitation| invitation.is_for_server());
     let ticket = if Invitation::is_invitation(&ticket) {
         ticket
             .parse()
@@ -52,8 +53,14 @@ pub(super) async fn await_join(
     let members = daemon.node.members();
     let wait = wait_ms.map_or(WAIT_DEFAULT, Duration::from_millis);
     super::ready::hold(wait);
+    let joined = async {
+        if is_for_server {
+            return members.await_issuer(ticket.did, wait).await;
+        }
+        members.await_join(&ticket, wait).await
+    };
     let status = tokio::select! {
-        status = members.await_join(&ticket, wait) => status?,
+        status = joined => status?,
         () = stopped(daemon.stopping.clone()) => return Err(ApiError::Stopping),
     };
     Ok(JoinStatusReport {

@@ -245,8 +245,12 @@ pub struct InviteRequest {
     pub lifetime_ms: Option<u64>,
     /// How many accounts it admits: 1 by default, at most 1,024.
     pub uses: Option<u32>,
-    /// Where the invited node reaches this one; those of `GET /v1/urls` by default. Others are advertised.
+    /// Where the invited node reaches this one or a server; by default, the team's servers and the URLs of
+    /// `GET /v1/urls`. Those that are not another node's are advertised.
     pub urls: Vec<String>,
+    /// The URL at which the invited node will answer as a server. This node dials it from now on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub server: Option<String>,
     /// The contact name for the first account that it admits, unless that name is taken by then.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
@@ -470,6 +474,8 @@ pub(super) async fn invite_member(daemon: Shared, request: InviteRequest) -> Ans
     options.shared = request.shared.unwrap_or_default();
     options.confined = request.confined.unwrap_or_default();
     options.tags = request.tags;
+    let server = request.server.as_deref().map(peer_url).transpose();
+    options.server = server.map_err(|cause| ApiError::BadPeerUrl { cause })?;
     // A URL is advertised in the configuration file.
     let _editing = daemon.editing.lock().await;
     let invitation = daemon.node.invite(options).await?;
@@ -489,6 +495,11 @@ pub(super) async fn join_overlay(daemon: Shared, asked: JoinOverlayRequest) -> A
     let url = url.map_err(|cause| ApiError::BadPeerUrl { cause })?;
     let _editing = daemon.editing.lock().await;
     daemon.node.members().accept_invitation(&invitation).await?;
+    // The URL is this node's own, and the issuer dials it.
+    if invitation.is_for_server() {
+        let changed = false;
+        return Ok(PeerChanged { url, changed });
+    }
     daemon.node.add_peer(&url)?;
     let changed = daemon.edit_peers(url.clone(), Edit::Add).await?;
     Ok(PeerChanged { url, changed })

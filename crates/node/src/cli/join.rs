@@ -34,9 +34,12 @@ pub(super) struct Joined {
     linked: Option<bool>,
     /// Whether it is linked, or had joined before and the other node is only unreachable.
     pub(super) joined: bool,
-    /// The ticket without its secret.
+    /// The ticket that the daemon is to wait for.
     #[serde(skip)]
     ticket: String,
+    /// Whether the ticket's issuer dials this node.
+    #[serde(skip)]
+    is_server: bool,
     /// Whether the overlay may publish names to this node.
     #[serde(skip)]
     may_get_names: bool,
@@ -69,6 +72,16 @@ impl NodeTicket {
             None => text.parse()?,
         };
         Ok(Self { node, invitation })
+    }
+
+    /// Its addresses, which are one peer.
+    pub(super) fn url(&self) -> Result<String, Failure> {
+        peers::named(&self.node.urls.join(","))
+    }
+
+    /// Whether its addresses are the invited node's own, which the issuer dials.
+    pub(super) fn is_for_server(&self) -> bool {
+        self.invitation.as_ref().is_some_and(Invitation::is_for_server)
     }
 
     /// Refuses an invitation beside `--open`.
@@ -111,8 +124,8 @@ impl Joined {
         if ticket.invitation.is_none() {
             members::refuse_closed(home)?;
         }
-        // The addresses lead to one node, so they are one peer.
-        let url = peers::named(&ticket.node.urls.join(","))?;
+        let url = ticket.url()?;
+        let listen = config(home)?.listen;
         let saved = home.read_membership().ok().flatten();
         let was_member = ticket.invitation.is_some()
             && saved.is_some_and(|saved| saved.is_admitted() && !saved.is_alone());
@@ -127,8 +140,15 @@ impl Joined {
         let running = answer.is_some();
         let changed = match answer {
             Some(answer) => answer.changed,
+            None if ticket.is_for_server() => !was_member,
             None => peers::add_without_daemon(home, &url)?,
         };
+        if running && config(home)?.listen != listen {
+            let overlane = &output.overlane;
+            notice(format_args!(
+                "warning: the node answers at {url} only after: {overlane} stop, then {overlane} start"
+            ));
+        }
         save_name(home, &ticket.node, running, output);
         Ok(Self {
             did: ticket.node.did.to_string(),
@@ -139,7 +159,11 @@ impl Joined {
             was_member,
             linked: None,
             joined: false,
-            ticket: ticket.node.to_string(),
+            ticket: match &ticket.invitation {
+                Some(invitation) if invitation.is_for_server() => invitation.to_string(),
+                _ => ticket.node.to_string(),
+            },
+            is_server: ticket.is_for_server(),
             may_get_names: ticket
                 .invitation
                 .as_ref()
@@ -271,7 +295,7 @@ fn failed_dial(url: String, cause: &Cause, output: &Output) -> FailedDial {
             .any(|denial| denial.code() == code)
     };
     let fault = match reason {
-        None => Fault::Unreachable,
+        None | Some(Denied::ISSUER_OFFLINE) => Fault::Unreachable,
         Some(code) if passes(code) => Fault::RefusedByBound,
         Some(_) => Fault::Rejected,
     };
@@ -291,7 +315,17 @@ pub(super) fn describe(joined: &Joined, output: &Output) -> Text {
         true => format!("the private overlay of {did}"),
         false => format!("the network of {did}"),
     };
+    let failure = joined.failure.as_ref();
+    let is_waiting = failure.is_some_and(|failure| failure.error == Denied::ISSUER_OFFLINE);
     let mut lines = vec![match (joined.linked, joined.running) {
+        _ if is_waiting && joined.is_server => format!(
+            "waiting for the ticket's issuer, {did}, to dial {}; check that it runs, and that this port is open",
+            joined.urls.join(",")
+        ),
+        _ if is_waiting => format!("waiting for the ticket's issuer, {did}, which is offline"),
+        (None, true) if joined.is_server => {
+            format!("joining {goal}; check the link with: {overlane} status")
+        }
         (Some(true), _) if joined.was_member => format!(
             "had already joined {goal}; a new ticket stays unused, unless this node had been removed"
         ),
@@ -304,7 +338,12 @@ pub(super) fn describe(joined: &Joined, output: &Output) -> Text {
             format!("saved the ticket; to join {goal}, start the node: {overlane} start")
         }
     }];
-    if let Some(failure) = &joined.failure {
+    if is_waiting {
+        lines.push(format!(
+            "this node then joins by itself, also after a restart; `{overlane} health` shows whether it has ({})",
+            Denied::ISSUER_OFFLINE
+        ));
+    } else if let Some(failure) = failure {
         let FailedDial {
             url,
             error,

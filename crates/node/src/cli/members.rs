@@ -111,7 +111,7 @@ pub(super) fn member(home: &Home, command: &Member, output: &Output) -> Result<D
             })?;
         }
         Member::RecoveryKey { file } => return recovery::create(home, file, output),
-        Member::Recover { file } => return recovery::recover(home, file, output),
+        Member::Recover { file, keep } => return recovery::recover(home, file, *keep, output),
         Member::Revoke { id } => {
             let id = invitation_id(id)?;
             let report = request::send(

@@ -16,6 +16,7 @@ use serde::Serialize;
 
 use super::advertise::advertise;
 use super::args::Invite;
+use super::join::NodeTicket;
 use super::output::{Done, Failure, Output, Text, names, notice};
 use super::{members, peers, request};
 
@@ -59,25 +60,34 @@ pub(super) fn invite(home: &Home, asked: &Invite, output: &Output) -> Result<Don
         let failure = Failure::from(MembershipError::NotPrivate);
         return Err(failure.and("it has no owner to confine a node to"));
     }
+    if !is_private && asked.server.is_some() {
+        let failure = Failure::from(MembershipError::NotPrivate);
+        return Err(failure.and("it needs no ticket for a server, only `peer add URL`"));
+    }
     if let Some(name) = &asked.name {
         check_guest_name(home, &valid_name(name)?, is_private, output);
     }
     let listed = request::wait_for(client.send(op::URLS))?;
     let (own_name, addresses) = (listed.name, listed.addresses);
-    let urls: Vec<String> = if given.is_empty() {
-        listed.urls
-    } else {
+    let mut urls: Vec<String> = if !given.is_empty() {
         let list = peers::named(&given.join(URL_SEPARATOR))?;
         advertise(&client, &list);
         list.split(URL_SEPARATOR).map(str::to_owned).collect()
+    } else if is_private {
+        // The node chooses among its own URLs and its servers'.
+        Vec::new()
+    } else {
+        listed.urls
     };
-    if urls.is_empty() {
+    if urls.is_empty() && !is_private {
         let message = "this node does not listen; pass the URL at which others reach it with --url";
         return Err(Failure::new("ticket/no_url", Fault::Usage, message));
     }
     let (did, network) = (report.identity.did, report.identity.network);
     let (ticket, terms) = if is_private {
         let (ticket, terms) = issue(&client, asked, &urls)?;
+        let named = NodeTicket::parse(&ticket)?.url()?;
+        urls = named.split(URL_SEPARATOR).map(str::to_owned).collect();
         (ticket, Some(terms))
     } else {
         let invalid = |_| {
@@ -103,7 +113,7 @@ pub(super) fn invite(home: &Home, asked: &Invite, output: &Output) -> Result<Don
     };
     output.answer(&invited, |invited| invited.ticket.clone())?;
     // A program gets the URLs, and often connects nodes on one machine.
-    if !output.json {
+    if !output.json && asked.server.is_none() {
         if stderr().is_terminal() {
             show_addresses(&invited.urls, &addresses, given.is_empty());
         }
@@ -120,7 +130,9 @@ pub(super) fn invite(home: &Home, asked: &Invite, output: &Output) -> Result<Don
             "invitation {id} admits {accounts} until {expiry}; keep the ticket secret"
         ));
     }
-    if output.is_terminal() {
+    if asked.server.is_some() && !output.json {
+        notice("next, on the server, while this node runs: overlane start TICKET");
+    } else if output.is_terminal() {
         notice("next, on the newcomer's machine: overlane start TICKET");
     }
     Ok(Done::Yes)
@@ -156,7 +168,9 @@ fn warn_of_urls(invited: &Invited, peers: &[PeerReport], overlane: &str) {
                 && peer.url.split(URL_SEPARATOR).any(|dialled| dialled == *url)
         })
     };
-    if let Some(url) = invited.urls.iter().find(leads_elsewhere) {
+    // In a private overlay, that node forwards the claim.
+    let is_open = invited.terms.is_none();
+    if is_open && let Some(url) = invited.urls.iter().find(leads_elsewhere) {
         notice(format_args!(
             "warning: {url} is another node's address, but a newcomer must dial this machine; invite on that node instead"
         ));
@@ -165,6 +179,11 @@ fn warn_of_urls(invited: &Invited, peers: &[PeerReport], overlane: &str) {
         notice(format_args!(
             "  run `{overlane} start --listen 0.0.0.0`, and invite again"
         ));
+        if !is_open {
+            notice(format_args!(
+                "  or add a server: {overlane} invite NAME --server URL"
+            ));
+        }
     }
 }
 
@@ -201,6 +220,7 @@ fn issue(client: &Client, asked: &Invite, urls: &[String]) -> Result<(String, Te
         .expires
         .map(|it| it.as_millis().try_into().unwrap_or(u64::MAX));
     (request.uses, request.urls) = (asked.uses, urls.to_vec());
+    request.server = asked.server.as_deref().map(peers::named).transpose()?;
     request.name.clone_from(&asked.name);
     request.tags.clone_from(&asked.tags);
     request.confined = asked.confined.then_some(true);

@@ -52,18 +52,20 @@ pub(super) fn create(home: &Home, file: &Path, output: &Output) -> Result<Done, 
 }
 
 /// Makes this node the owner.
-pub(super) fn recover(home: &Home, file: &Path, output: &Output) -> Result<Done, Failure> {
+pub(super) fn recover(home: &Home, file: &Path, keep: bool, output: &Output) -> Result<Done, Failure> {
     let body = RecoverOverlayRequest {
         key: read(file)?.to_string(),
+        keep,
     };
     let report = request::send(home, op::RECOVER_OVERLAY.with(&body))?;
     output.answer(&report, |report| {
         let overlane = &output.overlane;
         let members = report.members.iter().filter(|it| it.state == "member");
         let members = counted(members.count(), "other member");
+        let fate = if keep { "stays a member" } else { "is removed" };
         Text::from_iter([
             format!("this node now owns the overlay, with {members}"),
-            "the previous owner is removed, and every administrator is dismissed".to_owned(),
+            format!("the previous owner {fate}, and every administrator is dismissed"),
             format!("check who is a member: {overlane} member list"),
         ])
     })?;

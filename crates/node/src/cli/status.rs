@@ -37,6 +37,12 @@ fn in_words(home: &Home, report: &StatusReport, output: &Output) -> Text {
     if report.open {
         text.field("access", team::OPEN_ACCESS);
     }
+    if let Ok(Some(saved)) = home.read_membership()
+        && !saved.is_admitted()
+    {
+        let waiting = "not admitted yet; the ticket's issuer must be online and accept this node";
+        text.field("access", waiting);
+    }
     if let Some(port) = report.udp_port {
         text.field("udp port", port);
     }

@@ -58,6 +58,13 @@ pub enum Denied {
     #[remedy = "ask its operator to run `overlane doctor` there; this node keeps dialling"]
     #[error("the inviting node cannot record the admission now")]
     Unavailable,
+    /// Only the node that issued a ticket can redeem it, and that node is offline or cannot reach the server. The
+    /// invitation was not used up.
+    #[code("overlay/issuer_offline", Unreachable)]
+    #[remedy = "start the node that issued the ticket; this node keeps trying, also after a restart, and then joins by \
+                itself"]
+    #[error("waiting for the ticket's issuer, {0}, to come online")]
+    IssuerOffline(Did),
 }
 
 /// Why an operation on a private overlay failed. Nothing was changed.
@@ -112,6 +119,10 @@ pub enum MembershipError {
         INVITATION_LIFETIME_MAX_MS / 86_400_000
     )]
     BadTerms,
+    /// A server's ticket is for one machine at one address.
+    #[code(like = Self::BadTerms)]
+    #[error("a server's invitation admits one account, and cannot be shared, confined or given other URLs")]
+    BadServerTerms,
     /// This node has reached the limit of unused invitations.
     #[code("overlay/too_many_invitations", RefusedByBound)]
     #[remedy = "list them with `{overlane} member list`, and revoke one with `{overlane} member revoke ID`"]
@@ -119,7 +130,8 @@ pub enum MembershipError {
     TooManyInvitations,
     /// This node has no URL that others could use to join.
     #[code("ticket/no_url", Usage)]
-    #[remedy = "provide one with `{overlane} invite --url URL`"]
+    #[remedy = "add a server with `{overlane} invite NAME --server URL`, or pass this node's address with `{overlane} \
+                invite --url URL`"]
     #[error("an invitation needs 1 to 4 URLs at which other nodes reach this one")]
     NoUrl,
     /// The text is not an invitation.

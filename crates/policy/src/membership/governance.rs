@@ -2,7 +2,7 @@
 
 use overlane_core::Did;
 use overlane_core::identity::Signer;
-use overlane_core::overlay::{ADMINS_MAX, Anchor, Appointments, Charter, RecoveryKey};
+use overlane_core::overlay::{ADMINS_MAX, Anchor, Appointments, Charter, RecoveryKey, Standing};
 
 use super::authority::Authority;
 use super::{Denied, Membership, MembershipError, admitted, removed};
@@ -148,6 +148,29 @@ impl Membership {
         signer: &Signer,
         now_ms: u64,
     ) -> Result<(), MembershipError> {
+        self.take_over(key, removed, signer, now_ms)
+    }
+
+    /// As [`recover`](Self::recover), but the previous owner stays an ordinary member.
+    ///
+    /// # Errors
+    /// Those of [`recover`](Self::recover).
+    pub fn recover_keeping_owner(
+        &mut self,
+        key: &RecoveryKey,
+        signer: &Signer,
+        now_ms: u64,
+    ) -> Result<(), MembershipError> {
+        self.take_over(key, admitted, signer, now_ms)
+    }
+
+    fn take_over(
+        &mut self,
+        key: &RecoveryKey,
+        previous_owner: fn(u64) -> Standing,
+        signer: &Signer,
+        now_ms: u64,
+    ) -> Result<(), MembershipError> {
         if self.recovery_key().ok_or(MembershipError::NoRecoveryKey)? != key.anchor() {
             return Err(MembershipError::WrongRecoveryKey);
         }
@@ -167,7 +190,7 @@ impl Membership {
             roster.set(account, admitted(admitted_ms));
         }
         let mut roster = roster.clamped(since_ms - 1);
-        roster.set(self.owner(), removed(since_ms));
+        roster.set(self.owner(), previous_owner(since_ms));
         roster.set(self.account, admitted(since_ms));
 
         let mut list = Appointments::default();

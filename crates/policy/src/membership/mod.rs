@@ -16,6 +16,7 @@ mod certificates;
 mod entitlement;
 mod error;
 mod file;
+mod forwarding;
 mod gate;
 mod gossip;
 mod governance;
@@ -337,6 +338,7 @@ impl Membership {
     ) -> Result<AcceptedOffer, Denied> {
         // Even a listed account is refused while it runs an open node, which would relay for anyone.
         let credential = credential.ok_or(Denied::NotMember(peer))?;
+        self.follow_issuer(peer, credential)?;
         let (network, owner) = (self.overlay().network, self.account);
         let claim = credential.claim.as_ref();
         let key = claim.and_then(|it| it.verify(OverlayId { network, owner }, peer));
@@ -362,7 +364,7 @@ impl Membership {
             None => has_pass,
         };
         let mut answer = self.credential();
-        (answer.claim, answer.certificate) = (None, None);
+        (answer.claim, answer.certificate) = (self.claim_on(peer), None);
         let Standing { since_ms, removed } = self.standing(peer);
         let account = self.overlay().alias(self.account, peer);
         let pass = PassSubject { account, since_ms };
@@ -399,16 +401,7 @@ impl Membership {
         credential: Option<&Credential>,
     ) -> Result<(), Denied> {
         let credential = credential.ok_or(Denied::NotMember(peer))?;
-        let OverlayId { network, owner } = self.overlay();
-        let is_inviter = peer == owner && self.claim.is_some() && !self.is_admitted();
-        if is_inviter && credential.owner != owner && self.charter().is_empty() {
-            let owner = credential.owner;
-            *self = Self {
-                claim: self.claim,
-                is_confined: self.is_confined,
-                ..Self::new(OverlayId { network, owner }, self.account)
-            };
-        }
+        self.follow_issuer(peer, credential)?;
         if credential.owner != self.overlay().owner {
             return Err(Denied::OtherOverlay(peer));
         }

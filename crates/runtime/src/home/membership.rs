@@ -153,7 +153,11 @@ impl Home {
             return Err(MembershipError::AlreadyJoined(node.1).into());
         }
         save_guests(&home)?;
-        Ok(MembershipFile::of(&home).save(&next)?)
+        MembershipFile::of(&home).save(&next)?;
+        if invitation.is_for_server() && !next.is_admitted() {
+            self.save_server_settings(invitation.ticket())?;
+        }
+        Ok(())
     }
 
     /// Takes a member's home out of its overlay, which leaves it closed, and returns the former owner. The node

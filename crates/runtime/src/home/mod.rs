@@ -53,7 +53,8 @@ mod queue_stats;
 mod repair;
 mod restoring;
 mod stores;
-pub(crate) mod team;
+pub(crate) mod server;
+mod team;
 mod tenancy;
 
 use std::ops::Deref;

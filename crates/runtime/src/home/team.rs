@@ -20,7 +20,7 @@ const COPIES: u64 = 4_096;
 const NAMES_KEY: &str = "overlay.names";
 
 /// Whether the operator has set a key, which a team then leaves as it is.
-fn is_chosen(settings: Option<&Settings>, key: &str) -> bool {
+pub(super) fn is_chosen(settings: Option<&Settings>, key: &str) -> bool {
     settings.into_iter().flat_map(Settings::all).any(|setting| {
         setting.name == key && !matches!(setting.origin, Origin::Default | Origin::Profile { .. })
     })

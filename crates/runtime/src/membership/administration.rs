@@ -131,6 +131,19 @@ impl Administration {
     /// At any other member, takes over as the owner. Removes the previous owner and dismisses every
     /// administrator. The node does not keep `key`.
     pub async fn recover(&self, key: &RecoveryKey) -> Result<(), NodeError> {
+        self.take_over(key, Membership::recover).await
+    }
+
+    /// As [`recover`](Self::recover), but the previous owner stays an ordinary member. This takes a team off its server.
+    pub async fn recover_keeping_owner(&self, key: &RecoveryKey) -> Result<(), NodeError> {
+        self.take_over(key, Membership::recover_keeping_owner).await
+    }
+
+    async fn take_over(
+        &self,
+        key: &RecoveryKey,
+        recover: fn(&mut Membership, &RecoveryKey, &Signer, u64) -> Result<(), MembershipError>,
+    ) -> Result<(), NodeError> {
         // The new owner signs the whole roster, so it must not leave out the changes that this node has missed.
         self.waits.ready().await;
         self.registrar
@@ -138,7 +151,7 @@ impl Administration {
             .current()
             .ok_or(MembershipError::NotPrivate)?;
         let key = key.clone();
-        self.edit(move |membership, signer, now_ms| membership.recover(&key, signer, now_ms))
+        self.edit(move |membership, signer, now_ms| recover(membership, &key, signer, now_ms))
             .await
     }
 

@@ -1,12 +1,13 @@
 //! Tickets, and joining the node that issued one.
 
-use overlane_core::Did;
+use overlane_core::{Coded, Did};
 use overlane_core::ring::Ticket;
 use overlane_home::peer_url;
 use overlane_link::LinkError;
 use overlane_link::http::URL_SEPARATOR;
 
-use super::{Invitation, MembershipError};
+use super::servers::ISSUER_WITHIN;
+use super::{Denied, Invitation, MembershipError};
 use crate::config_edits::edit_config;
 use crate::contacts::named_ticket;
 use crate::{Node, NodeError, PeerState};
@@ -65,6 +66,14 @@ impl Node {
     /// refuses it, or is unreachable at the first join.
     async fn join(&self, invitation: &Invitation) -> Result<(), NodeError> {
         self.members().accept_invitation(invitation).await?;
+        if invitation.is_for_server() {
+            let issuer = invitation.ticket().did;
+            let status = self.members().await_issuer(issuer, ISSUER_WITHIN).await?;
+            if status.has_joined {
+                return Ok(());
+            }
+            return Err(MembershipError::from(Denied::IssuerOffline(issuer)).into());
+        }
         let is_member = self
             .membership()
             .is_some_and(|membership| membership.is_admitted());
@@ -84,16 +93,25 @@ impl Node {
     async fn stay_linked(&self, ticket: &Ticket, is_member: bool) -> Result<(), NodeError> {
         let url = super::join_status::url_of(ticket);
         let is_repeat = is_member || self.peers().iter().any(|peer| peer.url == url);
+        let mut is_waiting = false;
         if !is_repeat || self.is_refused_at(&url, ticket.did).await? {
-            let (wanted, found) = (ticket.did, self.connect(&url).await?);
-            // In a private overlay, the membership decides who may answer.
-            if found != wanted && self.membership().is_none() {
-                return Err(LinkError::OtherSigner { wanted, found }.into());
+            let wanted = ticket.did;
+            match self.connect(&url).await {
+                // In a private overlay, the membership decides who may answer.
+                Ok(found) if found != wanted && self.membership().is_none() => {
+                    return Err(LinkError::OtherSigner { wanted, found }.into());
+                }
+                Ok(_) => {}
+                Err(error) if awaits_issuer(&error) => is_waiting = true,
+                Err(error) => return Err(error),
             }
             self.add_peer(&url)?;
         }
         if let Some(Err(error)) = edit_config(self, move |home| home.add_peer(&url)).await {
             tracing::warn!(%error, "cannot save the joined peer, so the join must be repeated at the next start");
+        }
+        if is_waiting {
+            return Err(MembershipError::from(Denied::IssuerOffline(ticket.did)).into());
         }
         self.members().catch_up().await;
         Ok(())
@@ -119,5 +137,12 @@ impl Node {
             Some(found) => found != wanted && self.membership().is_none(),
             None => self.members().own_refusal().is_some(),
         })
+    }
+}
+
+fn awaits_issuer(error: &NodeError) -> bool {
+    match error {
+        NodeError::Link(LinkError::RefusedByPeer { code, .. }) => code == Denied::ISSUER_OFFLINE,
+        error => error.code() == Denied::ISSUER_OFFLINE,
     }
 }

@@ -11,13 +11,13 @@ use tokio::time::{Instant, timeout};
 use super::{Members, MembershipError};
 use crate::{NodeError, PeerState, PeerStatus};
 
-const POLL_INTERVAL: Duration = Duration::from_millis(10);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The result of [`Members::await_join`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct JoinStatus {
-    /// Whether the ticket's node is linked, or is only unreachable and this node had joined before.
+    /// Whether the ticket's node or its server is linked, or is only unreachable and this node had joined before.
     pub has_joined: bool,
     /// The code and message of the reason why the ticket's node is not linked.
     pub failure: Option<(&'static str, String)>,
@@ -99,6 +99,10 @@ impl Members {
                 return Ok(Some(("link/not_opened", message)));
             };
             if let Some(other) = linked_to(&peer) {
+                // A server has forwarded the claim. Only members get a link in a private overlay.
+                if self.membership().is_some_and(|own| own.is_admitted()) {
+                    return Ok(None);
+                }
                 let message = format!("another node, {other}, answers at this address");
                 return Ok(Some(("link/other_signer", message)));
             }

@@ -27,6 +27,7 @@ mod refusals;
 mod registrar;
 mod renewals;
 mod reverts;
+mod servers;
 mod sightings;
 mod start;
 mod tickets;
@@ -54,6 +55,7 @@ pub use overlane_peer::membership::{
 pub(crate) use ready::{await_name, awaits_name};
 pub use refusals::{REFUSALS_MAX, RefusedNode};
 pub(crate) use registrar::Registrar;
+pub(crate) use servers::keep_pass;
 pub(crate) use start::{Choice, Openness, at_start, or_founded, refuse_restored_founder};
 
 use crate::contacts::{valid_name, valid_tags};
@@ -97,8 +99,12 @@ pub struct InviteOptions {
     pub lifetime: Duration,
     /// How many accounts it admits.
     pub uses: u32,
-    /// Where the invited node reaches this one; [its own URLs](crate::Inspect::urls) if empty. The node [advertises](crate::servers::Servers::advertise) others.
+    /// Where the invited node reaches this one, or a server that forwards its claim. If empty, the ticket names the
+    /// team's servers and [this node's URLs](crate::Inspect::urls). The node
+    /// [advertises](crate::servers::Servers::advertise) those that are not another node's.
     pub urls: Vec<String>,
+    /// The URL at which the invited node will answer as a server. This node dials it from now on.
+    pub server: Option<String>,
     /// The contact name for the first account that it admits, unless that name is taken by then.
     pub name: Option<String>,
     /// Whether it stays valid when an account that it admitted is removed, as for a fleet.
@@ -117,6 +123,7 @@ impl Default for InviteOptions {
             lifetime: Duration::from_secs(7 * 86_400),
             uses: 1,
             urls: Vec::new(),
+            server: None,
             name: None,
             shared: false,
             tags: Vec::new(),
@@ -137,6 +144,13 @@ impl InviteOptions {
     #[must_use]
     pub fn uses(mut self, uses: u32) -> Self {
         self.uses = uses;
+        self
+    }
+
+    /// Makes it the invitation of a server that will answer at `url`.
+    #[must_use]
+    pub fn server(mut self, url: impl Into<String>) -> Self {
+        self.server = Some(url.into());
         self
     }
 
@@ -269,7 +283,7 @@ impl Node {
         let name = options.name.as_deref().map(valid_name).transpose()?;
         let tags = valid_tags(&options.tags)?;
         let has_urls = !options.urls.is_empty();
-        let ticket = self.ticket_at(options.urls)?;
+        let ticket = self.ticket_at(self.invitation_urls(&options)?)?;
         if let Some(name) = name
             .as_ref()
             .filter(|_| self.parts().registrar.is_publishing())
@@ -281,6 +295,7 @@ impl Node {
         let seed = Zeroizing::new(self.parts().identity.nonce());
         let invitation = Invitation::new(ticket, now_ms.saturating_add(lifetime_ms), seed);
         let invitation = invitation.confining(options.confined);
+        let invitation = invitation.for_server(options.server.is_some());
         let issued = invitation.clone();
         self.members()
             .administration()
@@ -295,6 +310,9 @@ impl Node {
         if name.is_some() || !tags.is_empty() {
             let contacts = self.contacts();
             contacts.expect_guests(invitation.id(), name, tags).await?;
+        }
+        if invitation.is_for_server() {
+            self.dial_server(&invitation).await?;
         }
         if has_urls {
             self.inspect()
@@ -362,6 +380,9 @@ impl Members {
     pub async fn accept_invitation(&self, invitation: &Invitation) -> Result<(), NodeError> {
         self.0.parts().registrar.accept(invitation.clone()).await?;
         self.0.name_from(invitation.ticket()).await;
+        if invitation.is_for_server() && !self.membership().is_some_and(|own| own.is_admitted()) {
+            self.0.become_server(invitation).await?;
+        }
         Ok(())
     }
 

@@ -3,10 +3,12 @@
 //! Signatures and DTLS authenticate the other end, so the nodes that forward them need no trust. Tasks hold
 //! the driver's channel weakly, so that none keeps a node running.
 
+use async_trait::async_trait;
 use overlane_core::ring::RingError;
 use overlane_core::signal::Source;
 use overlane_core::{Coded, Did};
-use overlane_link::{LinkError, Links};
+use overlane_link::{Carrier, LinkError, Links};
+use overlane_peer::driver::link::claims;
 use overlane_peer::driver::link::handshake::overlay_answer;
 use overlane_peer::{Ask, OfferId};
 
@@ -38,7 +40,7 @@ impl Signalling {
             if reply.is_none() && courier.observer.holdoff(peer).is_some() {
                 return courier.failed(peer, REPLACED).await;
             }
-            let carry = |offer| courier.carry(peer, offer);
+            let carry = |offer| courier.commands.carry(peer, offer);
             let dialed = courier.links.dial_peer(peer, carry).await;
             if let Err(error) = &dialed {
                 tracing::debug!(%peer, %error, "no link by way of the ring");
@@ -61,7 +63,10 @@ impl Signalling {
         let courier = self.clone();
         tokio::spawn(async move {
             let source = Source::Carrier(by);
-            let answered = courier.links.answer_peer(from, &bytes, source).await;
+            let answered = match claims::offer_in(&bytes) {
+                Some(offer) => courier.links.answer_claim(from, offer, source).await,
+                None => courier.links.answer_peer(from, &bytes, source).await,
+            };
             if let Err(error) = &answered {
                 tracing::debug!(%from, %error, "offer by way of the ring refused");
                 courier.links.count_refused(error.code());
@@ -74,15 +79,18 @@ impl Signalling {
         });
     }
 
-    async fn carry(&self, peer: Did, offer: Vec<u8>) -> Result<Vec<u8>, LinkError> {
-        let request = |reply| Command::Request(Ask::Offer(peer, offer), reply);
-        let answer = self.commands.request(request).await;
-        overlay_answer(peer, answer.ok_or(LinkError::ShuttingDown)?)
-    }
-
     async fn failed(&self, peer: Did, code: &'static str) {
         self.commands
             .post(move |host, now| host.peer_mut().handle_connect_failed(peer, code, now))
             .await;
+    }
+}
+
+#[async_trait]
+impl Carrier for WeakDriver {
+    async fn carry(&self, peer: Did, offer: Vec<u8>) -> Result<Vec<u8>, LinkError> {
+        let request = |reply| Command::Request(Ask::Offer(peer, offer), reply);
+        let answer = self.request(request).await;
+        overlay_answer(peer, answer.ok_or(LinkError::ShuttingDown)?)
     }
 }

@@ -388,7 +388,15 @@ pub(crate) async fn start(mut builder: NodeBuilder) -> Result<Node, NodeError> {
         drop(open_events);
     });
     let worker = groups.clone();
+    links.forward_claims(Arc::new(weak_driver.clone()));
+    let membership_changes = Arc::new(tokio::sync::Notify::new());
+    if url.is_some() && !is_leaf {
+        let gate = registrar.gate().clone();
+        let changes = Arc::clone(&membership_changes);
+        tokio::spawn(keep_pass(links.clone(), gate, up.clone(), changes));
+    }
     let wake_groups = move || {
+        membership_changes.notify_one();
         if let Some(worker) = &worker {
             worker.send(groups::GroupWork::Input(GroupInput::Membership));
         }

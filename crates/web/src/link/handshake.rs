@@ -12,6 +12,7 @@ use overlane_core::signal::{Answer, Source};
 use overlane_host::lifecycle::Dial;
 use overlane_peer::LinkId;
 use overlane_peer::driver::SIGNAL_DEADLINE_MS;
+use overlane_peer::driver::link::claims;
 use overlane_peer::driver::link::error::LinkError;
 use overlane_peer::driver::link::handshake::{Signing, mark};
 use overlane_peer::driver::link::sdp::Description;
@@ -188,6 +189,10 @@ impl Links {
         };
         let is_visit = visited == Some(remote.did) && visit::is_marked(answer.sdp());
         if !is_visit {
+            if let Some(bytes) = claims::extract(answer.sdp()) {
+                let admission = self.signing().verify_answer(&bytes, &offer, None)?;
+                self.admit_answer(admission.signer(), admission.sdp())?;
+            }
             self.admit_answer(remote.did, answer.sdp())?;
         }
         self.gate()

@@ -41,6 +41,9 @@ pub(crate) enum JoinError {
     #[code(like = MembershipError::OtherNetwork)]
     #[error("the ticket is for network {ticket}, but this node is on network {own}")]
     OtherNetwork { ticket: NetworkId, own: NetworkId },
+    #[code(like = MembershipError::NoUrl)]
+    #[error("the ticket is for a server, which a tab cannot be: ask for one without --server")]
+    ServerTicket,
 }
 
 impl From<LinkError> for JoinError {
@@ -71,6 +74,11 @@ impl JoinError {
         }
     }
 
+    /// Whether a server has answered, but the ticket's issuer is offline.
+    pub(crate) fn awaits_issuer(&self) -> bool {
+        self.code() == Denied::ISSUER_OFFLINE
+    }
+
     /// Whether the node has no room for this link at the moment.
     pub(crate) fn is_full(&self) -> bool {
         let codes = [
@@ -97,6 +105,7 @@ fn link_code(error: &LinkError) -> &'static str {
         Denied::INVITATION_REVOKED,
         Denied::FULL,
         Denied::UNAVAILABLE,
+        Denied::ISSUER_OFFLINE,
         UPGRADE_REQUIRED,
     ];
     denials
@@ -175,10 +184,17 @@ impl Links {
                 return Err(JoinError::OtherNetwork { ticket, own });
             }
             let address = Address::of(&ticket)?;
-            if let Some(invitation) = invitation {
-                self.accept(&invitation).await?;
+            match invitation {
+                Some(invitation) if invitation.is_for_server() => {
+                    return Err(JoinError::ServerTicket);
+                }
+                // A server may answer for the issuer, so the membership decides who may.
+                Some(invitation) => {
+                    self.accept(&invitation).await?;
+                    (address, None)
+                }
+                None => (address, Some(ticket.did)),
             }
-            (address, Some(ticket.did))
         };
         let link = async {
             let dialled = self.dial_once(&address, did).await?;

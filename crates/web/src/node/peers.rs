@@ -79,8 +79,8 @@ impl Node {
     /// Links to the node of a ticket, an invitation or a URL, and saves it as a peer. It then waits for the
     /// overlay's members and names.
     ///
-    /// A page joins at every load, so a saved peer may be offline or full. A new one that is full is saved and
-    /// redialled, although the call fails.
+    /// A page joins at every load, so a saved peer may be offline or full. A new one that is full, or waits for
+    /// the ticket's issuer, is saved and redialled, although the call fails.
     pub(crate) async fn join(&self, text: &str) -> Result<(Did, String)> {
         let Some(known) = self.known_peer(text) else {
             return self.dial_and_save(text, false).await;
@@ -102,7 +102,10 @@ impl Node {
             .into_iter()
             .find(|peer| peer.url == url)?;
         let did = saved.did.or(named)?;
-        named.is_none_or(|named| named == did).then_some((did, url))
+        // An invitation names its issuer, for which a server may have answered.
+        let is_match = named.is_none_or(|named| named == did)
+            || (saved.did.is_some() && Invitation::is_invitation(text));
+        is_match.then_some((did, url))
     }
 
     async fn dial_and_save(&self, text: &str, was_saved: bool) -> Result<(Did, String)> {
@@ -137,6 +140,13 @@ impl Node {
     async fn join_later(&self, text: &str, error: JoinError) -> Result<(Did, String)> {
         if let Some(failure) = self.failure() {
             return Err(failure);
+        }
+        if error.awaits_issuer()
+            && let Some((url, _)) = target_of(text)
+        {
+            self.links.keep(&url)?;
+            self.save_peer(&url, None).await?;
+            return Err(error.into());
         }
         let target = target_of(text).filter(|_| error.is_unanswered() || error.is_full());
         let Some((url, named)) = target else {

@@ -13,6 +13,7 @@ mod consumers;
 mod delivery;
 mod fleet;
 mod gather;
+mod governance;
 mod groups;
 mod leaf;
 mod live;
@@ -96,6 +97,8 @@ pub struct Running {
     pub status: StatusReport,
     /// Its observations of other nodes.
     pub diagnosis: DiagnosisReport,
+    /// The URLs that its operator has stated for it.
+    pub stated_urls: Vec<String>,
     /// Its mail.
     pub inbox: Option<InboxReport>,
     /// Its consumers and their jobs.
@@ -190,6 +193,7 @@ const CHECKS: &[(&str, Check)] = &[
             .collect()
     }),
     ("members", fleet::steps),
+    ("governance", |facts| if_running(facts, governance::step)),
     ("access", access::steps),
 ];
 

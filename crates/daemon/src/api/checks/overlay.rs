@@ -1,5 +1,7 @@
 //! The node's standing in a private overlay.
 
+use overlane_runtime::membership::Denied;
+
 use super::words::to_do;
 use super::{Facts, Severity, Step};
 use crate::api::counted;
@@ -15,6 +17,14 @@ pub(super) fn own(facts: &Facts) -> Option<Step> {
         .running
         .as_ref()
         .is_some_and(|running| running.links_up() > 0);
+    let waiting = report.refusal.as_ref();
+    if let Some(cause) = waiting.filter(|cause| !has_links && cause.error == Denied::ISSUER_OFFLINE) {
+        let found = format!("{} ({})", cause.message, cause.error);
+        let meaning = "only the node that issued a ticket can redeem it";
+        let step = Step::good(STEP, tried, &found);
+        let step = step.but(Severity::Bad, meaning, to_do(&cause.error, overlane));
+        return Some(step.in_brief(found));
+    }
     // A peer of another overlay has a step of its own, which ends when that peer is dropped.
     if let Some(cause) = &report.refusal
         && (report.excluded || !has_links && cause.error != "overlay/other_overlay")
@@ -74,7 +84,7 @@ pub(super) fn own(facts: &Facts) -> Option<Step> {
         _ => Step::good(STEP, tried, format!("not yet admitted by {owner}")).but(
             Severity::Warning,
             "only the node that issued an invitation can redeem it",
-            "run this node while that node is online".to_owned(),
+            "run this node while that node is online; on a server, also open the port in the ticket's URL".to_owned(),
         ),
     })
 }

@@ -14,9 +14,15 @@ pub(in crate::cli) struct Invite {
     pub(in crate::cli) name: Option<String>,
     /// The URL at which others reach this node, if it differs from the listen address
     ///
-    /// Repeat it for up to four URLs. Their hosts are added to links.advertise.
+    /// Repeat it for up to four URLs. Their hosts are added to links.advertise. A team's ticket needs none if the team has
+    /// a server: it names the servers, which forward the newcomer's claim to this node.
     #[arg(long, value_name = "URL")]
     pub(in crate::cli) url: Vec<String>,
+    /// Invite a server that will answer at this URL; this node dials it from now on
+    ///
+    /// `overlane start TICKET` on the server then listens on that port, and holds the team's mail.
+    #[arg(long, value_name = "URL", conflicts_with_all = ["url", "uses", "confined"])]
+    pub(in crate::cli) server: Option<String>,
     /// In a private overlay: how long the ticket is valid, such as 30m; at most 365d [default: 7d]
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     pub(in crate::cli) expires: Option<Duration>,
@@ -115,10 +121,14 @@ pub(in crate::cli) enum Member {
     ///
     /// Run this on a member's node that has been online recently. It removes the previous owner
     /// and dismisses every administrator.
-    #[command(after_help = "Example: overlane member recover /media/usb/recovery.key")]
+    #[command(after_help = "Example: overlane member recover /media/usb/recovery.key
+         overlane member recover --keep /media/usb/recovery.key")]
     Recover {
         /// The file that `member recovery-key` wrote, or - for standard input
         file: PathBuf,
+        /// Keep the previous owner as an ordinary member, to take a team off its server
+        #[arg(long)]
+        keep: bool,
     },
     /// Revoke an invitation, or end its adoption; the accounts that it admitted stay members
     #[command(after_help = "Example: overlane member revoke 3fa85f6457174562")]

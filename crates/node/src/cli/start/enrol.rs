@@ -237,7 +237,7 @@ fn apply(home: &Home, ticket: &NodeTicket, args: &Run, output: &Output) -> Resul
         home.set_config("network", &ticket.node.network.0.to_string())?;
     }
     join::check(home, &ticket.node)?;
-    let url = peers::named(&ticket.node.urls.join(","))?;
+    let url = ticket.url()?;
     let settings = home.settings(&args.sources())?;
     if args.open {
         ticket.require_open()?;
@@ -251,7 +251,9 @@ fn apply(home: &Home, ticket: &NodeTicket, args: &Run, output: &Output) -> Resul
     {
         return Err(MembershipError::Closed.into());
     }
-    peers::add_without_daemon(home, &url)?;
+    if !ticket.is_for_server() {
+        peers::add_without_daemon(home, &url)?;
+    }
     join::save_name(home, &ticket.node, false, output);
     Ok(())
 }

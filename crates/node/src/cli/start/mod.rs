@@ -194,6 +194,11 @@ impl Steps<'_> {
         // Saved first, so that a guest never runs outside its overlay.
         let joined = self.ticket.map(|it| Joined::save(home, it, output));
         let joined = joined.transpose()?;
+        // A server's ticket brings settings, which yield to the flags.
+        if self.ticket.is_some_and(NodeTicket::is_for_server) {
+            self.configure(was_running)?;
+            ports::reserve(home);
+        }
         if !was_running {
             let key_lock = keys::opening(home, &config(home)?)?;
             // As flags, the keys also override the environment.
